@@ -25,6 +25,8 @@ impl RowFlags {
     pub const PREFILTER_MISS: RowFlags = RowFlags(1 << 8);
     /// Not selected by the running `when`. The row is also [`RowFlags::DEAD`] until that stage restores it.
     pub const HIDDEN: RowFlags = RowFlags(1 << 9);
+    /// A log record or span from the source `otlp`; see [`span_fields`](super::span_fields).
+    pub const OTLP: RowFlags = RowFlags(1 << 10);
 
     /// The raw bits, for serialisation.
     pub fn bits(self) -> u16 {

@@ -13,6 +13,7 @@ pub mod prefilter_hits;
 pub mod reducer;
 pub mod schema;
 pub mod span;
+pub mod span_fields;
 pub mod stage_state;
 pub mod time;
 pub mod tool_calls;

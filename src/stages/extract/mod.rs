@@ -5,7 +5,7 @@
 //! * Counts are stored in the fields of the line that causes them. A call whose end is not logged gets a synthetic
 //!   event on timeout, at the end of the input, or when the container exits.
 //! * Results come from messages and fields, never from arrival times.
-//! * A record without any of [`LITERALS`] yields nothing and changes no state.
+//! * A record without any of [`LITERALS`] yields nothing and changes no state, unless it is a received span.
 //! * Records exported by mcpp already contain the results and are left unchanged.
 
 mod call_line;
@@ -26,6 +26,7 @@ pub mod repetition;
 pub mod rust_tracing;
 mod sentence;
 pub mod settings;
+pub mod span_history;
 pub mod state;
 pub mod structured;
 pub mod synthetic_events;
@@ -207,6 +208,12 @@ impl Extract {
                 }
                 return;
             }
+            if seen.parent != 0
+                && !otel::nesting::admit(state, container, seen, name, &record, at, &mut walk.synthetic)
+            {
+                record.key.index += 1;
+                continue;
+            }
             if seen.evidence != NameEvidence::Format {
                 let sentence = Candidate::new(seen, name, &record);
                 let Some(admitted) = admit_sentence(state, container, sentence, at, &mut walk.synthetic)
@@ -337,6 +344,7 @@ impl Extract {
         before: usize,
         synthetic: &mut Vec<SyntheticEvent>,
     ) {
+        otel::nesting::flush_due(state, container, &due, before, synthetic);
         let container = &mut state.containers[container];
         let origin = container.origin.clone();
         container.flush_due(lost, due, |call, outcome| {
@@ -525,7 +533,9 @@ impl Scan for Extract {
             }
             walk.scratch.clear();
             let mut named = None;
-            if !self.recognise_document(batch, &row, &mut walk.scratch) {
+            let is_received = row.flags.has(RowFlags::OTLP);
+            let is_traced = is_received && self.tools && otel::read_received(batch, at, &mut walk.scratch);
+            if !is_traced && !self.recognise_document(batch, &row, &mut walk.scratch) {
                 if !hits.any(batch, &row) {
                     continue;
                 }
@@ -538,6 +548,7 @@ impl Scan for Extract {
                 });
             }
             if walk.scratch.seen.is_empty()
+                || is_received && !is_traced && state.spans.is_repeated_record(batch, at)
                 || state.exported && own_export::mark_if_exported(batch, at, state.rewritten)
             {
                 continue;

@@ -340,7 +340,7 @@ pub struct Observation {
     pub weak: bool,
     /// The message names no phase. During a call with an explicit start, this is treated as the tool's own logging.
     pub vague: bool,
-    /// Hash of the enclosing span's id (OpenTelemetry); 0 if there is none.
+    /// For an OpenTelemetry span, a non-zero value that identifies its parent; 0 for other records.
     pub parent: u64,
 }
 

@@ -1,168 +1,142 @@
-//! OpenTelemetry spans printed as JSON: Python's and JavaScript's console exporters, Go's `stdouttrace`, OTLP.
+//! OpenTelemetry spans: one set of rules for the events of the source `otlp` and for spans printed in a log.
 //!
-//! A `tools/call` span is a call. Nested spans of the same call (client, server, middleware) are matched by span id and
-//! count once.
+//! * A `tools/call` span that is not a client's is a call. [`nesting`] drops it if it is repeated or inside another call.
+//! * A received log record that was written inside a span counts nothing, because the span reports the call.
+//!
+//! Every span becomes an observation with a non-zero `parent`, since any span may link a call to an enclosing one. Its
+//! phase is [`CallPhase::End`] only for a call, and its `wording` is a hash of the service's name.
 
-use memchr::memmem;
-use serde_json::Value;
+pub mod nesting;
+mod printed;
 
-use crate::event::time::parse_rfc3339;
+pub use printed::spans;
 
-use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, hash};
-use super::record::RecordView;
+use super::observation::{
+    CallFormat, CallPhase, ErrorClass, Observation, Observations, RecognizerScratch, hash,
+};
+use super::span_history::NO_PARENT;
+use crate::event::{Batch, Field, Value, span_fields};
+use crate::output::template::write_value;
 
-/// Maximum number of spans read from one record.
-const MAX_SPANS: usize = 100;
+/// The `id` of a span without one.
+const NO_ID: u64 = 2;
 
-/// Looks for spans in a record that mentions a tool.
-pub fn spans(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
-    let mut plain = Vec::new();
-    let raw = record.batch.text.plain(record.row.raw, &mut plain);
-    let is_span = |text: &[u8]| {
-        [
-            "\"start_time\"",
-            "\"StartTime\"",
-            "\"startTimeUnixNano\"",
-            "\"startTime\"",
-            "\"start_time_unix_nano\"",
-        ]
-        .iter()
-        .any(|key| memmem::find(text, key.as_bytes()).is_some())
-    };
-    let text = if is_span(record.text) { record.text } else { raw };
-    if !is_span(text) {
-        return false;
+/// JSON-RPC's code for invalid parameters, which MCP also uses for an unknown tool.
+const INVALID_PARAMS: i64 = -32602;
+
+/// A span in any encoding. Texts are empty if they are missing.
+struct SpanView<'a> {
+    service: &'a str,
+    name: &'a str,
+    trace_id: &'a str,
+    span_id: &'a str,
+    parent_id: &'a str,
+    has_remote_parent: bool,
+    is_client: bool,
+    duration: Option<i64>,
+    has_error_status: bool,
+    description: &'a str,
+    /// Returns the first of the named attributes that exists.
+    attribute: &'a dyn Fn(&[&str]) -> String,
+}
+
+/// Reads an event of the source `otlp`. Returns `false` for a log record outside any span, which is an ordinary line.
+#[inline(never)]
+pub fn read_received(batch: &Batch, at: usize, scratch: &mut RecognizerScratch) -> bool {
+    let row = &batch.rows[at];
+    let own = |name: &str| batch.own_value(row, name.as_bytes());
+    let field = |name: &str| to_text(own(name));
+    if to_text(batch.assigned_value(at, Field::EVENT_KIND)) != span_fields::EVENT_KIND {
+        return own(span_fields::SPAN_ID) != Value::Missing;
     }
-    let Some(at) = memchr::memchr(b'{', text) else { return false };
-    let mut documents = serde_json::Deserializer::from_slice(&text[at..]).into_iter::<Value>();
-    let Some(Ok(document)) = documents.next() else { return false };
-    let mut left = MAX_SPANS;
-    walk(&document, &mut left, found);
+    let span = SpanView {
+        service: batch.origin(row).origin.deployment.as_deref().unwrap_or_default(),
+        name: &to_text(batch.value(at, Field::MESSAGE)),
+        trace_id: &field(span_fields::TRACE_ID),
+        span_id: &field(span_fields::SPAN_ID),
+        parent_id: &field(span_fields::PARENT_ID),
+        has_remote_parent: own(span_fields::REMOTE_PARENT) == Value::Bool(true),
+        is_client: field(span_fields::KIND) == "client",
+        duration: field(span_fields::DURATION).parse().ok().map(|ms: f64| (ms * 1e6).round() as i64),
+        has_error_status: field(span_fields::STATUS) == "error",
+        description: &field(span_fields::STATUS_MESSAGE),
+        attribute: &|names| {
+            names.iter().map(|name| field(name)).find(|text| !text.is_empty()).unwrap_or_default()
+        },
+    };
+    observe(&span, &mut Observations { names: &mut scratch.names, seen: &mut scratch.seen });
     true
 }
 
-fn walk(value: &Value, left: &mut usize, found: &mut Observations<'_>) {
-    for key in ["resourceSpans", "scopeSpans", "spans", "resource_spans", "scope_spans"] {
-        if let Some(Value::Array(list)) = value.get(key) {
-            for value in list {
-                walk(value, left, found);
-            }
-            return;
-        }
-    }
-    if *left > 0 {
-        *left -= 1;
-        span(value, found);
-    }
+fn to_text(value: Value<'_>) -> String {
+    let mut text = Vec::new();
+    write_value(value, &mut text);
+    String::from_utf8_lossy(&text).into_owned()
 }
 
-fn span(span: &Value, found: &mut Observations<'_>) {
-    let name = text(span, &["name", "Name"]);
-    let method = attribute(span, &["mcp.method.name", "mcp.method", "rpc.method"]);
-    let operation = attribute(span, &["gen_ai.operation.name"]);
-    let mut tool = attribute(span, &["gen_ai.tool.name", "mcp.tool.name", "tool.name"]);
-    for prefix in ["tools/call ", "execute_tool "] {
-        if tool.is_empty()
-            && let Some(rest) = name.strip_prefix(prefix)
-        {
-            tool = rest.to_owned();
-        }
-    }
-    let is_call = method == "tools/call"
-        || (method.is_empty() && (name.starts_with("tools/call") || name.starts_with("execute_tool")))
-        || (method.is_empty() && operation == "execute_tool");
-    if !is_call {
-        return;
-    }
-    let start =
-        time(span, &["start_time", "StartTime", "startTimeUnixNano", "start_time_unix_nano", "startTime"]);
-    let end = time(span, &["end_time", "EndTime", "endTimeUnixNano", "end_time_unix_nano", "endTime"]);
-    let took = start.zip(end).and_then(|(start, end)| end.checked_sub(start)).filter(|took| *took >= 0);
-    let mut seen = Observation::new(CallFormat::Library, CallPhase::End).with_duration(took);
-    seen.has_outcome = true;
-    let status = has_error_status(span);
-    let kind = attribute(span, &["error.type", "exception.type"]);
-    if status || !kind.is_empty() {
-        let description =
-            ["status", "Status"].iter().find_map(|key| span.get(key)).map_or(String::new(), Value::to_string);
-        let class = ErrorClass::from_text(format!("{kind} {description}").as_bytes());
-        seen.error = Some(class);
-    }
-    let ids = ["context", "SpanContext"].iter().find_map(|key| span.get(key)).unwrap_or(span);
-    seen.id = id(&text(ids, &["span_id", "SpanID", "spanId", "id"]));
-    let parent =
-        ["Parent", "parent"].iter().find_map(|key| span.get(key)).map(|p| text(p, &["SpanID", "span_id"]));
-    let parent = parent
-        .filter(|p| !p.is_empty())
-        .unwrap_or_else(|| text(span, &["parent_id", "parentSpanId", "parentId"]));
-    // 1 marks a span that is known to have no parent.
-    seen.parent = id(&parent).max(1);
-    if seen.id == 0 {
-        seen.id = 1;
-    }
-    found.add(seen, tool.as_bytes());
-}
-
-fn id(text: &str) -> u64 {
-    let digits = text.strip_prefix("0x").unwrap_or(text);
-    if digits.is_empty() || digits.bytes().all(|b| b == b'0') { 0 } else { hash(digits.as_bytes()) }
-}
-
-fn text(value: &Value, keys: &[&str]) -> String {
-    let found = keys.iter().find_map(|key| value.get(key));
-    found.and_then(Value::as_str).unwrap_or_default().to_owned()
-}
-
-/// Looks up an attribute in an object or in a list of `{key, value}`.
-fn attribute(span: &Value, names: &[&str]) -> String {
-    let Some(attributes) = ["attributes", "Attributes"].iter().find_map(|key| span.get(key)) else {
-        return String::new();
+/// Adds a span's observation.
+fn observe(span: &SpanView<'_>, found: &mut Observations<'_>) {
+    let tool = called_tool(span);
+    let mut seen = match tool {
+        // A span without length stands for a call whose duration was not measured.
+        Some(_) => call_observation(error_class(span), span.duration.filter(|duration| *duration > 0)),
+        None => Observation::new(CallFormat::Library, CallPhase::Middle),
     };
-    let as_text = |value: &Value| match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Object(_) => ["stringValue", "Value", "string_value"]
-            .iter()
-            .find_map(|key| value.get(key)?.as_str())
-            .map(str::to_owned),
-        _ => None,
-    };
-    for name in names {
-        let found = match attributes {
-            Value::Object(map) => map.get(*name).and_then(as_text),
-            Value::Array(list) => list
-                .iter()
-                .find(|entry| text(entry, &["key", "Key"]) == **name)
-                .and_then(|entry| entry.get("value").or_else(|| entry.get("Value")))
-                .and_then(as_text),
-            _ => None,
-        };
-        if let Some(found) = found {
-            return found;
-        }
-    }
-    String::new()
+    seen.id = span_key(span.trace_id, span.span_id).unwrap_or(NO_ID);
+    seen.parent =
+        span_key(span.trace_id, span.parent_id).filter(|_| !span.has_remote_parent).unwrap_or(NO_PARENT);
+    seen.wording = hash(span.service.as_bytes()) as u32;
+    found.add(seen, tool.unwrap_or_default().as_bytes());
 }
 
-fn time(span: &Value, keys: &[&str]) -> Option<i64> {
-    match keys.iter().find_map(|key| span.get(key))? {
-        Value::String(text) => text.parse().ok().or_else(|| parse_rfc3339(text.as_bytes())),
-        Value::Number(n) => n.as_i64().filter(|n| *n > 1_000_000_000_000_000_000),
-        // JavaScript: [seconds, nanoseconds].
-        Value::Array(parts) => {
-            parts.first()?.as_i64()?.checked_mul(1_000_000_000)?.checked_add(parts.get(1)?.as_i64()?)
-        }
-        _ => None,
-    }
+/// The observation of a call without ids.
+fn call_observation(error: Option<ErrorClass>, duration: Option<i64>) -> Observation {
+    let seen =
+        Observation::new(CallFormat::Library, CallPhase::End).with_outcome(error).with_duration(duration);
+    Observation { id: NO_ID, parent: NO_PARENT, ..seen }
 }
 
-/// Whether the status is an error: Python `ERROR`, Go `Error`, OTLP 2 or `STATUS_CODE_ERROR`.
-fn has_error_status(span: &Value) -> bool {
-    let Some(status) = ["status", "Status"].iter().find_map(|key| span.get(key)) else { return false };
-    let Some(code) = ["status_code", "Code", "code"].iter().find_map(|key| status.get(key)) else {
-        return false;
+/// The tool's name, possibly empty, if the span is a call on the server's side.
+fn called_tool(span: &SpanView<'_>) -> Option<String> {
+    let (operation, target) = span.name.split_once(' ').unwrap_or((span.name, ""));
+    let is_named_call = operation.starts_with("tools/call") || operation.starts_with("execute_tool");
+    let is_call = match (span.attribute)(&["mcp.method.name", "mcp.method", "rpc.method"]).as_str() {
+        "" => is_named_call || (span.attribute)(&["gen_ai.operation.name"]) == "execute_tool",
+        // FastMCP's step from a server to a mounted one has the method too.
+        method => method == "tools/call" && operation != "delegate",
     };
+    if !is_call || span.is_client {
+        return None;
+    }
+    let tool = (span.attribute)(&["gen_ai.tool.name", "mcp.tool.name", "tool.name"]);
+    Some(if tool.is_empty() && is_named_call { target.to_owned() } else { tool })
+}
+
+/// How a call failed, if it did.
+fn error_class(span: &SpanView<'_>) -> Option<ErrorClass> {
+    let kind = (span.attribute)(&["error.type", "exception.type"]);
+    if let Some(class) = ErrorClass::parse(kind.as_bytes()) {
+        return Some(class);
+    }
+    let status_code = (span.attribute)(&["rpc.response.status_code", "rpc.jsonrpc.error_code"]);
+    // JSON-RPC's predefined codes are negative, unlike those of HTTP and gRPC.
+    let code =
+        [&status_code, &kind].into_iter().find_map(|code| code.parse::<i64>().ok()).filter(|code| *code < 0);
+    let is_marked = span.has_error_status || !kind.is_empty();
+    let text = format!("{kind} {}", span.description);
     match code {
-        Value::String(code) => code.to_ascii_uppercase().ends_with("ERROR"),
-        code => code.as_i64() == Some(2),
+        // The TypeScript SDK marks a call with invalid arguments as an error, but not one of an unknown tool.
+        Some(INVALID_PARAMS) if !is_marked => Some(ErrorClass::UnknownTool),
+        Some(code) => Some(ErrorClass::from_code(code, text.as_bytes())),
+        None => is_marked.then(|| ErrorClass::from_text(text.as_bytes())),
     }
 }
+
+/// Hashes a span id, which is unique only within its trace. `None` if it is empty or zero.
+fn span_key(trace_id: &str, span_id: &str) -> Option<u64> {
+    let is_valid = !span_id.trim_start_matches("0x").trim_start_matches('0').is_empty();
+    is_valid.then(|| hash(format!("{trace_id} {span_id}").to_ascii_lowercase().as_bytes()).max(NO_ID + 1))
+}
+
+#[cfg(test)]
+mod tests;

@@ -13,6 +13,7 @@ use crate::event::{EventKey, NO_TIME, Nanos, Origin, SharedOrigin, StageState};
 use super::correlation::{CallSignal, ContainerCalls, START_TIMEOUT_RECORDS};
 use super::observation::CallFormat;
 use super::repetition::SentenceHistory;
+use super::span_history::SpanHistory;
 use super::tool_call::{NAMELESS, ToolCall};
 
 /// Maximum number of open calls per partition.
@@ -78,6 +79,8 @@ pub struct ExtractState {
     pub exported: bool,
     /// Whether another tool has rewritten that export.
     pub rewritten: bool,
+    /// Recent OpenTelemetry spans.
+    pub spans: SpanHistory,
     /// Number of names that triggers the next compaction.
     compact_at: usize,
 }
@@ -92,6 +95,7 @@ impl Default for ExtractState {
             due_seq: u64::MAX,
             exported: false,
             rewritten: false,
+            spans: SpanHistory::default(),
             compact_at: MAX_NAMES,
         }
     }
@@ -193,6 +197,10 @@ impl ExtractState {
         self.due = Nanos::MAX;
         self.due_seq = u64::MAX;
         self.open = 0;
+        self.spans.retain_containers(|key| self.containers.iter().any(|container| &*container.key == key));
+        for (time, seq) in self.spans.waiting().map(deadline) {
+            (self.due, self.due_seq) = (self.due.min(time), self.due_seq.min(seq));
+        }
         for container in &self.containers {
             self.open += container.open.len();
             let Some(call) = container.first_pending() else { continue };
@@ -258,7 +266,7 @@ fn restored_ranks(numbers: [u8; 3]) -> [u8; 3] {
 
 impl StageState for ExtractState {
     fn pending_keys(&self) -> Vec<EventKey> {
-        let mut keys = Vec::new();
+        let mut keys: Vec<EventKey> = self.spans.waiting().map(|call| call.place.key).collect();
         for container in &self.containers {
             let is_pending = |call: &&ToolCall| {
                 !call.counted && call.best_rank() <= container.best_rank_for(CallSignal::Calls, call.name)
@@ -295,7 +303,7 @@ impl StageState for ExtractState {
         let names: Vec<&str> = self.names.list.iter().map(|name| &**name).collect();
         json!({
             "version": VERSION, "names": names, "containers": containers,
-            "exported": self.exported, "rewritten": self.rewritten,
+            "exported": self.exported, "rewritten": self.rewritten, "spans": self.spans,
         })
     }
 
@@ -341,6 +349,8 @@ impl StageState for ExtractState {
             exported: bool,
             #[serde(default)]
             rewritten: bool,
+            #[serde(default)]
+            spans: SpanHistory,
         }
         match saved["version"].as_u64() {
             Some(VERSION) => {}
@@ -349,6 +359,7 @@ impl StageState for ExtractState {
         let saved = <Saved as serde::Deserialize>::deserialize(saved).map_err(|e| e.to_string())?;
         let mut state =
             ExtractState { exported: saved.exported, rewritten: saved.rewritten, ..ExtractState::default() };
+        state.spans = saved.spans;
         for name in &saved.names {
             ToolNames::intern(&mut state.names, name.as_bytes());
         }

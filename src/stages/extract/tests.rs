@@ -409,7 +409,7 @@ fn opentelemetry_spans_are_calls() {
     let other = r#"{"name": "tools/list", "context": {"span_id": "0x4"}, "parent_id": null, "start_time": "2026-01-01T00:00:00Z", "end_time": "2026-01-01T00:00:01Z", "status": {"status_code": "UNSET"}, "attributes": {"mcp.method.name": "tools/list", "gen_ai.tool.name": ""}}"#;
     assert_eq!(run(&Lines::untimed(python)), ["1 call tool 250000us a"]);
     assert_eq!(run(&Lines::untimed(other)), [] as [&str; 0]);
-    assert_eq!(run(&Lines::untimed(&format!("{inner}\n{python}"))), ["1 call 230000us a", "2 tool a"]);
+    assert_eq!(run(&Lines::untimed(&format!("{inner}\n{python}"))), ["2 call tool 250000us a"]);
     let go = r#"{"Name":"tools/call a","SpanContext":{"TraceID":"1","SpanID":"2"},"Parent":{"SpanID":"0000000000000000"},"SpanKind":2,"StartTime":"2026-01-01T00:00:00Z","EndTime":"2026-01-01T00:00:00.5Z","Attributes":[{"Key":"mcp.method.name","Value":{"Type":"STRING","Value":"tools/call"}}],"Status":{"Code":"Unset","Description":""}}"#;
     assert_eq!(run(&Lines::untimed(go)), ["1 call 500000us a"]);
     let span = |id: u32| {
