@@ -31,6 +31,7 @@ const PIPELINES: &[(&str, &str)] = embed![
     "otlp",
     "http-forward",
     "tool-metrics",
+    "otlp-metrics",
 ];
 
 /// Arguments of `mcpp init`.

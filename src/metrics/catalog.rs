@@ -214,7 +214,7 @@ pub const INTERNAL: &[MetricInfo] = &[
         "Containers whose reader switched between the container engine's API and the log file. With \
          Podman's API, a switch may duplicate up to one second of logs.",
     ),
-    counter("mcpp_source_http_requests_total", &[], "Requests received by `http` sources."),
+    counter("mcpp_source_http_requests_total", &[], "Requests received by `http` and `otlp` sources."),
     counter("mcpp_source_http_events_total", &[], "Events in requests accepted with status 200."),
     counter(
         "mcpp_source_http_not_json_total",
@@ -224,7 +224,7 @@ pub const INTERNAL: &[MetricInfo] = &[
     counter(
         "mcpp_source_http_refused_requests_total",
         &["reason"],
-        "Rejected requests: `busy` (429), `too_large` (413), `unauthorized` (401), \
+        "Rejected requests: `busy` (429; `otlp`: 503), `too_large` (413), `unauthorized` (401), \
          `unreadable` (400, 408, 415), `unsure` (503: not all events were acknowledged).",
     )
     .alert(

@@ -6,6 +6,7 @@ pub mod file;
 pub mod http;
 #[cfg(feature = "kafka")]
 pub mod kafka;
+pub mod otlp;
 pub mod stdin;
 
 use crate::input::SourceKind;
@@ -19,6 +20,7 @@ pub const KINDS: &[SourceKind] = &[
     kafka::KIND,
     stdin::KIND,
     http::KIND,
+    otlp::KIND,
 ];
 
 /// Kinds that this binary was built without.

@@ -46,6 +46,7 @@ mod notify;
 mod notify_incidents;
 mod operations;
 mod otlp;
+mod otlp_source;
 mod packaging;
 mod panic;
 mod pipeline_tests;

@@ -23,6 +23,7 @@ const COVERED: &[&str] = &[
     "offline-export",
     "opensearch",
     "otlp",
+    "otlp-metrics",
     "quickstart",
     "quickstart-docker",
     "redact",

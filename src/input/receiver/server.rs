@@ -5,7 +5,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
@@ -35,8 +35,8 @@ pub(super) async fn run(
     shutdown: Shutdown,
 ) {
     let header_timeout = server.settings.read_timeout.0;
-    // Requests have their own timeouts.
-    let drain_timeout = Duration::MAX;
+    // A request waits for its body, its conversion and its acks. An HTTP/2 client may never confirm the shutdown.
+    let drain_timeout = header_timeout.saturating_add(server.settings.timeout.0.saturating_mul(2));
     HttpServer { handler: server, tls, max_connections: MAX_CONNECTIONS, header_timeout, drain_timeout }
         .serve(listener, shutdown)
         .await;

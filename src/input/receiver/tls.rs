@@ -60,7 +60,11 @@ pub(super) fn load(tls: &ServerTlsSettings, given: &Settings<'_>, diags: &mut Di
         .map(|builder| builder.with_no_client_auth())
         .and_then(|builder| builder.with_single_cert(chain, key));
     match config {
-        Ok(config) => Some(TlsAcceptor::from(Arc::new(config))),
+        Ok(mut config) => {
+            // gRPC clients refuse a server that does not announce HTTP/2.
+            config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+            Some(TlsAcceptor::from(Arc::new(config)))
+        }
         Err(error) => {
             report("certificate", format!("invalid certificate or key: {error}"));
             None

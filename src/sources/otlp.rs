@@ -1,0 +1,239 @@
+//! `otlp`: a server that accepts OpenTelemetry logs and spans, and responds once the events are acknowledged.
+//!
+//! * All clients share one partition, so that `extract` sees a span's parent and its repetitions whoever sends them.
+//! * Events are already parsed. The source counts no calls; `extract` does.
+//!
+//! The shared receiver in `input/` handles limits and delivery, and [`transport`] the responses. [`request`] converts a
+//! body, which it reads through [`wire`], to lines, and [`decoder`] decodes them.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::config::units::{Interval, Size};
+use crate::config::{Diags, Settings};
+use crate::event::{BoxFuture, Field, Identity, PartitionId, Presence, Schema};
+use crate::input::receiver::{
+    BodyLines, Protocol, Receiver, ReceiverSettings, Refusal, ServerTlsSettings, buffer_limit, max_requests,
+    read_timeout,
+};
+use crate::input::{
+    DynDecoder, RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema,
+};
+use crate::net::http_server::ServerResponse;
+use crate::net::otlp::Signal;
+
+mod decoder;
+mod request;
+mod transport;
+mod wire;
+
+use transport::Transport;
+use wire::{RequestError, WireValue};
+
+/// Entry in the list of source kinds.
+pub const KIND: SourceKind = SourceKind {
+    name: "otlp",
+    summary: "receives OpenTelemetry logs and spans over gRPC and HTTP",
+    schema: || schemars::schema_for!(OtlpSourceSettings),
+    build,
+};
+
+/// Receives OpenTelemetry log records and spans: gRPC, and protobuf or JSON over HTTP, all on one port and optionally
+/// compressed with gzip or zstd. Metrics are accepted and discarded. To make FastMCP 3 or later, or the Python SDK 2,
+/// send a span for each tool call:
+///
+/// ```sh
+/// pip install 'opentelemetry-distro>=0.60b0' opentelemetry-exporter-otlp
+/// OTEL_SERVICE_NAME=shop OTEL_EXPORTER_OTLP_ENDPOINT=http://HOST:4317 opentelemetry-instrument python server.py
+/// ```
+///
+/// Logs also need the package `opentelemetry-instrumentation-logging`. A server that is stopped loses the spans of its
+/// last five seconds; `OTEL_BSP_SCHEDULE_DELAY=500` shortens that time. The TypeScript SDK 2 needs the server option
+/// `openTelemetry: true`.
+///
+/// Events need no `parse`. `deployment` is the resource's `service.name`, `container` its `container.id`, and its
+/// other attributes are labels, such as `labels.host.name`. `logger` is the scope. Attributes, `trace_id` and `span_id`
+/// are the record's own fields. A span has `event.kind: span`, its name as the message, its end as the time, and the
+/// fields `parent_span_id`, `duration_ms`, `span.kind`, `span.remote_parent`, `span.status`, `span.status_message` and
+/// `span.events`; links are dropped. Log records from the sink `otlp` keep their ids and counts.
+///
+/// `extract: tools` counts each `tools/call` span that is neither a client's nor inside another one of its service.
+/// Log records with a span id count nothing. A repeated request has the same event ids and counts nothing either,
+/// unless mcpp has restarted or received over 28,000 spans since; a `file` sink still writes the duplicates. A span
+/// whose parent may be in the same process waits up to 30 seconds for that parent, and then counts as an event with
+/// `event.kind: tool_call`.
+///
+/// A request succeeds once every event is delivered or spooled. If mcpp is then killed, it loses only the counts of
+/// waiting spans, and up to two seconds of counts in `metrics` and `aggregate`. Exporters repeat a request after 503
+/// (gRPC: `UNAVAILABLE`), which means that too much is in flight or that delivery took too long. Other statuses: 413
+/// (`RESOURCE_EXHAUSTED`) if the body is too large, 401 (`UNAUTHENTICATED`) without the token, and 400
+/// (`INVALID_ARGUMENT`), 408 or 415 for unreadable requests.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct OtlpSourceSettings {
+    /// Address and port to listen on, such as `127.0.0.1:4317` or `[::]:4317`.
+    pub listen: String,
+    /// Token that clients must send: `OTEL_EXPORTER_OTLP_HEADERS='authorization=Bearer%20TOKEN'`. Prefer
+    /// `${file:/run/secrets/token}` to a literal value.
+    pub token: Option<String>,
+    /// Accept only TLS connections.
+    pub tls: Option<ServerTlsSettings>,
+    /// Maximum body size, both before and after decompression. The events of one request, and of all requests in
+    /// flight, may take four times this amount.
+    #[serde(default = "max_body")]
+    pub max_body: Size,
+    /// Maximum number of concurrent requests; further requests get 503.
+    #[serde(default = "max_requests")]
+    #[schemars(range(min = 1, max = 10_000))]
+    pub max_requests: usize,
+    /// Maximum requests per second; further requests get 503. Unlimited by default.
+    #[schemars(range(min = 1))]
+    pub rate: Option<u32>,
+    /// How long to wait for delivery before responding with 503. Most exporters give up after 10 seconds.
+    #[serde(default = "timeout")]
+    pub timeout: Interval,
+    /// Timeout for receiving the headers, and separately for the body.
+    #[serde(default = "read_timeout")]
+    pub read_timeout: Interval,
+}
+
+/// Maximum size of a request's lines, whatever `max_body` is: span lengths have 29 bits.
+const MAX_LINES_BYTES: usize = 256 << 20;
+
+/// The limit that OTLP recommends.
+fn max_body() -> Size {
+    Size(20 << 20)
+}
+fn timeout() -> Interval {
+    Interval(Duration::from_secs(5))
+}
+
+fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
+    let OtlpSourceSettings { listen, token, tls, max_body, max_requests, rate, timeout, read_timeout } =
+        match given.decode() {
+            Ok(settings) => settings,
+            Err(error) => {
+                diags.error(given.range(), error, "these settings", None);
+                return None;
+            }
+        };
+    let protocol = ExportProtocol { listen: listen.clone() };
+    let settings =
+        ReceiverSettings { listen, token, tls, max_body, max_requests, rate, timeout, read_timeout };
+    Some(Box::new(OtlpSource { receiver: Receiver::build(settings, given, diags)?, protocol }))
+}
+
+/// The `otlp` source.
+struct OtlpSource {
+    receiver: Receiver,
+    protocol: ExportProtocol,
+}
+
+impl Source for OtlpSource {
+    fn schema(&self) -> Schema {
+        let mut schema = text_schema(KIND.name);
+        for field in [Field::LEVEL, Field::LEVEL_TEXT, Field::LOGGER, Field::EVENT_KIND] {
+            schema.set_known(field, Presence::Maybe, KIND.name);
+        }
+        schema.set_labels(KIND.name);
+        schema.mark_parsed();
+        schema.open = true;
+        schema
+    }
+
+    fn acknowledges(&self) -> bool {
+        true
+    }
+
+    fn resumes(&self) -> bool {
+        false
+    }
+
+    fn run(
+        self: Box<Self>,
+        sender: SourceSender,
+        mode: RunMode,
+        shutdown: Shutdown,
+    ) -> BoxFuture<'static, Result<(), SourceError>> {
+        Box::pin(self.receiver.run(KIND.name, Arc::new(self.protocol), sender, mode, shutdown))
+    }
+}
+
+/// Export requests in, export responses out.
+struct ExportProtocol {
+    listen: String,
+}
+
+/// The transport and signal of a request.
+fn route(head: &Parts) -> Result<(Transport, Signal), Refusal> {
+    let transport = Transport::of(head);
+    let path_of = if transport == Some(Transport::Grpc) { Signal::grpc_path } else { Signal::path };
+    let Some(signal) = Signal::ALL.into_iter().find(|signal| path_of(*signal) == head.uri.path()) else {
+        let (traces, logs) = (path_of(Signal::Traces), path_of(Signal::Logs));
+        return Err(Refusal::new(
+            StatusCode::NOT_FOUND,
+            format!("send spans to {traces} and logs to {logs}"),
+        ));
+    };
+    if head.method != Method::POST {
+        return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "send events with POST"));
+    }
+    let types = "Content-Type may be application/x-protobuf, application/json or application/grpc";
+    Ok((transport.ok_or_else(|| Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, types))?, signal))
+}
+
+impl Protocol for ExportProtocol {
+    fn check(&self, head: &Parts) -> Result<(), Refusal> {
+        route(head).map(|_| ())
+    }
+
+    fn to_lines(&self, head: &Parts, body: &[u8], limit: usize) -> Result<BodyLines, Refusal> {
+        let (transport, signal) = route(head)?;
+        let message = match transport {
+            Transport::Grpc => transport::grpc_message(head, body, limit)?,
+            Transport::Protobuf | Transport::Json => Cow::Borrowed(body),
+        };
+        let request = match transport {
+            Transport::Json => WireValue::from_json(&message),
+            Transport::Protobuf | Transport::Grpc => Ok(WireValue::from_protobuf(&message)),
+        };
+        let limit = buffer_limit(limit).min(MAX_LINES_BYTES);
+        request.and_then(|request| request::to_lines(request, signal, limit)).map_err(|error| match error {
+            RequestError::TooLarge => Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()),
+            RequestError::Malformed { .. } => Refusal::unreadable(error.to_string()),
+        })
+    }
+
+    fn accept(&self, head: &Parts, _lines: &BodyLines) -> ServerResponse {
+        Transport::of(head).unwrap_or(Transport::Json).accept()
+    }
+
+    fn refuse(&self, head: &Parts, refusal: &Refusal) -> ServerResponse {
+        Transport::of(head).unwrap_or(Transport::Json).refuse(refusal)
+    }
+
+    fn partitions(&self) -> usize {
+        1
+    }
+
+    fn partition(&self, _slot: usize) -> (PartitionId, Arc<dyn DynDecoder>) {
+        let (key, name) = (KIND.name.to_owned(), format!("otlp {}", self.listen));
+        (
+            PartitionId { key, name, identity: Identity::Record, origin: Arc::default() },
+            Arc::new(decoder::OtlpDecoder),
+        )
+    }
+
+    fn outlasts_requests(&self) -> bool {
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests;
