@@ -36,8 +36,8 @@ const ERROR: i32 = 2;
 /// Maximum characters of an error message.
 const MAX_ERROR_CHARS: usize = 1000;
 
-/// The subset of `opentelemetry.proto.trace.v1.Span` used here. The `opentelemetry-proto` crate provides it only
-/// together with the whole SDK.
+/// The subset of `opentelemetry.proto.trace.v1.Span` used here. The generated type would write every unset field
+/// to JSON.
 #[derive(Clone, PartialEq, prost::Message, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TraceSpan {
