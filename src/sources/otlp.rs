@@ -57,11 +57,12 @@ pub const KIND: SourceKind = SourceKind {
 /// last five seconds; `OTEL_BSP_SCHEDULE_DELAY=500` shortens that time. The TypeScript SDK 2 needs the server option
 /// `openTelemetry: true`.
 ///
-/// Events need no `parse`. `deployment` is the resource's `service.name`, `container` its `container.id`, and its
-/// other attributes are labels, such as `labels.host.name`. `logger` is the scope. Attributes, `trace_id` and `span_id`
-/// are the record's own fields. A span has `event.kind: span`, its name as the message, its end as the time, and the
-/// fields `parent_span_id`, `duration_ms`, `span.kind`, `span.remote_parent`, `span.status`, `span.status_message` and
-/// `span.events`; links are dropped. Log records from the sink `otlp` keep their ids and counts.
+/// Events need no `parse`; a pipeline with other sources puts it in their own `stages:`. `deployment` is the resource's
+/// `service.name`, `container` its `container.id`, and its other attributes are labels, such as `labels.host.name`.
+/// `logger` is the scope. Attributes, `trace_id` and `span_id` are the record's own fields. A span has `event.kind:
+/// span`, its name as the message, its end as the time, and the fields `parent_span_id`, `duration_ms`, `span.kind`,
+/// `span.remote_parent`, `span.status`, `span.status_message` and `span.events`; links are dropped. Log records from
+/// the sink `otlp` keep their ids and counts.
 ///
 /// `extract: tools` counts each `tools/call` span that is neither a client's nor inside another one of its service.
 /// Log records with a span id count nothing. A repeated request has the same event ids and counts nothing either,
