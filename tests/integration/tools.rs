@@ -866,3 +866,54 @@ fn go_sdk_middleware_counts_error_results() {
     let text = [call("pack", false), call("ship", true), call("pack", false)].concat();
     assert_eq!(counted(&*extract_with(""), text.as_bytes()).0, [3, 1, 3]);
 }
+
+/// Returns a Python log line for each message, `step` seconds apart.
+fn python_log<'a>(step: usize, messages: impl IntoIterator<Item = &'a str>) -> String {
+    let line = |(at, message): (usize, &str)| {
+        let (minute, second) = (at * step / 60, at * step % 60);
+        format!("2026-03-02 10:{minute:02}:{second:02},250 - shop - INFO - {message}\n")
+    };
+    messages.into_iter().enumerate().map(line).collect()
+}
+
+#[test]
+fn quoted_data_is_no_call() {
+    let messages = [
+        "Executing SELECT query: select count() from jobs where tool='search' and status='failed'",
+        "executing select * from jobs where (tool='search' or tool='drill')",
+        "executing UPDATE jobs SET status='failed', tool='drill'",
+        "Running select 1 from logs where line like '%tool_call: ship%'",
+        r#"SQL: insert into t values ('{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"ship"}}')"#,
+        r#"Executing search with filters {"tool": "drill", "limit": 5}"#,
+        "Executing search for {'tool': 'drill', 'status': 'failed'}",
+        "Request received params={\"tool\":\"drill\"}",
+        "Executing search, filter: { tool: 'drill' }",
+        r#"Query result: {"tool":"drill","status":"failed","duration_ms":3}"#,
+        "Request from 10.0.0.1, User-Agent: probe/1.0 (tool=scan; status=failed)",
+        "Request from 10.0.0.1, User-Agent: tool_call: scan",
+        "GET /search?q=tool_call:ship,tool=drill 200",
+        "File content: 09:00:00 INFO Tool 'ship' completed in 12.00ms",
+        "Read \"INFO: Error calling tool 'ship'\" from app.log",
+        "Matched line: tool ship failed after 3ms",
+        "File contents:\n    tool_call: ship\n    tool: \"drill\"",
+    ]
+    .map(|message| python_log(5, [message; 4]));
+    assert_totals(&messages.each_ref().map(|log| ("", log.as_str())));
+    let lines = [
+        r#"10.0.0.1 - - [02/Mar/2026:10:00:00 +0000] "GET / HTTP/1.1" 200 5 "-" "probe tool=scan status=failed tool_error: a x""#,
+        r#"{"status":200,"user_agent":"tool_call: scan"}"#,
+        r#"info: Executing search with filters {"tool":"drill"}"#,
+        r#"{"jsonrpc":"2.0","id":2,"result":{"contents":[{"text":"INFO Tool 'ship' completed in 12.00ms"}]}}"#,
+        r#"sent {"result":{"contents":[{"text":"{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"tools/call\"}"}]},"jsonrpc":"2.0","id":2}"#,
+        r#"sent {"jsonrpc":"2.0","id":2,"result":{"content":[{"text":"a\ntool_error: ship x"}]}}"#,
+    ];
+    assert_totals(&lines.map(|line| ("", line)));
+    assert_totals(&[
+        ("grep 1/0/0", "Handler called: call_tool grep with {'message': 'tool_error: ship x'}"),
+        (
+            "sql 1/0/1",
+            "tool call finished tool=sql query=select 1 from t where status='failed' duration_ms=3",
+        ),
+        ("query 1/0/1", "Tool result: tool=query args={\"status\":\"failed\"} duration_ms=3"),
+    ]);
+}

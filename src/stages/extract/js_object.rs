@@ -50,6 +50,19 @@ pub fn members<'a>(text: &'a [u8], mut f: impl FnMut(&'a [u8], &'a [u8])) -> usi
     text.len()
 }
 
+/// Returns the length of the group that starts `text`, if it is closed.
+pub fn group_length(text: &[u8]) -> Option<usize> {
+    let mut depth = 0usize;
+    delimiters(text).find_map(|(at, b)| {
+        match b {
+            b'{' | b'[' | b'(' => depth += 1,
+            b',' => {}
+            _ => depth = depth.saturating_sub(1),
+        }
+        (depth == 0).then_some(at + 1)
+    })
+}
+
 /// Returns the value text of a member; empty if it is missing.
 pub fn member<'a>(object: &'a [u8], name: &[u8]) -> &'a [u8] {
     let mut found: &[u8] = b"";

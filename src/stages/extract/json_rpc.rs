@@ -11,6 +11,7 @@ use crate::event::{Cell, Value, escape};
 
 use super::js_object;
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, hash, wording};
+use super::quotation::is_foreign;
 use super::record::RecordView;
 
 /// Maximum number of opening braces tried as the start of a message. Real log lines have fewer.
@@ -25,6 +26,21 @@ const MAX_WRAPPERS: usize = 2;
 /// The word that every message contains.
 pub const MARKER: &[u8] = b"jsonrpc";
 
+/// Reads a record that consists of one message, as on the output of a stdio server. Returns whether it is one.
+pub fn whole_message(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
+    let mut message = RpcMessage::default();
+    let is_object = record.text.first() == Some(&b'{');
+    if !is_object
+        || json::members(record.text, |member| message.add_member(record.text, member))
+            != Some(record.text.trim_ascii_end().len())
+        || !message.is_rpc
+    {
+        return false;
+    }
+    message.add(view_of(b""), found);
+    true
+}
+
 /// Finds the messages in a record.
 pub fn messages(record: &RecordView<'_>, found: &mut Observations<'_>) {
     if contains(record.text) {
@@ -34,6 +50,9 @@ pub fn messages(record: &RecordView<'_>, found: &mut Observations<'_>) {
     let mut any = false;
     for pair in record.batch.record_fields(record.row) {
         match pair.value {
+            Cell::Text(span) if is_foreign(record.batch.text.stored(pair.key)) => {
+                any |= contains(record.batch.text.stored(span));
+            }
             Cell::Text(span) => {
                 let stored = record.batch.text.stored(span);
                 if contains(stored) {
@@ -65,14 +84,20 @@ fn contains(text: &[u8]) -> bool {
 /// Finds messages in unescaped text, including those with one more level of escaping.
 fn scan(text: &[u8], found: &mut Observations<'_>) {
     let Some(word) = memmem::find(text, MARKER) else { return };
+    if is_foreign(&text[..memchr::memchr(b'{', &text[..word]).unwrap_or(word)]) {
+        return;
+    }
+    // A message in JSON may quote others in any notation, before its own `jsonrpc`.
+    if memmem::find(text, b"\"jsonrpc\"").is_some() {
+        return messages_in(text, found);
+    }
     if text[word + MARKER.len()..].starts_with(b"='") && parse_python_repr(text, found) {
         return;
     }
     if text[word + MARKER.len()..].starts_with(b": '")
         && let Some(at) = js_object::start(text)
     {
-        let view = wording(CallFormat::Rpc, &text[..at]) << 2 | direction(&text[..at]);
-        return parse_js_object(&text[at..], view, MAX_WRAPPERS, found);
+        return parse_js_object(&text[at..], view_of(&text[..at]), MAX_WRAPPERS, found);
     }
     // A field that is still quoted: `data="{\"jsonrpc\":…"`.
     if text[..word].ends_with(b"\\\"") || text[..word].ends_with(b"\\u0022") {
@@ -89,7 +114,7 @@ fn scan(text: &[u8], found: &mut Observations<'_>) {
 
 fn messages_in(text: &[u8], found: &mut Observations<'_>) {
     let head = &text[..memchr::memchr2(b'{', b'[', text).unwrap_or(0)];
-    let view = wording(CallFormat::Rpc, head) << 2 | direction(head);
+    let view = view_of(head);
     let (mut from, mut attempts, mut count) = (0, 0, 0);
     while let Some(at) = memchr::memchr(b'{', &text[from..]).map(|at| from + at) {
         let Some(word) = memmem::find(&text[at..], MARKER) else { return };
@@ -115,6 +140,11 @@ fn messages_in(text: &[u8], found: &mut Observations<'_>) {
             from = at + 1;
         }
     }
+}
+
+/// Returns the wording of a message with this prefix. Its two lowest bits are the direction.
+fn view_of(head: &[u8]) -> u32 {
+    wording(CallFormat::Rpc, head) << 2 | direction(head)
 }
 
 /// Infers a message's direction from its prefix: 1 inbound, 2 outbound, 0 unknown. It matters because servers also send
@@ -155,7 +185,7 @@ fn parse_python_repr(text: &[u8], found: &mut Observations<'_>) -> bool {
     let Some(id) = id else { return false };
     let mut seen = Observation::new(CallFormat::Rpc, CallPhase::End);
     let head = &text[..memmem::find(text, b"JSONRPC").unwrap_or(0)];
-    (seen.id, seen.wording) = (id, wording(CallFormat::Rpc, head) << 2 | direction(head));
+    (seen.id, seen.wording) = (id, view_of(head));
     if has("JSONRPCRequest(").is_some() {
         if has("method='tools/call'").is_none() {
             return true;

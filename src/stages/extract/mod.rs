@@ -20,6 +20,7 @@ mod own_export;
 pub mod phrases;
 pub mod prefilter;
 mod programs;
+mod quotation;
 pub mod record;
 mod relayed;
 pub mod repetition;
@@ -420,6 +421,10 @@ fn leave_coverage_to_observer(batch: &mut Batch) {
 /// Runs the built-in recognisers of the given families until one accepts the record.
 fn recognise_families(record: &RecordView<'_>, families: FormatFamilies, found: &mut Observations<'_>) {
     let (text, before) = (record.text, found.seen.len());
+    // Everything inside a message is the client's or the tool's data.
+    if families.intersects(FormatFamilies::RPC) && json_rpc::whole_message(record, found) {
+        return;
+    }
     if families.intersects(FormatFamilies::DOCUMENT) {
         phrases::document(text, found);
         if found.seen.len() > before {

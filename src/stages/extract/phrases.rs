@@ -1,7 +1,7 @@
 //! Recognises the plain-text lines about tool calls that frameworks, gateways and server authors log.
 //!
-//! * Phrases are case-sensitive and must start the message or follow a log header. They are ignored inside a sentence
-//!   or a stack trace.
+//! * Phrases are case-sensitive and must start the message or follow a log header. They are ignored inside a sentence,
+//!   a stack trace or [quoted data](super::quotation).
 //! * Each function recognises one family of formats and adds nothing if there is no match.
 
 use std::sync::OnceLock;
@@ -14,6 +14,7 @@ use super::duration::{self, DurationUnit};
 use super::observation::{
     CallFormat, CallPhase, ErrorClass, ErrorReporter, Observation, Observations, take_name,
 };
+use super::quotation::{Quotations, is_quoted};
 use super::record::first_line;
 
 /// A literal with a lazily built searcher.
@@ -73,7 +74,7 @@ pub(super) fn after_phrase<'a>(text: &'a [u8], phrase: &Phrase) -> Option<&'a [u
     };
     // `ToolError: Error calling tool 'x'` quotes an error.
     let quotes = memmem::find(header, b"Error").is_some() || memmem::find(header, b"Exception").is_some();
-    (fits && !quotes && header.len() <= 200).then(|| &text[at + phrase.text.len()..])
+    (fits && !quotes && header.len() <= 200 && !is_quoted(text, at)).then(|| &text[at + phrase.text.len()..])
 }
 
 /// Whether a word is a level in capitals.
@@ -95,7 +96,7 @@ fn quoted(text: &[u8]) -> Option<(&[u8], &[u8])> {
 /// Recognises `tool_call: NAME …`, `tool_error: NAME text` and `tool_duration: NAME 0.123s` anywhere in the first line.
 /// In later lines they must be at the start, because stack traces quote the code that logs them.
 pub fn document(text: &[u8], found: &mut Observations<'_>) {
-    let mut from = 0;
+    let (mut from, mut quoted) = (0, None);
     while let Some(at) = memmem::find(&text[from..], b"tool_").map(|at| from + at) {
         from = at + 5;
         let own_word =
@@ -114,7 +115,9 @@ pub fn document(text: &[u8], found: &mut Observations<'_>) {
         } else {
             continue;
         };
-        if document_line(phase, rest, found) {
+        let is_data =
+            at > 0 && quoted.get_or_insert_with(|| Quotations::find_until(text, usize::MAX)).contains(at);
+        if !is_data && document_line(phase, rest, found) {
             return;
         }
     }

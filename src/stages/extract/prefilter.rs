@@ -263,7 +263,7 @@ impl LiteralHits<'_> {
 }
 
 /// Whether one span is contained in another.
-fn is_within(part: Span, whole: Span) -> bool {
+pub(super) fn is_within(part: Span, whole: Span) -> bool {
     part.is_side() == whole.is_side()
         && part.start() >= whole.start()
         && part.start() + part.len() <= whole.start() + whole.len()

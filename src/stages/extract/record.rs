@@ -1,10 +1,12 @@
 //! The recognisers' view of a record: its message and its fields in any encoding.
 
 use crate::event::json::{self, JsonType};
-use crate::event::{Batch, Cell, Row, Value, escape};
+use crate::event::{Batch, Cell, Row, RowFlags, Value, escape};
 use crate::lexer::key_value::{FieldValue, closing_quote, key_start, unquoted_value};
 
 use super::js_object;
+use super::prefilter::is_within;
+use super::quotation::Quotations;
 
 /// Maximum object nesting depth searched for fields.
 const MAX_DEPTH: usize = 4;
@@ -55,29 +57,45 @@ impl<'a> RecordView<'a> {
         self.batch.text.stored(self.row.raw)
     }
 
-    /// Calls `f` with every field: the parsed ones, those of a JSON document in the message, `key=value` in its first line.
+    /// Calls `f` with every field: the parsed ones, those of a JSON document in the message, `key=value` in its first
+    /// line. Fields inside [quoted data](super::quotation) are left out.
     pub fn for_each_field(&self, f: &mut dyn FnMut(&[u8], Value<'a>)) {
+        let text = self.text;
+        let is_document = text.first() == Some(&b'{');
+        let quoted =
+            if is_document { Quotations::default() } else { Quotations::find_until(text, usize::MAX) };
+        // `parse` takes a trailing object for the logger's fields, even after `Searching with filters`.
+        let is_object_data = quoted.contains(text.len())
+            && !self.row.flags.has(RowFlags::JSON)
+            && self.raw().ends_with(b"}")
+            && !mentions_tool(text);
         let mut key = Vec::new();
         for pair in self.batch.record_fields(self.row) {
+            // Fields from the message are read again below, where their position is known.
+            if is_object_data || !quoted.is_empty() && is_within(pair.key, self.row.message) {
+                continue;
+            }
             let name = self.batch.text.plain(pair.key, &mut key);
             match pair.value {
                 Cell::Json(span) => nested(name, self.batch.text.stored(span), MAX_DEPTH, f),
                 cell => f(name, self.batch.cell_value(cell)),
             }
         }
-        if let Some((at, end)) = trailing_object(self.text) {
-            object(b"", &self.text[at..end], MAX_DEPTH, f);
-            pairs(&self.text[..at], f);
-        } else if let Some(at) = python_dict(self.text) {
-            dict(&self.text[at..], f);
-            pairs(&self.text[..at], f);
-        } else if let Some(at) = js_object::start(self.text) {
-            js_object::members(&self.text[at..], |key, value| f(key, js_object::value(value)));
-            return pairs(&self.text[..at], f);
-        } else {
-            pairs(self.text, f);
+        let (mut head, mut has_indented) = (text, !quoted.contains(first_line(text).len() + 1));
+        if let Some((at, end)) = trailing_object(text).filter(|(at, _)| !quoted.contains(*at)) {
+            object(b"", &text[at..end], MAX_DEPTH, f);
+            head = &text[..at];
+        } else if let Some(at) = python_dict(text).filter(|at| !quoted.contains(*at)) {
+            dict(&text[at..], f);
+            head = &text[..at];
+        } else if let Some(at) = js_object::start(text).filter(|at| !quoted.contains(*at)) {
+            js_object::members(&text[at..], |key, value| f(key, js_object::value(value)));
+            (head, has_indented) = (&text[..at], false);
         }
-        indented_fields(self.text, f);
+        pairs_outside(head, &quoted, f);
+        if has_indented {
+            indented_fields(text, f);
+        }
     }
 
     /// Returns a parsed text field as stored; empty if it is missing.
@@ -109,6 +127,12 @@ impl<'a> RecordView<'a> {
 /// Returns the text before the first newline.
 pub fn first_line(text: &[u8]) -> &[u8] {
     &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())]
+}
+
+/// Whether the start of a message speaks of a tool or a call.
+pub fn mentions_tool(text: &[u8]) -> bool {
+    let head = text[..text.len().min(80)].to_ascii_lowercase();
+    [b"tool", b"call"].iter().any(|word| memchr::memmem::find(&head, *word).is_some())
 }
 
 /// Returns the range of a JSON object that ends the message.
@@ -245,13 +269,17 @@ fn indented_fields<'a>(text: &'a [u8], f: &mut dyn FnMut(&[u8], Value<'a>)) {
 
 /// Calls `f` for every `key=value` of the first line; values may be quoted, or JSON objects.
 pub fn pairs<'a>(text: &'a [u8], f: &mut dyn FnMut(&[u8], Value<'a>)) {
-    let line = &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())];
+    pairs_outside(text, &Quotations::default(), f);
+}
+
+fn pairs_outside<'a>(text: &'a [u8], quoted: &Quotations, f: &mut dyn FnMut(&[u8], Value<'a>)) {
+    let line = first_line(text);
     let mut from = 0;
     while let Some(equals) = memchr::memchr(b'=', &line[from..]).map(|at| from + at) {
         let start = key_start(line, from, equals);
         from = equals + 1;
         let clean = start == 0 || matches!(line[start - 1], b' ' | b'\t' | b'{' | b'[' | b'(' | b',' | b'|');
-        if start == equals || !clean {
+        if start == equals || !clean || quoted.contains(start) {
             continue;
         }
         let rest = &line[from..];

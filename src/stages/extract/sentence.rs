@@ -10,6 +10,7 @@ use super::observation::{
     CallFormat, CallPhase, ErrorClass, NameEvidence, Observation, Observations, is_name, wording,
 };
 use super::phrases::is_level;
+use super::quotation::is_quoted;
 use super::record::{RecordView, first_line};
 use super::structured::{NON_CALL_WORDS, SentenceFields};
 use super::{duration, js_object};
@@ -308,12 +309,19 @@ impl<'a> Sentence<'a> {
 pub fn recognise(record: &RecordView<'_>, found: &mut Observations<'_>) {
     let line = first_line(&record.text[..record.text.len().min(MAX_LENGTH)]);
     let words = split(line);
-    if Sentence::read_labelled(&words).is_some_and(|sentence| sentence.add(record, found)) {
+    // A name in quotes may start a sentence, so the position after a possible closing quote decides.
+    let is_own = |word: &Word<'_>| !is_quoted(line, word.end + 1) || !is_quoted(line, word.end - 1);
+    if Sentence::read_labelled(&words)
+        .is_some_and(|sentence| is_own(&words[0]) && sentence.add(record, found))
+    {
         return;
     }
     for (at, word) in words.iter().enumerate() {
         let may_start = at == 0 || word.follows_separator() || is_level(words[at - 1].text);
-        if may_start && Sentence::read(&words[at..]).is_some_and(|sentence| sentence.add(record, found)) {
+        if may_start
+            && Sentence::read(&words[at..])
+                .is_some_and(|sentence| is_own(word) && sentence.add(record, found))
+        {
             return;
         }
         // The rest is a quoted error, or the text of a result.

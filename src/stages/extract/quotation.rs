@@ -1,0 +1,212 @@
+//! Finds the parts of a message that are data and not the server's own words: a query, a file, arguments, a header.
+//!
+//! * Data is a string in quotes, the query string of a URL, an SQL condition, or the value after a label such as
+//!   `arguments:`.
+//! * Only the first line is read. Data that is still open at its end extends to the end of the record.
+
+use std::ops::Range;
+
+use crate::lexer::key_value::closing_quote;
+
+use super::js_object;
+use super::record::first_line;
+
+/// Labels of data that never holds the server's own traffic.
+const FOREIGN: &[&str] =
+    &["query", "sql", "statement", "user-agent", "user_agent", "useragent", "ua", "referer"];
+
+/// Labels of other data.
+#[rustfmt::skip]
+const DATA: &[&str] = &[
+    "args", "arguments", "params", "parameters", "input", "filter", "filters", "criteria", "content", "contents",
+    "text", "line", "row", "rows", "prompt", "headers", "command", "pattern", "config",
+];
+
+/// Labels of an answer. They may also head the server's own record of a call: `Tool result: tool=ship ok=true`.
+const ANSWERS: &[&str] = &["result", "results", "response", "output", "returned", "returning"];
+
+/// Words whose object is data: `called with {…}`.
+const PREPOSITIONS: &[&str] = &["with", "for", "by", "from", "matching"];
+
+/// Words that precede `column=value` in SQL.
+const CONNECTIVES: &[&str] = &["where", "and", "or", "not", "set", "having", "when"];
+
+/// The text before the quoted message of a record that `parse` has not read.
+const MESSAGE_KEYS: [&[u8]; 5] = [b"\"msg\":", b"\"message\":", b"\"log\":", b"msg=", b"message="];
+
+fn is_one_of(word: &[u8], list: &[&str]) -> bool {
+    list.iter().any(|known| word.eq_ignore_ascii_case(known.as_bytes()))
+}
+
+/// Whether a field of this name holds data, whose members say nothing about the call.
+pub fn is_data_key(key: &[u8]) -> bool {
+    is_one_of(key, FOREIGN) || is_one_of(key, DATA) || is_one_of(key, ANSWERS)
+}
+
+/// Whether a key or the text before a JSON-RPC message marks the message as part of a query or a header.
+pub fn is_foreign(head: &[u8]) -> bool {
+    let mut labels = head.split(|b| *b == b' ').filter_map(|word| word.strip_suffix(b":"));
+    is_one_of(head, FOREIGN) || labels.any(|label| is_one_of(label, FOREIGN))
+}
+
+/// Whether the byte at this offset of a message is data.
+pub fn is_quoted(text: &[u8], at: usize) -> bool {
+    at > 0 && Quotations::find_until(text, at).contains(at)
+}
+
+/// The ranges of data in a message, in order.
+#[derive(Debug, Default)]
+pub struct Quotations(Vec<Range<usize>>);
+
+impl Quotations {
+    /// Finds the data that starts at or before `last`.
+    pub fn find_until(text: &[u8], last: usize) -> Quotations {
+        let line = first_line(text).trim_ascii_end();
+        let (mut ranges, mut at) = (Vec::new(), 0);
+        while at < line.len() && at <= last {
+            let (before, rest) = line.split_at(at);
+            let (data, next) = match rest[0] {
+                b'"' if at == 0 || MESSAGE_KEYS.iter().any(|key| before.trim_ascii_end().ends_with(key)) => {
+                    (None, value_end(line, at))
+                }
+                b'"' | b'\'' | b'`' if opens_string(before) => (Some(at..value_end(line, at)), 0),
+                b'{' | b'[' if at > 0 && line[0] == b'{' => (Some(at..value_end(line, at)), 0),
+                b'?' if rest.get(1).is_some_and(u8::is_ascii_alphabetic) => {
+                    (Some(at..value_end(line, at)), 0)
+                }
+                b if b.is_ascii_alphanumeric() => {
+                    let end = at + word_length(rest);
+                    (data_after(line, at..end), end)
+                }
+                _ => (None, at + 1),
+            };
+            at = data.as_ref().map_or(next, |data| data.end);
+            ranges.extend(data);
+        }
+        Quotations(ranges)
+    }
+
+    /// Whether the byte at this offset is data.
+    pub fn contains(&self, at: usize) -> bool {
+        self.0.get(self.0.partition_point(|range| range.end <= at)).is_some_and(|range| range.start <= at)
+    }
+
+    /// Whether the message has no data.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// Whether a quote after this text starts a string. In `can't` it does not, in Python's `b'…'` it does.
+fn opens_string(before: &[u8]) -> bool {
+    !before.strip_suffix(b"b").unwrap_or(before).last().is_some_and(u8::is_ascii_alphanumeric)
+}
+
+fn word_length(text: &[u8]) -> usize {
+    text.iter().take_while(|b| b.is_ascii_alphanumeric() || b"_-.".contains(b)).count()
+}
+
+fn starts_with_pair(text: &[u8]) -> bool {
+    let length = word_length(text);
+    length > 0 && text.get(length) == Some(&b'=')
+}
+
+/// Returns the end of the string, group or word that starts at `at`.
+fn value_end(line: &[u8], at: usize) -> usize {
+    let end = match line.get(at) {
+        Some(&quote @ (b'"' | b'\'' | b'`')) => {
+            closing_quote(line, at + 1, line.len(), quote).map(|end| end + 1)
+        }
+        Some(b'{' | b'[' | b'(') => js_object::group_length(&line[at..]).map(|length| at + length),
+        _ => Some(memchr::memchr(b' ', &line[at..]).map_or(line.len(), |length| at + length)),
+    };
+    end.unwrap_or(usize::MAX)
+}
+
+/// Returns the data that a word introduces, if any.
+fn data_after(line: &[u8], word: Range<usize>) -> Option<Range<usize>> {
+    let (before, text, rest) = (&line[..word.start], &line[word.clone()], &line[word.end..]);
+    let separator = match rest {
+        [b':'] | [b':', b' ', ..] | [b'=' | b' ', ..] => rest[0],
+        [] if before.ends_with(b" with ") => b':',
+        _ => return None,
+    };
+    if !matches!(before.last(), None | Some(b' ' | b'\t' | b'(' | b',')) {
+        return None;
+    }
+    let value = rest.get(1..).unwrap_or_default().trim_ascii_start();
+    let start = line.len() - value.len();
+    if separator == b' ' && is_one_of(text, CONNECTIVES) {
+        return conditions(line, start);
+    }
+    let is_group = matches!(value.first(), Some(b'{' | b'['));
+    let is_label = if is_one_of(text, ANSWERS) && separator != b'=' {
+        let subject = before.trim_ascii_end().rsplit(|b| *b == b' ').next().unwrap_or_default();
+        !(starts_with_pair(value) || is_group && is_one_of(subject, &["tool", "call"]))
+    } else {
+        is_data_key(text) || is_group && is_one_of(text, PREPOSITIONS)
+    };
+    match (separator, value.first()) {
+        _ if !is_label => None,
+        (b':', None) => Some(start..usize::MAX),
+        (b':', Some(b'"' | b'\'' | b'`' | b'{')) => Some(start..value_end(line, start)),
+        (b':', _) => Some(start..line.len()),
+        (b'=', Some(_)) if start == word.end + 1 => Some(start..value_end(line, start)),
+        _ => is_group.then(|| start..value_end(line, start)),
+    }
+}
+
+/// Returns the range of `a=1, b='x'` at `start`, if there is such a list.
+fn conditions(line: &[u8], start: usize) -> Option<Range<usize>> {
+    let mut end = start;
+    loop {
+        let rest = line.get(end..).unwrap_or_default();
+        let gap = rest.iter().take_while(|b| b" ,(".contains(b)).count();
+        let continues = end == start || rest.first() == Some(&b',') || line.get(end - 1) == Some(&b',');
+        if !continues || !starts_with_pair(&rest[gap..]) {
+            return (end > start).then_some(start..end);
+        }
+        end = value_end(line, end + gap + word_length(&rest[gap..]) + 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_is_told_from_the_servers_words() {
+        for (text, expected) in [
+            ("can't reach it: X", false),
+            ("said \"a\" and X", false),
+            ("said \"a X", true),
+            ("chunk b'a X'", true),
+            ("GET /a?q=X", true),
+            ("why? X", false),
+            ("args: {'a': '}'} X", false),
+            ("args: {'a': '}', X}", true),
+            ("File content:\n  X", true),
+            ("query: a\nX", false),
+            ("[query] X", false),
+            ("update t set a='1', X=2", true),
+            ("where a=1 X=2", false),
+            ("Tool result: X=1", false),
+            ("Result: X", true),
+            (r#"{"msg":"X"}"#, false),
+            (r#"{"echo":{"msg":"X"}}"#, true),
+        ] {
+            assert_eq!(is_quoted(text.as_bytes(), text.find('X').unwrap()), expected, "{text}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn ranges_are_ordered_and_a_prefix_agrees(text in "(args|with|where|result|a|[ :=,?'\"{}()\\[\\]\\\\\n]){0,30}") {
+            let all = Quotations::find_until(text.as_bytes(), usize::MAX);
+            proptest::prop_assert!(all.0.windows(2).all(|pair| pair[0].end <= pair[1].start));
+            for at in 1..text.len() {
+                proptest::prop_assert_eq!(is_quoted(text.as_bytes(), at), all.contains(at));
+            }
+        }
+    }
+}
