@@ -917,3 +917,29 @@ fn quoted_data_is_no_call() {
         ("query 1/0/1", "Tool result: tool=query args={\"status\":\"failed\"} duration_ms=3"),
     ]);
 }
+
+#[test]
+fn equal_request_ids_of_different_sessions_are_different_calls() {
+    let record = |second: usize, at: usize, session: &str| {
+        let outcome = if at % 2 == 0 { "finished" } else { "failed" };
+        format!(
+            "{{\"time\":\"2026-01-05T10:00:0{second}Z\",\"msg\":\"tool call {outcome}\",\"tool\":\"add\",\"request_id\":1,{session}\"duration_ms\":{at}}}\n"
+        )
+    };
+    let at_once: String = (0..4).map(|at| record(0, at, &format!("\"mcp.session.id\":\"s{at}\","))).collect();
+    let in_turn: String = (0..4).map(|at| record(at, at, "")).collect();
+    let request = |head: &str, tool: &str| {
+        format!(
+            "{head} received {{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"tools/call\",\"params\":{{\"name\":\"{tool}\"}}}}\n"
+        )
+    };
+    let crossed = request("session a1", "add")
+        + &request("session b2", "ship")
+        + r#"session b2 sent {"jsonrpc":"2.0","id":1,"result":{"isError":true}}"#;
+    assert_totals(&[
+        ("add 4/2/4", &at_once),
+        ("add 4/2/4", &in_turn),
+        ("add 1/0/0, ship 1/1/0", &crossed),
+        ("add 2/0/0", &(request("[3fa9-c1]", "add") + &request("[b07e-dd]", "add"))),
+    ]);
+}

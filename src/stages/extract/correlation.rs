@@ -271,7 +271,7 @@ impl ContainerCalls {
             outcome.finished = call.close();
         }
         call.starts = bit;
-        call.id = seen.id;
+        (call.id, call.session) = (seen.id, seen.session);
         call.views.0 = seen.wording;
         self.open.push_back(call);
         self.evict_unfinished(record);
@@ -519,6 +519,9 @@ fn update_call(call: &mut ToolCall, seen: &Observation, name: u32, record: &Reco
     if call.name == NAMELESS && name != NAMELESS {
         call.name = name;
     }
+    if call.session == 0 {
+        call.session = seen.session;
+    }
     if seen.phase == CallPhase::End || call.ends == 0 {
         call.last = record.event_time();
         call.last_seq = record.key.seq;
@@ -541,7 +544,12 @@ fn is_repeated_end(call: &ToolCall, seen: &Observation, name: u32, record: &Reco
         return false;
     }
     if seen.id != 0 && call.id != 0 {
-        return seen.id == call.id;
+        // A call that began after the first one ended has reused its id.
+        let gap = elapsed(call.last, record.event_time());
+        let is_later = call.duration.is_some_and(|first| {
+            seen.duration.is_some_and(|took| took != first && gap > Some(took.saturating_add(SECOND / 10)))
+        });
+        return seen.id == call.id && !is_later;
     }
     // Starts are logged, so another call would still be open.
     if seen.format == CallFormat::Handler && call.starts != 0 {
@@ -578,7 +586,7 @@ impl ContainerCalls {
             }
         };
         for (at, call) in self.open.iter().enumerate() {
-            if !call.matches_name(name) {
+            if !call.matches_name(name) || call.starts & bit != 0 && !call.matches_session(seen.session) {
                 continue;
             }
             if call.starts & bit != 0 {
@@ -627,7 +635,9 @@ impl ContainerCalls {
                 continue;
             }
             let own = call.starts & bit != 0;
-            if own && seen.id != 0 && call.id != 0 && seen.id != call.id {
+            if own
+                && (seen.id != 0 && call.id != 0 && seen.id != call.id || !call.matches_session(seen.session))
+            {
                 continue;
             }
             if name == NAMELESS && !seen.inherits_name && call.name != NAMELESS {
@@ -712,7 +722,7 @@ impl ContainerCalls {
                 continue;
             }
             if call.ends & bit != 0 {
-                if is_repeated_end(call, seen, name, record) {
+                if call.matches_session(seen.session) && is_repeated_end(call, seen, name, record) {
                     return Some(CallSlot::Done(at));
                 }
                 continue;

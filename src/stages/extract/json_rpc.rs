@@ -144,7 +144,14 @@ fn messages_in(text: &[u8], found: &mut Observations<'_>) {
 
 /// Returns the wording of a message with this prefix. Its two lowest bits are the direction.
 fn view_of(head: &[u8]) -> u32 {
-    wording(CallFormat::Rpc, head) << 2 | direction(head)
+    // An id in the prefix must not make another session's request look like the same one in other words.
+    let words = head[..head.len().min(200)].split_inclusive(|b| !b.is_ascii_alphanumeric());
+    let parts = words.flat_map(|word| {
+        let length = word.iter().take_while(|b| b.is_ascii_alphanumeric()).count();
+        let is_id = word[..length].iter().all(u8::is_ascii_hexdigit) || word.iter().any(u8::is_ascii_digit);
+        &word[if is_id { length } else { 0 }..]
+    });
+    wording(CallFormat::Rpc, &parts.copied().collect::<Vec<u8>>()) << 2 | direction(head)
 }
 
 /// Infers a message's direction from its prefix: 1 inbound, 2 outbound, 0 unknown. It matters because servers also send

@@ -444,6 +444,8 @@ fn recognise_families(record: &RecordView<'_>, families: FormatFamilies, found: 
     if families.intersects(FormatFamilies::RPC) {
         json_rpc::messages(record, found);
         if found.seen.len() > before {
+            let session = record.session();
+            found.seen[before..].iter_mut().for_each(|seen| seen.session = session);
             return;
         }
     }

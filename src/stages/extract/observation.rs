@@ -326,6 +326,8 @@ pub struct Observation {
     pub evidence: NameEvidence,
     /// Hash of the request's id; 0 if there is none.
     pub id: u64,
+    /// Hash of the session's id; 0 if there is none. Request ids are unique only within a session.
+    pub session: u32,
     /// The error class, if the call failed.
     pub error: Option<ErrorClass>,
     /// Whether the record reports an outcome, so that no error means success.
@@ -357,6 +359,7 @@ impl Observation {
             name: None,
             evidence: NameEvidence::Format,
             id: 0,
+            session: 0,
             error: None,
             has_outcome: false,
             duration: None,

@@ -5,6 +5,7 @@ use crate::event::{Batch, Cell, Row, RowFlags, Value, escape};
 use crate::lexer::key_value::{FieldValue, closing_quote, key_start, unquoted_value};
 
 use super::js_object;
+use super::observation::hash;
 use super::prefilter::is_within;
 use super::quotation::Quotations;
 
@@ -98,6 +99,25 @@ impl<'a> RecordView<'a> {
         }
     }
 
+    /// Returns a hash of the session that a parsed field or the text before any object names; 0 if there is none.
+    pub fn session(&self) -> u32 {
+        let field = self.batch.record_fields(self.row).iter().find_map(|pair| match pair.value {
+            Cell::Text(id) | Cell::Json(id) if is_session_key(self.batch.text.stored(pair.key)) => {
+                Some(self.batch.text.stored(id))
+            }
+            _ => None,
+        });
+        let in_text = || {
+            let head = first_line(self.text).split(|b| *b == b'{').next()?;
+            let mut words = head.split(|b| b" []():=,'\"".contains(b)).filter(|word| !word.is_empty());
+            words.find(|word| is_session_key(word))?;
+            words
+                .find(|word| !word.eq_ignore_ascii_case(b"id"))
+                .filter(|id| id.iter().any(u8::is_ascii_digit))
+        };
+        field.or_else(in_text).filter(|id| !id.is_empty()).map_or(0, |id| hash(id) as u32)
+    }
+
     /// Returns a parsed text field as stored; empty if it is missing.
     pub fn word(&self, name: &[u8]) -> &'a [u8] {
         match self.batch.own_value(self.row, name) {
@@ -122,6 +142,14 @@ impl<'a> RecordView<'a> {
         });
         found
     }
+}
+
+fn is_session_key(key: &[u8]) -> bool {
+    let ends_with = |end: &str| {
+        key.len() >= end.len() && key[key.len() - end.len()..].eq_ignore_ascii_case(end.as_bytes())
+    };
+    key == b"sid"
+        || ["session", "session_id", "sessionid", "session.id", "session-id"].into_iter().any(ends_with)
 }
 
 /// Returns the text before the first newline.

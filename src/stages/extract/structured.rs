@@ -424,7 +424,7 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
         return;
     }
     let mut seen = Observation::new(CallFormat::Record, CallPhase::Start);
-    seen.id = facts.id;
+    (seen.id, seen.session) = (facts.id, record.session());
     seen.wording = wording(CallFormat::Record, record.text);
     let is_vague = phase.is_none() && facts.outcome.is_none() && !level_failed;
     let lower = record.text[..record.text.len().min(80)].to_ascii_lowercase();

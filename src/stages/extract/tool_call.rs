@@ -116,6 +116,9 @@ pub struct ToolCall {
     pub name: u32,
     /// Hash of the request's id, or 0.
     pub id: u64,
+    /// Hash of the session's id, or 0.
+    #[serde(default)]
+    pub session: u32,
     /// Hash of the enclosing span's id, or 0.
     pub parent: u64,
     /// Formats that have reported its start.
@@ -161,6 +164,7 @@ impl ToolCall {
             last_seq: place.key.seq,
             name,
             id: 0,
+            session: 0,
             parent: 0,
             starts: 0,
             ends: 0,
@@ -213,6 +217,11 @@ impl ToolCall {
     /// Whether the names are equal or either is unknown.
     pub fn matches_name(&self, name: u32) -> bool {
         self.name == name || self.name == NAMELESS || name == NAMELESS
+    }
+
+    /// Whether the sessions are equal or either is unknown.
+    pub fn matches_session(&self, session: u32) -> bool {
+        self.session == session || self.session == 0 || session == 0
     }
 
     /// Whether `record` is close to the call's last record: in time or, without times, in sequence.
