@@ -943,3 +943,78 @@ fn equal_request_ids_of_different_sessions_are_different_calls() {
         ("add 2/0/0", &(request("[3fa9-c1]", "add") + &request("[b07e-dd]", "add"))),
     ]);
 }
+
+#[test]
+fn names_are_found_in_nested_objects_and_under_dotted_keys() {
+    let named = [
+        r#"{"msg":"done","mcp.request.tool_name":"ship","mcp.request.duration_ms":3,"mcp.request.status":"failed"}"#,
+        r#"{"msg":"done","com.acme.mcp.tool.name":"ship","duration_ms":3,"outcome":"tool_error"}"#,
+        r#"{"msg":"done","attributes.gen_ai.tool.name":"ship","duration_ms":3,"status":"ValidationError"}"#,
+        r#"{"msg":"done","toolCall":{"name":"ship","durationMs":3,"result":{"isError":true}}}"#,
+        r#"{"msg":"done","request":{"tool":"ship"},"duration_ms":3,"result":"invalid_params"}"#,
+        r#"{"msg":"tool call finished","info":{"tool":"ship","duration_ms":3,"success":false}}"#,
+        r#"{"msg":"done","method":"tools/call","params":{"name":"ship"},"duration_ms":3,"outcome":"error"}"#,
+        r#"{"action":{"operation":"tools/call","name":"ship"},"outcome":{"status":"failure","durationMs":3}}"#,
+        "level=info msg=done app.mcp.tool=ship duration_ms=3 outcome=execution_failed",
+    ];
+    assert_totals(&named.map(|line| ("ship 1/1/1", line)));
+    assert_totals(&[
+        (
+            "",
+            r#"{"msg":"order saved","order":{"tool":{"name":"drill"},"tool_name":"drill"},"duration_ms":3}"#,
+        ),
+        (
+            "",
+            r#"{"msg":"tool call started","request":{"arguments":{"tool":"drill"}},"args.tool_name":"drill"}"#,
+        ),
+        (
+            "ship 1/0/1",
+            r#"{"tool":"ship","duration_ms":3,"outcome":"no_error","result":{"status":"failed"}}"#,
+        ),
+    ]);
+}
+
+#[test]
+fn capitalised_names_are_tools_but_reasons_are_not() {
+    let log = |name: &str| {
+        format!("Tool executed: {name} (3ms)\n").repeat(3) + &format!("Tool execution failed: {name} (4ms)")
+    };
+    assert_totals(&[
+        ("ListIndexTool 4/1/4", &log("ListIndexTool")),
+        ("Search 4/1/4", &log("Search")),
+        ("GetIssue 3/0/0", &"Calling tool GetIssue\n".repeat(3)),
+    ]);
+    let others = [
+        "Tool call failed: Timeout after 30s",
+        "Tool call failed: TypeError (3ms)",
+        "Tool error: OpenSearch is unreachable",
+        "GitHub tool call failed",
+        "Tool Discovery completed in 3ms",
+    ]
+    .map(|line| format!("{line}\n").repeat(4));
+    assert_totals(&others.each_ref().map(|log| ("", log.as_str())));
+}
+
+#[test]
+fn logs_of_clients_are_recognised() {
+    assert_totals(&[
+        (
+            "ship 0/1/0",
+            "2026-03-02 10:00:01 error: [MCP][User: 7][shop][ship] Tool call failed This operation was aborted",
+        ),
+        ("", "2026-03-02 10:00:01 error: [MCP][User: 7][shop] Tool call failed This operation was aborted"),
+        (
+            "? 1/0/0",
+            r#"2026-03-02T10:00:00.000Z [shop] [info] Message from client: method="tools/call" id=0 params { metadata: undefined }"#,
+        ),
+    ]);
+}
+
+#[test]
+fn request_printed_with_and_without_its_id_counts_once() {
+    let printed = "handling { method: 'tools/call', params: { name: 'ship' } }\n";
+    let sent =
+        "received {\"jsonrpc\":\"2.0\",\"id\":4,\"method\":\"tools/call\",\"params\":{\"name\":\"ship\"}}\n";
+    let end = "done { content: [], isError: true }\nsent {\"jsonrpc\":\"2.0\",\"id\":4,\"result\":{\"isError\":true}}\n";
+    assert_totals(&[("ship 2/2/0", &[printed, sent, end, sent, printed, end].concat())]);
+}

@@ -17,7 +17,7 @@ use rustc_hash::FxHashMap;
 
 use crate::event::{NO_TIME, Nanos, SECOND, SharedOrigin};
 
-use super::json_rpc::{directions_match, is_outbound};
+use super::json_rpc::{NO_ID, directions_match, is_outbound};
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation};
 use super::repetition::{Candidate, SentenceHistory};
 use super::tool_call::{CallOutcome, MAX_LINE_GAP, NAME_TIMEOUT, NAMELESS, RecordRef, ToolCall, elapsed};
@@ -249,7 +249,7 @@ impl ContainerCalls {
             call.counted |= outcome.call;
             update_call(call, seen, name, record);
             call.starts |= bit;
-            if call.id == 0 {
+            if call.id == 0 || call.id == NO_ID && seen.format == CallFormat::Rpc {
                 call.id = seen.id;
             }
             if claims {
@@ -591,7 +591,10 @@ impl ContainerCalls {
             }
             if call.starts & bit != 0 {
                 // The same request, logged twice with different wording.
-                if seen.id != 0 && call.id == seen.id && call.views.0 != seen.wording {
+                let lacks_id = seen.format == CallFormat::Rpc && (call.id == NO_ID) != (seen.id == NO_ID);
+                let is_same =
+                    seen.id != 0 && call.id == seen.id || lacks_id && call.is_near(record, MAX_LINE_GAP);
+                if is_same && call.views.0 != seen.wording {
                     return Some(CallSlot::Open(at));
                 }
                 // A handler may announce a call in several sentences.
@@ -673,7 +676,7 @@ impl ContainerCalls {
             }
             // Prefer the oldest call. For an end without name or id prefer the newest, because short calls overtake
             // long ones.
-            let order = if own && name == NAMELESS && seen.id == 0 { at as i64 } else { -(at as i64) };
+            let order = if own && name == NAMELESS && seen.id <= NO_ID { at as i64 } else { -(at as i64) };
             let score = (class, off.map_or(order, |off| -off));
             if best.is_none_or(|(s, _)| score > s || (score == s && order > 0)) {
                 best = Some((score, at));

@@ -26,6 +26,47 @@ const MAX_WRAPPERS: usize = 2;
 /// The word that every message contains.
 pub const MARKER: &[u8] = b"jsonrpc";
 
+/// The id of a message that is printed without one.
+pub const NO_ID: u64 = 1;
+
+/// Reads a request as a handler in Node prints it: `callTool { method: 'tools/call', params: { name: 'ship' } }`.
+pub fn request_without_id(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
+    let Some((head, object)) = js_object::start(record.text).map(|at| record.text.split_at(at)) else {
+        return false;
+    };
+    let name = js_object::string(js_object::member(js_object::member(object, b"params"), b"name"));
+    let Some(name) = name.filter(|_| js_object::member(object, b"method") == b"'tools/call'") else {
+        return false;
+    };
+    found.add(
+        Observation {
+            id: NO_ID,
+            wording: view_of(head),
+            ..Observation::new(CallFormat::Rpc, CallPhase::Start)
+        },
+        name,
+    );
+    true
+}
+
+/// Reads the result of such a request: `callResult { content: [ … ], isError: true }`.
+pub fn result_without_id(record: &RecordView<'_>, found: &mut Observations<'_>) {
+    let Some((head, object)) = js_object::start(record.text).map(|at| record.text.split_at(at)) else {
+        return;
+    };
+    let content = js_object::member(object, b"content");
+    if content.starts_with(b"[") {
+        let failed =
+            (js_object::member(object, b"isError") == b"true").then(|| ErrorClass::from_text(content));
+        let seen = Observation {
+            id: NO_ID,
+            wording: view_of(head),
+            ..Observation::new(CallFormat::Rpc, CallPhase::End)
+        };
+        found.add(seen.with_outcome(failed), b"");
+    }
+}
+
 /// Reads a record that consists of one message, as on the output of a stdio server. Returns whether it is one.
 pub fn whole_message(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let mut message = RpcMessage::default();

@@ -14,6 +14,7 @@ pub mod custom_rule;
 pub mod duration;
 mod js_object;
 pub mod json_rpc;
+mod nested_fields;
 pub mod observation;
 pub mod otel;
 mod own_export;
@@ -449,6 +450,9 @@ fn recognise_families(record: &RecordView<'_>, families: FormatFamilies, found: 
             return;
         }
     }
+    if families.intersects(FormatFamilies::METHOD) && json_rpc::request_without_id(record, found) {
+        return;
+    }
     if families.intersects(FormatFamilies::METHOD.union(FormatFamilies::FIELD))
         && structured::mcp_go(record, found)
     {
@@ -475,6 +479,9 @@ fn recognise_families(record: &RecordView<'_>, families: FormatFamilies, found: 
     }
     if families.intersects(FormatFamilies::SENTENCE) && found.seen.len() == before {
         sentence::recognise(record, found);
+    }
+    if families.intersects(FormatFamilies::RESULT) && found.seen.len() == before {
+        json_rpc::result_without_id(record, found);
     }
 }
 

@@ -47,6 +47,7 @@ pub const LITERALS: &[&str] = &[
     "ols - ",
     "failed",
     "pleted in ",
+    "nt: [",
 ];
 
 /// Escapes that may hide a literal: colour codes inside `tool=`, and quotes as Unicode escapes.
@@ -54,6 +55,9 @@ const ESCAPED_FORMS: &[&str] = &["ool\u{1b}", "ool\\u001", "u0022", "u0027"];
 
 /// Prefixes that replace their literals in the search for candidates, which is fastest with at most 32 patterns.
 const SHARED_PREFIXES: [&str; 3] = ["TOOL", "lToolRe", "u002"];
+
+/// Left out of the search for candidates, because `CallToolRequest` follows it.
+const IMPLIED: &str = "Processing requ";
 
 /// Further literals that select recognisers. Only records with one of [`LITERALS`] are searched for them.
 const REFINEMENTS: &[&str] = &["ool '", "l_tool ", "alling tool", "tool result", relayed::MARKER];
@@ -76,6 +80,7 @@ const PROGRAM_LITERALS: &[&str] = &[
     "audit_id",
     "response_code",
     "http.status",
+    "[MCP][",
 ];
 
 /// The set of format families that a record may belong to, based on its literals.
@@ -109,10 +114,13 @@ impl FormatFamilies {
     pub const RELAYED: FormatFamilies = FormatFamilies(1 << 10);
     /// Authors' own sentences.
     pub const SENTENCE: FormatFamilies = FormatFamilies(1 << 11);
+    /// A tool's result, printed by Node.
+    pub const RESULT: FormatFamilies = FormatFamilies(1 << 12);
 
     fn from_literal(literal: &str) -> FormatFamilies {
         match literal {
             "onrpc" => FormatFamilies::RPC,
+            "nt: [" => FormatFamilies::RESULT,
             "s/call" => FormatFamilies::METHOD
                 .union(FormatFamilies::FRAMEWORK)
                 .union(FormatFamilies::OTEL)
@@ -176,8 +184,9 @@ impl FamilySearch {
         let known = || LITERALS.iter().chain(ESCAPED_FORMS).copied();
         let mut literals: Vec<&str> = rules.iter().map(String::as_str).collect();
         if tools {
-            let is_unshared =
-                |literal: &&str| !SHARED_PREFIXES.iter().any(|prefix| literal.starts_with(prefix));
+            let is_unshared = |literal: &&str| {
+                *literal != IMPLIED && !SHARED_PREFIXES.iter().any(|prefix| literal.starts_with(prefix))
+            };
             literals.extend(known().filter(is_unshared).chain(SHARED_PREFIXES));
             debug_assert!(literals.len() - rules.len() <= 32, "more patterns halve the SIMD search's step");
         }

@@ -61,9 +61,21 @@ pub fn recognise(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool 
         found.add(failure(reason), name);
         return true;
     }
-    [mcpo, litellm, context_forge, toolbox, mcp_remote, mcp_hub, serena, toolhive, access_log, csharp_sdk]
-        .iter()
-        .any(|program| program(record, found))
+    [
+        mcpo,
+        litellm,
+        context_forge,
+        toolbox,
+        mcp_remote,
+        mcp_hub,
+        serena,
+        toolhive,
+        access_log,
+        csharp_sdk,
+        librechat,
+    ]
+    .iter()
+    .any(|program| program(record, found))
 }
 
 /// The C# SDK logs a tool's result or exception, and then the duration of the request without the tool's name.
@@ -90,6 +102,16 @@ fn csharp_sdk(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
         _ => return false,
     };
     found.add(seen, name);
+    true
+}
+
+/// LibreChat logs failures as `[MCP][User: ID][SERVER][TOOL] Tool call failed`. `parse` may have read the brackets.
+fn librechat(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
+    let Some(rest) = after(first_line(record.raw()), "[MCP][") else { return false };
+    let Some(end) = memmem::find(rest, b"] Tool call failed") else { return false };
+    let mut groups = rest[..end].rsplit(|b| *b == b'[').filter(|group| !group.starts_with(b"User: "));
+    let (Some(name), Some(_server)) = (groups.next(), groups.next()) else { return false };
+    found.add(failure(&rest[end..]), name);
     true
 }
 

@@ -5,6 +5,7 @@ use crate::event::{Batch, Cell, Row, RowFlags, Value, escape};
 use crate::lexer::key_value::{FieldValue, closing_quote, key_start, unquoted_value};
 
 use super::js_object;
+use super::nested_fields::may_describe_call;
 use super::observation::hash;
 use super::prefilter::is_within;
 use super::quotation::Quotations;
@@ -49,8 +50,10 @@ const BUNDLES: [&[u8]; 20] = [
     b"@fields",
 ];
 
-/// Objects that are part of a name: `mcp.tool.name`.
-const NAMESPACES: [&[u8]; 4] = [b"mcp", b"gen_ai", b"tool", b"request"];
+/// Whether loggers put their fields in an object of this name.
+pub fn is_bundle(key: &[u8]) -> bool {
+    BUNDLES.contains(&key)
+}
 
 impl<'a> RecordView<'a> {
     /// The bytes as they were read.
@@ -186,7 +189,7 @@ fn nested<'a>(name: &[u8], text: &'a [u8], depth: usize, f: &mut dyn FnMut(&[u8]
             return object(b"", text, depth - 1, f);
         }
         let last = name.rsplit(|b| *b == b'.').next().unwrap_or(name);
-        if NAMESPACES.contains(&last) {
+        if may_describe_call(last) {
             object(name, text, depth - 1, f);
         }
     }

@@ -90,10 +90,25 @@ impl Word<'_> {
             || self.text[0].is_ascii_lowercase() && self.text.iter().any(u8::is_ascii_uppercase)
     }
 
+    /// Whether the word is written like `ListIndexTool`, and is not an exception's class.
+    fn is_pascal_case(&self) -> bool {
+        let has_hump =
+            self.text.windows(2).any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
+        self.text[0].is_ascii_uppercase() && has_hump && !self.is_exception()
+    }
+
+    fn is_exception(&self) -> bool {
+        self.text.ends_with(b"Error") || self.text.ends_with(b"Exception")
+    }
+
     /// Whether the word refers to an operation other than a call.
     fn is_other_operation(&self) -> bool {
         let mut stems = NON_CALL_WORDS.iter().chain(&["load", "initiali", "retry", "install"]);
-        !self.is_identifier() && stems.any(|stem| self.text.starts_with(stem.as_bytes()))
+        !self.is_identifier()
+            && !self.is_pascal_case()
+            && stems.any(|stem| {
+                self.text.get(..stem.len()).is_some_and(|start| start.eq_ignore_ascii_case(stem.as_bytes()))
+            })
     }
 }
 
@@ -248,15 +263,18 @@ impl<'a> Sentence<'a> {
 
     fn set_name(&mut self, word: &'a Word<'a>, previous: Option<&Word<'_>>) -> Option<()> {
         let is_plain = !word.is_identifier();
-        let fits =
-            if is_plain { word.text[0].is_ascii_lowercase() } else { word.text[0].is_ascii_alphabetic() };
+        // Any sentence may begin with a capital, so `Search` is a name only after the word "tool".
+        let is_capitalised = is_plain && word.text[0].is_ascii_uppercase() && !word.is_pascal_case();
+        let fits = word.text[0].is_ascii_alphabetic()
+            && (!is_capitalised || self.mentions_tool && !word.is_exception());
         self.name = Some(word);
         let takes_name = |word: &Word<'_>| {
             word.meaning == Meaning::Tool || word.text == b"for" || word.text.ends_with(b"ing")
         };
-        self.may_be_prose =
-            is_plain && self.mentions_tool && word.gap == b" " && !previous.is_some_and(takes_name);
         self.may_be_reason = is_plain && self.fails && word.gap.contains(&b':');
+        let may_continue =
+            is_plain && self.mentions_tool && word.gap == b" " && !previous.is_some_and(takes_name);
+        self.may_be_prose = may_continue && !word.is_pascal_case() || self.may_be_reason && is_capitalised;
         (fits && !word.text.contains(&b'/') && !word.is_other_operation()).then_some(())
     }
 
@@ -325,8 +343,7 @@ pub fn recognise(record: &RecordView<'_>, found: &mut Observations<'_>) {
             return;
         }
         // The rest is a quoted error, or the text of a result.
-        let is_exception = word.text.ends_with(b"Error") || word.text.ends_with(b"Exception");
-        if is_exception || word.meaning == Meaning::Result {
+        if word.is_exception() || word.meaning == Meaning::Result {
             return;
         }
     }

@@ -7,11 +7,12 @@ use crate::event::{Level, RowFlags, Value};
 use crate::lexer::ansi;
 
 use super::duration::{self, DurationUnit};
+use super::nested_fields::NestedField;
 use super::observation::{
     CallFormat, CallPhase, ErrorClass, Observation, Observations, hash, is_name, wording,
 };
 use super::phrases::name_in_error;
-use super::record::{RecordView, first_line, plain};
+use super::record::{RecordView, first_line, mentions_tool, plain};
 
 /// The fields of a record that are relevant to tool calls.
 #[derive(Default)]
@@ -20,6 +21,8 @@ struct RecordFacts<'a> {
     name: Option<Value<'a>>,
     event: Vec<u8>,
     method: bool,
+    /// The request's `params`.
+    params: &'a [u8],
     payload: Option<Value<'a>>,
     id: u64,
     /// The unit that the key names, and the value.
@@ -88,8 +91,49 @@ impl<'a> RecordFacts<'a> {
     fn from_record(record: &RecordView<'a>) -> RecordFacts<'a> {
         let mut facts = RecordFacts::default();
         let mut scratch = Vec::new();
-        record.for_each_field(&mut |key, value| facts.add_field(key, value, &mut scratch));
+        let mut nested = Vec::new();
+        record.for_each_field(&mut |key, value| {
+            facts.add_field(key, value, &mut scratch);
+            nested.extend(NestedField::new(key, value));
+        });
+        facts.add_nested_fields(record, &nested, &mut scratch);
+        if facts.method && facts.tool.is_empty() {
+            facts.add_field(b"tool", json::get_path(facts.params, b"name"), &mut scratch);
+        }
         facts
+    }
+
+    fn add_nested_fields(
+        &mut self,
+        record: &RecordView<'a>,
+        nested: &[NestedField<'a>],
+        scratch: &mut Vec<u8>,
+    ) {
+        let is_detail = |field: &&NestedField<'a>| field.leaf() != b"name" && !tool_key(field.leaf());
+        for field in nested.iter().filter(|field| field.is_in_scope()).filter(is_detail) {
+            self.add_field(field.leaf(), field.value, scratch);
+        }
+        if nested.is_empty() || !self.tool.is_empty() {
+            return;
+        }
+        // Without a message, the text is the whole document, whose keys are no statement.
+        let prose = record.text.split(|b| *b == b'{').next().unwrap_or_default();
+        let is_call_kind = |key: &[u8]| record.word(key).ends_with(b"_call");
+        let is_about_call = self.method
+            || [prose, &self.event]
+                .iter()
+                .any(|text| mentions_tool(text) && phase_from_message(text).is_some())
+            || [&b"type"[..], b"event_type", b"eventType"].into_iter().any(is_call_kind);
+        let named = nested.iter().find(|field| field.names_tool(tool_key, false));
+        let Some(named) =
+            named.or_else(|| nested.iter().find(|field| field.names_tool(tool_key, is_about_call)))
+        else {
+            return;
+        };
+        self.add_field(b"tool", named.value, scratch);
+        for field in nested.iter().filter(|field| field.is_sibling_of(named)).filter(is_detail) {
+            self.add_field(field.leaf(), field.value, scratch);
+        }
     }
 
     fn add_field(&mut self, key: &[u8], value: Value<'a>, scratch: &mut Vec<u8>) {
@@ -112,7 +156,21 @@ impl<'a> RecordFacts<'a> {
             b"name" => self.name = self.name.or(Some(value)),
             b"hostname" | b"pid" => self.logger = true,
             b"event" if self.event.is_empty() => self.event.extend_from_slice(plain(value, scratch)),
-            b"operation" => self.in_request |= plain(value, scratch) == b"HandleToolRequest",
+            b"operation" => {
+                self.in_request |= plain(value, scratch) == b"HandleToolRequest";
+                self.method |= plain(value, scratch) == b"tools/call";
+            }
+            b"params" => {
+                if let Value::Json(params) = value {
+                    self.params = params;
+                }
+            }
+            b"result" | b"response" if matches!(value, Value::Json([b'{', ..])) => {
+                let flag = json::get_path(plain(value, &mut Vec::new()), b"isError") == Value::Bool(true);
+                if flag {
+                    self.outcome = Some(FieldOutcome::Failure);
+                }
+            }
             b"payload" => self.payload = self.payload.or(Some(value)),
             b"method" | b"mcp.method" | b"mcp.method.name" | b"rpc.method" | b"mcp_method" => {
                 self.method |= plain(value, scratch) == b"tools/call";
@@ -132,8 +190,11 @@ impl<'a> RecordFacts<'a> {
                 self.outcome =
                     Some(self.outcome.filter(|old| *old == FieldOutcome::Failure).unwrap_or(outcome));
             }
-            b"outcome" | b"status" | b"result" | b"state" | b"phase" => {
-                if let Some(outcome) = outcome_word(plain(value, scratch)) {
+            b"outcome" | b"status" | b"result" | b"state" | b"phase" | b"tool_status" | b"tool_outcome" => {
+                let word = plain(value, scratch);
+                if let Some(outcome) = outcome_word(word) {
+                    self.error =
+                        self.error.or(ErrorClass::parse(word).filter(|_| outcome == FieldOutcome::Failure));
                     self.outcome =
                         Some(self.outcome.filter(|old| *old == FieldOutcome::Failure).unwrap_or(outcome));
                 }
@@ -221,7 +282,7 @@ impl SentenceFields {
 }
 
 fn outcome_word(word: &[u8]) -> Option<FieldOutcome> {
-    let mut buf = [0u8; 24];
+    let mut buf = [0u8; 32];
     let lower = buf.get_mut(..word.len())?;
     lower.copy_from_slice(word);
     lower.make_ascii_lowercase();
@@ -234,8 +295,34 @@ fn outcome_word(word: &[u8]) -> Option<FieldOutcome> {
         }
         b"started" | b"start" | b"starting" | b"running" | b"pending" | b"begin" | b"in_progress"
         | b"called" => FieldOutcome::InProgress,
+        word if is_failure_code(word) => FieldOutcome::Failure,
         _ => return None,
     })
+}
+
+/// Whether a lower-case word names a kind of failure: `tool_error`, `validationerror`, `invalid_params`.
+fn is_failure_code(word: &[u8]) -> bool {
+    const ENDINGS: [&str; 12] = [
+        "error",
+        "errored",
+        "failed",
+        "failure",
+        "exception",
+        "timeout",
+        "denied",
+        "not_found",
+        "unknown_tool",
+        "unauthorized",
+        "forbidden",
+        "rate_limited",
+    ];
+    let is_code = word.iter().all(|b| b.is_ascii_alphabetic() || matches!(b, b'_' | b'-'));
+    let is_negated =
+        ["no_", "no-", "noerror", "not_fail", "without"].iter().any(|no| word.starts_with(no.as_bytes()));
+    let is_failure = word.starts_with(b"invalid_")
+        || word.starts_with(b"error_")
+        || ENDINGS.iter().any(|end| word.ends_with(end.as_bytes()));
+    is_code && is_failure && !is_negated
 }
 
 /// Infers the call phase from a message's words, ignoring a trailing JSON document.
@@ -266,6 +353,7 @@ fn phase_from_message(text: &[u8]) -> Option<CallPhase> {
         "request",
         "receiv",
         "running tool",
+        "from client",
     ];
     has(&start).then_some(CallPhase::Start)
 }

@@ -1,0 +1,80 @@
+//! Picks the fields that describe a call from those under a dotted key or in a nested object.
+//!
+//! * A path of known words, such as `mcp.request.tool_name`, describes a call.
+//! * Under any other path a tool's name may be the server's data, so the record must say that it is about a call.
+
+use crate::event::Value;
+
+use super::quotation::is_data_key;
+use super::record::is_bundle;
+
+/// Objects that are a call, so that their `name` is the tool's.
+const TOOLS: &[&str] = &["tool", "toolcall", "tooluse", "mcptool", "toolinvocation", "toolexecution"];
+
+/// Objects whose `name` is a tool's if the record is about a call.
+const TARGETS: &[&str] = &["call", "invocation", "function", "action", "target"];
+
+/// Other objects that describe a call.
+const SCOPES: &[&str] = &["mcp", "genai", "request", "rpc", "audit", "outcome", "execution", "timing"];
+
+/// Compares without regard to case, `_` and `-`.
+fn is_one_of(word: &[u8], list: &[&str]) -> bool {
+    let letters = || word.iter().filter(|b| !matches!(b, b'_' | b'-')).map(u8::to_ascii_lowercase);
+    list.iter().any(|known| letters().eq(known.bytes()))
+}
+
+fn is_scope(word: &[u8]) -> bool {
+    is_bundle(word) || [TOOLS, TARGETS, SCOPES].iter().any(|list| is_one_of(word, list))
+}
+
+/// Whether the members of an object with this key may describe the call. A span's fields recur on all its lines.
+pub fn may_describe_call(key: &[u8]) -> bool {
+    !is_data_key(key) && !is_one_of(key, &["body", "error", "err", "exception", "span", "structuredcontent"])
+}
+
+/// A field with a dotted key.
+pub struct NestedField<'a> {
+    path: Vec<u8>,
+    /// Offset of the last segment.
+    leaf: usize,
+    /// The value.
+    pub value: Value<'a>,
+}
+
+impl<'a> NestedField<'a> {
+    /// Returns `None` if the key has no dot or leads into data.
+    pub fn new(key: &[u8], value: Value<'a>) -> Option<NestedField<'a>> {
+        let dot = memchr::memrchr(b'.', key)?;
+        let is_own = key[..dot].split(|b| *b == b'.').all(may_describe_call);
+        is_own.then(|| NestedField { path: key.to_vec(), leaf: dot + 1, value })
+    }
+
+    /// The last segment of the key.
+    pub fn leaf(&self) -> &[u8] {
+        &self.path[self.leaf..]
+    }
+
+    /// The segments before the last, innermost first.
+    fn parents(&self) -> impl Iterator<Item = &[u8]> {
+        self.path[..self.leaf - 1].rsplit(|b| *b == b'.')
+    }
+
+    /// Whether the field belongs to an object that describes a call.
+    pub fn is_in_scope(&self) -> bool {
+        self.parents().all(is_scope) || self.parents().any(|word| is_one_of(word, &["mcp", "genai"]))
+    }
+
+    /// Whether both fields are members of one object.
+    pub fn is_sibling_of(&self, other: &NestedField<'_>) -> bool {
+        self.parents().eq(other.parents())
+    }
+
+    /// Whether the value is the name of the called tool.
+    pub fn names_tool(&self, is_tool_key: impl Fn(&[u8]) -> bool, is_about_call: bool) -> bool {
+        let is_name_of =
+            |list| self.leaf() == b"name" && self.parents().take(1).any(|word| is_one_of(word, list));
+        let is_explicit = is_tool_key(self.leaf()) || is_name_of(TOOLS);
+        matches!(self.value, Value::Text(_) | Value::Escaped(_))
+            && (is_explicit && self.is_in_scope() || is_about_call && (is_explicit || is_name_of(TARGETS)))
+    }
+}
