@@ -6,8 +6,10 @@
 
 use std::ops::Range;
 
-use super::scanner::{LevelWord, LineScanner, code_location, is_name, level_at};
-use super::time_first::{KeyValuePolicy, MAX_HEADER_BYTES, after_level_colon, finish, name_at, trimmed};
+use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_name, level_at};
+use super::time_first::{
+    KeyValuePolicy, MAX_HEADER_BYTES, after_level_colon, after_level_generic, finish, name_at, trimmed,
+};
 
 /// Parses pipe-delimited segments.
 pub(super) fn pipes(f: &mut LineScanner, at: usize) -> bool {
@@ -75,6 +77,27 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
         {
             f.set_level(at, word);
             return after_level_colon(f, "python", word.end + 1);
+        }
+        // ZooKeeper's layout: `TIME - LEVEL [thread] - text`.
+        if !f.has_level()
+            && let Some(word) = level_at(f.line, at)
+            && let group = f.skip(word.end)
+            && matches!(f.at(group), Some(b'[' | b'('))
+            && (word.case == LetterCase::Upper && f.at(group) == Some(b'[')
+                || !word.ambiguous && dash.is_some_and(|dash| matches!(f.line[dash - 1], b']' | b')')))
+        {
+            f.set_level(at, word);
+            return after_level_generic(f, "python", group);
+        }
+        if !f.has_level()
+            && let Some(dash) = dash.filter(|_| f.at(at) == Some(b'['))
+            && let Some(close) = f.find(at, b']', dash - at)
+            && let Some(word) = level_in(f, f.skip(close + 1)..dash)
+        {
+            f.add_text("thread.name", at + 1..close);
+            f.set_level(f.skip(close + 1), word);
+            at = (dash + 3).min(f.line.len());
+            continue;
         }
         let end = dash.unwrap_or(f.line.len());
         let segment_range = trimmed(f.line, at..end);

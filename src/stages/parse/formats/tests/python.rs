@@ -27,6 +27,22 @@ fn parses_python_lines() {
             "python 2026-11-22T14:41:20.239 WARN [root] careful",
         ),
         (
+            "2026-11-22 14:41:20,239 - ERROR [MainThread] - boom",
+            "python 2026-11-22T14:41:20.239 ERROR [] boom | thread.name: MainThread",
+        ),
+        (
+            "2026-11-22 14:41:20,239 - mcp.server - INFO  [MainThread] - started",
+            "python 2026-11-22T14:41:20.239 INFO [mcp.server] started | thread.name: MainThread",
+        ),
+        (
+            "2026-11-22 14:41:20,239 - error [MainThread] - boom",
+            "python 2026-11-22T14:41:20.239 ERROR [] boom | thread.name: MainThread",
+        ),
+        (
+            "2026-11-22 14:41:20,239 - [main] ERROR - boom",
+            "python 2026-11-22T14:41:20.239 ERROR [] boom | thread.name: main",
+        ),
+        (
             "2026-11-22 14:41:20,239 - my service - ERROR - boom",
             "python 2026-11-22T14:41:20.239 ERROR [my service] boom",
         ),
