@@ -1018,3 +1018,19 @@ fn request_printed_with_and_without_its_id_counts_once() {
     let end = "done { content: [], isError: true }\nsent {\"jsonrpc\":\"2.0\",\"id\":4,\"result\":{\"isError\":true}}\n";
     assert_totals(&[("ship 2/2/0", &[printed, sent, end, sent, printed, end].concat())]);
 }
+
+#[test]
+fn failure_in_a_mounted_server_counts_once() {
+    let twice = "Error calling tool 'get'\nError calling tool 'jira_get'\n";
+    let thrice = format!("{twice}Error calling tool 'hub_jira_get'\n");
+    let start = |tool: &str| format!("Handler called: call_tool {tool} with {{}}\n");
+    assert_totals(&[
+        ("get 0/2/0", &twice.repeat(2)),
+        ("get 0/2/0", &thrice.repeat(2)),
+        ("hub_jira_get 2/2/0", &(start("hub_jira_get") + &thrice).repeat(2)),
+        ("get 0/1/0, jira_get 2/1/2", &format!("{twice}Tool 'jira_get' failed after 3ms: x\n").repeat(2)),
+        // Separate tools whose names only look alike.
+        ("get 1/1/0, jira_get 1/1/0", &[&start("get"), &start("jira_get"), twice].concat()),
+        ("get 0/1/0, jira_get 0/1/0", &python_log(10, twice.lines())),
+    ]);
+}

@@ -99,6 +99,8 @@ pub struct ContainerCalls {
     pub has_call_lines: bool,
     /// The author's own sentences about calls.
     pub sentences: SentenceHistory,
+    /// The last failure that a framework logged, under the name in its line.
+    pub last_failure: Option<ToolCall>,
     /// Unfinished calls, oldest first.
     pub open: VecDeque<ToolCall>,
     /// Finished calls and errors without a call, oldest first.
@@ -130,6 +132,7 @@ impl ContainerCalls {
             waited_for_name: false,
             has_call_lines: false,
             sentences: SentenceHistory::default(),
+            last_failure: None,
             open: VecDeque::new(),
             done: VecDeque::new(),
         }

@@ -14,6 +14,7 @@ pub mod custom_rule;
 pub mod duration;
 mod js_object;
 pub mod json_rpc;
+mod mounted;
 mod nested_fields;
 pub mod observation;
 pub mod otel;
@@ -46,6 +47,7 @@ use crate::event::{
 use crate::lexer::ansi;
 use correlation::RecordOutcome;
 use custom_rule::ExtractRule;
+use mounted::MountedFailure;
 use observation::{CallFormat, CallPhase, NameEvidence, Observation, Observations, RecognizerScratch};
 pub use prefilter::LITERALS;
 use prefilter::{FamilySearch, FormatFamilies};
@@ -196,7 +198,7 @@ impl Extract {
         let mut record = RecordRef::from_row(batch, &row);
         let mut used = false;
         for seen in &mut walk.scratch.seen {
-            let name = match &seen.name {
+            let mut name = match &seen.name {
                 Some(range) => ToolNames::intern(&mut state.names, &walk.scratch.names[range.clone()]),
                 None => NAMELESS,
             };
@@ -216,6 +218,20 @@ impl Extract {
                 record.key.index += 1;
                 continue;
             }
+            let mut is_counted = false;
+            if matches!(seen.format, CallFormat::Error | CallFormat::Handler)
+                && seen.error.is_some()
+                && seen.duration.is_none()
+            {
+                match state.containers[container].resolve_mounted(seen, name, &record, &state.names) {
+                    MountedFailure::Of(tool) => name = tool,
+                    MountedFailure::CountedAsInner => is_counted = true,
+                    MountedFailure::Repeated => {
+                        mark_failure(&mut batch.rows[at], seen);
+                        return walk.writer.write(batch, at, &RecordOutcome::uncounted(name), &state.names);
+                    }
+                }
+            }
             if seen.evidence != NameEvidence::Format {
                 let sentence = Candidate::new(seen, name, &record);
                 let Some(admitted) = admit_sentence(state, container, sentence, at, &mut walk.synthetic)
@@ -226,7 +242,8 @@ impl Extract {
                 *seen = admitted;
             }
             let before = state.containers[container].open.len();
-            let outcome = state.containers[container].observe(seen, name, &record);
+            let mut outcome = state.containers[container].observe(seen, name, &record);
+            outcome.error = outcome.error.filter(|_| !is_counted);
             let after = state.containers[container].open.len();
             state.open = state.open + after - before;
             let open = &state.containers[container].open;

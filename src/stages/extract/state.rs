@@ -223,7 +223,9 @@ impl ExtractState {
         let old = std::mem::take(&mut self.names);
         let mut names = Arc::new(ToolNames::default());
         for container in &mut self.containers {
-            for call in container.open.iter_mut().chain(container.done.iter_mut()) {
+            for call in
+                container.open.iter_mut().chain(&mut container.done).chain(&mut container.last_failure)
+            {
                 call.name = old
                     .get(call.name)
                     .map_or(NAMELESS, |name| ToolNames::intern(&mut names, name.as_bytes()));
@@ -294,7 +296,7 @@ impl StageState for ExtractState {
                         "container": origin.container, "image": origin.image, "labels": origin.labels,
                     },
                     "used": c.last_used, "authority": saved_ranks(c.best_rank), "nameless": saved_ranks(c.nameless),
-                    "tools": tools, "call_lines": c.has_call_lines,
+                    "tools": tools, "call_lines": c.has_call_lines, "last_failure": c.last_failure,
                     "changes": c.changes, "told": c.formats_seen, "sentences": c.sentences,
                     "ended": c.end_formats, "timed": c.duration_formats, "worded": c.explicit_starts, "unnamed": c.waited_for_name, "open": c.open, "done": c.done,
                 })
@@ -336,6 +338,8 @@ impl StageState for ExtractState {
             unnamed: bool,
             #[serde(default)]
             call_lines: bool,
+            #[serde(default)]
+            last_failure: Option<ToolCall>,
             #[serde(default)]
             sentences: SentenceHistory,
             open: std::collections::VecDeque<ToolCall>,
@@ -383,6 +387,7 @@ impl StageState for ExtractState {
                 waited_for_name: c.unnamed,
                 has_call_lines: c.call_lines,
                 sentences: c.sentences,
+                last_failure: c.last_failure,
                 open: c.open,
                 done: c.done,
             });
