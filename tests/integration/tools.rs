@@ -1034,3 +1034,46 @@ fn failure_in_a_mounted_server_counts_once() {
         ("get 0/1/0, jira_get 0/1/0", &python_log(10, twice.lines())),
     ]);
 }
+
+/// The response of a stdio server to call `id`.
+fn response(id: usize, failed: bool) -> String {
+    format!(
+        "{{\"result\":{{\"content\":[{{\"text\":\"tool_call: x\"}}],\"isError\":{failed}}},\"jsonrpc\":\"2.0\",\"id\":{id}}}\n"
+    )
+}
+
+#[test]
+fn results_on_standard_output_count_once_beside_any_format() {
+    let styles = [
+        ["", "", ""],
+        ["tool_call: ship\n", "", "tool_error: ship x\n"],
+        ["tool_call: ship\n", "", ""],
+        ["Processing request of type CallToolRequest\n", "", "Error calling tool 'ship'\n"],
+        ["Handler called: call_tool ship with {}\n", "", "Error calling tool 'ship'\n"],
+        ["", "", "Tool 'ship' raised an unexpected exception\n"],
+        ["", "Tool 'ship' completed in 3ms\n", "Tool 'ship' failed after 3ms: x\n"],
+        ["", "done tool=ship duration_ms=3\n", "done tool=ship duration_ms=3 error=x\n"],
+        ["Calling tool: ship\n", "", ""],
+        ["Calling tool: ship\n", "Tool ship done (3ms)\n", "Error in tool ship: x\n"],
+        ["", "Tool ship done (3ms)\n", "Error in tool ship: x\n"],
+    ];
+    let mut wrong = Vec::new();
+    for ([begins, succeeds, fails], answers_first) in
+        styles.into_iter().flat_map(|style| [(style, false), (style, true)])
+    {
+        let call = |id: usize| {
+            let (answer, end) = (response(id, id % 3 == 1), if id % 3 == 1 { fails } else { succeeds });
+            if answers_first { [begins, &answer, end] } else { [begins, end, &answer] }.concat()
+        };
+        let log: String = (0..12).map(call).collect();
+        if counted(&*extract_with(""), log.as_bytes()).0[..2] != [12, 4] {
+            wrong.push(format!("{begins:?} {succeeds:?} {fails:?} {answers_first}: {}", totals(&log)));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert_totals(&[
+        ("ship 100/0/0", &("tool_call: ship\n".repeat(100) + &response(1, false).repeat(100))),
+        ("", r#"{"jsonrpc":"2.0","id":1,"result":{"role":"assistant","content":[],"model":"m"}}"#),
+        ("", r#"{"jsonrpc":"2.0","id":1,"result":{"action":"accept","content":{}}}"#),
+    ]);
+}

@@ -163,6 +163,17 @@ impl ContainerCalls {
     /// call is reopened first.
     pub fn observe_earlier(&mut self, sentence: &Candidate) -> RecordOutcome {
         let seen = self.sentences.observation(sentence);
+        // The response may have counted the call that this sentence starts.
+        let is_answer = |call: &&mut ToolCall| {
+            let is_unclaimed = call.ends & CallFormat::Response.bit() != 0 && !call.reported_by(seen.format);
+            is_unclaimed && call.counted && call.last_seq > sentence.record.key.seq
+        };
+        if seen.phase == CallPhase::Start
+            && let Some(call) = self.done.iter_mut().find(is_answer)
+        {
+            call.starts |= seen.format.bit();
+            return RecordOutcome::uncounted(sentence.name);
+        }
         let precedes = |call: &ToolCall| {
             !call.stub && call.matches_name(sentence.name) && call.place.key.seq < sentence.record.key.seq
         };
@@ -324,6 +335,14 @@ impl ContainerCalls {
         }
         let found = running.or_else(|| self.find_finished(seen, name, record));
         let paired = needs_id_match(seen);
+        if found.is_none() && seen.is_result {
+            self.formats_seen |= CallFormat::Response.bit();
+            return self.on_end(
+                &Observation::new(CallFormat::Response, CallPhase::End).with_outcome(seen.error),
+                NAMELESS,
+                record,
+            );
+        }
         if found.is_none() && paired {
             // A response to another request. It still shows that the server logs responses, including those to calls.
             if seen.format == CallFormat::Rpc && is_outbound(seen.wording) {
@@ -342,7 +361,9 @@ impl ContainerCalls {
             None => ToolCall::new(*record, name),
         };
         let known = if name == NAMELESS { call.name } else { name };
-        let may_call = self.claim_signal(seen.format, CallSignal::Calls, known);
+        // A response stands for all tools, and the call that it was matched with is only a guess.
+        let subject = if seen.format == CallFormat::Response { NAMELESS } else { known };
+        let may_call = self.claim_signal(seen.format, CallSignal::Calls, subject);
         let best = if call.starts | call.ends == 0 { rank } else { call.best_rank() };
         if seen.error.is_some()
             && let Some(CallSlot::Open(_)) = found
@@ -368,7 +389,7 @@ impl ContainerCalls {
         }
         call.stub &= !call.counted;
         if seen.has_outcome || class.is_some() {
-            let may_count = self.claim_signal(seen.format, CallSignal::Errors, known);
+            let may_count = self.claim_signal(seen.format, CallSignal::Errors, subject);
             if let Some(class) = class {
                 outcome.error = (may_count && !call.failed).then_some(class);
                 call.failed |= outcome.error.is_some();
@@ -673,6 +694,7 @@ impl ContainerCalls {
                 (_, false, true) => 2,
                 (_, false, false) => 1,
             };
+            let class = class + u8::from(seen.format == CallFormat::Response && call.agrees_with(seen));
             // A call from another format matches only if the times agree.
             if class <= 2 && off.is_some_and(|off| off > MAX_LINE_GAP + SECOND) {
                 continue;
@@ -714,6 +736,14 @@ impl ContainerCalls {
             return None;
         }
         let bit = seen.format.bit();
+        // A line such as `tool_call: NAME` has no end of its own, so the call may have taken any time.
+        let is_unanswered = |call: &ToolCall| !call.stub && call.ends == 0 && call.starts != 0;
+        if seen.format == CallFormat::Response {
+            let agreeing = self.done.iter().rposition(|call| is_unanswered(call) && call.agrees_with(seen));
+            if let Some(at) = agreeing.or_else(|| self.done.iter().rposition(is_unanswered)) {
+                return Some(CallSlot::Done(at));
+            }
+        }
         for (at, call) in self.done.iter().enumerate().rev() {
             if !call.matches_name(name) {
                 continue;
@@ -979,6 +1009,11 @@ impl ContainerCalls {
 }
 
 impl ToolCall {
+    /// Whether the line reports a failure exactly if another line about this call has.
+    fn agrees_with(&self, seen: &Observation) -> bool {
+        self.class.is_some() == seen.error.is_some()
+    }
+
     /// Whether a named error line belongs to this call, which has just failed and is waiting for its name.
     fn is_unnamed_failure(&self, name: u32, record: &RecordRef) -> bool {
         self.unnamed.is_some()

@@ -2,12 +2,13 @@
 //!
 //! * A message may follow any prefix (`read: {…}`, `POST {…}`, `Received JSON message: {…}`), be inside a field
 //!   (`data="{…}"`) or be the whole record. A record may contain several messages or a batch.
-//! * A response counts only once correlation has matched it to a request by id.
+//! * A response counts only once correlation has matched it to a request by id, or if it is a whole record and has
+//!   `content`, which only the result of a call has.
 
 use memchr::memmem;
 
 use crate::event::json::{self, JsonType};
-use crate::event::{Cell, Value, escape};
+use crate::event::{Cell, OutputStream, Value, escape};
 
 use super::js_object;
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, hash, wording};
@@ -78,7 +79,14 @@ pub fn whole_message(record: &RecordView<'_>, found: &mut Observations<'_>) -> b
     {
         return false;
     }
+    let before = found.seen.len();
     message.add(view_of(b""), found);
+    // A logger's copy of the response would repeat the one on standard output.
+    let is_output =
+        record.row.stream != OutputStream::Stderr && record.row.level.is_none() && record.logger.is_empty();
+    if let Some(seen) = found.seen.get_mut(before) {
+        seen.is_result = is_output && message.has_content();
+    }
     true
 }
 
@@ -346,6 +354,12 @@ impl<'a> RpcMessage<'a> {
             seen.error = Some(ErrorClass::from_text(&self.result[..self.result.len().min(600)]));
         }
         found.add(seen, b"");
+    }
+
+    /// Whether the result has a list `content`. A client's answer to a sampling request has a `role` too.
+    fn has_content(&self) -> bool {
+        matches!(json::get_path(self.result, b"content"), Value::Json([b'[', ..]))
+            && json::get_path(self.result, b"role") == Value::Missing
     }
 
     /// Adds a truncated request if the remaining text names the tool.

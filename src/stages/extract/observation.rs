@@ -42,6 +42,8 @@ pub enum CallFormat {
     Bare,
     /// The lines of `mcpp wrap` and `mcpp proxy`.
     CallLine,
+    /// A stdio server's response with `content`, whose request is not logged.
+    Response,
 }
 
 /// The rank of each format, by its number.
@@ -57,7 +59,7 @@ const RANKS: [u8; CallFormat::ALL.len()] = {
 
 impl CallFormat {
     /// All formats, most complete first.
-    pub const ALL: [CallFormat; 15] = [
+    pub const ALL: [CallFormat; 16] = [
         CallFormat::Rule,
         CallFormat::CallLine,
         CallFormat::Rpc,
@@ -70,6 +72,7 @@ impl CallFormat {
         CallFormat::Gateway,
         CallFormat::Handler,
         CallFormat::Request,
+        CallFormat::Response,
         CallFormat::Middleware,
         CallFormat::Error,
         CallFormat::Bare,
@@ -342,6 +345,8 @@ pub struct Observation {
     pub weak: bool,
     /// The message names no phase. During a call with an explicit start, this is treated as the tool's own logging.
     pub vague: bool,
+    /// Whether a JSON-RPC response can only be the result of a call, even if no request matches it.
+    pub is_result: bool,
     /// For an OpenTelemetry span, a non-zero value that identifies its parent; 0 for other records.
     pub parent: u64,
 }
@@ -367,6 +372,7 @@ impl Observation {
             deferred: false,
             weak: false,
             vague: false,
+            is_result: false,
             parent: 0,
         }
     }
