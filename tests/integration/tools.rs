@@ -1077,3 +1077,69 @@ fn results_on_standard_output_count_once_beside_any_format() {
         ("", r#"{"jsonrpc":"2.0","id":1,"result":{"action":"accept","content":{}}}"#),
     ]);
 }
+
+#[test]
+fn stray_line_does_not_silence_a_tool() {
+    let strays = [
+        r#"Refused: {"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"ship"}}"#,
+        "Tool 'ship' completed in 3ms",
+        "tool_call: ship",
+        "tool_error: ship x",
+        "tool call finished tool=ship duration_ms=3 ok=true",
+        "event=request_success method=tools/call duration_ms=3",
+    ];
+    // The lines of a success and of a failure, and whether they have durations.
+    let styles = [
+        (
+            "Handler called: call_tool ship with {}",
+            "Handler called: call_tool ship with {}\nError calling tool 'ship'",
+            0,
+        ),
+        (
+            "tool_call: ship\ntool_duration: ship 3ms",
+            "tool_call: ship\ntool_error: ship x\ntool_duration: ship 3ms",
+            20,
+        ),
+        ("done tool=ship duration_ms=3", "done tool=ship duration_ms=3 error=x", 20),
+        ("Calling tool: ship\nTool ship done (3ms)", "Calling tool: ship\nTool ship failed after 3ms: x", 20),
+        (
+            "Processing request of type CallToolRequest",
+            "Processing request of type CallToolRequest\nError calling tool 'ship'",
+            0,
+        ),
+    ];
+    let mut wrong = Vec::new();
+    for (stray, (success, failure, durations)) in
+        strays.into_iter().flat_map(|stray| styles.map(|style| (stray, style)))
+    {
+        for (step, position) in [(0, 0), (1, 0), (40, 0), (5, 10)] {
+            let mut calls: Vec<&str> =
+                (0..20).map(|at| if at % 4 == 0 { failure } else { success }).collect();
+            calls.insert(position, stray);
+            let timed = |(at, call): (usize, &&str)| {
+                let stamp =
+                    format!("2026-03-02 10:{:02}:{:02},250 INFO shop.app:", at * step / 60, at * step % 60);
+                call.lines().map(|line| format!("{stamp} {line}\n")).collect::<String>()
+            };
+            let log: String = calls.iter().enumerate().map(timed).collect();
+            let found = counted(&*extract_with(""), log.as_bytes()).0;
+            if (0..3)
+                .any(|signal| !matches!(found[signal].checked_sub([20, 5, durations][signal]), Some(0 | 1)))
+            {
+                wrong.push(format!("{stray:?} at {position}, {success:?} every {step} s: {}", totals(&log)));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn precedence_lapses_when_a_format_ends_but_not_in_a_burst() {
+    let (start, end) = ("Handler called: call_tool ship with {}", "Tool 'ship' completed in 3ms");
+    let switched = python_log(20, [[end; 20], [start; 20]].concat());
+    let many = format!("{end}\n") + &"tool_call: ship\n".repeat(1000);
+    let burst = format!("tool_call: ship\n{end}\n")
+        + &"tool_call: ship\n".repeat(100)
+        + &format!("{end}\n").repeat(100);
+    assert_totals(&[("ship 40/0/20", &switched), ("ship 1000/0/1", &many), ("ship 101/0/101", &burst)]);
+}

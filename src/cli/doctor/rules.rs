@@ -74,11 +74,12 @@ pub(super) const FORMATS: [FormatCoverage; CallFormat::ALL.len()] = [
         "Request tools/call failed after 12.3ms: text",
         "Request tools/call completed in 12.3ms",
     ]),
-    coverage(CallFormat::Response, "response", [
-        r#"{"id":1,"result":{"content":[]}}"#,
-        r#"{"id":1,"result":{"content":[],"isError":true}}"#,
-        "",
-    ]),
+    FormatCoverage {
+        format: CallFormat::Response,
+        key: "response",
+        examples: [r#"{"id":1,"result":{"content":[]}}"#, r#"{"id":1,"result":{"content":[],"isError":true}}"#, ""],
+        caveat: Some("calls that end in a JSON-RPC error are missing"),
+    },
     coverage(CallFormat::Middleware, "middleware", ["", "Error in tools/call: TYPE: text", ""]),
     FormatCoverage {
         format: CallFormat::Error,

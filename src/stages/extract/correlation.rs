@@ -3,7 +3,7 @@
 //! * A call, its failure and its duration are each counted once, however many lines report them.
 //! * Each signal of a tool is counted from the most complete log format that has reported it in this container run.
 //!   Other formats only fill in missing details, and counts are never retracted. A line without a tool name sets the
-//!   precedence for all tools.
+//!   precedence for all tools. Precedence ends if a weaker format goes on alone; see [`super::lapse`].
 //! * A start line alone is *provisional* until a more complete format claims it, the call ends, or it times out; see
 //!   [`ContainerCalls::flush_due`].
 //! * Once call lines report a container's calls, the server's own lines count nothing; see
@@ -18,6 +18,7 @@ use rustc_hash::FxHashMap;
 use crate::event::{NO_TIME, Nanos, SECOND, SharedOrigin};
 
 use super::json_rpc::{NO_ID, directions_match, is_outbound};
+use super::lapse::Unclaimed;
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation};
 use super::repetition::{Candidate, SentenceHistory};
 use super::tool_call::{CallOutcome, MAX_LINE_GAP, NAME_TIMEOUT, NAMELESS, RecordRef, ToolCall, elapsed};
@@ -47,7 +48,7 @@ pub enum CallSignal {
 }
 
 /// A record's contribution to the counts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct RecordOutcome {
     /// Whether the record counts as a call.
     pub call: bool,
@@ -65,6 +66,11 @@ impl RecordOutcome {
     /// An outcome for the given tool that counts nothing.
     pub fn uncounted(name: u32) -> RecordOutcome {
         RecordOutcome { call: false, error: None, duration: None, name, finished: None }
+    }
+
+    /// Whether it counts a call, an error or a duration.
+    pub fn counts(&self) -> bool {
+        self.call || self.error.is_some() || self.duration.is_some()
     }
 }
 
@@ -99,6 +105,8 @@ pub struct ContainerCalls {
     pub has_call_lines: bool,
     /// The author's own sentences about calls.
     pub sentences: SentenceHistory,
+    /// The reports that only precedence has kept from counting.
+    pub unclaimed: Unclaimed,
     /// The last failure that a framework logged, under the name in its line.
     pub last_failure: Option<ToolCall>,
     /// Unfinished calls, oldest first.
@@ -132,6 +140,7 @@ impl ContainerCalls {
             waited_for_name: false,
             has_call_lines: false,
             sentences: SentenceHistory::default(),
+            unclaimed: Unclaimed::default(),
             last_failure: None,
             open: VecDeque::new(),
             done: VecDeque::new(),
@@ -156,6 +165,7 @@ impl ContainerCalls {
             CallPhase::Withdrawn => self.on_withdrawn(seen),
         };
         self.formats_seen |= seen.format.bit();
+        self.unclaimed.tally(seen);
         outcome
     }
 
@@ -195,7 +205,7 @@ impl ContainerCalls {
 
     // Inlined so that the call is constructed in place instead of copied.
     #[inline(always)]
-    fn finish(&mut self, call: ToolCall) {
+    pub(super) fn finish(&mut self, call: ToolCall) {
         if self.done.len() == MAX_DONE {
             self.done.pop_front();
         }
@@ -234,6 +244,9 @@ impl ContainerCalls {
             call.id = seen.id;
             call.views.0 = seen.wording;
             self.finish(call);
+        } else {
+            let missed = RecordOutcome { call: true, finished: Some(CallOutcome::Success), ..outcome };
+            self.pass_over(seen.format, record, missed, true);
         }
         outcome
     }
@@ -262,6 +275,10 @@ impl ContainerCalls {
             outcome.call = may_count && claims && !call.counted;
             call.counted |= outcome.call;
             update_call(call, seen, name, record);
+            // The same handler line again is another call.
+            if seen.format == CallFormat::Handler && call.starts & bit == 0 && call.ends == 0 {
+                call.views.1 = seen.wording;
+            }
             call.starts |= bit;
             if call.id == 0 || call.id == NO_ID && seen.format == CallFormat::Rpc {
                 call.id = seen.id;
@@ -270,11 +287,6 @@ impl ContainerCalls {
                 call.views.0 = seen.wording;
             }
             outcome.name = call.name;
-            return outcome;
-        }
-        if !may_count
-            && CallFormat::ALL[usize::from(self.best_rank_for(CallSignal::Calls, name))].is_self_contained()
-        {
             return outcome;
         }
         // A JSON-RPC request has the highest precedence, so it is counted immediately.
@@ -336,8 +348,7 @@ impl ContainerCalls {
         let found = running.or_else(|| self.find_finished(seen, name, record));
         let paired = needs_id_match(seen);
         if found.is_none() && seen.is_result {
-            self.formats_seen |= CallFormat::Response.bit();
-            return self.on_end(
+            return self.observe(
                 &Observation::new(CallFormat::Response, CallPhase::End).with_outcome(seen.error),
                 NAMELESS,
                 record,
@@ -373,6 +384,8 @@ impl ContainerCalls {
             call.failed |= stub.failed;
             call.errors |= stub.errors;
         }
+        let is_first_end = call.ends == 0 && !matches!(found, Some(CallSlot::Done(_)) if !call.stub);
+        let (is_first_error, is_first_duration) = (call.errors & bit == 0, call.durations & bit == 0);
         let class = seen.error.or(if call.stub { call.class } else { None });
         update_call(&mut call, seen, name, record);
         call.ends |= bit;
@@ -414,17 +427,27 @@ impl ContainerCalls {
         if self.defer_until_named(seen, found, &call, record, &mut outcome) {
             return outcome;
         }
+        let is_missed = !call.counted && is_first_end && rank <= best;
+        let missed = RecordOutcome {
+            call: is_missed,
+            error: class.filter(|_| !call.failed && is_first_error),
+            duration: duration.filter(|_| !call.measured && is_first_duration),
+            name: call.name,
+            finished: is_missed.then_some(call.class.map_or(CallOutcome::Success, CallOutcome::Failure)),
+        };
+        if missed.counts() {
+            self.pass_over(seen.format, record, missed, false);
+        }
         match found {
             Some(CallSlot::Open(at)) if call.counted || rank <= best => {
                 self.open.remove(at);
                 self.finish(call);
             }
             Some(slot) => *self.slot(slot) = call,
-            None if may_call || outcome.error.is_some() => {
-                call.stub = !call.counted;
+            None => {
+                call.stub = !call.counted && (may_call || outcome.error.is_some());
                 self.finish(call);
             }
-            None => {}
         }
         outcome
     }
@@ -470,16 +493,23 @@ impl ContainerCalls {
             stub.failed = may_count;
             outcome.error = may_count.then_some(class);
             self.finish(stub);
+            if !may_count && !seen.deferred {
+                self.pass_over(seen.format, record, RecordOutcome { error: Some(class), ..outcome }, false);
+            }
             return outcome;
         };
         let call = self.slot(slot);
         outcome.error = (may_count && !call.failed).then_some(class);
         call.failed |= may_count;
+        let is_missed = !call.failed && call.errors & bit == 0;
         call.reporters |= reporter;
         call.class = call.class.or(Some(class));
         update_call(call, seen, name, record);
         call.errors |= bit;
         outcome.name = call.name;
+        if is_missed {
+            self.pass_over(seen.format, record, RecordOutcome { error: Some(class), ..outcome }, false);
+        }
         outcome
     }
 
@@ -514,7 +544,11 @@ impl ContainerCalls {
         // `&` gives a single branch per call, because the match is unpredictable.
         let same = |call: &ToolCall| (call.name == name) & !call.stub & (call.durations & bit == 0);
         let found = self.open.iter().position(same).map(CallSlot::Open);
-        let Some(slot) = found.or_else(|| self.done.iter().position(same).map(CallSlot::Done)) else {
+        let found = found.or_else(|| self.done.iter().position(same).map(CallSlot::Done));
+        if !may_count && !found.is_some_and(|slot| self.slot(slot).measured) {
+            self.pass_over(seen.format, record, RecordOutcome { duration: seen.duration, ..outcome }, false);
+        }
+        let Some(slot) = found else {
             outcome.finished = outcome.duration.map(|_| CallOutcome::Success);
             return outcome;
         };
@@ -624,6 +658,8 @@ impl ContainerCalls {
                 // A handler may announce a call in several sentences.
                 if seen.format == CallFormat::Handler
                     && call.views.0 != seen.wording
+                    && call.views.1 != seen.wording
+                    && call.ends == 0
                     && call.is_near(record, MAX_LINE_GAP)
                 {
                     offer(1, CallSlot::Open(at));
@@ -744,6 +780,13 @@ impl ContainerCalls {
                 return Some(CallSlot::Done(at));
             }
         }
+        // Remembered sentences follow in order, after responses have ended their calls.
+        let is_answered = |call: &ToolCall| call.starts & bit != 0 && call.ends == CallFormat::Response.bit();
+        if record.key.is_late()
+            && let Some(at) = self.done.iter().position(is_answered)
+        {
+            return Some(CallSlot::Done(at));
+        }
         for (at, call) in self.done.iter().enumerate().rev() {
             if !call.matches_name(name) {
                 continue;
@@ -812,6 +855,7 @@ impl ContainerCalls {
         self.has_call_lines = true;
         self.end_formats &= CallFormat::Rule.bit() | CallFormat::CallLine.bit();
         self.sentences = SentenceHistory::default();
+        self.unclaimed.reports.clear();
     }
 
     fn on_running(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
@@ -848,9 +892,12 @@ const MAX_TOOLS: usize = 256;
 impl ContainerCalls {
     /// Records that a format reported a signal of a tool, and returns whether that format may count it.
     #[inline(always)]
-    fn claim_signal(&mut self, format: CallFormat, signal: CallSignal, name: u32) -> bool {
+    pub(super) fn claim_signal(&mut self, format: CallFormat, signal: CallSignal, name: u32) -> bool {
         let (rank, at) = (format.rank(), signal as usize);
         let best = self.best_rank_for(signal, name);
+        if rank <= best && !self.unclaimed.reports.is_empty() {
+            self.unclaimed.claim(format, signal, name);
+        }
         if rank >= best {
             return rank == best;
         }
@@ -862,6 +909,11 @@ impl ContainerCalls {
             Arc::make_mut(&mut self.tools).entry(name).or_insert([u8::MAX; 3])[at] = rank;
         }
         true
+    }
+
+    /// Whether the formats that have reported a call may count it.
+    pub fn has_precedence(&self, call: &ToolCall) -> bool {
+        call.best_rank() <= self.best_rank_for(CallSignal::Calls, call.name)
     }
 
     /// Rank of the most complete format that has reported a signal of a tool; 255 if none.
@@ -902,8 +954,7 @@ impl ContainerCalls {
                 continue;
             }
             let class = (lost && self.lacks_end(&call)).then_some(ErrorClass::Lost);
-            let counts =
-                !call.counted && call.best_rank() <= self.best_rank_for(CallSignal::Calls, call.name);
+            let counts = !call.counted && self.has_precedence(&call);
             let stays = counts && !lost && call.unnamed.is_none() && self.end_formats & call.starts != 0;
             if counts || (call.counted && class.is_some()) {
                 call.class = call.class.or(class);
@@ -934,6 +985,14 @@ impl ContainerCalls {
             if counts {
                 call.counted = true;
                 self.finish(call);
+            } else if let Some(format) = CallFormat::from_rank(call.best_rank()).filter(|_| !call.counted) {
+                let missed = RecordOutcome {
+                    call: true,
+                    finished: call.close(),
+                    ..RecordOutcome::uncounted(call.name)
+                };
+                self.pass_over(format, &call.place, missed, true);
+                self.lapse(format, false, &mut f);
             }
         }
     }
@@ -952,7 +1011,7 @@ impl ContainerCalls {
     pub fn evict(&mut self, mut f: impl FnMut(&ToolCall, RecordOutcome)) {
         if let Some(mut call) = self.open.pop_front()
             && !call.counted
-            && call.best_rank() <= self.best_rank_for(CallSignal::Calls, call.name)
+            && self.has_precedence(&call)
         {
             let over = call.close();
             f(&call, RecordOutcome { call: true, finished: over, ..RecordOutcome::uncounted(call.name) });
@@ -1017,6 +1076,7 @@ impl ToolCall {
     /// Whether a named error line belongs to this call, which has just failed and is waiting for its name.
     fn is_unnamed_failure(&self, name: u32, record: &RecordRef) -> bool {
         self.unnamed.is_some()
+            && self.name == NAMELESS
             && name != NAMELESS
             && self.class.is_some()
             && self.is_near(record, NAME_TIMEOUT)

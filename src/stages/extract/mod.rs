@@ -14,6 +14,7 @@ pub mod custom_rule;
 pub mod duration;
 mod js_object;
 pub mod json_rpc;
+pub mod lapse;
 mod mounted;
 mod nested_fields;
 pub mod observation;
@@ -45,7 +46,7 @@ use crate::event::{
     Batch, Field, FlushReason, Level, NO_TIME, Nanos, Presence, Row, RowFlags, Schema, SharedOrigin,
 };
 use crate::lexer::ansi;
-use correlation::RecordOutcome;
+use correlation::{ContainerCalls, RecordOutcome};
 use custom_rule::ExtractRule;
 use mounted::MountedFailure;
 use observation::{CallFormat, CallPhase, NameEvidence, Observation, Observations, RecognizerScratch};
@@ -241,6 +242,10 @@ impl Extract {
                 };
                 *seen = admitted;
             }
+            if !state.containers[container].unclaimed.reports.is_empty() {
+                let format = if seen.is_result { CallFormat::Response } else { seen.format };
+                lapse(&mut state.containers[container], format, false, at, &mut walk.synthetic);
+            }
             let before = state.containers[container].open.len();
             let mut outcome = state.containers[container].observe(seen, name, &record);
             outcome.error = outcome.error.filter(|_| !is_counted);
@@ -256,7 +261,7 @@ impl Extract {
                 state.schedule_timeout(&call);
             }
             mark_failure(&mut batch.rows[at], seen);
-            let counts = outcome.call || outcome.error.is_some() || outcome.duration.is_some();
+            let counts = outcome.counts();
             if !used {
                 walk.writer.write(batch, at, &outcome, &state.names);
             } else if counts {
@@ -288,7 +293,7 @@ impl Extract {
             // No call line repeats a call from before the start line.
             let is_start = walk.scratch.seen[0].phase == CallPhase::Watching;
             if is_start {
-                self.flush_container(state, host, false, |_| true, at, &mut walk.synthetic);
+                self.end_container(state, host, false, at, &mut walk.synthetic);
             }
             let calls = &mut state.containers[host];
             calls.ignore_own_lines();
@@ -329,7 +334,7 @@ impl Extract {
             Some(found) => found,
             None => {
                 if let Some(oldest) = state.eviction_candidate() {
-                    self.flush_container(state, oldest, false, |_| true, at, &mut walk.synthetic);
+                    self.end_container(state, oldest, false, at, &mut walk.synthetic);
                     state.containers.remove(oldest);
                     batch.counts.evicted += 1;
                     walk.containers.clear();
@@ -371,6 +376,21 @@ impl Extract {
         });
     }
 
+    /// Counts everything that a container still holds, because no more lines follow.
+    fn end_container(
+        &self,
+        state: &mut ExtractState,
+        container: usize,
+        lost: bool,
+        before: usize,
+        synthetic: &mut Vec<SyntheticEvent>,
+    ) {
+        self.flush_container(state, container, lost, |_| true, before, synthetic);
+        for weaker in CallFormat::ALL {
+            lapse(&mut state.containers[container], weaker, true, before, synthetic);
+        }
+    }
+
     /// Flushes the timed-out calls as events before row `at`.
     fn expire(
         &self,
@@ -387,6 +407,20 @@ impl Extract {
         synthetic[first..].sort_by_key(|made| made.record.key);
         state.refresh();
     }
+}
+
+/// Lets the precedence over `weaker` lapse if it is due. The recovered counts become events before row `before`.
+fn lapse(
+    calls: &mut ContainerCalls,
+    weaker: CallFormat,
+    is_ending: bool,
+    before: usize,
+    synthetic: &mut Vec<SyntheticEvent>,
+) {
+    let origin = calls.origin.clone();
+    calls.lapse(weaker, is_ending, &mut |call, outcome| {
+        synthetic.push(SyntheticEvent::call(before, &origin, call, outcome))
+    });
 }
 
 /// Gives a failure without a level the level ERROR.
@@ -413,7 +447,7 @@ fn admit_sentence(
     let remembered = std::mem::take(&mut calls.sentences.candidates);
     for earlier in &remembered {
         let outcome = calls.observe_earlier(earlier);
-        if outcome.call || outcome.error.is_some() || outcome.duration.is_some() {
+        if outcome.counts() {
             synthetic.push(SyntheticEvent {
                 before,
                 record: earlier.record,
@@ -615,9 +649,7 @@ impl Scan for Extract {
                     &mut synthetic,
                 ),
                 FlushReason::LivePause | FlushReason::EndOfText => {}
-                FlushReason::EndOfInput => {
-                    self.flush_container(state, container, false, |_| true, at, &mut synthetic)
-                }
+                FlushReason::EndOfInput => self.end_container(state, container, false, at, &mut synthetic),
                 FlushReason::ContainerExit => {
                     let origin = synthetic_events::origin_index(batch, &state.containers[container].origin);
                     let mut calls =
@@ -625,7 +657,7 @@ impl Scan for Extract {
                     // No call is running after the container exits.
                     calls.running.iter_mut().for_each(Vec::clear);
                     batch.calls.push(calls);
-                    self.flush_container(state, container, true, |_| true, at, &mut synthetic);
+                    self.end_container(state, container, true, at, &mut synthetic);
                     state.containers[container].reset();
                 }
             }

@@ -9,7 +9,8 @@ use aho_corasick::{AhoCorasick, AhoCorasickKind};
 /// container's output; the others only fill in missing details.
 ///
 /// Checkpoints store a format's number, so a new format is added last. [`CallFormat::ALL`] defines the precedence.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
 #[repr(u8)]
 pub enum CallFormat {
     /// A custom rule.
@@ -111,11 +112,6 @@ impl CallFormat {
     /// The format's bit in a bit set.
     pub fn bit(self) -> u16 {
         1 << self as u8
-    }
-
-    /// Whether one line fully reports each call, so that less complete formats add nothing.
-    pub fn is_self_contained(self) -> bool {
-        matches!(self, CallFormat::Timing | CallFormat::Request)
     }
 
     /// Whether the format logs an end for every start, because one component writes both.

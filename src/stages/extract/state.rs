@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::event::{EventKey, NO_TIME, Nanos, Origin, SharedOrigin, StageState};
 
 use super::correlation::{CallSignal, ContainerCalls, START_TIMEOUT_RECORDS};
+use super::lapse::Unclaimed;
 use super::observation::CallFormat;
 use super::repetition::SentenceHistory;
 use super::span_history::SpanHistory;
@@ -235,6 +236,11 @@ impl ExtractState {
                     .get(sentence.name)
                     .map_or(NAMELESS, |name| ToolNames::intern(&mut names, name.as_bytes()));
             }
+            for report in &mut container.unclaimed.reports {
+                report.outcome.name = old
+                    .get(report.outcome.name)
+                    .map_or(NAMELESS, |name| ToolNames::intern(&mut names, name.as_bytes()));
+            }
             let tools = container.tools.iter().filter_map(|(name, best)| {
                 let name = old.get(*name)?;
                 Some((ToolNames::intern(&mut names, name.as_bytes()), *best))
@@ -270,10 +276,12 @@ impl StageState for ExtractState {
     fn pending_keys(&self) -> Vec<EventKey> {
         let mut keys: Vec<EventKey> = self.spans.waiting().map(|call| call.place.key).collect();
         for container in &self.containers {
-            let is_pending = |call: &&ToolCall| {
-                !call.counted && call.best_rank() <= container.best_rank_for(CallSignal::Calls, call.name)
+            // A call without the precedence counts only if that lapses, so it must not block.
+            let key = |call: &ToolCall| {
+                if container.has_precedence(call) { call.place.key } else { call.place.key.to_late() }
             };
-            keys.extend(container.open.iter().filter(is_pending).map(|call| call.place.key));
+            keys.extend(container.open.iter().filter(|call| !call.counted).map(key));
+            keys.extend(container.unclaimed.reports.iter().map(|report| report.record.key));
             let may_be_lost = |call: &&ToolCall| call.counted && container.lacks_end(call);
             keys.extend(container.open.iter().filter(may_be_lost).map(|call| call.place.lost_key()));
             keys.extend(container.sentences.candidates.iter().map(|sentence| sentence.record.key));
@@ -296,7 +304,8 @@ impl StageState for ExtractState {
                         "container": origin.container, "image": origin.image, "labels": origin.labels,
                     },
                     "used": c.last_used, "authority": saved_ranks(c.best_rank), "nameless": saved_ranks(c.nameless),
-                    "tools": tools, "call_lines": c.has_call_lines, "last_failure": c.last_failure,
+                    "tools": tools, "call_lines": c.has_call_lines,
+                    "last_failure": c.last_failure, "unclaimed": c.unclaimed,
                     "changes": c.changes, "told": c.formats_seen, "sentences": c.sentences,
                     "ended": c.end_formats, "timed": c.duration_formats, "worded": c.explicit_starts, "unnamed": c.waited_for_name, "open": c.open, "done": c.done,
                 })
@@ -338,6 +347,8 @@ impl StageState for ExtractState {
             unnamed: bool,
             #[serde(default)]
             call_lines: bool,
+            #[serde(default)]
+            unclaimed: Unclaimed,
             #[serde(default)]
             last_failure: Option<ToolCall>,
             #[serde(default)]
@@ -388,6 +399,7 @@ impl StageState for ExtractState {
                 has_call_lines: c.call_lines,
                 sentences: c.sentences,
                 last_failure: c.last_failure,
+                unclaimed: c.unclaimed,
                 open: c.open,
                 done: c.done,
             });

@@ -17,7 +17,8 @@ pub const MAX_LINE_GAP: Nanos = 2 * SECOND;
 pub const NAME_TIMEOUT: Nanos = MAX_LINE_GAP + SECOND;
 
 /// The outcome of a call.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum CallOutcome {
     /// No failure was reported.
     Success,
