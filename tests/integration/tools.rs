@@ -1143,3 +1143,15 @@ fn precedence_lapses_when_a_format_ends_but_not_in_a_burst() {
         + &format!("{end}\n").repeat(100);
     assert_totals(&[("ship 40/0/20", &switched), ("ship 1000/0/1", &many), ("ship 101/0/101", &burst)]);
 }
+
+#[test]
+fn call_line_inside_a_record_of_the_server_counts() {
+    let line = r#"{"time":"2026-01-05T10:00:00.125Z","level":"warn","logger":"mcpp.wrap","message":"tool call failed","mcpp.call":"5f-1","gen_ai.tool.name":"ship","duration_ms":12.5,"error.type":"cancelled"}"#;
+    let logs = [
+        ("ERROR:shop:broken\nTraceback (most recent call last):", "  File \"shop.py\", line 9, in ship"),
+        ("{\n  \"a\": [", "  ]\n}"),
+        ("[#|2026-01-05T10:00:00.000+0000|INFO|glassfish|shop|_ThreadID=1;|", "text|#]"),
+    ]
+    .map(|(before, after)| format!("{before}\n{line}\n{after}"));
+    assert_totals(&logs.each_ref().map(|log| ("ship 1/1/1", log.as_str())));
+}

@@ -170,6 +170,14 @@ pub fn is_labelled(line: &[u8]) -> bool {
     end.is_some_and(|end| end > 0 && line[end] == b':')
 }
 
+/// Whether `mcpp wrap` or `mcpp proxy` wrote the line, which may still be escaped.
+#[inline]
+pub fn is_call_line(line: &[u8]) -> bool {
+    let has_logger = |member: &[u8]| memchr::memmem::find(&line[..line.len().min(100)], member).is_some();
+    line.starts_with(br#"{"time":"#) && has_logger(br#","logger":"mcpp."#)
+        || line.starts_with(br#"{\"time\":"#) && has_logger(br#",\"logger\":\"mcpp."#)
+}
+
 /// Whether a line has the documented, headerless tool format: `tool_call: NAME …`, `tool_error: …`, `tool_duration: …`.
 #[inline]
 pub fn is_documented_tool_line(line: &[u8]) -> bool {

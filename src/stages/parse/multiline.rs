@@ -18,7 +18,7 @@ use super::continuation::{ContinuationState, RecordClass};
 use super::formats::ParsedLine;
 use super::json::ExtraFields;
 use super::line_prefix::starts_with_progress;
-use super::line_shape::{is_documented_tool_line, trim_end};
+use super::line_shape::{is_call_line, is_documented_tool_line, trim_end};
 use super::record::{RecordContext, RecordParser, analyse_first_line, finish_record};
 use super::settings::{Multiline, ParseFormat};
 use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState, origin_hash};
@@ -291,6 +291,8 @@ impl<'a> MultilineBatch<'a> {
                     }
                 };
             }
+            // A call line may fall between the lines of the server's record, and must not vanish in it.
+            joins = joins && !is_call_line(&view);
             if joins && (open.bytes + row.raw.len() + 1 > self.parse.max_record || open.records >= MAX_LINES)
             {
                 (joins, cut) = (false, true);
@@ -331,6 +333,7 @@ impl<'a> MultilineBatch<'a> {
         }
         let state = match (&self.parse.line_pattern, &self.parse.multiline) {
             (None, Multiline::Off) => ContinuationState::new(RecordClass::Complete),
+            (Some(_), _) if is_call_line(&view) => ContinuationState::new(RecordClass::Complete),
             (Some(_), _) => ContinuationState::new(RecordClass::Text),
             _ => ContinuationState::begin(&view),
         };
