@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use crate::event::json;
 use crate::lexer::key_value::closing_quote;
 
 use super::js_object;
@@ -54,6 +55,29 @@ pub fn is_quoted(text: &[u8], at: usize) -> bool {
     at > 0 && Quotations::find_until(text, at).contains(at)
 }
 
+/// Returns the first `length` bytes of a message in lower case, with labelled data and SQL conditions blanked.
+pub fn own_words(text: &[u8], length: usize) -> Vec<u8> {
+    let head = &text[..text.len().min(length)];
+    let mut words = head.to_ascii_lowercase();
+    let mut blank =
+        |data: Range<usize>| words[data.start.min(head.len())..data.end.min(head.len())].fill(b' ');
+    if head.first() == Some(&b'{') {
+        json::members(text, |member| {
+            if is_data_key(&text[member.key.0..member.key.1]) {
+                blank(member.value.0..member.value.1);
+            }
+        });
+    } else {
+        // A string without a label may be the statement itself: `event="call failed"`.
+        scan(head, length, |data, is_labelled| {
+            if is_labelled {
+                blank(data);
+            }
+        });
+    }
+    words
+}
+
 /// The ranges of data in a message, in order.
 #[derive(Debug, Default)]
 pub struct Quotations(Vec<Range<usize>>);
@@ -61,28 +85,8 @@ pub struct Quotations(Vec<Range<usize>>);
 impl Quotations {
     /// Finds the data that starts at or before `last`.
     pub fn find_until(text: &[u8], last: usize) -> Quotations {
-        let line = first_line(text).trim_ascii_end();
-        let (mut ranges, mut at) = (Vec::new(), 0);
-        while at < line.len() && at <= last {
-            let (before, rest) = line.split_at(at);
-            let (data, next) = match rest[0] {
-                b'"' if at == 0 || MESSAGE_KEYS.iter().any(|key| before.trim_ascii_end().ends_with(key)) => {
-                    (None, value_end(line, at))
-                }
-                b'"' | b'\'' | b'`' if opens_string(before) => (Some(at..value_end(line, at)), 0),
-                b'{' | b'[' if at > 0 && line[0] == b'{' => (Some(at..value_end(line, at)), 0),
-                b'?' if rest.get(1).is_some_and(u8::is_ascii_alphabetic) => {
-                    (Some(at..value_end(line, at)), 0)
-                }
-                b if b.is_ascii_alphanumeric() => {
-                    let end = at + word_length(rest);
-                    (data_after(line, at..end), end)
-                }
-                _ => (None, at + 1),
-            };
-            at = data.as_ref().map_or(next, |data| data.end);
-            ranges.extend(data);
-        }
+        let mut ranges = Vec::new();
+        scan(text, last, |data, _| ranges.push(data));
         Quotations(ranges)
     }
 
@@ -94,6 +98,32 @@ impl Quotations {
     /// Whether the message has no data.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+}
+
+/// Calls `f` for the data that starts at or before `last`, and whether a word introduces it.
+fn scan(text: &[u8], last: usize, mut f: impl FnMut(Range<usize>, bool)) {
+    let line = first_line(text).trim_ascii_end();
+    let mut at = 0;
+    while at < line.len() && at <= last {
+        let (before, rest) = line.split_at(at);
+        let (data, next) = match rest[0] {
+            b'"' if at == 0 || MESSAGE_KEYS.iter().any(|key| before.trim_ascii_end().ends_with(key)) => {
+                (None, value_end(line, at))
+            }
+            b'"' | b'\'' | b'`' if opens_string(before) => (Some(at..value_end(line, at)), 0),
+            b'{' | b'[' if at > 0 && line[0] == b'{' => (Some(at..value_end(line, at)), 0),
+            b'?' if rest.get(1).is_some_and(u8::is_ascii_alphabetic) => (Some(at..value_end(line, at)), 0),
+            b if b.is_ascii_alphanumeric() => {
+                let end = at + word_length(rest);
+                (data_after(line, at..end), end)
+            }
+            _ => (None, at + 1),
+        };
+        at = data.as_ref().map_or(next, |data| data.end);
+        if let Some(data) = data {
+            f(data, rest[0].is_ascii_alphanumeric());
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use super::observation::{
     CallFormat, CallPhase, ErrorClass, Observation, Observations, hash, is_name, wording,
 };
 use super::phrases::name_in_error;
+use super::quotation::own_words;
 use super::record::{RecordView, first_line, mentions_tool, plain};
 
 /// The fields of a record that are relevant to tool calls.
@@ -327,11 +328,11 @@ fn is_failure_code(word: &[u8]) -> bool {
 
 /// Infers the call phase from a message's words, ignoring a trailing JSON document.
 fn phase_from_message(text: &[u8]) -> Option<CallPhase> {
-    let head = &text[..text.len().min(80)];
+    let head = own_words(text, 80);
     // If the message is itself a document, search the document.
     let end = head.iter().skip(1).position(|b| *b == b'{').filter(|_| head[0] != b'{');
-    let head = head[..end.map_or(head.len(), |end| end + 1)].to_ascii_lowercase();
-    let has = |words: &[&str]| words.iter().any(|w| memmem::find(&head, w.as_bytes()).is_some());
+    let head = &head[..end.map_or(head.len(), |end| end + 1)];
+    let has = |words: &[&str]| words.iter().any(|w| memmem::find(head, w.as_bytes()).is_some());
     if has(&["fail", "error", "exception", "timed out", "timeout", "rejected", "denied"]) {
         return Some(CallPhase::Error);
     }
@@ -459,7 +460,7 @@ pub(super) const NON_CALL_WORDS: [&str; 12] = [
 
 /// Whether the message text reports a failure, regardless of its level.
 fn mentions_failure(text: &[u8]) -> bool {
-    let head = text[..text.len().min(80)].to_ascii_lowercase();
+    let head = own_words(text, 80);
     let has = |word: &str| memmem::find(&head, word.as_bytes()).is_some();
     ["failed", "timed out", "timeout"].iter().any(|word| has(word)) && !has("not failed") && !has(" 0 ")
 }
