@@ -748,6 +748,9 @@ Error executing dynamic tool 'shop_ship': closed\n".repeat(3)),
 [2026-05-01T08:00:00.000Z] [n8n-mcp] [DEBUG] Executing tool: ship { n: 1 }
 [2026-05-01T08:00:00.000Z] [n8n-mcp] [INFO] Tool execution: ship { n: 1 }
 [2026-05-01T08:00:00.000Z] [n8n-mcp] [ERROR] Error executing tool ship TypeError: x\n".repeat(3)),
+        ("ship 1/0/0", "[2026-05-01T08:00:00.000Z] [n8n-mcp] [DEBUG] Executing tool: ship { n: 1 }"),
+        // MCPHub.
+        ("ship 1/0/0", "[2026-05-01T08:00:00.000Z] [INFO] [42] [main] Handling CallToolRequest for tool: ship"),
         // Serena.
         ("find_file 2/2/2", "INFO  2026-05-01 08:00:00,100 [Task-1:init] serena.task_executor:stop:3 - Task-1:init completed in 0.100 seconds
 INFO  2026-05-01 08:00:00,200 [Task-2:FindFileTool] serena.task_executor:start:2 - Task-2:FindFileTool starting ...

@@ -81,6 +81,8 @@ const PROGRAM_LITERALS: &[&str] = &[
     "response_code",
     "http.status",
     "[MCP][",
+    "[n8n-mcp]",
+    "Request for tool: ",
 ];
 
 /// The set of format families that a record may belong to, based on its literals.

@@ -16,12 +16,13 @@ use super::phrases::{Phrase, after_phrase, name_in_error};
 use super::record::{RecordView, first_line};
 
 /// The texts before and after the tool name in start lines.
-static STARTS: [(Phrase, &str); 5] = [
-    (Phrase::new("Calling endpoint: "), ", with "),      // mcpo
-    (Phrase::new("MCP client calling tool "), ""),       // LiteLLM
-    (Phrase::new("Invoking tool: "), " with arguments"), // ContextForge
-    (Phrase::new("Executing dynamic tool "), ""),        // Lasso
-    (Phrase::new("mcp tool call: "), "("),               // kubernetes-mcp-server
+static STARTS: [(Phrase, &str); 6] = [
+    (Phrase::new("Calling endpoint: "), ", with "),           // mcpo
+    (Phrase::new("MCP client calling tool "), ""),            // LiteLLM
+    (Phrase::new("Invoking tool: "), " with arguments"),      // ContextForge
+    (Phrase::new("Executing dynamic tool "), ""),             // Lasso
+    (Phrase::new("mcp tool call: "), "("),                    // kubernetes-mcp-server
+    (Phrase::new("Handling CallToolRequest for tool: "), ""), // MCPHub
 ];
 
 /// The text before `'NAME': reason` in programs that log exceptions, but not error results.
@@ -73,6 +74,7 @@ pub fn recognise(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool 
         access_log,
         csharp_sdk,
         librechat,
+        n8n_mcp,
     ]
     .iter()
     .any(|program| program(record, found))
@@ -112,6 +114,15 @@ fn librechat(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let mut groups = rest[..end].rsplit(|b| *b == b'[').filter(|group| !group.starts_with(b"User: "));
     let (Some(name), Some(_server)) = (groups.next(), groups.next()) else { return false };
     found.add(failure(&rest[end..]), name);
+    true
+}
+
+/// n8n-mcp starts a call with a sentence, which needs no repetition to count.
+fn n8n_mcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
+    static START: Phrase = Phrase::new("Executing tool: ");
+    let start = named(record.text, &START, "").filter(|_| after(record.raw(), "[n8n-mcp]").is_some());
+    let Some((name, _)) = start else { return false };
+    found.add(Observation::new(CallFormat::Handler, CallPhase::Start), name);
     true
 }
 
