@@ -376,8 +376,10 @@ fn log_tool_prefixes_do_not_change_records() {
         }
         let plain = essence(run(&parse, &text, &[]));
         // A line's own time counts only if it is near the container engine's.
-        let day =
-            if memchr::memmem::find(&text, b"2026/12/23").is_some() { "2026-12-23" } else { "2026-11-22" };
+        let day = [("2026/12/23", "2026-12-23"), ("2026-12-25T", "2026-12-25")]
+            .into_iter()
+            .find(|(written, _)| memchr::memmem::find(&text, written.as_bytes()).is_some())
+            .map_or("2026-11-22", |(_, day)| day);
         for (tool, prefix) in TOOLS {
             let mut with = Vec::new();
             for (number, line) in lines.iter().enumerate() {

@@ -359,8 +359,11 @@ fn calls_errors_and_durations_of_every_case_are_as_stated() {
     assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// Ground truth for every recording: number of calls, errors and durations.
-const TRUTH: [u64; 3] = [10, 4, 10];
+/// Ground truth for a recording: number of calls, errors and durations.
+fn truth(file: &str) -> [u64; 3] {
+    let has_five_errors = ["aws-iam/", "desktop-commander/", "gitlab/", "opensearch/", "playwright/"];
+    [10, if has_five_errors.iter().any(|server| file.starts_with(server)) { 5 } else { 4 }, 10]
+}
 
 /// Logs in which a signal is incomplete in a way that cannot be detected.
 #[rustfmt::skip]
@@ -382,6 +385,14 @@ const LESS: &[(&str, [u64; 3])] = &[
     ("go-sdk/http-http-example.stderr.log", [10, 1, 10]),
     ("rmcp/spans-info.stdout.log", [8, 1, 8]),
     ("rmcp/spans-json-info.stdout.log", [8, 1, 8]),
+    ("atlassian/debug.log", [9, 4, 0]),
+    // Without its request, a JSON-RPC error may answer any method.
+    ("mcp-go/stdio-hooks-log.stdout.log", [8, 2, 0]),
+    ("mcp-go/stdio-panic.stdout.log", [8, 2, 0]),
+    ("ts-sdk/stdio-console.stdout.log", [7, 1, 0]),
+    ("ts-sdk/stdio-pino.stdout.log", [7, 1, 0]),
+    ("ts-fastmcp/stdio-default.stdout.log", [8, 2, 0]),
+    ("go-sdk19/stdio-loggingtransport.stdout.log", [9, 3, 0]),
     // Only successful calls are timed.
     ("ts-sdk/http-console.stderr.log", [10, 4, 6]),
     ("ts-sdk/stdio-console.stderr.log", [10, 4, 6]),
@@ -432,7 +443,7 @@ fn covered_signals_match_the_ground_truth() {
     for case in cases() {
         let file = case["file"].as_str().expect("a file");
         let (counts, covered) = counted(&*extract_with(rules_of(file)), &read(file));
-        let truth = LESS.iter().find(|(less, _)| *less == file).map_or(TRUTH, |(_, counts)| *counts);
+        let truth = LESS.iter().find(|(less, _)| *less == file).map_or(truth(file), |(_, counts)| *counts);
         for (at, signal) in ["calls", "errors", "durations"].into_iter().enumerate() {
             if covered[at] && counts[at] != truth[at] {
                 wrong.push(format!("{file}: {} {signal} are said to be all", counts[at]));
