@@ -3,12 +3,14 @@
 //! * A call, its failure and its duration are each counted once, however many lines report them.
 //! * Each signal of a tool is counted from the most complete log format that has reported it in this container run.
 //!   Other formats only fill in missing details, and counts are never retracted. A line without a tool name sets the
-//!   precedence for all tools. Precedence ends if a weaker format goes on alone; see [`super::lapse`].
+//!   precedence for all tools. Precedence ends if a weaker format goes on alone; see [`lapse`].
 //! * A start line alone is *provisional* until a more complete format claims it, the call ends, or it times out; see
 //!   [`ContainerCalls::flush_due`].
 //! * Once call lines report a container's calls, the server's own lines count nothing; see
 //!   [`ContainerCalls::ignores_own_lines`].
 //! * This module reads neither text nor clocks.
+
+pub mod lapse;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,10 +20,10 @@ use rustc_hash::FxHashMap;
 use crate::event::{NO_TIME, Nanos, SECOND, SharedOrigin};
 
 use super::json_rpc::{NO_ID, directions_match, is_outbound};
-use super::lapse::Unclaimed;
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation};
 use super::repetition::{Candidate, SentenceHistory};
 use super::tool_call::{CallOutcome, MAX_LINE_GAP, NAME_TIMEOUT, NAMELESS, RecordRef, ToolCall, elapsed};
+use lapse::Unclaimed;
 
 /// The timeout in records, used if neither the container engine nor the line provides a time.
 pub const START_TIMEOUT_RECORDS: u64 = 10_000;
@@ -205,7 +207,7 @@ impl ContainerCalls {
 
     // Inlined so that the call is constructed in place instead of copied.
     #[inline(always)]
-    pub(super) fn finish(&mut self, call: ToolCall) {
+    fn finish(&mut self, call: ToolCall) {
         if self.done.len() == MAX_DONE {
             self.done.pop_front();
         }
@@ -892,7 +894,7 @@ const MAX_TOOLS: usize = 256;
 impl ContainerCalls {
     /// Records that a format reported a signal of a tool, and returns whether that format may count it.
     #[inline(always)]
-    pub(super) fn claim_signal(&mut self, format: CallFormat, signal: CallSignal, name: u32) -> bool {
+    fn claim_signal(&mut self, format: CallFormat, signal: CallSignal, name: u32) -> bool {
         let (rank, at) = (format.rank(), signal as usize);
         let best = self.best_rank_for(signal, name);
         if rank <= best && !self.unclaimed.reports.is_empty() {

@@ -14,7 +14,6 @@ pub mod custom_rule;
 pub mod duration;
 mod js_object;
 pub mod json_rpc;
-pub mod lapse;
 mod mounted;
 mod nested_fields;
 pub mod observation;

@@ -6,7 +6,35 @@
 use crate::event::Value;
 
 use super::quotation::is_data_key;
-use super::record::is_bundle;
+
+/// Wrapper objects that loggers put fields in. Their members are treated as top-level fields.
+const BUNDLES: [&[u8]; 20] = [
+    b"fields",
+    b"extra",
+    b"context",
+    b"ctx",
+    b"data",
+    b"attributes",
+    b"attrs",
+    b"meta",
+    b"metadata",
+    b"metrics",
+    b"props",
+    b"properties",
+    b"labels",
+    b"record",
+    b"details",
+    b"mdc",
+    b"contextMap",
+    b"event",
+    b"1",
+    b"@fields",
+];
+
+/// Whether loggers put their fields in an object of this name.
+pub fn is_bundle(key: &[u8]) -> bool {
+    BUNDLES.contains(&key)
+}
 
 /// Objects that are a call, so that their `name` is the tool's.
 const TOOLS: &[&str] = &["tool", "toolcall", "tooluse", "mcptool", "toolinvocation", "toolexecution"];

@@ -4,6 +4,7 @@ use aho_corasick::{AhoCorasick, Input, MatchKind};
 
 use crate::event::{Batch, Row, Span};
 
+use super::record::is_within;
 use super::relayed;
 
 /// A record about a tool call contains at least one of these. Only the first character may be a quote, so that a JSON
@@ -271,11 +272,4 @@ impl LiteralHits<'_> {
         }
         self.next < start + span.len()
     }
-}
-
-/// Whether one span is contained in another.
-pub(super) fn is_within(part: Span, whole: Span) -> bool {
-    part.is_side() == whole.is_side()
-        && part.start() >= whole.start()
-        && part.start() + part.len() <= whole.start() + whole.len()
 }

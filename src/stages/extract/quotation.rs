@@ -10,7 +10,6 @@ use crate::event::json;
 use crate::lexer::key_value::closing_quote;
 
 use super::js_object;
-use super::record::first_line;
 
 /// Labels of data that never holds the server's own traffic.
 const FOREIGN: &[&str] =
@@ -103,7 +102,7 @@ impl Quotations {
 
 /// Calls `f` for the data that starts at or before `last`, and whether a word introduces it.
 fn scan(text: &[u8], last: usize, mut f: impl FnMut(Range<usize>, bool)) {
-    let line = first_line(text).trim_ascii_end();
+    let line = text[..memchr::memchr(b'\n', text).unwrap_or(text.len())].trim_ascii_end();
     let mut at = 0;
     while at < line.len() && at <= last {
         let (before, rest) = line.split_at(at);

@@ -1,13 +1,12 @@
 //! The recognisers' view of a record: its message and its fields in any encoding.
 
 use crate::event::json::{self, JsonType};
-use crate::event::{Batch, Cell, Row, RowFlags, Value, escape};
+use crate::event::{Batch, Cell, Row, RowFlags, Span, Value, escape};
 use crate::lexer::key_value::{FieldValue, closing_quote, key_start, unquoted_value};
 
 use super::js_object;
-use super::nested_fields::may_describe_call;
+use super::nested_fields::{is_bundle, may_describe_call};
 use super::observation::hash;
-use super::prefilter::is_within;
 use super::quotation::Quotations;
 
 /// Maximum object nesting depth searched for fields.
@@ -24,35 +23,6 @@ pub struct RecordView<'a> {
     pub text: &'a [u8],
     /// The logger name; empty if there is none.
     pub logger: &'a [u8],
-}
-
-/// Wrapper objects that loggers put fields in. Their members are treated as top-level fields.
-const BUNDLES: [&[u8]; 20] = [
-    b"fields",
-    b"extra",
-    b"context",
-    b"ctx",
-    b"data",
-    b"attributes",
-    b"attrs",
-    b"meta",
-    b"metadata",
-    b"metrics",
-    b"props",
-    b"properties",
-    b"labels",
-    b"record",
-    b"details",
-    b"mdc",
-    b"contextMap",
-    b"event",
-    b"1",
-    b"@fields",
-];
-
-/// Whether loggers put their fields in an object of this name.
-pub fn is_bundle(key: &[u8]) -> bool {
-    BUNDLES.contains(&key)
 }
 
 impl<'a> RecordView<'a> {
@@ -155,6 +125,13 @@ fn is_session_key(key: &[u8]) -> bool {
         || ["session", "session_id", "sessionid", "session.id", "session-id"].into_iter().any(ends_with)
 }
 
+/// Whether one span is contained in another.
+pub(super) fn is_within(part: Span, whole: Span) -> bool {
+    part.is_side() == whole.is_side()
+        && part.start() >= whole.start()
+        && part.start() + part.len() <= whole.start() + whole.len()
+}
+
 /// Returns the text before the first newline.
 pub fn first_line(text: &[u8]) -> &[u8] {
     &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())]
@@ -185,7 +162,7 @@ fn trailing_object(text: &[u8]) -> Option<(usize, usize)> {
 
 fn nested<'a>(name: &[u8], text: &'a [u8], depth: usize, f: &mut dyn FnMut(&[u8], Value<'a>)) {
     if depth > 0 && text.first() == Some(&b'{') {
-        if BUNDLES.contains(&name) {
+        if is_bundle(name) {
             return object(b"", text, depth - 1, f);
         }
         let last = name.rsplit(|b| *b == b'.').next().unwrap_or(name);
@@ -289,7 +266,7 @@ fn indented_fields<'a>(text: &'a [u8], f: &mut dyn FnMut(&[u8], Value<'a>)) {
         let value = &inner[colon + 2..];
         match value {
             [b'"', inside @ .., b'"'] => f(key, Value::Escaped(inside)),
-            b"{" if BUNDLES.contains(&key) => object(b"", &rest[indent + colon + 2..], 0, f),
+            b"{" if is_bundle(key) => object(b"", &rest[indent + colon + 2..], 0, f),
             b"true" => f(key, Value::Bool(true)),
             b"false" => f(key, Value::Bool(false)),
             [b'0'..=b'9' | b'-', ..] => f(key, json::parse_number(value)),

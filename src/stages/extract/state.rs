@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use crate::event::{EventKey, NO_TIME, Nanos, Origin, SharedOrigin, StageState};
 
+use super::correlation::lapse::Unclaimed;
 use super::correlation::{CallSignal, ContainerCalls, START_TIMEOUT_RECORDS};
-use super::lapse::Unclaimed;
 use super::observation::CallFormat;
 use super::repetition::SentenceHistory;
 use super::span_history::SpanHistory;

@@ -1,18 +1,18 @@
 //! Lets the precedence of a format lapse when a weaker one goes on alone, as after one stray line.
 //!
 //! * A report that only precedence keeps from counting is remembered, until the stronger format reports that tool again.
-//! * Precedence lapses after [`MIN_UNCLAIMED`] such reports if the weaker format has reported more than the stronger
-//!   one. That excludes a burst of concurrent calls. Otherwise it takes [`LONG_RUN`] reports.
-//! * One report suffices if the weaker format has [`MIN_UNCLAIMED`] times as many lines.
+//! * Precedence lapses after `MIN_UNCLAIMED` such reports if the weaker format has reported more than the stronger
+//!   one. That excludes a burst of concurrent calls. Otherwise it takes `LONG_RUN` reports.
+//! * One report suffices if the weaker format has `MIN_UNCLAIMED` times as many lines.
 //! * The reports must span [`START_TIMEOUT`], unless the input ends. They are then counted, as late events.
 //! * A rule's precedence never lapses.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::correlation::{CallSignal, ContainerCalls, RecordOutcome};
-use super::observation::{CallFormat, CallPhase, Observation};
-use super::tool_call::{NAMELESS, RecordRef, START_TIMEOUT, ToolCall, elapsed};
+use super::super::observation::{CallFormat, CallPhase, Observation};
+use super::super::tool_call::{NAMELESS, RecordRef, START_TIMEOUT, ToolCall, elapsed};
+use super::{CallSignal, ContainerCalls, RecordOutcome};
 
 const MIN_UNCLAIMED: usize = 3;
 
