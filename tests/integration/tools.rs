@@ -908,6 +908,13 @@ fn quoted_data_is_no_call() {
         "GET /search?q=tool_call:ship,tool=drill 200",
         "File content: 09:00:00 INFO Tool 'ship' completed in 12.00ms",
         "Read \"INFO: Error calling tool 'ship'\" from app.log",
+        "Running SELECT * FROM a JOIN b ON tool='search'",
+        "Executing search: tool=drill status=failed",
+        r#"Executing insert {"tool": "drill", "status": "failed"}"#,
+        r#"Executing LogQL {app="x", tool="search"}"#,
+        "Request completed user_agent=Mozilla/5.0 (tool=scan; status=error) status=200",
+        "Wrote file /a.log: INFO Tool 'ship' completed in 12.00ms",
+        r#"File content: {"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"ship"}}"#,
         "Matched line: tool ship failed after 3ms",
         "File contents:\n    tool_call: ship\n    tool: \"drill\"",
     ]
@@ -928,6 +935,7 @@ fn quoted_data_is_no_call() {
             "sql 1/0/1",
             "tool call finished tool=sql query=select 1 from t where status='failed' duration_ms=3",
         ),
+        ("ship 2/1/1", "done tool=ship duration_ms=3\nnoise\nRate limit exceeded tool=ship status=denied"),
         ("query 1/0/1", "Tool result: tool=query args={\"status\":\"failed\"} duration_ms=3"),
     ]);
 }
@@ -969,6 +977,9 @@ fn names_are_found_in_nested_objects_and_under_dotted_keys() {
         r#"{"msg":"tool call finished","info":{"tool":"ship","duration_ms":3,"success":false}}"#,
         r#"{"msg":"done","method":"tools/call","params":{"name":"ship"},"duration_ms":3,"outcome":"error"}"#,
         r#"{"action":{"operation":"tools/call","name":"ship"},"outcome":{"status":"failure","durationMs":3}}"#,
+        r#"{"msg":"done","acme.tool_name":"ship","duration_ms":3,"ok":false}"#,
+        r#"{"msg":"done","mcp":{"tool":{"call":{"name":"ship"}}},"duration_ms":3,"ok":false}"#,
+        r#"{"msg":"done","mcp.method":"tools/call","mcp.request.params.name":"ship","duration_ms":3,"ok":false}"#,
         "level=info msg=done app.mcp.tool=ship duration_ms=3 outcome=execution_failed",
     ];
     assert_totals(&named.map(|line| ("ship 1/1/1", line)));

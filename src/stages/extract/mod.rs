@@ -610,6 +610,10 @@ impl Scan for Extract {
                 seen.retain(|seen| {
                     seen.evidence != NameEvidence::Guessed || seen.name.clone().is_some_and(is_known)
                 });
+                // Unlike a sentence, a record needs no repetition.
+                for seen in seen.iter_mut().filter(|seen| seen.format == CallFormat::Record) {
+                    seen.evidence = NameEvidence::Format;
+                }
             }
             if walk.scratch.seen.is_empty()
                 || is_received && !is_traced && state.spans.is_repeated_record(batch, at)

@@ -97,12 +97,25 @@ impl<'a> NestedField<'a> {
         self.parents().eq(other.parents())
     }
 
+    /// The whole key.
+    pub fn path(&self) -> &[u8] {
+        &self.path
+    }
+
+    fn is_name_of(&self, objects: &[&str]) -> bool {
+        self.leaf() == b"name" && self.parents().take(1).any(|word| is_one_of(word, objects))
+    }
+
+    /// Whether the value is text and the end of the key says that it is a tool's name.
+    pub fn has_tool_key(&self, is_tool_key: impl Fn(&[u8]) -> bool) -> bool {
+        let is_tool_call = self.is_name_of(TARGETS) && self.parents().any(|word| is_one_of(word, TOOLS));
+        matches!(self.value, Value::Text(_) | Value::Escaped(_))
+            && (is_tool_key(self.leaf()) || self.is_name_of(TOOLS) || is_tool_call)
+    }
+
     /// Whether the value is the name of the called tool.
     pub fn names_tool(&self, is_tool_key: impl Fn(&[u8]) -> bool, is_about_call: bool) -> bool {
-        let is_name_of =
-            |list| self.leaf() == b"name" && self.parents().take(1).any(|word| is_one_of(word, list));
-        let is_explicit = is_tool_key(self.leaf()) || is_name_of(TOOLS);
-        matches!(self.value, Value::Text(_) | Value::Escaped(_))
-            && (is_explicit && self.is_in_scope() || is_about_call && (is_explicit || is_name_of(TARGETS)))
+        self.has_tool_key(is_tool_key) && (is_about_call || self.is_in_scope())
+            || is_about_call && self.is_name_of(TARGETS)
     }
 }

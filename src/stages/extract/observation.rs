@@ -305,7 +305,7 @@ pub enum NameEvidence {
     Format,
     /// A sentence calls it a tool.
     Stated,
-    /// It is the subject of a sentence, which is relevant only if other lines name such a tool.
+    /// It is the subject or object of a sentence, which is relevant only if other lines name such a tool.
     Guessed,
 }
 

@@ -12,13 +12,23 @@ use crate::lexer::key_value::closing_quote;
 use super::js_object;
 
 /// Labels of data that never holds the server's own traffic.
-const FOREIGN: &[&str] =
-    &["query", "sql", "statement", "user-agent", "user_agent", "useragent", "ua", "referer"];
+const FOREIGN: &[&str] = &[
+    "query",
+    "sql",
+    "statement",
+    "user-agent",
+    "user_agent",
+    "useragent",
+    "ua",
+    "referer",
+    "content",
+    "contents",
+];
 
 /// Labels of other data.
 #[rustfmt::skip]
 const DATA: &[&str] = &[
-    "args", "arguments", "params", "parameters", "input", "filter", "filters", "criteria", "content", "contents",
+    "args", "arguments", "params", "parameters", "input", "filter", "filters", "criteria",
     "text", "line", "row", "rows", "prompt", "headers", "command", "pattern", "config",
 ];
 
@@ -43,7 +53,7 @@ pub fn is_data_key(key: &[u8]) -> bool {
     is_one_of(key, FOREIGN) || is_one_of(key, DATA) || is_one_of(key, ANSWERS)
 }
 
-/// Whether a key or the text before a JSON-RPC message marks the message as part of a query or a header.
+/// Whether a key or the text before a JSON-RPC message marks the message as part of a query, a file or a header.
 pub fn is_foreign(head: &[u8]) -> bool {
     let mut labels = head.split(|b| *b == b' ').filter_map(|word| word.strip_suffix(b":"));
     is_one_of(head, FOREIGN) || labels.any(|label| is_one_of(label, FOREIGN))
@@ -165,15 +175,24 @@ fn data_after(line: &[u8], word: Range<usize>) -> Option<Range<usize>> {
     }
     let value = rest.get(1..).unwrap_or_default().trim_ascii_start();
     let start = line.len() - value.len();
-    if separator == b' ' && is_one_of(text, CONNECTIVES) {
+    if separator == b' ' && (is_one_of(text, CONNECTIVES) || text == b"ON") {
         return conditions(line, start);
     }
+    let token = value.split(|b| *b == b' ').next().unwrap_or_default();
+    if text == b"file" && token.ends_with(b":") && token.contains(&b'.') {
+        return Some(start..line.len());
+    }
+    // A header's value has spaces: `user_agent=Mozilla/5.0 (X11; Linux)`.
+    if separator == b'=' && is_one_of(text, FOREIGN) && value[token.len()..].starts_with(b" (") {
+        return Some(start..value_end(line, start + token.len() + 1));
+    }
+    let subject = before.trim_ascii_end().rsplit(|b| *b == b' ').next().unwrap_or_default();
     let is_group = matches!(value.first(), Some(b'{' | b'['));
     let is_label = if is_one_of(text, ANSWERS) && separator != b'=' {
-        let subject = before.trim_ascii_end().rsplit(|b| *b == b' ').next().unwrap_or_default();
         !(starts_with_pair(value) || is_group && is_one_of(subject, &["tool", "call"]))
     } else {
-        is_data_key(text) || is_group && is_one_of(text, PREPOSITIONS)
+        is_data_key(text)
+            || is_group && is_one_of(text, PREPOSITIONS) && !is_one_of(subject, &["completed", "finished"])
     };
     match (separator, value.first()) {
         _ if !is_label => None,

@@ -9,7 +9,7 @@ use crate::lexer::ansi;
 use super::duration::{self, DurationUnit};
 use super::nested_fields::NestedField;
 use super::observation::{
-    CallFormat, CallPhase, ErrorClass, Observation, Observations, hash, is_name, wording,
+    CallFormat, CallPhase, ErrorClass, NameEvidence, Observation, Observations, hash, is_name, wording,
 };
 use super::phrases::name_in_error;
 use super::quotation::own_words;
@@ -22,8 +22,8 @@ struct RecordFacts<'a> {
     name: Option<Value<'a>>,
     event: Vec<u8>,
     method: bool,
-    /// The request's `params`.
-    params: &'a [u8],
+    /// The request's `params.name`.
+    param_name: Option<Value<'a>>,
     payload: Option<Value<'a>>,
     id: u64,
     /// The unit that the key names, and the value.
@@ -99,7 +99,7 @@ impl<'a> RecordFacts<'a> {
         });
         facts.add_nested_fields(record, &nested, &mut scratch);
         if facts.method && facts.tool.is_empty() {
-            facts.add_field(b"tool", json::get_path(facts.params, b"name"), &mut scratch);
+            facts.add_field(b"tool", facts.param_name.unwrap_or(Value::Missing), &mut scratch);
         }
         facts
     }
@@ -125,7 +125,11 @@ impl<'a> RecordFacts<'a> {
                 .iter()
                 .any(|text| mentions_tool(text) && phase_from_message(text).is_some())
             || [&b"type"[..], b"event_type", b"eventType"].into_iter().any(is_call_kind);
-        let named = nested.iter().find(|field| field.names_tool(tool_key, false));
+        // A dotted key is a logger's attribute, whereas a nested object may be any data.
+        let is_attribute = |field: &NestedField<'a>| memmem::find(record.raw(), field.path()).is_some();
+        let named = nested.iter().find(|field| {
+            field.names_tool(tool_key, false) || field.has_tool_key(tool_key) && is_attribute(field)
+        });
         let Some(named) =
             named.or_else(|| nested.iter().find(|field| field.names_tool(tool_key, is_about_call)))
         else {
@@ -161,9 +165,10 @@ impl<'a> RecordFacts<'a> {
                 self.in_request |= plain(value, scratch) == b"HandleToolRequest";
                 self.method |= plain(value, scratch) == b"tools/call";
             }
+            _ if key.ends_with(b"params.name") => self.param_name = Some(value),
             b"params" => {
                 if let Value::Json(params) = value {
-                    self.params = params;
+                    self.param_name = Some(json::get_path(params, b"name"));
                 }
             }
             b"result" | b"response" if matches!(value, Value::Json([b'{', ..])) => {
@@ -521,6 +526,9 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
         return;
     }
     seen.vague = is_vague;
+    if facts.duration.is_none() && facts.id == 0 && !facts.method && is_object_of_prose(record.text, tool) {
+        seen.evidence = NameEvidence::Guessed;
+    }
     if ended {
         seen.phase = CallPhase::End;
         seen.error = failed;
@@ -549,6 +557,22 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
         seen.duration = statement.and_then(duration::find_in_sentence);
     }
     found.add(seen, tool);
+}
+
+/// Whether the fields that name the tool are what a sentence about something else acts on: `Searching for tool=drill`.
+fn is_object_of_prose(text: &[u8], tool: &[u8]) -> bool {
+    let Some(at) = memchr::memchr2(b'=', b'{', text) else { return false };
+    let prose = text[..at].to_ascii_lowercase();
+    let mut words: Vec<&[u8]> = prose.split(|b| *b == b' ').collect();
+    // The last word is the first key, or empty.
+    words.pop();
+    words.retain(|word| word.iter().any(u8::is_ascii_alphabetic));
+    let is_subject =
+        |word: &&[u8]| mentions_tool(word) || word.starts_with(b"mcp") || word.eq_ignore_ascii_case(tool);
+    words.len() > 1
+        && memmem::find(&text[at..], tool).is_some()
+        && !words.iter().any(is_subject)
+        && words.last().is_some_and(|word| phase_from_message(word).is_none())
 }
 
 /// Whether this is an exported `#[instrument(err)]` event. It names the tool, but only the span's end counts.
