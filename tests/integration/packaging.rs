@@ -1,12 +1,15 @@
-//! Tests `packaging/`: builds the image's final stage on a local base image and runs it with the compose file's
-//! settings.
+//! Tests `packaging/`: builds the images' final stages without a registry, and runs the static binary as PID 1.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 
-use crate::harness::services::{FASTMCP, docker, unique};
-use crate::harness::{test_dir, wait_until, write_file};
+use serde_json::{Value, json};
+
+use crate::harness::services::{BUSYBOX, ContainerBuilder, Engine, FASTMCP, docker, unique};
+use crate::harness::{export, mcpp, test_dir, wait_until, write_file};
+use crate::sidecar::sum;
 
 fn shipped(name: &str) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging").join(name)).unwrap()
@@ -26,6 +29,14 @@ fn dockerfile() -> String {
     format!("FROM {FASTMCP}\n{}\n", lines.collect::<Vec<_>>().join("\n"))
 }
 
+fn build_image(engine: &Engine, dir: &Path) -> String {
+    let image = unique("mcpp-test-image");
+    let built = engine.client(["build", "--network=none", "--tag", &image, "."]).current_dir(dir).output();
+    let built = built.unwrap();
+    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+    image
+}
+
 #[test]
 fn image_reads_containers_unprivileged_and_is_healthy() {
     let (engine, dir) = (docker(), test_dir());
@@ -35,11 +46,7 @@ fn image_reads_containers_unprivileged_and_is_healthy() {
     let program = dir.path().join("mcpp");
     let stripped = Command::new("strip").arg("-o").arg(&program).arg(env!("CARGO_BIN_EXE_mcpp")).status();
     assert!(stripped.unwrap().success());
-    let image = unique("mcpp-test-image");
-    let built =
-        engine.client(["build", "--network=none", "--tag", &image, "."]).current_dir(dir.path()).output();
-    let built = built.unwrap();
-    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+    let image = build_image(&engine, dir.path());
 
     let mark = unique("mark");
     let server =
@@ -88,4 +95,133 @@ fn image_reads_containers_unprivileged_and_is_healthy() {
     assert_eq!(mcpp.inspect("{{.State.ExitCode}}"), "0", "{stderr}");
     mcpp.remove();
     engine.cli(["rmi", &image]);
+}
+
+/// The path of a static binary, linked as in `build-static`. The script itself would compile the library again, because
+/// the tests' dependencies enable further features of shared crates.
+static STATIC_MCPP: LazyLock<String> = LazyLock::new(|| {
+    const FLAG: &str = "target-feature=+crt-static";
+    assert!(shipped("build-static").contains(FLAG));
+    let deps = Path::new(env!("CARGO_BIN_EXE_mcpp")).with_file_name("deps");
+    let libraries = glob::glob(&format!("{}/libmcpp-*.rlib", deps.display())).unwrap().flatten();
+    let library = libraries.max_by_key(|path| path.metadata().unwrap().modified().unwrap()).unwrap();
+    let output = format!("{}/mcpp-static", env!("CARGO_TARGET_TMPDIR"));
+    let mut rustc = Command::new("rustc");
+    rustc.args(["--edition=2024", "src/main.rs", "-C", FLAG, "-C", "strip=symbols", "-o", &output]);
+    rustc.arg(format!("--extern=mcpp={}", library.display())).arg(format!("-Ldependency={}", deps.display()));
+    let linked = rustc.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
+    assert!(linked.status.success(), "{}", String::from_utf8_lossy(&linked.stderr));
+    output
+});
+
+/// Defines `answer`, which prints the response to the call in `$request`. The tool `break` fails.
+const ANSWER: &str = r#"answer() {
+    id=${request#*\"id\":}; failed=false; case $request in *break*) failed=true; esac
+    echo "{\"jsonrpc\":\"2.0\",\"id\":${id%%,*},\"result\":{\"content\":[],\"isError\":$failed}}"
+}"#;
+
+fn request(id: usize, tool: &str) -> String {
+    json!({ "jsonrpc": "2.0", "id": id, "method": "tools/call", "params": { "name": tool } }).to_string()
+}
+
+/// A busybox whose entry point wraps a shell script.
+fn wrapped(engine: &Engine, script: &str) -> ContainerBuilder {
+    let builder =
+        engine.container(unique("wrapped"), BUSYBOX).option("--entrypoint=/mcpp").option("--interactive");
+    builder.option(format!("--volume={}:/mcpp:ro", *STATIC_MCPP)).command(["wrap", "--", "sh", "-c", script])
+}
+
+#[test]
+fn static_wrap_reports_calls_and_passes_the_exit_code() {
+    let (engine, dir) = (docker(), test_dir());
+    let server =
+        wrapped(&engine, &format!("{ANSWER}; for _ in 1 2; do read -r request; answer; done; exit 7"))
+            .create();
+    let input = write_file(dir.path(), "input", format!("{}\n{}\n", request(1, "ship"), request(2, "break")));
+    let mut attached = engine.client(["start", "--attach", "--interactive", server.id()]);
+    let output = attached.stdin(Stdio::from(std::fs::File::open(input).unwrap())).output().unwrap();
+    assert_eq!((export::parse(&output.stdout).len(), server.wait()), (2, 7));
+
+    let logs = mcpp(["logs", server.name(), "--format=json", "--host", engine.host()]).output().json();
+    let calls = logs.iter().filter(|event| event["tool_call"] == true);
+    let calls: Vec<Value> = calls.map(|event| json!([event["tool"], event["tool_error"]])).collect();
+    assert_eq!(calls, [json!(["ship", null]), json!(["break", "tool"])]);
+}
+
+#[test]
+fn static_wrap_reaps_orphans_and_ends_on_stop() {
+    let engine = docker();
+    let script =
+        "trap 'exit 3' TERM; (sleep 600 & echo $! >/tmp/orphan); echo ready; while :; do sleep 0.1; done";
+    let server = wrapped(&engine, script).start();
+    wait_until("the orphan", || server.logs::<&str>([]).0.contains("ready"));
+    let orphan = server.exec(["cat", "/tmp/orphan"]);
+    assert!(server.exec(["cat", &format!("/proc/{orphan}/status")]).contains("PPid:\t1\n"));
+    server.exec(["kill", &orphan]);
+    // A zombie keeps its directory.
+    wait_until("its removal", || !server.exec(["ls", "/proc"]).lines().any(|name| name == orphan));
+    engine.cli(["stop", "--time=200", server.id()]);
+    assert_eq!(server.wait(), 3);
+}
+
+/// An image and an internal network, which are removed on drop.
+struct StaticImage {
+    engine: Engine,
+    name: String,
+}
+
+impl StaticImage {
+    fn build(engine: Engine) -> StaticImage {
+        let (dir, text) = (test_dir(), shipped("Dockerfile.static"));
+        let (_, last) = text.rsplit_once("\nFROM ").unwrap();
+        let last =
+            last.replace("--from=build /src/target/static/", "").replace("--from=build /etc/ssl/certs/", "");
+        write_file(dir.path(), "Dockerfile", format!("FROM {last}"));
+        write_file(dir.path(), "ca-certificates.crt", "");
+        std::fs::copy(&*STATIC_MCPP, dir.path().join("mcpp")).unwrap();
+        let name = build_image(&engine, dir.path());
+        engine.cli(["network", "create", "--internal", &name]);
+        StaticImage { engine, name }
+    }
+}
+
+impl Drop for StaticImage {
+    fn drop(&mut self) {
+        self.engine.try_cli(["network", "rm", &self.name]);
+        self.engine.try_cli(["rmi", &self.name]);
+    }
+}
+
+#[test]
+fn static_proxy_finds_its_server_by_name_and_counts_for_it() {
+    let (engine, dir) = (docker(), test_dir());
+    let image = StaticImage::build(engine.clone());
+    let handler = format!(
+        "{ANSWER}; length=0\n\
+         while read -r name value && [ -n \"$value\" ]; do case $name in [Cc]ontent-[Ll]ength:) length=${{value%?}}; esac; done\n\
+         request=$(head -c $length); body=$(answer); echo 'INFO tool_call: ship' >/proc/1/fd/2\n\
+         printf 'HTTP/1.1 200 OK\\r\\nContent-Type: application/json\\r\\nConnection: close\\r\\n'\n\
+         printf 'Content-Length: %s\\r\\n\\r\\n%s' ${{#body}} \"$body\"\n"
+    );
+    let server = engine.shell(unique("shop"), "exec nc -ll -p 8000 -e sh /handler").network(&image.name);
+    let server = server.file(write_file(dir.path(), "handler", handler), "/handler").start();
+    let upstream = format!("--upstream=http://{}:8000", server.name());
+    let proxy = engine.container(unique("side"), &image.name).network(&image.name);
+    let proxy = proxy.command(["proxy", "--listen=0.0.0.0:8000", &upstream, "--as", server.name()]).start();
+    wait_until("the proxy", || proxy.logs::<&str>([]).1.contains("watching tool calls"));
+    wait_until("the server", || server.exec(["netstat", "-ltn"]).contains(":8000"));
+
+    for id in 0..12 {
+        let body = format!("--post-data={}", request(id, if id < 4 { "ship" } else { "break" }));
+        let url = format!("http://{}:8000/mcp", proxy.name());
+        let answer = server.exec(["wget", "-qO-", "--header=Content-Type: application/json", &body, &url]);
+        assert!(answer.contains(&format!("\"id\":{id},")), "{answer}");
+    }
+    wait_until("the lines", || proxy.logs::<&str>([]).1.matches("mcpp.call").count() == 12);
+    let run =
+        |command: &str| mcpp([command, server.name(), "--host", engine.host()]).output().text().to_owned();
+    let metrics = run("metrics");
+    let counts = ["mcp_tool_calls_total", "mcp_tool_errors_total", "mcp_tool_duration_seconds_count"];
+    assert_eq!(counts.map(|name| sum(&metrics, name, server.name())), [12.0, 8.0, 12.0], "{metrics}");
+    assert!(run("status").contains("8 of 12 tool calls failed"));
 }
