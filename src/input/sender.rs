@@ -29,11 +29,13 @@ use buffer_pool::BufferPool;
 mod buffer_pool;
 mod committed_offset;
 mod lane_ticket;
+mod origins;
 mod position;
 
 pub use buffer_pool::BufferPermit;
 pub use committed_offset::CommittedOffset;
 pub use lane_ticket::LaneTicket;
+pub use origins::PartitionOrigins;
 pub use position::Position;
 
 /// Full batches in flight per partition: one being read, one in the lane, one being written.
@@ -157,9 +159,7 @@ struct SenderState {
     open_partitions: AtomicUsize,
     next_number: AtomicUsize,
     saved: Mutex<HashMap<String, SavedPartition>>,
-    /// New name and origin of partitions renamed since they were opened, by key. `renames` counts the updates.
-    renamed: Mutex<HashMap<String, (String, Arc<SharedOrigin>)>>,
-    renames: AtomicUsize,
+    origins: Arc<PartitionOrigins>,
     observer: Arc<dyn PartitionObserver>,
 }
 
@@ -184,8 +184,7 @@ impl SourceSender {
                 open_partitions: AtomicUsize::new(0),
                 next_number: AtomicUsize::new(0),
                 saved: Mutex::new(saved),
-                renamed: Mutex::default(),
-                renames: AtomicUsize::new(0),
+                origins: Arc::default(),
                 observer,
             }),
             prefix: String::new(),
@@ -294,15 +293,23 @@ impl SourceSender {
     /// Changes a partition's name and origin for later batches. Positions and ids are unaffected. `key` excludes the
     /// source prefix.
     pub fn rename(&self, key: &str, name: &str, origin: Arc<SharedOrigin>) {
-        let entry = (name.to_owned(), origin);
-        let mut renamed = self.shared.renamed.lock().unwrap_or_else(|e| e.into_inner());
-        renamed.insert(format!("{}{key}", self.prefix), entry);
-        self.shared.renames.fetch_add(1, Ordering::Release);
+        self.shared.origins.rename(format!("{}{key}", self.prefix), name, origin);
+    }
+
+    /// Allows forgetting the name and origin of a partition that may never open. `key` excludes the source prefix.
+    pub fn retire(&self, key: &str) {
+        self.shared.origins.retire(format!("{}{key}", self.prefix));
+    }
+
+    /// The origins of the container logs that the pipeline reads, through any source.
+    pub fn origins(&self) -> Arc<PartitionOrigins> {
+        self.shared.origins.clone()
     }
 
     /// Opens a partition. Its key must not include the source prefix.
     pub fn open(&self, mut partition: PartitionId, mut opened: PartitionStart) -> PartitionSender {
         partition.key = [self.prefix.as_str(), partition.key.as_str()].concat();
+        self.shared.origins.open(&partition);
         self.shared.open_partitions.fetch_add(1, Ordering::Relaxed);
         let lane = FxBuildHasher.hash_one(&partition.key) as usize % self.shared.lanes.len();
         let number = self.shared.next_number.fetch_add(1, Ordering::Relaxed);
@@ -320,7 +327,7 @@ impl SourceSender {
             opened: Some(Box::new(opened)),
             committed_offset: None,
             window: Arc::new(Semaphore::new(WINDOW)),
-            renames: 0,
+            origins_version: 0,
             drained: None,
             inline_lane: None,
         }
@@ -343,8 +350,8 @@ pub struct PartitionSender {
     committed_offset: Option<Arc<CommittedOffset>>,
     /// Remaining capacity of [`WINDOW`].
     window: Arc<Semaphore>,
-    /// Last seen value of the shared rename counter.
-    renames: usize,
+    /// Last seen version of the shared origins.
+    origins_version: usize,
     /// The lane's answer, if the last batch was sent by [`PartitionSender::send_idle`].
     drained: Option<Arc<AtomicBool>>,
     /// The lane, if it runs on the sending thread.
@@ -501,23 +508,11 @@ impl PartitionSender {
         self.deliver(SourceBatch { caught_up: true, ..batch })
     }
 
-    /// Applies a pending rename of the partition.
-    fn apply_rename(&mut self) {
-        let renames = self.shared.renames.load(Ordering::Acquire);
-        if std::mem::replace(&mut self.renames, renames) == renames {
-            return;
-        }
-        let renamed = self.shared.renamed.lock().unwrap_or_else(|e| e.into_inner());
-        if let Some((name, origin)) = renamed.get(&self.partition.key) {
-            let PartitionId { key, identity, .. } = &*self.partition;
-            let (key, name, origin) = (key.clone(), name.clone(), origin.clone());
-            self.partition = Arc::new(PartitionId { key, name, identity: *identity, origin });
-        }
-    }
-
     /// An empty batch for this partition.
     fn empty_batch(&mut self, read_at: Nanos, position: impl Into<Position>) -> SourceBatch {
-        self.apply_rename();
+        if let Some(current) = self.shared.origins.refresh(&self.partition, &mut self.origins_version) {
+            self.partition = Arc::new(current);
+        }
         self.drained = None;
         SourceBatch {
             number: self.number,
@@ -555,7 +550,7 @@ fn window_cost(size: usize) -> u32 {
 impl Drop for PartitionSender {
     fn drop(&mut self) {
         self.shared.open_partitions.fetch_sub(1, Ordering::Relaxed);
-        self.shared.renamed.lock().unwrap_or_else(|e| e.into_inner()).remove(&self.partition.key);
+        self.shared.origins.close(&self.partition.key);
         let batch = SourceBatch { closed: true, ..self.empty_batch(NO_TIME, Value::Null) };
         // A failed send means that the pipeline has already shut down.
         self.deliver(batch);

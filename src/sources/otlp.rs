@@ -22,6 +22,7 @@ use crate::input::receiver::{
     BodyLines, Protocol, Receiver, ReceiverSettings, Refusal, ServerTlsSettings, buffer_limit, max_requests,
     read_timeout,
 };
+use crate::input::sender::PartitionOrigins;
 use crate::input::{
     DynDecoder, RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema,
 };
@@ -69,6 +70,9 @@ pub const KIND: SourceKind = SourceKind {
 /// unless mcpp has restarted or received over 28,000 spans since; a `file` sink still writes the duplicates. A span
 /// whose parent may be in the same process waits up to 30 seconds for that parent, and then counts as an event with
 /// `event.kind: tool_call`.
+///
+/// If the pipeline also reads the server's container, the spans count for that container, in place of its log; see
+/// "Spans and container logs" in `docs/containers.md`.
 ///
 /// A request succeeds once every event is delivered or spooled. If mcpp is then killed, it loses only the counts of
 /// waiting spans, and up to two seconds of counts in `metrics` and `aggregate`. Exporters repeat a request after 503
@@ -124,16 +128,16 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
                 return None;
             }
         };
-    let protocol = ExportProtocol { listen: listen.clone() };
+    let address = listen.clone();
     let settings =
         ReceiverSettings { listen, token, tls, max_body, max_requests, rate, timeout, read_timeout };
-    Some(Box::new(OtlpSource { receiver: Receiver::build(settings, given, diags)?, protocol }))
+    Some(Box::new(OtlpSource { receiver: Receiver::build(settings, given, diags)?, address }))
 }
 
 /// The `otlp` source.
 struct OtlpSource {
     receiver: Receiver,
-    protocol: ExportProtocol,
+    address: String,
 }
 
 impl Source for OtlpSource {
@@ -162,13 +166,15 @@ impl Source for OtlpSource {
         mode: RunMode,
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
-        Box::pin(self.receiver.run(KIND.name, Arc::new(self.protocol), sender, mode, shutdown))
+        let protocol = ExportProtocol { listen: self.address, containers: sender.origins() };
+        Box::pin(self.receiver.run(KIND.name, Arc::new(protocol), sender, mode, shutdown))
     }
 }
 
 /// Export requests in, export responses out.
 struct ExportProtocol {
     listen: String,
+    containers: Arc<PartitionOrigins>,
 }
 
 /// The transport and signal of a request.
@@ -227,7 +233,7 @@ impl Protocol for ExportProtocol {
         let (key, name) = (KIND.name.to_owned(), format!("otlp {}", self.listen));
         (
             PartitionId { key, name, identity: Identity::Record, origin: Arc::default() },
-            Arc::new(decoder::OtlpDecoder),
+            Arc::new(decoder::OtlpDecoder { containers: self.containers.clone() }),
         )
     }
 

@@ -1,7 +1,8 @@
 //! `mcpp proxy --as NAME` in its own container. The proxies here only have its command line and print its lines, so that
-//! a test decides their order; `packaging.rs` runs the real one.
+//! a test decides their order; `packaging.rs` runs the real one. Spans take a log's place in the same way.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
@@ -264,4 +265,64 @@ fn status_dashboard_and_monitor_show_the_failures_for_the_server() {
         proxy_call(&proxy, &[], &unique("tool").replace('-', "_"));
         monitor.stdout_so_far().contains(&format!("saw {}!", shop.name))
     });
+}
+
+#[test]
+fn call_spans_count_for_their_container_in_place_of_its_log() {
+    for (source, key) in
+        [("docker", "host.name"), ("docker", "service.name"), ("container_files", "container.id")]
+    {
+        let (shop, dir, port) = (Shop::new(docker()), test_dir(), port());
+        let server = shop.server().start();
+        let (settings, value) = match key {
+            "host.name" => (json!({ "targets": [shop.name] }), &server.id()[..12]),
+            "service.name" => (json!({ "targets": [shop.name], "read": "api" }), server.name()),
+            _ => (json!({ "paths": [server.log_path()] }), server.id()),
+        };
+        let pipeline = json!({
+            "sources": {
+                "logs": { source: settings, "stages": [{ "parse": "auto" }] },
+                "spans": { "otlp": { "listen": format!("127.0.0.1:{port}") } },
+            },
+            "stages": [{ "extract": "tools" }],
+            "sinks": { "out": { "file": { "path": dir.path().join("out.ndjson") } } },
+        });
+        let pipeline = write_file(dir.path(), "pipeline.yaml", pipeline.to_string());
+        let process = containers::run(&shop.engine, dir.path(), &pipeline).start();
+        let log = |tool: &str| {
+            log_call(&server, tool);
+            containers::wait_for_text(dir.path(), &format!("tool_call: {tool}"));
+        };
+        let export = |name: &str, kind: u8| {
+            let now = chrono::Utc::now().timestamp_nanos_opt().unwrap();
+            let span = json!({ "traceId": format!("{now:032x}"), "spanId": format!("{now:016x}"), "name": name,
+                "kind": kind, "startTimeUnixNano": now - 1_000_000, "endTimeUnixNano": now });
+            let resource = json!({ "attributes": [{ "key": key, "value": { "stringValue": value } }] });
+            let body =
+                json!({ "resourceSpans": [{ "resource": resource, "scopeSpans": [{ "spans": [span] }] }] });
+            let mut curl = Command::new("curl");
+            curl.args([
+                "-sf",
+                "--noproxy",
+                "*",
+                "-H",
+                "content-type: application/json",
+                "-d",
+                &body.to_string(),
+            ]);
+            curl.arg(format!("http://127.0.0.1:{port}/v1/traces"));
+            wait_until("an export", || curl.output().unwrap().status.success());
+        };
+        let (server_kind, client_kind) = (2, 3);
+        log("a_no_spans");
+        export("tools/list", server_kind);
+        export("tools/call elsewhere", client_kind);
+        log("b_other_spans");
+        export("tools/call c_first", server_kind);
+        log("d_both");
+        export("tools/call d_both", server_kind);
+        process.stop().assert_code(0);
+        let all = ["a_no_spans", "b_other_spans", "c_first", "d_both"].map(|tool| (tool, &server));
+        assert_eq!(calls(&containers::stored(dir.path())), expected(&all), "{key}");
+    }
 }

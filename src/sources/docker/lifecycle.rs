@@ -36,6 +36,11 @@ pub(super) fn lifecycle_key(id: &str) -> String {
     format!("{id}/life")
 }
 
+/// Display name of a container's lifecycle partition.
+pub(super) fn lifecycle_name(container: &str) -> String {
+    format!("{container} (life)")
+}
+
 /// Sends lifecycle events to the pipeline.
 #[derive(Clone)]
 pub(super) struct LifecycleSender {
@@ -156,7 +161,7 @@ async fn forward(
             });
             let partition = PartitionId {
                 key,
-                name: format!("{} (life)", record.name),
+                name: lifecycle_name(&record.name),
                 identity: Identity::Container,
                 origin: SharedOrigin::new(origin),
             };

@@ -23,7 +23,7 @@ use tokio_stream::StreamExt as _;
 
 use super::api_reader::{ApiReader, ContainerLifecycle, ReadOutcome};
 use super::early_open::EarlyFiles;
-use super::lifecycle::{LifecycleSender, lifecycle_key, report_gap};
+use super::lifecycle::{LifecycleSender, lifecycle_key, lifecycle_name, report_gap};
 use super::log_files::{LogFiles, is_log, open_log};
 use super::position::SavedPosition;
 use super::reader_context::{MAX_CONCURRENT_READS, MAX_STANDBY_CONTAINERS, ReaderContext};
@@ -492,11 +492,11 @@ impl Supervisor {
         let Some(known) = self.known.get(id) else { return };
         let (name, own) = (&known.deployment.name, known.deployment.to_origin());
         let origin = |origin| SharedOrigin::with_observed(origin, self.proxies.observed(id));
-        if known.attached {
-            self.shared.sender.rename(id, name, origin(self.proxies.origin_of(id).unwrap_or(&own).clone()));
-        }
         if self.lifecycle.is_some() {
-            self.shared.sender.rename(&lifecycle_key(id), name, origin(own));
+            self.shared.sender.rename(&lifecycle_key(id), &lifecycle_name(name), origin(own.clone()));
+        }
+        if known.attached {
+            self.shared.sender.rename(id, name, origin(self.proxies.origin_of(id).cloned().unwrap_or(own)));
         }
     }
 
@@ -535,9 +535,7 @@ impl Supervisor {
             FOLLOW.push_notice(FollowNotice::Joined(known.deployment.name.clone()));
         }
         self.chosen += 1;
-        if self.proxies.origin_of(id).is_some() || !self.proxies.observed(id).periods.is_empty() {
-            self.update_origins(id);
-        }
+        self.update_origins(id);
         self.attach(id, at_start);
     }
 
@@ -771,6 +769,8 @@ impl Supervisor {
         let Some(mut known) = self.known.remove(id) else { return };
         known.set_followed(false);
         self.files.remove(id);
+        self.shared.sender.retire(id);
+        self.shared.sender.retire(&lifecycle_key(id));
         if let Some(process) = &known.lifecycle {
             process.send_modify(|process| process.removed = true);
         }

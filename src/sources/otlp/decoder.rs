@@ -8,6 +8,8 @@
 //! | `container` | `container.id`, else `container.name` |
 //! | `template`, `image` | `mcp.template`, `container.image.name` |
 //! | `labels` | All others, such as `host.name`, which in a container is its short id |
+//!
+//! If the pipeline also reads the resource's container, the origin is that container's, with the resource's labels added.
 
 use std::sync::Arc;
 
@@ -15,9 +17,10 @@ use crate::event::escape::unescape_into;
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{
     Batch, Cell, EventId, EventKey, Field, FlushReason, Level, Nanos, Origin, RecordField, Row, RowFlags,
-    SharedOrigin, Span, StageState, Value, template_of,
+    SharedOrigin, Span, StageState, Value, span_fields, template_of,
 };
 use crate::input::Decoder;
+use crate::input::sender::PartitionOrigins;
 use crate::net::otlp::otlp_name;
 
 /// Maximum number of labels of an origin. OpenTelemetry's SDKs have the same limit for attributes.
@@ -31,12 +34,18 @@ const EXPORTED: [Field; 5] =
     [Field::TOOL_NAME, Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION, Field::EVENT_KIND];
 
 /// Decodes resources, log records and spans.
-#[derive(Debug)]
-pub(super) struct OtlpDecoder;
+#[derive(Debug, Default)]
+pub(super) struct OtlpDecoder {
+    pub(super) containers: Arc<PartitionOrigins>,
+}
 
 /// The origin from the last resource line, which an earlier batch of the request may have held.
 #[derive(Clone, Debug, Default)]
-pub(super) struct CurrentOrigin(Arc<SharedOrigin>);
+pub(super) struct CurrentOrigin {
+    origin: Arc<SharedOrigin>,
+    /// The resource as it was sent, if it belongs to a container and has had no tool call yet.
+    joined: Option<Origin>,
+}
 
 impl StageState for CurrentOrigin {
     fn pending_keys(&self) -> Vec<EventKey> {
@@ -65,13 +74,19 @@ impl Decoder for OtlpDecoder {
         let (buf, mut start) = (text.buf(), 0);
         for end in memchr::memchr_iter(b'\n', buf) {
             if let Some(attributes) = buf[start..end].strip_prefix(b"{\"resource\":") {
-                state.0 = SharedOrigin::new(to_origin(attributes));
+                *state = self.join(to_origin(attributes));
             } else {
-                if batch.origins.last().is_none_or(|last| !Arc::ptr_eq(last, &state.0)) {
-                    batch.origins.push(state.0.clone());
+                if batch.origins.last().is_none_or(|last| !Arc::ptr_eq(last, &state.origin)) {
+                    batch.origins.push(state.origin.clone());
                 }
                 seq += 1;
                 push_event(batch, buf, start, seq);
+                if let Some(resource) = &state.joined
+                    && let Some(since) = call_start(batch, buf)
+                {
+                    self.containers.join_resource(resource, Some(since));
+                    state.joined = None;
+                }
             }
             start = end + 1;
         }
@@ -80,6 +95,35 @@ impl Decoder for OtlpDecoder {
     }
 
     fn flush(&self, _state: &mut CurrentOrigin, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
+}
+
+impl OtlpDecoder {
+    fn join(&self, resource: Origin) -> CurrentOrigin {
+        let Some(mut container) = self.containers.join_resource(&resource, None) else {
+            return CurrentOrigin { origin: SharedOrigin::new(resource), joined: None };
+        };
+        container.labels.extend(resource.labels.iter().cloned());
+        CurrentOrigin { origin: SharedOrigin::new(container), joined: Some(resource) }
+    }
+}
+
+/// The start time of the batch's last row, if that is a server's `tools/call` span.
+fn call_start(batch: &Batch, buf: &[u8]) -> Option<Nanos> {
+    let text = |span: Span| &buf[span.start()..][..span.len()];
+    let row = batch.rows.last()?;
+    let fields = &batch.pairs[row.fields_start as usize..];
+    let field =
+        |name: &str| fields.iter().find(|pair| text(pair.key) == name.as_bytes()).map(|pair| pair.value);
+    let has = |name, value: &[u8]| matches!(field(name), Some(Cell::Text(span)) if text(span) == value);
+    let is_call = text(row.message).starts_with(b"tools/call") || has("mcp.method.name", b"tools/call");
+    let millis = match field(span_fields::DURATION) {
+        Some(Cell::Int(millis)) => millis as f64,
+        Some(Cell::Float(millis)) => millis,
+        _ => 0.0,
+    };
+    let is_server_span = field(span_fields::KIND).is_some() && !has(span_fields::KIND, b"client");
+    (is_call && is_server_span)
+        .then(|| row.timestamp.saturating_sub((millis * 1e6) as i64).min(batch.read_at))
 }
 
 /// Builds an origin from the JSON object at the start of `attributes`.

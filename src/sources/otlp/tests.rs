@@ -22,13 +22,13 @@ fn from_json(body: &[u8], signal: Signal) -> Result<BodyLines, RequestError> {
 
 /// Decodes each piece of text as a batch of one partition.
 fn decode<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Vec<Batch> {
-    let (partition, _) = ExportProtocol { listen: String::new() }.partition(0);
-    let (partition, mut state) = (Arc::new(partition), Decoder::start(&decoder::OtlpDecoder));
+    let (partition, _) = ExportProtocol { listen: String::new(), containers: Arc::default() }.partition(0);
+    let (partition, mut state) = (Arc::new(partition), Decoder::start(&decoder::OtlpDecoder::default()));
     let to_batch = |piece: &[u8]| {
         let mut batch =
             Batch::new(partition.clone(), Text::new(Buffer { bytes: piece.to_vec(), lease: None }));
         batch.read_at = 7;
-        Decoder::decode(&decoder::OtlpDecoder, &mut state, &mut batch, 0);
+        Decoder::decode(&decoder::OtlpDecoder::default(), &mut state, &mut batch, 0);
         batch
     };
     pieces.into_iter().map(to_batch).collect()
