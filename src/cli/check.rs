@@ -1,4 +1,4 @@
-//! `mcpp check`: validates pipeline files and reports all errors and warnings.
+//! `mcpp check`: validates pipeline files and rules files, and reports all errors and warnings.
 //!
 //! * It neither reads nor sends events. It checks that input files exist and lists the local container engine's
 //!   containers.
@@ -25,7 +25,8 @@ Examples:
   mcpp check pipelines/*.yaml
   mcpp check mcpp.yaml --explain
   mcpp check mcpp.yaml --connect
-  mcpp check mcpp.yaml --format json";
+  mcpp check mcpp.yaml --format json
+  mcpp check --rules mcpp-rules.yaml";
 
 /// Arguments of `mcpp check`.
 #[derive(Clone, Debug, Default, Args)]
@@ -57,10 +58,11 @@ pub enum CheckFormat {
 }
 
 /// Checks the files and returns the exit code: 0 if all are valid, 78 if one is invalid, 1 if one is unreadable or a
-/// sink probe fails.
-pub fn run(args: &CheckArgs) -> u8 {
+/// sink probe fails. `rules` has the findings of each rules file.
+pub fn run(args: &CheckArgs, rules: &[Report]) -> u8 {
     let mut all = match Plan::load(&args.files, &CheckOptions::default()) {
         Ok(all) => all,
+        Err(LoadError::NotFound) if !rules.is_empty() => Vec::new(),
         Err(error) => {
             super::fail(&describe(&error));
             return if matches!(error, LoadError::NotFound) { BAD_FILE } else { FAILED };
@@ -68,6 +70,20 @@ pub fn run(args: &CheckArgs) -> u8 {
     };
     let (mut out, mut files) = (String::new(), Vec::new());
     let (mut failed, mut unreachable) = (false, false);
+    for report in rules {
+        failed |= report.has_errors();
+        let name = report.files.all().first().map_or("", |file| file.name.as_str());
+        if args.format == CheckFormat::Json {
+            let mut entry = report.to_json();
+            entry["file"] = json!(name);
+            files.push(entry);
+            continue;
+        }
+        print_report(report);
+        if !report.has_errors() {
+            out.push_str(&format!("{name}: good\n"));
+        }
+    }
     for checked in &mut all {
         inputs::add_warnings(checked, args.connect);
         failed |= checked.report.has_errors();

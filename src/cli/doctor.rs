@@ -14,6 +14,7 @@ use crate::config::units;
 use crate::event::{Nanos, SECOND, time, unix_now};
 use crate::platform::Deployment;
 use crate::platform::address::Address;
+use crate::platform::select::proxied_by;
 use diagnosis::{Diagnosis, SIGNALS, SignalCoverage};
 use evidence::Evidence;
 use relay_advice::Installation;
@@ -140,7 +141,8 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, u8
     let installation = Installation::detect(!matches!(client.address(), Address::Unix(_)));
     let report = |(one, since, mut evidence): (Deployment, Nanos, Evidence)| {
         let mut proxies = containers.iter().filter(|proxy| proxy.state.is_active());
-        evidence.relay |= proxies.any(|proxy| proxy.proxy_for.as_ref() == Some(&one.name));
+        evidence.relay |= proxies
+            .any(|proxy| proxied_by(proxy, containers.iter()).iter().any(|target| target.id == one.id));
         DoctorReport::new(one, Some(since), &evidence, &installation)
     };
     Ok(all.into_iter().map(report).collect())
@@ -166,11 +168,12 @@ impl DoctorReport {
     }
 
     fn to_text(&self, colours: bool) -> String {
-        let Diagnosis { server, signals, fixes } = &self.diagnosis;
+        let Diagnosis { library, program, signals, fixes } = &self.diagnosis;
         let format =
             |since| DateTime::from_timestamp_nanos(since).format(" since %Y-%m-%d %H:%M UTC").to_string();
         let since = self.since.map(format).unwrap_or_default();
-        let server = server.map(|server| format!("{}, ", server.name)).unwrap_or_default();
+        let server: String =
+            program.iter().chain(library).map(|one| humanize::clean(&one.name) + ", ").collect();
         let name = humanize::clean(&self.deployment.name);
         let mut text = format!("{name}: {server}{} records{since}\n", self.records);
         for (name, signal) in SIGNALS.iter().zip(signals) {
@@ -190,22 +193,27 @@ impl DoctorReport {
         for (at, fix) in fixes.iter().enumerate() {
             let word = match at {
                 // Some fixes add no signal but are still useful.
-                _ if fix.enables == [false; 3] => "Also",
+                _ if fix.enables.is_empty() => "Also",
                 0 => "To do",
                 _ => "Or",
             };
-            text += &format!("  {word}, {}: {}\n", fix.target.as_phrase(), humanize::clean(&fix.description));
+            text += &format!(
+                "  {word}, {}: {}\n",
+                rules::target_names(fix.target).1,
+                humanize::clean(&fix.description)
+            );
             text.extend(fix.snippet.lines().map(|line| format!("      {line}\n")));
         }
         text
     }
 
     fn to_object(&self) -> OutputObject {
-        let Diagnosis { server, signals, fixes } = &self.diagnosis;
+        let Diagnosis { library, program, signals, fixes } = &self.diagnosis;
         let mut object = OutputObject::default()
             .add("deployment", self.deployment.name.as_str())
             .maybe("template", self.deployment.template.as_deref())
-            .maybe("server", server.map(|server| server.name.to_lowercase()))
+            .maybe("server", library.map(|library| library.name.to_lowercase()))
+            .maybe("program", program.map(|program| program.name.as_str()))
             .maybe("since", self.since.map(time::to_rfc3339))
             .add("records", self.records);
         for (name, signal) in SIGNALS.iter().zip(signals) {
@@ -221,7 +229,8 @@ impl DoctorReport {
             object = object.add(name, entry);
         }
         let fixes = fixes.iter().cloned().map(|fix| {
-            let object = OutputObject::default().add("id", fix.id).add("where", fix.target.as_str());
+            let object =
+                OutputObject::default().add("id", fix.id).add("where", rules::target_names(fix.target).0);
             object.add("what", fix.description).add("paste", fix.snippet).into()
         });
         object.add("fixes", OutputValue::List(fixes.collect()))

@@ -21,6 +21,7 @@ pub mod monitor;
 pub mod overview;
 mod progress;
 pub mod relay;
+mod rules_files;
 pub mod run;
 mod run_report;
 mod signals;
@@ -82,6 +83,10 @@ struct GlobalArgs {
     /// `mcpp::sources=debug`.
     #[arg(long, global = true, value_name = "LEVEL")]
     log: Option<String>,
+    /// Also recognise the tool calls that this rules file describes; repeatable. Default: ./mcpp-rules.yaml, else
+    /// ~/.config/mcpp/rules.yaml, else /etc/mcpp/rules/*.yaml.
+    #[arg(long, global = true, value_name = "FILE", hide_short_help = true)]
+    rules: Vec<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -154,6 +159,24 @@ impl CliCommand {
             _ => DEFAULT_LOG_FILTER,
         }
     }
+
+    /// Whether the command finds tool calls. `check` loads the rules files itself, to report on them.
+    fn needs_rules(&self) -> bool {
+        use CliCommand::{Alerts, Dashboard, Doctor, List, Logs, Metrics, Monitor, Run, Status, Test};
+        matches!(
+            self,
+            Alerts(_)
+                | Dashboard(_)
+                | Doctor(_)
+                | List(_)
+                | Logs(_)
+                | Metrics(_)
+                | Monitor(_)
+                | Run(_)
+                | Status(_)
+                | Test(_)
+        )
+    }
 }
 
 /// Runs a command line; returns the exit code.
@@ -194,11 +217,18 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
     {
         tracing::debug!(%cause, "cannot raise the open file limit");
     }
+    if cli.command.as_ref().is_some_and(CliCommand::needs_rules)
+        && let Err(code) = rules_files::load(&cli.global.rules)
+    {
+        return code;
+    }
     match cli.command {
         None => overview::run(),
         Some(CliCommand::Logs(args)) => logs::run(&args),
         Some(CliCommand::Run(args)) => run::run(&args),
-        Some(CliCommand::Check(args)) => check::run(&args),
+        Some(CliCommand::Check(args)) => {
+            rules_files::check(&cli.global.rules).map_or_else(|code| code, |rules| check::run(&args, &rules))
+        }
         Some(CliCommand::Test(args)) => test::run(&args),
         Some(CliCommand::Tap(args)) => tap::run(&args),
         Some(CliCommand::Init(args)) => init::run(&args),

@@ -3,16 +3,18 @@
 //! * Each test runs the engine on a new plan, with scripted sources, capturing sinks and no data directory.
 //! * The result depends neither on the wall clock nor on the environment's variables.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::{Args, ValueEnum};
+use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
 use super::check::{describe, print_report};
 use super::{BAD_FILE, FAILED, fail, print, print_notice};
 use crate::config::document::{self, Node, NodeValue};
 use crate::config::expand::Secrets;
+use crate::config::flag_sources::FlagSources;
 use crate::config::report::Report;
 use crate::config::source_files::SourceFiles;
 use crate::config::test_cases::{self, TestCase};
@@ -170,6 +172,28 @@ fn build_plan(document: &PipelineText, test: &Node) -> CheckedPipeline {
         }
     }
     checked
+}
+
+/// Returns the events that `parse: auto` and `extract: tools` make of a log.
+pub(super) fn extract_events(log: &str) -> Result<Vec<Map<String, Value>>, String> {
+    let pipeline = json!({
+        "sources": { "input": { "stdin": {} } },
+        "stages": [{ "parse": "auto" }, { "extract": "tools" }],
+        "sinks": { "output": { "blackhole": {} } },
+    });
+    let options = CheckOptions { pushdown: false, ..CheckOptions::default() };
+    let CheckedPipeline { plan, sources, .. } =
+        Plan::from_flags("sample", &pipeline, FlagSources::default(), &options);
+    let mut plan = plan.expect("the pipeline is constant and valid");
+    let node = FlagSources::default().to_tree(&json!({ "name": "sample", "input": log }));
+    let (settings, mut diags) = (Settings { node: &node, dir: Path::new("") }, Diags::default());
+    let script = Script::new(&settings.decode()?, &sources, &settings, &mut diags);
+    if let Some(finding) = diags.findings.pop() {
+        return Err(finding.message);
+    }
+    let outputs = capture::replace_sinks(&mut plan);
+    run_plan(plan, script)?;
+    Ok(outputs.values().flat_map(|output| std::mem::take(&mut output.lock().events)).collect())
 }
 
 fn run_plan(mut plan: Plan, script: Script) -> Result<(), String> {

@@ -38,7 +38,12 @@ pub fn default_files() -> Vec<PathBuf> {
     if here.is_file() {
         return vec![here];
     }
-    let Ok(entries) = std::fs::read_dir("/etc/mcpp") else { return Vec::new() };
+    yaml_files(Path::new("/etc/mcpp"))
+}
+
+/// Returns the YAML files in a directory, sorted by name.
+pub fn yaml_files(dir: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = std::fs::read_dir(dir) else { return Vec::new() };
     let mut found: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     found.retain(|path| path.extension().is_some_and(|ending| ending == "yaml" || ending == "yml"));
     found.sort();

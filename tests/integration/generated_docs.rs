@@ -1,4 +1,4 @@
-//! Checks that the manual, the JSON Schema and the metrics page match the code.
+//! Checks that the manual, the JSON Schema, the metrics page and the table of programs match the code.
 //!
 //! `MCPP_BLESS=1 tests/run generated_docs::` regenerates them.
 
@@ -8,6 +8,7 @@ use std::fs;
 use mcpp::metrics::catalog::{CONTAINERS, INTERNAL, MetricInfo, TOOLS};
 use mcpp::metrics::unit_of;
 use mcpp::plan::{CheckOptions, Plan, reference};
+use mcpp::stages::extract::program_catalog;
 
 const PAGE: &str = "docs/pipeline.md";
 const SCHEMA: &str = "docs/pipeline.schema.json";
@@ -84,6 +85,19 @@ fn metrics_page_matches_the_catalog() {
     }
     let found = fs::read_to_string(METRICS).unwrap_or_default();
     assert!(found == page, "{METRICS} is out of date: MCPP_BLESS=1 tests/run generated_docs::");
+}
+
+#[test]
+fn table_of_programs_matches_the_catalog() {
+    const PROGRAMS: &str = "docs/tool-calls.md";
+    let page = fs::read_to_string(PROGRAMS).unwrap();
+    let at = page.find(MARK).expect("the page contains the marker") + MARK.len();
+    let wanted = format!("{}\n{}", &page[..at], program_catalog::to_table());
+    if bless() {
+        fs::write(PROGRAMS, wanted).unwrap();
+        return;
+    }
+    assert!(page == wanted, "{PROGRAMS} is out of date: MCPP_BLESS=1 tests/run generated_docs::");
 }
 
 #[test]

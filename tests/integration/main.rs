@@ -59,6 +59,7 @@ mod pushdown;
 mod readme;
 mod replay;
 mod rotation;
+mod rules_files;
 mod run_status;
 mod samples;
 mod scripts;

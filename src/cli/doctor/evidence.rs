@@ -15,9 +15,8 @@ use crate::event::reducer::{AnyAggregate, OWN_STATE, Reducer};
 use crate::event::{Batch, Field, Nanos, RowFlags, Schema, Value, time};
 use crate::output::{AnySink, SendError, SummarySink};
 use crate::plan::{self, Plan};
+use crate::stages::extract::program_catalog;
 use crate::telemetry::error_chain;
-
-use super::rules::SERVERS;
 
 /// Evidence found in one deployment's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,8 +29,10 @@ pub(super) struct Evidence {
     pub(super) nameless: u64,
     /// Rank of the log format that each signal is counted from; 255 for none.
     pub(super) format_ranks: [u8; 3],
-    /// Bit set of the [`SERVERS`] whose markers were found.
-    pub(super) servers: u16,
+    /// Index of the first library in the program catalog that the log matches.
+    pub(super) library: Option<usize>,
+    /// Index of the first other entry that it matches.
+    pub(super) program: Option<usize>,
     /// Whether records are line-wrapped by Rich.
     pub(super) wrapped: bool,
     /// Whether the log contains JSON-RPC messages.
@@ -49,7 +50,8 @@ impl Default for Evidence {
             counts: [0; 3],
             nameless: 0,
             format_ranks: [u8::MAX; 3],
-            servers: 0,
+            library: None,
+            program: None,
             wrapped: false,
             protocol: false,
             relay: false,
@@ -71,12 +73,17 @@ impl Evidence {
             self.counts[signal] += other.counts[signal];
             self.format_ranks[signal] = self.format_ranks[signal].min(other.format_ranks[signal]);
         }
-        self.servers |= other.servers;
+        keep_lowest(&mut self.library, other.library);
+        keep_lowest(&mut self.program, other.program);
         self.wrapped |= other.wrapped;
         self.protocol |= other.protocol;
         self.relay |= other.relay;
-        self.port = self.port.into_iter().chain(other.port).min();
+        keep_lowest(&mut self.port, other.port);
     }
+}
+
+fn keep_lowest<T: Ord>(lowest: &mut Option<T>, other: Option<T>) {
+    *lowest = lowest.take().into_iter().chain(other).min();
 }
 
 /// Evidence by container id. Records without a container count for their deployment, or else for their partition.
@@ -85,8 +92,10 @@ pub(super) type EvidenceByContainer = HashMap<Box<str>, Evidence>;
 /// The meaning of a text in a record.
 #[derive(Clone, Copy, Debug)]
 enum Marker {
-    /// The server is the one with this index in [`SERVERS`].
-    Server(usize),
+    /// The server uses the library with this index in the program catalog.
+    Library(usize),
+    /// The server is the program with this index.
+    Program(usize),
     /// A Rich continuation line, which is indented to the message column.
     Wrapped,
     /// A JSON-RPC message.
@@ -125,9 +134,10 @@ struct EvidenceSink {
 
 impl EvidenceSink {
     fn new(found: Arc<Mutex<EvidenceByContainer>>) -> EvidenceSink {
-        let servers = SERVERS.iter().enumerate();
-        let servers = servers
-            .flat_map(|(at, server)| server.markers.iter().map(move |text| (*text, Marker::Server(at))));
+        let servers = program_catalog::all().enumerate().flat_map(|(at, program)| {
+            let marker = if program.library { Marker::Library(at) } else { Marker::Program(at) };
+            program.detect.log.iter().map(move |text| (text.as_str(), marker))
+        });
         let (texts, markers): (Vec<&str>, Vec<Marker>) = servers.chain(MARKERS).unzip();
         let search = AhoCorasick::new(texts).expect("a few short patterns always compile");
         EvidenceSink { search, markers, found }
@@ -136,13 +146,14 @@ impl EvidenceSink {
     fn scan(&self, text: &[u8], evidence: &mut Evidence) {
         for found in self.search.find_overlapping_iter(text) {
             match self.markers[found.pattern().as_usize()] {
-                Marker::Server(server) => evidence.servers |= 1 << server,
+                Marker::Library(at) => keep_lowest(&mut evidence.library, Some(at)),
+                Marker::Program(at) => keep_lowest(&mut evidence.program, Some(at)),
                 Marker::Wrapped => evidence.wrapped = true,
                 Marker::Protocol => evidence.protocol = true,
                 Marker::Relay => evidence.relay = true,
                 Marker::Listening => {
                     let near = &text[found.start().saturating_sub(1)..text.len().min(found.end() + 80)];
-                    evidence.port = evidence.port.into_iter().chain(listening_port(near)).min();
+                    keep_lowest(&mut evidence.port, listening_port(near));
                 }
             }
         }

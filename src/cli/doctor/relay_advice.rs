@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 
 use crate::platform::deployment::{Deployment, Details, Port};
 use crate::platform::probe;
+use crate::stages::extract::program_catalog::{Fix, PasteTarget};
 use crate::stages::redact::mask_text;
 
-use super::diagnosis::Advice;
 use super::evidence::Evidence;
 use super::quoting::{compose_list, json_list, json_string, shell_line};
-use super::rules::PasteTarget;
+use super::rules::complete_fix;
 
 /// Path of the static binary in the server's container.
 const MOUNT: &str = "/mcpp";
@@ -111,7 +111,7 @@ pub(super) fn for_container(
     details: &Details,
     evidence: &Evidence,
     installation: &Installation,
-) -> Vec<Advice> {
+) -> Vec<Fix> {
     let ports = distinct_ports(deployment, details);
     let proxy = proxy_ports(deployment, details, evidence, &ports);
     let mut command = masked(details.command());
@@ -133,7 +133,7 @@ pub(super) fn for_container(
 }
 
 /// Returns the change for a server that is known only by its log.
-pub(super) fn for_file(name: &str, evidence: &Evidence, installation: &Installation) -> Advice {
+pub(super) fn for_file(name: &str, evidence: &Evidence, installation: &Installation) -> Fix {
     let name = Path::new(name).file_stem().map_or(name.into(), |stem| stem.to_string_lossy());
     let Some(port) = evidence.port else { return client(&name, installation) };
     let listen = format!("127.0.0.1:{}", unused_port(port, &[]));
@@ -144,10 +144,10 @@ pub(super) fn for_file(name: &str, evidence: &Evidence, installation: &Installat
         "run this beside the server and point its clients to {listen}; {}",
         how_to_read(installation)
     );
-    advice("relay_shell", PasteTarget::Shell, description, shell_line(words))
+    complete_fix("relay_shell", PasteTarget::Shell, &description, &shell_line(words))
 }
 
-fn client(name: &str, installation: &Installation) -> Advice {
+fn client(name: &str, installation: &Installation) -> Fix {
     let words = ["wrap", "--as", name, "--log", &installation.call_log, "--"];
     let snippet = format!(
         "\"command\": {},\n\"args\": {}",
@@ -159,7 +159,7 @@ fn client(name: &str, installation: &Installation) -> Advice {
          ARGS; {}",
         how_to_read(installation)
     );
-    advice("relay_client", PasteTarget::Client, description, snippet)
+    complete_fix("relay_client", PasteTarget::Client, &description, &snippet)
 }
 
 fn how_to_read(installation: &Installation) -> String {
@@ -167,10 +167,6 @@ fn how_to_read(installation: &Installation) -> String {
         "`mcpp logs --tools --file {}` then shows the calls",
         shell_line([installation.call_log.as_str()])
     )
-}
-
-fn advice(id: &str, target: PasteTarget, description: String, snippet: String) -> Advice {
-    Advice { id: id.to_owned(), target, description, snippet, enables: [true; 3] }
 }
 
 impl ContainerChange<'_> {
@@ -250,7 +246,7 @@ impl ContainerChange<'_> {
         self.deployment.image.as_deref().unwrap_or("IMAGE")
     }
 
-    fn compose(&self, service: &str) -> Advice {
+    fn compose(&self, service: &str) -> Fix {
         let is_plain = service.starts_with(|c: char| c.is_ascii_alphabetic())
             && service.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
         let service = if is_plain { service.to_owned() } else { json_string(service) };
@@ -267,10 +263,10 @@ impl ContainerChange<'_> {
             "replace these keys of the service, but keep its other volumes, and run `docker compose up -d`{}",
             self.remarks()
         );
-        advice("relay_compose", PasteTarget::Compose, description, snippet)
+        complete_fix("relay_compose", PasteTarget::Compose, &description, &snippet)
     }
 
-    fn docker_run(&self) -> Advice {
+    fn docker_run(&self) -> Fix {
         let (volume, moved, relay) = (self.installation.volume(), self.moved_mappings(), self.relay());
         let mut words = vec!["-v", &volume];
         words.extend(moved.iter().flat_map(|mapping| ["-p", mapping]));
@@ -285,10 +281,10 @@ impl ContainerChange<'_> {
             "recreate the container with this in place of the image and all that follows it{old_mapping}{}",
             self.remarks()
         );
-        advice("relay_run", PasteTarget::Run, description, shell_line(words))
+        complete_fix("relay_run", PasteTarget::Run, &description, &shell_line(words))
     }
 
-    fn dockerfile(&self) -> Advice {
+    fn dockerfile(&self) -> Fix {
         let relay = self.relay();
         let (entry_point, arguments) = self.command.split_at(self.details.entry_point.0.len());
         let words = [MOUNT].into_iter().chain(relay.iter().chain(entry_point).map(String::as_str));
@@ -306,11 +302,12 @@ impl ContainerChange<'_> {
         if !moved.is_empty() {
             description += &format!(", and publish {} instead", moved.join(" and "));
         }
-        advice("relay_dockerfile", PasteTarget::Dockerfile, description + &self.remarks(), snippet)
+        description += &self.remarks();
+        complete_fix("relay_dockerfile", PasteTarget::Dockerfile, &description, &snippet)
     }
 
     /// Clients of an unpublished port need a new URL in any case, so the server's container can stay as it is.
-    fn sidecar(&self) -> Option<Advice> {
+    fn sidecar(&self) -> Option<Fix> {
         let port = self.proxy.filter(|proxy| !proxy.is_assumed && self.moved_mappings().is_empty())?.server;
         let server = self.deployment.name.as_str();
         let (name, volume) = (format!("{server}-proxy"), self.installation.volume());
@@ -324,7 +321,7 @@ impl ContainerChange<'_> {
             self.installation.preparation()
         );
         let snippet = shell_line(docker.into_iter().chain(image).chain(proxy));
-        Some(advice("relay_sidecar", PasteTarget::Shell, description, snippet))
+        Some(complete_fix("relay_sidecar", PasteTarget::Shell, &description, &snippet))
     }
 }
 

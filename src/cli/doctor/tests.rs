@@ -3,10 +3,11 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value as Json, json};
 
 use super::evidence::{EvidenceByContainer, read};
-use super::rules::{FORMATS, FormatCoverage, LINE, SERVERS, SuggestedFix};
+use super::rules::{FORMATS, FormatCoverage, line_fix};
 use super::*;
 use crate::platform::deployment::{CommandLine, ContainerState, Details};
 use crate::stages::extract::observation::CallFormat;
+use crate::stages::extract::program_catalog::{self, Signal};
 
 fn diagnose(deployment: &Deployment, evidence: &Evidence) -> Diagnosis {
     diagnosis::diagnose(deployment, evidence, &Installation::default())
@@ -87,7 +88,7 @@ fn missing_signals_in_samples_have_a_reason_and_a_fix() {
         let diagnosis = diagnose(&Deployment::default(), &evidence_for(&found, &path(case)));
         for (at, (name, signal)) in SIGNALS.iter().zip(&diagnosis.signals).enumerate() {
             let stated = expected_count(case, name);
-            let fixed = diagnosis.fixes.iter().any(|fix| fix.enables[at]);
+            let fixed = diagnosis.fixes.iter().any(|fix| fix.enables.contains(&Signal::ALL[at]));
             let good = match signal {
                 SignalCoverage::Shown { .. } => {
                     stated > 0 || stated_elsewhere(case) || case["acceptable"][name].is_array()
@@ -119,6 +120,9 @@ fn snippets_enable_the_promised_signals() {
         ("fastmcp_detailed_timing", recorded("fastmcp2/http-detailed-timing.stderr.log")),
         ("fastmcp_detailed_timing", recorded("fastmcp3/http-detailed-timing.stderr.log")),
         ("fastmcp_detailed_timing", recorded("fastmcp4/http-detailed-timing.stderr.log")),
+        ("fastmcp_debug", recorded("fastmcp4/http-debug.stderr.log")),
+        ("atlassian_debug", recorded("atlassian/debug.log")),
+        ("playwright_debug", recorded("playwright/debug.log")),
         ("rmcp_debug", recorded("rmcp/full-debug.stdout.log")),
         ("rmcp_debug", recorded("rmcp316/http-trace.stdout.log")),
         ("java_debug", recorded("spring-ai1/debug.stdout.log")),
@@ -141,7 +145,7 @@ fn snippets_enable_the_promised_signals() {
 2026/12/17 10:36:33 INFO tool call tool=broken duration_s=9.1598e-05 isError=true"
                 .to_owned(),
         ),
-        ("line", LINE.snippet.to_owned()),
+        ("line", line_fix().snippet),
     ];
     let dir = tempfile::tempdir().unwrap();
     let path = |at: usize| dir.path().join(format!("{at}.log"));
@@ -149,12 +153,14 @@ fn snippets_enable_the_promised_signals() {
         std::fs::write(path(at), format!("{text}\n")).unwrap();
     }
     let found = read_files(&(0..proofs.len()).map(path).collect::<Vec<_>>());
-    let all: Vec<&SuggestedFix> = SERVERS.iter().flat_map(|server| server.fixes.iter().copied()).collect();
-    for fix in &all {
+    let line = line_fix();
+    for fix in program_catalog::built_in().iter().flat_map(|program| &program.fixes).chain([&line]) {
         let mut proven = 0;
         for (at, _) in proofs.iter().enumerate().filter(|(_, (id, _))| *id == fix.id) {
             let diagnosis = diagnose(&Deployment::default(), &evidence_for(&found, &path(at)));
-            for (signal, promised) in diagnosis.signals.iter().zip(fix.enables) {
+            for (signal, promised) in
+                diagnosis.signals.iter().zip(Signal::ALL.map(|one| fix.enables.contains(&one)))
+            {
                 let shown = matches!(signal, SignalCoverage::Shown { caveat: None, count: 1.., .. });
                 // The single-line output contains no failure.
                 let shown = shown || fix.id == "line" && matches!(signal, SignalCoverage::Shown { .. });
@@ -218,6 +224,16 @@ fn container_details_complement_the_log() {
 }
 
 #[test]
+fn known_program_gets_its_setting_and_no_code_change() {
+    let details = with_variables(&[("NODE_VERSION", "22")]);
+    let image = Some("mcr.microsoft.com/playwright/mcp:1".to_owned());
+    let printed = Evidence { records: 9, ..Evidence::default() };
+    let found = diagnose(&Deployment { image, ..deployment(details) }, &printed);
+    assert_eq!([found.program, found.library].map(|entry| &*entry.unwrap().name), ["Playwright MCP", "Node"]);
+    assert_eq!((&*found.fixes[0].id, &*found.fixes.last().unwrap().id), ("relay_run", "playwright_debug"));
+}
+
+#[test]
 fn watched_server_gets_no_advice() {
     let printed = Evidence { records: 9, ..Evidence::default() };
     let entry_point = CommandLine(["/mcpp", "wrap", "--", "node"].map(str::to_owned).to_vec());
@@ -255,7 +271,7 @@ fn report_renders_as_text_and_json() {
         records: 40,
         counts: [0, 3, 0],
         format_ranks: [255, CallFormat::Error.rank(), 255],
-        servers: 1,
+        library: Some(0),
         ..Evidence::default()
     };
     let arguments = CommandLine(vec!["serve".to_owned()]);
@@ -275,8 +291,9 @@ mcp [31m-a : FastMCP, 40 records since 1970-01-01 00:00 UTC
       COPY mcpp /mcpp
       ENTRYPOINT [\"/mcpp\", \"wrap\", \"--\"]
       CMD [\"serve\"]
-  Or, in its code: add this middleware (FastMCP 2, 3 and 4) before the server starts (without code changes, \
-FASTMCP_LOG_LEVEL=DEBUG shows calls, but no durations)
+  Or, in its environment: log calls with their arguments, but without durations
+      FASTMCP_LOG_LEVEL=DEBUG
+  Or, in its code: add this middleware (FastMCP 2, 3 and 4) before the server starts
       from fastmcp.server.middleware.timing import DetailedTimingMiddleware
       mcp.add_middleware(DetailedTimingMiddleware())
 "
@@ -287,6 +304,6 @@ FASTMCP_LOG_LEVEL=DEBUG shows calls, but no durations)
     assert_eq!(one["errors"]["notation"], "error");
     assert_eq!((&one["errors"]["shown"], &one["errors"]["count"]), (&true.into(), &3.into()));
     assert_eq!(one["calls"].as_object().unwrap().keys().collect::<Vec<_>>(), ["shown", "why"]);
-    assert_eq!(one["fixes"][2]["id"], "fastmcp_detailed_timing");
+    assert_eq!(one["fixes"][3]["id"], "fastmcp_detailed_timing");
     assert!(one.get("template").is_none(), "{one}");
 }

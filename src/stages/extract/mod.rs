@@ -5,7 +5,8 @@
 //! * Counts are stored in the fields of the line that causes them. A call whose end is not logged gets a synthetic
 //!   event on timeout, at the end of the input, or when the container exits.
 //! * Results come from messages and fields, never from arrival times.
-//! * A record without any of [`LITERALS`] yields nothing and changes no state, unless it is a received span.
+//! * A record without any of the [`prefilter`]'s literals yields nothing and changes no state, unless it is a received
+//!   span.
 //! * Records exported by mcpp already contain the results and are left unchanged.
 
 mod call_line;
@@ -21,11 +22,13 @@ pub mod otel;
 mod own_export;
 pub mod phrases;
 pub mod prefilter;
-mod programs;
+pub mod program_catalog;
+mod program_parsers;
 mod quotation;
 pub mod record;
 mod relayed;
 pub mod repetition;
+mod rule_pattern;
 pub mod rust_tracing;
 mod sentence;
 pub mod settings;
@@ -49,7 +52,6 @@ use correlation::{ContainerCalls, RecordOutcome};
 use custom_rule::ExtractRule;
 use mounted::MountedFailure;
 use observation::{CallFormat, CallPhase, NameEvidence, Observation, Observations, RecognizerScratch};
-pub use prefilter::LITERALS;
 use prefilter::{FamilySearch, FormatFamilies};
 use record::RecordView;
 use repetition::Candidate;
@@ -86,8 +88,11 @@ struct BatchWalk {
 }
 
 impl Extract {
-    /// Creates the stage with custom `rules` and, if `tools` is set, the built-in formats.
-    pub fn new(tools: bool, rules: Vec<ExtractRule>) -> Extract {
+    /// Creates the stage with custom `rules` and, if `tools` is set, the user's rules files and the built-in formats.
+    pub fn new(tools: bool, mut rules: Vec<ExtractRule>) -> Extract {
+        if tools {
+            rules.extend(program_catalog::installed().iter().flat_map(|program| program.compiled.clone()));
+        }
         let all = rules.iter().any(|rule| rule.required_literals.is_none());
         let texts = rules
             .iter()
@@ -105,8 +110,11 @@ impl Extract {
 
     /// Literals of which a relevant record must contain one; `None` if a rule has none.
     pub fn required_literals(&self) -> Option<RequiredLiterals> {
-        let mut literals =
-            if self.tools { RequiredLiterals::texts(LITERALS) } else { RequiredLiterals::default() };
+        let mut literals = if self.tools {
+            RequiredLiterals::texts(&prefilter::built_in_literals())
+        } else {
+            RequiredLiterals::default()
+        };
         for rule in &self.rules {
             literals.or(rule.required_literals.as_ref()?);
         }
@@ -142,7 +150,7 @@ impl Extract {
         if self.tools && call_line::recognise(&record, &mut found) {
             return call_line::named_origin(&record);
         }
-        if !self.try_rules(batch, row, text, more, &mut found) && self.tools {
+        if !self.try_rules(&record, more, &mut found) && self.tools {
             self.recognise_own_line(record, &mut found);
         }
         None
@@ -165,19 +173,12 @@ impl Extract {
         recognise_families(&record, families, found);
     }
 
-    fn try_rules(
-        &self,
-        batch: &Batch,
-        row: &Row,
-        text: &[u8],
-        more: &mut Vec<u8>,
-        found: &mut Observations<'_>,
-    ) -> bool {
+    fn try_rules(&self, record: &RecordView<'_>, more: &mut Vec<u8>, found: &mut Observations<'_>) -> bool {
         if self.rules.is_empty() {
             return false;
         }
         let mut plain = std::mem::take(more);
-        let line = batch.text.plain(row.raw, &mut plain);
+        let line = record.batch.text.plain(record.row.raw, &mut plain);
         let mut clean = Vec::new();
         let line = if memchr::memchr(ansi::ESC, line).is_some() {
             ansi::strip_into(line, &mut clean);
@@ -185,8 +186,8 @@ impl Extract {
         } else {
             line
         };
-        let line = if line == text { &[] } else { line };
-        let matched = self.rules.iter().any(|rule| rule.try_match(text, line, found));
+        let line = if line == record.text { &[] } else { line };
+        let matched = self.rules.iter().any(|rule| rule.try_match(record, line, found));
         *more = plain;
         matched
     }
@@ -489,8 +490,13 @@ fn recognise_families(record: &RecordView<'_>, families: FormatFamilies, found: 
     if families.intersects(FormatFamilies::FRAMEWORK) && phrases::framework(text, found) {
         return;
     }
-    if families.intersects(FormatFamilies::PROGRAM) && programs::recognise(record, found) {
-        return;
+    if families.intersects(FormatFamilies::PROGRAMS) {
+        let mut programs = program_catalog::built_in().iter().enumerate();
+        if programs
+            .any(|(at, one)| families.intersects(FormatFamilies::program(at)) && one.recognise(record, found))
+        {
+            return;
+        }
     }
     if families.intersects(FormatFamilies::RPC) {
         json_rpc::messages(record, found);
@@ -516,13 +522,6 @@ fn recognise_families(record: &RecordView<'_>, families: FormatFamilies, found: 
     }
     if families.intersects(FormatFamilies::OTEL) && otel::spans(record, found) {
         return;
-    }
-    if families.intersects(FormatFamilies::GATEWAY) {
-        phrases::gateway(text, found);
-        phrases::spring(text, found);
-        if found.seen.len() > before {
-            return;
-        }
     }
     if families.intersects(FormatFamilies::FIELD.union(FormatFamilies::METHOD)) {
         structured::record(record, found);

@@ -1,4 +1,4 @@
-//! Recognises the plain-text lines about tool calls that frameworks, gateways and server authors log.
+//! Recognises the plain-text lines about tool calls that frameworks and server authors log.
 //!
 //! * Phrases are case-sensitive and must start the message or follow a log header. They are ignored inside a sentence,
 //!   a stack trace or [quoted data](super::quotation).
@@ -18,19 +18,18 @@ use super::quotation::{Quotations, is_quoted};
 use super::record::first_line;
 
 /// A literal with a lazily built searcher.
-pub(super) struct Phrase {
+struct Phrase {
     text: &'static str,
     finder: OnceLock<Finder<'static>>,
 }
 
 impl Phrase {
-    /// Creates a phrase.
-    pub(super) const fn new(text: &'static str) -> Phrase {
+    const fn new(text: &'static str) -> Phrase {
         Phrase { text, finder: OnceLock::new() }
     }
 
-    fn find(&self, text: &[u8]) -> Option<usize> {
-        self.finder.get_or_init(|| Finder::new(self.text)).find(text)
+    fn finder(&self) -> &Finder<'static> {
+        self.finder.get_or_init(|| Finder::new(self.text))
     }
 }
 
@@ -42,9 +41,10 @@ static ERROR_IN_CALL: Phrase = Phrase::new("Error in tools/call: ");
 static HANDLER_CALLED: Phrase = Phrase::new("Handler called: call_tool ");
 static PROCESSING: Phrase = Phrase::new("Processing request of type CallToolRequest");
 static ERROR_EXECUTING: Phrase = Phrase::new("Error executing tool ");
-static STARTING: Phrase = Phrase::new("Starting execution of tool: ");
-static SUCCESSFUL: Phrase = Phrase::new("Successful execution of tool: ");
-static CALLING: Phrase = Phrase::new("Calling tool ");
+
+/// The starts of lines in the program catalog that are printed without a header.
+const GATEWAY_STARTS: [&str; 3] =
+    ["Starting execution of tool: ", "Successful execution of tool: ", "Calling tool "];
 
 /// Whether a line starts with one of these phrases, and so reports a call regardless of the preceding lines.
 pub fn begins_with_phrase(line: &[u8]) -> bool {
@@ -55,15 +55,19 @@ pub fn begins_with_phrase(line: &[u8]) -> bool {
         }
         Some(b'E') => [&ERROR_CALLING, &ERROR_IN_CALL, &ERROR_EXECUTING],
         Some(b'R' | b'I' | b'P') => [&REQUEST_TOOLS_CALL, &INVALID_ARGUMENTS, &PROCESSING],
-        Some(b'S' | b'C') => [&STARTING, &SUCCESSFUL, &CALLING],
+        Some(b'S' | b'C') => return GATEWAY_STARTS.iter().any(|start| line.starts_with(start.as_bytes())),
         _ => return false,
     };
     phrases.iter().any(|phrase| line.starts_with(phrase.text.as_bytes()))
 }
 
+fn after_phrase<'a>(text: &'a [u8], phrase: &Phrase) -> Option<&'a [u8]> {
+    after_header(text, phrase.finder())
+}
+
 /// Returns the text after `phrase` if the phrase starts the message or follows a header (`INFO: `, `[x] `,
 /// `logger - `).
-pub(super) fn after_phrase<'a>(text: &'a [u8], phrase: &Phrase) -> Option<&'a [u8]> {
+pub(super) fn after_header<'a>(text: &'a [u8], phrase: &Finder<'_>) -> Option<&'a [u8]> {
     let line = &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())];
     let at = phrase.find(line)?;
     let header = &line[..at];
@@ -74,7 +78,8 @@ pub(super) fn after_phrase<'a>(text: &'a [u8], phrase: &Phrase) -> Option<&'a [u
     };
     // `ToolError: Error calling tool 'x'` quotes an error.
     let quotes = memmem::find(header, b"Error").is_some() || memmem::find(header, b"Exception").is_some();
-    (fits && !quotes && header.len() <= 200 && !is_quoted(text, at)).then(|| &text[at + phrase.text.len()..])
+    (fits && !quotes && header.len() <= 200 && !is_quoted(text, at))
+        .then(|| &text[at + phrase.needle().len()..])
 }
 
 /// Whether a word is a level in capitals.
@@ -224,28 +229,6 @@ fn request_timing(rest: &[u8], found: &mut Observations<'_>) {
         let text = took.map_or(rest, |(_, end)| &rest[end..]);
         let seen = seen.with_outcome(Some(ErrorClass::from_text(text))).with_duration(took.map(|(ns, _)| ns));
         found.add(seen, name_in_error(text).unwrap_or_default());
-    }
-}
-
-/// Spring AI: `Starting execution of tool: NAME`, `Successful execution of tool: NAME`; a failure has no line.
-pub fn spring(text: &[u8], found: &mut Observations<'_>) {
-    for (phrase, phase) in [(&STARTING, CallPhase::Start), (&SUCCESSFUL, CallPhase::End)] {
-        if let Some((name, _)) = after_phrase(text, phrase).and_then(take_name) {
-            return found.add(Observation::new(CallFormat::Gateway, phase), name);
-        }
-    }
-}
-
-/// Gateways: `- Calling tool NAME with arguments: {…}`, `> Calling tool NAME took: 1.2s`.
-pub fn gateway(text: &[u8], found: &mut Observations<'_>) {
-    let Some(rest) = after_phrase(text, &CALLING) else { return };
-    let Some((name, end)) = take_name(rest) else { return };
-    let rest = &rest[end..];
-    if let Some(rest) = rest.strip_prefix(b" took: ").or_else(|| rest.strip_prefix(b" took ")) {
-        let took = duration::parse_prefix(rest, None).map(|(ns, _)| ns);
-        found.add(Observation::new(CallFormat::Gateway, CallPhase::End).with_duration(took), name);
-    } else if rest.starts_with(b" with arguments") {
-        found.add(Observation::new(CallFormat::Gateway, CallPhase::Start), name);
     }
 }
 

@@ -1,18 +1,18 @@
 //! The literal search that selects records for the recognisers.
 
-use aho_corasick::{AhoCorasick, Input, MatchKind};
+use aho_corasick::{AhoCorasick, AhoCorasickKind, Input, MatchKind};
 
 use crate::event::{Batch, Row, Span};
 
 use super::record::is_within;
-use super::relayed;
+use super::{program_catalog, relayed};
 
-/// A record about a tool call contains at least one of these. Only the first character may be a quote, so that a JSON
-/// escape before it does not break the match.
+/// A record about a tool call contains at least one of these, or a `prefilter` of the program catalog. Only the first
+/// character may be a quote, so that a JSON escape before it does not break the match.
 ///
 /// The SIMD search uses the first four bytes of each literal, so these are chosen to be rare: `ool_` for `tool_`,
 /// because `tool` is in every stack trace path, and `.busy`, because `time` is in every line.
-pub const LITERALS: &[&str] = &[
+const LITERALS: &[&str] = &[
     "onrpc",
     "s/call",
     "ool ",
@@ -29,8 +29,6 @@ pub const LITERALS: &[&str] = &[
     "Processing requ",
     "lToolRequest(",
     "lToolResult",
-    "IsError = ",
-    "hrew an unhandled",
     "alling ",
     "uting tool",
     "nse error",
@@ -63,32 +61,15 @@ const IMPLIED: &str = "Processing requ";
 /// Further literals that select recognisers. Only records with one of [`LITERALS`] are searched for them.
 const REFINEMENTS: &[&str] = &["ool '", "l_tool ", "alling tool", "tool result", relayed::MARKER];
 
-/// The refinements for [`FormatFamilies::PROGRAM`].
-const PROGRAM_LITERALS: &[&str] = &[
-    "Calling endpoint",
-    "rror calling ",
-    "MCP client ",
-    "tool call: ",
-    "Invoking tool",
-    "dynamic tool",
-    "executing tools",
-    "tool_service",
-    "tool name: ",
-    "Remote]",
-    "\"code",
-    "serena.",
-    "request handler ",
-    "audit_id",
-    "response_code",
-    "http.status",
-    "[MCP][",
-    "[n8n-mcp]",
-    "Request for tool: ",
-];
+/// The literals of which every record that the built-in formats recognise contains one.
+pub fn built_in_literals() -> Vec<&'static str> {
+    let programs = program_catalog::built_in().iter().flat_map(|program| &program.prefilter);
+    LITERALS.iter().copied().chain(programs.map(String::as_str)).collect()
+}
 
 /// The set of format families that a record may belong to, based on its literals.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct FormatFamilies(u16);
+pub struct FormatFamilies(u64);
 
 impl FormatFamilies {
     /// JSON-RPC.
@@ -101,24 +82,27 @@ impl FormatFamilies {
     pub const METHOD: FormatFamilies = FormatFamilies(1 << 3);
     /// A field may name a tool.
     pub const FIELD: FormatFamilies = FormatFamilies(1 << 4);
-    /// Gateways.
-    pub const GATEWAY: FormatFamilies = FormatFamilies(1 << 5);
     /// rmcp.
-    pub const RMCP: FormatFamilies = FormatFamilies(1 << 6);
+    pub const RMCP: FormatFamilies = FormatFamilies(1 << 5);
     /// `tracing` spans.
-    pub const SPAN: FormatFamilies = FormatFamilies(1 << 7);
+    pub const SPAN: FormatFamilies = FormatFamilies(1 << 6);
     /// OpenTelemetry spans.
-    pub const OTEL: FormatFamilies = FormatFamilies(1 << 8);
+    pub const OTEL: FormatFamilies = FormatFamilies(1 << 7);
     /// The families above, which are tried if literals cannot decide.
-    pub const GENERAL: FormatFamilies = FormatFamilies((1 << 9) - 1);
-    /// Particular gateways and servers.
-    pub const PROGRAM: FormatFamilies = FormatFamilies(1 << 9);
+    pub const GENERAL: FormatFamilies = FormatFamilies((1 << 8) - 1);
+    /// The entries of the program catalog, each of which has its own bit.
+    pub const PROGRAMS: FormatFamilies = FormatFamilies(u64::MAX << 16);
     /// A server's output inside a gateway's record.
     pub const RELAYED: FormatFamilies = FormatFamilies(1 << 10);
     /// Authors' own sentences.
     pub const SENTENCE: FormatFamilies = FormatFamilies(1 << 11);
     /// A tool's result, printed by Node.
     pub const RESULT: FormatFamilies = FormatFamilies(1 << 12);
+
+    /// The built-in entry with this index. Beyond 48, entries share bits.
+    pub fn program(index: usize) -> FormatFamilies {
+        FormatFamilies(1 << (16 + index % 48))
+    }
 
     fn from_literal(literal: &str) -> FormatFamilies {
         match literal {
@@ -131,26 +115,22 @@ impl FormatFamilies {
                 .union(FormatFamilies::SENTENCE),
             "ool '" | "l_tool " | "uting tool" => FormatFamilies::FRAMEWORK,
             "ool_" => FormatFamilies::DOCUMENT.union(FormatFamilies::FIELD),
-            "ool:" => FormatFamilies::FIELD.union(FormatFamilies::SENTENCE).union(FormatFamilies::GATEWAY),
+            "ool:" => FormatFamilies::FIELD.union(FormatFamilies::SENTENCE),
             "ool.name" => FormatFamilies::FIELD.union(FormatFamilies::OTEL),
             "\"tool" | "'tool" | "ool=" | "oolName" | ".tool" | "pTool" | "tool result" => {
                 FormatFamilies::FIELD
             }
             "Processing requ" => FormatFamilies::FRAMEWORK,
             "lToolRequest(" | "lToolResult" => FormatFamilies::RMCP,
-            "alling tool" => {
-                FormatFamilies::GATEWAY.union(FormatFamilies::FIELD).union(FormatFamilies::FRAMEWORK)
-            }
+            "alling tool" => FormatFamilies::FIELD.union(FormatFamilies::FRAMEWORK),
             "nse error" | "nse message" => FormatFamilies::RMCP,
             "te_tool" => FormatFamilies::OTEL.union(FormatFamilies::SPAN),
             ".busy" | "_inner" => FormatFamilies::SPAN,
             "ool " | "ool]" | "alling " | "ols]" | "ols - " | "failed" | "pleted in " => {
                 FormatFamilies::SENTENCE
             }
-            "IsError = " | "hrew an unhandled" => FormatFamilies::PROGRAM,
             _ if literal.starts_with("TOOL") => FormatFamilies::SENTENCE,
             relayed::MARKER => FormatFamilies::RELAYED,
-            _ if PROGRAM_LITERALS.contains(&literal) => FormatFamilies::PROGRAM,
             _ if literal.starts_with("ool") => FormatFamilies::GENERAL.union(FormatFamilies::SENTENCE),
             _ => FormatFamilies::GENERAL,
         }
@@ -184,22 +164,29 @@ pub struct FamilySearch {
 impl FamilySearch {
     /// Builds a search for the rules' literals and, if `tools` is set, the built-in ones.
     pub fn new(tools: bool, rules: &[String], all: bool) -> FamilySearch {
-        let known = || LITERALS.iter().chain(ESCAPED_FORMS).copied();
         let mut literals: Vec<&str> = rules.iter().map(String::as_str).collect();
         if tools {
             let is_unshared = |literal: &&str| {
                 *literal != IMPLIED && !SHARED_PREFIXES.iter().any(|prefix| literal.starts_with(prefix))
             };
-            literals.extend(known().filter(is_unshared).chain(SHARED_PREFIXES));
+            let known = built_in_literals().into_iter().chain(ESCAPED_FORMS.iter().copied());
+            literals.extend(known.filter(is_unshared).chain(SHARED_PREFIXES));
             debug_assert!(literals.len() - rules.len() <= 32, "more patterns halve the SIMD search's step");
         }
-        let refined = || known().chain(REFINEMENTS.iter().chain(PROGRAM_LITERALS).copied());
+        let general = LITERALS.iter().chain(ESCAPED_FORMS).chain(REFINEMENTS);
+        let general = general.map(|literal| (*literal, FormatFamilies::from_literal(literal)));
+        let programs = program_catalog::built_in().iter().enumerate().flat_map(|(at, program)| {
+            program.literals().map(move |literal| (literal, FormatFamilies::program(at)))
+        });
+        let (refined, families): (Vec<&str>, _) = general.chain(programs).unzip();
+        // Beyond a hundred literals, the builder would choose a slower automaton.
+        let classifier = AhoCorasick::builder().kind(Some(AhoCorasickKind::DFA)).build(refined);
         // Leftmost matching enables the SIMD searcher.
         let first = AhoCorasick::builder().match_kind(MatchKind::LeftmostFirst).build(&literals);
         FamilySearch {
             first: first.expect("a few short literals make an automaton"),
-            classifier: AhoCorasick::new(refined()).expect("a few short literals make an automaton"),
-            families: refined().map(FormatFamilies::from_literal).collect(),
+            classifier: classifier.expect("a few short literals make an automaton"),
+            families,
             rule_literals: rules.len(),
             all,
         }

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::Extract;
-use super::custom_rule::{ExtractRule, RuleSettings};
+use super::custom_rule::{RuleSettings, compile_rules};
 use crate::config::{Diags, Settings};
 use crate::stages::Stage;
 
@@ -57,17 +57,7 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         diags.error(settings.range(), "this stage finds nothing", "no tools, no rules", help);
         return None;
     }
-    let mut ready = Vec::new();
     let before = diags.findings.len();
-    for (at, rule) in rules.iter().enumerate() {
-        let at = at.to_string();
-        match ExtractRule::new(rule) {
-            Ok(rule) => ready.push(rule),
-            Err((part, message, help)) => {
-                let range = settings.range_in(&["rules", &at, "regex"], part);
-                diags.error(range, message, "in this rule", help);
-            }
-        }
-    }
+    let ready = compile_rules(&rules, settings, &["rules"], diags);
     (diags.findings.len() == before).then(|| Stage::Scan(Box::new(Extract::new(tools, ready))))
 }

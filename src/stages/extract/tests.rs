@@ -465,7 +465,11 @@ fn structured_starts_and_ends_pair_by_id_else_by_name() {
 
 #[test]
 fn custom_rules_take_precedence() {
-    let rule = |regex: &str, kind| custom_rule::RuleSettings { regex: regex.into(), kind };
+    let rule = |regex: &str, kind| custom_rule::RuleSettings {
+        regex: Some(regex.into()),
+        kind,
+        ..Default::default()
+    };
     let rules = [
         rule(r"(?P<tool>\w+) finished in (?P<duration:ms>\d+)", None),
         rule(r"(?<tool>\w+) went wrong: (?<error>.*)", Some(custom_rule::RuleKind::End)),
@@ -493,7 +497,9 @@ fn rule_errors_are_reported_with_their_location() {
         ("(", 0..1, "not a regular expression: unclosed group"),
     ] {
         let (range, text, _) =
-            ExtractRule::new(&custom_rule::RuleSettings { regex: regex.into(), kind: None }).unwrap_err();
+            ExtractRule::new(&custom_rule::RuleSettings { regex: Some(regex.into()), ..Default::default() })
+                .unwrap_err()
+                .cause;
         assert_eq!((range, text.as_str()), (place, message), "{regex}");
     }
 }
@@ -976,7 +982,8 @@ fn running_call_counts_at_its_end_unless_withdrawn() {
 
 #[test]
 fn rule_takes_precedence_over_call_lines() {
-    let rule = custom_rule::RuleSettings { regex: r"(?<tool>\w+) finished".into(), kind: None };
+    let rule =
+        custom_rule::RuleSettings { regex: Some(r"(?<tool>\w+) finished".into()), ..Default::default() };
     let stage = Extract::new(true, vec![ExtractRule::new(&rule).unwrap()]);
     let text =
         [START_LINE, "a finished", &call_line("finished", 1, "a", ""), &call_line("finished", 2, "b", "")];

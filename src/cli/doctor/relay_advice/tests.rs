@@ -24,7 +24,7 @@ fn shop(ports: Vec<Port>) -> Deployment {
     Deployment { name: "shop".to_owned(), image: Some("shop:1".to_owned()), ports, ..Deployment::default() }
 }
 
-fn advise(deployment: &Deployment, details: &Details) -> Vec<Advice> {
+fn advise(deployment: &Deployment, details: &Details) -> Vec<Fix> {
     for_container(deployment, details, &Evidence::default(), &installation())
 }
 
