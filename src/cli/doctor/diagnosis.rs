@@ -49,7 +49,7 @@ pub(super) fn diagnose(
     evidence: &Evidence,
     installation: &Installation,
 ) -> Diagnosis {
-    let has_relay = evidence.relay || deployment.runs_relay();
+    let has_relay = evidence.relay || deployment.runs_relay() || deployment.proxy_for.is_some();
     let details = deployment.details.as_deref();
     let variables = details.map_or(&[][..], |details| &details.variables);
     let is_set = |name: &str| variables.iter().any(|(key, value)| key == name && !value.is_empty());
@@ -62,6 +62,8 @@ pub(super) fn diagnose(
         [0; 3].map(|_| {
             SignalCoverage::Missing(format!("its log driver is `{driver}`, which does not support reading"))
         })
+    } else if let Some(server) = deployment.proxy_for.as_ref().filter(|_| evidence.is_empty()) {
+        [0; 3].map(|_| SignalCoverage::Missing(format!("it is a proxy, whose lines count for {server}")))
     } else if evidence.is_empty() {
         let never = deployment.state == ContainerState::Created;
         let why = if never { "it has never run" } else { "it logged nothing in this period" };

@@ -41,6 +41,8 @@ pub(super) struct Evidence {
     pub(super) relay: bool,
     /// The lowest port on which the server reports listening.
     pub(super) port: Option<u16>,
+    /// Whether the server reports listening on 127.0.0.1.
+    pub(super) loopback: bool,
 }
 
 impl Default for Evidence {
@@ -56,6 +58,7 @@ impl Default for Evidence {
             protocol: false,
             relay: false,
             port: None,
+            loopback: false,
         }
     }
 }
@@ -78,6 +81,7 @@ impl Evidence {
         self.wrapped |= other.wrapped;
         self.protocol |= other.protocol;
         self.relay |= other.relay;
+        self.loopback |= other.loopback;
         keep_lowest(&mut self.port, other.port);
     }
 }
@@ -115,13 +119,16 @@ const MARKERS: [(&str, Marker); 6] = [
     ("istening ", Marker::Listening),
 ];
 
-/// Returns the port in a line such as `running on http://0.0.0.0:8000` or `listening on port 8000`.
-fn listening_port(text: &[u8]) -> Option<u16> {
+/// Returns the port in a line such as `running on http://0.0.0.0:8000` or `listening on port 8000`, and whether
+/// the address is 127.0.0.1. Many servers print `localhost` for any address.
+fn listening_port(text: &[u8]) -> Option<(u16, bool)> {
     static PORT: LazyLock<Regex> = LazyLock::new(|| {
         let pattern = r"(?i-u)(?:running|listening) (?:on|at)\b.{0,40}?(?:port |(?:\.0\.[01]|localhost|\]| ):)(\d{2,5})\b";
         Regex::new(pattern).expect("the pattern is valid")
     });
-    std::str::from_utf8(&PORT.captures(text)?[1]).ok()?.parse().ok()
+    let found = PORT.captures(text)?;
+    let port = std::str::from_utf8(&found[1]).ok()?.parse().ok()?;
+    Some((port, memchr::memmem::find(&found[0], b"127.0.0.1:").is_some()))
 }
 
 /// Sink that collects evidence.
@@ -153,7 +160,9 @@ impl EvidenceSink {
                 Marker::Relay => evidence.relay = true,
                 Marker::Listening => {
                     let near = &text[found.start().saturating_sub(1)..text.len().min(found.end() + 80)];
-                    keep_lowest(&mut evidence.port, listening_port(near));
+                    let Some((port, is_loopback)) = listening_port(near) else { continue };
+                    keep_lowest(&mut evidence.port, Some(port));
+                    evidence.loopback |= is_loopback;
                 }
             }
         }

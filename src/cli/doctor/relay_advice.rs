@@ -101,6 +101,8 @@ struct ContainerChange<'a> {
     ports: Vec<Port>,
     /// `None` for a stdio server.
     proxy: Option<ProxyPorts>,
+    /// Whether the server reports listening on 127.0.0.1.
+    is_loopback: bool,
     /// The entry point and its arguments, with secrets masked.
     command: Vec<String>,
 }
@@ -118,7 +120,15 @@ pub(super) fn for_container(
     if command.is_empty() {
         command.extend(UNKNOWN_COMMAND.map(str::to_owned));
     }
-    let change = ContainerChange { deployment, details, installation, ports, proxy, command };
+    let change = ContainerChange {
+        deployment,
+        details,
+        installation,
+        ports,
+        proxy,
+        is_loopback: evidence.loopback,
+        command,
+    };
     let mut all = vec![match &deployment.service {
         Some(service) => change.compose(service),
         None => change.docker_run(),
@@ -182,9 +192,12 @@ impl ContainerChange<'_> {
         line.split(' ').map(str::to_owned).collect()
     }
 
-    /// On the host's network, a proxy on all interfaces could expose a server that is bound to the loopback address.
+    /// A proxy on all interfaces would expose a server that is bound to the loopback address, as one on the host's
+    /// network may be.
     fn listen_address(&self) -> &'static str {
-        if self.details.networks.iter().any(|network| network == "host") { "127.0.0.1" } else { "0.0.0.0" }
+        let is_private = self.is_loopback && self.moved_mappings().is_empty();
+        let is_on_host = self.details.networks.iter().any(|network| network == "host");
+        if is_private || is_on_host { "127.0.0.1" } else { "0.0.0.0" }
     }
 
     fn is_proxied(&self, port: &Port) -> bool {
@@ -308,7 +321,10 @@ impl ContainerChange<'_> {
 
     /// Clients of an unpublished port need a new URL in any case, so the server's container can stay as it is.
     fn sidecar(&self) -> Option<Fix> {
-        let port = self.proxy.filter(|proxy| !proxy.is_assumed && self.moved_mappings().is_empty())?.server;
+        let port = self
+            .proxy
+            .filter(|proxy| !proxy.is_assumed && !self.is_loopback && self.moved_mappings().is_empty())?
+            .server;
         let server = self.deployment.name.as_str();
         let (name, volume) = (format!("{server}-proxy"), self.installation.volume());
         let (listen, upstream) = (format!("0.0.0.0:{port}"), format!("http://{server}:{port}"));

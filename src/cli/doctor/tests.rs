@@ -248,19 +248,29 @@ fn watched_server_gets_no_advice() {
 }
 
 #[test]
+fn proxy_container_refers_to_its_server() {
+    let proxy = Deployment { proxy_for: Some("shop".to_owned()), ..deployment(Details::default()) };
+    let found = diagnose(&proxy, &Evidence::default());
+    assert!(matches!(&found.signals[0], SignalCoverage::Missing(why) if why.ends_with("count for shop")));
+    assert!(found.fixes.is_empty(), "{found:?}");
+}
+
+#[test]
 fn log_reveals_the_port() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("server.log");
     for (line, port) in [
         ("INFO:     Uvicorn running on http://0.0.0.0:8000 (Press CTRL+C to quit)", Some(8000)),
         ("MCP Streamable HTTP Server listening on port 3001", Some(3001)),
+        ("Listening on http://127.0.0.1:23020", Some(23020)),
         ("HTTP server listening on :8080/mcp", Some(8080)),
         ("Server running on HTTP at http://localhost:3000/mcp", Some(3000)),
         ("Secure MCP Filesystem Server running on stdio since 10:30", None),
         ("listening on port 99999", None),
     ] {
         std::fs::write(&path, format!("{line}\n")).unwrap();
-        assert_eq!(evidence_for(&read_files(std::slice::from_ref(&path)), &path).port, port, "{line}");
+        let found = evidence_for(&read_files(std::slice::from_ref(&path)), &path);
+        assert_eq!((found.port, found.loopback), (port, line.contains("127.0.0.1")), "{line}");
     }
 }
 

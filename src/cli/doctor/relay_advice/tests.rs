@@ -108,6 +108,14 @@ fn clients_of_an_unpublished_port_get_a_new_address() {
 }
 
 #[test]
+fn server_on_the_loopback_address_is_not_exposed() {
+    let details = Details { networks: vec!["backend".to_owned()], ..command(&[], &["serve"]) };
+    let evidence = Evidence { port: Some(8000), loopback: true, ..Evidence::default() };
+    let all = for_container(&shop(Vec::new()), &details, &evidence, &installation());
+    assert!(all.len() == 2 && all[0].snippet.contains("--listen 127.0.0.1:18000"), "{all:?}");
+}
+
+#[test]
 fn secrets_in_the_command_are_masked() {
     let words =
         ["serve", "--token", "hunter2", "--api-key=hunter2", "postgres://a:hunter2@db/x", "--name", "b"];
