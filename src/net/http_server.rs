@@ -63,7 +63,7 @@ pub struct HttpServer {
     pub handler: Arc<dyn Handler>,
     /// Terminates TLS; `None` for plain HTTP.
     pub tls: Option<TlsAcceptor>,
-    /// Further connections wait in the listen backlog.
+    /// Further connections wait in the listen backlog. It also limits the streams of an HTTP/2 connection.
     pub max_connections: usize,
     /// Time allowed for the TLS handshake and for the next request's headers.
     pub header_timeout: Duration,
@@ -176,6 +176,7 @@ impl HttpServer {
         let serving = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
+            .max_concurrent_streams(u32::try_from(self.max_connections).ok())
             .max_header_list_size(MAX_HEADER_BYTES)
             .serve_connection(TokioIo::new(stream), service);
         let mut serving = std::pin::pin!(serving);

@@ -6,7 +6,10 @@
 use std::fmt::Display;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::Write as _;
+use std::net::IpAddr;
 use std::time::Duration;
+
+use hyper::StatusCode;
 
 use super::LogOptions;
 use super::call_table::{Call, CallEnd, CallEvent, MAX_TEXT, Reporter, Scope, masked};
@@ -101,6 +104,14 @@ impl CallLog {
     /// Writes a warning that counts nothing.
     pub fn warn(&mut self, message: &str) {
         let line = self.line("warn", message);
+        self.queue.push(line.finish(), false);
+    }
+
+    /// Writes a warning about a refused HTTP request.
+    pub fn warn_refused(&mut self, message: &str, status: StatusCode, client: IpAddr) {
+        let mut line = self.line("warn", message);
+        line.raw("http.response.status_code", status.as_u16());
+        line.word("client.address", client.to_canonical());
         self.queue.push(line.finish(), false);
     }
 

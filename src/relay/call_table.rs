@@ -65,6 +65,8 @@ pub struct Channel {
     pub scope: Scope,
     /// The number of the HTTP exchange, from 1.
     pub exchange: u64,
+    /// Whether it is a POST of the old SSE transport, whose response is only an acknowledgement.
+    pub is_endpoint: bool,
     /// The client's address.
     pub address: Option<IpAddr>,
     /// The header `MCP-Protocol-Version`.
@@ -118,6 +120,11 @@ pub struct Call {
 impl Call {
     fn is_task(&self) -> bool {
         matches!(self.carrier, Some(Link::Task(..)))
+    }
+
+    /// Whether it is a task whose result no request is waiting for. Its end may then never be seen.
+    fn is_unattended(&self) -> bool {
+        self.is_task() && self.request.is_none()
     }
 }
 
@@ -192,7 +199,8 @@ pub struct CallTable<R> {
     /// By serial number, so oldest first.
     calls: BTreeMap<u64, Call>,
     links: BTreeSet<(Link, u64)>,
-    peers: BTreeMap<Scope, Peer>,
+    /// With the number of the exchange that has introduced each.
+    peers: BTreeMap<Scope, (u64, Peer)>,
     last_serial: u64,
 }
 
@@ -213,18 +221,26 @@ impl<R: Reporter> CallTable<R> {
         match (&message.method[..], &message.id) {
             (b"tools/call", Some(id)) => self.open(channel, id, message, now),
             (b"initialize", Some(_)) => {
-                self.remember(channel.scope, Peer { client: label(&message.client), version: None });
+                let peer = Peer { client: label(&message.client), version: label(&message.version) };
+                self.remember(channel.scope, (channel.exchange, peer));
             }
             (b"tasks/result", Some(id)) => {
                 if let Some(serial) = self.find_task(channel, message) {
-                    self.relink(serial, |call| call.request = Some(request_link(channel, id)));
+                    self.relink(serial, |call| {
+                        (call.request, call.deadline) =
+                            (Some(request_link(channel, id)), call.started + MAX_AGE);
+                    });
                 }
             }
             (b"notifications/cancelled", None) => {
                 let found = message.cancelled_id.as_ref().and_then(|id| self.find_request(channel, id));
-                // Cancelling the request for a task's result does not cancel the task.
-                if let Some(serial) = found.filter(|serial| !self.calls[serial].is_task()) {
-                    self.fail(serial, ErrorClass::Cancelled, None, now);
+                match found {
+                    // Cancelling the request for a task's result does not cancel the task.
+                    Some(serial) if self.calls[&serial].is_task() => {
+                        self.relink(serial, |call| call.request = None)
+                    }
+                    Some(serial) => self.fail(serial, ErrorClass::Cancelled, None, now),
+                    None => {}
                 }
             }
             _ => {}
@@ -249,15 +265,13 @@ impl<R: Reporter> CallTable<R> {
                 let end = CallEnd { status: channel.status, response: Some(message), ..outcome(answer) };
                 return self.end(serial, end, Some(now));
             }
-            let ttl = message.task.ttl_ms.map_or(MAX_AGE, Duration::from_millis).min(MAX_AGE);
             self.relink(serial, |call| {
-                (call.request, call.carrier, call.deadline) =
-                    (None, Some(task_link(channel, message)), now + ttl);
+                (call.request, call.carrier) = (None, Some(task_link(channel, message)))
             });
         }
         if response.is_some()
             && let Some(version) = label(&message.version)
-            && let Some(peer) = self.peers.get_mut(&channel.scope)
+            && let Some((_, peer)) = self.peers.get_mut(&channel.scope)
         {
             peer.version = Some(version);
         }
@@ -278,7 +292,13 @@ impl<R: Reporter> CallTable<R> {
                     (Some(ErrorClass::from_text(&task.status_message)), &task.status_message)
             }
             b"cancelled" => end.error = Some(ErrorClass::Cancelled),
-            _ => return,
+            // The server may extend a task's life while it works.
+            _ => {
+                let ttl = task.ttl_ms.map_or(MAX_AGE, Duration::from_millis).min(MAX_AGE);
+                return self.relink(serial, |call| {
+                    call.deadline = if call.is_unattended() { now + ttl } else { call.deadline };
+                });
+            }
         }
         self.end(serial, CallEnd { status: channel.status, response: Some(message), ..end }, Some(now));
     }
@@ -348,6 +368,9 @@ impl<R: Reporter> CallTable<R> {
                 (300..500, ..) => self.withdraw(serial),
                 // The answer comes on another stream of the session.
                 (202, ..) if has_session => self.relink(serial, |call| call.carrier = None),
+                _ if channel.is_endpoint && end != ExchangeEnd::Broken => {
+                    self.relink(serial, |call| call.carrier = None)
+                }
                 (202, ..) => self.end(serial, CallEnd { status, ..CallEnd::default() }, None),
                 (_, ExchangeEnd::Opaque, _) => {
                     self.end(serial, CallEnd { status, ..CallEnd::default() }, Some(now))
@@ -376,7 +399,7 @@ impl<R: Reporter> CallTable<R> {
             if now >= call.deadline {
                 expired.push(call.serial);
             // A task that the client does not ask about would look like a hung call.
-            } else if age >= RUNNING_AFTER && !call.is_announced && !call.is_task() {
+            } else if age >= RUNNING_AFTER && !call.is_announced && !call.is_unattended() {
                 call.is_announced = self.reporter.report(call, CallEvent::Running(age));
             }
         }
@@ -403,7 +426,7 @@ impl<R: Reporter> CallTable<R> {
         {
             self.abandon(oldest, now);
         }
-        let known = self.peers.get(&channel.scope);
+        let known = self.peers.get(&channel.scope).map(|(_, peer)| peer);
         let peer = Peer {
             client: label(&message.client).or_else(|| known?.client.clone()),
             version: label(&message.version)
@@ -430,10 +453,12 @@ impl<R: Reporter> CallTable<R> {
         self.insert(call);
     }
 
-    fn remember(&mut self, scope: Scope, peer: Peer) {
-        // Most sessions are never closed. Their order is that of a hash, so this forgets a random one.
-        if self.peers.len() >= MAX_PEERS {
-            self.peers.pop_first();
+    fn remember(&mut self, scope: Scope, peer: (u64, Peer)) {
+        // Most sessions are never closed.
+        if self.peers.len() >= MAX_PEERS
+            && let Some((&oldest, _)) = self.peers.iter().min_by_key(|(_, (exchange, _))| *exchange)
+        {
+            self.peers.remove(&oldest);
         }
         self.peers.insert(scope, peer);
     }
@@ -489,10 +514,10 @@ impl<R: Reporter> CallTable<R> {
         self.end(serial, CallEnd { error: Some(error), status, ..CallEnd::default() }, Some(now));
     }
 
-    /// Ends a call whose answer will not be seen. A task may well have succeeded, so its outcome is unknown.
+    /// Ends a call whose answer will not be seen. An unattended task may well have succeeded.
     fn abandon(&mut self, serial: u64, now: Instant) {
         match self.calls.get(&serial) {
-            Some(call) if call.is_task() => self.end(serial, CallEnd::default(), None),
+            Some(call) if call.is_unattended() => self.end(serial, CallEnd::default(), None),
             // The time that a call spent without a connection is not the tool's.
             Some(Call { carrier: Some(Link::Stream(..)), .. }) => {
                 self.end(serial, CallEnd { error: Some(ErrorClass::Lost), ..CallEnd::default() }, None);

@@ -10,11 +10,12 @@ use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{ChildStdin, Command, Stdio};
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
-use tokio::signal::unix::{self, SignalKind};
+use rustix::process::{Pid, Signal, WaitOptions, getpgid, getpgrp, kill_process, wait};
+use signal_hook::iterator::SignalsInfo;
+use signal_hook::iterator::exfiltrator::WithOrigin;
+use signal_hook::low_level::siginfo::{Cause, Origin};
 use tokio::sync::mpsc;
 
 use super::RelayError;
@@ -33,7 +34,7 @@ const FORWARDED: [Signal; 6] =
 /// How long an unfinished line of the server's stderr waits for its end, so that no call line splits it.
 const LINE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// After a signal, how long the server's last output waits for a client that does not read.
+/// After a request to stop, how long the server's last output waits for a client that does not read.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running server.
@@ -42,8 +43,7 @@ pub(super) struct Server {
     pid: Pid,
     /// Its stdin and stdout, if they are piped.
     pub stdio: Option<(ChildStdin, OwnedFd)>,
-    signals: Vec<(Signal, unix::Signal)>,
-    child_exits: unix::Signal,
+    signals: mpsc::Receiver<Origin>,
     /// Closed at the exit, which ends each [`ServerOutput`].
     exit_pipes: Vec<PipeWriter>,
     /// Each copying thread holds a sender until it ends.
@@ -67,15 +67,11 @@ impl Server {
         process.stderr(stdio(watcher.options.file.is_none()));
         let mut child = process.spawn().map_err(|cause| program_error(program, cause))?;
         // The handlers come second, so that the server inherits ignored signals.
-        let listen = |signal: Signal| unix::signal(SignalKind::from_raw(signal.as_raw()));
+        let signals = receive_signals()?;
         let mut server = Server {
             pid: Pid::from_child(&child),
             stdio: child.stdin.take().zip(child.stdout.take().map(OwnedFd::from)),
-            signals: FORWARDED
-                .into_iter()
-                .map(|signal| Ok((signal, listen(signal)?)))
-                .collect::<io::Result<_>>()?,
-            child_exits: listen(Signal::CHILD)?,
+            signals,
             exit_pipes: Vec::new(),
             copying: mpsc::channel(1),
             log: watcher.queue.clone(),
@@ -107,27 +103,20 @@ impl Server {
     /// Forwards signals until the server has exited and its output is copied. Returns its exit code, or 128 plus the
     /// signal that killed it.
     pub async fn wait(mut self) -> u8 {
-        let mut is_signalled = false;
+        let mut is_stopping = false;
         let code = loop {
             if let Some(code) = self.reap() {
                 break code;
             }
-            tokio::select! {
-                _ = self.child_exits.recv() => {}
-                signal = next_signal(&mut self.signals) => {
-                    is_signalled = true;
-                    // The server may just have exited.
-                    _ = kill_process(self.pid, signal);
-                }
-            }
+            is_stopping |= self.forward_next_signal().await;
         };
         self.exit_pipes.clear();
         self.log.lift_limits();
         let (running, mut copying) = self.copying;
         drop(running);
         let given_up = async {
-            if !is_signalled {
-                next_signal(&mut self.signals).await;
+            while !is_stopping {
+                is_stopping = self.signals.recv().await.is_none_or(|origin| asks_to_stop(&origin));
             }
             tokio::time::sleep(DRAIN_TIMEOUT).await;
         };
@@ -136,6 +125,20 @@ impl Server {
             () = given_up => {}
         }
         code
+    }
+
+    /// Waits for a signal and forwards it. Returns whether it asks to stop.
+    async fn forward_next_signal(&mut self) -> bool {
+        let origin = self.signals.recv().await.expect("the signal thread outlives its receiver");
+        if let Some(signal) = FORWARDED.into_iter().find(|signal| signal.as_raw() == origin.signal) {
+            // A terminal signals the whole process group, and many servers take a second Ctrl-C as "force quit".
+            let is_typed = origin.cause == Cause::Kernel && matches!(signal, Signal::INT | Signal::QUIT);
+            if !(is_typed && getpgid(Some(self.pid)) == Ok(getpgrp())) {
+                // The server may just have exited.
+                _ = kill_process(self.pid, signal);
+            }
+        }
+        asks_to_stop(&origin)
     }
 
     /// Collects all exited children, which as PID 1 include orphans. Returns the server's exit code if it is one.
@@ -150,14 +153,18 @@ impl Server {
     }
 }
 
-async fn next_signal(signals: &mut [(Signal, unix::Signal)]) -> Signal {
-    std::future::poll_fn(|context| {
-        let mut received = signals
-            .iter_mut()
-            .filter_map(|(signal, stream)| stream.poll_recv(context).is_ready().then_some(*signal));
-        received.next().map_or(Poll::Pending, Poll::Ready)
-    })
-    .await
+/// Installs handlers for the forwarded signals and for the exit of a child.
+fn receive_signals() -> io::Result<mpsc::Receiver<Origin>> {
+    let mut signals =
+        SignalsInfo::<WithOrigin>::new(FORWARDED.into_iter().chain([Signal::CHILD]).map(Signal::as_raw))?;
+    let (sender, receiver) = mpsc::channel(1);
+    let pass_on = move || signals.forever().try_for_each(|origin| sender.blocking_send(origin));
+    std::thread::Builder::new().name("signals".to_owned()).spawn(pass_on)?;
+    Ok(receiver)
+}
+
+fn asks_to_stop(origin: &Origin) -> bool {
+    [Signal::TERM, Signal::INT, Signal::QUIT].map(Signal::as_raw).contains(&origin.signal)
 }
 
 /// Passes the server's stderr to the log, in whole lines where the server ends them promptly.

@@ -8,6 +8,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{OFlags, fcntl_setfl};
+
 /// The size at which the file is rotated: about 25,000 calls.
 pub const ROTATION_SIZE: u64 = 10 << 20;
 
@@ -70,7 +72,12 @@ fn open_for_append(path: &Path) -> io::Result<File> {
         DirBuilder::new().recursive(true).create(directory)?;
     }
     // Arguments and results may be private.
-    OpenOptions::new().append(true).create(true).mode(0o600).open(path)
+    let mut options = OpenOptions::new();
+    options.append(true).create(true).mode(0o600);
+    // Opening a named pipe without a reader would otherwise wait for one.
+    let file = options.custom_flags(OFlags::NONBLOCK.bits().cast_signed()).open(path)?;
+    fcntl_setfl(&file, OFlags::APPEND)?;
+    Ok(file)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The size up to which a pipe keeps the writes of several processes apart.
 pub const ATOMIC_WRITE: usize = 4096;
@@ -22,11 +22,8 @@ const MAX_SERVER_BYTES: usize = 2 << 20;
 /// Pause after emptying the queue. Under load, lines then share a write and need not wake the thread.
 const LINGER: Duration = Duration::from_millis(2);
 
-/// At exit, the wait ends once the log has accepted nothing for this long.
-const STALL_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// At exit, the wait for a slow log ends after this long.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long the exit waits for the log.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A handle of the queue.
 #[derive(Clone, Debug)]
@@ -118,18 +115,10 @@ impl LogQueue {
         self.0.written.notify_all();
     }
 
-    /// Waits until the queue is written, unless the log stalls.
+    /// Waits until the queue is written, for at most [`FLUSH_TIMEOUT`].
     pub fn flush(&self) {
-        let deadline = Instant::now() + FLUSH_TIMEOUT;
-        let mut state = self.lock();
-        while state.own_bytes + state.server_bytes > 0 && Instant::now() < deadline {
-            let waited =
-                self.0.written.wait_timeout(state, STALL_TIMEOUT).unwrap_or_else(PoisonError::into_inner);
-            if waited.1.timed_out() {
-                return;
-            }
-            state = waited.0;
-        }
+        let is_pending = |state: &mut QueueState| state.own_bytes + state.server_bytes > 0;
+        drop(self.0.written.wait_timeout_while(self.lock(), FLUSH_TIMEOUT, is_pending));
     }
 
     fn lock(&self) -> MutexGuard<'_, QueueState> {

@@ -7,6 +7,7 @@
 //! hyper and its connection pool do the forwarding. Clients may use HTTP/1 or HTTP/2; the upstream gets HTTP/1.1.
 
 mod bodies;
+mod connector;
 mod endpoint_event;
 mod exchange;
 mod headers;
@@ -84,6 +85,7 @@ struct Proxy {
     unfinished: AtomicUsize,
     is_upstream_down: AtomicBool,
     has_explained_host: AtomicBool,
+    has_reported_compression: AtomicBool,
 }
 
 /// Serves until the server exits or, without a command, until SIGTERM or SIGINT. Returns the exit code.
@@ -101,6 +103,7 @@ pub fn run(options: ProxyOptions, log: LogOptions) -> Result<u8, RelayError> {
         unfinished: AtomicUsize::new(0),
         is_upstream_down: AtomicBool::new(false),
         has_explained_host: AtomicBool::new(false),
+        has_reported_compression: AtomicBool::new(false),
     });
     watcher.run(proxy.serve(listener))
 }
@@ -156,10 +159,11 @@ impl Proxy {
             headers::is_websocket(request.headers()).then(|| hyper::upgrade::on(&mut request));
         let (mut head, body) = request.into_parts();
         if let Err(refusal) = headers::prepare_request(&mut head, &self.options) {
-            self.warn(&refusal.to_string());
+            self.watcher.table().reporter.warn_refused(&refusal.to_string(), refusal.status(), peer.ip());
             return text_response(refusal.status(), format!("{refusal}\n"));
         }
         let is_post = head.method == Method::POST;
+        let is_compressed = headers::is_compressed(&head.headers);
         let exchange = Exchange::begin(self, peer, &head);
         let body = RequestBody::new(body, exchange.clone());
         let mut response = match self.client.request(Request::from_parts(head, body.clone())).await {
@@ -167,7 +171,15 @@ impl Proxy {
             Err(error) => return self.bad_gateway(&error, body, &exchange).await,
         };
         self.is_upstream_down.store(false, Ordering::Relaxed);
-        self.explain_refusal(response.status(), is_post);
+        self.explain_refusal(response.status(), is_post, peer);
+        if is_post
+            && (is_compressed || headers::is_compressed(response.headers()))
+            && !self.has_reported_compression.swap(true, Ordering::Relaxed)
+        {
+            self.warn(
+                "compressed bodies pass unread, so calls or failures may be missing; turn compression off",
+            );
+        }
         match client_upgrade.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
             Some(client) => drop(tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response)))),
             None => headers::remove_hop_by_hop(response.headers_mut()),
@@ -205,21 +217,23 @@ impl Proxy {
         text_response(StatusCode::BAD_GATEWAY, "the MCP server does not answer\n")
     }
 
-    fn explain_refusal(&self, status: StatusCode, is_post: bool) {
+    fn explain_refusal(&self, status: StatusCode, is_post: bool, peer: SocketAddr) {
+        // Clients routinely try a stream, a DELETE or OAuth metadata that the server does not offer.
+        let is_probe = !is_post && matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED);
+        if !status.is_client_error() || is_probe {
+            return;
+        }
+        let mut message = format!("the server refused a request with {status}");
         let may_be_host = matches!(status, StatusCode::MISDIRECTED_REQUEST | StatusCode::FORBIDDEN);
         if may_be_host
             && self.options.host.is_none()
             && !self.has_explained_host.swap(true, Ordering::Relaxed)
         {
             let host = self.options.upstream.authority();
-            self.warn(&format!(
-                "the server refused a request with {status}; if it accepts only its own name in the Host header, \
-                 add --host-header {host}"
-            ));
-        // Clients routinely try a GET or DELETE that the server does not offer.
-        } else if is_post && status.is_client_error() {
-            self.warn(&format!("the server refused a request with {status}"));
+            message +=
+                &format!("; if it accepts only its own name in the Host header, add --host-header {host}");
         }
+        self.watcher.table().reporter.warn_refused(&message, status, peer.ip());
     }
 
     fn warn(&self, message: &str) {

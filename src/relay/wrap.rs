@@ -42,7 +42,7 @@ fn copy_requests(server: ChildStdin, watcher: &Watcher) {
             watcher.table().on_client_message(&channel, &message, Instant::now())
         });
         if descriptors::write_all(server.as_fd(), piece).is_err() {
-            return close_with(|null| rustix::stdio::dup2_stdin(null));
+            return close_with(rustix::stdio::dup2_stdin);
         }
     }
 }
@@ -59,7 +59,7 @@ fn copy_responses(mut server: ServerOutput, watcher: &Watcher) {
             return;
         }
     }
-    close_with(|null| rustix::stdio::dup2_stdout(null));
+    close_with(rustix::stdio::dup2_stdout);
 }
 
 /// Closes a standard stream by replacing it with `/dev/null`, so that no later file gets its number.

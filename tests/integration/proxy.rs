@@ -173,7 +173,7 @@ fn old_transport_answers_on_the_stream_that_named_the_endpoint() {
     second.push(&format!("event: endpoint\ndata: http://127.0.0.1:{}/m?s=2\n\n", proxy.upstream_port));
     assert!(read_until(&mut second.client, "\n\n\r\n").contains("data: /m?s=2\n"));
 
-    proxy.send("POST /prefix/m?s=HUSH-1", "", &call(1, "unanswered")).reply("202 Accepted", "", "");
+    proxy.send("POST /prefix/m?s=HUSH-1", "", &call(1, "unanswered")).reply("200 OK", "", "");
     let post = proxy.send("POST /m?s=2", "", &call(1, "quick"));
     second.chunk(&event(&result(1, "3", false))).close();
     post.reply("202 Accepted", "", "");
@@ -198,6 +198,28 @@ fn broken_server_breaks_the_response_and_loses_its_calls() {
     let log = proxy.finish();
     assert_eq!(counted_calls(&log), ["streaming lost", "waiting lost", "refused lost"]);
     assert_eq!(log.matches("clients get 502").count(), 1, "{log}");
+}
+
+#[test]
+fn refusal_during_an_upload_reaches_the_client() {
+    let proxy = Proxied::start(&[]);
+    let body = call(1, "upload") + &" ".repeat(8 << 20);
+    for _ in 0..10 {
+        let mut client = wait_for("the proxy listens", || TcpStream::connect(("127.0.0.1", proxy.port)).ok());
+        let mut sender = client.try_clone().unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                write!(sender, "POST /mcp HTTP/1.1\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+            });
+            let mut server = proxy.upstream.as_ref().unwrap().accept().unwrap().0;
+            read_until(&mut server, "upload");
+            server.write_all(b"HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n").unwrap();
+            drop(server);
+            assert_eq!(read_until(&mut client, "\r\n"), "HTTP/1.1 401 Unauthorized\r\n");
+            drop(client.shutdown(std::net::Shutdown::Both));
+        });
+    }
+    assert_eq!(counted_calls(&proxy.finish()), [""; 0]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::harness::calls::{call, counted_calls, result};
-use crate::harness::{Mcpp, mcpp, test_dir, wait_until};
+use crate::harness::{Mcpp, mcpp, spawn_in_pty, test_dir, wait_until, write_file};
 
 fn wrap_shell(script: &str) -> Mcpp {
     mcpp(["wrap", "--", "sh", "-c", script])
@@ -87,6 +87,26 @@ fn signals_reach_the_server_and_a_kill_ends_it() {
     wait_until("the server has ended", || {
         fs::read_to_string(&status).ok().is_none_or(|text| text.contains("zombie"))
     });
+}
+
+#[test]
+fn ctrl_c_in_a_terminal_reaches_the_server_once() {
+    let dir = test_dir();
+    // USR1 follows any forwarded INT, and ends the count.
+    let server = "import os, signal\nboth = {signal.SIGINT, signal.SIGUSR1}\nsignal.pthread_sigmask(signal.SIG_BLOCK, both)\n\
+                  print('up', flush=True)\nsignal.sigwait(both)\nos.kill(os.getppid(), signal.SIGUSR1)\n\
+                  print('then', signal.sigwait(both).name)";
+    write_file(dir.path(), "server.py", server);
+    for _ in 0..5 {
+        let mut terminal = spawn_in_pty(
+            &format!("exec {} wrap -- python3 server.py", env!("CARGO_BIN_EXE_mcpp")),
+            dir.path(),
+        );
+        wait_until("the server runs", || terminal.stdout_so_far().contains("up"));
+        terminal.write_stdin(b"\x03");
+        let output = terminal.wait();
+        assert!(output.text().contains("then SIGUSR1"), "{}", output.text());
+    }
 }
 
 #[test]

@@ -156,6 +156,19 @@ fn task_ends_with_its_first_final_state() {
 }
 
 #[test]
+fn task_does_not_expire_while_its_client_asks() {
+    let mut t = Traffic::new();
+    for (id, tool) in [(1, "polled"), (2, "awaited")] {
+        t.call(id, tool).answer(id, json!({ "task": { "taskId": tool, "status": "working", "ttl": 5000 } }));
+    }
+    t.client(json!({ "id": 3, "method": "tasks/result", "params": { "taskId": "awaited" } }));
+    t.answer(4, json!({ "taskId": "polled", "status": "working", "ttl": 60_000 })).wait(30);
+    t.answer(5, json!({ "taskId": "polled", "status": "failed" }));
+    t.table.abandon_all(t.now);
+    t.expect(&["awaited running 30", "polled tool 30", "awaited lost 30"]).expect_empty();
+}
+
+#[test]
 fn task_without_a_session_is_found_from_another_exchange() {
     let mut t = Traffic::new();
     t.on(1, None).call(1, "a").answer(1, json!({ "resultType": "task", "taskId": "t", "status": "working" }));
@@ -205,10 +218,13 @@ fn resumed_stream_keeps_its_calls_and_a_replayed_answer_counts_once() {
 fn open_calls_and_remembered_clients_are_bounded() {
     let mut t = Traffic::new();
     for id in 0..MAX_OPEN_CALLS as u64 + 2 {
-        t.on(id + 1, Some(id)).client(json!({ "id": 0, "method": "initialize" })).call(1, &format!("t{id}"));
+        t.on(id + 1, Some(xxh3_64(&id.to_le_bytes())))
+            .client(json!({ "id": 0, "method": "initialize" }))
+            .call(1, &format!("t{id}"));
     }
     t.expect(&["t0 lost 0", "t1 lost 0"]);
     assert_eq!((t.table.calls.len(), t.table.peers.len()), (MAX_OPEN_CALLS, MAX_PEERS));
+    assert_eq!(t.table.peers.values().map(|(exchange, _)| *exchange).min(), Some(12_291));
     t.wait(MAX_AGE.as_secs()).expect_empty();
     assert_eq!(t.table.reporter.len(), MAX_OPEN_CALLS);
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::http::{request, response};
 use hyper::{HeaderMap, Method, StatusCode};
 use xxhash_rust::xxh3::xxh3_64;
@@ -56,10 +56,12 @@ impl Exchange {
             (head.method == Method::POST && lock(&proxy.endpoints).contains_key(&endpoint))
                 .then_some(endpoint)
         };
-        let session = endpoint().or_else(|| header(SESSION_ID).map(xxh3_64));
+        let endpoint = endpoint();
+        let session = endpoint.or_else(|| header(SESSION_ID).map(xxh3_64));
         let channel = Channel {
             scope: session.map_or(Scope::Exchange(exchange), Scope::Session),
             exchange,
+            is_endpoint: endpoint.is_some(),
             address: Some(peer.ip().to_canonical()),
             version: header(PROTOCOL_VERSION).and_then(label),
             trace_id: header(TRACEPARENT).and_then(trace_id),
@@ -97,7 +99,7 @@ impl Exchange {
         let state = &mut *lock(&self.state);
         let channel = &mut state.channel;
         channel.status = Some(head.status);
-        state.is_compressed = head.headers.get(CONTENT_ENCODING).is_some_and(|coding| coding != "identity");
+        state.is_compressed = headers::is_compressed(&head.headers);
         state.events = is_event_stream(&head.headers).then(EventParser::default);
         let is_stream = self.method == Method::GET && head.status.is_success() && state.events.is_some();
         let mut table = self.proxy.watcher.table();

@@ -98,7 +98,7 @@ pub(super) fn prepare_request(head: &mut Parts, options: &ProxyOptions) -> Resul
         headers.extend(framing.map(|framing| (header::TRANSFER_ENCODING, framing)));
     }
     // A compressed answer cannot be scanned.
-    headers.remove(header::ACCEPT_ENCODING);
+    headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
     let target = head.uri.path_and_query().cloned().unwrap_or(PathAndQuery::from_static("/"));
     (head.uri, head.version) = (options.upstream.uri(target), Version::HTTP_11);
     Ok(())
@@ -109,6 +109,11 @@ pub(super) fn is_websocket(headers: &HeaderMap) -> bool {
     headers
         .get(header::UPGRADE)
         .is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"))
+}
+
+/// Whether a body is compressed, and so cannot be scanned.
+pub(super) fn is_compressed(headers: &HeaderMap) -> bool {
+    headers.get(header::CONTENT_ENCODING).is_some_and(|coding| coding != "identity")
 }
 
 /// Removes the standard hop-by-hop headers, and those that `Connection` names.
@@ -199,7 +204,8 @@ mod tests {
         assert_eq!(head.uri, "http://shop:8000/a%20b?x&&y");
         let kept: Vec<_> =
             head.headers.iter().map(|(name, value)| (name.as_str(), value.to_str().unwrap())).collect();
-        assert_eq!(kept, sent[..2]);
+        assert_eq!(kept.len(), 3, "{kept:?}");
+        assert!([sent[0], sent[1], ("accept-encoding", "identity")].iter().all(|one| kept.contains(one)));
     }
 
     #[test]

@@ -9,24 +9,20 @@ use hyper::Uri;
 use hyper::http::uri::{Authority, PathAndQuery, Scheme};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::{ClientConfig, RootCertStore};
 
 use super::bodies::RequestBody;
+use super::connector::Connector;
 use crate::config::http_defaults::crypto_provider;
-use crate::net::http_server::KEEP_ALIVE;
 use crate::relay::RelayError;
 
 /// Shorter than any common server keeps an idle connection. A request on one that the server is closing would fail,
 /// and must not be repeated.
 const POOL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The time after which a host that does not answer counts as down.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// The pool of connections to the upstream.
-pub(super) type UpstreamClient = Client<HttpsConnector<HttpConnector>, RequestBody>;
+pub(super) type UpstreamClient = Client<HttpsConnector<Connector>, RequestBody>;
 
 /// The scheme, host and port of the server.
 #[derive(Clone, Debug)]
@@ -101,12 +97,10 @@ impl Upstream {
             .map_err(std::io::Error::other)?
             .with_root_certificates(roots)
             .with_no_client_auth();
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_keepalive(Some(KEEP_ALIVE));
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let mut pool = Client::builder(TokioExecutor::new());
-        Ok(pool.pool_timer(TokioTimer::new()).pool_idle_timeout(POOL_TIMEOUT).build((tcp, tls).into()))
+        Ok(pool
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(POOL_TIMEOUT)
+            .build((Connector::new(), tls).into()))
     }
 }
