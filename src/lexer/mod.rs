@@ -1,4 +1,5 @@
-//! The grammar of the tokens in a log line: timestamps, levels, `key=value`, JSON and ANSI sequences.
+//! The grammar of the tokens in a log line: timestamps, levels, `key=value`, JSON and ANSI sequences; and of server-sent
+//! events.
 //!
 //! * Each token has one grammar. Callers decide where a token may occur and what it means.
 //! * The functions accept any bytes and use no clock, settings or other module of the crate.
@@ -9,6 +10,7 @@ pub mod escape;
 pub mod json;
 pub mod key_value;
 pub mod level;
+pub mod sse;
 pub mod timestamp;
 pub mod windows_1252;
 mod zone_name;

@@ -3,4 +3,3 @@
 pub mod backoff;
 pub mod http_server;
 pub mod otlp;
-pub mod sse;

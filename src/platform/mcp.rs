@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::config::http_defaults;
-use crate::net::sse::{EventParser, EventPart};
+use crate::lexer::sse::{EventParser, EventPart};
 
 use super::address::TlsFiles;
 use super::client::{describe_io_error, tls_config};

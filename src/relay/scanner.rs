@@ -7,7 +7,7 @@
 //! It does not validate. Text that cannot be a message is ignored until [`Scanner::reset`].
 
 use crate::lexer::escape::unescape_into;
-use crate::net::sse::append_up_to;
+use crate::lexer::sse::append_up_to;
 
 /// Bytes kept of a scalar: the 400 characters that classify an error, even if each is a `\u` escape.
 const MAX_SCALAR: usize = 2400;

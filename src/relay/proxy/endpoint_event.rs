@@ -5,7 +5,7 @@
 
 use hyper::body::Bytes;
 
-use crate::net::sse::{EventParser, EventPart, append_up_to};
+use crate::lexer::sse::{EventParser, EventPart, append_up_to};
 
 /// A longer first event is no endpoint.
 const MAX_EVENT: usize = 8 << 10;

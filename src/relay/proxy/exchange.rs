@@ -14,7 +14,7 @@ use hyper::{HeaderMap, Method, StatusCode};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Proxy, headers};
-use crate::net::sse::{EventParser, EventPart};
+use crate::lexer::sse::{EventParser, EventPart};
 use crate::relay::call_table::{Channel, ExchangeEnd, Scope, label, trace_id};
 use crate::relay::scanner::Scanner;
 
