@@ -37,6 +37,8 @@ pub struct Schema {
     pub filtered: bool,
     /// Whether a stage before this point has parsed the records.
     pub parsed: bool,
+    /// Whether the source delivers parsed events, which a first `parse` for other sources leaves unchanged.
+    pub parsed_by_source: bool,
     /// Whether only some of the paths to this point parse their records.
     pub partly_parsed: bool,
     /// The earlier stage that removed or replaced parsed values. The raw text still has them.
@@ -62,15 +64,20 @@ impl Schema {
     /// The schema of events that come from either of two paths.
     pub fn union(&self, other: &Schema) -> Schema {
         let partly_parsed = (self.parsed != other.parsed).then_some("parse");
+        let survives_joining = self.parsed_by_source || other.parsed_by_source;
         let mut both = Schema {
             fields: Vec::new(),
             open: self.open || other.open,
             filtered: self.filtered || other.filtered,
             parsed: self.parsed && other.parsed,
+            parsed_by_source: self.parsed_by_source && other.parsed_by_source,
             partly_parsed: partly_parsed.is_some() || self.partly_parsed || other.partly_parsed,
             edited_by: self.edited_by.or(other.edited_by),
             conditional: self.conditional,
-            lost_by_joining: partly_parsed.or(self.lost_by_joining).or(other.lost_by_joining),
+            lost_by_joining: partly_parsed
+                .filter(|_| !survives_joining)
+                .or(self.lost_by_joining)
+                .or(other.lost_by_joining),
             labels: self.labels.clone().or_else(|| other.labels.clone()),
             removed: self.removed.iter().filter(|(field, _)| other.is_removed(*field)).copied().collect(),
             required: self.required.iter().filter(|field| other.required.contains(field)).copied().collect(),

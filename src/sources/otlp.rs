@@ -58,7 +58,7 @@ pub const KIND: SourceKind = SourceKind {
 /// last five seconds; `OTEL_BSP_SCHEDULE_DELAY=500` shortens that time. The TypeScript SDK 2 needs the server option
 /// `openTelemetry: true`.
 ///
-/// Events need no `parse`; a pipeline with other sources puts it in their own `stages:`. `deployment` is the resource's
+/// Events need no `parse`, and one that they share with other sources skips them. `deployment` is the resource's
 /// `service.name`, `container` its `container.id`, and its other attributes are labels, such as `labels.host.name`.
 /// `logger` is the scope. Attributes, `trace_id` and `span_id` are the record's own fields. A span has `event.kind:
 /// span`, its name as the message, its end as the time, and the fields `parent_span_id`, `duration_ms`, `span.kind`,
@@ -148,6 +148,7 @@ impl Source for OtlpSource {
         }
         schema.set_labels(KIND.name);
         schema.mark_parsed();
+        schema.parsed_by_source = true;
         schema.open = true;
         schema
     }

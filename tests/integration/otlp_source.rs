@@ -349,3 +349,29 @@ fn shipped_pipeline_exposes_the_calls() {
     });
     process.stop().assert_code(0);
 }
+
+#[test]
+fn parse_for_another_source_leaves_the_events_unchanged() {
+    let (dir, port) = (test_dir(), scrape::port());
+    write_file(dir.path(), "app.log", "ERROR from the file\n");
+    let text = format!(
+        "sources: {{ in: {{ otlp: {{ listen: \"127.0.0.1:{port}\" }} }}, log: {{ file: {{ paths: [app.log] }} }} }}\n\
+         stages: [ {{ parse: auto }} ]\n\
+         sinks: {{ out: {{ file: {{ path: out.ndjson }} }} }}\n"
+    );
+    write_file(dir.path(), "p.yaml", text);
+    let process = mcpp(["run", "p.yaml", "--data-dir", "data"]).current_dir(dir.path()).start();
+    wait_until("the file is read", || {
+        !stored(dir.path()).is_empty() && TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
+    let records = ["ERROR is quoted", "    at its own record"]
+        .map(|text| json!({ "severityNumber": 9, "body": { "stringValue": text } }));
+    let receiver = Receiver { dir, port, process };
+    let request = json!({ "resourceLogs": [{ "scopeLogs": [{ "logRecords": records }] }] });
+    receiver.accept("/v1/logs", &[JSON], request.to_string().as_bytes());
+    let found: Vec<Value> =
+        receiver.kill().iter().map(|event| json!([event["level"], event["message"]])).collect();
+    let expected =
+        [["ERROR", "from the file"], ["INFO", "ERROR is quoted"], ["INFO", "    at its own record"]];
+    assert_eq!(json!(found), json!(expected));
+}

@@ -229,8 +229,8 @@ impl<'a> MultilineBatch<'a> {
 
     /// Processes the next physical line.
     fn push_line(&mut self, at: u32, row: &Row) {
-        // Dropped rows and synthetic events pass through unchanged.
-        if !row.alive() || row.flags.has(RowFlags::EMITTED) {
+        // Dropped rows, synthetic events and events that their source has parsed pass through unchanged.
+        if !row.alive() || row.flags.has(RowFlags::EMITTED) || row.flags.has(RowFlags::OTLP) {
             self.push_row(at, *row);
             return;
         }
