@@ -183,11 +183,10 @@ impl ErrorClass {
         for found in ERROR_PHRASES.get_or_init(build_error_phrases).find_overlapping_iter(head) {
             let word = found.pattern().as_usize();
             let kind = ENDS.iter().position(|end| word < *end).unwrap_or(0);
-            matched[kind] = true;
+            matched[kind] |= kind != NOT_FOUND_KIND || ends_with_tool(&head[..found.start()]);
         }
         let [unknown, not_found, invalid, timeout] = matched;
-        let is_tool = || memchr::memmem::find(&head.to_ascii_lowercase(), b"tool").is_some();
-        if unknown || not_found && is_tool() {
+        if unknown || not_found {
             ErrorClass::UnknownTool
         } else if invalid {
             ErrorClass::InvalidParams
@@ -220,8 +219,18 @@ const UNKNOWN: [&str; 6] = [
     "notfounderror: unknown",
 ];
 
-/// These indicate an unknown tool only if the text also contains `tool`.
-const NOT_FOUND: [&str; 2] = ["' not found", "\" not found"];
+/// This indicates an unknown tool only after a tool's name. Otherwise the tool has not found a file or a record.
+const NOT_FOUND: [&str; 1] = [" not found"];
+
+/// The index of [`NOT_FOUND`] in [`ENDS`].
+const NOT_FOUND_KIND: usize = 1;
+
+/// Whether a text ends with `tool NAME`, `tool named NAME` or `tool with name NAME`.
+fn ends_with_tool(text: &[u8]) -> bool {
+    let text = text.to_ascii_lowercase();
+    let before_name = &text[..memchr::memrchr(b' ', &text).unwrap_or(0)];
+    ["tool", "tool named", "tool with name"].iter().any(|words| before_name.ends_with(words.as_bytes()))
+}
 
 const INVALID: [&str; 13] = [
     "validation error",
@@ -548,6 +557,8 @@ mod tests {
             ("MCP error -32602: Invalid arguments: path is required", ErrorClass::InvalidParams),
             ("Request timed out", ErrorClass::Timeout),
             ("file not found", ErrorClass::Tool),
+            ("MCP error -32602: Tool nope not found", ErrorClass::UnknownTool),
+            ("Error executing tool read: File 'a.txt' not found", ErrorClass::Tool),
         ] {
             assert_eq!(ErrorClass::from_text(text.as_bytes()), class, "{text}");
         }
