@@ -943,7 +943,7 @@ fn quoted_data_is_no_call() {
 #[test]
 fn equal_request_ids_of_different_sessions_are_different_calls() {
     let record = |second: usize, at: usize, session: &str| {
-        let outcome = if at % 2 == 0 { "finished" } else { "failed" };
+        let outcome = if at.is_multiple_of(2) { "finished" } else { "failed" };
         format!(
             "{{\"time\":\"2026-01-05T10:00:0{second}Z\",\"msg\":\"tool call {outcome}\",\"tool\":\"add\",\"request_id\":1,{session}\"duration_ms\":{at}}}\n"
         )
