@@ -78,7 +78,14 @@ impl Human {
         };
         let message = clean(message, self.terminal);
         let message = message.trim_end_matches(['\n', ' ']);
+        let is_relayed = is_relayed_call(batch, row);
         let text = match &tool {
+            Some(tool) if is_relayed => {
+                tool.write(out);
+                // Each field brings its own space.
+                out.pop();
+                ""
+            }
             Some(tool) => {
                 tool.write(out);
                 tool.strip_redundant_prefix(message)
@@ -87,7 +94,10 @@ impl Human {
         };
         self.write_highlighted(text, out);
         if !message_is_whole_record(batch, row) {
-            self.write_record_fields(batch, row, message, out);
+            let is_shown = |key: &[u8]| {
+                !is_relayed || RELAYED_KEYS.contains(&key) || tool.is_none() && key == b"gen_ai.tool.name"
+            };
+            self.write_record_fields(batch, row, message, is_shown, out);
         }
     }
 
@@ -123,11 +133,21 @@ impl Human {
     }
 
     /// Appends the record's fields as ` key=value`, except those that already appear in the message.
-    fn write_record_fields(&self, batch: &Batch, row: &Row, message: &str, out: &mut Vec<u8>) {
+    fn write_record_fields(
+        &self,
+        batch: &Batch,
+        row: &Row,
+        message: &str,
+        is_shown: impl Fn(&[u8]) -> bool,
+        out: &mut Vec<u8>,
+    ) {
         let mut text = Vec::new();
         let mut scratch = Vec::new();
         for pair in batch.record_fields(row) {
-            if pair.value == Cell::Missing || is_from_message(batch, row, pair) {
+            if pair.value == Cell::Missing
+                || !is_shown(batch.text.stored(pair.key))
+                || is_from_message(batch, row, pair)
+            {
                 continue;
             }
             text.clear();
@@ -224,6 +244,21 @@ fn is_from_message(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
         }
         _ => false,
     }
+}
+
+/// The fields of a relay's call line that are shown. Most others repeat the summary, or are the same on every line.
+const RELAYED_KEYS: [&[u8]; 6] = [
+    b"error.message",
+    b"mcpp.elapsed_ms",
+    b"mcpp.client",
+    b"trace_id",
+    b"gen_ai.tool.call.arguments",
+    b"gen_ai.tool.call.result",
+];
+
+/// Whether `mcpp wrap` or `mcpp proxy` wrote the record about a call.
+fn is_relayed_call(batch: &Batch, row: &Row) -> bool {
+    batch.own_value(row, b"mcpp.call") != Value::Missing
 }
 
 /// Whether the message is a JSON document.

@@ -19,6 +19,20 @@ fn lines(log: &str) -> Vec<Value> {
     log.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
+/// The calls that `mcpp logs` shows on a terminal, without their durations.
+fn shown(log: &str, flag: &str) -> Vec<String> {
+    let dir = test_dir();
+    write_file(dir.path(), "a.log", log);
+    let output =
+        spawn_in_pty(&format!("stty cols 200; \"$MCPP\" logs -q --no-color --file a.log {flag}"), dir.path())
+            .wait();
+    let is_duration = |word: &&str| word.parse::<f64>().is_ok() || ["µs", "ms", "s"].contains(word);
+    let calls = output.text().lines().filter_map(|line| Some(&line[line.find(['✓', '✗', '→'])?..]));
+    calls
+        .map(|call| call.split_whitespace().filter(|word| !is_duration(word)).collect::<Vec<_>>().join(" "))
+        .collect()
+}
+
 #[test]
 fn bytes_pass_unchanged_and_open_calls_are_lost_with_the_server() {
     let half = &result(3, "cut off", false)[..40];
@@ -141,6 +155,19 @@ fn texts_are_logged_only_on_request_and_then_masked() {
 }
 
 #[test]
+fn logs_shows_a_call_without_repeating_its_fields() {
+    let cancel = json!({ "method": "notifications/cancelled", "params": { "requestId": 2 } }).to_string();
+    let input = [call(1, "ship"), result(1, "no stock", true), call(2, "export"), cancel].join("\n");
+    let log = mcpp(["wrap", "--errors", "--", "cat"]).stdin(input).output().stderr;
+    for (flag, reason) in [("--tools=full", "error.message=\"no stock\""), ("--tools", "no stock")] {
+        // The two calls end on different threads.
+        let mut calls = shown(&log, flag);
+        calls.sort();
+        assert_eq!(calls, ["✗ export cancelled".to_owned(), format!("✗ ship {reason}")]);
+    }
+}
+
+#[test]
 fn wrappers_share_a_log_file_and_leave_stderr_to_the_server() {
     let home = test_dir();
     let input: String =
@@ -176,6 +203,7 @@ fn hung_call_shows_as_running_and_counts_once() {
     process.wait().assert_code(0);
     let log = fs::read_to_string(&path).unwrap();
     assert_eq!(counted_calls(&log), ["hangs"]);
+    assert_eq!(shown(&log, "--tools"), ["→ hangs running", "✓ hangs"]);
     assert!(lines(&log)[2]["duration_ms"].as_f64().unwrap() >= 10_000.0);
 }
 

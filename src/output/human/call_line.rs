@@ -29,6 +29,8 @@ pub struct CallLine {
     pub failed: bool,
     /// Whether the log shows a response, and not only the request.
     pub answered: bool,
+    /// Whether a relay reports the call as still open.
+    pub running: bool,
     /// Why the call failed, in one sanitised line; empty if unknown.
     pub reason: String,
 }
@@ -55,7 +57,11 @@ impl CallLine {
         }
         // An unnamed duration alone is the transport's, and does not imply success.
         let answered = ended && !counts_call || duration.is_some() && (counts_call || !name.is_empty());
-        CallLine { name, counts_call, counts_error, duration, ended, failed, answered, reason }
+        let running = event.batch.own_value(event.row(), b"mcpp.elapsed_ms") != Value::Missing;
+        if running {
+            reason = "running".to_owned();
+        }
+        CallLine { name, counts_call, counts_error, duration, ended, failed, answered, running, reason }
     }
 
     /// Adds the facts of another record about the same call.

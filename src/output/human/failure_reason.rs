@@ -4,7 +4,7 @@ use crate::event::Value;
 use crate::output::Event;
 use crate::output::template::write_value;
 
-use super::{ERROR_KEYS, ToolSummary, clean};
+use super::{ERROR_KEYS, ToolSummary, clean, is_relayed_call};
 
 /// Maximum length of a reason, in characters.
 const MAX_LEN: usize = 300;
@@ -27,8 +27,8 @@ pub(super) fn find(event: &Event<'_>, tool: &ToolSummary<'_>) -> String {
         None => batch.text.plain(row.message, &mut scratch),
     };
     let text = clean(text, true);
-    // A message of one word, such as `close`, names the event and not its cause.
-    if field.is_none() && !text.contains(' ') {
+    // A relay's message, or one of a single word such as `close`, names the event and not its cause.
+    if field.is_none() && (!text.contains(' ') || is_relayed_call(batch, row)) {
         return String::new();
     }
     shorten(&text, tool).chars().take(MAX_LEN).collect()

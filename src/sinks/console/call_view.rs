@@ -119,6 +119,12 @@ impl View for CallView {
     fn push(&mut self, frame: &Frame, tagged: TaggedBody<'_>, emit: Emit<'_>) {
         let Ok(line) = serde_json::from_slice::<CallLine>(tagged.tag) else { return };
         let counts = line.counts_call || line.counts_error || line.duration.is_some();
+        if line.running && !counts {
+            self.emit_ready(|_| true, emit);
+            let mut draft = tagged.body.to_vec();
+            line.write(&mut draft);
+            return emit(frame, &draft);
+        }
         if !counts && !line.ended {
             return;
         }
