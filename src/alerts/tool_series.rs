@@ -101,7 +101,7 @@ impl ToolSeries {
         let active = self.deployments.iter().filter(|(_, series)| !series.recent.is_empty());
         let sums = active.map(|(name, series)| {
             let (calls, errors) = series.recent.values().fold((0, 0), |a, b| (a.0 + b.0, a.1 + b.1));
-            (name.clone(), ToolCalls { calls, errors })
+            (name.clone(), ToolCalls::new(calls, errors))
         });
         sums.collect()
     }

@@ -17,6 +17,7 @@ use super::engine_flags;
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{DONE, fail};
 use crate::config::units::Interval;
+use crate::output::human;
 use crate::platform::Client;
 use crate::platform::deployment::ContainerState;
 use crate::platform::health::{HealthLevel, Machine, Thresholds, memory_limit};
@@ -392,6 +393,19 @@ fn tools(status: &DeploymentStatus) -> Option<String> {
     Some(format!("{tools} in {} ms", took.as_millis()))
 }
 
+/// Formats the calls in the window, as far as the log shows them: `12, 7 failed, mean 211 ms, max 713 ms`.
+fn recent_calls(status: &DeploymentStatus) -> Option<String> {
+    let calls = status.tool_calls?;
+    let mut parts = vec![humanize::grouped(calls.calls)];
+    parts.extend(calls.known_errors().map(|errors| format!("{} failed", humanize::grouped(errors))));
+    parts.extend(
+        calls
+            .durations()
+            .map(|(mean, max)| format!("mean {}, max {}", human::duration(mean), human::duration(max))),
+    );
+    Some(parts.join(", "))
+}
+
 /// Renders one row per deployment, followed by any problems.
 pub(super) fn to_table(
     all: &[DeploymentStatus],
@@ -403,6 +417,10 @@ pub(super) fn to_table(
     let mut header = vec!["Deployment", "Template", "Status"];
     if !detail.health_only {
         header.push("Resource Usage");
+    }
+    let has_calls = !detail.health_only && all.iter().any(|seen| seen.tool_calls.is_some());
+    if has_calls {
+        header.push("Recent Calls");
     }
     if detail.detailed {
         header.extend(["Uptime", "Restarts", "Network in / out", "Written"]);
@@ -422,6 +440,9 @@ pub(super) fn to_table(
             ];
             if !detail.health_only {
                 row.push(TableCell::new(&resources(seen, limits)));
+            }
+            if has_calls {
+                row.push(TableCell::new(&recent_calls(seen).unwrap_or_else(|| "–".to_owned())));
             }
             if detail.detailed {
                 let usage = seen.usage.as_ref();
@@ -531,6 +552,7 @@ pub(super) fn to_facts(
     if let Some(restarts) = details.and_then(|details| details.restarts) {
         add("Restarts", Some(format!("{restarts} by the engine, {} recent", status.recent_restarts)));
     }
+    add("Calls", recent_calls(status));
     add("Tools", tools(status).or_else(|| Some(format!("– {}", status.probe.as_ref()?.as_ref().err()?))));
     add(
         "Exit code",

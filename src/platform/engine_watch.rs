@@ -130,6 +130,7 @@ impl WatchedContainer {
     pub fn to_status(&self, limits: &Thresholds, now: Nanos) -> DeploymentStatus {
         let inputs = self.health_inputs(now);
         DeploymentStatus {
+            tool_calls: None,
             deployment: Deployment { written: self.written, ..(*self.deployment).clone() },
             usage: self.run.usage.clone(),
             sample: self.run.samples.last().copied(),

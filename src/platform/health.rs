@@ -185,6 +185,41 @@ pub struct ToolCalls {
     pub calls: u64,
     /// Failed calls.
     pub errors: u64,
+    /// Whether the log shows all failures. Otherwise no errors means unknown.
+    pub shows_errors: bool,
+    /// Number of durations.
+    pub timed: u64,
+    /// Their sum.
+    pub total_duration: Nanos,
+    /// The longest one.
+    pub max_duration: Nanos,
+}
+
+impl ToolCalls {
+    /// Counts without durations.
+    pub fn new(calls: u64, errors: u64) -> ToolCalls {
+        ToolCalls { calls, errors, ..ToolCalls::default() }
+    }
+
+    /// Adds other calls.
+    pub fn add(&mut self, other: &ToolCalls) {
+        self.calls += other.calls;
+        self.errors += other.errors;
+        self.shows_errors |= other.shows_errors;
+        self.timed += other.timed;
+        self.total_duration = self.total_duration.saturating_add(other.total_duration);
+        self.max_duration = self.max_duration.max(other.max_duration);
+    }
+
+    /// The number of failures; `None` if it is unknown.
+    pub fn known_errors(&self) -> Option<u64> {
+        (self.shows_errors || self.errors > 0).then_some(self.errors)
+    }
+
+    /// The mean and the longest duration; `None` without durations.
+    pub fn durations(&self) -> Option<(Nanos, Nanos)> {
+        Some((self.total_duration.checked_div(self.timed.cast_signed())?, self.max_duration))
+    }
 }
 
 /// The inputs of a health evaluation.
@@ -331,7 +366,7 @@ fn check_usage(inputs: &HealthInputs<'_>, limits: &Thresholds, found: &mut Healt
 }
 
 fn check_tool_calls(inputs: &HealthInputs<'_>, limits: &Thresholds, found: &mut HealthFindings) {
-    let Some(ToolCalls { calls, errors }) = inputs.tools.filter(|tools| tools.calls > 0) else { return };
+    let Some(ToolCalls { calls, errors, .. }) = inputs.tools.filter(|tools| tools.calls > 0) else { return };
     if errors as f64 * 100.0 > limits.tool_errors * calls as f64 {
         let minutes = limits.tool_window as f64 / (60 * SECOND) as f64;
         let text = format!("{errors} of {calls} tool calls failed in the last {minutes:.0} minutes");

@@ -47,6 +47,8 @@ pub struct DeploymentStatus {
     pub sample: Option<UsageSample>,
     /// Evaluated health.
     pub health: Health,
+    /// Its calls in the tool call window, if its log shows any.
+    pub tool_calls: Option<ToolCalls>,
     /// Tool probe result, if probing is enabled and it has a port.
     pub probe: Option<Result<Probe, ProbeError>>,
     /// Duration of the probe, including a failed one.
@@ -169,6 +171,7 @@ impl StatusCollector {
                 usage,
                 sample,
                 health,
+                tool_calls: tools.filter(|tools| tools.calls > 0),
                 probe,
                 probe_time,
                 recent_restarts,

@@ -152,6 +152,15 @@ fn failing_tool_calls_affect_health() {
     wait_until("calls that fail", || status(failing.name(), &[])["health"] == "warning");
     let reasons = &status(failing.name(), &[])["reasons"];
     assert_eq!(reasons[0], "2 of 11 tool calls failed in the last 5 minutes");
+    let calls = &run_json(&docker, &["status", failing.name()])["tool_calls"];
+    assert_eq!(
+        *calls,
+        serde_json::json!({ "calls": 11, "errors": 2, "mean_duration_ms": 1.68, "max_duration_ms": 2.5 })
+    );
+    for targets in [&[failing.name()][..], &[failing.name(), well.name()]] {
+        let shown = mcpp(["status", "--host", docker.host()]).args(targets).output();
+        assert!(shown.text().contains(" 11, 2 failed, mean 1.7 ms, max 2.5 ms"), "{}", shown.text());
+    }
     // One of ten is not over 10 %.
     assert_eq!(status(well.name(), &[])["health"], "healthy");
     assert_eq!(status(well.name(), &["--tool-errors-warning", "9"])["health"], "warning");

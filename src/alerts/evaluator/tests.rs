@@ -42,6 +42,7 @@ fn running(name: &str, image: &str, created: Nanos) -> DeploymentStatus {
         ..Deployment::default()
     };
     DeploymentStatus {
+        tool_calls: None,
         deployment,
         usage: None,
         sample: None,

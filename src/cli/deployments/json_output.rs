@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use crate::event::{Nanos, SECOND, time};
 use crate::platform::deployment::{ContainerState, Deployment, HealthCheck};
 use crate::platform::health::{
-    Health, HealthInputs, HealthLevel, Machine, Thresholds, evaluate, memory_limit,
+    Health, HealthInputs, HealthLevel, Machine, Thresholds, ToolCalls, evaluate, memory_limit,
 };
 use crate::platform::probe::{Probe, ProbeError};
 use crate::platform::status_collector::DeploymentStatus;
@@ -116,7 +116,17 @@ pub(in crate::cli) fn nested(
             .maybe("ports", Some(humanize::ports(&one.ports)).filter(|ports| !ports.is_empty()))
             .list("networks", details.iter().flat_map(|details| &details.networks).map(String::as_str));
     }
-    object.add("container", container).add("backend_type", client.product().as_str()).into()
+    let object = object.add("container", container).maybe("tool_calls", observed.tool_calls.map(tool_calls));
+    object.add("backend_type", client.product().as_str()).into()
+}
+
+fn tool_calls(calls: ToolCalls) -> OutputObject {
+    let milliseconds = |time: Nanos| time as f64 / 1e6;
+    OutputObject::default()
+        .add("calls", calls.calls)
+        .maybe("errors", calls.known_errors())
+        .maybe("mean_duration_ms", calls.durations().map(|(mean, _)| milliseconds(mean)))
+        .maybe("max_duration_ms", calls.durations().map(|(_, max)| milliseconds(max)))
 }
 
 /// Builds the output for a tool probe: its result or its error.

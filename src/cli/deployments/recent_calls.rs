@@ -19,6 +19,7 @@ use crate::output::{AnySink, EventInterest, SendError, SummarySink};
 use crate::platform::Deployment;
 use crate::platform::deployment::ContainerState;
 use crate::platform::health::ToolCalls;
+use crate::stages::extract::correlation::CallSignal;
 
 use super::super::engine_flags::EngineFlags;
 use super::log_pipeline::LogPipeline;
@@ -63,9 +64,7 @@ impl RecentCalls {
         let mut by_container = self.by_container.lock().unwrap_or_else(PoisonError::into_inner);
         for (id, second, calls) in found.drain(..) {
             let buckets = by_container.entry(id).or_default();
-            let sum = buckets.entry(second).or_default();
-            sum.calls += calls.calls;
-            sum.errors += calls.errors;
+            buckets.entry(second).or_default().add(&calls);
             // Bound the number of buckets, whatever timestamps the log contains.
             while buckets.len() as i64 > self.window / SECOND + 1 {
                 buckets.pop_first();
@@ -82,7 +81,14 @@ impl RecentCalls {
             let buckets = by_container.entry(id.clone()).or_default();
             for (second, calls) in theirs {
                 let own = buckets.entry(*second).or_default();
-                (own.calls, own.errors) = (own.calls.max(calls.calls), own.errors.max(calls.errors));
+                let (count, errors) = (own.calls.max(calls.calls), own.errors.max(calls.errors));
+                let shows_errors = own.shows_errors || calls.shows_errors;
+                *own = ToolCalls {
+                    calls: count,
+                    errors,
+                    shows_errors,
+                    ..if calls.timed > own.timed { *calls } else { *own }
+                };
             }
         }
     }
@@ -95,10 +101,7 @@ impl RecentCalls {
         for (id, buckets) in by_container.iter_mut() {
             *buckets = buckets.split_off(&first);
             let mut sum = ToolCalls::default();
-            for calls in buckets.values() {
-                sum.calls += calls.calls;
-                sum.errors += calls.errors;
-            }
+            buckets.values().for_each(|calls| sum.add(calls));
             sums.insert(id.to_string(), sum);
         }
         sums
@@ -112,24 +115,29 @@ impl Reducer for CallCounterSink {
     type Delta = BatchCalls;
 
     fn absorb(&self, scratch: &mut BatchCalls, batch: &Batch) {
-        let mut count = |field: Field, calls: ToolCalls, counts: fn(&Cell) -> bool| {
+        let mut count = |field: Field, to_calls: fn(&Cell) -> Option<ToolCalls>| {
             let column = batch.columns().iter().find(|(name, _)| *name == field);
             let Some((_, Column::Sparse(cells))) = column else { return };
             for (number, cell) in cells {
                 let row = &batch.rows[*number as usize];
-                if !row.alive() || !counts(cell) {
-                    continue;
-                }
+                let Some(mut calls) = to_calls(cell).filter(|_| row.alive()) else { continue };
+                calls.shows_errors = batch.calls.iter().any(|coverage| {
+                    coverage.origin == row.origin && coverage.shows[CallSignal::Errors as usize]
+                });
                 let origin = &batch.origins[usize::from(row.origin)].origin;
                 if let Some(id) = &origin.container {
                     scratch.push((id.as_str().into(), time_of(row).div_euclid(SECOND), calls));
                 }
             }
         };
-        let call = ToolCalls { calls: 1, errors: 0 };
-        count(Field::TOOL_CALL, call, |cell| *cell == Cell::Bool(true));
-        let error = ToolCalls { calls: 0, errors: 1 };
-        count(Field::TOOL_ERROR, error, |cell| *cell != Cell::Missing);
+        count(Field::TOOL_CALL, |cell| (*cell == Cell::Bool(true)).then(|| ToolCalls::new(1, 0)));
+        count(Field::TOOL_ERROR, |cell| (*cell != Cell::Missing).then(|| ToolCalls::new(0, 1)));
+        count(Field::TOOL_DURATION, |cell| match *cell {
+            Cell::Duration(took) => {
+                Some(ToolCalls { timed: 1, total_duration: took, max_duration: took, ..ToolCalls::default() })
+            }
+            _ => None,
+        });
     }
 
     /// Adds to the shared counts, because they are read while the pipeline runs.
@@ -307,9 +315,7 @@ mod tests {
         let now = unix_now() / SECOND;
         let [counts, following] = [[3, 2], [2, 1]].map(|ages| {
             let counts = RecentCalls::new(WINDOW);
-            counts.add(
-                &mut ages.map(|age| ("a".into(), now - age, ToolCalls { calls: 1, errors: 0 })).to_vec(),
-            );
+            counts.add(&mut ages.map(|age| ("a".into(), now - age, ToolCalls::new(1, 0))).to_vec());
             counts
         });
         CallWatcher::new(CallPipeline { counts, reader: None, is_complete }, following)

@@ -135,7 +135,7 @@ impl RecordedContainers {
         let count = |one: &Deployment| {
             let own = tools.get(&one.name)?;
             let whole = |number: Option<f64>| number.unwrap_or(0.0) as u64;
-            Some((one.id.clone(), ToolCalls { calls: whole(own.calls()), errors: whole(own.errors()) }))
+            Some((one.id.clone(), ToolCalls::new(whole(own.calls()), whole(own.errors()))))
         };
         self.history.push_back(chosen.iter().filter_map(count).collect());
         while self.history.len() as i64 > limits.tool_window / (STEP * SECOND) + 1 {
@@ -155,7 +155,7 @@ fn recent_increase(history: &VecDeque<HashMap<String, ToolCalls>>) -> HashMap<St
     let since = last.map(|(id, now)| {
         let then = history.iter().find_map(|then| then.get(id)).copied().unwrap_or_default();
         let calls = now.calls.saturating_sub(then.calls);
-        (id.clone(), ToolCalls { calls, errors: now.errors.saturating_sub(then.errors) })
+        (id.clone(), ToolCalls::new(calls, now.errors.saturating_sub(then.errors)))
     });
     since.collect()
 }

@@ -163,7 +163,7 @@ fn failing_tool_calls_cause_a_warning() {
     for (calls, errors, level) in
         [(0, 0, "healthy"), (10, 1, "healthy"), (100, 11, "warning"), (1, 1, "warning")]
     {
-        let signs = HealthInputs { tools: Some(ToolCalls { calls, errors }), ..inputs_for(&deployment) };
+        let signs = HealthInputs { tools: Some(ToolCalls::new(calls, errors)), ..inputs_for(&deployment) };
         assert_eq!(evaluated(&signs).0, level, "{errors} of {calls}");
     }
 }
