@@ -375,3 +375,22 @@ fn parse_for_another_source_leaves_the_events_unchanged() {
         [["ERROR", "from the file"], ["INFO", "ERROR is quoted"], ["INFO", "    at its own record"]];
     assert_eq!(json!(found), json!(expected));
 }
+
+#[test]
+fn server_behind_a_gateway_counts_its_own_call() {
+    let receiver = Receiver::start("");
+    for (service, id, parent) in [("gateway", 1, 0), ("shop", 2, 1)] {
+        let span = json!({
+            "name": "tools/call ship", "kind": 2, "traceId": format!("{:032x}", 1),
+            "spanId": format!("{id:016x}"), "parentSpanId": format!("{parent:016x}"),
+            "startTimeUnixNano": "1700000000000000000", "endTimeUnixNano": "1700000000001000000",
+        });
+        let resource =
+            json!({ "attributes": [{ "key": "service.name", "value": { "stringValue": service } }] });
+        let request =
+            json!({ "resourceSpans": [{ "resource": resource, "scopeSpans": [{ "spans": [span] }] }] });
+        receiver.accept("/v1/traces", &[JSON], request.to_string().as_bytes());
+    }
+    let events = receiver.kill();
+    assert_eq!([calls(&events, "gateway"), calls(&events, "shop")], [["ship"], ["ship"]]);
+}

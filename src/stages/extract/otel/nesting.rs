@@ -22,7 +22,9 @@ pub fn admit(
     synthetic: &mut Vec<SyntheticEvent>,
 ) -> bool {
     let key = state.containers[container].key.clone();
-    let (service, is_call) = (seen.wording ^ hash(key.as_bytes()) as u32, seen.phase == CallPhase::End);
+    // The key may be the service's name too, so the two hashes must not cancel out.
+    let service = seen.wording.rotate_left(7) ^ hash(key.as_bytes()) as u32;
+    let is_call = seen.phase == CallPhase::End;
     if seen.id != NO_ID && !state.spans.insert(seen.id, (seen.parent, service, is_call), record.clock()) {
         return false;
     }
