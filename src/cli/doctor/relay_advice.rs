@@ -330,7 +330,8 @@ impl ContainerChange<'_> {
         let (listen, upstream) = (format!("0.0.0.0:{port}"), format!("http://{server}:{port}"));
         let docker =
             ["docker", "run", "-d", "--name", &name, "--network", self.named_network()?, "-v", &volume];
-        let image = ["--entrypoint", MOUNT, self.image()];
+        // With the label, `status` and `monitor` report the proxy's own exit.
+        let image = ["--label", "mcpp.collect=true", "--entrypoint", MOUNT, self.image()];
         let proxy = ["proxy", "--as", server, "--listen", &listen, "--upstream", &upstream];
         let description = format!(
             "leave the server as it is, start a proxy container, and point clients to {name}:{port}{}",

@@ -26,7 +26,7 @@ const fn coverage(format: CallFormat, key: &'static str, examples: [&'static str
 /// All log formats.
 #[rustfmt::skip]
 pub(super) const FORMATS: [FormatCoverage; CallFormat::ALL.len()] = [
-    coverage(CallFormat::Rule, "rule", ["a pipeline rule"; 3]),
+    coverage(CallFormat::Rule, "rule", ["a rule of yours"; 3]),
     coverage(CallFormat::CallLine, "call_line", [
         r#"{"logger":"mcpp.wrap","message":"tool call finished","gen_ai.tool.name":"NAME"}"#,
         r#"{"logger":"mcpp.wrap","message":"tool call failed","error.type":"tool"}"#,
