@@ -17,6 +17,7 @@ use super::engine_flags;
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{DONE, fail};
 use crate::config::units::Interval;
+use crate::event::Nanos;
 use crate::output::human;
 use crate::platform::Client;
 use crate::platform::deployment::ContainerState;
@@ -403,6 +404,8 @@ fn recent_calls(status: &DeploymentStatus) -> Option<String> {
             .durations()
             .map(|(mean, max)| format!("mean {}, max {}", human::duration(mean), human::duration(max))),
     );
+    let age = |since: Nanos| humanize::duration(status.at.saturating_sub(since).max(0));
+    parts.extend(calls.running.map(|(count, since)| format!("{count} running for {}", age(since))));
     Some(parts.join(", "))
 }
 

@@ -193,6 +193,8 @@ pub struct ToolCalls {
     pub total_duration: Nanos,
     /// The longest one.
     pub max_duration: Nanos,
+    /// The number of calls that are still open, and the start of the oldest.
+    pub running: Option<(u64, Nanos)>,
 }
 
 impl ToolCalls {
@@ -201,7 +203,7 @@ impl ToolCalls {
         ToolCalls { calls, errors, ..ToolCalls::default() }
     }
 
-    /// Adds other calls.
+    /// Adds other calls that have ended.
     pub fn add(&mut self, other: &ToolCalls) {
         self.calls += other.calls;
         self.errors += other.errors;

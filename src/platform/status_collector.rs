@@ -151,6 +151,10 @@ impl StatusCollector {
             let no_events = RecentEvents::default();
             let own = recent.as_ref().map(|all| all.get(&deployment.id).unwrap_or(&no_events));
             let tools = tools.as_ref().map(|all| all.get(&deployment.id).copied().unwrap_or_default());
+            // The log of a killed container has no end for its open calls.
+            let is_running = deployment.state == ContainerState::Running;
+            let tools =
+                tools.map(|tools| ToolCalls { running: tools.running.filter(|_| is_running), ..tools });
             let inputs = HealthInputs {
                 deployment: &deployment,
                 samples: &samples,
@@ -171,7 +175,7 @@ impl StatusCollector {
                 usage,
                 sample,
                 health,
-                tool_calls: tools.filter(|tools| tools.calls > 0),
+                tool_calls: tools.filter(|tools| tools.calls > 0 || tools.running.is_some()),
                 probe,
                 probe_time,
                 recent_restarts,

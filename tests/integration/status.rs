@@ -137,6 +137,25 @@ fn health_checks_affect_health() {
     assert_eq!(health(sick.name())["reasons"][0], "its health check fails: no database");
 }
 
+#[test]
+fn hung_call_shows_as_running_until_it_ends() {
+    let docker = services::docker();
+    let line = |members: &str| {
+        format!(r#"echo '{{"logger":"mcpp.wrap","mcpp.call":"a-1","gen_ai.tool.name":"export",{members}}}'"#)
+    };
+    let running = line(r#""message":"tool call running","mcpp.elapsed_ms":600000"#);
+    let finished = line(r#""message":"tool call finished","duration_ms":601000"#);
+    let script = format!("{running}; until [ -e /tmp/go ]; do sleep 0.1; done; {finished}; sleep 600");
+    let server = docker.deployment("eng-hung", services::BUSYBOX).command(["sh", "-c", &script]).start();
+    let calls = || run_json(&docker, &["status", server.name()])["tool_calls"].clone();
+    wait_until("the call runs", || calls()["running"] == 1);
+    let shown = mcpp(["status", "--host", docker.host(), server.name()]).output();
+    assert!(shown.text().contains("1 running for 1"), "{}", shown.text());
+    server.exec(["touch", "/tmp/go"]);
+    wait_until("the call has ended", || calls()["max_duration_ms"] == 601_000.0);
+    assert!(calls()["running"].is_null() && calls()["calls"] == 1, "{}", calls());
+}
+
 /// Repeats nine successful and two failed calls; another container logs a single failure.
 #[test]
 fn failing_tool_calls_affect_health() {

@@ -127,6 +127,8 @@ fn tool_calls(calls: ToolCalls) -> OutputObject {
         .maybe("errors", calls.known_errors())
         .maybe("mean_duration_ms", calls.durations().map(|(mean, _)| milliseconds(mean)))
         .maybe("max_duration_ms", calls.durations().map(|(_, max)| milliseconds(max)))
+        .maybe("running", calls.running.map(|(count, _)| count))
+        .maybe("running_since", rfc3339(calls.running.map(|(_, since)| since)))
 }
 
 /// Builds the output for a tool probe: its result or its error.

@@ -39,15 +39,23 @@ pub(in crate::cli) struct RecentCalls {
     window: Nanos,
     /// Per-second buckets by container id.
     by_container: Mutex<HashMap<Box<str>, BTreeMap<i64, ToolCalls>>>,
+    /// The latest [`ToolCalls::running`] by container id.
+    running: Mutex<HashMap<Box<str>, Option<(u64, Nanos)>>>,
 }
 
-/// The calls of one batch: container id, second and counts.
-type BatchCalls = Vec<(Box<str>, i64, ToolCalls)>;
+/// The calls of one batch.
+#[derive(Default)]
+struct BatchCalls {
+    /// Container id, second and counts.
+    ended: Vec<(Box<str>, i64, ToolCalls)>,
+    /// [`ToolCalls::running`] after the batch, by container id.
+    running: HashMap<Box<str>, Option<(u64, Nanos)>>,
+}
 
 impl RecentCalls {
     /// Creates an empty counter with a window of `window` nanoseconds.
     pub(in crate::cli) fn new(window: Nanos) -> Arc<RecentCalls> {
-        Arc::new(RecentCalls { window, by_container: Mutex::default() })
+        Arc::new(RecentCalls { window, ..RecentCalls::default() })
     }
 
     /// Returns a sink that feeds this counter.
@@ -61,8 +69,9 @@ impl RecentCalls {
     }
 
     fn add(&self, found: &mut BatchCalls) {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner).extend(found.running.drain());
         let mut by_container = self.by_container.lock().unwrap_or_else(PoisonError::into_inner);
-        for (id, second, calls) in found.drain(..) {
+        for (id, second, calls) in found.ended.drain(..) {
             let buckets = by_container.entry(id).or_default();
             buckets.entry(second).or_default().add(&calls);
             // Bound the number of buckets, whatever timestamps the log contains.
@@ -74,6 +83,8 @@ impl RecentCalls {
 
     /// Raises each bucket to its count in `other`. Both may have read the same records, and neither overcounts.
     fn raise_to(&self, other: &RecentCalls) {
+        let newer = other.running.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        self.running.lock().unwrap_or_else(PoisonError::into_inner).extend(newer);
         let mut by_container = self.by_container.lock().unwrap_or_else(PoisonError::into_inner);
         let first = unix_now().saturating_sub(self.window).div_euclid(SECOND);
         for (id, theirs) in other.by_container.lock().unwrap_or_else(PoisonError::into_inner).iter_mut() {
@@ -104,6 +115,9 @@ impl RecentCalls {
             buckets.values().for_each(|calls| sum.add(calls));
             sums.insert(id.to_string(), sum);
         }
+        for (id, running) in self.running.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            sums.entry(id.to_string()).or_default().running = *running;
+        }
         sums
     }
 }
@@ -126,10 +140,19 @@ impl Reducer for CallCounterSink {
                 });
                 let origin = &batch.origins[usize::from(row.origin)].origin;
                 if let Some(id) = &origin.container {
-                    scratch.push((id.as_str().into(), time_of(row).div_euclid(SECOND), calls));
+                    scratch.ended.push((id.as_str().into(), time_of(row).div_euclid(SECOND), calls));
                 }
             }
         };
+        for coverage in &batch.calls {
+            let id = batch
+                .origins
+                .get(usize::from(coverage.origin))
+                .and_then(|origin| origin.origin.container.as_deref());
+            let (Some(id), Some(running)) = (id, &coverage.running) else { continue };
+            let oldest = running.iter().map(|call| call.since).filter(|since| *since != NO_TIME).min();
+            scratch.running.insert(id.into(), oldest.map(|since| (running.len() as u64, since)));
+        }
         count(Field::TOOL_CALL, |cell| (*cell == Cell::Bool(true)).then(|| ToolCalls::new(1, 0)));
         count(Field::TOOL_ERROR, |cell| (*cell != Cell::Missing).then(|| ToolCalls::new(0, 1)));
         count(Field::TOOL_DURATION, |cell| match *cell {
@@ -315,7 +338,8 @@ mod tests {
         let now = unix_now() / SECOND;
         let [counts, following] = [[3, 2], [2, 1]].map(|ages| {
             let counts = RecentCalls::new(WINDOW);
-            counts.add(&mut ages.map(|age| ("a".into(), now - age, ToolCalls::new(1, 0))).to_vec());
+            let ended = ages.map(|age| ("a".into(), now - age, ToolCalls::new(1, 0))).to_vec();
+            counts.add(&mut BatchCalls { ended, ..BatchCalls::default() });
             counts
         });
         CallWatcher::new(CallPipeline { counts, reader: None, is_complete }, following)
