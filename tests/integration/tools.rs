@@ -1082,24 +1082,74 @@ fn results_on_standard_output_count_once_beside_any_format() {
         ["Calling tool: ship\n", "Tool ship done (3ms)\n", "Error in tool ship: x\n"],
         ["", "Tool ship done (3ms)\n", "Error in tool ship: x\n"],
     ];
+    let extract = extract_with("");
     let mut wrong = Vec::new();
-    for ([begins, succeeds, fails], answers_first) in
-        styles.into_iter().flat_map(|style| [(style, false), (style, true)])
-    {
-        let call = |id: usize| {
-            let (answer, end) = (response(id, id % 3 == 1), if id % 3 == 1 { fails } else { succeeds });
-            if answers_first { [begins, &answer, end] } else { [begins, end, &answer] }.concat()
+    for (style, seed) in styles.into_iter().flat_map(|style| (0..24).map(move |seed| (style, seed))) {
+        let mut random: u64 = seed;
+        let mut pick = |choices: usize| {
+            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (random >> 40) as usize % choices
         };
-        let log: String = (0..12).map(call).collect();
-        if counted(&*extract_with(""), log.as_bytes()).0[..2] != [12, 4] {
-            wrong.push(format!("{begins:?} {succeeds:?} {fails:?} {answers_first}: {}", totals(&log)));
+        let (mut log, mut times, mut expected) = (String::new(), Vec::new(), BTreeMap::new());
+        // Seconds between calls, or no times.
+        let step = [None, Some(1), Some(5), Some(60)][seed as usize % 4];
+        for id in 0..if seed < 4 { 100 } else { 1 + pick(12) } {
+            let (tool, failed) = (["ship", "quote"][pick(2)], pick(3) == 0);
+            let own = [style[0], style[1 + usize::from(failed)]].map(|line| line.replace("ship", tool));
+            let name = if own.concat().contains(tool) { tool } else { "" };
+            let [calls, errors] = expected.entry(name).or_insert([0, 0]);
+            (*calls, *errors) = (*calls + 1, *errors + u32::from(failed));
+            let mut lines = own.to_vec();
+            lines.insert(pick(3), response(id, failed));
+            for (at, line) in lines.iter().filter(|line| !line.is_empty()).enumerate() {
+                log += line;
+                times.extend(step.map(|step| (1_800_000_000 + step * id as i64) * 1_000_000_000 + at as i64));
+            }
         }
+        let events = feed(&*extract, log.as_bytes(), Feed { times: &times, ..Feed::default() });
+        let mut found = BTreeMap::new();
+        for event in events.iter().filter(|event| event.call || !event.error.is_empty()) {
+            let [calls, errors] = found.entry(&*event.tool).or_insert([0, 0]);
+            (*calls, *errors) =
+                (*calls + u32::from(event.call), *errors + u32::from(!event.error.is_empty()));
+        }
+        if found != expected {
+            wrong.push(format!("{style:?}, seed {seed}: found {found:?}, expected {expected:?}"));
+        }
+        let pieces = Feed { times: &times, pieces: &[3; 20], ..Feed::default() };
+        assert_eq!(feed(&*extract, log.as_bytes(), pieces), events, "{style:?}, seed {seed}");
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert_totals(&[
+        ("ship 10/0/0", &(response(1, false).repeat(10) + &"tool_call: ship\n".repeat(10))),
         ("ship 100/0/0", &("tool_call: ship\n".repeat(100) + &response(1, false).repeat(100))),
         ("", r#"{"jsonrpc":"2.0","id":1,"result":{"role":"assistant","content":[],"model":"m"}}"#),
         ("", r#"{"jsonrpc":"2.0","id":1,"result":{"action":"accept","content":{}}}"#),
+    ]);
+}
+
+#[test]
+fn result_counts_soon_while_the_input_stays_open() {
+    let log = response(1, false) + "later\nlast\n";
+    let start = 1_800_000_000_000_000_000;
+    for first in [start, NO_TIME] {
+        let how = Feed {
+            pieces: &[1, 1],
+            times: &[first, start, start + 4_000_000_000],
+            clock: true,
+            deployment: None,
+        };
+        let events = feed(&*extract_with(""), log.as_bytes(), how);
+        assert_eq!(events.iter().map(|event| event.call).collect::<Vec<_>>(), [false, false, true, false]);
+    }
+}
+
+#[test]
+fn result_before_the_first_call_line_counts_once() {
+    let line = r#"{"time":"2026-01-05T10:00:00.125Z","level":"warn","logger":"mcpp.wrap","message":"tool call failed","service.name":"shop","mcpp.call":"5f-1","gen_ai.tool.name":"ship","duration_ms":12.5}"#;
+    assert_totals(&[
+        ("ship 1/1/1", &(response(1, true) + line)),
+        ("ship 1/1/1", &["Tool 'ship' completed in 1.0ms\n", &response(1, true), line].concat()),
     ]);
 }
 

@@ -6,11 +6,13 @@
 //!   precedence for all tools. Precedence ends if a weaker format goes on alone; see [`lapse`].
 //! * A start line alone is *provisional* until a more complete format claims it, the call ends, or it times out; see
 //!   [`ContainerCalls::flush_due`].
+//! * A response on standard output is provisional too; see [`responses`].
 //! * Once call lines report a container's calls, the server's own lines count nothing; see
 //!   [`ContainerCalls::ignores_own_lines`].
 //! * This module reads neither text nor clocks.
 
 pub mod lapse;
+pub mod responses;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -111,6 +113,8 @@ pub struct ContainerCalls {
     pub unclaimed: Unclaimed,
     /// The last failure that a framework logged, under the name in its line.
     pub last_failure: Option<ToolCall>,
+    /// Responses that wait for the server's own lines, oldest first.
+    pub responses: VecDeque<ToolCall>,
     /// Unfinished calls, oldest first.
     pub open: VecDeque<ToolCall>,
     /// Finished calls and errors without a call, oldest first.
@@ -144,6 +148,7 @@ impl ContainerCalls {
             sentences: SentenceHistory::default(),
             unclaimed: Unclaimed::default(),
             last_failure: None,
+            responses: VecDeque::new(),
             open: VecDeque::new(),
             done: VecDeque::new(),
         }
@@ -171,21 +176,20 @@ impl ContainerCalls {
         outcome
     }
 
+    /// Applies the remembered sentences, once they are confirmed. `f` receives those that count.
+    pub fn observe_remembered(&mut self, f: &mut dyn FnMut(&ToolCall, RecordOutcome)) {
+        for earlier in std::mem::take(&mut self.sentences.candidates) {
+            let outcome = self.observe_earlier(&earlier);
+            if outcome.counts() {
+                f(&ToolCall::new(earlier.record, earlier.name), outcome);
+            }
+        }
+    }
+
     /// Applies a remembered sentence. If another format's start line has timed out meanwhile and counted the call, that
     /// call is reopened first.
-    pub fn observe_earlier(&mut self, sentence: &Candidate) -> RecordOutcome {
+    fn observe_earlier(&mut self, sentence: &Candidate) -> RecordOutcome {
         let seen = self.sentences.observation(sentence);
-        // The response may have counted the call that this sentence starts.
-        let is_answer = |call: &&mut ToolCall| {
-            let is_unclaimed = call.ends & CallFormat::Response.bit() != 0 && !call.reported_by(seen.format);
-            is_unclaimed && call.counted && call.last_seq > sentence.record.key.seq
-        };
-        if seen.phase == CallPhase::Start
-            && let Some(call) = self.done.iter_mut().find(is_answer)
-        {
-            call.starts |= seen.format.bit();
-            return RecordOutcome::uncounted(sentence.name);
-        }
         let precedes = |call: &ToolCall| {
             !call.stub && call.matches_name(sentence.name) && call.place.key.seq < sentence.record.key.seq
         };
@@ -350,11 +354,8 @@ impl ContainerCalls {
         let found = running.or_else(|| self.find_finished(seen, name, record));
         let paired = needs_id_match(seen);
         if found.is_none() && seen.is_result {
-            return self.observe(
-                &Observation::new(CallFormat::Response, CallPhase::End).with_outcome(seen.error),
-                NAMELESS,
-                record,
-            );
+            self.defer_response(seen, record);
+            return outcome;
         }
         if found.is_none() && paired {
             // A response to another request. It still shows that the server logs responses, including those to calls.
@@ -374,9 +375,7 @@ impl ContainerCalls {
             None => ToolCall::new(*record, name),
         };
         let known = if name == NAMELESS { call.name } else { name };
-        // A response stands for all tools, and the call that it was matched with is only a guess.
-        let subject = if seen.format == CallFormat::Response { NAMELESS } else { known };
-        let may_call = self.claim_signal(seen.format, CallSignal::Calls, subject);
+        let may_call = self.claim_signal(seen.format, CallSignal::Calls, known);
         let best = if call.starts | call.ends == 0 { rank } else { call.best_rank() };
         if seen.error.is_some()
             && let Some(CallSlot::Open(_)) = found
@@ -404,7 +403,7 @@ impl ContainerCalls {
         }
         call.stub &= !call.counted;
         if seen.has_outcome || class.is_some() {
-            let may_count = self.claim_signal(seen.format, CallSignal::Errors, subject);
+            let may_count = self.claim_signal(seen.format, CallSignal::Errors, known);
             if let Some(class) = class {
                 outcome.error = (may_count && !call.failed).then_some(class);
                 call.failed |= outcome.error.is_some();
@@ -732,7 +731,6 @@ impl ContainerCalls {
                 (_, false, true) => 2,
                 (_, false, false) => 1,
             };
-            let class = class + u8::from(seen.format == CallFormat::Response && call.agrees_with(seen));
             // A call from another format matches only if the times agree.
             if class <= 2 && off.is_some_and(|off| off > MAX_LINE_GAP + SECOND) {
                 continue;
@@ -774,21 +772,6 @@ impl ContainerCalls {
             return None;
         }
         let bit = seen.format.bit();
-        // A line such as `tool_call: NAME` has no end of its own, so the call may have taken any time.
-        let is_unanswered = |call: &ToolCall| !call.stub && call.ends == 0 && call.starts != 0;
-        if seen.format == CallFormat::Response {
-            let agreeing = self.done.iter().rposition(|call| is_unanswered(call) && call.agrees_with(seen));
-            if let Some(at) = agreeing.or_else(|| self.done.iter().rposition(is_unanswered)) {
-                return Some(CallSlot::Done(at));
-            }
-        }
-        // Remembered sentences follow in order, after responses have ended their calls.
-        let is_answered = |call: &ToolCall| call.starts & bit != 0 && call.ends == CallFormat::Response.bit();
-        if record.key.is_late()
-            && let Some(at) = self.done.iter().position(is_answered)
-        {
-            return Some(CallSlot::Done(at));
-        }
         for (at, call) in self.done.iter().enumerate().rev() {
             if !call.matches_name(name) {
                 continue;
@@ -858,6 +841,7 @@ impl ContainerCalls {
         self.end_formats &= CallFormat::Rule.bit() | CallFormat::CallLine.bit();
         self.sentences = SentenceHistory::default();
         self.unclaimed.reports.clear();
+        self.responses.clear();
     }
 
     fn on_running(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
@@ -941,6 +925,7 @@ impl ContainerCalls {
         due: impl Fn(&ToolCall) -> bool,
         mut f: impl FnMut(&ToolCall, RecordOutcome),
     ) {
+        self.flush_responses(&due, &mut f);
         let mut at = 0;
         while at < self.open.len() {
             let mut call = self.open[at];
@@ -1070,11 +1055,6 @@ impl ContainerCalls {
 }
 
 impl ToolCall {
-    /// Whether the line reports a failure exactly if another line about this call has.
-    fn agrees_with(&self, seen: &Observation) -> bool {
-        self.class.is_some() == seen.error.is_some()
-    }
-
     /// Whether a named error line belongs to this call, which has just failed and is waiting for its name.
     fn is_unnamed_failure(&self, name: u32, record: &RecordRef) -> bool {
         self.unnamed.is_some()

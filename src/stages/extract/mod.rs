@@ -4,7 +4,7 @@
 //!   [`correlation`].
 //! * Counts are stored in the fields of the line that causes them. A call whose end is not logged gets a synthetic
 //!   event on timeout, at the end of the input, or when the container exits.
-//! * Results come from messages and fields, never from arrival times.
+//! * Results come from messages and fields, never from arrival times. Those only limit the wait of a response.
 //! * A record without any of the [`prefilter`]'s literals yields nothing and changes no state, unless it is a received
 //!   span.
 //! * Records exported by mcpp already contain the results and are left unchanged.
@@ -48,6 +48,7 @@ use crate::event::{
     Batch, Field, FlushReason, Level, NO_TIME, Nanos, Presence, Row, RowFlags, Schema, SharedOrigin,
 };
 use crate::lexer::ansi;
+use correlation::responses::MAX_RESPONSES;
 use correlation::{ContainerCalls, RecordOutcome};
 use custom_rule::ExtractRule;
 use mounted::MountedFailure;
@@ -243,17 +244,17 @@ impl Extract {
                 *seen = admitted;
             }
             if !state.containers[container].unclaimed.reports.is_empty() {
-                let format = if seen.is_result { CallFormat::Response } else { seen.format };
-                lapse(&mut state.containers[container], format, false, at, &mut walk.synthetic);
+                lapse(&mut state.containers[container], seen.format, false, at, &mut walk.synthetic);
             }
             let before = state.containers[container].open.len();
             let mut outcome = state.containers[container].observe(seen, name, &record);
             outcome.error = outcome.error.filter(|_| !is_counted);
             let after = state.containers[container].open.len();
             state.open = state.open + after - before;
-            let open = &state.containers[container].open;
+            let ContainerCalls { open, responses, .. } = &state.containers[container];
             let pending = match seen.phase {
                 CallPhase::Start | CallPhase::Middle => Some(ToolCall::new(record, name)),
+                CallPhase::End if seen.is_result => responses.back().copied(),
                 CallPhase::End => open.front().copied().filter(|call| call.unnamed.is_some()),
                 _ => None,
             };
@@ -270,6 +271,11 @@ impl Extract {
             }
             used |= counts;
             record.key.index += 1;
+        }
+        let calls = &mut state.containers[container];
+        if calls.responses.len() > MAX_RESPONSES {
+            calls.settle_response(&mut events_of(calls.origin.clone(), at, &mut walk.synthetic));
+            state.refresh();
         }
         while state.open > MAX_OPEN_CALLS {
             self.evict(state, batch, at, walk);
@@ -352,9 +358,7 @@ impl Extract {
 
     fn evict(&self, state: &mut ExtractState, batch: &mut Batch, at: usize, walk: &mut BatchWalk) {
         let Some(container) = state.containers.iter_mut().max_by_key(|c| c.open.len()) else { return };
-        let origin = container.origin.clone();
-        let synthetic = &mut walk.synthetic;
-        container.evict(|call, outcome| synthetic.push(SyntheticEvent::call(at, &origin, call, outcome)));
+        container.evict(events_of(container.origin.clone(), at, &mut walk.synthetic));
         state.open = state.open.saturating_sub(1);
         batch.counts.evicted += 1;
     }
@@ -370,10 +374,7 @@ impl Extract {
     ) {
         otel::nesting::flush_due(state, container, &due, before, synthetic);
         let container = &mut state.containers[container];
-        let origin = container.origin.clone();
-        container.flush_due(lost, due, |call, outcome| {
-            synthetic.push(SyntheticEvent::call(before, &origin, call, outcome))
-        });
+        container.flush_due(lost, due, events_of(container.origin.clone(), before, synthetic));
     }
 
     /// Counts everything that a container still holds, because no more lines follow.
@@ -417,10 +418,16 @@ fn lapse(
     before: usize,
     synthetic: &mut Vec<SyntheticEvent>,
 ) {
-    let origin = calls.origin.clone();
-    calls.lapse(weaker, is_ending, &mut |call, outcome| {
-        synthetic.push(SyntheticEvent::call(before, &origin, call, outcome))
-    });
+    calls.lapse(weaker, is_ending, &mut events_of(calls.origin.clone(), before, synthetic));
+}
+
+/// Returns a function that turns counts into events before row `before`.
+fn events_of(
+    origin: Arc<SharedOrigin>,
+    before: usize,
+    synthetic: &mut Vec<SyntheticEvent>,
+) -> impl FnMut(&ToolCall, RecordOutcome) {
+    move |call, outcome| synthetic.push(SyntheticEvent::call(before, &origin, call, outcome))
 }
 
 /// Gives a failure without a level the level ERROR.
@@ -444,20 +451,9 @@ fn admit_sentence(
     if !calls.sentences.admit(sentence) {
         return None;
     }
-    let remembered = std::mem::take(&mut calls.sentences.candidates);
-    for earlier in &remembered {
-        let outcome = calls.observe_earlier(earlier);
-        if outcome.counts() {
-            synthetic.push(SyntheticEvent {
-                before,
-                record: earlier.record,
-                origin: calls.origin.clone(),
-                outcome,
-            });
-        }
-    }
     let seen = calls.sentences.observation(&sentence);
-    if !remembered.is_empty() {
+    if !calls.sentences.candidates.is_empty() {
+        calls.observe_remembered(&mut events_of(calls.origin.clone(), before, synthetic));
         state.refresh();
     }
     Some(seen)
@@ -640,6 +636,10 @@ impl Scan for Extract {
         state.exported &= matches!(reason, FlushReason::Idle | FlushReason::LivePause);
         state.rewritten &= state.exported;
         for container in 0..state.containers.len() {
+            if matches!(reason, FlushReason::Idle | FlushReason::LivePause) {
+                let calls = &mut state.containers[container];
+                calls.age_responses(now, &mut events_of(calls.origin.clone(), at, &mut synthetic));
+            }
             match reason {
                 // Only the container engine's time is comparable with the clock; a line's timestamp may be arbitrary.
                 FlushReason::Idle => self.flush_container(
@@ -664,6 +664,7 @@ impl Scan for Extract {
                 }
             }
         }
+        state.refresh();
         if matches!(reason, FlushReason::Idle | FlushReason::LivePause | FlushReason::EndOfText)
             && synthetic.is_empty()
         {
@@ -671,7 +672,6 @@ impl Scan for Extract {
         }
         leave_coverage_to_observer(batch);
         synthetic.sort_by_key(|made| made.record.key);
-        state.refresh();
         synthetic_events::insert(batch, synthetic, &mut OutcomeWriter::default(), &state.names);
     }
 

@@ -2,12 +2,13 @@
 //!
 //! * Sentences count once one shape has occurred [`REPETITIONS`] times. The other shapes then count too, because a rare
 //!   failure has its own wording.
+//! * They also count once a response on standard output has answered one of them.
 //! * Until then, the last [`MAX_CANDIDATES`] are remembered, without their text.
 
 use std::collections::VecDeque;
 
 use super::observation::{CallFormat, CallPhase, ErrorClass, ErrorReporter, Observation};
-use super::tool_call::RecordRef;
+use super::tool_call::{MAX_LINE_GAP, RecordRef, ToolCall};
 
 /// How often a shape must occur.
 pub const REPETITIONS: usize = 3;
@@ -68,6 +69,17 @@ impl SentenceHistory {
             self.candidates.push_back(new);
         }
         self.confirmed
+    }
+
+    /// Confirms the sentences if one of them may describe the call that a response ends. Returns whether it did.
+    pub fn confirm_by(&mut self, response: &ToolCall) -> bool {
+        let is_answered = self.candidates.iter().any(|sentence| {
+            let agrees = sentence.error.is_none() || response.class.is_some();
+            sentence.is_start && sentence.record.key.seq < response.last_seq
+                || agrees && response.is_near(&sentence.record, MAX_LINE_GAP)
+        });
+        self.confirmed |= is_answered;
+        is_answered
     }
 
     /// Returns the observation to correlate. A failure ends a call only if successes do too; otherwise all calls would

@@ -204,9 +204,11 @@ impl ExtractState {
         }
         for container in &self.containers {
             self.open += container.open.len();
-            let Some(call) = container.first_pending() else { continue };
-            let (time, seq) = deadline(call);
-            (self.due, self.due_seq) = (self.due.min(time), self.due_seq.min(seq));
+            for (time, seq) in
+                container.first_pending().into_iter().chain(container.responses.front()).map(deadline)
+            {
+                (self.due, self.due_seq) = (self.due.min(time), self.due_seq.min(seq));
+            }
         }
     }
 
@@ -281,6 +283,7 @@ impl StageState for ExtractState {
                 if container.has_precedence(call) { call.place.key } else { call.place.key.to_late() }
             };
             keys.extend(container.open.iter().filter(|call| !call.counted).map(key));
+            keys.extend(container.responses.iter().map(|response| response.place.key));
             keys.extend(container.unclaimed.reports.iter().map(|report| report.record.key));
             let may_be_lost = |call: &&ToolCall| call.counted && container.lacks_end(call);
             keys.extend(container.open.iter().filter(may_be_lost).map(|call| call.place.lost_key()));
@@ -305,7 +308,7 @@ impl StageState for ExtractState {
                     },
                     "used": c.last_used, "authority": saved_ranks(c.best_rank), "nameless": saved_ranks(c.nameless),
                     "tools": tools, "call_lines": c.has_call_lines,
-                    "last_failure": c.last_failure, "unclaimed": c.unclaimed,
+                    "last_failure": c.last_failure, "unclaimed": c.unclaimed, "responses": c.responses,
                     "changes": c.changes, "told": c.formats_seen, "sentences": c.sentences,
                     "ended": c.end_formats, "timed": c.duration_formats, "worded": c.explicit_starts, "unnamed": c.waited_for_name, "open": c.open, "done": c.done,
                 })
@@ -353,6 +356,8 @@ impl StageState for ExtractState {
             last_failure: Option<ToolCall>,
             #[serde(default)]
             sentences: SentenceHistory,
+            #[serde(default)]
+            responses: std::collections::VecDeque<ToolCall>,
             open: std::collections::VecDeque<ToolCall>,
             done: std::collections::VecDeque<ToolCall>,
         }
@@ -400,6 +405,7 @@ impl StageState for ExtractState {
                 sentences: c.sentences,
                 last_failure: c.last_failure,
                 unclaimed: c.unclaimed,
+                responses: c.responses,
                 open: c.open,
                 done: c.done,
             });

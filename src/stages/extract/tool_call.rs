@@ -215,6 +215,11 @@ impl ToolCall {
         (self.starts | self.ends | self.errors | self.durations) & format.bit() != 0
     }
 
+    /// Whether this call's first record comes before the other's.
+    pub fn precedes(&self, other: &ToolCall) -> bool {
+        self.place.key.seq < other.place.key.seq
+    }
+
     /// Whether the names are equal or either is unknown.
     pub fn matches_name(&self, name: u32) -> bool {
         self.name == name || self.name == NAMELESS || name == NAMELESS
