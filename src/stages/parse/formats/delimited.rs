@@ -87,6 +87,16 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
                 || !word.ambiguous && dash.is_some_and(|dash| matches!(f.line[dash - 1], b']' | b')')))
         {
             f.set_level(at, word);
+            // Unlike other groups, a thread's name may have spaces: `[Thread-1 (worker)]`.
+            if let Some(dash) = dash.filter(|dash| *dash > group)
+                && let [b'[', name @ .., b']'] = &f.line[group..dash]
+                && name.contains(&b' ')
+                && !name.iter().any(|c| matches!(c, b']' | b'='))
+            {
+                f.add_text("thread.name", group + 1..dash - 1);
+                at = (dash + 3).min(f.line.len());
+                continue;
+            }
             return after_level_generic(f, "python", group);
         }
         if !f.has_level()

@@ -31,6 +31,10 @@ fn parses_python_lines() {
             "python 2026-11-22T14:41:20.239 ERROR [] boom | thread.name: MainThread",
         ),
         (
+            "2026-11-22 14:41:20,239 - ERROR [Thread-1 (worker)] - shop.tools - boom",
+            "python 2026-11-22T14:41:20.239 ERROR [shop.tools] boom | thread.name: Thread-1 (worker)",
+        ),
+        (
             "2026-11-22 14:41:20,239 - mcp.server - INFO  [MainThread] - started",
             "python 2026-11-22T14:41:20.239 INFO [mcp.server] started | thread.name: MainThread",
         ),
