@@ -71,5 +71,6 @@ mod sidecar;
 mod status;
 mod tap;
 mod terminal;
+mod tool_records;
 mod tools;
 mod wrap;

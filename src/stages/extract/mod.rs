@@ -19,6 +19,7 @@ mod mounted;
 mod nested_fields;
 pub mod observation;
 pub mod otel;
+mod outcome_words;
 mod own_export;
 pub mod phrases;
 pub mod prefilter;

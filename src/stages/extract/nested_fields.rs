@@ -43,7 +43,10 @@ const TOOLS: &[&str] = &["tool", "toolcall", "tooluse", "mcptool", "toolinvocati
 const TARGETS: &[&str] = &["call", "invocation", "function", "action", "target"];
 
 /// Other objects that describe a call.
-const SCOPES: &[&str] = &["mcp", "genai", "request", "rpc", "audit", "outcome", "execution", "timing"];
+const SCOPES: &[&str] = &["mcp", "genai", "request", "req", "rpc", "audit", "outcome", "execution", "timing"];
+
+/// Objects that may be what a tool works on, with a status of their own.
+const OPERANDS: &[&str] = &["request", "req", "function", "action", "target"];
 
 /// Compares without regard to case, `_` and `-`.
 fn is_one_of(word: &[u8], list: &[&str]) -> bool {
@@ -89,12 +92,24 @@ impl<'a> NestedField<'a> {
 
     /// Whether the field belongs to an object that describes a call.
     pub fn is_in_scope(&self) -> bool {
-        self.parents().all(is_scope) || self.parents().any(|word| is_one_of(word, &["mcp", "genai"]))
+        self.parents().all(is_scope) || self.is_under_protocol()
     }
 
-    /// Whether both fields are members of one object.
-    pub fn is_sibling_of(&self, other: &NestedField<'_>) -> bool {
-        self.parents().eq(other.parents())
+    fn is_under_protocol(&self) -> bool {
+        self.parents().any(|word| is_one_of(word, &["mcp", "genai"]))
+    }
+
+    /// Whether the field may be the status of what the tool works on: `target.state`.
+    pub fn is_operand_status(&self) -> bool {
+        matches!(self.leaf(), b"status" | b"state")
+            && !matches!(self.value, Value::Int(_))
+            && self.parents().take(1).any(|word| is_one_of(word, OPERANDS))
+            && !self.is_under_protocol()
+    }
+
+    /// Whether the field is a member of an object that contains the other: `acme.outcome` and `acme.tool.name`.
+    pub fn is_beside(&self, other: &NestedField<'_>) -> bool {
+        other.path.starts_with(&self.path[..self.leaf])
     }
 
     /// The whole key.

@@ -12,18 +12,13 @@ use crate::lexer::key_value::closing_quote;
 use super::js_object;
 
 /// Labels of data that never holds the server's own traffic.
-const FOREIGN: &[&str] = &[
-    "query",
-    "sql",
-    "statement",
-    "user-agent",
-    "user_agent",
-    "useragent",
-    "ua",
-    "referer",
-    "content",
-    "contents",
-];
+const FOREIGN: &[&str] = &["query", "sql", "statement", "content", "contents"];
+
+/// Labels of headers that the client chooses.
+const HEADERS: &[&str] = &["user-agent", "user_agent", "useragent", "ua", "referer"];
+
+/// Labels that are also the names of loggers.
+const LOGGERS: [&[u8]; 4] = [b"query", b"sql", b"config", b"command"];
 
 /// Labels of other data.
 #[rustfmt::skip]
@@ -50,13 +45,43 @@ fn is_one_of(word: &[u8], list: &[&str]) -> bool {
 
 /// Whether a field of this name holds data, whose members say nothing about the call.
 pub fn is_data_key(key: &[u8]) -> bool {
-    is_one_of(key, FOREIGN) || is_one_of(key, DATA) || is_one_of(key, ANSWERS)
+    [FOREIGN, HEADERS, DATA, ANSWERS].iter().any(|labels| is_one_of(key, labels))
 }
 
 /// Whether a key or the text before a JSON-RPC message marks the message as part of a query, a file or a header.
 pub fn is_foreign(head: &[u8]) -> bool {
-    let mut labels = head.split(|b| *b == b' ').filter_map(|word| word.strip_suffix(b":"));
-    is_one_of(head, FOREIGN) || labels.any(|label| is_one_of(label, FOREIGN))
+    let (mut in_header, mut subject) = (is_one_of(head, HEADERS), &b""[..]);
+    for word in head.split(|b| *b == b' ') {
+        if let Some(label) = word.strip_suffix(b":") {
+            if is_one_of(label, FOREIGN) && !is_own_stream(subject, label) {
+                return true;
+            }
+            // A header ends at the next label: `User-Agent: node Body: {…}`.
+            in_header = is_one_of(label, HEADERS);
+        }
+        subject = word;
+    }
+    in_header || is_one_of(head, FOREIGN)
+}
+
+/// Whether a label and the word before it introduce the server's own traffic or log.
+fn is_own_stream(subject: &[u8], label: &[u8]) -> bool {
+    is_one_of(label, &["content"]) && is_one_of(subject, &["request"])
+        || is_one_of(label, &["output", "line"]) && is_one_of(subject, &["server", "stderr"])
+}
+
+/// Whether a text ends in words that speak of a call without naming the tool: `Received tool call`.
+pub fn is_nameless_call(text: &[u8]) -> bool {
+    let is_verb = |word: &[u8]| {
+        (word.ends_with(b"ed") || word.ends_with(b"ing")) && word.iter().all(u8::is_ascii_alphabetic)
+    };
+    let mut words = text.rsplit(|b| *b == b' ').filter(|word| {
+        !word.is_empty()
+            && !is_verb(word)
+            && !is_one_of(word, &["mcp", "call", "execution", "invocation", "request", "with"])
+    });
+    words.next().is_some_and(|word| is_one_of(word, &["tool", "tool_call", "tools/call"]))
+        && words.next().is_none_or(|header| matches!(header.last(), Some(b':' | b']' | b'-' | b'|')))
 }
 
 /// Whether the byte at this offset of a message is data.
@@ -178,30 +203,67 @@ fn data_after(line: &[u8], word: Range<usize>) -> Option<Range<usize>> {
     if separator == b' ' && (is_one_of(text, CONNECTIVES) || text == b"ON") {
         return conditions(line, start);
     }
+    let is_group = matches!(value.first(), Some(b'{' | b'['));
+    if separator == b' ' && !is_group && text != b"file" {
+        return None;
+    }
     let token = value.split(|b| *b == b' ').next().unwrap_or_default();
     if text == b"file" && token.ends_with(b":") && token.contains(&b'.') {
         return Some(start..line.len());
     }
     // A header's value has spaces: `user_agent=Mozilla/5.0 (X11; Linux)`.
-    if separator == b'=' && is_one_of(text, FOREIGN) && value[token.len()..].starts_with(b" (") {
+    if separator == b'=' && is_one_of(text, HEADERS) && value[token.len()..].starts_with(b" (") {
         return Some(start..value_end(line, start + token.len() + 1));
     }
     let subject = before.trim_ascii_end().rsplit(|b| *b == b' ').next().unwrap_or_default();
-    let is_group = matches!(value.first(), Some(b'{' | b'['));
-    let is_label = if is_one_of(text, ANSWERS) && separator != b'=' {
-        !(starts_with_pair(value) || is_group && is_one_of(subject, &["tool", "call"]))
+    let is_answer = is_one_of(text, ANSWERS) && separator != b'=';
+    let is_label = if is_answer {
+        !(starts_with_pair(value)
+            || is_group && (is_one_of(subject, &["tool", "call"]) || is_nameless_call(before)))
+    } else if is_group && (is_one_of(text, &["params"]) || is_one_of(text, PREPOSITIONS)) {
+        // After a tool's name, the object holds its arguments. Otherwise it holds the name.
+        let is_summary = is_one_of(text, PREPOSITIONS) && is_one_of(subject, &["completed", "finished"]);
+        !is_summary && !is_nameless_call(before)
     } else {
         is_data_key(text)
-            || is_group && is_one_of(text, PREPOSITIONS) && !is_one_of(subject, &["completed", "finished"])
     };
+    let is_logger =
+        before.is_empty() && LOGGERS.contains(&text) && matches!(value, [b'A'..=b'Z', b'a'..=b'z', ..]);
     match (separator, value.first()) {
-        _ if !is_label => None,
+        _ if !is_label || is_logger || is_own_stream(subject, text) => None,
         (b':', None) => Some(start..usize::MAX),
         (b':', Some(b'"' | b'\'' | b'`' | b'{')) => Some(start..value_end(line, start)),
-        (b':', _) => Some(start..line.len()),
+        (b':', _) => match short_value_length(value).filter(|_| mentions_call(before)) {
+            // A short answer is the call's outcome: `result: failed`.
+            Some(length) => (!is_answer).then_some(start..start + length),
+            None => Some(start..line.len()),
+        },
         (b'=', Some(_)) if start == word.end + 1 => Some(start..value_end(line, start)),
         _ => is_group.then(|| start..value_end(line, start)),
     }
+}
+
+/// Whether the start of a text has the word "tool" or "MCP".
+fn mentions_call(text: &[u8]) -> bool {
+    let mut words = text[..text.len().min(200)].split(|b| b" =_".contains(b));
+    words.any(|word| is_one_of(word, &["tool", "mcp"]))
+}
+
+/// Returns the length of a value of one or two words that the line's end or the server's own pairs follow.
+fn short_value_length(value: &[u8]) -> Option<usize> {
+    let mut rest = value;
+    for _ in 0..2 {
+        let after = &rest[word_length(rest)..];
+        let length = value.len() - after.len();
+        if after.is_empty() {
+            return Some(length);
+        }
+        rest = after.strip_prefix(b", ").or_else(|| after.strip_prefix(b" "))?;
+        if starts_with_pair(rest) {
+            return Some(length);
+        }
+    }
+    None
 }
 
 /// Returns the range of `a=1, b='x'` at `start`, if there is such a list.
@@ -240,6 +302,12 @@ mod tests {
             ("where a=1 X=2", false),
             ("Tool result: X=1", false),
             ("Result: X", true),
+            ("Tool call rows: 3 X=1", false),
+            ("Tool call rows: X a=1", true),
+            ("Tool call args: a=1 X=1", true),
+            ("Tool ship result: 09:00:00 INFO X=1", true),
+            ("Calling tool with params {X}", false),
+            ("Calling search tool with params {X}", true),
             (r#"{"msg":"X"}"#, false),
             (r#"{"echo":{"msg":"X"}}"#, true),
         ] {
@@ -249,7 +317,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn ranges_are_ordered_and_a_prefix_agrees(text in "(args|with|where|result|a|[ :=,?'\"{}()\\[\\]\\\\\n]){0,30}") {
+        fn ranges_are_ordered_and_a_prefix_agrees(text in "(args|with|where|result|tool|a|[ :=,?'\"{}()\\[\\]\\\\\n]){0,30}") {
             let all = Quotations::find_until(text.as_bytes(), usize::MAX);
             proptest::prop_assert!(all.0.windows(2).all(|pair| pair[0].end <= pair[1].start));
             for at in 1..text.len() {

@@ -50,6 +50,10 @@ impl<'a> RecordView<'a> {
                 continue;
             }
             let name = self.batch.text.plain(pair.key, &mut key);
+            // An export has a copy of the data's `tool` under this key.
+            if !quoted.is_empty() && name == b"record.tool" {
+                continue;
+            }
             match pair.value {
                 Cell::Json(span) => nested(name, self.batch.text.stored(span), MAX_DEPTH, f),
                 cell => f(name, self.batch.cell_value(cell)),
@@ -121,8 +125,14 @@ fn is_session_key(key: &[u8]) -> bool {
     let ends_with = |end: &str| {
         key.len() >= end.len() && key[key.len() - end.len()..].eq_ignore_ascii_case(end.as_bytes())
     };
-    key == b"sid"
-        || ["session", "session_id", "sessionid", "session.id", "session-id"].into_iter().any(ends_with)
+    match key.last() {
+        Some(b'n' | b'N') => ends_with("session"),
+        Some(b'd' | b'D') => {
+            key == b"sid"
+                || ["session_id", "sessionid", "session.id", "session-id"].into_iter().any(ends_with)
+        }
+        _ => false,
+    }
 }
 
 /// Whether one span is contained in another.

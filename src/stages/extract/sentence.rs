@@ -9,6 +9,7 @@ use crate::event::Level;
 use super::observation::{
     CallFormat, CallPhase, ErrorClass, NameEvidence, Observation, Observations, is_name, wording,
 };
+use super::outcome_words::{FieldOutcome, outcome_word};
 use super::phrases::is_level;
 use super::quotation::is_quoted;
 use super::record::{RecordView, first_line};
@@ -139,7 +140,29 @@ fn split(line: &[u8]) -> Vec<Word<'_>> {
         at += length;
         gap = at;
     }
+    mark_failure_codes(&mut words);
     words
+}
+
+/// Marks a code such as `tool_error` as a failure where it is an outcome: `with status CODE`, or `12ms: CODE` at the end.
+fn mark_failure_codes(words: &mut [Word<'_>]) {
+    for at in 2..words.len() {
+        let (previous, word) = (&words[at - 1], &words[at]);
+        let is_labelled = matches!(previous.text, b"status" | b"outcome")
+            && (words[at - 2].text == b"with" || previous.gap.contains(&b','));
+        let is_last = at + 1 == words.len()
+            && matches!(previous.meaning, Meaning::Duration(_))
+            && word.follows_separator();
+        if (is_labelled || is_last)
+            && word.meaning != Meaning::Stop
+            && outcome_word(word.text) == Some(FieldOutcome::Failure)
+        {
+            words[at].meaning = Meaning::Failure;
+            if is_labelled {
+                words[at - 1].meaning = Meaning::Filler;
+            }
+        }
+    }
 }
 
 /// Returns the length and meaning of the word that starts with the text's first byte.
@@ -174,6 +197,10 @@ struct Sentence<'a> {
     may_be_reason: bool,
     /// Whether the name may just continue the sentence: `Tool finished early`, `tool call permitted`.
     may_be_prose: bool,
+    /// Whether "Tool" and the name may be the title of a component: `Tool Service started`.
+    may_be_title: bool,
+    /// Whether a verb is one that only applies to calls, unlike "start".
+    calls: bool,
     duration: Option<i64>,
     /// Hash of the vocabulary words.
     shape: u32,
@@ -216,7 +243,12 @@ impl<'a> Sentence<'a> {
                     }
                     break;
                 }
-                Meaning::Start => sentence.starts = true,
+                Meaning::Start => {
+                    sentence.starts = true;
+                    sentence.calls |= [b"call", b"exec", b"invo"].iter().any(|stem| {
+                        word.text.get(..4).is_some_and(|start| start.eq_ignore_ascii_case(*stem))
+                    });
+                }
                 // A check mark before the name also decorates lists of tools.
                 Meaning::Success => sentence.succeeds |= word.text.is_ascii() || sentence.name.is_some(),
                 Meaning::Failure => sentence.fails = true,
@@ -271,6 +303,8 @@ impl<'a> Sentence<'a> {
         let takes_name = |word: &Word<'_>| {
             word.meaning == Meaning::Tool || word.text == b"for" || word.text.ends_with(b"ing")
         };
+        self.may_be_title =
+            is_capitalised && word.gap == b" " && previous.is_some_and(|word| word.text == b"Tool");
         self.may_be_reason = is_plain && self.fails && word.gap.contains(&b':');
         let may_continue =
             is_plain && self.mentions_tool && word.gap == b" " && !previous.is_some_and(takes_name);
@@ -315,7 +349,9 @@ impl<'a> Sentence<'a> {
         } else {
             return false;
         }
-        let is_stated = mentions_tool && !self.may_be_prose && (!self.may_be_reason || took.is_some());
+        let is_title = self.may_be_title && !self.calls && (self.starts || took.is_none());
+        let is_stated =
+            mentions_tool && !is_title && !self.may_be_prose && (!self.may_be_reason || took.is_some());
         seen.evidence = if is_stated { NameEvidence::Stated } else { NameEvidence::Guessed };
         seen.wording = self.shape;
         found.add(seen, name);

@@ -11,8 +11,9 @@ use super::nested_fields::NestedField;
 use super::observation::{
     CallFormat, CallPhase, ErrorClass, NameEvidence, Observation, Observations, hash, is_name, wording,
 };
+use super::outcome_words::{FieldOutcome, outcome_word, states_success};
 use super::phrases::name_in_error;
-use super::quotation::own_words;
+use super::quotation::{is_nameless_call, own_words};
 use super::record::{RecordView, first_line, mentions_tool, plain};
 
 /// The fields of a record that are relevant to tool calls.
@@ -24,6 +25,10 @@ struct RecordFacts<'a> {
     method: bool,
     /// The request's `params.name`.
     param_name: Option<Value<'a>>,
+    /// The object `params`.
+    params: &'a [u8],
+    /// The field `result` or `response`, which may be the call's outcome or the tool's data.
+    answer: Option<Value<'a>>,
     payload: Option<Value<'a>>,
     id: u64,
     /// The unit that the key names, and the value.
@@ -33,16 +38,11 @@ struct RecordFacts<'a> {
     error_name: Vec<u8>,
     /// The outcome that the fields report.
     outcome: Option<FieldOutcome>,
+    /// Whether a field says that the call succeeded, and not just that it ended.
+    states_success: bool,
     logger: bool,
     /// Whether the record carries the request context of git-mcp-server.
     in_request: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum FieldOutcome {
-    Success,
-    Failure,
-    InProgress,
 }
 
 fn tool_key(key: &[u8]) -> bool {
@@ -88,6 +88,43 @@ fn id_key(key: &[u8]) -> bool {
     )
 }
 
+/// What a field says about the outcome of a call.
+#[derive(Clone, Copy)]
+enum OutcomeKey {
+    Error,
+    FailureFlag,
+    SuccessFlag,
+    Status,
+}
+
+fn outcome_key(key: &[u8]) -> Option<OutcomeKey> {
+    Some(match key {
+        b"error" | b"err" | b"exception" | b"error.type" | b"error_type" | b"error_message"
+        | b"errorMessage" | b"error.message" | b"mcp.error.code" | b"mcp.error.message" => OutcomeKey::Error,
+        b"isError" | b"IsError" | b"is_error" | b"iserror" | b"failed" => OutcomeKey::FailureFlag,
+        b"success" | b"Success" | b"ok" | b"succeeded" | b"isSuccess" => OutcomeKey::SuccessFlag,
+        b"outcome" | b"Outcome" | b"status" | b"Status" | b"state" | b"phase" | b"tool_status"
+        | b"tool_outcome" | b"call_outcome" => OutcomeKey::Status,
+        _ => return None,
+    })
+}
+
+/// Returns the words of a message before its first pair or object.
+fn prose_of(text: &[u8]) -> &[u8] {
+    match memchr::memchr2(b'=', b'{', text) {
+        Some(at) if text[at] == b'=' => &text[..memchr::memrchr(b' ', &text[..at]).unwrap_or(0)],
+        end => &text[..end.unwrap_or(text.len())],
+    }
+}
+
+/// Whether a message is about something other than a request: `build finished`.
+fn has_other_subject(prose: &[u8]) -> bool {
+    let head = prose[..prose.len().min(80)].trim_ascii().to_ascii_lowercase();
+    head.contains(&b' ')
+        && !mentions_tool(&head)
+        && !["mcp", "request"].iter().any(|word| memmem::find(&head, word.as_bytes()).is_some())
+}
+
 impl<'a> RecordFacts<'a> {
     fn from_record(record: &RecordView<'a>) -> RecordFacts<'a> {
         let mut facts = RecordFacts::default();
@@ -97,9 +134,25 @@ impl<'a> RecordFacts<'a> {
             facts.add_field(key, value, &mut scratch);
             nested.extend(NestedField::new(key, value));
         });
-        facts.add_nested_fields(record, &nested, &mut scratch);
+        if !nested.is_empty() {
+            facts.add_nested_fields(record, &nested, &mut scratch);
+        }
         if facts.method && facts.tool.is_empty() {
             facts.add_field(b"tool", facts.param_name.unwrap_or(Value::Missing), &mut scratch);
+        }
+        let is_nameless = facts.tool.is_empty() && (facts.name.is_none() || facts.logger);
+        if is_nameless && !facts.params.is_empty() && is_nameless_call(prose_of(record.text)) {
+            let params = facts.params;
+            json::members(params, |member| {
+                if tool_key(&params[member.key.0..member.key.1]) {
+                    facts.add_field(b"tool", json::as_value(params, member), &mut scratch);
+                }
+            });
+        }
+        match facts.answer {
+            Some(Value::Json(object @ [b'{', ..])) => facts.add_summary(object, &mut scratch),
+            Some(word) if !facts.states_success => facts.add_status(word, &mut scratch),
+            _ => {}
         }
         facts
     }
@@ -111,14 +164,15 @@ impl<'a> RecordFacts<'a> {
         scratch: &mut Vec<u8>,
     ) {
         let is_detail = |field: &&NestedField<'a>| field.leaf() != b"name" && !tool_key(field.leaf());
-        for field in nested.iter().filter(|field| field.is_in_scope()).filter(is_detail) {
+        let in_scope = nested.iter().filter(|field| field.is_in_scope() && !field.is_operand_status());
+        for field in in_scope.filter(is_detail) {
             self.add_field(field.leaf(), field.value, scratch);
         }
-        if nested.is_empty() || !self.tool.is_empty() {
+        if !self.tool.is_empty() {
             return;
         }
         // Without a message, the text is the whole document, whose keys are no statement.
-        let prose = record.text.split(|b| *b == b'{').next().unwrap_or_default();
+        let prose = prose_of(record.text);
         let is_call_kind = |key: &[u8]| record.word(key).ends_with(b"_call");
         let is_about_call = self.method
             || [prose, &self.event]
@@ -126,18 +180,54 @@ impl<'a> RecordFacts<'a> {
                 .any(|text| mentions_tool(text) && phase_from_message(text).is_some())
             || [&b"type"[..], b"event_type", b"eventType"].into_iter().any(is_call_kind);
         // A dotted key is a logger's attribute, whereas a nested object may be any data.
-        let is_attribute = |field: &NestedField<'a>| memmem::find(record.raw(), field.path()).is_some();
-        let named = nested.iter().find(|field| {
-            field.names_tool(tool_key, false) || field.has_tool_key(tool_key) && is_attribute(field)
+        let is_attribute = |field: &NestedField<'a>| {
+            !has_other_subject(prose) && memmem::find(record.raw(), field.path()).is_some()
+        };
+        let is_method = |field: &&NestedField<'a>| {
+            self.method && matches!(field.value, Value::Text(b"tools/call") | Value::Escaped(b"tools/call"))
+        };
+        let method = nested.iter().find(is_method);
+        let beside_method = |field: &&NestedField<'a>| {
+            field.leaf() == b"name"
+                && !is_method(field)
+                && method.is_some_and(|method| field.is_beside(method))
+        };
+        let named = nested
+            .iter()
+            .find(|field| {
+                field.names_tool(tool_key, false) || field.has_tool_key(tool_key) && is_attribute(field)
+            })
+            .or_else(|| nested.iter().find(|field| field.names_tool(tool_key, is_about_call)))
+            .or_else(|| nested.iter().find(beside_method).filter(|_| self.param_name.is_none()));
+        if let Some(named) = named {
+            self.add_field(b"tool", named.value, scratch);
+        }
+        let Some(anchor) = named.or(method) else { return };
+        for field in nested.iter().filter(|field| field.is_beside(anchor)).filter(is_detail) {
+            self.add_field(field.leaf(), field.value, scratch);
+        }
+    }
+
+    /// Adds an answer such as `{"status":"error","duration_ms":3}`. With any other member it is the tool's data.
+    fn add_summary(&mut self, object: &'a [u8], scratch: &mut Vec<u8>) {
+        let (mut summary, mut is_data) = (RecordFacts::default(), false);
+        json::members(object, |member| {
+            let key = &object[member.key.0..member.key.1];
+            if outcome_key(key).is_some() || duration::unit_of_key(key).is_some() {
+                summary.add_field(key, json::as_value(object, member), scratch);
+            } else {
+                is_data |= !matches!(key, b"code" | b"message" | b"reason");
+            }
         });
-        let Some(named) =
-            named.or_else(|| nested.iter().find(|field| field.names_tool(tool_key, is_about_call)))
+        let Some(outcome) =
+            summary.outcome.filter(|outcome| !is_data && *outcome != FieldOutcome::InProgress)
         else {
             return;
         };
-        self.add_field(b"tool", named.value, scratch);
-        for field in nested.iter().filter(|field| field.is_sibling_of(named)).filter(is_detail) {
-            self.add_field(field.leaf(), field.value, scratch);
+        self.duration = self.duration.or(summary.duration);
+        if !self.states_success {
+            self.error = self.error.or(summary.error);
+            self.add_outcome(outcome);
         }
     }
 
@@ -157,6 +247,18 @@ impl<'a> RecordFacts<'a> {
             }
             return;
         }
+        match outcome_key(key) {
+            Some(OutcomeKey::Error) => return self.add_error(value, scratch),
+            Some(OutcomeKey::FailureFlag) => return self.add_flag(value, scratch, false),
+            Some(OutcomeKey::SuccessFlag) => return self.add_flag(value, scratch, true),
+            Some(OutcomeKey::Status) => {
+                if let (b"status", Value::Int(code @ 200..=599)) = (key, value) {
+                    self.add_outcome(if code < 400 { FieldOutcome::Success } else { FieldOutcome::Failure });
+                }
+                return self.add_status(value, scratch);
+            }
+            None => {}
+        }
         match key {
             b"name" => self.name = self.name.or(Some(value)),
             b"hostname" | b"pid" => self.logger = true,
@@ -169,6 +271,15 @@ impl<'a> RecordFacts<'a> {
             b"params" => {
                 if let Value::Json(params) = value {
                     self.param_name = Some(json::get_path(params, b"name"));
+                    self.params = params;
+                }
+            }
+            b"body" => {
+                if let Value::Json(body) = value
+                    && plain(json::get_path(body, b"method"), scratch) == b"tools/call"
+                {
+                    self.method = true;
+                    self.param_name = Some(json::get_path(body, b"params.name"));
                 }
             }
             b"result" | b"response" if matches!(value, Value::Json([b'{', ..])) => {
@@ -176,34 +287,12 @@ impl<'a> RecordFacts<'a> {
                 if flag {
                     self.outcome = Some(FieldOutcome::Failure);
                 }
+                self.answer = self.answer.or(Some(value));
             }
+            b"result" => self.answer = Some(value),
             b"payload" => self.payload = self.payload.or(Some(value)),
             b"method" | b"mcp.method" | b"mcp.method.name" | b"rpc.method" | b"mcp_method" => {
                 self.method |= plain(value, scratch) == b"tools/call";
-            }
-            b"error" | b"err" | b"exception" | b"error.type" | b"error_type" | b"error_message"
-            | b"errorMessage" | b"error.message" | b"mcp.error.code" | b"mcp.error.message" => {
-                self.add_error(value, scratch)
-            }
-            b"isError" | b"is_error" | b"iserror" | b"failed" => self.add_flag(value, scratch, false),
-            b"success" | b"ok" | b"succeeded" | b"isSuccess" => self.add_flag(value, scratch, true),
-            b"status" if matches!(value, Value::Int(200..=599)) => {
-                let outcome = if matches!(value, Value::Int(400..)) {
-                    FieldOutcome::Failure
-                } else {
-                    FieldOutcome::Success
-                };
-                self.outcome =
-                    Some(self.outcome.filter(|old| *old == FieldOutcome::Failure).unwrap_or(outcome));
-            }
-            b"outcome" | b"status" | b"result" | b"state" | b"phase" | b"tool_status" | b"tool_outcome" => {
-                let word = plain(value, scratch);
-                if let Some(outcome) = outcome_word(word) {
-                    self.error =
-                        self.error.or(ErrorClass::parse(word).filter(|_| outcome == FieldOutcome::Failure));
-                    self.outcome =
-                        Some(self.outcome.filter(|old| *old == FieldOutcome::Failure).unwrap_or(outcome));
-                }
             }
             _ => {
                 let scalar = !matches!(value, Value::Json(_) | Value::Missing | Value::Bool(_));
@@ -215,6 +304,18 @@ impl<'a> RecordFacts<'a> {
                 }
             }
         }
+    }
+
+    fn add_outcome(&mut self, outcome: FieldOutcome) {
+        self.outcome = Some(self.outcome.filter(|old| *old == FieldOutcome::Failure).unwrap_or(outcome));
+    }
+
+    fn add_status(&mut self, value: Value<'a>, scratch: &mut Vec<u8>) {
+        let word = plain(value, scratch);
+        let Some(outcome) = outcome_word(word) else { return };
+        self.error = self.error.or(ErrorClass::parse(word).filter(|_| outcome == FieldOutcome::Failure));
+        self.states_success |= states_success(word);
+        self.add_outcome(outcome);
     }
 
     fn add_error(&mut self, value: Value<'a>, scratch: &mut Vec<u8>) {
@@ -250,8 +351,8 @@ impl<'a> RecordFacts<'a> {
                 _ => return,
             },
         };
-        let outcome = if yes == means_success { FieldOutcome::Success } else { FieldOutcome::Failure };
-        self.outcome = Some(self.outcome.filter(|old| *old == FieldOutcome::Failure).unwrap_or(outcome));
+        self.states_success |= yes == means_success;
+        self.add_outcome(if yes == means_success { FieldOutcome::Success } else { FieldOutcome::Failure });
     }
 }
 
@@ -285,50 +386,6 @@ impl SentenceFields {
             succeeded: facts.outcome == Some(FieldOutcome::Success),
         }
     }
-}
-
-fn outcome_word(word: &[u8]) -> Option<FieldOutcome> {
-    let mut buf = [0u8; 32];
-    let lower = buf.get_mut(..word.len())?;
-    lower.copy_from_slice(word);
-    lower.make_ascii_lowercase();
-    Some(match &*lower {
-        b"ok" | b"success" | b"succeeded" | b"successful" | b"completed" | b"complete" | b"done"
-        | b"finished" => FieldOutcome::Success,
-        b"error" | b"error_result" | b"failed" | b"failure" | b"fail" | b"exception" | b"timeout"
-        | b"timed_out" | b"cancelled" | b"canceled" | b"aborted" | b"denied" | b"rejected" | b"invalid" => {
-            FieldOutcome::Failure
-        }
-        b"started" | b"start" | b"starting" | b"running" | b"pending" | b"begin" | b"in_progress"
-        | b"called" => FieldOutcome::InProgress,
-        word if is_failure_code(word) => FieldOutcome::Failure,
-        _ => return None,
-    })
-}
-
-/// Whether a lower-case word names a kind of failure: `tool_error`, `validationerror`, `invalid_params`.
-fn is_failure_code(word: &[u8]) -> bool {
-    const ENDINGS: [&str; 12] = [
-        "error",
-        "errored",
-        "failed",
-        "failure",
-        "exception",
-        "timeout",
-        "denied",
-        "not_found",
-        "unknown_tool",
-        "unauthorized",
-        "forbidden",
-        "rate_limited",
-    ];
-    let is_code = word.iter().all(|b| b.is_ascii_alphabetic() || matches!(b, b'_' | b'-'));
-    let is_negated =
-        ["no_", "no-", "noerror", "not_fail", "without"].iter().any(|no| word.starts_with(no.as_bytes()));
-    let is_failure = word.starts_with(b"invalid_")
-        || word.starts_with(b"error_")
-        || ENDINGS.iter().any(|end| word.ends_with(end.as_bytes()));
-    is_code && is_failure && !is_negated
 }
 
 /// Infers the call phase from a message's words, ignoring a trailing JSON document.
@@ -521,9 +578,11 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
     (seen.id, seen.session) = (facts.id, record.session());
     seen.wording = wording(CallFormat::Record, record.text);
     let is_vague = phase.is_none() && facts.outcome.is_none() && !level_failed;
-    let lower = record.text[..record.text.len().min(80)].to_ascii_lowercase();
-    if is_vague && NON_CALL_WORDS.iter().any(|word| memmem::find(&lower, word.as_bytes()).is_some()) {
-        return;
+    if is_vague {
+        let lower = record.text[..record.text.len().min(80)].to_ascii_lowercase();
+        if NON_CALL_WORDS.iter().any(|word| memmem::find(&lower, word.as_bytes()).is_some()) {
+            return;
+        }
     }
     seen.vague = is_vague;
     if facts.duration.is_none() && facts.id == 0 && !facts.method && is_object_of_prose(record.text, tool) {
