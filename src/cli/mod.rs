@@ -85,7 +85,7 @@ struct GlobalArgs {
     log: Option<String>,
     /// Also recognise the tool calls that this rules file describes; repeatable. Default: ./mcpp-rules.yaml, else
     /// ~/.config/mcpp/rules.yaml, else /etc/mcpp/rules/*.yaml.
-    #[arg(long, global = true, value_name = "FILE", hide_short_help = true)]
+    #[arg(long, global = true, value_name = "FILE")]
     rules: Vec<PathBuf>,
 }
 
