@@ -1,6 +1,6 @@
 //! `otlp`: a server that accepts OpenTelemetry logs and spans, and responds once the events are acknowledged.
 //!
-//! * All clients share one partition, so that `extract` sees a span's parent and its repetitions whoever sends them.
+//! * All clients share one partition, so that `extract` sees a span's parent and its repetitions from any client.
 //! * Events are already parsed. The source counts no calls; `extract` does.
 //!
 //! The shared receiver in `input/` handles limits and delivery, and [`transport`] the responses. [`request`] converts a
