@@ -46,7 +46,7 @@ const LITERALS: &[&str] = &[
     "ols - ",
     "failed",
     "pleted in ",
-    "nt: [",
+    " content: [",
 ];
 
 /// Escapes that may hide a literal: colour codes inside `tool=`, and quotes as Unicode escapes.
@@ -107,7 +107,7 @@ impl FormatFamilies {
     fn from_literal(literal: &str) -> FormatFamilies {
         match literal {
             "onrpc" => FormatFamilies::RPC,
-            "nt: [" => FormatFamilies::RESULT,
+            " content: [" => FormatFamilies::RESULT,
             "s/call" => FormatFamilies::METHOD
                 .union(FormatFamilies::FRAMEWORK)
                 .union(FormatFamilies::OTEL)
