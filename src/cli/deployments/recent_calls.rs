@@ -39,17 +39,18 @@ pub(in crate::cli) struct RecentCalls {
     window: Nanos,
     /// Per-second buckets by container id.
     by_container: Mutex<HashMap<Box<str>, BTreeMap<i64, ToolCalls>>>,
-    /// The latest [`ToolCalls::running`] by container id.
-    running: Mutex<HashMap<Box<str>, Option<(u64, Nanos)>>>,
+    running: Mutex<RunningCalls>,
 }
+
+/// The latest [`ToolCalls::running`] by container id.
+type RunningCalls = HashMap<Box<str>, Option<(u64, Nanos)>>;
 
 /// The calls of one batch.
 #[derive(Default)]
 struct BatchCalls {
     /// Container id, second and counts.
     ended: Vec<(Box<str>, i64, ToolCalls)>,
-    /// [`ToolCalls::running`] after the batch, by container id.
-    running: HashMap<Box<str>, Option<(u64, Nanos)>>,
+    running: RunningCalls,
 }
 
 impl RecentCalls {
