@@ -13,6 +13,7 @@ use crate::engine::{self, EngineOptions};
 use crate::event::time::to_rfc3339;
 use crate::event::{BoxFuture, EventKey, SECOND, Schema, unix_now};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, SendError, Sink, ndjson};
+use crate::stages::extract::correlation::responses::MAX_RESPONSES;
 
 const WINDOW: u64 = 2048;
 
@@ -98,8 +99,11 @@ fn tail_of_every_sample_equals_a_full_read() {
         glob::glob(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/samples/*/*.log")).unwrap().flatten()
     {
         let text = fs::read_to_string(&path).unwrap();
-        // As with real windows, the second trial covers at least one whole session.
-        let window = (text.len() as u64 / 4).next_power_of_two().max(WINDOW);
+        // As with real windows, the second trial covers at least one whole session and all responses that may wait.
+        let is_response = |line: &&str| line.starts_with('{') && line.contains(r#""content":["#);
+        let responses = text.lines().filter(is_response).count();
+        let sessions = 1 + if responses == 0 { 0 } else { MAX_RESPONSES.div_ceil(responses) };
+        let window = ((sessions * text.len()) as u64 / 4).next_power_of_two().max(WINDOW);
         let dir = dirs.entry(window).or_insert_with(|| tempfile::tempdir().unwrap());
         let name = format!(
             "{}-{}",
