@@ -12,7 +12,8 @@ use crate::harness::calls::{call, counted_calls, result};
 use crate::harness::{Mcpp, mcpp, spawn_in_pty, test_dir, wait_until, write_file};
 
 fn wrap_shell(script: &str) -> Mcpp {
-    mcpp(["wrap", "--", "sh", "-c", script])
+    // Under `nohup` the server would inherit an ignored HUP, which a shell cannot trap.
+    mcpp(["wrap", "--", "env", "--default-signal", "sh", "-c", script])
 }
 
 fn lines(log: &str) -> Vec<Value> {
