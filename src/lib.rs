@@ -4,7 +4,8 @@
 //!
 //! 1. [`sources`] read files, sockets or the container engine ([`platform`]); [`input`] decodes the bytes into batches
 //!    of [`event`]s.
-//! 2. [`stages`] parse, filter, enrich and aggregate them, with the token grammars of [`lexer`].
+//! 2. [`stages`] parse, filter, enrich and aggregate them, with the token grammars of [`lexer`] and the
+//!    expressions of [`expr`].
 //! 3. [`sinks`] encode them; [`output`] batches, retries and spools the requests.
 //! 4. [`checkpoint`] tracks acknowledgements and saves the positions to resume from.
 //!
@@ -21,6 +22,7 @@ pub mod cli;
 pub mod config;
 pub mod engine;
 pub mod event;
+pub mod expr;
 pub mod input;
 pub mod lexer;
 pub mod metrics;

@@ -5,7 +5,6 @@ pub mod aggregator;
 pub mod dedupe;
 pub mod drop;
 pub mod enrich;
-pub mod expr;
 pub mod extract;
 pub(crate) mod fields;
 pub mod filter;
@@ -13,7 +12,6 @@ pub mod keep;
 pub mod metrics;
 pub mod parse;
 pub mod period;
-pub mod prefilter;
 pub mod redact;
 pub mod rename;
 pub mod sample;
@@ -28,7 +26,7 @@ use serde_json::Value;
 use crate::config::{Diags, Settings};
 use crate::event::stage_state::{self, DynStageState, FlushReason, StageState};
 use crate::event::{Batch, FieldDemand, Nanos, Schema};
-use prefilter::{PushdownHint, RequiredLiterals, StageLiterals};
+use crate::expr::prefilter::{PushdownHint, RequiredLiterals, StageLiterals};
 
 const UNKNOWN: PushdownHint = PushdownHint::Opaque("it may inspect every record");
 

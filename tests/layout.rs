@@ -8,10 +8,13 @@ use std::path::{Path, PathBuf};
 /// The top-level modules by layer. A module imports only from later layers.
 const LAYERS: &[&[&str]] = &[
     &["cli"],
+    &["fleet"],
     &["engine"],
     &["plan"],
     &["alerts", "relay"],
+    &["health"],
     &["sources", "stages", "sinks"],
+    &["activity", "expr"],
     &["input", "output"],
     &["checkpoint", "metrics", "platform", "net"],
     &["event", "config"],
@@ -21,8 +24,10 @@ const LAYERS: &[&[&str]] = &[
 /// The grammar of log headers is recursive: a format may embed another one.
 const RECURSIVE: &str = "stages::parse::formats";
 
-/// Stages are deterministic, so they must not use clocks, files or sockets.
-const NOT_IN_STAGES: &[&str] = &[
+/// These modules are deterministic, so they must not use clocks, files or sockets.
+const PURE: &[&str] = &["stages", "expr", "activity", "health", "event/time_resolution"];
+
+const IMPURE_NAMES: &[&str] = &[
     "tokio",
     "std::fs",
     "std::net",
@@ -115,9 +120,8 @@ fn paths(code: &str) -> Vec<ModulePath> {
 
 /// The modules that each module imports from. A name imported through a parent counts for the module that defines it.
 fn imports() -> BTreeMap<ModulePath, BTreeSet<ModulePath>> {
-    let module = |file: &str| -> ModulePath {
-        file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').map(str::to_owned).collect()
-    };
+    let module =
+        |file: &str| -> ModulePath { file.trim_end_matches(".rs").split('/').map(str::to_owned).collect() };
     let all: BTreeMap<_, _> =
         sources().iter().map(|(file, text)| (module(file), paths(&code(text)))).collect();
     // The module that a path leads to, and the item named in it.
@@ -194,12 +198,13 @@ fn only_the_log_grammar_has_import_cycles() {
 }
 
 #[test]
-fn stages_use_no_clocks_files_or_sockets() {
+fn pure_modules_use_no_clocks_files_or_sockets() {
     let mut wrong = Vec::new();
-    for (name, text) in sources().iter().filter(|(name, _)| name.starts_with("stages/")) {
+    let is_pure = |name: &str| PURE.iter().any(|module| name.starts_with(module));
+    for (name, text) in sources().iter().filter(|(name, _)| is_pure(name)) {
         let code = code(text);
         wrong.extend(
-            NOT_IN_STAGES.iter().filter(|w| code.contains(**w)).map(|w| format!("src/{name} names {w}")),
+            IMPURE_NAMES.iter().filter(|w| code.contains(**w)).map(|w| format!("src/{name} names {w}")),
         );
     }
     assert_eq!(wrong, Vec::<String>::new());
@@ -222,7 +227,7 @@ fn declared(directory: &str) -> BTreeSet<String> {
         .into_iter()
         .filter(|(name, text)| name.starts_with(directory) && code(text).contains("pub const KIND: "))
         .map(|(name, _)| {
-            let name = name[directory.len() + 1..].trim_end_matches(".rs").trim_end_matches("/mod");
+            let name = name[directory.len() + 1..].trim_end_matches(".rs");
             name.to_owned()
         })
         .collect()

@@ -22,8 +22,8 @@ use crate::config::source_files::SourceFiles;
 use crate::config::validate::Validator;
 use crate::config::{Diags, Interval, Settings};
 use crate::event::{Nanos, Schema};
+use crate::expr::field_refs::decode_settings;
 use crate::platform::health::Thresholds;
-use crate::stages::fields::field_refs::decode_settings;
 
 const MAX_RULES: usize = 1_000;
 

@@ -19,11 +19,11 @@ use super::wording::cause_key;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
 use crate::event::{Batch, Field, Level, NO_TIME, Nanos, RowFlags, SECOND, Schema, Value};
+use crate::expr::EvalScratch;
 use crate::output::Event;
 use crate::output::human::{self, CallLine, clean};
 use crate::output::template::write_value;
 use crate::stages::aggregator::{Aggregator, EmittedEvent, Watermark};
-use crate::stages::expr::EvalScratch;
 
 /// Window entries of each kind that wait for the monitor.
 pub(super) const MAX_LIVE_ENTRIES: usize = 100_000;

@@ -9,9 +9,9 @@ use super::settings::RuleSettings;
 use super::template::AnnotationTemplate;
 use crate::config::{Diags, Settings, suggest};
 use crate::event::{Field, Nanos, Schema};
+use crate::expr::field_refs::check_field;
+use crate::expr::{self, Expr};
 use crate::metrics::is_label_name;
-use crate::stages::expr::{self, Expr};
-use crate::stages::fields::field_refs::check_field;
 
 /// A rule from an alerts file.
 #[derive(Clone, Debug)]

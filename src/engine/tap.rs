@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use tokio::sync::Notify;
 
 use crate::event::Batch;
+use crate::expr::{EvalScratch, Expr};
 use crate::output::{Event, ndjson};
 use crate::plan::Plan;
-use crate::stages::expr::{EvalScratch, Expr};
 use points::TapPoint;
 
 mod points;

@@ -8,9 +8,9 @@ use std::collections::HashMap;
 
 use super::{Plan, PlannedStage, StageInputs};
 use crate::event::{FieldDemand, Schema};
+use crate::expr::prefilter::{PushdownHint, RequiredLiterals};
 use crate::output::EventInterest;
 use crate::stages::parse;
-use crate::stages::prefilter::{PushdownHint, RequiredLiterals};
 
 /// The pushdown decision for a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::build::kinds;
 use crate::config::pipeline_file::{ComponentKind, RunOptions};
-use crate::stages::expr::functions::FUNCTIONS;
+use crate::expr::functions::FUNCTIONS;
 
 /// Returns the JSON Schema of a pipeline file, for completion and validation in editors.
 pub fn json_schema() -> Value {

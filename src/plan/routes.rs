@@ -5,7 +5,7 @@ use crate::config::Diags;
 use crate::config::document::NodeValue;
 use crate::config::pipeline_file::Component;
 use crate::event::Schema;
-use crate::stages::expr::Expr;
+use crate::expr::Expr;
 use crate::stages::filter::Filter;
 use crate::stages::{Stage, when};
 

@@ -11,11 +11,11 @@ use super::StageKind;
 use super::aggregator::{
     AggregationProblems, Aggregator, EmittedEvent, LateEvent, OwnedValue, PartitionWatermark, Watermark,
 };
-use super::prefilter::{PushdownHint, StageLiterals};
 use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
 use crate::event::{Batch, Field, FieldType, NO_TIME, Nanos, Presence, Row, RowFlags, SECOND, Schema};
-use crate::stages::fields::field_refs::{self, FieldNames};
+use crate::expr::field_refs::{self, FieldNames};
+use crate::expr::prefilter::{PushdownHint, StageLiterals};
 use std::sync::Arc;
 
 mod accumulator;

@@ -14,7 +14,7 @@ use crate::event::{FieldDemand, Nanos, Schema};
 use crate::metrics::MetricsSnapshot;
 
 use super::UNKNOWN;
-use super::prefilter::{PushdownHint, StageLiterals};
+use crate::expr::prefilter::{PushdownHint, StageLiterals};
 
 mod emitted;
 mod watermark;

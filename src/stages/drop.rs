@@ -6,7 +6,7 @@
 use crate::config::{Diags, Settings};
 use crate::event::field::RECORD_PREFIX;
 use crate::event::{Batch, Cell, Field, FieldDemand, NO_TIME, Schema};
-use crate::stages::fields::field_refs::{self, FieldNames};
+use crate::expr::field_refs::{self, FieldNames};
 use crate::stages::fields::{labels, record_fields};
 
 use super::{Map, Stage, StageKind};

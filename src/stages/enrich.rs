@@ -12,10 +12,10 @@ use crate::event::batch::is_core;
 use crate::event::escape::escape_into;
 use crate::event::partition::{Identity, Origin};
 use crate::event::{Batch, Cell, Column, Constant, Field, FieldType, Presence, Schema, Value};
-use crate::stages::fields::field_refs;
+use crate::expr::field_refs;
 
-use super::prefilter::{PushdownHint, StageLiterals};
 use super::{Map, Stage, StageKind};
+use crate::expr::prefilter::{PushdownHint, StageLiterals};
 
 mod csv;
 mod lookup;

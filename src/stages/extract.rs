@@ -42,12 +42,12 @@ pub mod tool_call;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::prefilter::{PushdownHint, RequiredLiterals};
 use super::{Scan, StageKind};
 use crate::config::{Diags, Settings};
 use crate::event::{
     Batch, Field, FlushReason, Level, NO_TIME, Nanos, Presence, Row, RowFlags, Schema, SharedOrigin,
 };
+use crate::expr::prefilter::{PushdownHint, RequiredLiterals};
 use crate::lexer::ansi;
 use correlation::responses::MAX_RESPONSES;
 use correlation::{ContainerCalls, RecordOutcome};

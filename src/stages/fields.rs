@@ -1,9 +1,7 @@
 //! Field handling that several stages share: names, lookup, removal and state keyed by field values.
 
 pub mod export_keys;
-pub mod field_refs;
 pub mod field_writer;
-pub mod json_builder;
 pub mod key_aliases;
 pub mod keyed_state;
 pub mod labels;

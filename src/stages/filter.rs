@@ -11,13 +11,13 @@ use regex::bytes::Regex;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::expr::{EvalScratch, Expr, report};
-use super::prefilter::{PushdownHint, RequiredLiterals, StageLiterals, pattern_literals};
 use super::{Map, Stage, StageKind};
 use crate::config::diagnostic::regex_error;
 use crate::config::document::NodeValue;
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DropReason, Field, FieldDemand, Level, Schema, Value, escape};
+use crate::expr::prefilter::{PushdownHint, RequiredLiterals, StageLiterals, pattern_literals};
+use crate::expr::{EvalScratch, Expr, report};
 use context::ContextFilter;
 
 /// `filter`

@@ -5,7 +5,7 @@
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Column, Field, FieldDemand, FieldType, Presence, RecordField, Schema};
-use crate::stages::fields::field_refs::{self, FieldNames};
+use crate::expr::field_refs::{self, FieldNames};
 use crate::stages::fields::labels;
 use crate::stages::fields::record_fields::{self, RecordFieldRef};
 

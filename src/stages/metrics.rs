@@ -13,10 +13,10 @@ use serde_json::{Value as Json, json};
 
 use super::StageKind;
 use super::aggregator::{Aggregator, EmittedEvent, Watermark};
-use super::prefilter::{PushdownHint, StageLiterals};
 use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
 use crate::event::{Batch, Field, FieldDemand, FieldType, NO_TIME, Nanos, Presence, Schema};
+use crate::expr::prefilter::{PushdownHint, StageLiterals};
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue, MetricsSnapshot, Series};
 

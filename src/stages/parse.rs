@@ -20,7 +20,6 @@ mod record;
 mod settings;
 mod single_field;
 mod state;
-pub(super) mod time_resolution;
 
 use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
@@ -31,17 +30,17 @@ pub use literal_filter::LiteralFilter;
 pub use settings::{DateOrder, Multiline, ParseOptions, ParseSettings};
 pub use state::ParseState;
 
-use super::prefilter::RequiredLiterals;
 use super::{Scan, Stage, StageKind};
 use crate::config::diagnostic::Severity;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
+use crate::event::time_resolution::DefaultZone;
 use crate::event::{Batch, Field, FlushReason, Level, Levels, Nanos, Presence, Schema};
+use crate::expr::prefilter::RequiredLiterals;
 use crate::lexer::date_order::DateOrders;
 use custom_pattern::{PatternError, PatternRule};
 use multiline::{MultilineBatch, MultilineScratch};
 use settings::ParseFormat;
-use time_resolution::DefaultZone;
 
 /// Registry entry for the stage.
 pub const KIND: StageKind = StageKind {

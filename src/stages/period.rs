@@ -16,11 +16,11 @@ use crate::config::{Diags, Settings, units};
 use crate::event::{
     Batch, DropReason, EventKey, Field, FlushReason, NO_TIME, Nanos, Presence, Row, Schema, StageState,
 };
-use crate::stages::fields::field_refs;
+use crate::expr::field_refs;
 
 use super::filter::owned_event::{BufferedEvents, OwnedEvent, prepend, remove_rows};
-use super::prefilter::PushdownHint;
 use super::{Scan, Stage, StageKind};
+use crate::expr::prefilter::PushdownHint;
 
 /// `period`
 pub const KIND: StageKind = StageKind {

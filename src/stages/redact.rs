@@ -14,7 +14,7 @@ use std::sync::LazyLock;
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, Schema, Span, json};
-use crate::stages::fields::field_refs;
+use crate::expr::field_refs;
 
 use super::{Map, Stage, StageKind};
 

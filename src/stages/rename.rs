@@ -11,9 +11,10 @@ use crate::event::field::RECORD_PREFIX;
 use crate::event::{
     Batch, Cell, Column, Field, FieldType, NO_TIME, Presence, RecordField, Schema, Span, Value,
 };
+use crate::expr::field_refs;
 use crate::stages::fields::field_writer::{as_level, as_time, read_only_reason};
+use crate::stages::fields::labels;
 use crate::stages::fields::record_fields::{self, RecordFieldRef};
-use crate::stages::fields::{field_refs, labels};
 
 use super::drop::{clear, protection_reason};
 use super::{Map, Stage, StageKind};

@@ -8,7 +8,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DropReason, EventId, Field, Level, Schema, Value};
-use crate::stages::fields::{field_refs, keyed_state};
+use crate::expr::field_refs;
+use crate::stages::fields::keyed_state;
 
 use super::{Map, Stage, StageKind};
 

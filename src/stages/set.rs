@@ -9,15 +9,16 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::expr::{EvalScratch, Expr, ValueExpr, report};
 use super::fields::field_writer::{FieldWriter, read_only_reason};
-use super::fields::json_builder::MAX_COMPUTED_LEN;
-use super::fields::{field_refs, record_fields};
-use super::prefilter::{PushdownHint, StageLiterals};
+use super::fields::record_fields;
 use super::{Map, Stage, StageKind};
 use crate::config::document::NodeValue;
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, FieldDemand, FieldType, Presence, Schema, Value};
+use crate::expr::field_refs;
+use crate::expr::json_builder::MAX_COMPUTED_LEN;
+use crate::expr::prefilter::{PushdownHint, StageLiterals};
+use crate::expr::{EvalScratch, Expr, ValueExpr, report};
 
 /// `set`
 pub const KIND: StageKind = StageKind {

@@ -7,7 +7,7 @@
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DropReason, Field, FlushReason, Nanos, Schema};
-use crate::stages::fields::field_refs::{self, FieldNames};
+use crate::expr::field_refs::{self, FieldNames};
 use crate::stages::fields::keyed_state::{EventInstant, KeyHasher, KeyedState, Retention};
 
 use super::{Scan, Stage, StageKind};

@@ -13,12 +13,12 @@ use std::ops::Range;
 
 use serde_json::Value;
 
-use super::expr::{EvalScratch, Expr};
-use super::fields::field_refs;
-use super::prefilter::{PushdownHint, RequiredLiterals, StageLiterals};
 use super::{DynScan, Map, Stage, StageKind, UNKNOWN, filter};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DynStageState, EventKey, FieldDemand, FlushReason, NO_TIME, Nanos, Schema};
+use crate::expr::field_refs;
+use crate::expr::prefilter::{PushdownHint, RequiredLiterals, StageLiterals};
+use crate::expr::{EvalScratch, Expr};
 use hidden_rows::HiddenRows;
 
 /// `when`. Built without nested stages, as beside a sink, it is a filter.

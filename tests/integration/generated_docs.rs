@@ -141,7 +141,7 @@ fn manual_expressions_are_valid() {
     for block in page.split("```text\n").skip(1) {
         for line in block.split("```").next().unwrap().lines().filter(|line| line.starts_with("> ")) {
             count += 1;
-            let found = mcpp::stages::expr::Expr::parse(&line[2..]);
+            let found = mcpp::expr::Expr::parse(&line[2..]);
             assert!(found.is_ok(), "{line}: {found:?}");
         }
     }

@@ -11,9 +11,9 @@ use mcpp::event::{
     Batch, Buffer, EventKey, Field, FlushReason, Identity, Level, NO_TIME, PartitionId, Row, RowFlags,
     SharedOrigin, Span, StageState, Text, Value,
 };
+use mcpp::expr::prefilter::RequiredLiterals;
 use mcpp::stages::Scan;
 use mcpp::stages::parse::{Parse, ParseState};
-use mcpp::stages::prefilter::RequiredLiterals;
 use serde_json::Value as Json;
 
 fn samples_dir() -> PathBuf {

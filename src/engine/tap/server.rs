@@ -15,7 +15,7 @@ use super::points::{self, TapPoint};
 use super::protocol::{CONTROL, MAX_REQUEST_BYTES, SOCKET, TapReply, TapRequest, with_socket_path};
 use super::{MAX_VIEWERS, Tap, Viewer};
 use crate::config::diagnostic::Severity;
-use crate::stages::expr::{Expr, ExprError};
+use crate::expr::{Expr, ExprError};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause after a failed accept, as when file descriptors run out.

@@ -14,8 +14,8 @@ use super::window::{WindowKind, WindowRules};
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::{Field, Nanos};
+use crate::expr::field_refs::{self, FieldNames};
 use crate::stages::Stage;
-use crate::stages::fields::field_refs::{self, FieldNames};
 
 /// Maximum window length in nanoseconds.
 const MAX_WINDOW: Nanos = 3650 * 24 * 60 * 60 * 1_000_000_000;

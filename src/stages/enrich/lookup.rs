@@ -4,7 +4,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Constant, Field, FieldType, Presence, Schema};
-use crate::stages::fields::field_refs;
+use crate::expr::field_refs;
 
 use super::table_file::{RowOffset, TableFile};
 use super::{cell, write_text};

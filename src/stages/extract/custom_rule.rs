@@ -16,7 +16,7 @@ use super::record::RecordView;
 use super::rule_pattern::{CallDetail, CapturedDetails, PatternError, RulePattern};
 use crate::config::{Diags, Settings};
 use crate::event::Value;
-use crate::stages::prefilter::{RequiredLiterals, pattern_literals};
+use crate::expr::prefilter::{RequiredLiterals, pattern_literals};
 
 /// Recognises tool calls in custom log lines by a `phrase` or a `regex`, and by `fields`. Placeholders such as `{tool}`
 /// and named groups such as `(?<tool>\w+)` capture the details:

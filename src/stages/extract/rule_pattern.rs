@@ -9,7 +9,7 @@ use memchr::memmem::Finder;
 use super::duration::{self, DurationUnit};
 use super::observation::{ErrorClass, hash, take_name};
 use super::phrases::{after_header, name_in_error};
-use crate::stages::prefilter::RequiredLiterals;
+use crate::expr::prefilter::RequiredLiterals;
 
 /// A mistake in a pattern or regular expression: byte range, message and hint.
 pub type PatternError = (Range<usize>, String, Option<String>);

@@ -4,10 +4,10 @@
 //! * If a key is repeated, the last one wins, as in other JSON parsers.
 //! * Removing a member from an object leaves valid JSON.
 
-use super::json_builder::JsonBuilder;
 use crate::event::field::RECORD_PREFIX;
 use crate::event::json::{self, JsonMember};
 use crate::event::{Batch, Cell, RecordField, Span, Value};
+use crate::expr::json_builder::JsonBuilder;
 
 /// The location of a record field.
 #[derive(Clone, Copy, Debug, PartialEq)]

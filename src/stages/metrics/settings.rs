@@ -13,9 +13,9 @@ use super::{Metrics, tool_metrics};
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::{Field, FieldType, SECOND, Schema};
+use crate::expr::field_refs::{self, FieldNames, check_field, decode_settings};
 use crate::metrics::{MetricType, histogram, is_label_name, is_metric_name};
 use crate::stages::Stage;
-use crate::stages::fields::field_refs::{self, FieldNames, check_field, decode_settings};
 
 /// Counts events for metrics sinks. `metrics: tools` counts the tool calls, errors and durations that `extract: tools`
 /// has found:

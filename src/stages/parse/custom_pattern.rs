@@ -12,8 +12,8 @@ use regex::bytes::Regex;
 
 use super::formats;
 use super::json::ExtraFields;
-use super::time_resolution::{DefaultZone, ZoneState, set_time};
 use crate::config::units::{self, Unit};
+use crate::event::time_resolution::{DefaultZone, ZoneState, set_time};
 use crate::event::{
     Batch, Cell, Field, FieldType, Level, Presence, RecordField, Row, RowFlags, Schema, Span,
 };

@@ -19,7 +19,7 @@ use super::line_prefix;
 use super::line_shape::{self, trim_end};
 use super::python_rich;
 use super::settings::ParseFormat;
-use super::time_resolution::{self, DefaultZone, ZoneState, set_time};
+use crate::event::time_resolution::{self, DefaultZone, ZoneState, set_time};
 use crate::event::{
     Batch, Cell, Levels, Origin, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Span, Text,
 };

@@ -9,17 +9,18 @@ use super::Parse;
 use super::json::{ExtraFields, push_members};
 use super::record::{RecordContext, RecordParser};
 use super::settings::{ParseFormat, ParseOptions};
-use super::time_resolution::ZoneState;
 use crate::config::{Diags, Settings};
+use crate::event::time_resolution::ZoneState;
 use crate::event::{
     Batch, Cell, Field, FieldType, Levels, NO_TIME, Presence, RecordField, Row, RowFlags, Schema, Span,
     Value, json,
 };
+use crate::expr::field_refs;
+use crate::expr::json_builder::JsonBuilder;
 use crate::lexer::date_order::DateOrders;
 use crate::output::template::write_value;
 use crate::stages::fields::field_writer::FieldWriter;
-use crate::stages::fields::json_builder::JsonBuilder;
-use crate::stages::fields::{field_refs, record_fields};
+use crate::stages::fields::record_fields;
 use crate::stages::{Map, Stage};
 
 /// The built-in fields that a format may find.

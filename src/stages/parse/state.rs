@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::continuation::ContinuationState;
-use super::time_resolution::ZoneState;
+use crate::event::time_resolution::ZoneState;
 use crate::event::{EventKey, Nanos, Origin, OutputStream, SharedOrigin, StageState, escape};
 
 /// Maximum number of (origin, stream) pairs tracked per partition.

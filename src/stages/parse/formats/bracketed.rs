@@ -4,9 +4,9 @@ use super::bracket_groups::{self, parse_level};
 use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at};
 use super::time_first::{self, KeyValuePolicy, after_level, finish, trimmed};
 use super::{LineTime, access, go, node, rust, single_programs};
+use crate::event::time_resolution::DefaultZone;
 use crate::event::{Level, Nanos};
 use crate::lexer::timestamp::{self, ParsedTime, TimeFormat};
-use crate::stages::parse::time_resolution::DefaultZone;
 
 /// Parses a line that starts with `[`.
 pub(super) fn line(f: &mut LineScanner) -> bool {

@@ -8,7 +8,7 @@ use nom::{IResult, Parser};
 use super::{ExprParser, is_word, recover, skip_space};
 use crate::config::{suggest, units};
 use crate::event::Level;
-use crate::stages::expr::{CompareOp, Literal, LiteralValue};
+use crate::expr::{CompareOp, Literal, LiteralValue};
 
 type ValueResult<'a, T> = IResult<&'a str, T>;
 

@@ -8,9 +8,9 @@ use super::term::{FunctionCall, Selector, Term, TermKind, joins_text};
 use super::value::{elements, order, order_values, plain, within_limit};
 use super::{CompareOp, Comparison, Expr, ExprNode, FieldRef, Literal, LiteralValue, Relation, ValueExpr};
 use crate::event::{Batch, Field, Value, escape, json};
+use crate::expr::json_builder::JsonBuilder;
 use crate::output::Event;
 use crate::output::template::{write_field, write_value};
-use crate::stages::fields::json_builder::JsonBuilder;
 
 /// Buffers that are reused across rows. They form a tree like the expression, so a result can borrow from its operands.
 #[derive(Debug, Default)]

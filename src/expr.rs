@@ -11,9 +11,12 @@
 mod arithmetic;
 pub mod check;
 pub mod eval;
+pub(crate) mod field_refs;
 pub mod functions;
+pub(crate) mod json_builder;
 mod missing;
 pub mod parse;
+pub mod prefilter;
 pub mod required_literals;
 mod term;
 mod value;
@@ -26,8 +29,8 @@ use crate::config::diagnostic::Severity;
 use crate::config::{Diags, Settings};
 use crate::event::{Field, FieldDemand, Level, Schema};
 
-pub use crate::stages::prefilter::RequiredLiterals;
 pub use eval::EvalScratch;
+pub use prefilter::RequiredLiterals;
 use term::{Term, TermKind};
 
 /// A condition on events.

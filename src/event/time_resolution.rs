@@ -376,7 +376,7 @@ mod line_time {
     //! [`LineTime`] as `[kind, a, b, c]`.
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use super::super::formats::LineTime;
+    use crate::lexer::timestamp::LineTime;
 
     pub fn serialize<S: Serializer>(time: &Option<LineTime>, to: S) -> Result<S::Ok, S::Error> {
         time.map(|time| match time.in_usual_order() {

@@ -4,9 +4,9 @@ use memchr::memmem;
 
 use super::Invocation;
 use crate::event::{Value, json};
+use crate::expr::json_builder::JsonBuilder;
+use crate::expr::value::{elements, plain, within_limit};
 use crate::output::template::write_value;
-use crate::stages::expr::value::{elements, plain, within_limit};
-use crate::stages::fields::json_builder::JsonBuilder;
 
 pub(super) fn text<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
     write_value(call.values[0], out);

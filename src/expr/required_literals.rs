@@ -4,7 +4,7 @@ use super::{CompareOp, Comparison, Expr, ExprNode, FieldRef, LiteralValue};
 use crate::event::field::root_name;
 use crate::event::schema::SchemaField;
 use crate::event::{Field, Level, Schema};
-use crate::stages::prefilter::{RequiredLiterals, StageLiterals, pattern_literals};
+use crate::expr::prefilter::{RequiredLiterals, StageLiterals, pattern_literals};
 
 /// Why a condition has no literals.
 pub type Reason = String;

@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use super::{ExprParser, recover, skip_space};
 use crate::config::suggest;
+use crate::expr::functions::{CompiledArguments, ConstantKind, FUNCTIONS, Function, Parameter};
+use crate::expr::term::{FunctionCall, Term, TermKind};
+use crate::expr::{ExprNode, FieldRef, LiteralValue};
 use crate::output::template::{Template, TemplatePiece};
-use crate::stages::expr::functions::{CompiledArguments, ConstantKind, FUNCTIONS, Function, Parameter};
-use crate::stages::expr::term::{FunctionCall, Term, TermKind};
-use crate::stages::expr::{ExprNode, FieldRef, LiteralValue};
 
 /// A location, a message and its help.
 type ArgumentError = (Range<usize>, (String, Option<String>));

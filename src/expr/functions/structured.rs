@@ -6,8 +6,8 @@ use url::{Url, form_urlencoded};
 
 use super::Invocation;
 use crate::event::{Value, json};
-use crate::stages::expr::value::{plain, within_limit};
-use crate::stages::fields::json_builder::JsonBuilder;
+use crate::expr::json_builder::JsonBuilder;
+use crate::expr::value::{plain, within_limit};
 
 pub(super) fn parse_json<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
     let text = call.text(0).trim_ascii();

@@ -8,7 +8,7 @@ use super::{CompareOp, Comparison, Expr, ExprError, ExprNode, FieldRef, Literal,
 use crate::config::diagnostic::Severity;
 use crate::config::suggest;
 use crate::event::{Field, FieldType, Level, Schema};
-use crate::stages::fields::field_refs::unknown_field_warning;
+use crate::expr::field_refs::unknown_field_warning;
 
 impl Expr {
     /// Returns the errors and warnings for events of this schema.

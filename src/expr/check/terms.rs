@@ -3,10 +3,10 @@
 use super::{TypeChecker, describe, error, type_of};
 use crate::event::FieldType::{self, Bool, Bytes, Duration, Float, Int, Json, Level, Text, Time};
 use crate::event::{Field, Value};
-use crate::stages::expr::arithmetic::{self, Operator};
-use crate::stages::expr::functions::{ConstantKind, Parameter, Returns};
-use crate::stages::expr::term::{FunctionCall, Term, TermKind, joins_text};
-use crate::stages::expr::{CompareOp, LiteralValue, Relation, value};
+use crate::expr::arithmetic::{self, Operator};
+use crate::expr::functions::{ConstantKind, Parameter, Returns};
+use crate::expr::term::{FunctionCall, Term, TermKind, joins_text};
+use crate::expr::{CompareOp, LiteralValue, Relation, value};
 
 const TO_LIST: &str = "make one with split(…) or parse_json(…)";
 const TO_NUMBER: &str = "convert it with int(…) or float(…)";

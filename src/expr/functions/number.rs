@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 
 use super::Invocation;
 use crate::event::{SECOND, Value};
-use crate::stages::expr::arithmetic::{self, Operator};
-use crate::stages::expr::value::{finite, order_values, quantity, truncate};
+use crate::expr::arithmetic::{self, Operator};
+use crate::expr::value::{finite, order_values, quantity, truncate};
 
 fn to_float(value: Value<'_>) -> Option<f64> {
     if let Value::Bool(yes) = value {

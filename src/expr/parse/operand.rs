@@ -14,9 +14,9 @@ use nom::Parser;
 
 use super::{ExprParser, is_boundary, is_keyword, is_word, keyword, recover, skip_space, word};
 use crate::event::{Level, escape};
-use crate::stages::expr::arithmetic::Operator;
-use crate::stages::expr::term::{Selector, Term, TermKind};
-use crate::stages::expr::{CompareOp, ExprNode, LiteralValue};
+use crate::expr::arithmetic::Operator;
+use crate::expr::term::{Selector, Term, TermKind};
+use crate::expr::{CompareOp, ExprNode, LiteralValue};
 
 const SUM: &[Operator] = &[Operator::Add, Operator::Subtract];
 const PRODUCT: &[Operator] = &[Operator::Multiply, Operator::Divide, Operator::Remainder];

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::event::{Batch, Cell, FieldType, PartitionId, Presence, Row, Schema, Span, Text, Value};
-use crate::stages::fields::json_builder::JsonBuilder;
+use crate::expr::json_builder::JsonBuilder;
 
 fn schema(open: bool) -> Schema {
     let mut schema = Schema::default();
@@ -480,7 +480,7 @@ fn tree(node: &ExprNode) -> String {
 /// The fixture has the conditions of the docs, tests and pipelines, with the trees that the released parser built.
 #[test]
 fn released_conditions_keep_their_tree() {
-    let fixture = include_str!("../../../fixtures/expressions.tsv");
+    let fixture = include_str!("../../fixtures/expressions.tsv");
     assert!(fixture.lines().count() > 200);
     for (text, expected) in fixture.lines().map(|line| line.split_once('\t').unwrap()) {
         assert_eq!(Expr::parse(text).map(|expr| tree(&expr.root)), Ok(expected.to_owned()), "{text}");

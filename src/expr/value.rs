@@ -8,7 +8,7 @@ use super::LiteralValue;
 use crate::config::units;
 use crate::event::json;
 use crate::event::{FieldType, Level, Value, escape, time};
-use crate::stages::fields::json_builder::MAX_COMPUTED_LEN;
+use crate::expr::json_builder::MAX_COMPUTED_LEN;
 
 impl LiteralValue {
     pub(super) fn as_value(&self) -> Value<'_> {

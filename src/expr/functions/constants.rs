@@ -8,7 +8,7 @@ use regex::bytes::Regex;
 
 use crate::config::diagnostic::regex_error;
 use crate::config::units::{self, Unit};
-use crate::stages::parse::time_resolution::DefaultZone;
+use crate::event::time_resolution::DefaultZone;
 
 /// A message and its help.
 type ConstantError = (String, Option<String>);

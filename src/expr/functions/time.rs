@@ -5,12 +5,12 @@ use chrono::{DateTime, Datelike, FixedOffset};
 
 use super::Invocation;
 use crate::config::units;
+use crate::event::time_resolution::{DefaultZone, ZoneState, resolve};
 use crate::event::{NO_TIME, Nanos, SECOND, Value};
+use crate::expr::arithmetic::{self, Operator};
+use crate::expr::value::quantity;
 use crate::lexer::timestamp::{self, LineTime};
 use crate::output::template::write_value;
-use crate::stages::expr::arithmetic::{self, Operator};
-use crate::stages::expr::value::quantity;
-use crate::stages::parse::time_resolution::{DefaultZone, ZoneState, resolve};
 
 const DAY: Nanos = 86_400 * SECOND;
 
