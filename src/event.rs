@@ -3,6 +3,7 @@
 pub mod batch;
 pub mod batch_counts;
 pub mod demand;
+pub mod error_class;
 pub mod field;
 pub mod flags;
 pub mod id;
@@ -24,6 +25,7 @@ pub use crate::lexer::{escape, level};
 pub use batch::{Batch, EventKey, OutputStream, RecordField, Row};
 pub use batch_counts::{BatchCounts, DropReason};
 pub use demand::FieldDemand;
+pub use error_class::ErrorClass;
 pub use field::{Field, FieldType};
 pub use flags::RowFlags;
 pub use id::EventId;
@@ -34,9 +36,30 @@ pub use prefilter_hits::PrefilterHits;
 pub use schema::{Presence, Schema};
 pub use span::{Buffer, Lease, Span, Text};
 pub use stage_state::{DynStageState, FlushReason, StageState};
-pub use time::{NO_TIME, Nanos, SECOND, unix_now};
-pub use tool_calls::{CallInFlight, ToolCallCoverage};
+pub use time::{DAY, HOUR, MINUTE, NO_TIME, Nanos, SECOND, nanos, unix_now};
+pub use tool_calls::{CallInFlight, Signals, ToolCallCoverage};
 pub use value::{Cell, Column, Constant, Cursor, Value};
 
 /// A future that a trait object can return.
 pub type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// A reference to one event.
+#[derive(Clone, Copy)]
+pub struct Event<'a> {
+    /// The batch that contains the event.
+    pub batch: &'a Batch,
+    /// Row index in the batch.
+    pub index: usize,
+}
+
+impl<'a> Event<'a> {
+    /// The event's row.
+    pub fn row(&self) -> &'a Row {
+        &self.batch.rows[self.index]
+    }
+
+    /// The event's id.
+    pub fn id(&self) -> EventId {
+        EventId::from_row(self.batch, self.row())
+    }
+}

@@ -19,7 +19,7 @@ use serde_json::Value;
 use crate::config::{Diags, Settings};
 use crate::event::BoxFuture;
 use crate::event::reducer::{AnyAggregate, DynReducer};
-use crate::event::{Batch, EventId, EventKey, FieldDemand, Lease, NO_TIME, Nanos, Row, Schema};
+use crate::event::{Event, EventId, EventKey, FieldDemand, Lease, NO_TIME, Nanos, Schema};
 
 pub mod event_fields;
 pub mod http_client;
@@ -84,27 +84,6 @@ pub enum EventInterest {
     Everything,
     /// Only events with a tool name, call, error or duration. Other events do not affect the sink's result.
     ToolEvents,
-}
-
-/// A reference to one event, passed to encoders.
-#[derive(Clone, Copy)]
-pub struct Event<'a> {
-    /// The batch that contains the event.
-    pub batch: &'a Batch,
-    /// Row index in the batch.
-    pub index: usize,
-}
-
-impl<'a> Event<'a> {
-    /// The event's row.
-    pub fn row(&self) -> &'a Row {
-        &self.batch.rows[self.index]
-    }
-
-    /// The event's id.
-    pub fn id(&self) -> EventId {
-        EventId::from_row(self.batch, self.row())
-    }
 }
 
 /// Metadata of one encoded event in [`Chunk::bytes`], used for grouping, ordering and skipping.

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use mcpp::event::{
-    Batch, Buffer, DynStageState, Identity, Nanos, Origin, PartitionId, SECOND, SharedOrigin, Text, time,
+    Batch, Buffer, DynStageState, Event, Identity, Nanos, Origin, PartitionId, SECOND, SharedOrigin, Text,
+    time,
 };
 use mcpp::input::DynDecoder;
 use mcpp::input::decode::{DEFAULT_LINE_LIMIT, sniff};

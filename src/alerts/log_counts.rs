@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_with::{As, Same};
 
 use super::alert::Labels;
-use crate::event::Nanos;
+use crate::event::{Nanos, Signals};
 use crate::metrics::Histogram;
 use crate::metrics::histogram::DURATION_BOUNDS;
 
@@ -189,7 +189,7 @@ pub(super) struct ErrorLine {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct LogState {
     /// Whether the log shows calls, errors and durations.
-    pub coverage: Option<[bool; 3]>,
+    pub coverage: Option<Signals<bool>>,
     /// Per tool, the number of calls in flight and the start of the oldest.
     pub in_flight: Option<BTreeMap<String, (u64, Nanos)>>,
     /// Oldest first.

@@ -130,8 +130,9 @@ impl ToolSeries {
     pub fn gauges(&self) -> MetricsSnapshot {
         let (mut coverage, mut in_flight, mut oldest) = (Vec::new(), Vec::new(), Vec::new());
         for (name, own) in &self.deployments {
-            let signals =
-                ["calls", "errors", "duration"].into_iter().zip(own.log.coverage.unwrap_or_default());
+            let signals = ["calls", "errors", "duration"]
+                .into_iter()
+                .zip(<[bool; 3]>::from(own.log.coverage.unwrap_or_default()));
             coverage.extend(signals.map(|(signal, shown)| {
                 series(
                     &[("deployment", name.as_str()), ("signal", signal)],

@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex};
 use serde_json::Value;
 
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, Schema};
+use crate::event::{BoxFuture, Event, Schema};
 use crate::metrics::{ExpositionFormat, MetricsSnapshot};
 use crate::output::metric_sink::MetricSink;
 use crate::output::network_sink::{NetworkSink, RequestFrame};
-use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, SendError, Sink};
+use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink};
 use crate::plan::alerting::ALERTS_BRANCH;
 use crate::sinks::console::ConsoleStream;
 

@@ -16,11 +16,11 @@ use crate::checkpoint::{AckNotifier, FlushRecord};
 use crate::event::reducer::AnyAggregate;
 use crate::event::stage_state::FlushReason;
 use crate::event::{
-    Batch, BatchCounts, Buffer, DropReason, EventKey, Identity, Lease, NO_TIME, Nanos, PartitionId, RowFlags,
-    Text,
+    Batch, BatchCounts, Buffer, DropReason, Event, EventKey, Identity, Lease, NO_TIME, Nanos, PartitionId,
+    RowFlags, Text,
 };
 use crate::input::SourceBatch;
-use crate::output::{AnySink, Chunk, ChunkOrigin, Event};
+use crate::output::{AnySink, Chunk, ChunkOrigin};
 use crate::telemetry::failpoint;
 
 use super::EngineState;

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use tokio::sync::Notify;
 
-use crate::event::Batch;
+use crate::event::{Batch, Event};
 use crate::expr::{EvalScratch, Expr};
-use crate::output::{Event, ndjson};
+use crate::output::ndjson;
 use crate::plan::Plan;
 use points::TapPoint;
 

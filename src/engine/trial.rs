@@ -9,11 +9,11 @@ use tracing::subscriber::{NoSubscriber, with_default};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::event::{
-    Batch, Buffer, DynStageState, EventKey, FlushReason, Identity, NO_TIME, Nanos, PartitionId, Text,
+    Batch, Buffer, DynStageState, Event, EventKey, FlushReason, Identity, NO_TIME, Nanos, PartitionId, Text,
 };
 use crate::input::DynDecoder;
 use crate::input::backlog_limit::{SKIPPED_RECORDS, Trial, TrialEvent, TrialStages};
-use crate::output::{Event, ndjson};
+use crate::output::ndjson;
 use crate::plan::{Plan, PlannedStage};
 
 use super::stage_runner::{self, BatchInput};

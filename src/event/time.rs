@@ -1,6 +1,6 @@
 //! Timestamps as nanoseconds since the Unix epoch, with RFC 3339 parsing and formatting.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chrono::{DateTime, Datelike, Timelike};
 
@@ -8,6 +8,18 @@ pub use crate::lexer::timestamp::{Nanos, SECOND, TimeReader, parse_rfc3339};
 
 /// Sentinel for a missing time.
 pub const NO_TIME: Nanos = i64::MIN;
+
+/// A minute.
+pub const MINUTE: Nanos = 60 * SECOND;
+/// An hour.
+pub const HOUR: Nanos = 60 * MINUTE;
+/// A day of 24 hours.
+pub const DAY: Nanos = 24 * HOUR;
+
+/// Converts a duration, limited to 100 years so that its sum with a time cannot overflow.
+pub fn nanos(duration: Duration) -> Nanos {
+    duration.as_nanos().min(36_500 * DAY as u128) as Nanos
+}
 
 /// The current time by the system clock.
 pub fn unix_now() -> Nanos {

@@ -2,7 +2,41 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::time::Nanos;
+
+/// One value for each signal that a log may show about tool calls. It is saved as a list.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "[T; 3]", into = "[T; 3]")]
+pub struct Signals<T: Clone> {
+    /// For calls.
+    pub calls: T,
+    /// For failed calls.
+    pub errors: T,
+    /// For durations.
+    pub durations: T,
+}
+
+impl<T: Clone> From<[T; 3]> for Signals<T> {
+    fn from([calls, errors, durations]: [T; 3]) -> Signals<T> {
+        Signals { calls, errors, durations }
+    }
+}
+
+impl<T: Clone> From<Signals<T>> for [T; 3] {
+    fn from(signals: Signals<T>) -> [T; 3] {
+        [signals.calls, signals.errors, signals.durations]
+    }
+}
+
+impl std::ops::BitOrAssign for Signals<bool> {
+    fn bitor_assign(&mut self, other: Signals<bool>) {
+        self.calls |= other.calls;
+        self.errors |= other.errors;
+        self.durations |= other.durations;
+    }
+}
 
 /// The tool call information available in an origin's logs. Reported whenever a batch changes it.
 #[derive(Clone, Debug)]
@@ -10,7 +44,7 @@ pub struct ToolCallCoverage {
     /// Index in [`Batch::origins`](super::Batch::origins).
     pub origin: u16,
     /// Whether the logs show calls, errors and durations. A measure that they do not show is unknown, not zero.
-    pub shows: [bool; 3],
+    pub shows: Signals<bool>,
     /// For each measure, the log format it is counted from, as an index into `extract`'s list; 255 if none.
     pub formats: [u8; 3],
     /// Calls in flight; `None` if the logs do not show both starts and ends.

@@ -7,9 +7,8 @@ use super::functions::{Invocation, MAX_ARGUMENTS, Parameter};
 use super::term::{FunctionCall, Selector, Term, TermKind, joins_text};
 use super::value::{elements, order, order_values, plain, within_limit};
 use super::{CompareOp, Comparison, Expr, ExprNode, FieldRef, Literal, LiteralValue, Relation, ValueExpr};
-use crate::event::{Batch, Field, Value, escape, json};
+use crate::event::{Batch, Event, Field, Value, escape, json};
 use crate::expr::json_builder::JsonBuilder;
-use crate::output::Event;
 use crate::output::template::{write_field, write_value};
 
 /// Buffers that are reused across rows. They form a tree like the expression, so a result can borrow from its operands.

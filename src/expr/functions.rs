@@ -8,8 +8,7 @@ mod time;
 
 use std::cmp::Ordering;
 
-use crate::event::{FieldType, Value};
-use crate::output::Event;
+use crate::event::{Event, FieldType, Value};
 use Parameter::{Any, Constant, List, Number, Quantity, Sequence, Template, Text, Time};
 
 pub(crate) use constants::{CompiledArguments, ConstantKind};

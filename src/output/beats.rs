@@ -12,9 +12,9 @@ use std::collections::btree_map::Entry;
 use crate::event::escape::{escape_into, unescape_into};
 use crate::event::field::RECORD_PREFIX;
 use crate::event::time::TimeWriter;
-use crate::event::{Field, NO_TIME, RowFlags, Value, json, unix_now};
+use crate::event::{Event, Field, NO_TIME, RowFlags, Value, json, unix_now};
 
-use super::{Event, event_fields, ndjson};
+use super::{event_fields, ndjson};
 
 /// The version in `@metadata.version`, which Logstash configurations put in index names.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -8,9 +8,7 @@
 use std::collections::HashSet;
 
 use crate::event::field::{KNOWN, RECORD_PREFIX};
-use crate::event::{Field, NO_TIME, RowFlags, Value};
-
-use super::Event;
+use crate::event::{Event, Field, NO_TIME, RowFlags, Value};
 
 /// The value of a built-in field: as set by a stage or the source, else from a re-read mcpp export.
 pub fn known<'a>(event: &Event<'a>, field: Field) -> Value<'a> {

@@ -16,9 +16,8 @@ use memchr::memmem;
 use regex::Regex;
 
 use crate::event::escape::unescape_into;
-use crate::event::{Batch, Cell, Field, Level, RecordField, Row, RowFlags, Span, Value};
+use crate::event::{Batch, Cell, Event, Field, Level, RecordField, Row, RowFlags, Span, Value};
 
-use super::Event;
 use super::template::write_value;
 
 mod call_line;

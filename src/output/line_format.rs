@@ -1,10 +1,10 @@
 //! Machine-readable line formats: JSON, the raw record, or a template.
 
 use crate::config::{Diags, Settings};
-use crate::event::{EventId, FieldDemand, RowFlags, Schema};
+use crate::event::{Event, EventId, FieldDemand, RowFlags, Schema};
 
 use super::template::Template;
-use super::{Event, beats, ndjson};
+use super::{beats, ndjson};
 
 /// A stateless line format.
 #[derive(Clone, Debug, PartialEq)]

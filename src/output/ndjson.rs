@@ -23,10 +23,8 @@ use rustc_hash::FxHashMap;
 use crate::event::escape::{escape_into, is_escaped};
 use crate::event::time::TimeWriter;
 use crate::event::{
-    Batch, Cell, Column, Constant, EventId, Field, NO_TIME, Nanos, Row, RowFlags, Span, Value,
+    Batch, Cell, Column, Constant, Event, EventId, Field, NO_TIME, Nanos, Row, RowFlags, Span, Value,
 };
-
-use super::Event;
 
 mod key_collisions;
 

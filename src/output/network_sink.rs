@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 use hyper::body::Bytes;
 
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, EventId, EventKey, FieldDemand, Schema};
+use crate::event::{BoxFuture, Event, EventId, EventKey, FieldDemand, Schema};
 use crate::telemetry::error_chain;
 
 use super::delivery_settings::DeliveryOptions;
 use super::request_body::RequestBody;
-use super::{Event, EventInterest, Frame, FrameResult, SendError};
+use super::{EventInterest, Frame, FrameResult, SendError};
 
 pub mod in_flight;
 

@@ -11,9 +11,9 @@ use crate::config::variables::SettingValues;
 use crate::config::{Diags, Settings};
 use crate::event::escape::unescape_into;
 use crate::event::time::TimeWriter;
-use crate::event::{Field, NO_TIME, Schema, Value};
+use crate::event::{Event, Field, NO_TIME, Schema, Value};
 
-use super::{Event, ndjson};
+use super::ndjson;
 
 /// A parsed template.
 #[derive(Clone, Debug, PartialEq)]

@@ -30,9 +30,10 @@ use crate::config::validate::Validator;
 use crate::config::{Diags, units};
 use crate::event::field::KNOWN;
 use crate::event::{Field, Presence, Schema};
+use crate::expr;
 use crate::output::AnySink;
 use crate::output::delivery::{DeliverySettings, SpoolChoice};
-use crate::stages::{self, Stage, expr, when};
+use crate::stages::{self, Stage, when};
 
 /// Smallest `memory:`; a batch and an unfinished record must fit.
 const MIN_MEMORY: u64 = 1 << 20;

@@ -16,7 +16,8 @@ use hyper::StatusCode;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::scanner::{Answer, Message, RequestId};
-use crate::stages::extract::observation::{ErrorClass, NAME_MAX};
+use crate::event::ErrorClass;
+use crate::stages::extract::observation::NAME_MAX;
 use crate::stages::redact::mask_text;
 
 /// Age at which an open call is reported as running.

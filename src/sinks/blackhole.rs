@@ -8,9 +8,9 @@ use std::sync::Mutex;
 use serde_json::Value;
 
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, NO_TIME, OutputStream, Schema};
+use crate::event::{BoxFuture, Event, NO_TIME, OutputStream, Schema};
 
-use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, SendError, Sink, SinkKind, settings};
+use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink, SinkKind, settings};
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {

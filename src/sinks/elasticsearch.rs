@@ -19,7 +19,7 @@ use crate::config::diagnostic::Severity;
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings, suggest};
 use crate::event::unix_now;
-use crate::event::{BoxFuture, Field, Schema};
+use crate::event::{BoxFuture, Event, Field, Schema};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
@@ -27,9 +27,7 @@ use crate::output::http_client::{
     endpoint,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
-use crate::output::{
-    AnySink, Chunk, ChunkResult, Event, FrameResult, Rejection, SendError, SinkKind, settings,
-};
+use crate::output::{AnySink, Chunk, ChunkResult, FrameResult, Rejection, SendError, SinkKind, settings};
 
 mod bulk;
 mod cluster;

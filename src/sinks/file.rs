@@ -25,12 +25,12 @@ use serde_json::{Value, json};
 use crate::config::units::{Interval, Size};
 use crate::config::variables::SettingValues;
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, FieldDemand, Schema};
+use crate::event::{BoxFuture, Event, FieldDemand, Schema};
 use crate::telemetry::failpoint;
 
 use crate::output::line_format::LineFormat;
 use crate::output::{
-    AnySink, Chunk, ChunkOrigin, ChunkResult, Event, FrameResult, SendError, Sink, SinkKind, settings,
+    AnySink, Chunk, ChunkOrigin, ChunkResult, FrameResult, SendError, Sink, SinkKind, settings,
 };
 
 mod mode;

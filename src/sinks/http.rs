@@ -16,7 +16,7 @@ use reqwest::{Method as Verb, Url};
 
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, Field, FieldDemand, Nanos, Schema, unix_now};
+use crate::event::{BoxFuture, Event, Field, FieldDemand, Nanos, Schema, unix_now};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
@@ -25,7 +25,7 @@ use crate::output::http_client::{
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
 use crate::output::template::Template;
-use crate::output::{AnySink, Chunk, Event, SendError, SinkKind, ndjson, settings};
+use crate::output::{AnySink, Chunk, SendError, SinkKind, ndjson, settings};
 
 mod body;
 mod target;

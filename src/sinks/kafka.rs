@@ -30,14 +30,14 @@ use crate::checkpoint::machine_id::machine_id;
 use crate::config::kafka::{ClusterSettings, Sasl, TlsChoice};
 use crate::config::units::Size;
 use crate::config::{Diags, Settings, secret_masking};
-use crate::event::{BoxFuture, EventId, EventKey, NO_TIME, Schema};
+use crate::event::{BoxFuture, Event, EventId, EventKey, NO_TIME, Schema};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::RequestBody;
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::template::Template;
-use crate::output::{AnySink, Chunk, Event, FrameResult, Rejection, SendError, SinkKind, settings};
+use crate::output::{AnySink, Chunk, FrameResult, Rejection, SendError, SinkKind, settings};
 
 mod producer;
 mod record_header;

@@ -14,11 +14,11 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::config::{Diags, Interval, Settings, secret_masking};
-use crate::event::{BoxFuture, Schema};
+use crate::event::{BoxFuture, Event, Schema};
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{HttpVersion, RequestBody, TlsSettings, tls};
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
-use crate::output::{AnySink, Chunk, Event, FrameResult, SendError, SinkKind, beats, settings};
+use crate::output::{AnySink, Chunk, FrameResult, SendError, SinkKind, beats, settings};
 
 mod protocol;
 

@@ -23,7 +23,7 @@ use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::escape::escape_into;
 use crate::event::unix_now;
-use crate::event::{BoxFuture, Field, NO_TIME, Schema};
+use crate::event::{BoxFuture, Event, Field, NO_TIME, Schema};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
@@ -32,7 +32,7 @@ use crate::output::http_client::{
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::template::{Template, write_value};
-use crate::output::{AnySink, Chunk, Event, SendError, SinkKind, event_fields, settings};
+use crate::output::{AnySink, Chunk, SendError, SinkKind, event_fields, settings};
 
 pub mod entry;
 mod limits;

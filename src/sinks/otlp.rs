@@ -14,7 +14,7 @@ use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, Hea
 use crate::config::diagnostic::Severity;
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, Field, Schema};
+use crate::event::{BoxFuture, Event, Field, Schema};
 use crate::net::otlp::Signal;
 
 use crate::output::delivery::DeliveryOptions;
@@ -24,7 +24,7 @@ use crate::output::http_client::{
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::template::Template;
-use crate::output::{AnySink, Chunk, Event, EventInterest, SendError, SinkKind, settings};
+use crate::output::{AnySink, Chunk, EventInterest, SendError, SinkKind, settings};
 
 mod endpoint;
 mod record;

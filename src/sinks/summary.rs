@@ -255,7 +255,7 @@ impl Reducer for Summary {
         for calls in &batch.calls {
             let index = scratch.deployment_for_origin(batch, usize::from(calls.origin));
             let deployment = &mut scratch.deployments[index];
-            deployment.shows_outcome |= calls.shows[1];
+            deployment.shows_outcome |= calls.shows.errors;
             deployment.coverage_reported = true;
         }
         let mut plain = Vec::new();

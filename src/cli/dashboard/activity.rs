@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use super::log_line::{LineKind, LogFollower, LogLine, LogStore, field_text, kind_of, text_of, time_of};
 use super::tool_stats::{CHART_MINUTES, CallCounts, DurationCounts, MINUTE, ToolStats};
-use crate::event::{Batch, Field, Level, Nanos, RowFlags, SECOND, Value};
-use crate::output::Event;
+use crate::event::{Batch, Event, Field, Level, Nanos, RowFlags, SECOND, Value};
 use crate::output::human::{CallLine, clean, headline};
 use crate::platform::Deployment;
 use crate::platform::engine_watch::WatchedContainer;

@@ -7,8 +7,7 @@ use std::sync::MutexGuard;
 
 use super::log_line::{LineKind, LogFollower, LogLine, LogStore, text_of};
 use crate::cli::engine_flags::EngineFlags;
-use crate::event::{Batch, Nanos};
-use crate::output::Event;
+use crate::event::{Batch, Event, Nanos};
 
 /// Lines retained before the trouble, after its start, and at the end of the log.
 pub(super) const PART_LINES: usize = 2_000;

@@ -8,9 +8,9 @@ use crate::cli::deployments::log_pipeline::LogPipeline;
 use crate::cli::engine_flags::EngineFlags;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, Reducer};
-use crate::event::{Batch, Field, Level, NO_TIME, Nanos, Schema, Value, time};
+use crate::event::{Batch, Event, Field, Level, NO_TIME, Nanos, Schema, Value, time};
 use crate::output::human::Human;
-use crate::output::{AnySink, Event, SendError, SummarySink};
+use crate::output::{AnySink, SendError, SummarySink};
 
 /// Longer lines are truncated.
 const MAX_LINE_BYTES: usize = 2_000;

@@ -19,7 +19,6 @@ use crate::output::{AnySink, EventInterest, SendError, SummarySink};
 use crate::platform::Deployment;
 use crate::platform::deployment::ContainerState;
 use crate::platform::health::ToolCalls;
-use crate::stages::extract::correlation::CallSignal;
 
 use super::super::engine_flags::EngineFlags;
 use super::log_pipeline::LogPipeline;
@@ -136,9 +135,8 @@ impl Reducer for CallCounterSink {
             for (number, cell) in cells {
                 let row = &batch.rows[*number as usize];
                 let Some(mut calls) = to_calls(cell).filter(|_| row.alive()) else { continue };
-                calls.shows_errors = batch.calls.iter().any(|coverage| {
-                    coverage.origin == row.origin && coverage.shows[CallSignal::Errors as usize]
-                });
+                calls.shows_errors =
+                    batch.calls.iter().any(|coverage| coverage.origin == row.origin && coverage.shows.errors);
                 let origin = &batch.origins[usize::from(row.origin)].origin;
                 if let Some(id) = &origin.container {
                     scratch.ended.push((id.as_str().into(), time_of(row).div_euclid(SECOND), calls));

@@ -10,9 +10,9 @@ use std::time::Instant;
 use serde_json::Value;
 
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, Schema};
+use crate::event::{BoxFuture, Event, Schema};
 use crate::output::time_merge::FrameRole;
-use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, EventInterest, SendError, Sink};
+use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, EventInterest, SendError, Sink};
 use crate::plan::{Branch, Plan};
 use crate::stages::filter::{Filter, FilterScratch};
 

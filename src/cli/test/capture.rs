@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use serde_json::{Map, Value};
 
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, Schema};
+use crate::event::{BoxFuture, Event, Schema};
 use crate::metrics::MetricsSnapshot;
 use crate::output::metric_sink::MetricSink;
 use crate::output::network_sink::{NetworkSink, Request};
-use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, SendError, Sink, ndjson};
+use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink, ndjson};
 use crate::plan::{Branch, Plan};
 
 /// The key of an event as its sink encodes it.

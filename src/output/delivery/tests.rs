@@ -10,10 +10,10 @@ use tokio::sync::mpsc::unbounded_channel;
 use super::*;
 use crate::checkpoint::AckTracker;
 use crate::config::{Diags, Settings, Size};
-use crate::event::{BoxFuture, EventId, EventKey, Schema};
+use crate::event::{BoxFuture, Event, EventId, EventKey, Schema};
 use crate::output::http_client::RequestBody;
 use crate::output::network_sink::RequestFrame;
-use crate::output::{Event, Frame, SendError};
+use crate::output::{Frame, SendError};
 
 type Script = dyn Fn(usize, &[String]) -> Result<SinkResponse, RequestError> + Send + Sync;
 

@@ -1,7 +1,6 @@
 //! Finds the one line of a record that explains why a tool call failed.
 
-use crate::event::Value;
-use crate::output::Event;
+use crate::event::{Event, Value};
 use crate::output::template::write_value;
 
 use super::{ERROR_KEYS, ToolSummary, clean, is_relayed_call};

@@ -6,8 +6,7 @@ use rustc_hash::FxHashMap;
 
 use super::{RESERVED, WrittenKeys, bit};
 use crate::event::escape::unescape_into;
-use crate::event::{Batch, Field, RecordField, Value};
-use crate::output::Event;
+use crate::event::{Batch, Event, Field, RecordField, Value};
 
 /// The context needed to detect key collisions in one event.
 pub(super) struct KeyCollisions<'a> {

@@ -7,9 +7,9 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use crate::event::{NO_TIME, Nanos, SECOND};
+use crate::event::{Event, NO_TIME, Nanos, SECOND};
+use crate::output::Frame;
 use crate::output::human::CallLine;
-use crate::output::{Event, Frame};
 
 use super::view::{Emit, TaggedBody, View};
 

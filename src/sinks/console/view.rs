@@ -6,7 +6,8 @@ use std::time::Instant;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::output::{Event, Frame};
+use crate::event::Event;
+use crate::output::Frame;
 
 /// Receives the frames that a view shows.
 pub(super) type Emit<'a> = &'a mut dyn FnMut(&Frame, &[u8]);

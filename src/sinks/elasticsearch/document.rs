@@ -17,8 +17,8 @@ use base64::engine::general_purpose::STANDARD;
 use crate::event::escape::escape_into;
 use crate::event::field::KNOWN;
 use crate::event::time::TimeWriter;
-use crate::event::{Batch, EventId, Field, FieldType, NO_TIME, Nanos, Row, RowFlags, Value};
-use crate::output::{Event, beats, ndjson};
+use crate::event::{Batch, Event, EventId, Field, FieldType, NO_TIME, Nanos, Row, RowFlags, Value};
+use crate::output::{beats, ndjson};
 
 /// Document layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]

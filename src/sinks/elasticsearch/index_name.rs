@@ -12,8 +12,7 @@ use chrono::DateTime;
 use chrono::format::{Item, StrftimeItems};
 
 use crate::config::variables::SettingValues;
-use crate::event::{Field, NO_TIME, Nanos};
-use crate::output::Event;
+use crate::event::{Event, Field, NO_TIME, Nanos};
 use crate::output::template::write_field;
 
 /// The servers' length limit for an index name.

@@ -11,10 +11,10 @@ use crate::config::document::{Node, NodeValue};
 use crate::config::variables::{TextPart, to_parts};
 use crate::config::{Diags, Settings};
 use crate::event::escape::{escape_into, unescape_into};
-use crate::event::{Field, Schema};
+use crate::event::{Event, Field, Schema};
+use crate::output::Chunk;
 use crate::output::network_sink::RequestFrame;
 use crate::output::template::{Template, TemplatePiece, write_field};
-use crate::output::{Chunk, Event};
 
 /// Size of a reference in a header: its start and end in the body, each a little-endian `u32`.
 const REFERENCE_LEN: usize = 8;

@@ -7,8 +7,7 @@
 
 use std::collections::HashMap;
 
-use crate::event::Field;
-use crate::output::Event;
+use crate::event::{Event, Field};
 use crate::output::http_client::endpoint::{escape_into, unescape};
 use crate::output::network_sink::{Request, RequestError};
 use crate::output::template::{Template, TemplatePiece, write_field};

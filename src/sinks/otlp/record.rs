@@ -13,10 +13,10 @@ use opentelemetry_proto::tonic::common::v1::{
 use opentelemetry_proto::tonic::logs::v1::LogRecord;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 
-use crate::event::{EventId, Field, NO_TIME, Nanos, RowFlags, Value, time};
+use crate::event::{Event, EventId, Field, NO_TIME, Nanos, RowFlags, Value, time};
 use crate::net::otlp::{self, otlp_name, severity};
+use crate::output::event_fields;
 use crate::output::template::{Template, write_value};
-use crate::output::{Event, event_fields};
 
 /// Fields that become resource attributes.
 const RESOURCE: [Field; 3] = [Field::TEMPLATE, Field::HOST, Field::IMAGE];

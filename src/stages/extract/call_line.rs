@@ -6,10 +6,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::event::{Batch, Identity, Origin, Row, SharedOrigin, Value, json, template_of};
+use crate::event::{Batch, ErrorClass, Identity, Origin, Row, SharedOrigin, Value, json, template_of};
 
 use super::duration::{self, DurationUnit};
-use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, hash};
+use super::observation::{CallFormat, CallPhase, Observation, Observations, hash};
 use super::record::{RecordView, first_line, plain};
 
 /// Returns a top-level member of the line, whether or not `parse` has read it.

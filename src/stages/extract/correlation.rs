@@ -19,10 +19,10 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use crate::event::{NO_TIME, Nanos, SECOND, SharedOrigin};
+use crate::event::{ErrorClass, NO_TIME, Nanos, SECOND, SharedOrigin};
 
 use super::json_rpc::{NO_ID, directions_match, is_outbound};
-use super::observation::{CallFormat, CallPhase, ErrorClass, Observation};
+use super::observation::{CallFormat, CallPhase, Observation};
 use super::repetition::{Candidate, SentenceHistory};
 use super::tool_call::{CallOutcome, MAX_LINE_GAP, NAME_TIMEOUT, NAMELESS, RecordRef, ToolCall, elapsed};
 use lapse::Unclaimed;

@@ -11,11 +11,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::duration::DurationUnit;
-use super::observation::{CallFormat, CallPhase, ErrorClass, ErrorReporter, Observation, Observations};
+use super::observation::{CallFormat, CallPhase, ErrorReporter, Observation, Observations};
 use super::record::RecordView;
 use super::rule_pattern::{CallDetail, CapturedDetails, PatternError, RulePattern};
 use crate::config::{Diags, Settings};
-use crate::event::Value;
+use crate::event::{ErrorClass, Value};
 use crate::expr::prefilter::{RequiredLiterals, pattern_literals};
 
 /// Recognises tool calls in custom log lines by a `phrase` or a `regex`, and by `fields`. Placeholders such as `{tool}`

@@ -8,10 +8,10 @@
 use memchr::memmem;
 
 use crate::event::json::{self, JsonType};
-use crate::event::{Cell, OutputStream, Value, escape};
+use crate::event::{Cell, ErrorClass, OutputStream, Value, escape};
 
 use super::js_object;
-use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, hash, wording};
+use super::observation::{CallFormat, CallPhase, Observation, Observations, hash, wording};
 use super::quotation::is_foreign;
 use super::record::RecordView;
 

@@ -4,9 +4,10 @@
 //! prefix: `Error calling tool 'jira_get_issue'`. Calls are logged under the outermost name.
 
 use super::correlation::{CallSignal, ContainerCalls};
-use super::observation::{CallFormat, ErrorClass, ErrorReporter, Observation};
+use super::observation::{CallFormat, ErrorReporter, Observation};
 use super::state::ToolNames;
 use super::tool_call::{MAX_LINE_GAP, RecordRef, ToolCall};
+use crate::event::ErrorClass;
 
 /// How to count a failure.
 pub enum MountedFailure {

@@ -11,11 +11,9 @@ mod printed;
 
 pub use printed::spans;
 
-use super::observation::{
-    CallFormat, CallPhase, ErrorClass, Observation, Observations, RecognizerScratch, hash,
-};
+use super::observation::{CallFormat, CallPhase, Observation, Observations, RecognizerScratch, hash};
 use super::span_history::NO_PARENT;
-use crate::event::{Batch, Field, Value, span_fields};
+use crate::event::{Batch, ErrorClass, Field, Value, span_fields};
 use crate::output::template::write_value;
 
 /// The `id` of a span without one.

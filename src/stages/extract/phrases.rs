@@ -8,12 +8,10 @@ use std::sync::OnceLock;
 
 use memchr::memmem::{self, Finder};
 
-use crate::event::Level;
+use crate::event::{ErrorClass, Level};
 
 use super::duration::{self, DurationUnit};
-use super::observation::{
-    CallFormat, CallPhase, ErrorClass, ErrorReporter, Observation, Observations, take_name,
-};
+use super::observation::{CallFormat, CallPhase, ErrorReporter, Observation, Observations, take_name};
 use super::quotation::{Quotations, is_quoted};
 use super::record::first_line;
 

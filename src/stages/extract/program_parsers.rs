@@ -7,12 +7,10 @@
 use memchr::memmem;
 use serde::Deserialize;
 
-use crate::event::Value;
+use crate::event::{ErrorClass, Value};
 
 use super::duration::{self, DurationUnit};
-use super::observation::{
-    CallFormat, CallPhase, ErrorClass, ErrorReporter, Observation, Observations, take_name,
-};
+use super::observation::{CallFormat, CallPhase, ErrorReporter, Observation, Observations, take_name};
 use super::record::{RecordView, first_line};
 
 /// A parser that an entry of the program catalog can name.

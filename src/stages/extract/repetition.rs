@@ -7,8 +7,9 @@
 
 use std::collections::VecDeque;
 
-use super::observation::{CallFormat, CallPhase, ErrorClass, ErrorReporter, Observation};
+use super::observation::{CallFormat, CallPhase, ErrorReporter, Observation};
 use super::tool_call::{MAX_LINE_GAP, RecordRef, ToolCall};
+use crate::event::ErrorClass;
 
 /// How often a shape must occur.
 pub const REPETITIONS: usize = 3;

@@ -7,8 +7,9 @@ use std::ops::Range;
 use memchr::memmem::Finder;
 
 use super::duration::{self, DurationUnit};
-use super::observation::{ErrorClass, hash, take_name};
+use super::observation::{hash, take_name};
 use super::phrases::{after_header, name_in_error};
+use crate::event::ErrorClass;
 use crate::expr::prefilter::RequiredLiterals;
 
 /// A mistake in a pattern or regular expression: byte range, message and hint.

@@ -5,11 +5,11 @@
 
 use memchr::memmem;
 
-use crate::event::{Level, RowFlags, Value};
+use crate::event::{ErrorClass, Level, RowFlags, Value};
 use crate::lexer::ansi;
 
 use super::duration;
-use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, hash};
+use super::observation::{CallFormat, CallPhase, Observation, Observations, hash};
 use super::record::{RecordView, pairs, plain};
 
 /// Recognises rmcp's `received request`, `response message` and `response error`. Returns whether the record is one of

@@ -4,11 +4,9 @@
 //!   or follows a header, and ends at the next unknown word.
 //! * The result is only a candidate; [`super::repetition`] decides whether it counts.
 
-use crate::event::Level;
+use crate::event::{ErrorClass, Level};
 
-use super::observation::{
-    CallFormat, CallPhase, ErrorClass, NameEvidence, Observation, Observations, is_name, wording,
-};
+use super::observation::{CallFormat, CallPhase, NameEvidence, Observation, Observations, is_name, wording};
 use super::outcome_words::{FieldOutcome, outcome_word};
 use super::phrases::is_level;
 use super::quotation::is_quoted;

@@ -3,13 +3,13 @@
 use memchr::memmem;
 
 use crate::event::json::{self, JsonType};
-use crate::event::{Level, RowFlags, Value};
+use crate::event::{ErrorClass, Level, RowFlags, Value};
 use crate::lexer::ansi;
 
 use super::duration::{self, DurationUnit};
 use super::nested_fields::NestedField;
 use super::observation::{
-    CallFormat, CallPhase, ErrorClass, NameEvidence, Observation, Observations, hash, is_name, wording,
+    CallFormat, CallPhase, NameEvidence, Observation, Observations, hash, is_name, wording,
 };
 use super::outcome_words::{FieldOutcome, outcome_word, states_success};
 use super::phrases::name_in_error;

@@ -943,7 +943,10 @@ fn start_line_counts_earlier_calls_and_covers_all_signals() {
     assert_eq!(run(&Lines::untimed(&text)), ["1+1 call a", "3 call a"]);
     let mut batch = Lines::untimed(START_LINE).batch(0, 1);
     Extract::tools().apply(&mut ExtractState::default(), &mut batch, 0);
-    assert_eq!((batch.calls[0].shows, batch.calls[0].running.as_ref().map(Vec::len)), ([true; 3], Some(0)));
+    assert_eq!(
+        (batch.calls[0].shows.into(), batch.calls[0].running.as_ref().map(Vec::len)),
+        ([true; 3], Some(0))
+    );
 }
 
 #[test]
@@ -1012,7 +1015,7 @@ fn service_name_applies_only_without_a_known_deployment() {
         });
         Extract::tools().apply(&mut ExtractState::default(), &mut batch, 0);
         assert_eq!(batch.origin(&batch.rows[0]).origin.deployment.as_deref(), expected);
-        assert!(batch.calls.iter().all(|calls| calls.shows[0] == (calls.origin == batch.rows[0].origin)));
+        assert!(batch.calls.iter().all(|calls| calls.shows.calls == (calls.origin == batch.rows[0].origin)));
     }
 }
 

@@ -1,8 +1,8 @@
 //! The state of one tool call.
 
-use crate::event::{Batch, EventKey, NO_TIME, Nanos, OutputStream, Row, SECOND};
+use crate::event::{Batch, ErrorClass, EventKey, NO_TIME, Nanos, OutputStream, Row, SECOND};
 
-use super::observation::{CallFormat, ErrorClass};
+use super::observation::CallFormat;
 
 /// The name number of a call whose tool is unknown.
 pub const NAMELESS: u32 = u32::MAX;

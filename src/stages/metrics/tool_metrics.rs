@@ -133,7 +133,7 @@ pub fn for_each_deployment(
         let running = calls.running.as_ref().map(|running| group_by_tool(running));
         let is_reported = found.container.is_some() && calls.formats != [u8::MAX; 3];
         found.merge(DeploymentTools {
-            covered: calls.shows,
+            covered: calls.shows.into(),
             running,
             is_reported,
             ..DeploymentTools::default()

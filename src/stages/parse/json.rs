@@ -16,11 +16,10 @@ use shape_cache::ShapeCache;
 use times::{is_in_seconds, read_request_start, read_time};
 
 use crate::event::json::{self, JsonMember, JsonType};
-use crate::event::{Batch, Cell, Identity, Level, Levels, RecordField, Row, Span, Value};
+use crate::event::{Batch, Cell, ErrorClass, Identity, Level, Levels, RecordField, Row, Span, Value};
 
 use super::formats::LineTime;
 use crate::lexer::timestamp::TimeReader;
-use crate::stages::extract::observation::ErrorClass;
 use crate::stages::fields::export_keys::is_export;
 use crate::stages::fields::key_aliases::{AMBIGUOUS_RANK, KeyRole, LETTER_RANK, role};
 

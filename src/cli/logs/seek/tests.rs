@@ -11,8 +11,8 @@ use super::*;
 use crate::config::{Diags, Settings};
 use crate::engine::{self, EngineOptions};
 use crate::event::time::to_rfc3339;
-use crate::event::{BoxFuture, EventKey, SECOND, Schema, unix_now};
-use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, SendError, Sink, ndjson};
+use crate::event::{BoxFuture, Event, EventKey, SECOND, Schema, unix_now};
+use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink, ndjson};
 use crate::stages::extract::correlation::responses::MAX_RESPONSES;
 
 const WINDOW: u64 = 2048;
