@@ -28,6 +28,5 @@ mod tool_series;
 mod user_rules;
 mod wording;
 
-pub use containers::EnginePoll;
 pub use instances::Transition;
 pub use log_counts::LogCounts;

@@ -23,6 +23,7 @@ pub mod config;
 pub mod engine;
 pub mod event;
 pub mod expr;
+pub mod health;
 pub mod input;
 pub mod lexer;
 pub mod metrics;

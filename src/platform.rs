@@ -19,6 +19,7 @@ pub mod mcp;
 pub mod mcp_detection;
 pub mod probe;
 pub mod proxies;
+pub mod recent_events;
 pub mod resource_usage;
 pub mod select;
 pub mod self_container;

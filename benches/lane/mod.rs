@@ -9,7 +9,7 @@ use mcpp::event::{
 };
 use mcpp::input::DynDecoder;
 use mcpp::input::decode::{DEFAULT_LINE_LIMIT, sniff};
-use mcpp::output::{AnySink, Chunk, Event};
+use mcpp::output::{AnySink, Chunk};
 use mcpp::plan::{CheckOptions, Plan};
 use mcpp::stages::Stage;
 

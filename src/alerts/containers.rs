@@ -4,7 +4,7 @@
 //!   unless the restart policy proves a request.
 //! * A container that could not be polled is *unobserved*: its alerts neither start nor resolve.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,6 @@ use super::periods::nanos;
 use super::restarts::RestartBudget;
 use super::settings::NotAnswering;
 use crate::event::{Nanos, SECOND};
-use crate::metrics::MetricsSnapshot;
 use crate::platform::deployment::{ContainerState, Details, HealthCheck};
 use crate::platform::mcp::McpError;
 use crate::platform::probe::ProbeError;
@@ -25,33 +24,6 @@ use crate::stages::redact::mask_text;
 const MAX_EXITS: usize = 100;
 /// An older line without a level is ordinary output, such as a banner, and does not explain an exit.
 const MAX_STDERR_AGE: Nanos = 10 * SECOND;
-
-/// The latest poll of one container engine.
-#[derive(Clone, Debug, Default)]
-pub struct EnginePoll {
-    /// The engine's configured address; empty for the default engine.
-    pub engine: String,
-    /// When the poll began; `None` until the first has finished.
-    pub began: Option<Nanos>,
-    /// Why the engine is unreachable.
-    pub error: Option<String>,
-    /// Whether a stop request may leave no event, as in Podman 4.
-    pub omits_stops: bool,
-    /// The monitored containers.
-    pub statuses: Vec<DeploymentStatus>,
-    /// Their metrics.
-    pub metrics: MetricsSnapshot,
-    /// Log file sizes by container id, where the file is accessible.
-    pub log_bytes: HashMap<String, u64>,
-    /// Usage in percent of the file systems with logs, by mount point.
-    pub disks: BTreeMap<String, f64>,
-}
-
-impl EnginePoll {
-    pub(super) fn has_succeeded(&self) -> bool {
-        self.began.is_some() && self.error.is_none()
-    }
-}
 
 /// Why a container's latest run ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

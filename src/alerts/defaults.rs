@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::containers::{Container, EnginePoll};
+use super::containers::Container;
 use super::history::History;
 use super::instances::{Instance, Violation};
 use super::log_counts::Service;
@@ -15,6 +15,7 @@ use super::settings::{
 };
 use super::wording::time_of_day;
 use crate::event::Nanos;
+use crate::health::EnginePoll;
 use crate::telemetry::read_counters::GapCause;
 
 mod deployments;

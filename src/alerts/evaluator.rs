@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::alert::{Alert, Labels};
 use super::config::AlertsConfig;
-use super::containers::{Container, ContainerRecord, EnginePoll, Unobserved};
+use super::containers::{Container, ContainerRecord, Unobserved};
 use super::defaults::{DefaultRule, Facts};
 use super::event_groups::EventGroups;
 use super::handoff::Parcel;
@@ -30,6 +30,7 @@ use super::settings::FailureAction;
 use super::tool_series::ToolSeries;
 use super::user_rules::RuleInput;
 use crate::event::{Nanos, SECOND};
+use crate::health::EnginePoll;
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
 use crate::platform::health::ToolCalls;

@@ -15,8 +15,8 @@
 use crate::event::{Nanos, SECOND};
 
 use super::deployment::{ContainerState, Deployment, Details, HealthCheck};
-use super::events::{ContainerAction, ContainerEvent};
-use super::resource_usage::Usage;
+use super::recent_events::RecentEvents;
+use super::resource_usage::UsageSample;
 
 /// A deployment's health level, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -87,93 +87,6 @@ impl Default for Thresholds {
             tool_window: 300 * SECOND,
             probes: 3,
             probe_window: 120 * SECOND,
-        }
-    }
-}
-
-/// CPU and memory usage at one moment, relative to the limits.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct UsageSample {
-    /// Sample time, in ns since the epoch.
-    pub time: Nanos,
-    /// Percent of the CPU limit.
-    pub cpu: Option<f64>,
-    /// Percent of the memory limit.
-    pub memory: Option<f64>,
-}
-
-impl UsageSample {
-    /// Relates `usage` to the deployment's limits, or to the capacity of `machine` if it has none.
-    pub fn new(deployment: &Deployment, usage: &Usage, machine: Machine, time: Nanos) -> UsageSample {
-        let cpus = cpu_limit(deployment, usage, machine);
-        let cpu = usage.cpu_percent.zip(cpus).map(|(percent, cpus)| percent / cpus);
-        let limit = memory_limit(deployment, Some(usage), machine);
-        let memory = usage.memory.zip(limit).map(|(used, limit)| used as f64 / limit as f64 * 100.0);
-        UsageSample { time, cpu, memory }
-    }
-}
-
-/// Capacity of the container engine's host.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Machine {
-    /// Number of CPUs.
-    pub cpus: Option<u32>,
-    /// Memory in bytes.
-    pub memory: Option<u64>,
-}
-
-/// Number of CPUs a deployment may use.
-pub fn cpu_limit(deployment: &Deployment, usage: &Usage, machine: Machine) -> Option<f64> {
-    let own = deployment.details.as_ref().and_then(|details| details.nano_cpus);
-    let own = own.map(|nano| nano as f64 / 1e9);
-    own.or_else(|| usage.cpus.or(machine.cpus).map(f64::from)).filter(|cpus| *cpus > 0.0)
-}
-
-/// A deployment's memory limit in bytes, or the host's memory if it has none. Never 0.
-pub fn memory_limit(deployment: &Deployment, usage: Option<&Usage>, machine: Machine) -> Option<u64> {
-    let own = deployment.details.as_ref().and_then(|details| details.memory_limit);
-    let limit = own.or_else(|| usage.and_then(|usage| usage.memory_limit)).or(machine.memory)?;
-    // The engine reports "unlimited" as a huge number.
-    Some(limit.min(machine.memory.unwrap_or(u64::MAX))).filter(|limit| *limit > 0)
-}
-
-/// Summary of a deployment's recent container events.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RecentEvents {
-    /// Times of restarts, automatic or manual: each start that follows an exit.
-    pub restarts: Vec<Nanos>,
-    /// Time of the last OOM kill.
-    pub out_of_memory: Option<Nanos>,
-    /// The container exited and has not started since.
-    pub ended: bool,
-    /// The container engine was asked to end the latest run.
-    pub stop_requested: bool,
-    /// Times of exits.
-    pub exits: Vec<Nanos>,
-}
-
-impl RecentEvents {
-    /// Adds an event. Events must be added in time order.
-    pub fn add(&mut self, event: &ContainerEvent) {
-        let Some(time) = event.time else { return };
-        match event.action {
-            ContainerAction::Die => {
-                self.ended = true;
-                self.exits.push(time);
-            }
-            ContainerAction::Start => {
-                self.stop_requested = false;
-                if std::mem::take(&mut self.ended) {
-                    self.restarts.push(time);
-                }
-            }
-            ContainerAction::Stop => self.stop_requested = true,
-            // Other signals, such as SIGHUP, ask for a reload. Podman does not report the signal.
-            ContainerAction::Kill => {
-                self.stop_requested |= matches!(event.get("signal"), None | Some("2" | "3" | "9" | "15"));
-            }
-            ContainerAction::OutOfMemory => self.out_of_memory = Some(time),
-            _ => {}
         }
     }
 }

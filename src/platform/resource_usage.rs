@@ -10,12 +10,60 @@ use bollard::models::{ContainerCpuStats, ContainerMemoryStats, ContainerStatsRes
 use bollard::query_parameters::StatsOptions;
 use tokio_stream::StreamExt as _;
 
+use crate::event::Nanos;
 use crate::event::time::parse_rfc3339;
 
 use super::client::{Client, ClientError, EngineProduct, percent_encode};
+use super::deployment::Deployment;
 
 /// Delay between two samples if the engine returns only one per request.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// CPU and memory usage at one moment, relative to the limits.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct UsageSample {
+    /// Sample time, in ns since the epoch.
+    pub time: Nanos,
+    /// Percent of the CPU limit.
+    pub cpu: Option<f64>,
+    /// Percent of the memory limit.
+    pub memory: Option<f64>,
+}
+
+impl UsageSample {
+    /// Relates `usage` to the deployment's limits, or to the capacity of `machine` if it has none.
+    pub fn new(deployment: &Deployment, usage: &Usage, machine: Machine, time: Nanos) -> UsageSample {
+        let cpus = cpu_limit(deployment, usage, machine);
+        let cpu = usage.cpu_percent.zip(cpus).map(|(percent, cpus)| percent / cpus);
+        let limit = memory_limit(deployment, Some(usage), machine);
+        let memory = usage.memory.zip(limit).map(|(used, limit)| used as f64 / limit as f64 * 100.0);
+        UsageSample { time, cpu, memory }
+    }
+}
+
+/// Capacity of the container engine's host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Machine {
+    /// Number of CPUs.
+    pub cpus: Option<u32>,
+    /// Memory in bytes.
+    pub memory: Option<u64>,
+}
+
+/// Number of CPUs a deployment may use.
+pub fn cpu_limit(deployment: &Deployment, usage: &Usage, machine: Machine) -> Option<f64> {
+    let own = deployment.details.as_ref().and_then(|details| details.nano_cpus);
+    let own = own.map(|nano| nano as f64 / 1e9);
+    own.or_else(|| usage.cpus.or(machine.cpus).map(f64::from)).filter(|cpus| *cpus > 0.0)
+}
+
+/// A deployment's memory limit in bytes, or the host's memory if it has none. Never 0.
+pub fn memory_limit(deployment: &Deployment, usage: Option<&Usage>, machine: Machine) -> Option<u64> {
+    let own = deployment.details.as_ref().and_then(|details| details.memory_limit);
+    let limit = own.or_else(|| usage.and_then(|usage| usage.memory_limit)).or(machine.memory)?;
+    // The engine reports "unlimited" as a huge number.
+    Some(limit.min(machine.memory.unwrap_or(u64::MAX))).filter(|limit| *limit > 0)
+}
 
 /// A snapshot of a container's resource usage.
 #[derive(Clone, Debug, Default, PartialEq)]

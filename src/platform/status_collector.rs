@@ -17,12 +17,11 @@ use crate::event::{Nanos, SECOND, time};
 
 use super::client::{Client, ClientError, Timeouts};
 use super::deployment::{ContainerState, Deployment};
-use super::health::{
-    Health, HealthInputs, Machine, RecentEvents, Thresholds, ToolCalls, UsageSample, evaluate, restarts_since,
-};
+use super::health::{Health, HealthInputs, Thresholds, ToolCalls, evaluate, restarts_since};
 use super::liveness::Liveness;
 use super::probe::{Probe, ProbeError, Prober};
-use super::resource_usage::Usage;
+use super::recent_events::RecentEvents;
+use super::resource_usage::{Machine, Usage, UsageSample};
 
 /// Containers queried concurrently. Most of the time is spent waiting for a second sample.
 const MAX_CONCURRENCY: usize = 256;

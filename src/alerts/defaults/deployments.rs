@@ -2,11 +2,12 @@
 
 use super::{CRITICAL, DefaultRule, Facts, WARNING};
 use crate::alerts::alert::Labels;
-use crate::alerts::containers::{Container, EnginePoll, ExitCause};
+use crate::alerts::containers::{Container, ExitCause};
 use crate::alerts::instances::{Instance, Violation};
 use crate::alerts::periods::{MINUTE, nanos};
 use crate::alerts::settings::{CrashLoop, Down, NotAnswering};
 use crate::alerts::wording::{argument, count, logs_command, past_time, span, top_causes};
+use crate::health::EnginePoll;
 use crate::platform::health::HealthLevel;
 use crate::platform::select::Selection;
 

@@ -2,12 +2,13 @@
 
 use super::{CRITICAL, Facts, WARNING};
 use crate::alerts::alert::Labels;
-use crate::alerts::containers::{Container, EnginePoll};
+use crate::alerts::containers::Container;
 use crate::alerts::instances::Violation;
 use crate::alerts::periods::{MINUTE, nanos};
 use crate::alerts::settings::{Blind, LogDisk};
 use crate::alerts::wording::{span, time_of_day};
 use crate::event::Nanos;
+use crate::health::EnginePoll;
 use crate::stages::redact::mask_text;
 use crate::telemetry::read_counters::GapCause;
 

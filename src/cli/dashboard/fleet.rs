@@ -13,7 +13,7 @@ use crate::alerts::notify::{Silence, SilenceTarget};
 use crate::cli::engine_flags::EngineFlags;
 use crate::event::{Level, Nanos, template_of};
 use crate::platform::engine_watch::{EngineState, EngineWatch, WatchedContainer};
-use crate::platform::health::Machine;
+use crate::platform::resource_usage::Machine;
 use crate::platform::{Client, Deployment};
 
 /// The background readers of one container engine.

@@ -2,7 +2,8 @@
 
 use crate::event::{Nanos, SECOND};
 use crate::platform::deployment::Port;
-use crate::platform::health::{HealthLevel, Thresholds, UsageSample};
+use crate::platform::health::{HealthLevel, Thresholds};
+use crate::platform::resource_usage::UsageSample;
 
 /// Formats a count with thousands separators: `12,345`.
 pub(in crate::cli) fn grouped(number: u64) -> String {

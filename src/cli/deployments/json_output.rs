@@ -11,10 +11,9 @@ use std::collections::BTreeMap;
 
 use crate::event::{Nanos, SECOND, time};
 use crate::platform::deployment::{ContainerState, Deployment, HealthCheck};
-use crate::platform::health::{
-    Health, HealthInputs, HealthLevel, Machine, Thresholds, ToolCalls, evaluate, memory_limit,
-};
+use crate::platform::health::{Health, HealthInputs, HealthLevel, Thresholds, ToolCalls, evaluate};
 use crate::platform::probe::{Probe, ProbeError};
+use crate::platform::resource_usage::{Machine, memory_limit};
 use crate::platform::status_collector::DeploymentStatus;
 use crate::platform::{Client, deployment};
 

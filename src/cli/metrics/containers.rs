@@ -2,8 +2,9 @@
 
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricLabel, MetricValue, MetricsSnapshot, Series};
-use crate::platform::health::{HealthLevel, Machine, memory_limit};
+use crate::platform::health::HealthLevel;
 use crate::platform::probe::Probe;
+use crate::platform::resource_usage::{Machine, memory_limit};
 use crate::platform::status_collector::DeploymentStatus;
 
 /// A per-deployment metric.

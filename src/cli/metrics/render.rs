@@ -1,7 +1,7 @@
 //! Metrics as JSON, CSV and tables.
 
 use crate::output::human::duration;
-use crate::platform::health::Machine;
+use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::DeploymentStatus;
 
 use super::super::deployments::humanize;

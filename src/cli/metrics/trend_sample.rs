@@ -3,7 +3,7 @@
 use chrono::{DateTime, SecondsFormat};
 use serde_json::Value;
 
-use crate::platform::health::Machine;
+use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::DeploymentStatus;
 
 use super::super::deployments::output_value::{OutputObject, OutputValue};

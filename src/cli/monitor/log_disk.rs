@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use crate::alerts::EnginePoll;
+use crate::health::EnginePoll;
 
 /// Adds log sizes and disk usage to a poll. Without access to a log file, its nearest accessible directory is measured.
 pub(super) fn measure(poll: &mut EnginePoll) {

@@ -13,12 +13,12 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::log_disk;
-use crate::alerts::EnginePoll;
 use crate::alerts::config::AlertsConfig;
 use crate::alerts::evaluator::Restart;
 use crate::cli::metrics::{PROBE_INTERVAL, PROBE_TIMEOUT, containers};
 use crate::cli::timeline::TimelineFormat;
 use crate::event::unix_now;
+use crate::health::EnginePoll;
 use crate::platform::address::Address;
 use crate::platform::discovery::{EngineChoice, Environment, find};
 use crate::platform::health::ToolCalls;

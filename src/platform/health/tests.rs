@@ -1,5 +1,7 @@
 use super::*;
 use crate::platform::deployment::Details;
+use crate::platform::events::{ContainerAction, ContainerEvent};
+use crate::platform::resource_usage::{Machine, Usage, memory_limit};
 
 const NOW: Nanos = 1_700_000_000 * SECOND;
 

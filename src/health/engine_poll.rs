@@ -1,0 +1,38 @@
+//! The facts that a container engine gives about its containers at one moment.
+
+use std::collections::{BTreeMap, HashMap};
+
+use crate::event::Nanos;
+use crate::metrics::MetricsSnapshot;
+use crate::platform::recent_events::RecentEvents;
+use crate::platform::status_collector::DeploymentStatus;
+
+/// The latest poll of one container engine.
+#[derive(Clone, Debug, Default)]
+pub struct EnginePoll {
+    /// The engine's configured address; empty for the default engine.
+    pub engine: String,
+    /// When the poll began; `None` until the first has finished.
+    pub began: Option<Nanos>,
+    /// Why the engine is unreachable.
+    pub error: Option<String>,
+    /// Whether a stop request may leave no event, as in Podman 4.
+    pub omits_stops: bool,
+    /// The monitored containers.
+    pub statuses: Vec<DeploymentStatus>,
+    /// The events of the monitored containers that were removed in the last 10 minutes, by id.
+    pub removed: HashMap<String, RecentEvents>,
+    /// Their metrics.
+    pub metrics: MetricsSnapshot,
+    /// Log file sizes by container id, where the file is accessible.
+    pub log_bytes: HashMap<String, u64>,
+    /// Usage in percent of the file systems with logs, by mount point.
+    pub disks: BTreeMap<String, f64>,
+}
+
+impl EnginePoll {
+    /// Whether the poll has reached the engine.
+    pub fn has_succeeded(&self) -> bool {
+        self.began.is_some() && self.error.is_none()
+    }
+}
