@@ -7,13 +7,12 @@ use std::sync::{Arc, Mutex};
 use mcpp::checkpoint::snapshot::SavedPartition;
 use mcpp::config::{Diags, Settings};
 use mcpp::engine::{self, RunOutcome};
+use mcpp::event::Event;
 use mcpp::event::{BoxFuture, FlushReason, Identity, PartitionId, Schema};
 use mcpp::input::decode::{DEFAULT_LINE_LIMIT, LineDecoder, PrefixLayout};
 use mcpp::input::{PartitionStart, RunMode, Shutdown, Source, SourceError, SourceSender};
 use mcpp::output::delivery::DeliverySettings;
-use mcpp::output::{
-    AnySink, Chunk, ChunkOrigin, ChunkResult, Event, FrameResult, Rejection, SendError, Sink,
-};
+use mcpp::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, FrameResult, Rejection, SendError, Sink};
 use mcpp::plan::{Branch, Plan, PlannedSource, PlannedStage};
 use mcpp::stages::{Map, Stage};
 use serde_json::{Value, json};
