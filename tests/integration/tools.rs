@@ -563,7 +563,7 @@ fn export(extract: &dyn DynScan, input: &[u8], how: Feed<'_>) -> Vec<u8> {
     let mut out = Vec::new();
     feed_to(extract, input, how, &mut |batch| {
         for index in batch.alive() {
-            mcpp::output::ndjson::encode(&mcpp::output::Event { batch, index }, None, &mut out);
+            mcpp::output::ndjson::encode(&mcpp::event::Event { batch, index }, None, &mut out);
         }
     });
     out
