@@ -25,7 +25,8 @@ pub struct Alert {
     /// `critical` pages.
     pub labels: Labels,
     /// Rendered annotations. Messages use `summary` (the first line), `description` (the cause), `before` (what changed),
-    /// `see` (a command to run) and `resolved` (the first line once the alert has ended).
+    /// `see` (a command to run), `update` (news, whose change announces the alert again) and `resolved` (the first line
+    /// once the alert has ended).
     pub annotations: BTreeMap<String, String>,
     /// When the condition began to hold.
     pub starts_at: Nanos,

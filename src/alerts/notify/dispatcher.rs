@@ -1,7 +1,7 @@
 //! Decides what to send to one receiver, and when.
 //!
 //! * Every alert that is not silenced is announced and then resolved, even if it ends before its announcement.
-//! * An alert that fires again before its resolution is sent causes no message.
+//! * An alert is announced again if it has a later start, because it resolved and fired again, or a new `update`.
 //! * At most one notification is in flight. It stays the same until its result is known, so a resend is an exact repeat.
 //!
 //! The dispatcher has no clock and performs no I/O.
@@ -12,13 +12,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::alerts::alert::{Alert, Labels};
 use crate::config::Interval;
-use crate::event::{Nanos, SECOND};
+use crate::event::{MINUTE, Nanos, SECOND, nanos};
 
 use super::notification::{Notification, NotificationKind, NotifiedAlert, incident_key};
 use super::settings::GroupingSettings;
 use super::silence::Silence;
-
-const MINUTE: Nanos = 60 * SECOND;
 
 /// If more groups are due at once, they share one message.
 const MAX_SEPARATE_GROUPS: usize = 10;
@@ -62,7 +60,7 @@ impl Grouping {
 
     /// Applies the defaults.
     pub fn new(settings: &GroupingSettings) -> Grouping {
-        let nanos = |interval: Interval| Nanos::try_from(interval.0.as_nanos()).unwrap_or(Nanos::MAX);
+        let nanos = |interval: Interval| nanos(interval.0);
         Grouping {
             by: settings.group_by.clone().unwrap_or_default(),
             wait: settings.group_wait.map_or(30 * SECOND, nanos),
@@ -92,6 +90,8 @@ struct TrackedAlert {
     alert: Alert,
     /// The key of its incident, once it is announced.
     incident: Option<String>,
+    /// The start and the latest `update` that the receiver knows. Saved state without them counts as up to date.
+    announced: Option<(Nanos, Option<String>)>,
     /// When the unsent start or end was noticed.
     changed_at: Nanos,
     /// When the latest message that included it was delivered.
@@ -108,6 +108,7 @@ impl TrackedAlert {
         TrackedAlert {
             alert: alert.clone(),
             incident: None,
+            announced: None,
             changed_at: now,
             sent_at: None,
             rejected_at: None,
@@ -119,8 +120,22 @@ impl TrackedAlert {
         match (&self.incident, self.alert.ends_at) {
             (None, _) => NotificationKind::Firing,
             (Some(_), Some(_)) => NotificationKind::Resolved,
+            (Some(_), None) if self.has_news() => NotificationKind::Firing,
             (Some(_), None) => NotificationKind::Reminder,
         }
+    }
+
+    fn has_news(&self) -> bool {
+        let Some((start, update)) = &self.announced else { return false };
+        self.alert.starts_at > *start
+            || self.alert.annotation("update").is_some_and(|text| Some(text) != update.as_deref())
+    }
+
+    /// Records that the receiver knows this version of the alert.
+    fn remember(&mut self, alert: &Alert) {
+        let earlier = self.announced.take().filter(|(start, _)| *start >= alert.starts_at);
+        let update = alert.annotation("update").map(str::to_owned).or(earlier.and_then(|(_, text)| text));
+        self.announced = Some((alert.starts_at, update));
     }
 
     fn to_notified(&self, new_incident: &str) -> NotifiedAlert {
@@ -181,6 +196,10 @@ impl Dispatcher {
             let kind = tracked.kind();
             match given.remove(labels) {
                 Some(alert) if alert.ends_at.is_none_or(|end| end >= tracked.alert.starts_at) => {
+                    if tracked.incident.is_some() && tracked.announced.is_none() {
+                        tracked.remember(alert);
+                        self.has_unsaved_changes = true;
+                    }
                     tracked.alert.clone_from(alert)
                 }
                 _ => tracked.alert.ends_at = tracked.alert.ends_at.or(Some(now)),
@@ -199,12 +218,16 @@ impl Dispatcher {
         self.prune();
     }
 
-    /// Keeps a clock that was set back from delaying messages by the size of the step.
+    /// Keeps a clock that was set back from delaying messages, or hiding a later start, by the size of the step.
     fn clamp_times(&mut self, now: Nanos) {
         for tracked in self.alerts.values_mut() {
             tracked.changed_at = tracked.changed_at.min(now);
             tracked.sent_at = tracked.sent_at.min(Some(now));
             tracked.rejected_at = tracked.rejected_at.min(Some(now));
+            if let Some((start, _)) = &mut tracked.announced {
+                self.has_unsaved_changes |= tracked.alert.starts_at < *start;
+                *start = tracked.alert.starts_at.min(*start);
+            }
         }
     }
 
@@ -294,6 +317,7 @@ impl Dispatcher {
                 TrackedAlert::new(&Alert { ends_at: Some(now), ..alert.clone() }, now)
             });
             tracked.sent_at = Some(now);
+            tracked.remember(&alert);
             tracked.incident = (kind != NotificationKind::Resolved).then_some(incident);
             if kind == NotificationKind::Resolved && tracked.alert.ends_at.is_some() {
                 self.alerts.remove(&alert.labels);

@@ -78,10 +78,12 @@ pub fn details(alert: &Alert) -> String {
     if alert.ends_at.is_some() {
         return String::new();
     }
-    let mut text = description(alert);
-    if let Some(before) = alert.annotation("before") {
-        text += &format!("\nBefore: {}", one_line(before, MAX_LINE));
-    }
+    let line = |caption, name| {
+        alert
+            .annotation(name)
+            .map_or(String::new(), |text| format!("\n{caption} {}", one_line(text, MAX_LINE)))
+    };
+    let mut text = line("Update:", "update") + &description(alert) + &line("Before:", "before");
     let silence = SilenceTarget::for_alert(&alert.labels).to_command();
     let commands = [
         ("See:", alert.annotation("see")),
@@ -102,7 +104,7 @@ fn description(alert: &Alert) -> String {
     let mut lines = alert.annotation("description").unwrap_or_default().lines();
     for line in lines.by_ref().take(MAX_DESCRIPTION_LINES) {
         let line = one_line(line, MAX_LINE);
-        let own_starts = ["Before:", "See:", "Runbook:", "Silence:", "🔴", "🟡", "✅"];
+        let own_starts = ["Update:", "Before:", "See:", "Runbook:", "Silence:", "🔴", "🟡", "✅"];
         text +=
             if own_starts.iter().any(|start| line.trim_start().starts_with(start)) { "\n> " } else { "\n" };
         text += &line;
@@ -143,6 +145,7 @@ mod tests {
         ];
         let annotations = [
             ("summary", "github: create_issue fails, 6 of 6 since 03:05"),
+            ("update", "new cause since 03:20"),
             ("description", "GitHub API 403 (×6)"),
             ("before", "redeployed 03:01"),
             ("see", "mcpp logs github --since 03:00 --tools"),
@@ -151,6 +154,7 @@ mod tests {
         assert_eq!(
             text(&labels, &annotations, None),
             "🔴 github: create_issue fails, 6 of 6 since 03:05  (search, web-2)\n\
+             Update: new cause since 03:20\n\
              GitHub API 403 (×6)\n\
              Before: redeployed 03:01\n\
              See:     mcpp logs github --since 03:00 --tools\n\

@@ -9,7 +9,7 @@ use crate::event::Nanos;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NotificationKind {
-    /// An alert has begun.
+    /// An alert has begun, or has an update.
     Firing,
     /// An alert has ended.
     Resolved,

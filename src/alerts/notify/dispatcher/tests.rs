@@ -81,6 +81,41 @@ fn a_brief_alert_is_reported_and_a_brief_recovery_is_not() {
     assert_eq!(timeline("{}", &[(0, "a"), (100, ""), (120, "a"), (600, "")], &[]).len(), 2);
 }
 
+/// Evaluates once a minute. Each step is the alert's start and `update`; returns the steps that cause a message.
+fn announcements(mut dispatcher: Dispatcher, steps: &[(i64, &str)]) -> Vec<usize> {
+    let is_sent = |index: &usize| {
+        let (now, (start, update)) = (*index as i64 * MINUTE, steps[*index]);
+        let alert = Alert { starts_at: start, annotations: pairs(&[("update", update)]), ..down("a") };
+        dispatcher.update(now, [&alert].into_iter());
+        let kind = dispatcher.poll(now).map(|notification| notification.kind);
+        dispatcher.delivered(now);
+        kind == Some(NotificationKind::Firing)
+    };
+    (0..steps.len()).filter(is_sent).collect()
+}
+
+#[test]
+fn a_new_update_or_a_later_start_is_announced_again() {
+    let sent = |steps| announcements(dispatcher(r#"{"group_wait": "0s", "group_interval": "2m"}"#), steps);
+    assert_eq!(sent(&[(0, ""), (0, "x"), (0, "x"), (0, ""), (0, "x"), (0, "y")]), [0, 2, 5]);
+    // The clock is set back before the third step.
+    assert_eq!(sent(&[(0, ""), (0, ""), (-9, ""), (-9, ""), (-5, "")]), [0, 4]);
+}
+
+/// Version 1 of the state, in which two servers share an incident.
+fn released_state() -> DispatcherState {
+    let tracked = |name| serde_json::json!({ "alert": down(name), "incident": "0123456789abcdef", "changed_at": 0, "sent_at": 0 });
+    serde_json::from_value(serde_json::json!({ "alerts": [tracked("a"), tracked("b")], "intent": null }))
+        .unwrap()
+}
+
+#[test]
+fn released_state_repeats_no_announcement() {
+    let grouping = dispatcher(r#"{"group_wait": "0s"}"#).grouping;
+    let resumed = Dispatcher::new("chat", grouping, released_state());
+    assert_eq!(announcements(resumed, &[(5, "x"), (5, "x"), (5, "x"), (5, "y")]), [3]);
+}
+
 #[test]
 fn a_silence_defers_announcements_and_reminders_but_not_resolutions() {
     let changes = [(0, "a"), (15_000, "")];
