@@ -1,5 +1,9 @@
 //! Decides what is wrong with each deployment. It has no clock and performs no I/O.
 
+pub mod containers;
 mod engine_poll;
+mod restarts;
+pub mod thresholds;
+pub mod wording;
 
 pub use engine_poll::EnginePoll;

@@ -16,6 +16,7 @@
 //! in any release.
 #![forbid(unsafe_code)]
 
+pub mod activity;
 pub mod alerts;
 pub mod checkpoint;
 pub mod cli;

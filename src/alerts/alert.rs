@@ -9,14 +9,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::activity::counts::Labels;
 use crate::event::Nanos;
 use crate::output::human::clean;
 
 /// Longest summary, in characters.
 const MAX_SUMMARY: usize = 200;
-
-/// Label names and values. No value is empty.
-pub type Labels = BTreeMap<String, String>;
 
 /// One label set of a rule that fires or has fired.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

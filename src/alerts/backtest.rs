@@ -7,11 +7,10 @@ use super::config::AlertsConfig;
 use super::evaluator::{Evaluator, EvaluatorState};
 use super::instances::Transition;
 use super::known_metrics::uses_log_clock;
-use super::log_counts::LogCounts;
 use super::notify::{Notification, Simulation};
-use super::periods::{DAY, MINUTE, nanos};
 use super::rule::Rule;
-use crate::event::Nanos;
+use crate::activity::counts::LogCounts;
+use crate::event::{DAY, MINUTE, Nanos, nanos};
 
 /// A pause in the recording is skipped after this time, so that one wrong date does not cost years of evaluations.
 const MAX_PAUSE: Nanos = 2 * DAY + MINUTE;

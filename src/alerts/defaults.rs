@@ -4,18 +4,17 @@
 
 use std::collections::BTreeMap;
 
-use super::containers::Container;
-use super::history::History;
 use super::instances::{Instance, Violation};
-use super::log_counts::Service;
-use super::periods::{DAY, nanos};
-use super::settings::{
-    Actions, Blind, CoverageLost, CrashLoop, DefaultRules, Down, FailureAction, LogDisk, NotAnswering,
-    Silent, Slower, ToolFailing, WarningAction,
-};
-use super::wording::time_of_day;
-use crate::event::Nanos;
+use super::settings::{Actions, DefaultRules, FailureAction, WarningAction};
+use crate::activity::counts::Service;
+use crate::activity::history::History;
+use crate::event::{DAY, Nanos, nanos};
 use crate::health::EnginePoll;
+use crate::health::containers::Container;
+use crate::health::thresholds::{
+    Blind, CoverageLost, CrashLoop, Down, LogDisk, NotAnswering, Silent, Slower, ToolFailing,
+};
+use crate::health::wording::time_of_day;
 use crate::telemetry::read_counters::GapCause;
 
 mod deployments;

@@ -14,23 +14,22 @@ use serde::{Deserialize, Serialize};
 
 use super::alert::{Alert, Labels};
 use super::config::AlertsConfig;
-use super::containers::{Container, ContainerRecord, Unobserved};
 use super::defaults::{DefaultRule, Facts};
 use super::event_groups::EventGroups;
 use super::handoff::Parcel;
-use super::history::{History, Release};
 use super::instances::{Instances, Round, Transition};
 use super::known_metrics::{is_polled, uses_log_clock};
 use super::log_counter::MAX_LIVE_ENTRIES;
-use super::log_counts::{LogCounts, Merge as _, Pairs, Service};
-use super::periods::{MINUTE, nanos};
 use super::rule::Rule;
 use super::series_store::{Retention, SeriesStore};
 use super::settings::FailureAction;
 use super::tool_series::ToolSeries;
 use super::user_rules::RuleInput;
-use crate::event::{Nanos, SECOND};
+use crate::activity::counts::{LogCounts, Merge as _, Pairs, Service};
+use crate::activity::history::{History, Release};
+use crate::event::{MINUTE, Nanos, SECOND, nanos};
 use crate::health::EnginePoll;
+use crate::health::containers::{Container, ContainerRecord, Unobserved};
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
 use crate::platform::health::ToolCalls;
@@ -318,7 +317,8 @@ impl Evaluator {
         let (is_failing, reasons) = (container.needs_restart(), container.reasons());
         // A slow health check must not count as a recovery.
         let polled_at = poll.began.filter(|_| is_failing || !container.is_unconfirmed())?;
-        let is_due = record.budget.update(is_failing, polled_at, now, &actions);
+        let is_due =
+            record.budget.update(is_failing, polled_at, now, actions.restart_delay.0, actions.max_restarts);
         is_due.then(|| {
             format!("{}: {reasons} ({} of {})", record.name, record.budget.used, actions.max_restarts)
         })

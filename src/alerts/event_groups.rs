@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::alert::Labels;
-use super::log_counts::{MAX_TRACKED, Merge as _, Occurrences, Pairs};
-use super::periods::rewind;
+use crate::activity::counts::{MAX_TRACKED, Merge as _, Occurrences, Pairs};
+use crate::activity::periods::rewind;
 use crate::event::Nanos;
 
 /// The label value of the group that collects the events beyond the group limit.

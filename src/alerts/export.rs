@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use super::config::AlertsConfig;
 use super::defaults::DefaultRule;
-use super::settings::{Blind, CoverageLost, CrashLoop, NotAnswering, Silent, Slower, ToolFailing};
 use super::template::AnnotationTemplate;
 use crate::config::Interval;
+use crate::health::thresholds::{Blind, CoverageLost, CrashLoop, NotAnswering, Silent, Slower, ToolFailing};
 
 /// A Prometheus rule file.
 pub struct RuleExport {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::alert::{Alert, Labels};
-use super::log_counts::Pairs;
+use crate::activity::counts::Pairs;
 use crate::event::Nanos;
 
 /// A label set for which a rule's condition holds.

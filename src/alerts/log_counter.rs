@@ -9,16 +9,16 @@ use serde::{Deserialize, Serialize};
 
 use super::config::AlertsConfig;
 use super::handoff::{Handoff, Parcel};
-use super::log_counts::{
+use super::rule::{EventCondition, Rule};
+use crate::activity::causes::cause_key;
+use crate::activity::counts::{
     Emitter, ErrorLine, LogCounts, LogState, MAX_ERROR_LINES, Merge as _, Occurrences, Service, ToolCounts,
     Traffic,
 };
-use super::periods::{COARSE_STEP, DAY, WEEK, nanos, window_end};
-use super::rule::{EventCondition, Rule};
-use super::wording::cause_key;
+use crate::activity::periods::{COARSE_STEP, WEEK, window_end};
 use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
-use crate::event::{Batch, Event, Field, Level, NO_TIME, Nanos, RowFlags, SECOND, Schema, Value};
+use crate::event::{Batch, DAY, Event, Field, Level, NO_TIME, Nanos, RowFlags, SECOND, Schema, Value, nanos};
 use crate::expr::EvalScratch;
 use crate::output::human::{self, CallLine, clean};
 use crate::output::template::write_value;

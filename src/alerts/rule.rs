@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use super::known_metrics;
-use super::periods::{MINUTE, nanos};
 use super::promql::{LabelNames, Query};
 use super::settings::RuleSettings;
 use super::template::AnnotationTemplate;
 use crate::config::{Diags, Settings, suggest};
-use crate::event::{Field, Nanos, Schema};
+use crate::event::{Field, MINUTE, Nanos, Schema, nanos};
 use crate::expr::field_refs::check_field;
 use crate::expr::{self, Expr};
 use crate::metrics::is_label_name;

@@ -7,11 +7,10 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::notify::NotifySettings;
-use crate::config::{Interval, Size};
-
-const fn minutes(count: u64) -> Interval {
-    Interval(Duration::from_secs(60 * count))
-}
+use crate::config::Interval;
+use crate::health::thresholds::{
+    Blind, CoverageLost, CrashLoop, Down, LogDisk, NotAnswering, Silent, Slower, ToolFailing,
+};
 
 /// An alerts file.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -161,112 +160,4 @@ pub struct DefaultRules {
     pub(super) log_disk: Toggle<LogDisk>,
     pub(super) coverage_lost: Toggle<CoverageLost>,
     pub(super) mcpp_blind: Toggle<Blind>,
-}
-
-/// Declares the thresholds of default rules, each with its default value.
-macro_rules! thresholds {
-    ($($(#[$doc:meta])* $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty = $default:expr,)* })*) => {$(
-        $(#[$doc])*
-        #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
-        #[serde(deny_unknown_fields, default)]
-        pub struct $name {
-            $($(#[$attribute])* pub $field: $type,)*
-        }
-
-        impl Default for $name {
-            fn default() -> Self {
-                $name { $($field: $default,)* }
-            }
-        }
-    )*};
-}
-
-thresholds! {
-    /// A container restarts repeatedly.
-    CrashLoop {
-        /// Minimum number of restarts.
-        #[schemars(range(min = 1, max = 100))]
-        restarts: u32 = 3,
-        /// Time window for counting them.
-        within: Interval = minutes(10),
-    }
-    /// A container should run and does not.
-    Down {
-        /// How long it must be down.
-        #[serde(rename = "for")]
-        pending_for: Interval = minutes(2),
-    }
-    /// A server runs but does not answer probes.
-    NotAnswering {
-        /// Minimum number of consecutive unanswered probes.
-        #[schemars(range(min = 1, max = 10))]
-        probes: u32 = 3,
-        /// Time window for counting them.
-        within: Interval = minutes(2),
-        /// How long it must then stay unresponsive. A synchronous tool blocks some servers for the length of a call.
-        #[serde(rename = "for")]
-        pending_for: Interval = minutes(1),
-        /// Time after a start in which a server need not answer.
-        start_period: Interval = minutes(1),
-    }
-    /// A tool fails for reasons other than the caller's mistakes.
-    ToolFailing {
-        /// Minimum number of failures.
-        #[schemars(range(min = 1))]
-        failures: u64 = 5,
-        /// The share of failed calls that is tolerated.
-        #[schemars(range(min = 0, max = 99))]
-        percent: f64 = 20.0,
-        /// Time window for counting.
-        within: Interval = minutes(15),
-    }
-    /// A tool is slower than in the week before.
-    Slower {
-        /// The 95th percentile that is always tolerated.
-        p95: Interval = Interval(Duration::from_secs(1)),
-        /// The tolerated multiple of the previous week's 95th percentile.
-        #[schemars(range(min = 1))]
-        factor: f64 = 2.0,
-        /// Minimum number of calls, both in the window and in the week.
-        #[schemars(range(min = 1))]
-        calls: u64 = 20,
-        /// Time window for the percentile.
-        within: Interval = minutes(15),
-    }
-    /// A template has no calls at a time at which it had calls the day before.
-    Silent {
-        /// Minimum number of calls the day before.
-        #[schemars(range(min = 1))]
-        calls: u64 = 20,
-        /// Time without calls.
-        within: Interval = minutes(60),
-    }
-    /// Logs fill their file system.
-    LogDisk {
-        /// The usage above which the rule warns.
-        #[schemars(range(min = 0, max = 100))]
-        percent: f64 = 85.0,
-        /// The usage from which it pages.
-        #[schemars(range(min = 0, max = 100))]
-        critical_percent: f64 = 95.0,
-        /// The size of one log file above which it warns.
-        log_size: Size = Size(1 << 30),
-    }
-    /// A redeployed template has stopped logging calls or durations.
-    CoverageLost {
-        /// Time after the redeployment.
-        after: Interval = minutes(30),
-        /// Minimum number of requests since then.
-        #[schemars(range(min = 1))]
-        requests: u64 = 20,
-    }
-    /// mcpp cannot observe or deliver.
-    Blind {
-        /// How long a container engine may be unreachable.
-        engine_for: Interval = minutes(2),
-        /// How long a sink may fail, or reading may lag.
-        sink_for: Interval = minutes(15),
-        /// Whether a gap in a log fires.
-        gaps: bool = true,
-    }
 }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 
 use serde::{Deserialize, Serialize};
 
-use super::log_counts::{Durations, Emitter, LogState, MAX_TRACKED, Merge as _, Service, ToolCounts};
-use super::periods::{DAY, MINUTE, expire, rewind};
-use crate::event::{NO_TIME, Nanos};
+use crate::activity::counts::{Durations, Emitter, LogState, MAX_TRACKED, Merge as _, Service, ToolCounts};
+use crate::activity::periods::{expire, rewind};
+use crate::event::{DAY, MINUTE, NO_TIME, Nanos};
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricLabel, MetricValue, MetricsSnapshot, Series};
 use crate::platform::health::{Thresholds, ToolCalls};

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use super::alert::Labels;
 use super::event_groups::EventGroups;
 use super::instances::Violation;
-use super::periods::nanos;
 use super::promql::EvalError;
 use super::rule::{Condition, Rule};
 use super::series_store::SeriesStore;
-use super::wording::{count, logs_command, span};
-use crate::event::Nanos;
+use crate::event::{Nanos, nanos};
+use crate::health::wording::{count, logs_command, span};
 
 /// The input of the user's rules.
 pub(super) struct RuleInput<'a> {

@@ -1,13 +1,14 @@
 //! The built-in rules about single containers.
 
 use super::{CRITICAL, DefaultRule, Facts, WARNING};
+use crate::activity::causes::top_causes;
 use crate::alerts::alert::Labels;
-use crate::alerts::containers::{Container, ExitCause};
 use crate::alerts::instances::{Instance, Violation};
-use crate::alerts::periods::{MINUTE, nanos};
-use crate::alerts::settings::{CrashLoop, Down, NotAnswering};
-use crate::alerts::wording::{argument, count, logs_command, past_time, span, top_causes};
+use crate::event::{MINUTE, nanos};
 use crate::health::EnginePoll;
+use crate::health::containers::{Container, ExitCause};
+use crate::health::thresholds::{CrashLoop, Down, NotAnswering};
+use crate::health::wording::{argument, count, logs_command, past_time, span};
 use crate::platform::health::HealthLevel;
 use crate::platform::select::Selection;
 

@@ -2,13 +2,12 @@
 
 use super::{CRITICAL, Facts, WARNING};
 use crate::alerts::alert::Labels;
-use crate::alerts::containers::Container;
 use crate::alerts::instances::Violation;
-use crate::alerts::periods::{MINUTE, nanos};
-use crate::alerts::settings::{Blind, LogDisk};
-use crate::alerts::wording::{span, time_of_day};
-use crate::event::Nanos;
+use crate::event::{MINUTE, Nanos, nanos};
 use crate::health::EnginePoll;
+use crate::health::containers::Container;
+use crate::health::thresholds::{Blind, LogDisk};
+use crate::health::wording::{span, time_of_day};
 use crate::stages::redact::mask_text;
 use crate::telemetry::read_counters::GapCause;
 

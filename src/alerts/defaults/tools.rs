@@ -1,13 +1,14 @@
 //! The default rules about tool calls.
 
 use super::{CRITICAL, Facts, WARNING};
-use crate::alerts::history::{ServiceHistory, ToolHistory};
+use crate::activity::causes::top_causes;
+use crate::activity::counts::{Durations, Merge as _, Service, ToolCounts};
+use crate::activity::history::{ServiceHistory, ToolHistory};
+use crate::activity::periods::WEEK;
 use crate::alerts::instances::{Instance, Violation};
-use crate::alerts::log_counts::{Durations, Merge as _, Service, ToolCounts};
-use crate::alerts::periods::{DAY, WEEK, nanos};
-use crate::alerts::settings::{CoverageLost, Silent, Slower, ToolFailing};
-use crate::alerts::wording::{argument, count, logs_command, past_time, span, time_of_day, top_causes};
-use crate::event::Nanos;
+use crate::event::{DAY, Nanos, nanos};
+use crate::health::thresholds::{CoverageLost, Silent, Slower, ToolFailing};
+use crate::health::wording::{argument, count, logs_command, past_time, span, time_of_day};
 use crate::output::human::duration;
 
 /// Prefixes a text with the service, which a plain log file does not have.

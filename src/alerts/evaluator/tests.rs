@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use super::*;
+use crate::activity::counts::{Emitter, ErrorLine, Occurrences, ToolCounts, Traffic};
+use crate::activity::periods::window_end;
 use crate::alerts::config::AlertsReader;
-use crate::alerts::log_counts::{Emitter, ErrorLine, Occurrences, ToolCounts, Traffic};
-use crate::alerts::periods::{DAY, window_end};
 use crate::config::Diags;
-use crate::event::{Field, Presence, Schema};
+use crate::event::{DAY, Field, Presence, Schema};
 use crate::metrics::MetricLabel;
 use crate::platform::Deployment;
 use crate::platform::deployment::{ContainerState, Details, HealthCheck};

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 use tokio::sync::watch;
 
-use crate::alerts::LogCounts;
+use crate::activity::counts::LogCounts;
 use crate::alerts::backtest::{self, BacktestEntry};
 use crate::alerts::config::AlertsConfig;
 use crate::cli::alert_files::{AlertFiles, counting_plan};

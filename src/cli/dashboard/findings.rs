@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::activity::{ContainerActivity, EngineActivity};
 use super::tool_stats::{DurationCounts, ToolStats};
-use crate::alerts::settings::{CrashLoop, LogDisk, NotAnswering, Slower, ToolFailing};
 use crate::cli::deployments::humanize;
 use crate::event::{Nanos, SECOND};
+use crate::health::thresholds::{CrashLoop, LogDisk, NotAnswering, Slower, ToolFailing};
 use crate::output::human::duration;
 use crate::platform::EngineProduct;
 use crate::platform::deployment::{ContainerState, Details};

@@ -8,12 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::alert::Labels;
-use super::log_counts::{ErrorLine, Service};
-use super::periods::nanos;
 use super::restarts::RestartBudget;
-use super::settings::NotAnswering;
-use crate::event::{Nanos, SECOND};
+use super::thresholds::NotAnswering;
+use crate::activity::counts::{ErrorLine, Labels, Service};
+use crate::event::{Nanos, SECOND, nanos};
 use crate::platform::deployment::{ContainerState, Details, HealthCheck};
 use crate::platform::mcp::McpError;
 use crate::platform::probe::ProbeError;
@@ -27,7 +25,7 @@ const MAX_STDERR_AGE: Nanos = 10 * SECOND;
 
 /// Why a container's latest run ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum ExitCause {
+pub enum ExitCause {
     #[default]
     Unknown,
     /// The process ended without a request.
@@ -37,7 +35,7 @@ pub(super) enum ExitCause {
 
 /// The remembered facts about one container.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct ContainerRecord {
+pub struct ContainerRecord {
     pub engine: String,
     pub name: String,
     pub service: Service,
@@ -138,7 +136,7 @@ fn infer_exit_cause(status: &DeploymentStatus, details: &Details) -> ExitCause {
 
 /// A polled container with its record.
 #[derive(Clone, Copy)]
-pub(super) struct Container<'a> {
+pub struct Container<'a> {
     pub status: &'a DeploymentStatus,
     pub details: &'a Details,
     pub record: &'a ContainerRecord,
@@ -231,7 +229,7 @@ impl Container<'_> {
 
 /// The deployments and templates whose state is unknown.
 #[derive(Debug, Default)]
-pub(super) struct Unobserved {
+pub struct Unobserved {
     pub names: BTreeSet<String>,
     /// Whether a container engine has no successful poll.
     pub any_engine: bool,

@@ -9,7 +9,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_with::{As, Same};
 
-use super::alert::Labels;
 use crate::event::{Nanos, Signals};
 use crate::metrics::Histogram;
 use crate::metrics::histogram::DURATION_BOUNDS;
@@ -17,21 +16,24 @@ use crate::metrics::histogram::DURATION_BOUNDS;
 /// Distinct failure causes kept per tool and window.
 const MAX_CAUSES: usize = 8;
 /// Error lines kept per deployment, as candidates for the cause of an exit.
-pub(super) const MAX_ERROR_LINES: usize = 64;
+pub const MAX_ERROR_LINES: usize = 64;
 /// Deployments, templates or tools tracked in one collection.
-pub(super) const MAX_TRACKED: usize = 20_000;
+pub const MAX_TRACKED: usize = 20_000;
+
+/// Label names and values. No value is empty.
+pub type Labels = BTreeMap<String, String>;
 
 /// Saves a map as a list of pairs, because JSON has only text keys.
-pub(super) type Pairs = As<Vec<(Same, Same)>>;
+pub type Pairs = As<Vec<(Same, Same)>>;
 
 /// A value that accumulates.
-pub(super) trait Merge: Default {
+pub trait Merge: Default {
     fn merge(&mut self, other: Self);
 }
 
 /// The unit that default rules group by: a template, or a deployment without one, and its team.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Service {
+pub struct Service {
     pub name: String,
     pub is_template: bool,
     pub team: String,
@@ -64,7 +66,7 @@ impl Service {
 
 /// The deployment that wrote an event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Emitter {
+pub struct Emitter {
     pub deployment: String,
     pub service: Service,
 }
@@ -72,7 +74,7 @@ pub(super) struct Emitter {
 /// Call durations in seconds; `None` before the first.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "serde_json::Value", into = "serde_json::Value")]
-pub(super) struct Durations(pub Option<Box<Histogram>>);
+pub struct Durations(pub Option<Box<Histogram>>);
 
 static BOUNDS: LazyLock<Arc<[f64]>> = LazyLock::new(|| DURATION_BOUNDS.into());
 
@@ -114,7 +116,7 @@ impl From<Durations> for serde_json::Value {
 
 /// A number of events, with the time and text of the latest.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Occurrences {
+pub struct Occurrences {
     pub count: u64,
     pub latest: (Nanos, String),
 }
@@ -130,7 +132,7 @@ impl Merge for Occurrences {
 
 /// The calls of one tool.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct ToolCounts {
+pub struct ToolCounts {
     pub calls: u64,
     /// Errors that are the caller's mistake: wrong arguments and unknown tools.
     pub rejected: u64,
@@ -138,7 +140,7 @@ pub(super) struct ToolCounts {
     pub failures: u64,
     pub first_failure: Option<Nanos>,
     pub durations: Durations,
-    /// The failures' texts, by [`cause_key`](super::wording::cause_key).
+    /// The failures' texts, by [`cause_key`](super::causes::cause_key).
     pub causes: BTreeMap<String, Occurrences>,
 }
 
@@ -163,7 +165,7 @@ impl Merge for ToolCounts {
 
 /// Signs of traffic that do not depend on recognising tool calls.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Traffic {
+pub struct Traffic {
     pub records: u64,
     /// `POST` requests in an access log, less those that handshakes and probes explain.
     pub requests: i64,
@@ -178,7 +180,7 @@ impl Merge for Traffic {
 
 /// A line that may explain an exit. The greatest is the best explanation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct ErrorLine {
+pub struct ErrorLine {
     /// Whether it has the level ERROR or above; otherwise it is a line on stderr without a level.
     pub has_level: bool,
     pub time: Nanos,
@@ -187,7 +189,7 @@ pub(super) struct ErrorLine {
 
 /// The latest state of a deployment's log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct LogState {
+pub struct LogState {
     /// Whether the log shows calls, errors and durations.
     pub coverage: Option<Signals<bool>>,
     /// Per tool, the number of calls in flight and the start of the oldest.
@@ -210,7 +212,7 @@ impl Merge for LogState {
 /// Values by the end of their window and a key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(bound = "K: Ord + Serialize + DeserializeOwned, V: Serialize + DeserializeOwned")]
-pub(super) struct Windowed<K, V>(#[serde(with = "Pairs")] BTreeMap<(Nanos, K), V>);
+pub struct Windowed<K, V>(#[serde(with = "Pairs")] BTreeMap<(Nanos, K), V>);
 
 impl<K: Ord, V: Merge> Windowed<K, V> {
     pub fn add(&mut self, end: Nanos, key: K, value: V) {
@@ -236,12 +238,12 @@ impl<K: Ord, V: Merge> Windowed<K, V> {
 /// The counts of some events.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LogCounts {
-    pub(super) tools: Windowed<(Emitter, String), ToolCounts>,
-    pub(super) traffic: Windowed<Emitter, Traffic>,
+    pub tools: Windowed<(Emitter, String), ToolCounts>,
+    pub traffic: Windowed<Emitter, Traffic>,
     /// Matches of `logs:` rules, by the rule's fingerprint and the group's labels.
-    pub(super) matches: Windowed<(u64, Labels), Occurrences>,
+    pub matches: Windowed<(u64, Labels), Occurrences>,
     /// By deployment.
-    pub(super) states: BTreeMap<String, LogState>,
+    pub states: BTreeMap<String, LogState>,
     /// Window entries dropped at the size limit.
     pub dropped: usize,
     /// Events without a usable time of their own.
@@ -250,12 +252,12 @@ pub struct LogCounts {
 
 impl LogCounts {
     /// Adds later counts, keeping at most `limit` window entries of each kind.
-    pub(super) fn merge(&mut self, other: LogCounts, limit: usize) {
+    pub fn merge(&mut self, other: LogCounts, limit: usize) {
         self.merge_shifted(other, 0, limit);
     }
 
     /// Moves all windows into the past, after the clock was set back.
-    pub(super) fn rewind(&mut self, by: Nanos) {
+    pub fn rewind(&mut self, by: Nanos) {
         let old = std::mem::take(self);
         self.merge_shifted(old, -by, usize::MAX);
     }
@@ -274,7 +276,7 @@ impl LogCounts {
     }
 
     /// The ends of the first and the last window; `None` without events.
-    pub(super) fn span(&self) -> Option<(Nanos, Nanos)> {
+    pub fn span(&self) -> Option<(Nanos, Nanos)> {
         Some((self.traffic.0.first_key_value()?.0.0, self.traffic.0.last_key_value()?.0.0))
     }
 }

@@ -3,11 +3,11 @@
 //! * A restart needs two polls that show the failure, with the pause between them.
 //! * The count is saved before the restart, so a kill of mcpp cannot exceed the limit.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
-use super::periods::{MINUTE, nanos};
-use super::settings::Actions;
-use crate::event::Nanos;
+use crate::event::{MINUTE, Nanos, nanos};
 
 /// Doubling does not raise a pause above this.
 const MAX_DELAY: Nanos = 5 * MINUTE;
@@ -16,7 +16,7 @@ const RECOVERY: Nanos = 10 * MINUTE;
 
 /// The restarts of one container.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct RestartBudget {
+pub struct RestartBudget {
     pub used: u32,
     /// Whether the container failed again after its last permitted restart.
     pub is_exhausted: bool,
@@ -25,8 +25,16 @@ pub(super) struct RestartBudget {
 }
 
 impl RestartBudget {
-    /// Applies the result of a poll that began at `polled_at`, and returns whether to restart.
-    pub fn update(&mut self, is_failing: bool, polled_at: Nanos, now: Nanos, actions: &Actions) -> bool {
+    /// Applies the result of a poll that began at `polled_at`, and returns whether to restart. `delay` is the
+    /// pause before the first of `max` restarts.
+    pub fn update(
+        &mut self,
+        is_failing: bool,
+        polled_at: Nanos,
+        now: Nanos,
+        delay: Duration,
+        max: u32,
+    ) -> bool {
         if !is_failing {
             self.due = None;
             if now - self.last_failure >= RECOVERY {
@@ -35,7 +43,7 @@ impl RestartBudget {
             return false;
         }
         self.last_failure = now;
-        let (first, has_more) = (nanos(actions.restart_delay.0), self.used < actions.max_restarts);
+        let (first, has_more) = (nanos(delay), self.used < max);
         let doubled = first.saturating_mul(1 << self.used.min(30)).min(MAX_DELAY.max(first));
         if polled_at <= *self.due.get_or_insert(if has_more { now + doubled } else { now }) {
             return false;

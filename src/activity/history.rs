@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::log_counts::{Durations, Emitter, MAX_TRACKED, Merge as _, Pairs, Service, ToolCounts, Traffic};
-use super::periods::{COARSE_STEP, DAY, MINUTE, WEEK, expire, rewind, window_end};
-use crate::event::Nanos;
+use super::counts::{Durations, Emitter, MAX_TRACKED, Merge as _, Pairs, Service, ToolCounts, Traffic};
+use super::periods::{COARSE_STEP, WEEK, expire, rewind, window_end};
+use crate::event::{DAY, MINUTE, Nanos};
 
 /// Tools tracked per service, so that invented names in one log cannot displace the tools of others.
 const MAX_TOOLS: usize = MAX_TRACKED / 2;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct History {
+pub struct History {
     #[serde(with = "Pairs")]
     pub services: BTreeMap<Service, ServiceHistory>,
     tool_count: usize,
@@ -22,7 +22,7 @@ pub(super) struct History {
 
 /// Times are 0 if the event has never happened.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct ServiceHistory {
+pub struct ServiceHistory {
     pub tools: BTreeMap<String, ToolHistory>,
     /// Calls of the last two days, per [`COARSE_STEP`].
     pub calls: BTreeMap<Nanos, u64>,
@@ -33,7 +33,7 @@ pub(super) struct ServiceHistory {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct ToolHistory {
+pub struct ToolHistory {
     pub windows: BTreeMap<Nanos, ToolCounts>,
     /// Durations by the end of their UTC day.
     pub days: BTreeMap<Nanos, Durations>,
@@ -44,7 +44,7 @@ pub(super) struct ToolHistory {
 
 /// The newest container of a service.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Release {
+pub struct Release {
     pub deployment: String,
     pub created: Nanos,
     pub image: String,

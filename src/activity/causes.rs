@@ -1,0 +1,39 @@
+//! Groups error texts by their cause.
+
+use std::collections::BTreeMap;
+
+/// Returns a text without its numbers and exception type, so that errors that differ only in these are one cause.
+pub fn cause_key(text: &str) -> String {
+    let is_type =
+        |word: &str| !word.contains(' ') && (word.ends_with("Error") || word.ends_with("Exception"));
+    let text = text.split_once(": ").filter(|(word, _)| is_type(word)).map_or(text, |(_, rest)| rest);
+    let is_status_code = |word: &str| word.len() == 3 && word.starts_with(['4', '5']);
+    let words = text.split(|c: char| !c.is_alphanumeric());
+    words.filter(|word| is_status_code(word) || !word.contains(|c: char| c.is_ascii_digit())).collect()
+}
+
+/// Groups texts with their counts, oldest first, and lists the three most frequent causes in their latest wording.
+pub fn top_causes<'a>(texts: impl Iterator<Item = (&'a str, u64)>) -> String {
+    let mut groups: BTreeMap<String, (&str, u64)> = BTreeMap::new();
+    for (text, count) in texts {
+        let group = groups.entry(cause_key(text)).or_default();
+        *group = (text, group.1 + count);
+    }
+    let mut groups: Vec<_> = groups.into_values().collect();
+    groups.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    let line =
+        |(text, count): (&str, u64)| if count > 1 { format!("{text} (×{count})") } else { text.into() };
+    groups.into_iter().take(3).map(line).collect::<Vec<_>>().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn causes_differ_by_status_but_not_by_numbers_or_exception_type() {
+        let texts =
+            [("RuntimeError: API 403: wait 9 s", 1), ("API 403: wait 8 s", 5), ("API 500: wait 8 s", 1)];
+        assert_eq!(top_causes(texts.into_iter()), "API 403: wait 8 s (×6)\nAPI 500: wait 8 s");
+    }
+}

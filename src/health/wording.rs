@@ -1,0 +1,44 @@
+//! Phrases that the messages of several rules share.
+
+use chrono::{Local, TimeZone as _};
+
+use crate::activity::periods::COARSE_STEP;
+use crate::event::{DAY, MINUTE, Nanos, SECOND};
+
+/// Formats the local time of day: `03:05`.
+pub fn time_of_day(time: Nanos) -> String {
+    Local.timestamp_nanos(time).format("%H:%M").to_string()
+}
+
+/// Formats a past time, with its date unless it is less than a day before `now`.
+pub fn past_time(time: Nanos, now: Nanos) -> String {
+    let format = if now - time < DAY { "%H:%M" } else { "%Y-%m-%dT%H:%M" };
+    Local.timestamp_nanos(time).format(format).to_string()
+}
+
+/// Formats a duration: `31 min`.
+pub fn span(time: Nanos) -> String {
+    match time.max(0) / MINUTE {
+        0 => format!("{} s", time.max(0) / SECOND),
+        minutes @ ..120 => format!("{minutes} min"),
+        minutes @ ..2_880 => format!("{} h", minutes / 60),
+        _ => format!("{} days", time / DAY),
+    }
+}
+
+/// Formats a count with its noun: `1 call`, `2 calls`.
+pub fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Returns `name` if it is safe as an argument of a suggested command. Names in log files can be any text.
+pub fn argument(name: &str) -> Option<&str> {
+    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.'));
+    (is_plain && !name.is_empty() && !name.starts_with('-')).then_some(name)
+}
+
+/// Builds the command that shows a target's log from shortly before `time`.
+pub fn logs_command(target: &str, time: Nanos, now: Nanos) -> String {
+    let start = (time - MINUTE).div_euclid(COARSE_STEP) * COARSE_STEP;
+    format!("mcpp logs {} --since {}", argument(target).unwrap_or("--all"), past_time(start, now))
+}
