@@ -11,6 +11,7 @@ pub mod dlq;
 pub mod doctor;
 pub mod engine_flags;
 mod env_vars;
+mod error;
 pub mod healthcheck;
 pub mod import;
 pub mod init;
@@ -41,6 +42,7 @@ use clap::{Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::relay::child;
 use crate::telemetry::follow_status::clear_status_line;
+use error::{CommandError, CommandResult, fail, usage};
 
 /// Success, even if nothing matched.
 pub const DONE: u8 = 0;
@@ -183,7 +185,7 @@ impl CliCommand {
 pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
     let args: Vec<OsString> = args.into_iter().collect();
     if args.get(1).is_some_and(|first| first == child::EXEC_ARGUMENT) {
-        return relay::report(&child::exec_server(&args[2..]));
+        return CommandError::from(child::exec_server(&args[2..])).print();
     }
     let matches = match command().try_get_matches_from(&args) {
         Ok(matches) => matches,
@@ -217,18 +219,18 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
     {
         tracing::debug!(%cause, "cannot raise the open file limit");
     }
-    if cli.command.as_ref().is_some_and(CliCommand::needs_rules)
-        && let Err(code) = rules_files::load(&cli.global.rules)
-    {
-        return code;
+    dispatch(cli).unwrap_or_else(CommandError::print)
+}
+
+fn dispatch(cli: Cli) -> CommandResult {
+    if cli.command.as_ref().is_some_and(CliCommand::needs_rules) {
+        rules_files::load(&cli.global.rules)?;
     }
     match cli.command {
         None => overview::run(),
         Some(CliCommand::Logs(args)) => logs::run(&args),
         Some(CliCommand::Run(args)) => run::run(&args),
-        Some(CliCommand::Check(args)) => {
-            rules_files::check(&cli.global.rules).map_or_else(|code| code, |rules| check::run(&args, &rules))
-        }
+        Some(CliCommand::Check(args)) => check::run(&args, &rules_files::check(&cli.global.rules)?),
         Some(CliCommand::Test(args)) => test::run(&args),
         Some(CliCommand::Tap(args)) => tap::run(&args),
         Some(CliCommand::Init(args)) => init::run(&args),
@@ -289,12 +291,16 @@ impl Write for LogWriter {
     }
 }
 
-/// Resolves the data directory of `mcpp run` for other commands. An explicit directory must exist. `Err` is the exit
-/// code.
-fn existing_data_dir(named: Option<&Path>) -> Result<PathBuf, u8> {
+/// Resolves the data directory of `mcpp run` for other commands. An explicit directory must exist.
+fn existing_data_dir(named: Option<&Path>) -> Result<PathBuf, CommandError> {
     if let Some(dir) = named.filter(|dir| !dir.is_dir()) {
         return Err(fail(&format!("--data-dir: no such directory {}", dir.display())));
     }
+    required_data_dir(named)
+}
+
+/// Returns the named data directory, or the default one.
+fn required_data_dir(named: Option<&Path>) -> Result<PathBuf, CommandError> {
     data_dirs::data_dir(named)
         .ok_or_else(|| fail("no data directory: HOME is not set; name one with --data-dir"))
 }
@@ -304,20 +310,14 @@ fn print(text: &str) -> u8 {
     match io::stdout().lock().write_all(text.as_bytes()) {
         Ok(()) => DONE,
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => DONE,
-        Err(error) => fail(&format!("cannot write to stdout: {error}")),
+        Err(error) => fail(&format!("cannot write to stdout: {error}")).print(),
     }
-}
-
-/// Prints an error to stderr and returns `FAILED`.
-fn fail(message: &str) -> u8 {
-    print_notice(message);
-    FAILED
 }
 
 /// Runs `work` on a detached thread. Exits with an error if the thread cannot be spawned.
 fn in_background(work: impl FnOnce() + Send + 'static) {
     if let Err(cause) = std::thread::Builder::new().spawn(work) {
-        std::process::exit(i32::from(fail(&format!("cannot spawn a thread: {cause}"))));
+        std::process::exit(fail(&format!("cannot spawn a thread: {cause}")).print().into());
     }
 }
 

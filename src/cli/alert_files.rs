@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{BAD_FILE, USAGE, check, fail};
+use super::{BAD_FILE, CommandError, USAGE, check, fail};
 use crate::alerts::config::{AlertsConfig, AlertsReader};
 use crate::config::flag_sources::FlagSources;
 use crate::config::report::Report;
@@ -33,8 +33,8 @@ impl AlertFiles {
         AlertFiles { alerts: [self.alerts.as_slice(), files].concat(), ..self.clone() }
     }
 
-    /// Reads and checks the files. The error is an exit code.
-    pub(super) fn check(&self) -> Result<(AlertsConfig, Report), u8> {
+    /// Reads and checks the files.
+    pub(super) fn check(&self) -> Result<(AlertsConfig, Report), CommandError> {
         let paths: Vec<_> =
             self.alert_config.iter().chain(&self.config).chain(&self.alerts).cloned().collect();
         let mut plan = counting_plan(&json!({ "docker": { "events": true } }))?;
@@ -49,16 +49,16 @@ impl AlertFiles {
         Ok((config, Report::new(files, diags, secrets)))
     }
 
-    /// Reads the files and prints their findings. The error is an exit code.
-    pub(super) fn load(&self) -> Result<AlertsConfig, u8> {
+    /// Reads the files and prints their findings.
+    pub(super) fn load(&self) -> Result<AlertsConfig, CommandError> {
         let (config, report) = self.check()?;
         check::print_report(&report);
-        if report.has_errors() { Err(BAD_FILE) } else { Ok(config) }
+        if report.has_errors() { Err(CommandError::reported(BAD_FILE)) } else { Ok(config) }
     }
 }
 
 /// Builds a plan without branches that parses a source's logs and extracts tool calls.
-pub(super) fn counting_plan(source: &Value) -> Result<Plan, u8> {
+pub(super) fn counting_plan(source: &Value) -> Result<Plan, CommandError> {
     let pipeline = json!({
         "sources": { "input": source },
         "stages": [{ "parse": "auto" }, { "extract": "tools" }],
@@ -68,7 +68,7 @@ pub(super) fn counting_plan(source: &Value) -> Result<Plan, u8> {
     let checked = Plan::from_flags("monitor", &pipeline, FlagSources::default(), &options);
     let Some(plan) = checked.plan else {
         check::print_report(&checked.report);
-        return Err(USAGE);
+        return Err(CommandError::reported(USAGE));
     };
     Ok(Plan { branches: Vec::new(), ..plan })
 }

@@ -1,5 +1,6 @@
 //! `mcpp alerts`: shows the current alerts, and checks, tests and exports rules.
 
+use super::CommandResult;
 use clap::{Args, Subcommand};
 
 mod backtest;
@@ -42,14 +43,13 @@ enum AlertsCommand {
 }
 
 /// Runs the command and returns its exit code.
-pub fn run(args: &AlertsArgs) -> u8 {
-    let ended = match &args.command {
+pub fn run(args: &AlertsArgs) -> CommandResult {
+    match &args.command {
         None => list::run(&args.list),
         Some(AlertsCommand::Check(args)) => check::run(args),
         Some(AlertsCommand::Test(args)) => backtest::run(args),
         Some(AlertsCommand::Export(args)) => export::run(args),
         Some(AlertsCommand::Silence(args)) => silence::run(args),
         Some(AlertsCommand::SendTest(args)) => send_test::run(args),
-    };
-    ended.unwrap_or_else(|code| code)
+    }
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
-use super::{BAD_FILE, FAILED};
+use super::{BAD_FILE, CommandError, CommandResult, FAILED, fail};
 use crate::config::report::{Report, ReportStyle};
 use crate::plan::{CheckOptions, LoadError, Plan};
 use crate::telemetry::error_chain;
@@ -59,14 +59,11 @@ pub enum CheckFormat {
 
 /// Checks the files and returns the exit code: 0 if all are valid, 78 if one is invalid, 1 if one is unreadable or a
 /// sink probe fails. `rules` has the findings of each rules file.
-pub fn run(args: &CheckArgs, rules: &[Report]) -> u8 {
+pub fn run(args: &CheckArgs, rules: &[Report]) -> CommandResult {
     let mut all = match Plan::load(&args.files, &CheckOptions::default()) {
         Ok(all) => all,
         Err(LoadError::NotFound) if !rules.is_empty() => Vec::new(),
-        Err(error) => {
-            super::fail(&describe(&error));
-            return if matches!(error, LoadError::NotFound) { BAD_FILE } else { FAILED };
-        }
+        Err(error) => return Err(error.into()),
     };
     let (mut out, mut files) = (String::new(), Vec::new());
     let (mut failed, mut unreachable) = (false, false);
@@ -91,7 +88,7 @@ pub fn run(args: &CheckArgs, rules: &[Report]) -> u8 {
         let probed = match &checked.plan {
             Some(plan) if args.connect => match probe::probe(&plan.branches) {
                 Ok(probed) => probed,
-                Err(error) => return super::fail(&error_chain(&error)),
+                Err(error) => return Err(fail(&error_chain(&error))),
             },
             _ => Vec::new(),
         };
@@ -126,11 +123,11 @@ pub fn run(args: &CheckArgs, rules: &[Report]) -> u8 {
         out.push('\n');
     }
     let printed = super::print(&out);
-    match (failed, unreachable) {
+    Ok(match (failed, unreachable) {
         (true, _) => BAD_FILE,
         (_, true) => FAILED,
         _ => printed,
-    }
+    })
 }
 
 /// Prints the findings to stderr.
@@ -144,6 +141,15 @@ pub fn print_report(report: &Report) {
     };
     let _guard = clear_status_line();
     eprint!("{}", report.to_text(style));
+}
+
+impl From<LoadError> for CommandError {
+    fn from(error: LoadError) -> CommandError {
+        CommandError::new(
+            if matches!(error, LoadError::NotFound) { BAD_FILE } else { FAILED },
+            [describe(&error)],
+        )
+    }
 }
 
 /// Formats a load error with a hint on how to fix it.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap_complete::Shell;
 
-use super::{DONE, command, fail, print};
+use super::{CommandResult, DONE, command, fail, print};
 
 mod targets;
 
@@ -31,22 +31,22 @@ pub struct ManArgs {
 }
 
 /// Writes a completion script to stdout.
-pub fn run(args: &CompletionsArgs) -> u8 {
+pub fn run(args: &CompletionsArgs) -> CommandResult {
     if args.list_targets {
         return targets::list();
     }
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut command(), "mcpp", &mut script);
-    print(&targets::extend_script(args.shell, &String::from_utf8_lossy(&script)))
+    Ok(print(&targets::extend_script(args.shell, &String::from_utf8_lossy(&script))))
 }
 
 /// Writes the manual pages.
-pub fn man(args: &ManArgs) -> u8 {
+pub fn man(args: &ManArgs) -> CommandResult {
     if let Err(error) = std::fs::create_dir_all(&args.folder) {
-        return fail(&format!("cannot create {}: {error}", args.folder.display()));
+        return Err(fail(&format!("cannot create {}: {error}", args.folder.display())));
     }
     match clap_mangen::generate_to(command().name("mcpp"), &args.folder) {
-        Ok(()) => DONE,
-        Err(error) => fail(&format!("cannot write to {}: {error}", args.folder.display())),
+        Ok(()) => Ok(DONE),
+        Err(error) => Err(fail(&format!("cannot write to {}: {error}", args.folder.display()))),
     }
 }

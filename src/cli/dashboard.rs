@@ -25,7 +25,7 @@ use tokio::time::MissedTickBehavior;
 use super::deployments::engines::{EngineSetFlags, all_containers};
 use super::status::{parse_interval, parse_refresh};
 use super::terminal::{ColorFlag, has_colour};
-use super::{USAGE, data_dirs, deployments, engine_flags, fail};
+use super::{CommandError, CommandResult, data_dirs, deployments, engine_flags, fail, usage};
 use crate::alerts::notify::{Silence, SilenceStore, SilenceTarget};
 use crate::event::{BoxFuture, Nanos, unix_now};
 use crate::platform::engine_watch::{EngineWatch, WatchSettings};
@@ -85,29 +85,25 @@ pub struct DashboardArgs {
 }
 
 /// Runs the command and returns the exit code.
-pub fn run(args: &DashboardArgs) -> u8 {
+pub fn run(args: &DashboardArgs) -> CommandResult {
     let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
     if is_dumb || !io::stdin().is_terminal() || !io::stdout().is_terminal() {
-        fail(
+        return Err(usage(
             "the dashboard needs a terminal; use `ssh -t` or `docker run -it`, or `mcpp status` for plain output",
-        );
-        return USAGE;
+        ));
     }
-    let runtime = match engine_flags::runtime() {
-        Ok(runtime) => runtime,
-        Err(code) => return code,
-    };
+    let runtime = engine_flags::runtime()?;
     let ended = runtime.block_on(async {
         let shown = Dashboard::start(args).await?.show().await;
         shown.map_err(|error| fail(&format!("cannot use the terminal: {error}")))
     });
     // A pending name lookup must not delay the exit.
     runtime.shutdown_background();
-    ended.unwrap_or_else(|code| code)
+    ended
 }
 
-/// Resolves the targets and starts collecting from every engine. The error is an exit code.
-async fn start_feeds(args: &DashboardArgs) -> Result<Vec<EngineFeeds>, u8> {
+/// Resolves the targets and starts collecting from every engine.
+async fn start_feeds(args: &DashboardArgs) -> Result<Vec<EngineFeeds>, CommandError> {
     let engines = args.engine.list().await?;
     let (targets, labels) = (args.targets.clone(), LabelFilter::parse_all(&args.label));
     let mut selection = Selection { targets, labels, allow_unmatched_globs: true, ..Selection::default() };
@@ -144,7 +140,7 @@ struct Dashboard<'a> {
 }
 
 impl<'a> Dashboard<'a> {
-    async fn start(args: &'a DashboardArgs) -> Result<Dashboard<'a>, u8> {
+    async fn start(args: &'a DashboardArgs) -> Result<Dashboard<'a>, CommandError> {
         Ok(Dashboard {
             args,
             engines: start_feeds(args).await?,

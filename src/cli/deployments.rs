@@ -15,7 +15,7 @@ use std::io::IsTerminal;
 
 use clap::ValueEnum;
 
-use super::{FAILED, fail};
+use super::{CommandError, FAILED, fail};
 use crate::platform::select::{ResolvedSelection, Selection, is_mcp};
 use crate::platform::{Client, Deployment};
 
@@ -29,9 +29,8 @@ pub enum DeploymentFormat {
     Json,
 }
 
-/// Returns the deployments matching `targets` (all MCP deployments if empty), sorted by name. The error is an exit
-/// code.
-pub(super) async fn select(client: &Client, targets: &[String]) -> Result<Vec<Deployment>, u8> {
+/// Returns the deployments matching `targets` (all MCP deployments if empty), sorted by name.
+pub(super) async fn select(client: &Client, targets: &[String]) -> Result<Vec<Deployment>, CommandError> {
     Ok(select_by(client, &to_selection(targets)).await?.1)
 }
 
@@ -45,21 +44,16 @@ pub(super) fn to_selection(targets: &[String]) -> Selection {
 pub(super) async fn select_by(
     client: &Client,
     selection: &Selection,
-) -> Result<(ResolvedSelection, Vec<Deployment>), u8> {
+) -> Result<(ResolvedSelection, Vec<Deployment>), CommandError> {
     let all = client.containers(false).await.map_err(|error| fail(&error.to_string()))?;
     let choice = resolve(selection, &all)?;
     let chosen = filter_selected(all, &choice);
     Ok((choice, chosen))
 }
 
-/// Resolves a selection against existing containers, and reports targets without a match. The error is an exit code.
-pub(super) fn resolve(selection: &Selection, all: &[Deployment]) -> Result<ResolvedSelection, u8> {
-    let choice = selection.resolve(all).map_err(|misses| {
-        for miss in misses {
-            fail(&miss.to_string());
-        }
-        FAILED
-    })?;
+/// Resolves a selection against existing containers, and reports targets without a match.
+pub(super) fn resolve(selection: &Selection, all: &[Deployment]) -> Result<ResolvedSelection, CommandError> {
+    let choice = selection.resolve(all).map_err(|misses| CommandError::new(FAILED, misses))?;
     if !all.iter().any(|one| choice.matches(one)) && std::io::stderr().is_terminal() {
         eprintln!("{}", no_deployments_hint(all));
     }

@@ -16,7 +16,9 @@ use crate::output::dead_letter::to_line;
 use crate::plan::{CheckOptions, Plan};
 use crate::telemetry::error_chain;
 
-use super::{DONE, FAILED, UNDELIVERED, USAGE, check, fail, print, signals};
+use super::{
+    CommandError, CommandResult, DONE, FAILED, UNDELIVERED, USAGE, check, fail, print, signals, usage,
+};
 use locations::{
     DataDirFlag, DlqDirectory, DlqScope, directories, directory_of, load, report_io_error, warn_if_none,
 };
@@ -112,14 +114,13 @@ struct DlqPurgeArgs {
 }
 
 /// Runs the command.
-pub fn run(args: &DlqArgs) -> u8 {
-    let result = match &args.command {
+pub fn run(args: &DlqArgs) -> CommandResult {
+    match &args.command {
         DlqCommand::List(args) => list(args),
         DlqCommand::Show(args) => show(args),
         DlqCommand::Replay(args) => replay(args),
         DlqCommand::Purge(args) => purge(args),
-    };
-    result.unwrap_or_else(|code| code)
+    }
 }
 
 #[derive(Default)]
@@ -132,7 +133,7 @@ struct DlqSummary {
     reasons: BTreeMap<String, u64>,
 }
 
-fn list(args: &DlqListArgs) -> Result<u8, u8> {
+fn list(args: &DlqListArgs) -> CommandResult {
     let mut rows: Vec<(String, DlqDirectory, DlqSummary)> = Vec::new();
     for dir in directories(&args.whose)? {
         let path = &dir.path;
@@ -217,7 +218,7 @@ impl DlqSummary {
     }
 }
 
-fn show(args: &DlqShowArgs) -> Result<u8, u8> {
+fn show(args: &DlqShowArgs) -> CommandResult {
     let filter = compile_filter(args.condition.as_deref())?;
     let mut left = args.limit.unwrap_or(usize::MAX);
     let mut code = DONE;
@@ -245,7 +246,7 @@ fn show(args: &DlqShowArgs) -> Result<u8, u8> {
     Ok(code)
 }
 
-fn replay(args: &DlqReplayArgs) -> Result<u8, u8> {
+fn replay(args: &DlqReplayArgs) -> CommandResult {
     let filter = compile_filter(args.condition.as_deref())?;
     let mut found = None;
     for plan in load(&args.pipeline)? {
@@ -327,14 +328,13 @@ fn replay(args: &DlqReplayArgs) -> Result<u8, u8> {
     })
 }
 
-fn purge(args: &DlqPurgeArgs) -> Result<u8, u8> {
+fn purge(args: &DlqPurgeArgs) -> CommandResult {
     let filter = compile_filter(args.condition.as_deref())?;
     let before = match &args.older_than {
         None => None,
         Some(text) => {
             let Ok(age) = text.parse::<Interval>() else {
-                fail(&format!("--older-than {text}: expected a duration such as 12h or 30d"));
-                return Err(USAGE);
+                return Err(usage(&format!("--older-than {text}: expected a duration such as 12h or 30d")));
             };
             let age = chrono::Duration::from_std(age.0).unwrap_or(chrono::Duration::MAX);
             Some(chrono::Utc::now() - age)
@@ -391,7 +391,7 @@ fn matches_filter(line: &[u8], filter: Option<&RecordFilter>) -> bool {
 }
 
 /// Compiles the `--where` expression like a pipeline's filter.
-fn compile_filter(condition: Option<&str>) -> Result<Option<RecordFilter>, u8> {
+fn compile_filter(condition: Option<&str>) -> Result<Option<RecordFilter>, CommandError> {
     let Some(condition) = condition else { return Ok(None) };
     let pipeline = json!({
         "sources": { "letters": { "stdin": {} } },
@@ -403,14 +403,13 @@ fn compile_filter(condition: Option<&str>) -> Result<Option<RecordFilter>, u8> {
     flags.add("--where", condition);
     let checked = Plan::from_flags("letters", &pipeline, flags, &options);
     check::print_report(&checked.report);
-    checked.plan.map(|plan| Some(RecordFilter::new(plan))).ok_or(USAGE)
+    checked.plan.map(|plan| Some(RecordFilter::new(plan))).ok_or(CommandError::reported(USAGE))
 }
 
 /// Cancels the replay on Ctrl-C; unsent dead letters are kept.
-fn cancel_on_signal(cancelled: &Arc<AtomicBool>) -> Result<(), u8> {
+fn cancel_on_signal(cancelled: &Arc<AtomicBool>) -> Result<(), CommandError> {
     let (sender, receiver) = std::sync::mpsc::channel();
-    signals::forward(sender, UNDELIVERED)
-        .map_err(|error| fail(&format!("cannot listen for signals: {error}")))?;
+    signals::forward(sender, UNDELIVERED)?;
     let cancelled = cancelled.clone();
     super::in_background(move || {
         while let Ok(signal) = receiver.recv() {

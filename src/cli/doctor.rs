@@ -9,7 +9,7 @@ use super::deployments::table::Colour;
 use super::deployments::{self, DeploymentFormat, humanize};
 use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour};
-use super::{FAILED, USAGE, fail, print};
+use super::{CommandError, CommandResult, FAILED, fail, print, usage};
 use crate::config::units;
 use crate::event::{Nanos, SECOND, time, unix_now};
 use crate::platform::Deployment;
@@ -67,11 +67,11 @@ fn parse_since(text: &str) -> Result<Nanos, String> {
 }
 
 /// Runs the command and returns the exit code.
-pub fn run(args: &DoctorArgs) -> u8 {
+pub fn run(args: &DoctorArgs) -> CommandResult {
     engine_flags::block_on(show(args))
 }
 
-async fn show(args: &DoctorArgs) -> Result<u8, u8> {
+async fn show(args: &DoctorArgs) -> CommandResult {
     let reads_stdin = args.names.iter().any(|name| name == "-");
     let reports = match (args.names.len(), args.file.is_empty()) {
         (1, true) if reads_stdin => diagnose_text(json!({ "stdin": {} }), "stdin", args).await?,
@@ -81,8 +81,7 @@ async fn show(args: &DoctorArgs) -> Result<u8, u8> {
         }
         (_, true) if !reads_stdin => diagnose_deployments(args).await?,
         _ => {
-            fail("deployments, `-` and --file cannot be read together; name only one kind");
-            return Err(USAGE);
+            return Err(usage("deployments, `-` and --file cannot be read together; name only one kind"));
         }
     };
     Ok(print(&match args.format {
@@ -97,8 +96,14 @@ async fn show(args: &DoctorArgs) -> Result<u8, u8> {
 
 /// Reads files or standard input. Each file, or each deployment that its lines name, gets a report. Input without
 /// records gets one under `name`.
-async fn diagnose_text(source: Value, name: &str, args: &DoctorArgs) -> Result<Vec<DoctorReport>, u8> {
-    let mut found = Vec::from_iter(evidence::read_in_background(source, args.since).await.ok_or(FAILED)?);
+async fn diagnose_text(
+    source: Value,
+    name: &str,
+    args: &DoctorArgs,
+) -> Result<Vec<DoctorReport>, CommandError> {
+    let mut found = Vec::from_iter(
+        evidence::read_in_background(source, args.since).await.ok_or(CommandError::reported(FAILED))?,
+    );
     if found.is_empty() {
         found.push((name.into(), Evidence::default()));
     }
@@ -112,7 +117,7 @@ async fn diagnose_text(source: Value, name: &str, args: &DoctorArgs) -> Result<V
 }
 
 /// Inspects the selected deployments and reads their logs.
-async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, u8> {
+async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, CommandError> {
     let client = args.engine.connect().await?;
     let mut chosen = deployments::select(&client, &args.names).await?;
     for one in &mut chosen {
@@ -132,7 +137,9 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, u8
         let mut source = args.engine.to_settings();
         source.insert("targets".to_owned(), silent.iter().map(|(one, ..)| one.id.as_str()).collect());
         source.insert("since".to_owned(), json!(time::to_rfc3339(since)));
-        let found = evidence::read_in_background(json!({ "docker": source }), None).await.ok_or(FAILED)?;
+        let found = evidence::read_in_background(json!({ "docker": source }), None)
+            .await
+            .ok_or(CommandError::reported(FAILED))?;
         for (one, start, evidence) in silent {
             (*start, *evidence) = (since, found.get(one.id.as_str()).copied().unwrap_or_default());
         }

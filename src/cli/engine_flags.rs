@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use crate::platform::discovery::{self, EngineChoice, Environment};
 use crate::platform::{Client, EngineProduct};
 
-use super::{DONE, INTERRUPTED, USAGE, fail, signals};
+use super::{CommandError, CommandResult, DONE, INTERRUPTED, fail, signals, usage};
 
 /// Flags of every command that talks to a container engine.
 #[derive(Clone, Debug, Default, Args)]
@@ -73,38 +73,29 @@ impl EngineFlags {
         Ok(EngineChoice { host: self.host.clone(), product })
     }
 
-    /// Connects to the container engine. On failure, prints the error and returns the exit code.
-    pub async fn connect(&self) -> Result<Client, u8> {
-        let choice = self.to_choice().map_err(|message| {
-            fail(&message);
-            USAGE
-        })?;
+    /// Connects to the container engine.
+    pub async fn connect(&self) -> Result<Client, CommandError> {
+        let choice = self.to_choice().map_err(|message| usage(&message))?;
         discovery::find(&choice, &Environment::current()).await.map_err(|error| fail(&error.to_string()))
     }
 }
 
 /// Runs a command until it finishes or Ctrl-C is pressed, and returns its exit code.
-pub(super) fn block_on(command: impl Future<Output = Result<u8, u8>>) -> u8 {
-    let runtime = match runtime() {
-        Ok(runtime) => runtime,
-        Err(code) => return code,
-    };
+pub(super) fn block_on(command: impl Future<Output = CommandResult>) -> CommandResult {
+    let runtime = runtime()?;
     let (stop, mut stopped) = watch::channel(false);
-    let caught = match signals::listen(stop, INTERRUPTED) {
-        Ok(caught) => caught,
-        Err(error) => return fail(&format!("cannot listen for signals: {error}")),
-    };
+    let caught = signals::listen(stop, INTERRUPTED)?;
     runtime.block_on(async {
         tokio::select! {
-            ended = command => ended.unwrap_or_else(|code| code),
+            ended = command => ended,
             // An error means that the listener was dropped, which happens only at process exit.
-            _ = stopped.wait_for(|stop| *stop) => if caught.interrupted() { INTERRUPTED } else { DONE },
+            _ = stopped.wait_for(|stop| *stop) => Ok(if caught.interrupted() { INTERRUPTED } else { DONE }),
         }
     })
 }
 
-/// Builds a runtime for container engine requests. The error is an exit code.
-pub(super) fn runtime() -> Result<Runtime, u8> {
+/// Builds a runtime for container engine requests.
+pub(super) fn runtime() -> Result<Runtime, CommandError> {
     let built = tokio::runtime::Builder::new_current_thread().enable_all().build();
     built.map_err(|cause| fail(&format!("cannot start: {cause}")))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::{DONE, FAILED, engine_flags, fail};
+use super::{CommandResult, DONE, engine_flags, fail};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -29,13 +29,10 @@ pub struct HealthcheckArgs {
 }
 
 /// Returns 0 if mcpp is healthy; otherwise prints the reason and returns 1.
-pub fn run(args: &HealthcheckArgs) -> u8 {
+pub fn run(args: &HealthcheckArgs) -> CommandResult {
     let path = if args.ready { "readyz" } else { "healthz" };
     let url = format!("http://{}/{path}", args.api);
-    let runtime = match engine_flags::runtime() {
-        Ok(runtime) => runtime,
-        Err(code) => return code,
-    };
+    let runtime = engine_flags::runtime()?;
     let result = runtime.block_on(async {
         // The client requires a TLS provider even for plain HTTP.
         let _ = crate::config::http_defaults::crypto_provider().install_default();
@@ -46,11 +43,8 @@ pub fn run(args: &HealthcheckArgs) -> u8 {
         Ok::<_, reqwest::Error>((status, response.text().await?))
     });
     match result {
-        Ok((status, _)) if status.is_success() => DONE,
-        Ok((status, body)) => {
-            fail(&format!("{url} returned {status}: {}", body.trim()));
-            FAILED
-        }
-        Err(error) => fail(&format!("{url}: {}", error_chain(&error))),
+        Ok((status, _)) if status.is_success() => Ok(DONE),
+        Ok((status, body)) => Err(fail(&format!("{url} returned {status}: {}", body.trim()))),
+        Err(error) => Err(fail(&format!("{url}: {}", error_chain(&error)))),
     }
 }

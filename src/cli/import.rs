@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::check::{describe, print_report};
-use super::{BAD_FILE, DONE, fail};
+use super::{BAD_FILE, CommandResult, DONE, fail};
 use crate::config::report::Report;
 use crate::plan::CheckOptions;
 use crate::plan::files::read_file;
@@ -31,19 +31,16 @@ pub struct ImportArgs {
 }
 
 /// Translates the file and returns the exit code: 78 if it cannot be translated.
-pub fn run(args: &ImportArgs) -> u8 {
-    let document = match read_file(&args.file) {
-        Ok(document) => document,
-        Err(error) => return fail(&describe(&error)),
-    };
+pub fn run(args: &ImportArgs) -> CommandResult {
+    let document = read_file(&args.file).map_err(|error| fail(&describe(&error)))?;
     let (pipeline, report) = document.import(CheckOptions::default().variables);
     print_report(&report);
-    let Some(pipeline) = pipeline else { return BAD_FILE };
+    let Some(pipeline) = pipeline else { return Ok(BAD_FILE) };
     let text = comments(&report) + &pipeline;
-    let Some(path) = &args.output else { return super::print(&text) };
+    let Some(path) = &args.output else { return Ok(super::print(&text)) };
     match write_new(path, &text) {
-        Ok(()) => DONE,
-        Err(cause) => fail(&format!("cannot create {}: {cause}; choose another path", path.display())),
+        Ok(()) => Ok(DONE),
+        Err(cause) => Err(fail(&format!("cannot create {}: {cause}; choose another path", path.display()))),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::{USAGE, print, print_notice};
+use super::{CommandResult, print, usage};
 use crate::config::suggest;
 
 const EXAMPLES: &str = "\
@@ -47,14 +47,13 @@ pub struct InitArgs {
 }
 
 /// Prints the pipeline or the list, and returns the exit code.
-pub fn run(args: &InitArgs) -> u8 {
-    let Some(name) = args.name.as_deref() else { return print(&list()) };
+pub fn run(args: &InitArgs) -> CommandResult {
+    let Some(name) = args.name.as_deref() else { return Ok(print(&list())) };
     let Some((_, text)) = PIPELINES.iter().find(|(known, _)| *known == name) else {
         let help = suggest::help(name, PIPELINES.iter().map(|(known, _)| *known)).unwrap_or_default();
-        print_notice(&format!("unknown pipeline `{name}`; {help}"));
-        return USAGE;
+        return Err(usage(&format!("unknown pipeline `{name}`; {help}")));
     };
-    print(&text.replace(&format!("pipelines/{name}.yaml"), "mcpp.yaml"))
+    Ok(print(&text.replace(&format!("pipelines/{name}.yaml"), "mcpp.yaml")))
 }
 
 fn list() -> String {

@@ -11,7 +11,7 @@ use super::deployments::table::{Colour, TableCell, framed};
 use super::deployments::{self, DeploymentFormat, humanize, json_output};
 use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
-use super::{print, status};
+use super::{CommandResult, print, status};
 use crate::platform::Client;
 use crate::platform::deployment::{ContainerState, Deployment};
 use crate::platform::health::{HealthLevel, Thresholds};
@@ -64,12 +64,12 @@ pub struct ListDeploymentsArgs {
 }
 
 /// Lists the deployments.
-pub fn run(args: &ListArgs) -> u8 {
+pub fn run(args: &ListArgs) -> CommandResult {
     engine_flags::block_on(list(args))
 }
 
 /// Lists the deployments in the platform's flat shape.
-pub fn run_flat(args: &ListDeploymentsArgs) -> u8 {
+pub fn run_flat(args: &ListDeploymentsArgs) -> CommandResult {
     engine_flags::block_on(list_flat(args))
 }
 
@@ -84,7 +84,7 @@ async fn with_policies(client: &Client, mut all: Vec<Deployment>) -> Vec<Deploym
     all
 }
 
-async fn list(args: &ListArgs) -> Result<u8, u8> {
+async fn list(args: &ListArgs) -> CommandResult {
     let engines = args.engine.list().await?;
     let choice = deployments::resolve(&deployments::to_selection(&[]), &all_containers(&engines))?;
     if args.status {
@@ -122,7 +122,7 @@ async fn render_statuses(args: &ListArgs, engines: &[ListedEngine], choice: &Res
     status::to_table(&all, &limits, DetailLevel::default(), terminal_width(), has_colour(args.color))
 }
 
-async fn list_flat(args: &ListDeploymentsArgs) -> Result<u8, u8> {
+async fn list_flat(args: &ListDeploymentsArgs) -> CommandResult {
     let client = args.engine.connect().await?;
     let all = with_policies(&client, deployments::select(&client, &[]).await?).await;
     if args.format == DeploymentFormat::Json {

@@ -13,7 +13,10 @@ use tokio::sync::watch;
 use super::deployments::engines::EngineSetFlags;
 use super::run_report::report;
 use super::terminal::ColorFlag;
-use super::{DONE, FAILED, INTERRUPTED, MATCHED, USAGE, check, fail, progress, signals};
+use super::{
+    CommandError, CommandResult, DONE, FAILED, INTERRUPTED, MATCHED, USAGE, check, fail, progress, signals,
+    usage,
+};
 use crate::config::flag_sources::{Condition, FlagSources};
 use crate::config::units::{self, Interval};
 use crate::config::{Diags, Settings};
@@ -687,7 +690,7 @@ impl LogsArgs {
 }
 
 /// Builds the pipeline from the flags and runs it.
-pub fn run(args: &LogsArgs) -> u8 {
+pub fn run(args: &LogsArgs) -> CommandResult {
     let env = LogsEnvironment::current();
     let mut args = args.clone();
     let prepared = args.input().and_then(|input| {
@@ -701,30 +704,23 @@ pub fn run(args: &LogsArgs) -> u8 {
         // Report usage errors before contacting a container engine.
         args.to_pipeline(env).map(|_| input)
     });
-    let chosen = match prepared {
-        Ok(LogInput::Engine) => targets::resolve(&mut args),
-        Ok(_) => Ok(()),
-        Err(message) => {
-            fail(&message);
-            return USAGE;
-        }
-    };
-    match chosen.map(|()| args.to_pipeline(env)) {
-        Ok(Ok((pipeline, flags))) => run_pipeline(&args, env, &pipeline, flags),
-        Ok(Err(message)) => {
-            fail(&message);
-            USAGE
-        }
-        Err(code) => code,
+    if matches!(prepared.map_err(|message| usage(&message))?, LogInput::Engine) {
+        targets::resolve(&mut args)?;
     }
+    let (pipeline, flags) = args.to_pipeline(env).map_err(|message| usage(&message))?;
+    run_pipeline(&args, env, &pipeline, flags)
 }
 
-fn run_pipeline(args: &LogsArgs, env: LogsEnvironment, pipeline: &Value, flags: FlagSources) -> u8 {
+fn run_pipeline(
+    args: &LogsArgs,
+    env: LogsEnvironment,
+    pipeline: &Value,
+    flags: FlagSources,
+) -> CommandResult {
     let checked = Plan::from_flags("logs", pipeline, flags, &plan::CheckOptions::default());
     check::print_report(&checked.report);
-    let Some(mut plan) = checked.plan.filter(|_| !fail_on::has_findings(&checked.report)) else {
-        return USAGE;
-    };
+    let mut plan = checked.plan.ok_or(CommandError::reported(USAGE))?;
+    fail_on::reject_findings(&checked.report)?;
     if args.shows_event_context() {
         event_context::filter_after_merge(args, env, &mut plan);
     } else if args.tail_limit(env).is_some() {
@@ -748,10 +744,7 @@ fn run_pipeline(args: &LogsArgs, env: LogsEnvironment, pipeline: &Value, flags: 
         print_tail_hint();
     }
     let (stop, _) = watch::channel(false);
-    let caught = match signals::listen(stop.clone(), INTERRUPTED) {
-        Ok(caught) => caught,
-        Err(error) => return fail(&format!("cannot listen for signals: {error}")),
-    };
+    let caught = signals::listen(stop.clone(), INTERRUPTED)?;
     let progress = Arc::new(Progress::default());
     let line = (!args.follow && !args.quiet).then(|| progress::show(vec![progress.clone()])).flatten();
     let screen = (args.follow && !args.quiet)
@@ -807,14 +800,14 @@ fn run_pipeline(args: &LogsArgs, env: LogsEnvironment, pipeline: &Value, flags: 
             if args.to.is_some() {
                 report(&outcome);
             }
-            INTERRUPTED
+            Ok(INTERRUPTED)
         }
-        Ok(outcome) => match report(&outcome).min(FAILED) {
+        Ok(outcome) => Ok(match report(&outcome).min(FAILED) {
             DONE if fail_on::has_matched(&outcome.branches) => MATCHED,
             DONE if (args.strict || args.fail_on.is_some()) && READ.failed.get() > 0 => FAILED,
             code => code,
-        },
-        Err(error) => fail(&error_chain(&error)),
+        }),
+        Err(error) => Err(fail(&error_chain(&error))),
     }
 }
 

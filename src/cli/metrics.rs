@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::engine_flags::{self, EngineFlags};
 use super::status::parse_interval;
-use super::{DONE, USAGE, deployments, fail, print};
+use super::{CommandError, CommandResult, deployments, fail, print, usage};
 use crate::config::units;
 use crate::event::{Nanos, time, unix_now};
 use crate::metrics::ExpositionFormat;
@@ -120,8 +120,8 @@ impl MetricsArgs {
         Selection { all: named.all || named.is_empty(), ..named }
     }
 
-    /// Starts a status collector, with probes if requested. The error is an exit code.
-    async fn start_collector(&self, client: &Client) -> Result<StatusCollector, u8> {
+    /// Starts a status collector, with probes if requested.
+    async fn start_collector(&self, client: &Client) -> Result<StatusCollector, CommandError> {
         let collector = StatusCollector::start(client, Thresholds::default()).await;
         if !self.probe {
             return Ok(collector);
@@ -130,14 +130,11 @@ impl MetricsArgs {
         Ok(collector.with_prober(prober, PROBE_INTERVAL))
     }
 
-    /// Parses `--since`. The error is an exit code.
-    fn start_time(&self) -> Result<Option<Nanos>, u8> {
+    /// Parses `--since`.
+    fn start_time(&self) -> Result<Option<Nanos>, CommandError> {
         let now = unix_now();
         let begin = self.since.as_ref().map(|since| units::parse_time_bound(since, now, false)).transpose();
-        begin.map_err(|message| {
-            fail(&format!("--since: {message}"));
-            USAGE
-        })
+        begin.map_err(|message| usage(&format!("--since: {message}")))
     }
 
     /// Builds the settings of a source that reads `targets` starting at `since`.
@@ -152,13 +149,12 @@ impl MetricsArgs {
 }
 
 /// Writes the metrics, or serves them.
-pub fn run(args: &MetricsArgs) -> u8 {
+pub fn run(args: &MetricsArgs) -> CommandResult {
     if args.serve.is_some() && args.format.is_some_and(|format| format != MetricsOutput::Prometheus) {
-        fail("--serve supports only the Prometheus formats; remove --format");
-        return USAGE;
+        return Err(usage("--serve supports only the Prometheus formats; remove --format"));
     }
     if let Some(duration) = args.duration {
-        return trends::run(args, duration).unwrap_or_else(|code| code);
+        return trends::run(args, duration);
     }
     engine_flags::block_on(async {
         match args.serve {
@@ -176,7 +172,7 @@ fn sinks(listen: Option<SocketAddr>) -> Value {
     json!({ "calls": { "blackhole": {} }, "metrics": { "stages": [metrics], "prometheus": listen } })
 }
 
-async fn show(args: &MetricsArgs) -> Result<u8, u8> {
+async fn show(args: &MetricsArgs) -> CommandResult {
     let since = args.start_time()?;
     let client = args.engine.connect().await?;
     let (_, chosen) = deployments::select_by(&client, &args.to_selection()).await?;
@@ -203,8 +199,5 @@ async fn show(args: &MetricsArgs) -> Result<u8, u8> {
         MetricsOutput::Csv => view.to_csv(),
         MetricsOutput::Table => view.to_table(),
     };
-    match print(&text) {
-        DONE => Ok(calls.code),
-        failed => Err(failed),
-    }
+    Ok(print(&text).max(calls.code))
 }

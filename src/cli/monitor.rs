@@ -11,12 +11,11 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use super::alert_files::{AlertFiles, counting_plan};
-use super::data_dirs::data_dir;
 use super::engine_flags::EngineFlags;
 use super::run_report::report;
 use super::signals::{self, RunSignal};
 use super::timeline::TimelineFormat;
-use super::{FAILED, USAGE, fail, in_background, print_notice};
+use super::{CommandError, CommandResult, FAILED, fail, in_background, required_data_dir, usage};
 use crate::engine::{self, EngineOptions};
 use crate::metrics::self_metrics;
 use crate::plan::Plan;
@@ -64,30 +63,23 @@ pub struct MonitorArgs {
 }
 
 /// Runs until a signal arrives.
-pub fn run(args: &MonitorArgs) -> u8 {
+pub fn run(args: &MonitorArgs) -> CommandResult {
     self_metrics::record_start_time();
-    if let Err(message) = args.engine.to_choice() {
-        print_notice(&message);
-        return USAGE;
-    }
-    let Some(dir) = data_dir(args.data_dir.as_deref()) else {
-        return fail("no data directory: HOME is not set; name one with --data-dir");
-    };
+    args.engine.to_choice().map_err(|message| usage(&message))?;
+    let dir = required_data_dir(args.data_dir.as_deref())?;
     let (sender, receiver) = mpsc::channel();
-    if let Err(error) = signals::forward(sender.clone(), FAILED) {
-        return fail(&format!("cannot listen for signals: {error}"));
-    }
-    let mut next = args.load();
+    signals::forward(sender.clone(), FAILED)?;
+    let mut plan = args.load()?;
     loop {
-        match next {
-            Ok(plan) => next = args.run_until_reload(plan, &dir, sender.clone(), &receiver),
-            Err(code) => return code,
+        match args.run_until_reload(plan, &dir, sender.clone(), &receiver)? {
+            (_, Some(next)) => plan = next,
+            (code, None) => return Ok(code),
         }
     }
 }
 
 impl MonitorArgs {
-    fn load(&self) -> Result<Plan, u8> {
+    fn load(&self) -> Result<Plan, CommandError> {
         let mut config = self.files.load()?;
         if !self.targets.is_empty() {
             config.deployments.clone_from(&self.targets);
@@ -103,14 +95,14 @@ impl MonitorArgs {
         Ok(plan)
     }
 
-    /// Runs a plan, and returns the next one after SIGHUP. The error is the exit code, which may be 0.
+    /// Runs a plan, and returns its exit code, and the next plan after SIGHUP.
     fn run_until_reload(
         &self,
         plan: Plan,
         dir: &Path,
         sender: Sender<RunSignal>,
         signals: &Receiver<RunSignal>,
-    ) -> Result<Plan, u8> {
+    ) -> Result<(u8, Option<Plan>), CommandError> {
         let home = (!self.dry_run).then(|| engine::claim_pipeline_dir(dir, &plan.name)).transpose();
         let data_dir = home.map_err(|error| fail(&error_chain(&error)))?;
         let options = EngineOptions { data_dir, ..EngineOptions::default() };
@@ -133,11 +125,11 @@ impl MonitorArgs {
                     drop(monitor.take());
                     stop.send_replace(true);
                 }
-                Err(_) => print_notice("SIGHUP: the new files are invalid; keeping the old ones"),
+                Err(error) => error.recover("SIGHUP: the new files are invalid; keeping the old ones"),
             }
         }
         match outcome.recv() {
-            Ok(Ok(Ok(outcome))) => next.ok_or(report(&outcome).min(FAILED)),
+            Ok(Ok(Ok(outcome))) => Ok((report(&outcome).min(FAILED), next)),
             Ok(Ok(Err(error))) => Err(fail(&error_chain(&error))),
             _ => Err(fail("the pipeline panicked")),
         }

@@ -6,15 +6,12 @@ use crate::platform::select::is_mcp;
 use crate::platform::{Client, Deployment};
 
 use super::terminal::terminal_width;
-use super::{engine_flags, print};
+use super::{CommandResult, engine_flags, print};
 
 /// Prints the overview. Exits with 0 even if no container engine is found.
-pub fn run() -> u8 {
+pub fn run() -> CommandResult {
     let environment = Environment::current();
-    let runtime = match engine_flags::runtime() {
-        Ok(runtime) => runtime,
-        Err(code) => return code,
-    };
+    let runtime = engine_flags::runtime()?;
     let found = runtime.block_on(async {
         let client = discovery::find(&EngineChoice::default(), &environment).await?;
         let listed = client.containers(false).await.map_err(|cause| cause.to_string());
@@ -24,7 +21,7 @@ pub fn run() -> u8 {
         })
     });
     let fixture = std::path::Path::new("pipelines/quickstart.yaml").exists();
-    print(&screen(&found, fixture))
+    Ok(print(&screen(&found, fixture)))
 }
 
 fn describe_engine(client: &Client) -> String {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use hyper::http::uri::Authority;
 
-use super::print_notice;
+use super::{CommandError, CommandResult};
 use crate::config::units;
 use crate::relay::proxy::{HostRewrite, ProxyOptions, Upstream};
 use crate::relay::{self, LogOptions, RelayError};
@@ -116,23 +116,23 @@ fn expand_home(path: &Path) -> PathBuf {
 }
 
 /// Runs `mcpp wrap` and returns the exit code.
-pub fn wrap(args: &WrapArgs) -> u8 {
-    relay::wrap::run(&args.command, args.log.to_options()).unwrap_or_else(|error| report(&error))
+pub fn wrap(args: &WrapArgs) -> CommandResult {
+    relay::wrap::run(&args.command, args.log.to_options()).map_err(CommandError::from)
 }
 
 /// Runs `mcpp proxy` and returns the exit code.
-pub fn proxy(args: &ProxyArgs) -> u8 {
+pub fn proxy(args: &ProxyArgs) -> CommandResult {
     let options = ProxyOptions {
         listen: args.listen,
         upstream: args.upstream.clone(),
         host: args.host_header.clone().map(|host| HostRewrite { host, allowed: args.allow_host.clone() }),
         command: args.command.clone(),
     };
-    relay::proxy::run(options, args.log.to_options()).unwrap_or_else(|error| report(&error))
+    relay::proxy::run(options, args.log.to_options()).map_err(CommandError::from)
 }
 
-/// Prints an error and returns its exit code.
-pub(super) fn report(error: &RelayError) -> u8 {
-    print_notice(&error.to_string());
-    error.exit_code()
+impl From<RelayError> for CommandError {
+    fn from(error: RelayError) -> CommandError {
+        CommandError::new(error.exit_code(), [error])
+    }
 }

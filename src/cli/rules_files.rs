@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 
 use super::check::{describe, print_report};
-use super::{BAD_FILE, fail, test};
+use super::{BAD_FILE, CommandError, fail, test};
 use crate::config::document::{self, Node};
 use crate::config::expand::Secrets;
 use crate::config::report::Report;
@@ -57,8 +57,8 @@ fn default_paths() -> Vec<PathBuf> {
     own.map_or_else(|| yaml_files(Path::new("/etc/mcpp/rules")), |path| vec![path])
 }
 
-/// Reads the named files, or else the default ones, and installs their entries. The error is an exit code.
-fn install(named: &[PathBuf]) -> Result<Vec<RulesFile>, u8> {
+/// Reads the named files, or else the default ones, and installs their entries.
+fn install(named: &[PathBuf]) -> Result<Vec<RulesFile>, CommandError> {
     let (mut files, mut programs) = (Vec::new(), Vec::new());
     for path in if named.is_empty() { default_paths() } else { named.to_vec() } {
         let file = read_file(&path).map_err(|error| match path.is_dir() {
@@ -71,16 +71,16 @@ fn install(named: &[PathBuf]) -> Result<Vec<RulesFile>, u8> {
     Ok(files)
 }
 
-/// Installs the files' entries and prints their findings. The error is an exit code.
-pub(super) fn load(named: &[PathBuf]) -> Result<(), u8> {
+/// Installs the files' entries and prints their findings.
+pub(super) fn load(named: &[PathBuf]) -> Result<(), CommandError> {
     let files = install(named)?;
     let reports: Vec<Report> = files.into_iter().map(RulesFile::into_report).collect();
     reports.iter().for_each(print_report);
-    if reports.iter().any(Report::has_errors) { Err(BAD_FILE) } else { Ok(()) }
+    if reports.iter().any(Report::has_errors) { Err(CommandError::reported(BAD_FILE)) } else { Ok(()) }
 }
 
-/// Installs the files' entries and runs their samples. Returns a report for each file, or an exit code.
-pub(super) fn check(named: &[PathBuf]) -> Result<Vec<Report>, u8> {
+/// Installs the files' entries and runs their samples. Returns a report for each file.
+pub(super) fn check(named: &[PathBuf]) -> Result<Vec<Report>, CommandError> {
     let mut files = install(named)?;
     // With a rule missing, a sample would fail for no reason of its own.
     if !files.iter().any(|file| file.diags.has_errors()) {

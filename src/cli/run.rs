@@ -6,12 +6,13 @@ use std::sync::mpsc;
 
 use clap::Args;
 
-use super::data_dirs::data_dir;
 use super::signals::{self, RunSignal};
-use super::{BAD_FILE, DONE, FAILED, UNDELIVERED, check, fail, print_notice};
+use super::{
+    BAD_FILE, CommandError, CommandResult, DONE, UNDELIVERED, check, print_notice, required_data_dir,
+};
 use crate::config::source_files::SourceFile;
 use crate::metrics::self_metrics;
-use crate::plan::{self, CheckedPipeline, LoadError, PipelineText, Plan};
+use crate::plan::{self, CheckedPipeline, PipelineText, Plan};
 use api::RunningPipelines;
 use pipelines::PipelineStarter;
 
@@ -57,27 +58,16 @@ pub struct RunArgs {
 }
 
 /// Runs until the sources end or a signal arrives.
-pub fn run(args: &RunArgs) -> u8 {
+pub fn run(args: &RunArgs) -> CommandResult {
     self_metrics::record_start_time();
-    let (mut documents, plans) = match load(&args.files) {
-        Ok(loaded) => loaded,
-        Err(code) => return code,
-    };
-    let data_dir = match (&args.data_dir, args.once || args.dry_run) {
-        (Some(dir), _) => Some(dir.clone()),
-        (None, true) => None,
-        (None, false) => match data_dir(None) {
-            Some(dir) => Some(dir),
-            None => return fail("no data directory: HOME is not set; name one with --data-dir"),
-        },
-    };
+    let (mut documents, plans) = load(&args.files)?;
+    let keeps_state = args.data_dir.is_some() || !(args.once || args.dry_run);
+    let data_dir = keeps_state.then(|| required_data_dir(args.data_dir.as_deref())).transpose()?;
     if let Some(warning) = data_dir.as_deref().and_then(container_layer::warning) {
         print_notice(&warning);
     }
     let (sender, receiver) = mpsc::channel();
-    if let Err(error) = signals::forward(sender.clone(), UNDELIVERED) {
-        return fail(&format!("cannot listen for signals: {error}"));
-    }
+    signals::forward(sender.clone(), UNDELIVERED)?;
     let mut starter = PipelineStarter {
         args,
         data_dir,
@@ -86,10 +76,7 @@ pub fn run(args: &RunArgs) -> u8 {
         served: Vec::new(),
         dead_letters: 0,
     };
-    let mut current = match starter.start(plans) {
-        Ok(current) => current,
-        Err(code) => return code,
-    };
+    let mut current = starter.start(plans)?;
     // The configuration before the last SIGHUP, restored if the new one fails to start.
     let mut previous: Option<Vec<PipelineText>> = None;
     let mut stopping = false;
@@ -107,16 +94,19 @@ pub fn run(args: &RunArgs) -> u8 {
                 }
                 let finished = starter.finish(current);
                 if finished.all_started || previous.is_none() {
-                    return starter.exit_code(finished.code);
+                    return Ok(starter.exit_code(finished.code));
                 }
-                Err(finished.code)
+                Err(CommandError::reported(finished.code))
             }
             // A shutdown may send both SIGTERM and SIGHUP, in either order.
             Ok(RunSignal::Reload) if stopping => continue,
             Ok(RunSignal::Reload) => {
-                let Ok((mut new, mut plans)) = load(&args.files) else {
-                    print_notice("SIGHUP: the new file is invalid; keeping the old one");
-                    continue;
+                let (mut new, mut plans) = match load(&args.files) {
+                    Ok(loaded) => loaded,
+                    Err(error) => {
+                        error.recover("SIGHUP: the new file is invalid; keeping the old one");
+                        continue;
+                    }
                 };
                 print_notice("SIGHUP: the new file is valid; draining the running pipelines");
                 current.stop();
@@ -125,7 +115,7 @@ pub fn run(args: &RunArgs) -> u8 {
                 let mut reload_again = false;
                 while let Ok(signal) = receiver.try_recv() {
                     match signal {
-                        RunSignal::Stop => return starter.exit_code(code),
+                        RunSignal::Stop => return Ok(starter.exit_code(code)),
                         RunSignal::Reload => reload_again = true,
                         RunSignal::Ended => {}
                     }
@@ -133,7 +123,9 @@ pub fn run(args: &RunArgs) -> u8 {
                 if reload_again {
                     match load(&args.files) {
                         Ok(newer) => (new, plans) = newer,
-                        Err(_) => print_notice("SIGHUP: the newest file is invalid; using the previous one"),
+                        Err(error) => {
+                            error.recover("SIGHUP: the newest file is invalid; using the previous one")
+                        }
                     }
                 }
                 if code != DONE {
@@ -145,27 +137,20 @@ pub fn run(args: &RunArgs) -> u8 {
                 starter.start(plans)
             }
         };
-        let next = next.or_else(|code| {
-            let Some(old) = previous.take() else { return Err(code) };
-            print_notice("SIGHUP: the new file cannot be started; restoring the old one");
+        current = next.or_else(|error| {
+            let Some(old) = previous.take() else { return Err(error) };
+            error.recover("SIGHUP: the new file cannot be started; restoring the old one");
             let again = old.iter().map(|document| Plan::build(document, &plan::CheckOptions::default()));
             let plans = require_valid(again)?;
             documents = old;
             starter.start(plans)
-        });
-        current = match next {
-            Ok(next) => next,
-            Err(code) => return starter.exit_code(code),
-        };
+        })?;
     }
 }
 
 /// Reads and checks pipeline files, and prints their diagnostics.
-fn load(files: &[PathBuf]) -> Result<(Vec<PipelineText>, Vec<Plan>), u8> {
-    let checked = Plan::load(files, &plan::CheckOptions::default()).map_err(|error| {
-        fail(&check::describe(&error));
-        if matches!(error, LoadError::NotFound) { BAD_FILE } else { FAILED }
-    })?;
+fn load(files: &[PathBuf]) -> Result<(Vec<PipelineText>, Vec<Plan>), CommandError> {
+    let checked = Plan::load(files, &plan::CheckOptions::default())?;
     let mut documents = Vec::new();
     for file in checked.iter().filter_map(|one| one.report.files.all().first()) {
         if files.is_empty() {
@@ -183,7 +168,7 @@ fn load(files: &[PathBuf]) -> Result<(Vec<PipelineText>, Vec<Plan>), u8> {
 }
 
 /// Prints the diagnostics and returns the plans if all pipelines are valid.
-fn require_valid(checked: impl IntoIterator<Item = CheckedPipeline>) -> Result<Vec<Plan>, u8> {
+fn require_valid(checked: impl IntoIterator<Item = CheckedPipeline>) -> Result<Vec<Plan>, CommandError> {
     let (mut plans, mut bad) = (Vec::new(), false);
     for one in checked {
         check::print_report(&one.report);
@@ -191,8 +176,7 @@ fn require_valid(checked: impl IntoIterator<Item = CheckedPipeline>) -> Result<V
         plans.extend(one.plan);
     }
     if let Some(clash) = plan::find_output_conflict(&plans).filter(|_| !bad) {
-        fail(&clash);
-        bad = true;
+        return Err(CommandError::new(BAD_FILE, [clash]));
     }
-    if bad { Err(BAD_FILE) } else { Ok(plans) }
+    if bad { Err(CommandError::reported(BAD_FILE)) } else { Ok(plans) }
 }

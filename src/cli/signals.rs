@@ -1,5 +1,6 @@
 //! Handles Ctrl-C and SIGTERM: the first signal drains, the second exits immediately.
 
+use super::{CommandError, fail};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::Sender;
@@ -30,64 +31,77 @@ pub(super) enum RunSignal {
 }
 
 /// Forwards SIGINT, SIGTERM and SIGHUP to `sender`. A second SIGINT or SIGTERM exits with `forced_exit_code`.
-pub(super) fn forward(sender: Sender<RunSignal>, forced_exit_code: u8) -> std::io::Result<()> {
+pub(super) fn forward(sender: Sender<RunSignal>, forced_exit_code: u8) -> Result<(), CommandError> {
     let (stop, mut stopped) = watch::channel(false);
     listen(stop, forced_exit_code)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(cannot_listen)?;
     let (ready, is_ready) = std::sync::mpsc::channel();
-    std::thread::Builder::new().name("hangups".to_owned()).spawn(move || {
-        runtime.block_on(async move {
-            let mut hangup = match signal(SignalKind::hangup()) {
-                Ok(hangup) => hangup,
-                Err(error) => return drop(ready.send(Err(error))),
-            };
-            drop(ready.send(Ok(())));
-            loop {
-                let message = tokio::select! {
-                    _ = hangup.recv() => RunSignal::Reload,
-                    changed = stopped.changed() => match changed {
-                        Ok(()) => RunSignal::Stop,
-                        Err(_) => return,
-                    },
+    std::thread::Builder::new()
+        .name("hangups".to_owned())
+        .spawn(move || {
+            runtime.block_on(async move {
+                let mut hangup = match signal(SignalKind::hangup()) {
+                    Ok(hangup) => hangup,
+                    Err(error) => return drop(ready.send(Err(error))),
                 };
-                if sender.send(message).is_err() {
-                    return;
+                drop(ready.send(Ok(())));
+                loop {
+                    let message = tokio::select! {
+                        _ = hangup.recv() => RunSignal::Reload,
+                        changed = stopped.changed() => match changed {
+                            Ok(()) => RunSignal::Stop,
+                            Err(_) => return,
+                        },
+                    };
+                    if sender.send(message).is_err() {
+                        return;
+                    }
                 }
-            }
-        });
-    })?;
-    is_ready.recv().unwrap_or(Ok(()))
+            });
+        })
+        .map_err(cannot_listen)?;
+    is_ready.recv().unwrap_or(Ok(())).map_err(cannot_listen)
 }
 
 /// Sets `stop` at the first SIGINT or SIGTERM; the second exits with `forced_exit_code`.
-pub(super) fn listen(stop: watch::Sender<bool>, forced_exit_code: u8) -> std::io::Result<CaughtSignal> {
+pub(super) fn listen(stop: watch::Sender<bool>, forced_exit_code: u8) -> Result<CaughtSignal, CommandError> {
     let caught = CaughtSignal::default();
     let seen = caught.clone();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(cannot_listen)?;
     let (ready, is_ready) = std::sync::mpsc::channel();
-    std::thread::Builder::new().name("signals".to_owned()).spawn(move || {
-        runtime.block_on(async move {
-            let (interrupt, terminate) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
-            let (mut interrupt, mut terminate) = match (interrupt, terminate) {
-                (Ok(interrupt), Ok(terminate)) => (interrupt, terminate),
-                (Err(error), _) | (_, Err(error)) => {
-                    drop(ready.send(Err(error)));
-                    return;
-                }
-            };
-            drop(ready.send(Ok(())));
-            loop {
-                let kind = tokio::select! {
-                    _ = interrupt.recv() => SignalKind::interrupt(),
-                    _ = terminate.recv() => SignalKind::terminate(),
+    std::thread::Builder::new()
+        .name("signals".to_owned())
+        .spawn(move || {
+            runtime.block_on(async move {
+                let (interrupt, terminate) =
+                    (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
+                let (mut interrupt, mut terminate) = match (interrupt, terminate) {
+                    (Ok(interrupt), Ok(terminate)) => (interrupt, terminate),
+                    (Err(error), _) | (_, Err(error)) => {
+                        drop(ready.send(Err(error)));
+                        return;
+                    }
                 };
-                if seen.0.swap(kind.as_raw_value() as u8, Ordering::SeqCst) != 0 {
-                    std::process::exit(i32::from(forced_exit_code));
+                drop(ready.send(Ok(())));
+                loop {
+                    let kind = tokio::select! {
+                        _ = interrupt.recv() => SignalKind::interrupt(),
+                        _ = terminate.recv() => SignalKind::terminate(),
+                    };
+                    if seen.0.swap(kind.as_raw_value() as u8, Ordering::SeqCst) != 0 {
+                        std::process::exit(i32::from(forced_exit_code));
+                    }
+                    stop.send_replace(true);
                 }
-                stop.send_replace(true);
-            }
-        });
-    })?;
-    is_ready.recv().unwrap_or(Ok(()))?;
+            });
+        })
+        .map_err(cannot_listen)?;
+    is_ready.recv().unwrap_or(Ok(())).map_err(cannot_listen)?;
     Ok(caught)
+}
+
+fn cannot_listen(cause: std::io::Error) -> CommandError {
+    fail(&format!("cannot listen for signals: {cause}"))
 }

@@ -10,7 +10,7 @@ use crate::output::delivery::spool::{Spool, SpoolInfo};
 use crate::telemetry::error_chain;
 
 use super::data_dirs::pipeline_dirs;
-use super::{DONE, existing_data_dir, fail, print};
+use super::{CommandResult, DONE, existing_data_dir, fail, print};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -42,12 +42,9 @@ struct SpoolInspectArgs {
 }
 
 /// Runs the command.
-pub fn run(args: &SpoolArgs) -> u8 {
+pub fn run(args: &SpoolArgs) -> CommandResult {
     let SpoolSubcommand::Inspect(args) = &args.command;
-    let dir = match existing_data_dir(args.data_dir.as_deref()) {
-        Ok(dir) => dir,
-        Err(code) => return code,
-    };
+    let dir = existing_data_dir(args.data_dir.as_deref())?;
     let (mut code, mut all, mut text) = (DONE, Vec::new(), String::new());
     for directory in pipeline_dirs(&dir).iter().flat_map(|(_, home)| sink_dirs(&home.join("spool"))) {
         let names: Vec<_> =
@@ -58,14 +55,14 @@ pub fn run(args: &SpoolArgs) -> u8 {
                 all.push(to_json(pipeline, sink, &directory, &found));
                 text += &to_text(pipeline, sink, &directory, &found);
             }
-            Err(error) => code = fail(&error_chain(&error)),
+            Err(error) => code = fail(&error_chain(&error)).print(),
         }
     }
     if all.is_empty() && code == DONE {
         text = "no spools\n".to_owned();
     }
     let printed = print(&if args.json { format!("{:#}\n", json!(all)) } else { text });
-    code.max(printed)
+    Ok(code.max(printed))
 }
 
 /// Lists the `SPOOL/PIPELINE/SINK` directories, sorted.

@@ -13,8 +13,8 @@ use super::deployments::json_output::{self, DetailLevel, EngineStatuses, each_st
 use super::deployments::recent_calls::{CallPipeline, CallVisibility, CallWatcher};
 use super::deployments::table::{Colour, TableCell, framed, pairs, wrap};
 use super::deployments::{self, humanize};
-use super::engine_flags;
 use super::terminal::{ColorFlag, has_colour, terminal_width};
+use super::{CommandError, CommandResult, engine_flags, print_notice};
 use super::{DONE, fail};
 use crate::config::units::Interval;
 use crate::event::Nanos;
@@ -165,7 +165,7 @@ pub(super) fn parse_refresh(text: &str) -> Result<Duration, String> {
 }
 
 /// Runs the command and returns the exit code.
-pub fn run(args: &StatusArgs) -> u8 {
+pub fn run(args: &StatusArgs) -> CommandResult {
     engine_flags::block_on(async {
         let quit_key = (args.watch && std::io::stdout().is_terminal()).then(QuitKey::listen).flatten();
         let Some(quit_key) = quit_key else { return show(args, "").await };
@@ -176,7 +176,7 @@ pub fn run(args: &StatusArgs) -> u8 {
     })
 }
 
-async fn show(args: &StatusArgs, key_hint: &str) -> Result<u8, u8> {
+async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
     let mut engines = args.engine.list().await?;
     let selection = deployments::to_selection(&args.names);
     let mut choice = deployments::resolve(&selection, &all_containers(&engines))?;
@@ -221,7 +221,7 @@ async fn list_with_retry(engines: &mut [ListedEngine], refresh: Duration) {
             // Use short timeouts so that a hanging container engine is reported promptly.
             engine.refresh(TIMEOUTS).await;
             if let Some(error) = engine.error().filter(|_| was_reachable) {
-                fail(&format!("{error}; waiting for it"));
+                print_notice(&format!("{error}; waiting for it"));
             }
             engine.error().is_none()
         });
@@ -247,7 +247,7 @@ impl EnginePoller {
         args: &StatusArgs,
         engine: &ListedEngine,
         choice: &ResolvedSelection,
-    ) -> Result<Option<EngineStatuses>, u8> {
+    ) -> Result<Option<EngineStatuses>, CommandError> {
         let Some(client) = engine.client() else { return Ok(None) };
         let (chosen, window) = (engine.selected(choice), args.limits.to_thresholds().tool_window);
         let collector = match &mut self.collector {
@@ -271,7 +271,7 @@ impl EnginePoller {
     }
 }
 
-async fn start_collector(args: &StatusArgs, client: &Client) -> Result<StatusCollector, u8> {
+async fn start_collector(args: &StatusArgs, client: &Client) -> Result<StatusCollector, CommandError> {
     let collector = StatusCollector::start(client, args.limits.to_thresholds()).await;
     if !args.probe {
         return Ok(collector);
@@ -295,7 +295,7 @@ impl<'a> StatusView<'a> {
         engines: &'a [ListedEngine],
         pollers: &mut [EnginePoller],
         choice: &ResolvedSelection,
-    ) -> Result<StatusView<'a>, u8> {
+    ) -> Result<StatusView<'a>, CommandError> {
         let polls = pollers.iter_mut().zip(engines).map(|(poller, engine)| poller.poll(args, engine, choice));
         let collected = try_join_all(polls).await?.into_iter().flatten().collect();
         let invisible = pollers.iter().flat_map(|poller| &poller.visibility.invisible).cloned().collect();

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::data_dirs::pipeline_dirs;
-use super::{DONE, USAGE, existing_data_dir, fail, print, print_notice};
+use super::{CommandResult, DONE, existing_data_dir, fail, print, print_notice, usage};
 use crate::config::suggest;
 use crate::engine::tap::protocol::{CONTROL, MAX_REQUEST_BYTES, TapReply, TapRequest, with_socket_path};
 use crate::output::human::clean_bytes;
@@ -47,31 +47,27 @@ pub struct TapArgs {
 }
 
 /// Prints events until the limit or the pipeline's end, and returns the exit code.
-pub fn run(args: &TapArgs) -> u8 {
+pub fn run(args: &TapArgs) -> CommandResult {
     let request = match args.list {
         true => TapRequest::List,
         false => TapRequest::Watch { stage: args.stage.clone(), condition: args.condition.clone() },
     };
     let request = serde_json::to_string(&request).expect("strings always serialise") + "\n";
     if request.len() > MAX_REQUEST_BYTES {
-        print_notice(&format!("STAGE and --where exceed {MAX_REQUEST_BYTES} bytes; shorten them"));
-        return USAGE;
+        return Err(usage(&format!("STAGE and --where exceed {MAX_REQUEST_BYTES} bytes; shorten them")));
     }
-    let dir = match existing_data_dir(args.data_dir.as_deref()) {
-        Ok(dir) => dir,
-        Err(code) => return code,
-    };
+    let dir = existing_data_dir(args.data_dir.as_deref())?;
     let name = pipeline_name(&args.pipeline, &dir);
     let stream = match connect(&dir.join(&name))
         .and_then(|mut stream| stream.write_all(request.as_bytes()).map(|()| stream))
     {
         Ok(stream) => stream,
-        Err(cause) => return fail(&describe_failure(&name, &dir, &cause)),
+        Err(cause) => return Err(fail(&describe_failure(&name, &dir, &cause))),
     };
     match print_events(stream, args.limit.map_or(u64::MAX, NonZeroU64::get)) {
-        Ok(code) => code,
-        Err(cause) if cause.kind() == ErrorKind::BrokenPipe => DONE,
-        Err(cause) => fail(&format!("cannot show the events of `{name}`: {cause}")),
+        Ok(ended) => ended,
+        Err(cause) if cause.kind() == ErrorKind::BrokenPipe => Ok(DONE),
+        Err(cause) => Err(fail(&format!("cannot show the events of `{name}`: {cause}"))),
     }
 }
 
@@ -104,7 +100,7 @@ fn describe_failure(name: &str, dir: &Path, cause: &io::Error) -> String {
     format!("no pipeline `{name}` is running in {}; {help}", dir.display())
 }
 
-fn print_events(stream: UnixStream, mut remaining: u64) -> io::Result<u8> {
+fn print_events(stream: UnixStream, mut remaining: u64) -> io::Result<CommandResult> {
     let (mut reader, mut line, is_terminal) =
         (BufReader::new(stream), Vec::new(), io::stdout().is_terminal());
     while remaining > 0 {
@@ -116,7 +112,7 @@ fn print_events(stream: UnixStream, mut remaining: u64) -> io::Result<u8> {
         }
         if line[0] == CONTROL {
             match print_reply(serde_json::from_slice(&line[1..])?) {
-                Some(code) => return Ok(code),
+                Some(ended) => return Ok(ended),
                 None => continue,
             }
         }
@@ -126,25 +122,22 @@ fn print_events(stream: UnixStream, mut remaining: u64) -> io::Result<u8> {
         io::stdout().write_all(&line)?;
         remaining -= 1;
     }
-    Ok(DONE)
+    Ok(Ok(DONE))
 }
 
-/// Returns the exit code if this is the last reply.
-fn print_reply(reply: TapReply) -> Option<u8> {
+/// Returns the command's result if this is the last reply.
+fn print_reply(reply: TapReply) -> Option<CommandResult> {
     match reply {
         TapReply::Attached(point) => print_notice(&format!("watching {point}")),
         TapReply::Warning(text) => print_notice(&text),
         TapReply::Dropped(events) => {
             print_notice(&format!("missed {events} events; select fewer with --where"))
         }
-        TapReply::Points(names) => return Some(print(&(names.join("\n") + "\n"))),
+        TapReply::Points(names) => return Some(Ok(print(&(names.join("\n") + "\n")))),
         TapReply::Busy(viewers) => {
-            return Some(fail(&format!("the pipeline already has {viewers} viewers; stop one")));
+            return Some(Err(fail(&format!("the pipeline already has {viewers} viewers; stop one"))));
         }
-        TapReply::Invalid(text) => {
-            print_notice(&text);
-            return Some(USAGE);
-        }
+        TapReply::Invalid(text) => return Some(Err(usage(&text))),
     }
     None
 }

@@ -10,8 +10,8 @@ use clap::{Args, ValueEnum};
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
-use super::check::{describe, print_report};
-use super::{BAD_FILE, FAILED, fail, print, print_notice};
+use super::check::print_report;
+use super::{BAD_FILE, CommandResult, FAILED, print, print_notice};
 use crate::config::document::{self, Node, NodeValue};
 use crate::config::expand::Secrets;
 use crate::config::flag_sources::FlagSources;
@@ -23,7 +23,7 @@ use crate::config::{Diags, Settings};
 use crate::engine::{self, EngineOptions};
 use crate::plan::alerting::ALERTS_BRANCH;
 use crate::plan::files::read_files;
-use crate::plan::{CheckOptions, CheckedPipeline, LoadError, PipelineText, Plan};
+use crate::plan::{CheckOptions, CheckedPipeline, PipelineText, Plan};
 use crate::telemetry::error_chain;
 use expectations::Mismatch;
 use results::{FileResult, TestResult};
@@ -66,24 +66,18 @@ pub enum TestFormat {
 }
 
 /// Runs the tests and returns the exit code.
-pub fn run(args: &TestArgs) -> u8 {
-    let documents = match read_files(&args.files) {
-        Ok(documents) => documents,
-        Err(error) => {
-            fail(&describe(&error));
-            return if matches!(error, LoadError::NotFound) { BAD_FILE } else { FAILED };
-        }
-    };
+pub fn run(args: &TestArgs) -> CommandResult {
+    let documents = read_files(&args.files)?;
     let files: Vec<FileResult> = documents.iter().map(run_file).collect();
     let printed = print(&match args.format {
         TestFormat::Text => results::to_text(&files),
         TestFormat::Junit => results::to_junit(&files),
     });
     if files.iter().any(|file| file.invalid.is_some()) {
-        return BAD_FILE;
+        return Ok(BAD_FILE);
     }
     let is_empty = files.iter().all(|file| file.tests.is_empty());
-    if is_empty || files.iter().any(|file| file.failed() > 0) { FAILED } else { printed }
+    Ok(if is_empty || files.iter().any(|file| file.failed() > 0) { FAILED } else { printed })
 }
 
 fn run_file(document: &PipelineText) -> FileResult {

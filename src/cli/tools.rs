@@ -14,7 +14,7 @@ use super::deployments::{self, DeploymentFormat, humanize};
 use super::engine_flags::{self, EngineFlags};
 use super::status::parse_interval;
 use super::terminal::terminal_width;
-use super::{USAGE, fail, print};
+use super::{CommandError, CommandResult, FAILED, USAGE, fail, print};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -50,11 +50,11 @@ pub struct ToolsArgs {
 }
 
 /// Requests and prints the tool list.
-pub fn run(args: &ToolsArgs) -> u8 {
+pub fn run(args: &ToolsArgs) -> CommandResult {
     engine_flags::block_on(list_tools(args))
 }
 
-async fn list_tools(args: &ToolsArgs) -> Result<u8, u8> {
+async fn list_tools(args: &ToolsArgs) -> CommandResult {
     let client = args.engine.connect().await?;
     let chosen = deployments::select(&client, std::slice::from_ref(&args.name)).await?;
     let mut running: Vec<_> = chosen.iter().filter(|one| one.state == ContainerState::Running).collect();
@@ -75,13 +75,11 @@ async fn list_tools(args: &ToolsArgs) -> Result<u8, u8> {
             DeploymentFormat::Table => to_table(&one.name, &url, &offer, terminal_width()),
         })),
         Err(error) => {
-            let code = fail(&format!("{}: {error}", one.name));
-            if let Some(advice) = advice(&error) {
-                eprintln!("  {advice}");
-            }
+            let advice = advice(&error).map(|advice| format!("  {advice}\n")).unwrap_or_default();
             // An invalid --url is a usage error; an invalid label is not.
             let is_usage = matches!(error, ProbeError::InvalidEndpoint) && args.url.is_some();
-            Err(if is_usage { USAGE } else { code })
+            let code = if is_usage { USAGE } else { FAILED };
+            Err(CommandError::new(code, [format!("{}: {error}", one.name)]).with_hint(&advice))
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::alerts::config::AlertsConfig;
 use crate::cli::alert_files::{AlertFiles, counting_plan};
 use crate::cli::run_report::report;
 use crate::cli::timeline::{TimelineFormat, local_time};
-use crate::cli::{DONE, FAILED, fail, print_notice};
+use crate::cli::{CommandError, CommandResult, DONE, FAILED, fail, print_notice};
 use crate::engine::{self, EngineOptions};
 use crate::telemetry::error_chain;
 
@@ -37,7 +37,7 @@ pub(super) struct BacktestArgs {
     format: TimelineFormat,
 }
 
-pub(super) fn run(args: &BacktestArgs) -> Result<u8, u8> {
+pub(super) fn run(args: &BacktestArgs) -> CommandResult {
     let config = args.files.with(&args.paths).load()?;
     let recording = read_recording(&args.on, &config)?;
     let (mut fired, mut messages) = (0, 0);
@@ -62,7 +62,7 @@ pub(super) fn run(args: &BacktestArgs) -> Result<u8, u8> {
     Ok(DONE)
 }
 
-fn read_recording(paths: &[String], config: &AlertsConfig) -> Result<LogCounts, u8> {
+fn read_recording(paths: &[String], config: &AlertsConfig) -> Result<LogCounts, CommandError> {
     let source = if paths == ["-"] { json!({ "stdin": {} }) } else { json!({ "file": { "paths": paths } }) };
     let mut plan = counting_plan(&source)?;
     let handoff = plan.add_alerts(config.clone(), true).handoff;
@@ -70,7 +70,7 @@ fn read_recording(paths: &[String], config: &AlertsConfig) -> Result<LogCounts, 
     let outcome =
         engine::run(plan, options, &watch::channel(false).0).map_err(|error| fail(&error_chain(&error)))?;
     if report(&outcome) != DONE {
-        return Err(FAILED);
+        return Err(CommandError::reported(FAILED));
     }
     let recording = handoff.take_recording();
     if recording.dropped > 0 {

@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::cli::alert_files::AlertFiles;
 use crate::cli::check::{CheckFormat, print_report};
-use crate::cli::{BAD_FILE, print};
+use crate::cli::{BAD_FILE, CommandResult, print};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  mcpp alerts check alerts.yaml health-check.json")]
@@ -21,7 +21,7 @@ pub(super) struct AlertCheckArgs {
     format: CheckFormat,
 }
 
-pub(super) fn run(args: &AlertCheckArgs) -> Result<u8, u8> {
+pub(super) fn run(args: &AlertCheckArgs) -> CommandResult {
     let (config, report) = args.files.with(&args.paths).check()?;
     let mut out = String::new();
     match args.format {
@@ -33,5 +33,5 @@ pub(super) fn run(args: &AlertCheckArgs) -> Result<u8, u8> {
         out += &format!("{}\n", config.describe());
     }
     let printed = print(&out);
-    if report.has_errors() { Err(BAD_FILE) } else { Ok(printed) }
+    Ok(if report.has_errors() { BAD_FILE } else { printed })
 }

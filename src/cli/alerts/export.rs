@@ -7,7 +7,7 @@ use clap::Args;
 
 use crate::alerts::export::to_prometheus;
 use crate::cli::alert_files::AlertFiles;
-use crate::cli::{DONE, fail, print, print_notice};
+use crate::cli::{CommandResult, DONE, fail, print, print_notice};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  mcpp alerts export alerts.yaml --dir prometheus")]
@@ -25,7 +25,7 @@ pub(super) struct ExportArgs {
     force: bool,
 }
 
-pub(super) fn run(args: &ExportArgs) -> Result<u8, u8> {
+pub(super) fn run(args: &ExportArgs) -> CommandResult {
     let config = args.files.with(&args.paths).load()?;
     let receivers = config.notify.to_alertmanager();
     let rules = to_prometheus(&config, receivers.needs_watchdog);

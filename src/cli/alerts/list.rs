@@ -11,7 +11,7 @@ use crate::alerts::status::{self, MonitorStatus};
 use crate::cli::deployments::table::{self, TableCell};
 use crate::cli::deployments::{DeploymentFormat, humanize};
 use crate::cli::timeline::local_time;
-use crate::cli::{FAILED, existing_data_dir, fail, print, print_notice};
+use crate::cli::{CommandResult, FAILED, existing_data_dir, fail, print, print_notice};
 use crate::event::{Nanos, time, unix_now};
 
 #[derive(Debug, Args)]
@@ -31,7 +31,7 @@ struct ListedAlert<'a> {
 }
 
 /// Fails if no monitor runs, because an empty list would suggest that all is well.
-pub(super) fn run(args: &AlertListArgs) -> Result<u8, u8> {
+pub(super) fn run(args: &AlertListArgs) -> CommandResult {
     let (dir, now) = (existing_data_dir(args.data_dir.as_deref())?, unix_now());
     let monitors =
         status::read_all(&dir).into_iter().collect::<Result<Vec<_>, _>>().map_err(|why| fail(&why))?;
@@ -59,7 +59,7 @@ pub(super) fn run(args: &AlertListArgs) -> Result<u8, u8> {
         DeploymentFormat::Table => to_table(&listed, now),
     });
     monitors.iter().for_each(|monitor| print_problems(monitor, &dir));
-    if monitors.iter().any(|monitor| monitor.running) { Ok(printed) } else { Err(FAILED) }
+    Ok(if monitors.iter().any(|monitor| monitor.running) { printed } else { FAILED })
 }
 
 fn to_json(listed: &[ListedAlert<'_>], monitors: &[MonitorStatus]) -> Value {

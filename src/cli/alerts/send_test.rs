@@ -3,7 +3,7 @@
 use clap::Args;
 
 use crate::cli::alert_files::AlertFiles;
-use crate::cli::{DONE, fail, print};
+use crate::cli::{CommandResult, DONE, fail, print};
 use crate::config::suggest;
 
 const EXAMPLES: &str = "\
@@ -23,18 +23,18 @@ pub(super) struct SendTestArgs {
     files: AlertFiles,
 }
 
-pub(super) fn run(args: &SendTestArgs) -> Result<u8, u8> {
+pub(super) fn run(args: &SendTestArgs) -> CommandResult {
     let config = args.files.load()?.notify;
     let mut code = DONE;
     for name in &args.receivers {
         code = code.max(match config.send_test(name) {
             Some(Ok(())) => print(&format!("{name}: sent\n")),
-            Some(Err(cause)) => fail(&format!("{name}: {cause}")),
+            Some(Err(cause)) => fail(&format!("{name}: {cause}")).print(),
             None => {
                 let help = suggest::help(name, config.destination_names());
                 let help =
                     help.as_deref().unwrap_or("name its file with --alerts, --config or --alert-config");
-                fail(&format!("unknown receiver `{name}`; {help}"))
+                fail(&format!("unknown receiver `{name}`; {help}")).print()
             }
         });
     }

@@ -12,7 +12,7 @@ use crate::alerts::notify::{NotifyError, Silence, SilenceStore, SilenceTarget};
 use crate::alerts::status;
 use crate::cli::deployments::DeploymentFormat;
 use crate::cli::timeline::local_time;
-use crate::cli::{existing_data_dir, fail, print, print_notice};
+use crate::cli::{CommandResult, existing_data_dir, fail, print, print_notice};
 use crate::config::{Interval, suggest};
 use crate::event::time::to_rfc3339;
 use crate::event::{Nanos, unix_now};
@@ -60,7 +60,7 @@ fn parse_duration(text: &str) -> Result<Nanos, String> {
 }
 
 /// Applies the change, if any, and lists the silences that are then active.
-pub(super) fn run(args: &SilenceArgs) -> Result<u8, u8> {
+pub(super) fn run(args: &SilenceArgs) -> CommandResult {
     let (dir, now) = (existing_data_dir(args.data_dir.as_deref())?, unix_now());
     let (store, firing) = (SilenceStore::new(&dir), firing_alerts(&dir));
     let failed = |error: NotifyError| fail(&error.to_string());

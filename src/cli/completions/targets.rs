@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap_complete::Shell;
 
 use crate::cli::engine_flags::{self, EngineFlags};
-use crate::cli::{FAILED, command, deployments, print};
+use crate::cli::{CommandError, CommandResult, FAILED, command, deployments, print};
 
 /// The commands whose positional arguments are deployments.
 const COMMANDS: [&str; 6] = ["logs", "status", "tools", "metrics", "doctor", "dashboard"];
@@ -18,11 +18,12 @@ const LIST: &str = "mcpp completions bash --list-targets 2>/dev/null";
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Prints one candidate per line.
-pub(super) fn list() -> u8 {
+pub(super) fn list() -> CommandResult {
     let engine = EngineFlags { host: std::env::var("MCPP_HOST").ok(), backend: None };
     engine_flags::block_on(async {
         let listed = async { deployments::select(&engine.connect().await?, &[]).await };
-        let all = tokio::time::timeout(TIMEOUT, listed).await.map_err(|_| FAILED)??;
+        let all =
+            tokio::time::timeout(TIMEOUT, listed).await.map_err(|_| CommandError::reported(FAILED))??;
         let words = all.into_iter().flat_map(|one| one.template.into_iter().chain([one.name]));
         // A label can contain anything, and bash expands the candidates.
         let is_plain = |word: &String| word.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b));

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde_json::json;
 
+use crate::cli::CommandError;
 use crate::cli::deployments::log_pipeline::LogPipeline;
 use crate::cli::engine_flags::EngineFlags;
 use crate::config::{Diags, Settings};
@@ -96,14 +97,14 @@ pub(super) struct LogFollower<S> {
 }
 
 impl<S: LogStore> LogFollower<S> {
-    /// Follows the logs of the `targets` that have `labels`. The error is an exit code.
+    /// Follows the logs of the `targets` that have `labels`.
     pub(super) fn start(
         store: S,
         engine: &EngineFlags,
         targets: &[String],
         labels: &[String],
         since: Nanos,
-    ) -> Result<Self, u8> {
+    ) -> Result<Self, CommandError> {
         let mut source = engine.to_settings();
         let own = [
             ("targets", json!(targets)),

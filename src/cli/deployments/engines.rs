@@ -8,7 +8,7 @@ use clap::Args;
 use futures_util::future::join_all;
 
 use crate::cli::engine_flags::{EngineBackend, EngineFlags};
-use crate::cli::{FAILED, USAGE, fail};
+use crate::cli::{CommandError, FAILED, usage};
 use crate::platform::address::Address;
 use crate::platform::client::Timeouts;
 use crate::platform::discovery::{self, Environment};
@@ -53,19 +53,17 @@ impl EngineSetFlags {
         hosts.iter().map(|host| engine(Some(unique_name(host, &hosts)), Some((*host).clone()))).collect()
     }
 
-    /// Connects to every engine, lists its containers and prints the errors. Fails with an exit code if no engine
-    /// responds.
-    pub(in crate::cli) async fn list(&self) -> Result<Vec<ListedEngine>, u8> {
+    /// Connects to every engine, lists its containers and prints the errors. Fails if no engine responds.
+    pub(in crate::cli) async fn list(&self) -> Result<Vec<ListedEngine>, CommandError> {
         let mut engines = self.to_engines();
-        if let Err(message) = self.check() {
-            fail(&message);
-            return Err(USAGE);
-        }
+        self.check().map_err(|message| usage(&message))?;
         join_all(engines.iter_mut().map(|engine| engine.refresh(Timeouts::default()))).await;
-        for error in engines.iter().filter_map(ListedEngine::error) {
-            fail(error);
+        let errors = engines.iter().filter_map(ListedEngine::error);
+        if errors.clone().count() == engines.len() {
+            return Err(CommandError::new(FAILED, errors));
         }
-        if engines.iter().all(|engine| engine.error().is_some()) { Err(FAILED) } else { Ok(engines) }
+        errors.for_each(crate::cli::print_notice);
+        Ok(engines)
     }
 }
 

@@ -8,7 +8,7 @@ use crate::engine::{self, EngineOptions, RunOutcome, StartError};
 use crate::output::AnySink;
 use crate::plan::{self, Plan};
 
-use super::super::{USAGE, check};
+use super::super::{CommandError, USAGE, check};
 
 /// A running pipeline; it stops when this is dropped.
 pub(in crate::cli) struct LogPipeline {
@@ -25,7 +25,7 @@ impl LogPipeline {
         sinks: &Value,
         mut replace: impl FnMut(&str, AnySink) -> AnySink,
         once: bool,
-    ) -> Result<LogPipeline, u8> {
+    ) -> Result<LogPipeline, CommandError> {
         let pipeline = json!({
             "name": command,
             "sources": { "input": { "docker": source } },
@@ -36,7 +36,7 @@ impl LogPipeline {
             Plan::from_flags(command, &pipeline, FlagSources::default(), &plan::CheckOptions::default());
         let Some(mut plan) = checked.plan else {
             check::print_report(&checked.report);
-            return Err(USAGE);
+            return Err(CommandError::reported(USAGE));
         };
         let replaced = plan.branches.into_iter().map(|branch| {
             let sink = replace(&branch.name, branch.sink);

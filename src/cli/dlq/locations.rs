@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::super::data_dirs::pipeline_dirs;
-use super::super::{BAD_FILE, check, existing_data_dir, fail};
+use super::super::{BAD_FILE, CommandError, check, existing_data_dir, fail};
 use crate::engine;
 use crate::output::dead_letter::files;
 use crate::plan::{CheckOptions, CheckedPipeline, Plan};
@@ -43,19 +43,19 @@ impl DlqDirectory {
     }
 }
 
-fn resolve_data_dir(flag: &DataDirFlag) -> Result<PathBuf, u8> {
+fn resolve_data_dir(flag: &DataDirFlag) -> Result<PathBuf, CommandError> {
     existing_data_dir(flag.data_dir.as_deref())
 }
 
 /// Returns the dead-letter directory of one pipeline.
-pub(super) fn directory_of(flag: &DataDirFlag, pipeline: String) -> Result<DlqDirectory, u8> {
+pub(super) fn directory_of(flag: &DataDirFlag, pipeline: String) -> Result<DlqDirectory, CommandError> {
     let home = engine::pipeline_dir(&resolve_data_dir(flag)?, &pipeline)
         .map_err(|error| fail(&error_chain(&error)))?;
     Ok(DlqDirectory { pipeline: Some(pipeline), path: home.join("dead-letters") })
 }
 
 /// Returns the dead-letter directory of the selected pipeline, or those of all pipelines.
-pub(super) fn directories(scope: &DlqScope) -> Result<Vec<DlqDirectory>, u8> {
+pub(super) fn directories(scope: &DlqScope) -> Result<Vec<DlqDirectory>, CommandError> {
     let Some(named) = &scope.pipeline else {
         let all = pipeline_dirs(&resolve_data_dir(&scope.place)?).into_iter();
         let all = all.map(|(pipeline, home)| DlqDirectory { pipeline, path: home.join("dead-letters") });
@@ -73,24 +73,22 @@ pub(super) fn directories(scope: &DlqScope) -> Result<Vec<DlqDirectory>, u8> {
 }
 
 /// Loads the pipelines in these files.
-pub(super) fn load(files: &[PathBuf]) -> Result<Vec<Plan>, u8> {
-    let checked = Plan::load(files, &CheckOptions::default()).map_err(|error| {
-        fail(&error_chain(&error));
-        BAD_FILE
-    })?;
+pub(super) fn load(files: &[PathBuf]) -> Result<Vec<Plan>, CommandError> {
+    let checked = Plan::load(files, &CheckOptions::default())
+        .map_err(|error| CommandError::new(BAD_FILE, [error_chain(&error)]))?;
     let each = |one: CheckedPipeline| {
         check::print_report(&one.report);
-        one.plan.ok_or(BAD_FILE)
+        one.plan.ok_or(CommandError::reported(BAD_FILE))
     };
     checked.into_iter().map(each).collect()
 }
 
-pub(super) fn report_io_error(path: &Path) -> impl Fn(std::io::Error) -> u8 {
+pub(super) fn report_io_error(path: &Path) -> impl Fn(std::io::Error) -> CommandError {
     move |error| fail(&format!("{}: {error}", path.display()))
 }
 
 /// Warns if a sink has no dead letters, since its name may be misspelt.
-pub(super) fn warn_if_none(directories: &[DlqDirectory], sink: &str) -> Result<(), u8> {
+pub(super) fn warn_if_none(directories: &[DlqDirectory], sink: &str) -> Result<(), CommandError> {
     let mut others = BTreeSet::new();
     for DlqDirectory { path, .. } in directories {
         others.extend(files::sinks(path).map_err(report_io_error(path))?);

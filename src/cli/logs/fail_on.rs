@@ -9,11 +9,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
+use crate::cli::{CommandError, usage};
 use crate::config::diagnostic::Finding;
 use crate::config::report::Report;
 use crate::telemetry::{BranchCounters, Progress};
-
-use super::fail;
 
 /// Name of the sink that counts matches.
 pub(super) const SINK: &str = "fail_on";
@@ -26,16 +25,17 @@ pub(super) fn to_sink(expression: &str) -> Value {
     json!({ "stages": [{ "filter": { "where": expression } }], "blackhole": {} })
 }
 
-/// Whether the expression caused any diagnostic. Prints an error if so, because a check that cannot fail is useless.
-pub(super) fn has_findings(report: &Report) -> bool {
+/// Fails if the expression caused any diagnostic, because a check that cannot fail is useless.
+pub(super) fn reject_findings(report: &Report) -> Result<(), CommandError> {
     let is_own = |finding: &Finding| {
         report.files.file_at(finding.range.start).is_some_and(|file| file.name == "--fail-on")
     };
-    let found = report.findings.iter().any(is_own);
-    if found {
-        fail("--fail-on: the expression may never match, so the check would always pass; correct it first");
+    if report.findings.iter().any(is_own) {
+        return Err(usage(
+            "--fail-on: the expression may never match, so the check would always pass; correct it first",
+        ));
     }
-    found
+    Ok(())
 }
 
 /// Whether any record matched.

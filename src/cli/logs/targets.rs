@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::LogsArgs;
 use crate::cli::deployments::engines::{ListedEngine, all_containers};
-use crate::cli::{DONE, FAILED, USAGE, engine_flags, fail};
+use crate::cli::{CommandError, DONE, FAILED, engine_flags, usage};
 use crate::platform::deployment::ContainerState;
 use crate::platform::select::{self, UnmatchedTarget};
 use crate::platform::{Deployment, mcp_detection, self_container};
@@ -19,8 +19,8 @@ const MAX_SAMPLED: usize = 20;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Resolves the targets against the container engine and replaces them with their resolved form. If there is nothing to
-/// read, prints the reason and returns the exit code as `Err`.
-pub(super) fn resolve(args: &mut LogsArgs) -> Result<(), u8> {
+/// read, returns an error.
+pub(super) fn resolve(args: &mut LogsArgs) -> Result<(), CommandError> {
     let runtime = engine_flags::runtime()?;
     runtime.block_on(async {
         let engines = args.engine.list().await?;
@@ -32,20 +32,16 @@ pub(super) fn resolve(args: &mut LogsArgs) -> Result<(), u8> {
         let all = all_containers(&engines);
         let selection = args.to_selection();
         if selection.is_empty() {
-            eprintln!("mcpp: no deployment specified");
-            eprint!("{}", hint(&engines, &all).await);
-            return Err(USAGE);
+            return Err(usage("no deployment specified").with_hint(&hint(&engines, &all).await));
         }
         let choice = selection.resolve(&all).map_err(|misses| {
-            for miss in misses {
-                fail(&match &miss {
-                    UnmatchedTarget::NotFound { target, .. } if Path::new(target).is_file() => {
-                        format!("no deployment '{target}'; to read the file, use --file {target}")
-                    }
-                    _ => miss.to_string(),
-                });
-            }
-            FAILED
+            let describe = |miss: &UnmatchedTarget| match miss {
+                UnmatchedTarget::NotFound { target, .. } if Path::new(target).is_file() => {
+                    format!("no deployment '{target}'; to read the file, use --file {target}")
+                }
+                _ => miss.to_string(),
+            };
+            CommandError::new(FAILED, misses.iter().map(describe))
         })?;
         args.targets = choice.to_targets();
         let chosen: Vec<&Deployment> = all.iter().filter(|deployment| choice.matches(deployment)).collect();
@@ -66,7 +62,11 @@ pub(super) fn resolve(args: &mut LogsArgs) -> Result<(), u8> {
             eprint!("{}", hint(&engines, &all).await);
             if !args.follow {
                 // A check that read nothing must not pass.
-                return Err(if args.strict || args.fail_on.is_some() { FAILED } else { DONE });
+                return Err(CommandError::reported(if args.strict || args.fail_on.is_some() {
+                    FAILED
+                } else {
+                    DONE
+                }));
             }
         }
         Ok(())

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use super::super::deployments::log_pipeline::LogPipeline;
 use super::super::deployments::recent_calls::{CallPipeline, CallWatcher, RecentCalls};
 use super::super::run_report::report;
-use super::super::{DONE, FAILED, deployments, fail};
+use super::super::{CommandError, CommandResult, FAILED, deployments, fail, print_notice};
 use super::known_tools::{EarlierLogs, KnownTools};
 use super::{MetricsArgs, containers, sinks};
 use crate::config::units;
@@ -58,7 +58,7 @@ pub(super) fn parse_address(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// Serves until a signal arrives or the pipeline fails.
-pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> Result<u8, u8> {
+pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> CommandResult {
     let now = unix_now();
     let since = args.start_time()?.unwrap_or(now);
     let client = args.engine.connect().await?.with_timeouts(TIMEOUTS);
@@ -80,7 +80,7 @@ pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> Result<u8, u8
         _ => recent_calls.sink(),
     };
     let mut reader = LogPipeline::start("metrics", source, &sinks(Some(listen)), replace, false)?;
-    let page = page.ok_or(FAILED)?;
+    let page = page.ok_or(CommandError::reported(FAILED))?;
     let calls = CallWatcher::new(CallPipeline::read(&args.engine, &chosen, window), recent_calls);
     let earlier = EarlierLogs::read(args, &chosen)?;
     let ended = tokio::select! {
@@ -88,9 +88,9 @@ pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> Result<u8, u8
         never = poll_containers(&client, collector, &choice, calls, earlier, &page) => match never {},
     };
     match ended {
-        Some(Ok(outcome)) => Err(report(&outcome).clamp(DONE, FAILED)),
+        Some(Ok(outcome)) => Ok(report(&outcome).min(FAILED)),
         Some(Err(error)) => Err(fail(&error_chain(&error))),
-        None => Err(FAILED),
+        None => Err(CommandError::reported(FAILED)),
     }
 }
 
@@ -117,7 +117,7 @@ async fn poll_containers(
             }
             Err(error) => {
                 if !std::mem::replace(&mut is_unreachable, true) {
-                    fail(&format!("{error}; waiting for it"));
+                    print_notice(&format!("{error}; waiting for it"));
                 }
                 None
             }

@@ -9,6 +9,7 @@ use super::super::deployments::log_pipeline::LogPipeline;
 use super::super::deployments::recent_calls::{LOOKBACK, READ_TIMEOUT, RecentCalls};
 use super::tool_counts::LastMetrics;
 use super::{MetricsArgs, sinks};
+use crate::cli::CommandError;
 use crate::event::{Nanos, unix_now};
 use crate::metrics::{MetricLabel, MetricValue, MetricsSnapshot, Series};
 use crate::output::AnySink;
@@ -34,8 +35,8 @@ pub(super) struct EarlierLogs {
 }
 
 impl EarlierLogs {
-    /// Starts reading in the background. The error is an exit code.
-    pub(super) fn read(args: &MetricsArgs, chosen: &[Deployment]) -> Result<EarlierLogs, u8> {
+    /// Starts reading in the background.
+    pub(super) fn read(args: &MetricsArgs, chosen: &[Deployment]) -> Result<EarlierLogs, CommandError> {
         let (metrics, read_at) = (LastMetrics::default(), unix_now());
         let ids: HashSet<String> = chosen.iter().map(|one| one.id.clone()).collect();
         let source =

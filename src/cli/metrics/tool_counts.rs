@@ -24,7 +24,7 @@ use super::super::data_dirs::{data_dir, pipeline_dirs};
 use super::super::deployments::log_pipeline::LogPipeline;
 use super::super::deployments::recent_calls::{CallPipeline, RecentCalls};
 use super::super::run_report::report;
-use super::super::{DONE, FAILED, existing_data_dir, fail};
+use super::super::{CommandError, DONE, FAILED, existing_data_dir, fail};
 use super::{MetricsArgs, sinks};
 
 /// Tool call counts for a set of deployments.
@@ -43,7 +43,7 @@ pub(super) async fn count(
     since: Option<Nanos>,
     chosen: &[Deployment],
     window: Nanos,
-) -> Result<CountedCalls, u8> {
+) -> Result<CountedCalls, CommandError> {
     let dir = match &args.data_dir {
         Some(dir) => Some(existing_data_dir(Some(dir))?),
         None => data_dir(None),
@@ -87,7 +87,7 @@ async fn count_in_logs(
     deployments: &[Deployment],
     window: Nanos,
     others: bool,
-) -> Result<CountedCalls, u8> {
+) -> Result<CountedCalls, CommandError> {
     let (last, recent_calls) = (LastMetrics::default(), RecentCalls::new(window));
     let ids = deployments.iter().map(|one| format!("id:{}", one.id)).collect();
     let replace = |name: &str, _| match name {
@@ -103,7 +103,7 @@ async fn count_in_logs(
         Some(Ok(_)) if unreadable >= all => DONE,
         Some(Ok(outcome)) => report(&outcome).min(FAILED),
         Some(Err(error)) => return Err(fail(&error_chain(&error))),
-        None => return Err(FAILED),
+        None => return Err(CommandError::reported(FAILED)),
     };
     if unreadable < all {
         let subject = if others { format!("those of the other {all}") } else { "tool calls".to_owned() };

@@ -15,7 +15,7 @@ use super::super::deployments::humanize;
 use super::super::deployments::output_value::{OutputObject, OutputValue};
 use super::super::deployments::table::{TableCell, framed};
 use super::super::terminal::terminal_width;
-use super::super::{FAILED, USAGE, existing_data_dir, fail, print};
+use super::super::{CommandError, CommandResult, FAILED, existing_data_dir, print, usage};
 use super::trend_sample::{self, TrendSample, csv_header, format_time, to_csv};
 use super::trend_store::{self, STEP};
 use super::{MetricsArgs, MetricsOutput};
@@ -34,15 +34,14 @@ struct Trends {
 }
 
 /// Prints the samples of the last `duration`.
-pub(super) fn run(args: &MetricsArgs, duration: Duration) -> Result<u8, u8> {
+pub(super) fn run(args: &MetricsArgs, duration: Duration) -> CommandResult {
     let default_format =
         if std::io::stdout().is_terminal() { MetricsOutput::Table } else { MetricsOutput::Csv };
     let format = args.format.unwrap_or(default_format);
     if format == MetricsOutput::Prometheus {
-        fail(
+        return Err(usage(
             "--duration: the Prometheus format supports only current values; use --output csv, json or table",
-        );
-        return Err(USAGE);
+        ));
     }
     let dir = existing_data_dir(args.data_dir.as_deref())?;
     let length = i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
@@ -75,7 +74,7 @@ impl Trends {
     }
 
     /// Keeps only the selected deployments.
-    fn retain_selected(&mut self, selection: &Selection) -> Result<(), u8> {
+    fn retain_selected(&mut self, selection: &Selection) -> Result<(), CommandError> {
         let to_deployment = |row: &TrendSample| Deployment {
             name: row.deployment.clone(),
             template: row.template.clone(),
@@ -86,20 +85,18 @@ impl Trends {
             self.rows.values().map(|row| (&*row.deployment, to_deployment(row))).collect();
         let candidates: Vec<Deployment> = by_name.into_values().collect();
         let choice = selection.resolve(&candidates).map_err(|misses| {
-            for miss in misses {
-                fail(&match miss {
-                    UnmatchedTarget::NotFound { target, ref suggestions }
-                        if let Some((near, _)) = suggestions.first() =>
-                    {
-                        format!("no samples recorded for '{target}'; did you mean '{near}'?")
-                    }
-                    UnmatchedTarget::NotFound { target, .. } => {
-                        format!("no samples recorded for '{target}'")
-                    }
-                    UnmatchedTarget::Ambiguous { .. } => miss.to_string(),
-                });
-            }
-            FAILED
+            let describe = |miss| match miss {
+                UnmatchedTarget::NotFound { target, ref suggestions }
+                    if let Some((near, _)) = suggestions.first() =>
+                {
+                    format!("no samples recorded for '{target}'; did you mean '{near}'?")
+                }
+                UnmatchedTarget::NotFound { target, .. } => {
+                    format!("no samples recorded for '{target}'")
+                }
+                UnmatchedTarget::Ambiguous { .. } => miss.to_string(),
+            };
+            CommandError::new(FAILED, misses.into_iter().map(describe))
         })?;
         self.rows.retain(|_, row| choice.matches(&to_deployment(row)));
         Ok(())

@@ -23,7 +23,7 @@ use crate::alerts::notify::{Notifier, SilenceStore, Simulation};
 use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
 use crate::cli::engine_flags::runtime;
 use crate::cli::timeline::TimelineFormat;
-use crate::cli::{fail, print_notice};
+use crate::cli::{CommandError, fail, print_notice};
 use crate::event::{Nanos, unix_now};
 use crate::metrics::self_metrics::{self, ObservedPipeline};
 use crate::plan::Plan;
@@ -66,12 +66,12 @@ struct EvaluationLoop {
 }
 
 impl Monitor {
-    /// Starts the monitor of a plan, if it has alerts. The error is an exit code.
+    /// Starts the monitor of a plan, if it has alerts.
     pub(in crate::cli) fn start(
         plan: &Plan,
         progress: &Arc<Progress>,
         options: MonitorOptions<'_>,
-    ) -> Result<Option<Monitor>, u8> {
+    ) -> Result<Option<Monitor>, CommandError> {
         let Some(alerts) = &plan.alerts else { return Ok(None) };
         let (effects, state) =
             Effects::open(alerts, &plan.name, options).map_err(|message| fail(&message))?;
@@ -101,7 +101,7 @@ impl Monitor {
             };
             // A process that seems to monitor and does not is worse than one that its supervisor restarts.
             if catch_unwind(AssertUnwindSafe(|| runtime.block_on(all))).is_err() {
-                std::process::exit(fail("the monitor panicked").into());
+                std::process::exit(fail("the monitor panicked").print().into());
             }
             runtime.shutdown_background();
         };

@@ -13,7 +13,7 @@ use crate::cli::metrics::trend_recorder::{RecorderState, TrendRecorder};
 use crate::cli::monitor::runner::{Monitor, MonitorOptions};
 use crate::cli::signals::RunSignal;
 use crate::cli::timeline::TimelineFormat;
-use crate::cli::{DONE, FAILED, fail, print_notice, progress};
+use crate::cli::{CommandError, DONE, FAILED, fail, print_notice, progress};
 use crate::engine::{self, EngineOptions, RunOutcome, StartError};
 use crate::input::Source;
 use crate::metrics::self_metrics::ObservedPipeline;
@@ -67,8 +67,8 @@ pub(super) struct PipelineResults {
 }
 
 impl PipelineStarter<'_> {
-    /// Starts the pipelines. The error is an exit code.
-    pub(super) fn start(&mut self, plans: Vec<Plan>) -> Result<ActivePipelines, u8> {
+    /// Starts the pipelines.
+    pub(super) fn start(&mut self, plans: Vec<Plan>) -> Result<ActivePipelines, CommandError> {
         let observed: Vec<ObservedPipeline> = plans
             .iter()
             .map(|plan| ObservedPipeline {
@@ -168,7 +168,11 @@ impl PipelineStarter<'_> {
     }
 
     /// Starts a monitor for each pipeline that has `alerts:`.
-    fn start_monitors(&self, plans: &[Plan], observed: &[ObservedPipeline]) -> Result<Vec<Monitor>, u8> {
+    fn start_monitors(
+        &self,
+        plans: &[Plan],
+        observed: &[ObservedPipeline],
+    ) -> Result<Vec<Monitor>, CommandError> {
         if self.args.once && plans.iter().any(|plan| plan.alerts.is_some()) {
             print_notice("--once evaluates no alerts; `mcpp alerts test` runs rules over existing logs");
             return Ok(Vec::new());
@@ -241,9 +245,9 @@ impl ActivePipelines {
                 }
                 Ok(Err(error)) => {
                     finished.all_started = false;
-                    fail(&error_chain(&error))
+                    fail(&error_chain(&error)).print()
                 }
-                Err(_) => fail("a pipeline panicked"),
+                Err(_) => fail("a pipeline panicked").print(),
             };
             finished.code = finished.code.max(code);
         }
