@@ -6,6 +6,7 @@ pub mod dead_letter;
 pub mod delivery;
 mod delivery_settings;
 pub mod human;
+pub mod json_yaml;
 pub mod line_format;
 pub mod metric_sink;
 pub mod time_merge;

@@ -7,7 +7,6 @@ pub(super) mod engines;
 pub(super) mod humanize;
 pub(super) mod json_output;
 pub(super) mod log_pipeline;
-pub(super) mod output_value;
 pub(super) mod recent_calls;
 pub(super) mod table;
 

@@ -4,7 +4,6 @@ use chrono::DateTime;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::deployments::output_value::{OutputObject, OutputValue};
 use super::deployments::table::Colour;
 use super::deployments::{self, DeploymentFormat, humanize};
 use super::engine_flags::{self, EngineFlags};
@@ -12,6 +11,7 @@ use super::terminal::{ColorFlag, has_colour};
 use super::{CommandError, CommandResult, FAILED, fail, print, usage};
 use crate::config::units;
 use crate::event::{Nanos, SECOND, time, unix_now};
+use crate::output::json_yaml::{Members, object, to_json};
 use crate::platform::Deployment;
 use crate::platform::address::Address;
 use crate::platform::select::proxied_by;
@@ -85,7 +85,7 @@ async fn show(args: &DoctorArgs) -> CommandResult {
         }
     };
     Ok(print(&match args.format {
-        DeploymentFormat::Json => to_output(&reports).to_json(),
+        DeploymentFormat::Json => to_output(&reports),
         DeploymentFormat::Table => {
             let colours = has_colour(args.color);
             let texts: Vec<String> = reports.iter().map(|report| report.to_text(colours)).collect();
@@ -214,39 +214,36 @@ impl DoctorReport {
         text
     }
 
-    fn to_object(&self) -> OutputObject {
+    fn to_object(&self) -> impl serde::Serialize {
         let Diagnosis { library, program, signals, fixes } = &self.diagnosis;
-        let mut object = OutputObject::default()
-            .add("deployment", self.deployment.name.as_str())
-            .maybe("template", self.deployment.template.as_deref())
-            .maybe("server", library.map(|library| library.name.to_lowercase()))
-            .maybe("program", program.map(|program| program.name.as_str()))
-            .maybe("since", self.since.map(time::to_rfc3339))
-            .add("records", self.records);
-        for (name, signal) in SIGNALS.iter().zip(signals) {
-            let entry = OutputObject::default();
-            let entry = match signal.clone() {
-                SignalCoverage::Missing(why) => entry.add("shown", false).add("why", why),
-                SignalCoverage::Shown { count, format: notation, caveat: partly, .. } => entry
-                    .add("shown", true)
-                    .add("count", count)
-                    .maybe("notation", notation)
-                    .maybe("partly", partly),
+        let signals = signals.iter().map(|signal| {
+            let (shown, why) = match signal {
+                SignalCoverage::Missing(why) => (None, Some(why)),
+                SignalCoverage::Shown { count, format, caveat, .. } => {
+                    (Some(object! { count: count, notation: format, partly: caveat }), None)
+                }
             };
-            object = object.add(name, entry);
-        }
-        let fixes = fixes.iter().cloned().map(|fix| {
-            let object =
-                OutputObject::default().add("id", fix.id).add("where", rules::target_names(fix.target).0);
-            object.add("what", fix.description).add("paste", fix.snippet).into()
+            Some(object! { shown: why.is_none(), why: why, #[serde(flatten)] details: shown })
         });
-        object.add("fixes", OutputValue::List(fixes.collect()))
+        let fixes = fixes.iter().map(|fix| {
+            let (target, _) = rules::target_names(fix.target);
+            object! { id: &fix.id, r#where: target, what: &fix.description, paste: &fix.snippet }
+        });
+        object! {
+            deployment: &self.deployment.name,
+            template: &self.deployment.template,
+            server: library.map(|library| library.name.to_lowercase()),
+            program: program.map(|program| &program.name),
+            since: self.since.map(time::to_rfc3339),
+            records: self.records,
+            #[serde(flatten)] signals: Members(SIGNALS.into_iter().zip(signals).collect()),
+            fixes: Vec::from_iter(fixes),
+        }
     }
 }
 
-fn to_output(reports: &[DoctorReport]) -> OutputValue {
-    let all = reports.iter().map(|report| report.to_object().into()).collect();
-    OutputObject::default().add("deployments", OutputValue::List(all)).into()
+fn to_output(reports: &[DoctorReport]) -> String {
+    to_json(&object! { deployments: Vec::from_iter(reports.iter().map(DoctorReport::to_object)) })
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use super::deployments::{self, DeploymentFormat, humanize, json_output};
 use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandResult, print, status};
+use crate::output::json_yaml::to_json;
 use crate::platform::Client;
 use crate::platform::deployment::{ContainerState, Deployment};
 use crate::platform::health::{HealthLevel, Thresholds};
@@ -98,7 +99,7 @@ async fn list(args: &ListArgs) -> CommandResult {
         );
     }
     let text = match args.format {
-        DeploymentFormat::Json => json_output::list(&all).to_json(),
+        DeploymentFormat::Json => to_json(&json_output::list(&all)),
         DeploymentFormat::Table => to_table(&all, has_colour(args.color)),
     };
     Ok(print_result(&text, &engines))
@@ -116,7 +117,7 @@ async fn render_statuses(args: &ListArgs, engines: &[ListedEngine], choice: &Res
     }));
     let collected: Vec<EngineStatuses> = collected.await.into_iter().flatten().collect();
     if args.format == DeploymentFormat::Json {
-        return json_output::list_status(&collected).to_json();
+        return to_json(&json_output::list_status(&collected));
     }
     let all: Vec<_> = collected.into_iter().flat_map(|engine| engine.statuses).collect();
     status::to_table(&all, &limits, DetailLevel::default(), terminal_width(), has_colour(args.color))
@@ -126,7 +127,7 @@ async fn list_flat(args: &ListDeploymentsArgs) -> CommandResult {
     let client = args.engine.connect().await?;
     let all = with_policies(&client, deployments::select(&client, &[]).await?).await;
     if args.format == DeploymentFormat::Json {
-        return Ok(print(&json_output::list_deployments(&all, &client).to_json()));
+        return Ok(print(&to_json(&json_output::list_deployments(&all, &client))));
     }
     let rows: Vec<Vec<TableCell>> = all
         .iter()

@@ -19,6 +19,7 @@ use super::{DONE, fail};
 use crate::config::units::Interval;
 use crate::event::Nanos;
 use crate::output::human;
+use crate::output::json_yaml::{to_json, to_json_line, to_yaml};
 use crate::platform::Client;
 use crate::platform::deployment::ContainerState;
 use crate::platform::health::{HealthLevel, Thresholds};
@@ -343,16 +344,19 @@ impl<'a> StatusView<'a> {
             };
             return self.outages() + &text;
         }
-        let node = match one {
-            Some((one, engine)) => json_output::nested(one, engine.machine, &engine.client, detail),
-            None => json_output::status(&self.collected, self.engines, detail),
-        };
-        match (args.format, args.watch) {
-            (StatusFormat::Yaml, true) => format!("---\n{}", node.to_yaml()),
-            (StatusFormat::Yaml, false) => node.to_yaml(),
-            (_, true) => node.to_json_line() + "\n",
-            (_, false) => node.to_json(),
+        match one {
+            Some((one, engine)) => serialize(&json_output::nested(one, engine, detail), args),
+            None => serialize(&json_output::status(&self.collected, self.engines, detail), args),
         }
+    }
+}
+
+fn serialize(value: &impl serde::Serialize, args: &StatusArgs) -> String {
+    match (args.format, args.watch) {
+        (StatusFormat::Yaml, true) => format!("---\n{}", to_yaml(value)),
+        (StatusFormat::Yaml, false) => to_yaml(value),
+        (_, true) => to_json_line(value) + "\n",
+        (_, false) => to_json(value),
     }
 }
 

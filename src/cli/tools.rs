@@ -1,14 +1,15 @@
 //! `mcpp tools`: requests the tool list from a deployment.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
 
+use crate::output::json_yaml::{decimal, object, to_json, verbatim};
 use crate::platform::deployment::ContainerState;
-use crate::platform::mcp::{McpError, ToolInfo, ToolListing};
+use crate::platform::mcp::{McpError, ToolListing};
 use crate::platform::probe::{LABEL, ProbeError, Prober};
 
-use super::deployments::output_value::{OutputObject, OutputValue};
 use super::deployments::table::{TableCell, framed, wrap};
 use super::deployments::{self, DeploymentFormat, humanize};
 use super::engine_flags::{self, EngineFlags};
@@ -71,7 +72,7 @@ async fn list_tools(args: &ToolsArgs) -> CommandResult {
     }
     match response {
         Ok((url, offer)) => Ok(print(&match args.format {
-            DeploymentFormat::Json => to_output(&one.name, &url, offer).to_json(),
+            DeploymentFormat::Json => to_json(&to_output(&one.name, &url, &offer)),
             DeploymentFormat::Table => to_table(&one.name, &url, &offer, terminal_width()),
         })),
         Err(error) => {
@@ -107,23 +108,19 @@ fn advice(error: &ProbeError) -> Option<String> {
     }
 }
 
-fn to_output(name: &str, url: &str, offer: ToolListing) -> OutputValue {
-    let tool = |tool: ToolInfo| -> OutputValue {
-        let object = OutputObject::default().add("name", tool.name).maybe("description", tool.description);
-        let more = tool.extra.into_iter();
-        more.fold(object, |object, (key, value)| object.add(&key, OutputValue::Json(value.get().to_owned())))
-            .into()
-    };
-    let server =
-        OutputObject::default().maybe("name", offer.server.name).maybe("version", offer.server.version);
-    OutputObject::default()
-        .add("tools", OutputValue::List(offer.tools.into_iter().map(tool).collect()))
-        .add("deployment", name)
-        .add("url", url)
-        .add("server", server)
-        .add("protocol", offer.protocol)
-        .add("duration_ms", offer.took.as_secs_f64() * 1e3)
-        .into()
+fn to_output(name: &str, url: &str, offer: &ToolListing) -> impl serde::Serialize {
+    let tools = offer.tools.iter().map(|tool| {
+        let extra = BTreeMap::from_iter(tool.extra.iter().map(|(key, value)| (key, verbatim(value.get()))));
+        object! { name: &tool.name, description: &tool.description, #[serde(flatten)] extra: extra }
+    });
+    object! {
+        tools: Vec::from_iter(tools),
+        deployment: name,
+        url: url,
+        server: object! { name: &offer.server.name, version: &offer.server.version },
+        protocol: &offer.protocol,
+        duration_ms: decimal(offer.took.as_secs_f64() * 1e3),
+    }
 }
 
 fn to_table(name: &str, url: &str, offer: &ToolListing, width: Option<usize>) -> String {

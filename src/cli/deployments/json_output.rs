@@ -9,17 +9,19 @@
 
 use std::collections::BTreeMap;
 
+use serde::Serialize;
+
 use crate::event::{Nanos, SECOND, time};
+use crate::output::json_yaml::{Quoted, decimal, non_empty, object};
+use crate::platform::Client;
 use crate::platform::deployment::{ContainerState, Deployment, HealthCheck};
 use crate::platform::health::{Health, HealthInputs, HealthLevel, Thresholds, ToolCalls, evaluate};
 use crate::platform::probe::{Probe, ProbeError};
 use crate::platform::resource_usage::{Machine, memory_limit};
 use crate::platform::status_collector::DeploymentStatus;
-use crate::platform::{Client, deployment};
 
 use super::engines::ListedEngine;
 use super::humanize;
-use super::output_value::{OutputObject, OutputValue};
 
 /// Selects the fields written for a deployment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,94 +51,98 @@ fn template(deployment: &Deployment) -> &str {
     deployment.template.as_deref().unwrap_or("unknown")
 }
 
-fn seconds(time: Nanos) -> i64 {
-    time / SECOND
+fn uptime_seconds(observed: &DeploymentStatus) -> Option<i64> {
+    Some(observed.uptime()? / SECOND)
 }
 
-fn rfc3339(time: Option<Nanos>) -> Option<String> {
-    time.map(time::to_rfc3339)
+fn rfc3339(time: Option<Nanos>) -> Option<Quoted<String>> {
+    time.map(time::to_rfc3339).map(Quoted)
 }
 
 /// Builds the `status` output for one deployment.
 pub(in crate::cli) fn nested(
     observed: &DeploymentStatus,
-    machine: Machine,
-    client: &Client,
+    engine: &EngineStatuses,
     detail: DetailLevel,
-) -> OutputValue {
+) -> impl Serialize {
     let one = &observed.deployment;
     let details = one.details.as_deref();
-    let usage = observed.usage.as_ref();
-    let mut status = OutputObject::default()
-        .add("health", observed.health.level.as_str())
-        .add("state", one.state_name())
-        .maybe("uptime_seconds", observed.uptime().map(seconds))
-        .list("reasons", observed.health.reasons.iter().map(String::as_str));
-    if !detail.health_only {
-        status = status
-            .maybe("restarts", details.and_then(|details| details.restarts))
-            .add("restarts_lately", i64::from(observed.recent_restarts))
-            .maybe("exit_code", one.exit_code.filter(|_| one.state != ContainerState::Running))
-            .maybe("check", one.health.as_ref().map(HealthCheck::as_str));
+    let runs = object! {
+        restarts: details.and_then(|details| details.restarts),
+        restarts_lately: observed.recent_restarts,
+        exit_code: one.exit_code.filter(|_| one.state != ContainerState::Running),
+        check: one.health.as_ref().map(HealthCheck::as_str).map(Quoted),
+    };
+    let times = object! {
+        created: rfc3339(one.created),
+        started: rfc3339(details.and_then(|details| details.started)),
+        finished: rfc3339(details.and_then(|details| details.finished)),
+    };
+    let figures = object! {
+        container: container(observed, engine.machine, detail.detailed),
+        tool_calls: observed.tool_calls.map(tool_calls),
+        backend_type: engine.client.product().as_str(),
+    };
+    object! {
+        deployment_id: Quoted(&one.name),
+        host: one.host.as_ref().map(Quoted),
+        template: object! { name: Quoted(template(one)) },
+        status: object! {
+            health: observed.health.level.as_str(),
+            state: Quoted(one.state_name()),
+            uptime_seconds: uptime_seconds(observed),
+            reasons: non_empty(observed.health.reasons.iter().map(Quoted)),
+            #[serde(flatten)] runs: (!detail.health_only).then_some(runs),
+            #[serde(flatten)] times: detail.detailed.then_some(times),
+        },
+        probe: observed.probe.as_ref().map(probe),
+        #[serde(flatten)] figures: (!detail.health_only).then_some(figures),
     }
-    if detail.detailed {
-        status = status
-            .maybe("created", rfc3339(one.created))
-            .maybe("started", rfc3339(details.and_then(|details| details.started)))
-            .maybe("finished", rfc3339(details.and_then(|details| details.finished)));
-    }
-    let object = OutputObject::default()
-        .add("deployment_id", one.name.as_str())
-        .maybe("host", one.host.as_deref())
-        .add("template", OutputObject::default().add("name", template(one)))
-        .add("status", status)
-        .maybe("probe", observed.probe.as_ref().map(probe));
-    if detail.health_only {
-        return object.into();
-    }
-    let mut container = OutputObject::default()
-        .add("id", one.short_id())
-        .maybe("image", one.image.as_deref())
-        .maybe("memory_usage", usage.and_then(|usage| usage.memory))
-        .maybe("memory_limit", memory_limit(one, usage, machine))
-        .maybe("cpu_percent", usage.and_then(|usage| usage.cpu_percent));
-    if detail.detailed {
-        let cpus = details.and_then(|details| details.nano_cpus).map(|nano| nano as f64 / 1e9);
-        let cpus = cpus.or_else(|| usage.and_then(|usage| usage.cpus.or(machine.cpus)).map(f64::from));
-        container = container
-            .maybe("cpu_limit", cpus)
-            .maybe("processes", usage.and_then(|usage| usage.processes))
-            .maybe("network_rx_bytes", usage.and_then(|usage| usage.received))
-            .maybe("network_tx_bytes", usage.and_then(|usage| usage.sent))
-            .maybe("disk_usage", one.written)
-            .maybe("disk_read_bytes", usage.and_then(|usage| usage.disk_read))
-            .maybe("disk_write_bytes", usage.and_then(|usage| usage.disk_write))
-            .maybe("log_driver", details.and_then(|details| details.log_driver.as_deref()))
-            .maybe("ports", Some(humanize::ports(&one.ports)).filter(|ports| !ports.is_empty()))
-            .list("networks", details.iter().flat_map(|details| &details.networks).map(String::as_str));
-    }
-    let object = object.add("container", container).maybe("tool_calls", observed.tool_calls.map(tool_calls));
-    object.add("backend_type", client.product().as_str()).into()
 }
 
-fn tool_calls(calls: ToolCalls) -> OutputObject {
-    let milliseconds = |time: Nanos| time as f64 / 1e6;
-    OutputObject::default()
-        .add("calls", calls.calls)
-        .maybe("errors", calls.known_errors())
-        .maybe("mean_duration_ms", calls.durations().map(|(mean, _)| milliseconds(mean)))
-        .maybe("max_duration_ms", calls.durations().map(|(_, max)| milliseconds(max)))
-        .maybe("running", calls.running.map(|(count, _)| count))
-        .maybe("running_since", rfc3339(calls.running.map(|(_, since)| since)))
+fn container(observed: &DeploymentStatus, machine: Machine, is_detailed: bool) -> impl Serialize {
+    let (one, usage) = (&observed.deployment, observed.usage.as_ref());
+    let details = one.details.as_deref();
+    let cpus = details.and_then(|details| details.nano_cpus).map(|nano| nano as f64 / 1e9);
+    let more = object! {
+        cpu_limit: cpus.or_else(|| usage?.cpus.or(machine.cpus).map(f64::from)).map(decimal),
+        processes: usage.and_then(|usage| usage.processes),
+        network_rx_bytes: usage.and_then(|usage| usage.received),
+        network_tx_bytes: usage.and_then(|usage| usage.sent),
+        disk_usage: one.written,
+        disk_read_bytes: usage.and_then(|usage| usage.disk_read),
+        disk_write_bytes: usage.and_then(|usage| usage.disk_write),
+        log_driver: details.and_then(|details| details.log_driver.as_ref()).map(Quoted),
+        ports: Some(humanize::ports(&one.ports)).filter(|ports| !ports.is_empty()).map(Quoted),
+        networks: non_empty(details.iter().flat_map(|details| &details.networks).map(Quoted)),
+    };
+    object! {
+        id: Quoted(one.short_id()),
+        image: one.image.as_ref().map(Quoted),
+        memory_usage: usage.and_then(|usage| usage.memory),
+        memory_limit: memory_limit(one, usage, machine),
+        cpu_percent: usage.and_then(|usage| usage.cpu_percent).map(decimal),
+        #[serde(flatten)] more: is_detailed.then_some(more),
+    }
+}
+
+fn tool_calls(calls: ToolCalls) -> impl Serialize {
+    object! {
+        calls: calls.calls,
+        errors: calls.known_errors(),
+        mean_duration_ms: calls.durations().map(|(mean, _)| decimal(mean as f64 / 1e6)),
+        max_duration_ms: calls.durations().map(|(_, max)| decimal(max as f64 / 1e6)),
+        running: calls.running.map(|(count, _)| count),
+        running_since: rfc3339(calls.running.map(|(_, since)| since)),
+    }
 }
 
 /// Builds the output for a tool probe: its result or its error.
-fn probe(result: &Result<Probe, ProbeError>) -> OutputObject {
-    match result {
-        Ok(Probe { tools, took, .. }) => {
-            OutputObject::default().add("tools", *tools as i64).add("duration_ms", took.as_secs_f64() * 1e3)
-        }
-        Err(error) => OutputObject::default().add("error", error.to_string()),
+fn probe(result: &Result<Probe, ProbeError>) -> impl Serialize {
+    object! {
+        tools: result.as_ref().ok().map(|probe| probe.tools),
+        duration_ms: result.as_ref().ok().map(|probe| decimal(probe.took.as_secs_f64() * 1e3)),
+        error: result.as_ref().err().map(|error| Quoted(error.to_string())),
     }
 }
 
@@ -145,44 +151,30 @@ pub(in crate::cli) fn status(
     collected: &[EngineStatuses],
     engines: &[ListedEngine],
     detail: DetailLevel,
-) -> OutputValue {
-    let each = each_status(collected)
-        .map(|(seen, engine)| nested(seen, engine.machine, &engine.client, detail))
-        .collect();
-    let all: Vec<&DeploymentStatus> = each_status(collected).map(|(seen, _)| seen).collect();
-    let count = |level: HealthLevel| all.iter().filter(|seen| seen.health.level == level).count() as i64;
-    let running = all.iter().filter(|seen| seen.deployment.state == ContainerState::Running).count() as i64;
-    let unreachable: Vec<OutputValue> = engines.iter().filter_map(unreachable_host).collect();
-    OutputObject::default()
-        .add("deployments", OutputValue::List(each))
-        .add("backend_health", backend_health(collected))
-        .maybe("unreachable_hosts", (!unreachable.is_empty()).then_some(OutputValue::List(unreachable)))
-        .add(
-            "summary",
-            OutputObject::default()
-                .add("total_deployments", all.len() as i64)
-                .add("running_deployments", running)
-                .add("healthy", count(HealthLevel::Healthy))
-                .add("warning", count(HealthLevel::Warning))
-                .add("critical", count(HealthLevel::Critical))
-                .add("unknown", count(HealthLevel::Unknown)),
-        )
-        .into()
-}
-
-fn unreachable_host(engine: &ListedEngine) -> Option<OutputValue> {
-    Some(OutputObject::default().maybe("host", engine.name.as_deref()).add("error", engine.error()?).into())
-}
-
-/// Counts the deployments of each kind of container engine.
-fn backend_health(collected: &[EngineStatuses]) -> OutputObject {
-    let mut counts: BTreeMap<&str, i64> = BTreeMap::new();
+) -> impl Serialize {
+    let all = || each_status(collected).map(|(seen, _)| seen);
+    let count = |level: HealthLevel| all().filter(|seen| seen.health.level == level).count();
+    let mut backends = BTreeMap::new();
     for engine in collected {
-        *counts.entry(engine.client.product().as_str()).or_default() += engine.statuses.len() as i64;
+        let backend = backends.entry(engine.client.product().as_str());
+        backend.or_insert(object! { status: "healthy", deployment_count: 0 }).deployment_count +=
+            engine.statuses.len();
     }
-    counts.into_iter().fold(OutputObject::default(), |all, (product, count)| {
-        all.add(product, OutputObject::default().add("status", "healthy").add("deployment_count", count))
-    })
+    object! {
+        deployments: Vec::from_iter(each_status(collected).map(|(seen, engine)| nested(seen, engine, detail))),
+        backend_health: backends,
+        unreachable_hosts: non_empty(engines.iter().filter_map(|engine| {
+            Some(object! { host: engine.name.as_ref().map(Quoted), error: Quoted(engine.error()?) })
+        })),
+        summary: object! {
+            total_deployments: all().count(),
+            running_deployments: all().filter(|seen| seen.deployment.state == ContainerState::Running).count(),
+            healthy: count(HealthLevel::Healthy),
+            warning: count(HealthLevel::Warning),
+            critical: count(HealthLevel::Critical),
+            unknown: count(HealthLevel::Unknown),
+        },
+    }
 }
 
 /// Evaluates health from the container list alone, without usage samples or history.
@@ -192,30 +184,29 @@ pub(in crate::cli) fn listed_health(deployment: &Deployment) -> Health {
     evaluate(&signs, &Thresholds::default())
 }
 
-fn flat(one: &Deployment, id: &str, health: HealthLevel, client: &Client) -> OutputObject {
-    let ports = humanize::ports(&one.ports);
+fn flat(one: &Deployment, id: &str, health: HealthLevel, client: &Client) -> impl Serialize {
     let outside = one.ports.iter().find_map(|port| port.published.as_ref().map(|(_, port)| *port));
     let transport = one.details.as_ref().and_then(|details| details.transport.as_deref());
     // Platform convention: a server without ports uses the stdio transport.
     let guessed = if one.ports.is_empty() { "stdio" } else { "http" };
     let since = one.status.as_deref().and_then(|status| status.strip_prefix("Up "));
-    let since = since.map(|since| since.split(" (").next().unwrap_or(since));
-    OutputObject::default()
-        .add("id", id)
-        .add("name", one.name.as_str())
-        .maybe("host", one.host.as_deref())
-        .add("template", template(one))
-        .add("state", one.state_name())
-        .maybe("status", one.status.as_deref())
-        .add("running", one.state == ContainerState::Running)
-        .maybe("created", format_created(one))
-        .maybe("since", since)
-        .maybe("image", one.image.as_deref())
-        .add("ports", ports)
-        .maybe("endpoint", outside.map(|port| format!("http://localhost:{port}")))
-        .add("transport", transport.unwrap_or(guessed))
-        .add("health", health.as_str())
-        .add("backend_type", client.product().as_str())
+    object! {
+        id: id,
+        name: &one.name,
+        host: &one.host,
+        template: template(one),
+        state: one.state_name(),
+        status: &one.status,
+        running: one.state == ContainerState::Running,
+        created: format_created(one),
+        since: since.map(|since| since.split(" (").next().unwrap_or(since)),
+        image: &one.image,
+        ports: humanize::ports(&one.ports),
+        endpoint: outside.map(|port| format!("http://localhost:{port}")),
+        transport: transport.unwrap_or(guessed),
+        health: health.as_str(),
+        backend_type: client.product().as_str(),
+    }
 }
 
 /// Formats the creation time like the platform: `2026-11-22 12:00:01 +0000 UTC`.
@@ -225,28 +216,26 @@ fn format_created(one: &Deployment) -> Option<String> {
 }
 
 /// `list --format json`.
-pub(in crate::cli) fn list(all: &[(Deployment, &Client)]) -> OutputValue {
-    let each = all.iter().map(|(one, client)| flat(one, &one.name, listed_health(one).level, client).into());
-    OutputValue::List(each.collect())
+pub(in crate::cli) fn list(all: &[(Deployment, &Client)]) -> impl Serialize {
+    Vec::from_iter(all.iter().map(|(one, client)| flat(one, &one.name, listed_health(one).level, client)))
 }
 
 /// `list --status --format json`: the `list` fields plus health and usage.
-pub(in crate::cli) fn list_status(all: &[EngineStatuses]) -> OutputValue {
-    let each = each_status(all).map(|(seen, &EngineStatuses { ref client, machine, .. })| {
-        let usage = seen.usage.as_ref();
-        flat(&seen.deployment, &seen.deployment.name, seen.health.level, client)
-            .list("reasons", seen.health.reasons.iter().map(String::as_str))
-            .maybe("uptime_seconds", seen.uptime().map(seconds))
-            .maybe("cpu_percent", usage.and_then(|usage| usage.cpu_percent))
-            .maybe("memory_usage", usage.and_then(|usage| usage.memory))
-            .maybe("memory_limit", memory_limit(&seen.deployment, usage, machine))
-            .into()
-    });
-    OutputValue::List(each.collect())
+pub(in crate::cli) fn list_status(all: &[EngineStatuses]) -> impl Serialize {
+    Vec::from_iter(each_status(all).map(|(seen, engine)| {
+        let (one, usage) = (&seen.deployment, seen.usage.as_ref());
+        object! {
+            #[serde(flatten)] listed: flat(one, &one.name, seen.health.level, &engine.client),
+            reasons: non_empty(&seen.health.reasons),
+            uptime_seconds: uptime_seconds(seen),
+            cpu_percent: usage.and_then(|usage| usage.cpu_percent).map(decimal),
+            memory_usage: usage.and_then(|usage| usage.memory),
+            memory_limit: memory_limit(one, usage, engine.machine),
+        }
+    }))
 }
 
 /// `list-deployments --format json`.
-pub(in crate::cli) fn list_deployments(all: &[deployment::Deployment], client: &Client) -> OutputValue {
-    let each = all.iter().map(|one| flat(one, one.short_id(), listed_health(one).level, client).into());
-    OutputValue::List(each.collect())
+pub(in crate::cli) fn list_deployments(all: &[Deployment], client: &Client) -> impl Serialize {
+    Vec::from_iter(all.iter().map(|one| flat(one, one.short_id(), listed_health(one).level, client)))
 }

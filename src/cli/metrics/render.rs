@@ -1,22 +1,19 @@
 //! Metrics as JSON, CSV and tables.
 
 use crate::output::human::duration;
+use crate::output::json_yaml::{Members, decimal, exact, non_empty, object, to_json};
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::DeploymentStatus;
 
 use super::super::deployments::humanize;
-use super::super::deployments::output_value::{OutputObject, OutputValue};
 use super::super::deployments::table::{TableCell, framed, wrap};
 use super::super::terminal::terminal_width;
 use super::containers::container_metrics;
 use super::tools::{DeploymentToolMetrics, ToolMetrics, ToolsByDeployment};
-use super::trend_sample::{TrendSample, csv_header, format_time, now, number, to_csv};
+use super::trend_sample::{TrendSample, csv_header, format_time, now, to_csv};
 
 /// Placeholder for unknown values.
 const UNKNOWN: &str = "–";
-
-/// The duration quantiles to show.
-const QUANTILES: [(&str, f64); 3] = [("p50_ms", 0.5), ("p95_ms", 0.95), ("p99_ms", 0.99)];
 
 /// The container and tool metrics to render.
 pub(super) struct MetricsView<'a> {
@@ -36,24 +33,20 @@ impl MetricsView<'_> {
     /// Renders one JSON object, omitting unknown values.
     pub(super) fn to_json(&self) -> String {
         let each = self.statuses.iter().map(|seen| {
-            let one = &seen.deployment;
-            let object = OutputObject::default()
-                .add("deployment", one.name.as_str())
-                .maybe("template", one.template.as_deref());
-            let object = container_metrics().fold(object, |object, column| {
-                object.maybe(column.key(), (column.value)(seen, self.machine).map(number))
-            });
             let own = self.tools_for(seen);
-            let tools = own.iter().flat_map(|own| &own.tools).map(|(name, tool)| to_object(name, tool));
-            object
-                .maybe("tool_calls", own.and_then(DeploymentToolMetrics::calls).map(number))
-                .maybe("tool_errors", own.and_then(DeploymentToolMetrics::errors).map(number))
-                .list("by_tool", tools)
-                .into()
+            let values = container_metrics()
+                .map(|column| (column.key(), (column.value)(seen, self.machine).and_then(exact)));
+            let tools = own.into_iter().flat_map(|own| &own.tools);
+            object! {
+                deployment: &seen.deployment.name,
+                template: &seen.deployment.template,
+                #[serde(flatten)] values: Members(values.collect()),
+                tool_calls: own.and_then(DeploymentToolMetrics::calls).and_then(exact),
+                tool_errors: own.and_then(DeploymentToolMetrics::errors).and_then(exact),
+                by_tool: non_empty(tools.map(|(name, tool)| to_object(name, tool))),
+            }
         });
-        let each = OutputValue::List(each.collect());
-        OutputValue::from(OutputObject::default().add("time", format_time(now())).add("deployments", each))
-            .to_json()
+        to_json(&object! { time: format_time(now()), deployments: Vec::from_iter(each) })
     }
 
     /// Renders one CSV line per deployment; unknown values are empty.
@@ -167,13 +160,15 @@ fn to_row<const N: usize>(cells: [Option<String>; N]) -> Vec<TableCell> {
     cells.iter().map(|cell| TableCell::new(cell.as_deref().unwrap_or(UNKNOWN))).collect()
 }
 
-fn to_object(name: &str, tool: &ToolMetrics<'_>) -> OutputObject {
-    let object = OutputObject::default()
-        .maybe("name", Some(name).filter(|name| !name.is_empty()))
-        .maybe("calls", tool.calls.map(number))
-        .maybe("errors", tool.errors.map(number))
-        .maybe("durations", tool.durations.map(|durations| durations.count()));
-    QUANTILES.iter().fold(object, |object, (key, share)| {
-        object.maybe(key, tool.durations.and_then(|all| all.quantile(*share)).map(|seconds| seconds * 1e3))
-    })
+fn to_object(name: &str, tool: &ToolMetrics<'_>) -> impl serde::Serialize {
+    let milliseconds = |share| Some(decimal(tool.durations?.quantile(share)? * 1e3));
+    object! {
+        name: Some(name).filter(|name| !name.is_empty()),
+        calls: tool.calls.and_then(exact),
+        errors: tool.errors.and_then(exact),
+        durations: tool.durations.map(|durations| durations.count()),
+        p50_ms: milliseconds(0.5),
+        p95_ms: milliseconds(0.95),
+        p99_ms: milliseconds(0.99),
+    }
 }

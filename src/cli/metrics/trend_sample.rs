@@ -3,10 +3,10 @@
 use chrono::{DateTime, SecondsFormat};
 use serde_json::Value;
 
+use crate::output::json_yaml::{Members, exact, object, to_json_line};
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::DeploymentStatus;
 
-use super::super::deployments::output_value::{OutputObject, OutputValue};
 use super::containers::COLUMNS;
 use super::tools::DeploymentToolMetrics;
 
@@ -56,16 +56,18 @@ impl TrendSample {
         self.values.iter().flatten().count()
     }
 
-    /// Serialises the sample, omitting unknown values.
-    pub(super) fn to_object(&self) -> OutputObject {
-        let object = OutputObject::default()
-            .add("time", format_time(self.time))
-            .add("deployment", self.deployment.as_str())
-            .maybe("template", self.template.as_deref());
-        keys().zip(&self.values).fold(object, |object, (key, value)| object.maybe(key, value.map(number)))
+    /// Serialises the sample as one line, omitting unknown values.
+    pub(super) fn to_json(&self) -> String {
+        let values = keys().zip(self.values.iter().map(|value| value.and_then(exact)));
+        to_json_line(&object! {
+            time: format_time(self.time),
+            deployment: &self.deployment,
+            template: &self.template,
+            #[serde(flatten)] values: Members(values.collect()),
+        })
     }
 
-    /// Parses the output of [`TrendSample::to_object`].
+    /// Parses the output of [`TrendSample::to_json`].
     pub(super) fn from_json(saved: &Value) -> Option<TrendSample> {
         Some(TrendSample {
             time: parse_time(saved["time"].as_str()?)?,
@@ -97,11 +99,6 @@ pub(super) fn to_csv(time: i64, row: Option<&TrendSample>) -> String {
     }
     text.push('\n');
     text
-}
-
-/// Converts a number without rounding.
-pub(super) fn number(value: f64) -> OutputValue {
-    if value.is_finite() { OutputValue::Json(value.to_string()) } else { value.into() }
 }
 
 /// Formats Unix seconds as RFC 3339.

@@ -10,9 +10,8 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::super::deployments::output_value::{OutputObject, OutputValue};
 use super::trend_sample::{TrendSample, format_time, parse_time};
 
 /// Sampling interval in seconds. Sample times are multiples of it.
@@ -44,12 +43,8 @@ pub(super) fn append(home: &Path, time: i64, rows: &[TrendSample], retention: Du
             text.push('\n');
         }
     }
-    let objects = rows.iter().map(TrendSample::to_object);
-    let nothing = rows.is_empty().then(|| OutputObject::default().add("time", format_time(time)));
-    for object in objects.chain(nothing) {
-        text += &OutputValue::from(object).to_json_line();
-        text.push('\n');
-    }
+    let nothing = rows.is_empty().then(|| json!({ "time": format_time(time) }).to_string());
+    text.extend(rows.iter().map(TrendSample::to_json).chain(nothing).map(|line| line + "\n"));
     file.write_all(text.as_bytes())?;
     prune(
         &dir,

@@ -12,7 +12,6 @@ use crate::platform::select::{Selection, UnmatchedTarget};
 
 use super::super::data_dirs::pipeline_dirs;
 use super::super::deployments::humanize;
-use super::super::deployments::output_value::{OutputObject, OutputValue};
 use super::super::deployments::table::{TableCell, framed};
 use super::super::terminal::terminal_width;
 use super::super::{CommandError, CommandResult, FAILED, existing_data_dir, print, usage};
@@ -159,11 +158,10 @@ impl Trends {
 
     /// Renders one JSON object, with one sample per line.
     fn to_json(&self) -> String {
-        let line = |object: OutputObject| OutputValue::from(object).to_json_line();
         let rows: Vec<String> =
-            self.minutes().flat_map(|time| self.rows_of(time)).map(|row| line(row.to_object())).collect();
+            self.minutes().flat_map(|time| self.rows_of(time)).map(TrendSample::to_json).collect();
         let gap = |(first, last): &(i64, i64)| {
-            line(OutputObject::default().add("from", format_time(*first)).add("to", format_time(last + STEP)))
+            serde_json::json!({ "from": format_time(*first), "to": format_time(last + STEP) }).to_string()
         };
         let gaps: Vec<String> = self.gaps().iter().map(gap).collect();
         format!("{{\"samples\":[\n{}\n],\"not_noted\":[{}]}}\n", rows.join(",\n"), gaps.join(","))
