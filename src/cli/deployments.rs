@@ -8,7 +8,6 @@ pub(super) mod humanize;
 pub(super) mod json_output;
 pub(super) mod log_pipeline;
 pub(super) mod recent_calls;
-pub(super) mod table;
 
 use std::io::IsTerminal;
 

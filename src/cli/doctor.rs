@@ -4,13 +4,14 @@ use chrono::DateTime;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::deployments::table::Colour;
-use super::deployments::{self, DeploymentFormat, humanize};
+use super::deployments::{self, DeploymentFormat};
 use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour};
 use super::{CommandError, CommandResult, FAILED, fail, print, usage};
 use crate::config::units;
 use crate::event::{Nanos, SECOND, time, unix_now};
+use crate::output::human;
+use crate::output::human::table::Colour;
 use crate::output::json_yaml::{Members, object, to_json};
 use crate::platform::Deployment;
 use crate::platform::address::Address;
@@ -180,8 +181,8 @@ impl DoctorReport {
             |since| DateTime::from_timestamp_nanos(since).format(" since %Y-%m-%d %H:%M UTC").to_string();
         let since = self.since.map(format).unwrap_or_default();
         let server: String =
-            program.iter().chain(library).map(|one| humanize::clean(&one.name) + ", ").collect();
-        let name = humanize::clean(&self.deployment.name);
+            program.iter().chain(library).map(|one| human::blank_controls(&one.name) + ", ").collect();
+        let name = human::blank_controls(&self.deployment.name);
         let mut text = format!("{name}: {server}{} records{since}\n", self.records);
         for (name, signal) in SIGNALS.iter().zip(signals) {
             let (icon, colour, description) = match signal {
@@ -194,8 +195,10 @@ impl DoctorReport {
                     (sign, colour, format!("{count}{example}{caveat}"))
                 }
             };
-            text +=
-                &format!("  {icon} {name:9}  {}\n", colour.paint(&humanize::clean(&description), colours));
+            text += &format!(
+                "  {icon} {name:9}  {}\n",
+                colour.paint(&human::blank_controls(&description), colours)
+            );
         }
         for (at, fix) in fixes.iter().enumerate() {
             let word = match at {
@@ -207,7 +210,7 @@ impl DoctorReport {
             text += &format!(
                 "  {word}, {}: {}\n",
                 rules::target_names(fix.target).1,
-                humanize::clean(&fix.description)
+                human::blank_controls(&fix.description)
             );
             text.extend(fix.snippet.lines().map(|line| format!("      {line}\n")));
         }

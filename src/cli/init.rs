@@ -4,6 +4,7 @@ use clap::Args;
 
 use super::{CommandResult, print, usage};
 use crate::config::suggest;
+use crate::output::human::table::pairs;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -57,11 +58,6 @@ pub fn run(args: &InitArgs) -> CommandResult {
 }
 
 fn list() -> String {
-    let width = PIPELINES.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-    let mut out = String::new();
-    for (name, text) in PIPELINES {
-        let summary = text.lines().next().unwrap_or_default().trim_start_matches("# ");
-        out += &format!("{name:width$}  {summary}\n");
-    }
-    out
+    let summary = |text: &'static str| text.lines().next().unwrap_or_default().trim_start_matches("# ");
+    pairs(PIPELINES.iter().map(|(name, text)| (name, summary(text))), "")
 }

@@ -11,7 +11,6 @@ use unicode_width::UnicodeWidthStr;
 use super::deployments::engines::{EngineSetFlags, ListedEngine, all_containers, print_result};
 use super::deployments::json_output::{self, DetailLevel, EngineStatuses, each_status};
 use super::deployments::recent_calls::{CallPipeline, CallVisibility, CallWatcher};
-use super::deployments::table::{Colour, TableCell, framed, pairs, wrap};
 use super::deployments::{self, humanize};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandError, CommandResult, engine_flags, print_notice};
@@ -19,6 +18,7 @@ use super::{DONE, fail};
 use crate::config::units::Interval;
 use crate::event::Nanos;
 use crate::output::human;
+use crate::output::human::table::{Colour, TableCell, framed, pairs, wrap};
 use crate::output::json_yaml::{to_json, to_json_line, to_yaml};
 use crate::platform::Client;
 use crate::platform::deployment::ContainerState;
@@ -309,7 +309,7 @@ impl<'a> StatusView<'a> {
         let invisible = servers.filter(|one| self.invisible.contains(&one.id));
         let subject = match invisible.collect::<Vec<_>>()[..] {
             [] => return String::new(),
-            [one] => humanize::clean(&one.name),
+            [one] => human::blank_controls(&one.name),
             ref several => format!("({} deployments)", several.len()),
         };
         wrap(&format!("– tool calls not visible: mcpp doctor {subject}"), terminal_width())
@@ -373,8 +373,8 @@ fn colour_of(level: HealthLevel) -> Colour {
 fn resources(status: &DeploymentStatus, limits: &Thresholds) -> String {
     let mut parts = Vec::new();
     if let Some(usage) = &status.usage {
-        parts.extend(usage.cpu_percent.map(|share| format!("{} CPU", humanize::percent(share))));
-        parts.extend(usage.memory.map(humanize::bytes));
+        parts.extend(usage.cpu_percent.map(|share| format!("{} CPU", human::percent(share))));
+        parts.extend(usage.memory.map(human::bytes));
     }
     if parts.is_empty() {
         return status.deployment.status.clone().unwrap_or_else(|| status.deployment.state_name().to_owned());
@@ -387,7 +387,7 @@ fn traffic(first: Option<u64>, second: Option<u64>) -> String {
     match (first, second) {
         (None, None) => String::new(),
         (first, second) => {
-            let text = |count: Option<u64>| count.map_or_else(|| "-".to_owned(), humanize::bytes);
+            let text = |count: Option<u64>| count.map_or_else(|| "-".to_owned(), human::bytes);
             format!("{} / {}", text(first), text(second))
         }
     }
@@ -402,14 +402,14 @@ fn tools(status: &DeploymentStatus) -> Option<String> {
 /// Formats the calls in the window, as far as the log shows them: `12, 7 failed, mean 211 ms, max 713 ms`.
 fn recent_calls(status: &DeploymentStatus) -> Option<String> {
     let calls = status.tool_calls?;
-    let mut parts = vec![humanize::grouped(calls.calls)];
-    parts.extend(calls.known_errors().map(|errors| format!("{} failed", humanize::grouped(errors))));
+    let mut parts = vec![human::grouped(calls.calls)];
+    parts.extend(calls.known_errors().map(|errors| format!("{} failed", human::grouped(errors))));
     parts.extend(
         calls
             .durations()
             .map(|(mean, max)| format!("mean {}, max {}", human::duration(mean), human::duration(max))),
     );
-    let age = |since: Nanos| humanize::duration(status.at.saturating_sub(since).max(0));
+    let age = |since: Nanos| human::time_span(status.at.saturating_sub(since).max(0));
     parts.extend(calls.running.map(|(count, since)| format!("{count} running for {}", age(since))));
     Some(parts.join(", "))
 }
@@ -455,11 +455,11 @@ pub(super) fn to_table(
             if detail.detailed {
                 let usage = seen.usage.as_ref();
                 let restarts = one.details.as_ref().and_then(|details| details.restarts);
-                row.push(TableCell::new(&seen.uptime().map(humanize::duration).unwrap_or_default()));
+                row.push(TableCell::new(&seen.uptime().map(human::time_span).unwrap_or_default()));
                 row.push(TableCell::new(&restarts.map(|count| count.to_string()).unwrap_or_default()));
                 let network = usage.map(|usage| traffic(usage.received, usage.sent));
                 row.push(TableCell::new(&network.unwrap_or_default()));
-                row.push(TableCell::new(&one.written.map(humanize::bytes).unwrap_or_default()));
+                row.push(TableCell::new(&one.written.map(human::bytes).unwrap_or_default()));
             }
             if is_probed {
                 row.push(TableCell::new(&tools(seen).unwrap_or_else(|| "–".to_owned())));
@@ -472,16 +472,18 @@ pub(super) fn to_table(
         all.iter().filter(|seen| seen.health.level != HealthLevel::Healthy && !seen.health.reasons.is_empty())
     {
         let (sign, _) = humanize::level(seen.health.level).split_once(' ').unwrap_or_default();
-        let reasons = humanize::clean(&seen.health.reasons.join("; "));
-        let name = humanize::clean(&seen.deployment.qualified_name());
+        let reasons = human::blank_controls(&seen.health.reasons.join("; "));
+        let name = human::blank_controls(&seen.deployment.qualified_name());
         for line in wrap(&format!("{sign} {name}: {reasons}"), width).lines() {
             text += &(colour_of(seen.health.level).paint(line, colours) + "\n");
         }
     }
     for seen in all {
         if let Some(Err(error)) = &seen.probe {
-            text +=
-                &wrap(&humanize::clean(&format!("– {}: {error}", seen.deployment.qualified_name())), width);
+            text += &wrap(
+                &human::blank_controls(&format!("– {}: {error}", seen.deployment.qualified_name())),
+                width,
+            );
         }
     }
     text
@@ -494,7 +496,7 @@ fn to_summary(all: &[DeploymentStatus], width: Option<usize>) -> String {
     let [healthy, warning, critical, unknown] =
         [HealthLevel::Healthy, HealthLevel::Warning, HealthLevel::Critical, HealthLevel::Unknown].map(count);
     let line = |levels: String| {
-        format!("🚀 Deployments: {}    {levels}    📊 Memory: {}\n", all.len(), humanize::bytes(memory))
+        format!("🚀 Deployments: {}    {levels}    📊 Memory: {}\n", all.len(), human::bytes(memory))
     };
     let full = line(format!(
         "✅ Healthy: {healthy}    ⚠️ Warning: {warning}    ❌ Critical: {critical}    ❔ Unknown: {unknown}"
@@ -512,15 +514,15 @@ fn to_page(status: &DeploymentStatus, machine: Machine, detail: DetailLevel, col
     let mut text = format!(
         "{}  {}\n",
         colour_of(level).paint(humanize::level(level), colours),
-        humanize::clean(&one.qualified_name())
+        human::blank_controls(&one.qualified_name())
     );
     for reason in &status.health.reasons {
-        text += &format!("  {}\n", colour_of(level).paint(&humanize::clean(reason), colours));
+        text += &format!("  {}\n", colour_of(level).paint(&human::blank_controls(reason), colours));
     }
     if detail.health_only {
         return text;
     }
-    text + &pairs(&to_facts(status, machine, detail.detailed))
+    text + &pairs(to_facts(status, machine, detail.detailed), "  ")
 }
 
 /// Lists a deployment's properties as names and unsanitised values.
@@ -537,13 +539,13 @@ pub(super) fn to_facts(
         rows.extend(value.filter(|value| !value.is_empty()).map(|value| (name, value)));
     };
     add("Template", one.template.clone());
-    let uptime = status.uptime().map(|time| format!(", up {}", humanize::duration(time)));
+    let uptime = status.uptime().map(|time| format!(", up {}", human::time_span(time)));
     add("State", Some(format!("{}{}", one.state_name(), uptime.unwrap_or_default())));
     add("Image", one.image.clone());
     add("Container", Some(one.short_id().to_owned()));
     add("Ports", Some(humanize::ports(&one.ports)));
     let of_limit = |share: Option<f64>| {
-        share.map(|share| format!(" ({} of its limit)", humanize::percent(share))).unwrap_or_default()
+        share.map(|share| format!(" ({} of its limit)", human::percent(share))).unwrap_or_default()
     };
     let (cpu, memory) = status.sample.map_or((None, None), |sample| (sample.cpu, sample.memory));
     add("CPU", usage.cpu_percent.map(|share| format!("{share:.2}% of one CPU{}", of_limit(cpu))));
@@ -552,9 +554,9 @@ pub(super) fn to_facts(
         "Memory",
         usage.memory.map(|used| match limit {
             Some(limit) => {
-                format!("{} / {}{}", humanize::bytes(used), humanize::bytes(limit), of_limit(memory))
+                format!("{} / {}{}", human::bytes(used), human::bytes(limit), of_limit(memory))
             }
-            None => humanize::bytes(used),
+            None => human::bytes(used),
         }),
     );
     if let Some(restarts) = details.and_then(|details| details.restarts) {
@@ -574,7 +576,7 @@ pub(super) fn to_facts(
         add("Health check", one.health.as_ref().map(|check| check.as_str().to_owned()));
         add("Network in / out", Some(traffic(usage.received, usage.sent)));
         add("Devices read / written", Some(traffic(usage.disk_read, usage.disk_write)));
-        add("Written to its layer", one.written.map(humanize::bytes));
+        add("Written to its layer", one.written.map(human::bytes));
         add("Processes", usage.processes.map(|count| count.to_string()));
         add("Log driver", details.and_then(|details| details.log_driver.clone()));
         add("Networks", details.map(|details| details.networks.join(", ")));

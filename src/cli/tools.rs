@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use clap::Args;
 
+use crate::output::human;
+use crate::output::human::table::{TableCell, framed, wrap};
 use crate::output::json_yaml::{decimal, object, to_json, verbatim};
 use crate::platform::deployment::ContainerState;
 use crate::platform::mcp::{McpError, ToolListing};
 use crate::platform::probe::{LABEL, ProbeError, Prober};
 
-use super::deployments::table::{TableCell, framed, wrap};
-use super::deployments::{self, DeploymentFormat, humanize};
+use super::deployments::{self, DeploymentFormat};
 use super::engine_flags::{self, EngineFlags};
 use super::status::parse_interval;
 use super::terminal::terminal_width;
@@ -143,7 +144,7 @@ fn to_table(name: &str, url: &str, offer: &ToolListing, width: Option<usize>) ->
     };
     let server = [&offer.server.name, &offer.server.version].map(|text| text.as_deref().map(truncate));
     let server = server.into_iter().flatten().collect::<Vec<_>>().join(" ");
-    let server = if server.is_empty() { server } else { format!(" ({})", humanize::clean(&server)) };
+    let server = if server.is_empty() { server } else { format!(" ({})", human::blank_controls(&server)) };
     let (count, took) = (offer.tools.len(), offer.took.as_millis());
     table + &wrap(&format!("🛠️ {count} tools of {name}{server}, in {took} ms from {url}"), width)
 }

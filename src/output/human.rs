@@ -23,12 +23,15 @@ use super::template::write_value;
 mod call_line;
 mod failure_reason;
 mod printer;
+mod quantities;
 mod sanitize;
 mod short_names;
+pub mod table;
 
 pub use call_line::CallLine;
 pub use printer::{DisplayZone, Printer};
-pub use sanitize::{clean, clean_bytes};
+pub use quantities::{UNKNOWN, bytes, duration, grouped, percent, time_span};
+pub use sanitize::{blank_controls, clean, clean_bytes};
 pub use short_names::ShortNames;
 
 /// Style markers in a draft. They are control characters, which sanitised text cannot contain.
@@ -429,26 +432,6 @@ pub fn headline(text: &str) -> &str {
         false => lines.clone().find(names_error).or(lines.next()),
     };
     line.unwrap_or_default()
-}
-
-/// Formats a duration: `66 ms`, `1.2 s`, `54.9 µs`.
-pub fn duration(ns: i64) -> String {
-    let ns = ns as f64;
-    let (value, unit) = match ns.abs() {
-        // The server rounded the value to zero, so `0 ns` would overstate the precision.
-        0.0 => (ns, "ms"),
-        n if n < 1e3 => (ns, "ns"),
-        n if n < 1e6 => (ns / 1e3, "µs"),
-        n if n < 999.5e6 => (ns / 1e6, "ms"),
-        n if n < 100e9 => (ns / 1e9, "s"),
-        n if n < 6000e9 => (ns / 60e9, "min"),
-        _ => (ns / 3600e9, "h"),
-    };
-    if value.abs() >= 9.95 {
-        return format!("{value:.0} {unit}");
-    }
-    let text = format!("{value:.1}");
-    format!("{} {unit}", text.strip_suffix(".0").unwrap_or(&text))
 }
 
 /// A decoded draft.

@@ -157,7 +157,7 @@ fn first_start_reports_the_backlog_size() {
         wait_until("the backlog", || output().contains("backlog"));
         life.kill().unwrap();
         life.wait().unwrap();
-        assert!(output().contains("mcpp: backlog 6.18 MB in 1 log, about "), "{}", output());
+        assert!(output().contains("mcpp: backlog 5.894MiB in 1 log, about "), "{}", output());
         assert_eq!(output().contains("; start: now skips it"), first, "{}", output());
     }
 }

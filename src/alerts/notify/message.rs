@@ -5,7 +5,8 @@
 //! * Log text cannot add control characters, or lines that pass for suggested commands.
 
 use crate::alerts::alert::{Alert, one_line};
-use crate::event::{Nanos, SECOND};
+use crate::event::Nanos;
+use crate::output::human::time_span;
 
 use super::notification::{Notification, NotificationKind, NotifiedAlert, common_pairs};
 use super::silence::SilenceTarget;
@@ -62,7 +63,7 @@ fn headline(entry: &NotifiedAlert, count: usize, now: Nanos) -> String {
     let alert = &entry.alert;
     let icon = if alert.is_critical() { "🔴" } else { "🟡" };
     let count = if count > 1 { format!("{count} alerts, first: ") } else { String::new() };
-    let age = duration(alert.ends_at.unwrap_or(now).saturating_sub(alert.starts_at));
+    let age = time_span(alert.ends_at.unwrap_or(now).saturating_sub(alert.starts_at));
     match (entry.kind, alert.annotation("resolved")) {
         (NotificationKind::Firing, _) => format!("{icon} {count}{}", alert.summary()),
         (NotificationKind::Reminder, _) => {
@@ -110,18 +111,6 @@ fn description(alert: &Alert) -> String {
         text += &line;
     }
     if lines.next().is_some() { text + " …" } else { text }
-}
-
-/// A duration in prose: `31 min`, `4 h 5 min`.
-fn duration(time: Nanos) -> String {
-    let seconds = time.max(0) / SECOND;
-    match (seconds / 3600, seconds / 60 % 60) {
-        (0, 0) => format!("{seconds} s"),
-        (0, minutes) => format!("{minutes} min"),
-        (hours @ 48.., _) => format!("{} days", hours / 24),
-        (hours, 0) => format!("{hours} h"),
-        (hours, minutes) => format!("{hours} h {minutes} min"),
-    }
 }
 
 #[cfg(test)]

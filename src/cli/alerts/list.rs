@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 use crate::alerts::alert::Alert;
 use crate::alerts::notify::{SilenceStore, read_receiver_status};
 use crate::alerts::status::{self, MonitorStatus};
-use crate::cli::deployments::table::{self, TableCell};
-use crate::cli::deployments::{DeploymentFormat, humanize};
+use crate::cli::deployments::DeploymentFormat;
 use crate::cli::timeline::local_time;
 use crate::cli::{CommandResult, FAILED, existing_data_dir, fail, print, print_notice};
 use crate::event::{Nanos, time, unix_now};
+use crate::output::human;
+use crate::output::human::table::{self, TableCell};
 
 #[derive(Debug, Args)]
 pub(super) struct AlertListArgs {
@@ -82,7 +83,7 @@ fn to_table(listed: &[ListedAlert<'_>], now: Nanos) -> String {
     }
     let row = |ListedAlert { alert, state, .. }: &ListedAlert<'_>| {
         let (age, severity) =
-            (humanize::duration(now - alert.starts_at), alert.label("severity").unwrap_or(""));
+            (human::time_span(now - alert.starts_at), alert.label("severity").unwrap_or(""));
         [*state, severity, alert.name(), &age, &alert.summary()].map(TableCell::new).into()
     };
     let rows: Vec<Vec<TableCell>> = listed.iter().map(row).collect();
@@ -91,7 +92,7 @@ fn to_table(listed: &[ListedAlert<'_>], now: Nanos) -> String {
 }
 
 fn print_problems(monitor: &MonitorStatus, dir: &Path) {
-    let notice = |text: &str| print_notice(&humanize::clean(&format!("{}: {text}", monitor.pipeline)));
+    let notice = |text: &str| print_notice(&human::blank_controls(&format!("{}: {text}", monitor.pipeline)));
     if !monitor.running {
         return notice(&format!(
             "not running; its last evaluation was at {}",

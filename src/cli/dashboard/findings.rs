@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use super::activity::{ContainerActivity, EngineActivity};
 use super::tool_stats::{DurationCounts, ToolStats};
-use crate::cli::deployments::humanize;
 use crate::event::{Nanos, SECOND};
 use crate::health::thresholds::{CrashLoop, LogDisk, NotAnswering, Slower, ToolFailing};
-use crate::output::human::duration;
+use crate::output::human::{self, duration};
 use crate::platform::EngineProduct;
 use crate::platform::deployment::{ContainerState, Details};
 use crate::platform::engine_watch::WatchedContainer;
@@ -263,7 +262,7 @@ impl ServerFacts<'_> {
 
     fn large_log(&self) -> Option<Finding> {
         let bytes = self.log_bytes.filter(|bytes| *bytes > LogDisk::default().log_size.0)?;
-        let why = format!("its log has {}; set the log option max-size", humanize::bytes(bytes));
+        let why = format!("its log has {}; set the log option max-size", human::bytes(bytes));
         Some(Finding::new(Severity::Warning, "log_disk", None, why))
     }
 }

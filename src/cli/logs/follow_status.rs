@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::cli::deployments::humanize::grouped;
+use crate::event::nanos;
+use crate::output::human::{grouped, time_span};
 use crate::telemetry::Progress;
 use crate::telemetry::follow_status::{FOLLOW, FollowNotice, lock_terminal, lock_terminal_for_output};
 
@@ -86,17 +87,9 @@ fn status_line(deployments: u64, read: u64, matched: u64, last: Option<(String, 
     let (read, matched) = (grouped(read), grouped(matched));
     let mut text = format!("following {deployments} deployment{ds} · {read} line{ls} read, {matched} match");
     if let Some((name, ago)) = last {
-        text += &format!(" · last line {} ago ({name})", rounded(ago));
+        text += &format!(" · last line {} ago ({name})", time_span(nanos(ago)));
     }
     text
-}
-
-fn rounded(ago: Duration) -> String {
-    match ago.as_secs() {
-        seconds @ 0..60 => format!("{seconds} s"),
-        seconds @ 60..7200 => format!("{} m", seconds / 60),
-        seconds => format!("{} h", seconds / 3600),
-    }
 }
 
 impl Drop for FollowScreen {
@@ -119,12 +112,11 @@ mod tests {
         let last = Some(("github".to_owned(), Duration::from_secs(12 * 60 + 5)));
         assert_eq!(
             status_line(4, 1243, 0, last),
-            "following 4 deployments · 1,243 lines read, 0 match · last line 12 m ago (github)"
+            "following 4 deployments · 1,243 lines read, 0 match · last line 12 min ago (github)"
         );
         assert_eq!(
             status_line(1, 7, 1_000_000, None),
             "following 1 deployment · 7 lines read, 1,000,000 match"
         );
-        assert_eq!(rounded(Duration::from_secs(7200)), "2 h");
     }
 }

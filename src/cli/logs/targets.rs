@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::LogsArgs;
 use crate::cli::deployments::engines::{ListedEngine, all_containers};
 use crate::cli::{CommandError, DONE, FAILED, engine_flags, usage};
+use crate::output::human::table::pairs;
 use crate::platform::deployment::ContainerState;
 use crate::platform::select::{self, UnmatchedTarget};
 use crate::platform::{Deployment, mcp_detection, self_container};
@@ -104,13 +105,10 @@ fn table(rows: &[(&Deployment, bool)]) -> String {
     let mut rows = rows.to_vec();
     rows.sort_by_key(|(deployment, alike)| (!alike, deployment.name.clone()));
     let mut text = "running here (* looks like an MCP server):\n".to_owned();
-    let shown = &rows[..rows.len().min(MAX_LISTED)];
-    let width = shown.iter().map(|(deployment, _)| deployment.name.chars().count()).max().unwrap_or(0);
-    for (deployment, alike) in shown {
-        let mark = if *alike { '*' } else { ' ' };
-        let image = deployment.image.as_deref().unwrap_or("");
-        text += &format!("  {mark} {:width$}  {image}\n", deployment.name);
-    }
+    let shown = rows.iter().take(MAX_LISTED).map(|(one, alike)| {
+        (format!("{} {}", if *alike { '*' } else { ' ' }, one.name), one.image.as_deref().unwrap_or(""))
+    });
+    text += &pairs(shown, "  ");
     if rows.len() > MAX_LISTED {
         text += &format!("    and {} more\n", rows.len() - MAX_LISTED);
     }

@@ -1,19 +1,16 @@
 //! Metrics as JSON, CSV and tables.
 
-use crate::output::human::duration;
+use crate::output::human::table::{TableCell, framed, wrap};
+use crate::output::human::{self, UNKNOWN, duration};
 use crate::output::json_yaml::{Members, decimal, exact, non_empty, object, to_json};
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::DeploymentStatus;
 
 use super::super::deployments::humanize;
-use super::super::deployments::table::{TableCell, framed, wrap};
 use super::super::terminal::terminal_width;
 use super::containers::container_metrics;
 use super::tools::{DeploymentToolMetrics, ToolMetrics, ToolsByDeployment};
 use super::trend_sample::{TrendSample, csv_header, format_time, now, to_csv};
-
-/// Placeholder for unknown values.
-const UNKNOWN: &str = "–";
 
 /// The container and tool metrics to render.
 pub(super) struct MetricsView<'a> {
@@ -71,9 +68,9 @@ impl MetricsView<'_> {
                 Some(one.name.clone()),
                 one.template.clone(),
                 Some(humanize::level(status.health.level).to_owned()),
-                status.uptime().map(humanize::duration),
-                usage.and_then(|usage| usage.cpu_percent).map(humanize::percent),
-                usage.and_then(|usage| usage.memory).map(humanize::bytes),
+                status.uptime().map(human::time_span),
+                usage.and_then(|usage| usage.cpu_percent).map(human::percent),
+                usage.and_then(|usage| usage.memory).map(human::bytes),
                 restarts.map(|count| count.to_string()),
                 calls.add(
                     own.and_then(DeploymentToolMetrics::calls),
@@ -84,19 +81,20 @@ impl MetricsView<'_> {
                     own.is_some_and(DeploymentToolMetrics::covers_errors),
                 ),
             ];
-            rows.push(to_row(cells));
+            rows.push(cells.map(TableCell::or_unknown).to_vec());
             for (name, tool) in own.iter().flat_map(|own| &own.tools) {
                 let name = if name.is_empty() { "(not named)" } else { name };
                 let latency =
                     |quantile| tool.durations?.quantile(quantile).map(|s| duration((s * 1e9) as i64));
-                tools.push(to_row([
+                let cells = [
                     Some(one.name.clone()),
                     Some(name.to_owned()),
                     tool.calls.map(|count| count.to_string()),
                     tool.errors.map(|count| count.to_string()),
                     latency(0.5),
                     latency(0.95),
-                ]));
+                ];
+                tools.push(cells.map(TableCell::or_unknown).to_vec());
             }
         }
         let header = [
@@ -154,10 +152,6 @@ impl MetricsSummary {
             (false, sum) => sum.to_string(),
         }
     }
-}
-
-fn to_row<const N: usize>(cells: [Option<String>; N]) -> Vec<TableCell> {
-    cells.iter().map(|cell| TableCell::new(cell.as_deref().unwrap_or(UNKNOWN))).collect()
 }
 
 fn to_object(name: &str, tool: &ToolMetrics<'_>) -> impl serde::Serialize {

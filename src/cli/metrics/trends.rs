@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use crate::output::human;
+use crate::output::human::table::{TableCell, framed};
 use crate::platform::Deployment;
 use crate::platform::select::{Selection, UnmatchedTarget};
 
 use super::super::data_dirs::pipeline_dirs;
-use super::super::deployments::humanize;
-use super::super::deployments::table::{TableCell, framed};
 use super::super::terminal::terminal_width;
 use super::super::{CommandError, CommandResult, FAILED, existing_data_dir, print, usage};
 use super::trend_sample::{self, TrendSample, csv_header, format_time, to_csv};
@@ -181,22 +181,22 @@ impl Trends {
                         .filter(|mean| mean.is_finite())
                 };
                 let max = |key| values(key).reduce(f64::max);
-                let bytes = |count: f64| humanize::bytes(count as u64);
+                let bytes = |count: f64| human::bytes(count as u64);
                 // Counters of a deployment that appeared after the first sample started at zero.
                 let is_new = !self.rows.contains_key(&(first, (*name).to_owned()));
                 let increase = |key| counter_increase(values(key), is_new).map(|count| count.to_string());
                 let cells = [
                     Some((*name).to_owned()),
                     Some(rows.len().to_string()),
-                    mean("cpu_percent").map(humanize::percent),
-                    max("cpu_percent").map(humanize::percent),
+                    mean("cpu_percent").map(human::percent),
+                    max("cpu_percent").map(human::percent),
                     mean("memory_bytes").map(bytes),
                     max("memory_bytes").map(bytes),
                     increase("restarts"),
                     increase("tool_calls"),
                     increase("tool_errors"),
                 ];
-                cells.iter().map(|cell| TableCell::new(cell.as_deref().unwrap_or("–"))).collect()
+                cells.map(TableCell::or_unknown).to_vec()
             })
             .collect();
         let header =

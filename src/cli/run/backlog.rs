@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use indicatif::DecimalBytes;
-
 use crate::cli::{print_notice, progress};
+use crate::event::{SECOND, nanos};
+use crate::output::human::{bytes, time_span};
 use crate::plan::Plan;
 use crate::telemetry::Progress;
 use crate::telemetry::read_counters::READ;
@@ -88,20 +88,22 @@ impl BacklogReport {
         let (known, unknown, logs) = backlog_counters();
         let (total, unknown) = (known - self.baseline.0, unknown - self.baseline.1);
         let logs = logs - self.baseline.2;
-        let left =
-            |read: u64| begun.elapsed().mul_f64(total.saturating_sub(read) as f64 / read.max(1) as f64);
+        let left = |read: u64| {
+            let time = begun.elapsed().mul_f64(total.saturating_sub(read) as f64 / read.max(1) as f64);
+            time_span(nanos(time).max(SECOND))
+        };
         let read = self.bytes_read();
         if read >= total && unknown == 0 {
             return;
         }
-        let size = DecimalBytes(total);
+        let size = bytes(total);
         let inputs = format!("{logs} {}{}", self.input_noun, if logs == 1 { "" } else { "s" });
         let hint = if self.is_first { "; start: now skips it" } else { "" };
         if unknown > 0 {
             // The uncompressed size of a file is unknown until it is read.
             return print_notice(&format!("backlog {size} and {unknown} compressed files in {inputs}{hint}"));
         }
-        print_notice(&format!("backlog {size} in {inputs}, about {}{hint}", format_rounded(left(read))));
+        print_notice(&format!("backlog {size} in {inputs}, about {}{hint}", left(read)));
         let line = if std::io::stderr().is_terminal() { progress::show(self.all.clone()) } else { None };
         let (mut reported_at, mut pause) = (Instant::now(), FIRST_INTERVAL);
         while self.bytes_read() < total {
@@ -110,16 +112,12 @@ impl BacklogReport {
             }
             if line.is_none() && reported_at.elapsed() >= pause {
                 let read = self.bytes_read();
-                print_notice(&format!(
-                    "{} of {size} read, about {} left",
-                    DecimalBytes(read),
-                    format_rounded(left(read))
-                ));
+                print_notice(&format!("{} of {size} read, about {} left", bytes(read), left(read)));
                 (reported_at, pause) = (Instant::now(), 2 * pause);
             }
         }
         drop(line);
-        print_notice(&format!("backlog read in {}", format_rounded(begun.elapsed())));
+        print_notice(&format!("backlog read in {}", time_span(nanos(begun.elapsed()))));
     }
 }
 
@@ -129,27 +127,6 @@ impl Drop for BacklogReporter {
         if let Some(thread) = self.thread.take() {
             thread.thread().unpark();
             drop(thread.join());
-        }
-    }
-}
-
-/// Formats a duration rounded to a single unit.
-fn format_rounded(time: Duration) -> String {
-    match time.as_secs() {
-        seconds @ 0..100 => format!("{} s", seconds.max(1)),
-        seconds @ 100..6000 => format!("{} min", (seconds + 30) / 60),
-        seconds => format!("{} h", (seconds + 1800) / 3600),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn durations_are_rounded_to_one_unit() {
-        for (seconds, text) in [(0, "1 s"), (99, "99 s"), (100, "2 min"), (5999, "100 min"), (7300, "2 h")] {
-            assert_eq!(format_rounded(Duration::from_secs(seconds)), text);
         }
     }
 }

@@ -17,9 +17,9 @@ use std::time::{Duration, Instant};
 
 use unicode_width::UnicodeWidthChar;
 
-use crate::cli::deployments::humanize::grouped;
+use crate::event::nanos;
 use crate::metrics::self_metrics::ObservedPipeline;
-use crate::output::human::clean;
+use crate::output::human::{clean, grouped, time_span};
 use crate::sinks::console::{ConsoleStream, StreamReader};
 use crate::telemetry::BranchSnapshot;
 use crate::telemetry::follow_status::{FOLLOW, clear_status_line, lock_terminal};
@@ -239,7 +239,7 @@ fn line(followed: u64, events: &[SinkEvents], last: Option<(Option<String>, Dura
     parts.push(match last {
         Some((name, ago)) => {
             let name = name.map(|name| format!(" ({name})")).unwrap_or_default();
-            format!("last line {} ago{name}", rounded(ago))
+            format!("last line {} ago{name}", time_span(nanos(ago)))
         }
         None => "no line yet".to_owned(),
     });
@@ -256,14 +256,6 @@ fn truncate_to_width(text: &str, columns: usize) -> &str {
         }
     }
     text
-}
-
-fn rounded(ago: Duration) -> String {
-    match ago.as_secs() {
-        seconds @ 0..60 => format!("{seconds} s"),
-        seconds @ 60..7200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", seconds / 3600),
-    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::event::{Nanos, nanos};
+use crate::output::human;
 use crate::telemetry::health::SinkHealth;
 
 /// Minimum time between log lines of the same kind.
@@ -55,12 +57,12 @@ impl OutageLog {
                     let rate = (bytes - self.spooled) as f64 / (now - logged_at).as_secs_f64();
                     format!(
                         ", full in about {}",
-                        format_duration(max_bytes.saturating_sub(bytes) as f64 / rate)
+                        human::time_span((max_bytes.saturating_sub(bytes) as f64 / rate * 1e9) as Nanos)
                     )
                 }
                 _ => String::new(),
             };
-            format!("{} of {} spooled{full}", format_bytes(bytes), format_bytes(max_bytes))
+            format!("{} of {} spooled{full}", human::bytes(bytes), human::bytes(max_bytes))
         };
         let repeats = match std::mem::take(&mut self.outages) {
             0 | 1 => String::new(),
@@ -83,7 +85,7 @@ impl OutageLog {
             let (delivered, lost) = (self.delivered, self.lost);
             tracing::warn!(
                 "{name} is back after {}; {delivered} events delivered, {lost} lost",
-                format_duration(outage.as_secs_f64())
+                human::time_span(nanos(outage))
             );
         }
     }
@@ -122,25 +124,5 @@ impl OutageLog {
             tracing::error!("{name}: {reason}; sources are paused until writing succeeds");
             self.disk_error_logged_at = Some(now);
         }
-    }
-}
-
-/// Formats a byte count with a binary unit.
-fn format_bytes(bytes: u64) -> String {
-    let units = [("GiB", 1u64 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
-    match units.iter().find(|(_, unit)| bytes >= *unit) {
-        Some((name, unit)) if bytes.is_multiple_of(*unit) => format!("{} {name}", bytes / unit),
-        Some((name, unit)) => format!("{:.1} {name}", bytes as f64 / *unit as f64),
-        None => format!("{bytes} B"),
-    }
-}
-
-/// Formats a duration, rounded to one unit.
-fn format_duration(seconds: f64) -> String {
-    match seconds {
-        s if s < 90.0 => format!("{s:.0} s"),
-        s if s < 90.0 * 60.0 => format!("{:.0} min", s / 60.0),
-        s if s < 36.0 * 3600.0 => format!("{:.0} h", s / 3600.0),
-        s => format!("{:.0} days", s / 86_400.0),
     }
 }

@@ -48,6 +48,11 @@ pub fn clean_bytes(text: &[u8]) -> Vec<u8> {
     clean(text, false).into_owned().into_bytes()
 }
 
+/// Replaces control characters with spaces, which keeps a name or a table cell on one line.
+pub fn blank_controls(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,18 +1,12 @@
 //! Renders a summary as tables or as JSON.
 
 use serde_json::{Map, Value, json};
-use unicode_width::UnicodeWidthStr;
 
 use crate::event::Level;
-use crate::output::human::{ShortNames, clean, duration};
+use crate::output::human::table::{Colour, TableCell, plain};
+use crate::output::human::{ShortNames, UNKNOWN, clean, duration};
 
 use super::{DeploymentCounts, SummaryCounts, SummarySettings, ToolCounts};
-
-/// Placeholder for an unknown value.
-const UNKNOWN: &str = "–";
-
-/// A cell: its text, and whether it is red.
-type SummaryCell = (String, bool);
 
 /// Which of a tool's counts are known from the logs. A tool with only errors or durations has an unknown call count,
 /// not 0.
@@ -56,18 +50,18 @@ pub(super) fn as_table(total: &SummaryCounts, settings: &SummarySettings, colour
     let all = sorted(total);
     let mut out = String::new();
     if settings.tools {
-        let mut rows = Vec::new();
+        let header = ["deployment", "tool", "calls", "errors", "error %", "p50", "p95", "p99", "max"];
+        let mut rows = vec![header.map(title).to_vec()];
         for (deployment, tools) in &all {
             let name = names.get(&deployment.name);
             if tools.is_empty() {
-                rows.push(unknown_row(&name));
+                rows.push([vec![TableCell::new(&name)], vec![TableCell::new(UNKNOWN); 8]].concat());
             }
             for tool in tools {
                 rows.push(tool_row(&name, tool, &ToolCoverage::new(deployment, tool)));
             }
         }
-        let header = ["deployment", "tool", "calls", "errors", "error %", "p50", "p95", "p99", "max"];
-        table(&header, 2, &rows, colour, &mut out);
+        out += &plain(&rows, 2, colour);
     }
     if settings.levels {
         if settings.tools {
@@ -77,21 +71,19 @@ pub(super) fn as_table(total: &SummaryCounts, settings: &SummarySettings, colour
         let mut columns: Vec<usize> = (1..=Level::ALL.len()).rev().collect();
         columns.push(0);
         columns.retain(|level| all.iter().any(|(deployment, _)| deployment.levels[*level] > 0));
-        let mut header = vec!["deployment"];
-        header.extend(columns.iter().map(|level| level_name(*level)));
-        let mut rows = Vec::new();
+        let header = ["deployment"].into_iter().chain(columns.iter().map(|level| level_name(*level)));
+        let mut rows = vec![header.map(title).collect()];
         for (deployment, _) in &all {
             let has_levels = deployment.levels[1..].iter().any(|count| *count > 0);
-            let mut row = vec![(names.get(&deployment.name), false)];
+            let mut row = vec![TableCell::new(&names.get(&deployment.name))];
             for level in &columns {
                 let count = deployment.levels[*level];
                 let red = *level >= Level::Error as usize && count > 0;
-                let known = has_levels || *level == 0;
-                row.push((if known { count.to_string() } else { UNKNOWN.to_owned() }, red));
+                row.push(figure(has_levels || *level == 0, count, red));
             }
             rows.push(row);
         }
-        table(&header, 1, &rows, colour, &mut out);
+        out += &plain(&rows, 1, colour);
     }
     out
 }
@@ -100,24 +92,25 @@ fn level_name(level: usize) -> &'static str {
     if level == 0 { "no level" } else { Level::ALL[level - 1].as_str() }
 }
 
-fn unknown_row(deployment: &str) -> Vec<SummaryCell> {
-    let mut row = vec![(deployment.to_owned(), false)];
-    row.resize(9, (UNKNOWN.to_owned(), false));
-    row
+fn title(text: &str) -> TableCell {
+    TableCell::coloured(text, Colour::Faint)
 }
 
-fn tool_row(deployment: &str, tool: &ToolCounts, shows: &ToolCoverage) -> Vec<SummaryCell> {
-    let known = |known: bool, text: String| if known { text } else { UNKNOWN.to_owned() };
+fn figure(is_known: bool, value: impl ToString, is_red: bool) -> TableCell {
+    let text = if is_known { &value.to_string() } else { UNKNOWN };
+    TableCell::coloured(text, if is_red { Colour::Red } else { Colour::None })
+}
+
+fn tool_row(deployment: &str, tool: &ToolCounts, shows: &ToolCoverage) -> Vec<TableCell> {
     let share = 100.0 * tool.errors as f64 / tool.calls.max(1) as f64;
-    let length = |ns: Option<u64>| {
-        (ns.map_or(UNKNOWN.to_owned(), |ns| duration(i64::try_from(ns).unwrap_or(i64::MAX))), false)
-    };
+    let length =
+        |ns: Option<u64>| TableCell::or_unknown(ns.map(|ns| duration(i64::try_from(ns).unwrap_or(i64::MAX))));
     vec![
-        (deployment.to_owned(), false),
-        (tool_name(tool), false),
-        (known(shows.calls, tool.calls.to_string()), false),
-        (known(shows.errors, tool.errors.to_string()), tool.errors > 0),
-        (known(shows.errors && shows.calls, format!("{share:.1}")), tool.errors > 0),
+        TableCell::new(deployment),
+        TableCell::new(&tool_name(tool)),
+        figure(shows.calls, tool.calls, false),
+        figure(shows.errors, tool.errors, tool.errors > 0),
+        figure(shows.errors && shows.calls, format!("{share:.1}"), tool.errors > 0),
         length(tool.durations.percentile(50.0)),
         length(tool.durations.percentile(95.0)),
         length(tool.durations.percentile(99.0)),
@@ -130,38 +123,6 @@ fn tool_name(tool: &ToolCounts) -> String {
         return "(not named)".to_owned();
     }
     clean(&tool.name, true).replace('\n', "␤")
-}
-
-/// Writes columns two spaces apart. The first `left` are left-aligned, the rest right-aligned.
-fn table(head: &[&str], left: usize, rows: &[Vec<SummaryCell>], colour: bool, out: &mut String) {
-    let mut widths: Vec<usize> = head.iter().map(|text| text.width()).collect();
-    for row in rows {
-        for (width, (text, _)) in widths.iter_mut().zip(row) {
-            *width = (*width).max(text.width());
-        }
-    }
-    let head: Vec<SummaryCell> = head.iter().map(|text| ((*text).to_owned(), false)).collect();
-    for (number, row) in std::iter::once(&head).chain(rows).enumerate() {
-        let mut line = String::new();
-        for (at, (text, red)) in row.iter().enumerate() {
-            let blanks = " ".repeat(widths[at] - text.width());
-            let style = match (number, red) {
-                _ if !colour => None,
-                (0, _) => Some("2"),
-                (_, true) => Some("31"),
-                _ => None,
-            };
-            let text = style.map_or(text.clone(), |style| format!("\x1b[{style}m{text}\x1b[0m"));
-            let gap = if at == 0 { "" } else { "  " };
-            line.push_str(&if at < left {
-                format!("{gap}{text}{blanks}")
-            } else {
-                format!("{gap}{blanks}{text}")
-            });
-        }
-        out.push_str(line.trim_end());
-        out.push('\n');
-    }
 }
 
 /// Renders one object with `tools` and `levels`; unknown values are omitted.

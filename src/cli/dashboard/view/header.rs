@@ -4,10 +4,10 @@ use ratatui::style::Stylize as _;
 use ratatui::text::{Line, Span};
 
 use super::Scene;
-use super::pane::{Pane, UNKNOWN, clock, counted, justify, style_of};
+use super::pane::{Pane, clock, counted, justify, style_of};
 use crate::cli::dashboard::findings::Severity;
 use crate::cli::dashboard::fleet::{Fleet, ServerSummary};
-use crate::cli::deployments::humanize;
+use crate::output::human::{self, UNKNOWN};
 
 pub(super) fn draw(scene: &Scene<'_>, pane: &mut Pane<'_>) {
     let fleet = scene.fleet;
@@ -63,7 +63,7 @@ fn summary(fleet: &Fleet) -> Line<'static> {
 fn figures(fleet: &Fleet) -> Line<'static> {
     let total = |bytes: fn(&ServerSummary) -> Option<u64>| {
         let sum = fleet.servers().filter_map(|(_, server)| bytes(server)).reduce(u64::saturating_add);
-        sum.map_or_else(|| UNKNOWN.to_owned(), humanize::bytes)
+        sum.map_or_else(|| UNKNOWN.to_owned(), human::bytes)
     };
     let active = fleet.servers().filter(|(_, server)| server.container.deployment.state.is_active());
     let figures = [

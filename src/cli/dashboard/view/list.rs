@@ -7,11 +7,11 @@ use ratatui::style::Stylize as _;
 use ratatui::text::{Line, Span};
 
 use super::log;
-use super::pane::{Pane, UNKNOWN, call_columns, clock, column, counted, justify, short_time, state, widest};
+use super::pane::{Pane, call_columns, clock, column, counted, justify, short_time, state, widest};
 use crate::cli::dashboard::controls::{ClickTarget, Controls, ListRow};
 use crate::cli::dashboard::findings::Severity;
 use crate::cli::dashboard::fleet::{FeedLine, Fleet, FleetEntry, ServerSummary};
-use crate::cli::deployments::humanize;
+use crate::output::human::{self, UNKNOWN};
 
 const FIGURE_HEADINGS: &str = " CPU   MEMORY CALLS  FAIL";
 
@@ -78,7 +78,7 @@ fn reason(entry: &FleetEntry) -> Vec<Span<'static>> {
 
 fn cpu_and_memory(server: &ServerSummary) -> [String; 2] {
     let cpu = server.container.run.usage.as_ref().and_then(|usage| usage.cpu_percent);
-    [cpu.map(humanize::percent), server.memory().map(humanize::bytes)]
+    [cpu.map(human::percent), server.memory().map(human::bytes)]
         .map(|text| text.unwrap_or_else(|| UNKNOWN.to_owned()))
 }
 

@@ -10,12 +10,9 @@ use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 use crate::cli::dashboard::controls::Controls;
 use crate::cli::dashboard::findings::Severity;
 use crate::cli::dashboard::tool_stats::CallCounts;
-use crate::cli::deployments::table::truncate_middle;
 use crate::event::{Nanos, SECOND};
-use crate::output::human::clean;
-
-/// Stands for a value that is not known.
-pub(super) const UNKNOWN: &str = "–";
+use crate::output::human::table::truncate_middle;
+use crate::output::human::{UNKNOWN, clean};
 
 /// An area with a margin of one column on each side. Lines beyond its end are dropped.
 pub(super) struct Pane<'a> {

@@ -3,15 +3,14 @@
 use ratatui::style::Stylize as _;
 use ratatui::text::{Line, Span};
 
-use super::pane::{Pane, UNKNOWN, call_columns, column, hanging, short_time, state, widest};
+use super::pane::{Pane, call_columns, column, hanging, short_time, state, widest};
 use super::{Scene, chart, log};
 use crate::cli::dashboard::activity::ToolRow;
 use crate::cli::dashboard::controls::Controls;
 use crate::cli::dashboard::findings::{Severity, health_thresholds};
 use crate::cli::dashboard::fleet::{Fleet, FleetEntry};
-use crate::cli::deployments::humanize;
 use crate::cli::status::to_facts;
-use crate::output::human::duration;
+use crate::output::human::{self, UNKNOWN, duration};
 
 const WINDOW_NOTE: &str = "last 15 minutes";
 
@@ -31,7 +30,7 @@ fn reasons(entry: &FleetEntry, fleet: &Fleet, width: usize) -> Vec<Line<'static>
     }
     if let Some(silence) = &entry.silence {
         let text =
-            format!("{} is silenced for {}", silence.target, humanize::duration(silence.ends_at - fleet.now));
+            format!("{} is silenced for {}", silence.target, human::time_span(silence.ends_at - fleet.now));
         lines.push(vec![column("", 5).into(), text.magenta()].into());
     }
     lines

@@ -2,11 +2,11 @@
 
 use unicode_width::UnicodeWidthStr;
 
-use super::humanize;
+use super::{UNKNOWN, blank_controls};
 
 /// A text colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) enum Colour {
+pub enum Colour {
     /// The terminal's default.
     None,
     /// Healthy.
@@ -20,43 +20,72 @@ pub(in crate::cli) enum Colour {
 }
 
 impl Colour {
-    fn code(self) -> &'static str {
-        match self {
-            Colour::None => "",
-            Colour::Green => "\x1b[32m",
-            Colour::Yellow => "\x1b[33m",
-            Colour::Red => "\x1b[31m",
-            Colour::Faint => "\x1b[2m",
-        }
-    }
-
     /// Wraps `text` in this colour's ANSI codes if `colours` is set.
-    pub(in crate::cli) fn paint(self, text: &str, colours: bool) -> String {
-        match self {
-            Colour::None => text.to_owned(),
-            _ if !colours => text.to_owned(),
-            _ => format!("{}{text}\x1b[0m", self.code()),
-        }
+    pub fn paint(self, text: &str, colours: bool) -> String {
+        let code = match self {
+            Colour::Green if colours => 32,
+            Colour::Yellow if colours => 33,
+            Colour::Red if colours => 31,
+            Colour::Faint if colours => 2,
+            _ => return text.to_owned(),
+        };
+        format!("\x1b[{code}m{text}\x1b[0m")
     }
 }
 
 /// Text in a table.
 #[derive(Clone, Debug)]
-pub(in crate::cli) struct TableCell {
+pub struct TableCell {
     text: String,
     colour: Colour,
 }
 
 impl TableCell {
     /// Creates a cell, replacing control characters because the text may come from a container engine.
-    pub(in crate::cli) fn new(text: &str) -> TableCell {
-        TableCell { text: humanize::clean(text), colour: Colour::None }
+    pub fn new(text: &str) -> TableCell {
+        TableCell { text: blank_controls(text), colour: Colour::None }
     }
 
     /// Creates a coloured cell.
-    pub(in crate::cli) fn coloured(text: &str, colour: Colour) -> TableCell {
+    pub fn coloured(text: &str, colour: Colour) -> TableCell {
         TableCell { colour, ..TableCell::new(text) }
     }
+
+    /// Creates a cell with [`UNKNOWN`] in place of a missing value.
+    pub fn or_unknown(text: Option<String>) -> TableCell {
+        TableCell::new(text.as_deref().unwrap_or(UNKNOWN))
+    }
+
+    /// Pads or truncates the text to `width`, and colours it.
+    fn render(&self, width: usize, aligns_right: bool, colours: bool) -> String {
+        let text = truncate_middle(&self.text, width);
+        let (blanks, text) =
+            (" ".repeat(width.saturating_sub(text.width())), self.colour.paint(&text, colours));
+        if aligns_right { blanks + &text } else { text + &blanks }
+    }
+}
+
+/// The width of each column's widest cell.
+fn natural_widths(header: &[TableCell], rows: &[Vec<TableCell>]) -> Vec<usize> {
+    let widest = |(at, title): (usize, &TableCell)| {
+        rows.iter()
+            .filter_map(|row| row.get(at))
+            .map(|cell| cell.text.width())
+            .fold(title.text.width(), usize::max)
+    };
+    header.iter().enumerate().map(widest).collect()
+}
+
+/// Renders a table without borders, with columns two spaces apart. The first `left` columns are left-aligned, the rest
+/// right-aligned.
+pub fn plain(rows: &[Vec<TableCell>], left: usize, colours: bool) -> String {
+    let widths = natural_widths(rows.first().map_or(&[], Vec::as_slice), rows);
+    let line = |row: &Vec<TableCell>| {
+        let cells = row.iter().zip(&widths).enumerate();
+        let cells = Vec::from_iter(cells.map(|(at, (cell, width))| cell.render(*width, at >= left, colours)));
+        format!("{}\n", cells.join("  ").trim_end())
+    };
+    rows.iter().map(line).collect()
 }
 
 /// Columns never shrink below this width.
@@ -65,19 +94,15 @@ const MIN_COLUMN_WIDTH: usize = 12;
 /// Renders a bordered table for a terminal of `width`. The `shrinkable` columns are truncated in the middle to fit, in
 /// that order. Other columns, notably numbers, stay intact: those that do not fit move to another table below, which
 /// repeats the first column.
-pub(in crate::cli) fn framed(
+pub fn framed(
     header: &[&str],
     rows: &[Vec<TableCell>],
     shrinkable: &[usize],
     width: Option<usize>,
     colours: bool,
 ) -> String {
-    let widest = |at: usize| {
-        let cells = rows.iter().filter_map(|row| row.get(at)).map(|cell| cell.text.width());
-        cells.fold(header[at].width(), usize::max)
-    };
-    let natural: Vec<usize> = (0..header.len()).map(widest).collect();
     let header: Vec<TableCell> = header.iter().map(|text| TableCell::new(text)).collect();
+    let natural = natural_widths(&header, rows);
     let mut out = String::new();
     for columns in split_columns(&natural, shrinkable, width) {
         let mut widths: Vec<usize> = columns.iter().map(|at| natural[*at]).collect();
@@ -91,12 +116,9 @@ pub(in crate::cli) fn framed(
             format!("{left}{}{right}\n", parts.join(middle))
         };
         let line = |cells: &[TableCell]| {
-            let cells = columns.iter().zip(&widths).map(|(at, width)| {
-                let text = truncate_middle(&cells[*at].text, *width);
-                let blank = " ".repeat(width.saturating_sub(text.width()));
-                format!("│ {}{blank} ", cells[*at].colour.paint(&text, colours))
-            });
-            cells.collect::<String>() + "│\n"
+            let cell =
+                |(at, width): (&usize, &usize)| format!("│ {} ", cells[*at].render(*width, false, colours));
+            columns.iter().zip(&widths).map(cell).collect::<String>() + "│\n"
         };
         out += &(rule("┌", "┬", "┐") + &line(&header) + &rule("├", "┼", "┤"));
         out.extend(rows.iter().map(|row| line(row)));
@@ -143,7 +165,7 @@ fn shrink(widths: &mut [usize], shrinkable: impl Iterator<Item = usize>, availab
 }
 
 /// Truncates text in the middle, because names usually differ at their ends.
-pub(in crate::cli) fn truncate_middle(text: &str, width: usize) -> String {
+pub fn truncate_middle(text: &str, width: usize) -> String {
     if text.width() <= width {
         return text.to_owned();
     }
@@ -164,7 +186,7 @@ pub(in crate::cli) fn truncate_middle(text: &str, width: usize) -> String {
 }
 
 /// Breaks a line at spaces to fit `width`, and indents the continuation lines. A longer word stays whole.
-pub(in crate::cli) fn wrap(line: &str, width: Option<usize>) -> String {
+pub fn wrap(line: &str, width: Option<usize>) -> String {
     const INDENT: &str = "   ";
     let (mut out, mut column) = (String::new(), 0);
     for word in line.split_inclusive(' ') {
@@ -180,9 +202,11 @@ pub(in crate::cli) fn wrap(line: &str, width: Option<usize>) -> String {
 }
 
 /// Renders aligned name-value pairs, one per line.
-pub(in crate::cli) fn pairs(rows: &[(&str, String)]) -> String {
-    let width = rows.iter().map(|(name, _)| name.width()).max().unwrap_or(0);
-    rows.iter().map(|(name, value)| format!("  {name:width$}  {}\n", humanize::clean(value))).collect()
+pub fn pairs(rows: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>, indent: &str) -> String {
+    let rows = rows.into_iter().map(|(name, value)| {
+        vec![TableCell::new(&format!("{indent}{}", name.as_ref())), TableCell::new(value.as_ref())]
+    });
+    plain(&Vec::from_iter(rows), 2, false)
 }
 
 #[cfg(test)]
