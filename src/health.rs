@@ -1,6 +1,7 @@
 //! Decides what is wrong with each deployment. It has no clock and performs no I/O.
 
 pub mod containers;
+pub mod coverage;
 mod engine_poll;
 mod restarts;
 pub mod thresholds;

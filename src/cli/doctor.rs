@@ -1,5 +1,7 @@
 //! `mcpp doctor`: reports which tool call signals deployments log, and how to enable the missing ones.
 
+use std::path::{Path, PathBuf};
+
 use chrono::DateTime;
 use clap::Args;
 use serde_json::{Value, json};
@@ -10,21 +12,15 @@ use super::terminal::{ColorFlag, has_colour};
 use super::{CommandError, CommandResult, FAILED, fail, print, usage};
 use crate::config::units;
 use crate::event::{Nanos, SECOND, time, unix_now};
+use crate::health::coverage::{Diagnosis, Evidence, Installation, SIGNALS, SignalCoverage, diagnose, rules};
 use crate::output::human;
 use crate::output::human::table::Colour;
 use crate::output::json_yaml::{Members, object, to_json};
 use crate::platform::Deployment;
 use crate::platform::address::Address;
 use crate::platform::select::proxied_by;
-use diagnosis::{Diagnosis, SIGNALS, SignalCoverage};
-use evidence::Evidence;
-use relay_advice::Installation;
 
-mod diagnosis;
 mod evidence;
-mod quoting;
-mod relay_advice;
-mod rules;
 
 /// Default lookback periods. The second applies to deployments that logged nothing in the first.
 const LOOKBACKS: [Nanos; 2] = [6 * 3600 * SECOND, 7 * 24 * 3600 * SECOND];
@@ -109,7 +105,7 @@ async fn diagnose_text(
         found.push((name.into(), Evidence::default()));
     }
     found.sort_by(|a, b| a.0.cmp(&b.0));
-    let installation = Installation::detect(false);
+    let installation = installation(false);
     let report = |(name, evidence): (Box<str>, Evidence)| {
         let deployment = Deployment { name: name.into(), ..Deployment::default() };
         DoctorReport::new(deployment, args.since, &evidence, &installation)
@@ -146,7 +142,7 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, Co
         }
     }
     let containers = client.containers(false).await.map_err(|error| fail(&error.to_string()))?;
-    let installation = Installation::detect(!matches!(client.address(), Address::Unix(_)));
+    let installation = installation(!matches!(client.address(), Address::Unix(_)));
     let report = |(one, since, mut evidence): (Deployment, Nanos, Evidence)| {
         let mut proxies = containers.iter().filter(|proxy| proxy.state.is_active());
         evidence.relay |= proxies
@@ -154,6 +150,25 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, Co
         DoctorReport::new(one, Some(since), &evidence, &installation)
     };
     Ok(all.into_iter().map(report).collect())
+}
+
+/// Describes the running program.
+fn installation(is_remote: bool) -> Installation {
+    let text = |path: &Path| path.to_string_lossy().into_owned();
+    let home = std::env::var_os("HOME").map_or_else(std::env::temp_dir, PathBuf::from);
+    let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("mcpp"));
+    let static_program = if cfg!(target_feature = "crt-static") {
+        program.clone()
+    } else {
+        home.join(".local/bin/mcpp-static")
+    };
+    Installation {
+        program: text(&program),
+        needs_build: !static_program.is_file(),
+        static_program: text(&static_program),
+        is_remote,
+        call_log: text(&home.join("mcpp-calls.log")),
+    }
 }
 
 /// The result for one deployment or file.
@@ -171,7 +186,7 @@ impl DoctorReport {
         evidence: &Evidence,
         installation: &Installation,
     ) -> DoctorReport {
-        let diagnosis = diagnosis::diagnose(&deployment, evidence, installation);
+        let diagnosis = diagnose(&deployment, evidence, installation);
         DoctorReport { deployment, since, records: evidence.records, diagnosis }
     }
 

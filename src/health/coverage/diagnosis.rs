@@ -10,11 +10,11 @@ use super::rules::{
 };
 
 /// Signal names, in the order used by all per-signal arrays.
-pub(super) const SIGNALS: [&str; 3] = ["calls", "errors", "durations"];
+pub const SIGNALS: [&str; 3] = ["calls", "errors", "durations"];
 
 /// How well a log covers one signal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum SignalCoverage {
+pub enum SignalCoverage {
     /// The log contains the signal.
     Shown {
         /// Number of occurrences.
@@ -32,23 +32,19 @@ pub(super) enum SignalCoverage {
 
 /// The diagnosis of a deployment's log.
 #[derive(Debug)]
-pub(super) struct Diagnosis {
+pub struct Diagnosis {
     /// The server's library or language.
-    pub(super) library: Option<&'static Program>,
+    pub library: Option<&'static Program>,
     /// The server, if the program catalog knows it.
-    pub(super) program: Option<&'static Program>,
+    pub program: Option<&'static Program>,
     /// Coverage of each signal.
-    pub(super) signals: [SignalCoverage; 3],
+    pub signals: [SignalCoverage; 3],
     /// Suggested fixes, the most direct one first.
-    pub(super) fixes: Vec<Fix>,
+    pub fixes: Vec<Fix>,
 }
 
 /// Applies the rules. A deployment without details stands for a file.
-pub(super) fn diagnose(
-    deployment: &Deployment,
-    evidence: &Evidence,
-    installation: &Installation,
-) -> Diagnosis {
+pub fn diagnose(deployment: &Deployment, evidence: &Evidence, installation: &Installation) -> Diagnosis {
     let has_relay = evidence.relay || deployment.runs_relay() || deployment.proxy_for.is_some();
     let details = deployment.details.as_deref();
     let variables = details.map_or(&[][..], |details| &details.variables);

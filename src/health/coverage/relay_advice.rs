@@ -4,7 +4,7 @@
 //! * Secrets in the server's command are masked. Environment values are never used.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::platform::deployment::{Deployment, Details, Port};
 use crate::platform::probe;
@@ -29,39 +29,20 @@ const UNKNOWN_COMMAND: [&str; 2] = ["COMMAND", "ARGS…"];
 
 /// The paths that snippets refer to.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Installation {
+pub struct Installation {
     /// The running program.
-    pub(super) program: String,
+    pub program: String,
     /// A statically linked mcpp, which runs in any image.
-    pub(super) static_program: String,
+    pub static_program: String,
     /// Whether the user must build `static_program` first.
-    pub(super) needs_build: bool,
+    pub needs_build: bool,
     /// Whether the container engine mounts the files of another machine.
-    pub(super) is_remote: bool,
+    pub is_remote: bool,
     /// The file for call lines of servers without a container log.
-    pub(super) call_log: String,
+    pub call_log: String,
 }
 
 impl Installation {
-    /// Describes the running program.
-    pub(super) fn detect(is_remote: bool) -> Installation {
-        let text = |path: &Path| path.to_string_lossy().into_owned();
-        let home = std::env::var_os("HOME").map_or_else(std::env::temp_dir, PathBuf::from);
-        let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("mcpp"));
-        let static_program = if cfg!(target_feature = "crt-static") {
-            program.clone()
-        } else {
-            home.join(".local/bin/mcpp-static")
-        };
-        Installation {
-            program: text(&program),
-            needs_build: !static_program.is_file(),
-            static_program: text(&static_program),
-            is_remote,
-            call_log: text(&home.join("mcpp-calls.log")),
-        }
-    }
-
     fn volume(&self) -> String {
         format!("{}:{MOUNT}:ro", self.static_program)
     }

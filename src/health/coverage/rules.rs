@@ -8,15 +8,15 @@ use crate::stages::extract::program_catalog::{Fix, PasteTarget, Signal};
 
 /// The signals that a log format provides.
 #[derive(Debug)]
-pub(super) struct FormatCoverage {
+pub struct FormatCoverage {
     /// The log format.
-    pub(super) format: CallFormat,
+    pub format: CallFormat,
     /// Its name in JSON.
-    pub(super) key: &'static str,
+    pub key: &'static str,
     /// Example lines for a call, an error and a duration; empty if the format lacks that signal.
-    pub(super) examples: [&'static str; 3],
+    pub examples: [&'static str; 3],
     /// Describes the errors that the format omits.
-    pub(super) caveat: Option<&'static str>,
+    pub caveat: Option<&'static str>,
 }
 
 const fn coverage(format: CallFormat, key: &'static str, examples: [&'static str; 3]) -> FormatCoverage {
@@ -25,7 +25,7 @@ const fn coverage(format: CallFormat, key: &'static str, examples: [&'static str
 
 /// All log formats.
 #[rustfmt::skip]
-pub(super) const FORMATS: [FormatCoverage; CallFormat::ALL.len()] = [
+pub const FORMATS: [FormatCoverage; CallFormat::ALL.len()] = [
     coverage(CallFormat::Rule, "rule", ["a rule of yours"; 3]),
     coverage(CallFormat::CallLine, "call_line", [
         r#"{"logger":"mcpp.wrap","message":"tool call finished","gen_ai.tool.name":"NAME"}"#,
@@ -91,7 +91,7 @@ pub(super) const FORMATS: [FormatCoverage; CallFormat::ALL.len()] = [
 ];
 
 /// Returns the JSON value of a paste target, and its phrase in text output.
-pub(super) fn target_names(target: PasteTarget) -> (&'static str, &'static str) {
+pub fn target_names(target: PasteTarget) -> (&'static str, &'static str) {
     match target {
         PasteTarget::Environment => ("environment", "in its environment"),
         PasteTarget::Arguments => ("arguments", "in its arguments"),
@@ -112,7 +112,7 @@ pub(super) fn complete_fix(id: &str, target: PasteTarget, description: &str, sni
 }
 
 /// The generic fix for any server.
-pub(super) fn line_fix() -> Fix {
+pub fn line_fix() -> Fix {
     let description = "print a line like this to stderr for each call; if the server logs calls in its own format, \
                        describe it in a file for --rules";
     complete_fix(

@@ -1,0 +1,14 @@
+//! Decides which signals of tool calls a log shows, why it lacks the others, and which changes would add them.
+
+mod diagnosis;
+mod evidence;
+mod quoting;
+mod relay_advice;
+pub mod rules;
+
+pub use diagnosis::{Diagnosis, SIGNALS, SignalCoverage, diagnose};
+pub use evidence::{Evidence, EvidenceByContainer, EvidenceScanner};
+pub use relay_advice::Installation;
+
+#[cfg(test)]
+mod tests;
