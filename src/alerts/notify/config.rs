@@ -118,9 +118,11 @@ impl NotifyConfig {
     }
 
     pub(super) fn grouping(&self, receiver: &AlertReceiver) -> Grouping {
+        let grouping = Grouping::new(&receiver.grouping.or(&self.grouping));
         match *receiver.channel {
             Channel::Alertmanager(_) => Grouping::FORWARD,
-            _ => Grouping::new(&receiver.grouping.or(&self.grouping)),
+            Channel::PagerDuty(_) => Grouping { pages: true, ..grouping },
+            _ => grouping,
         }
     }
 

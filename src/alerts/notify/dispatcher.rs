@@ -2,6 +2,7 @@
 //!
 //! * Every alert that is not silenced is announced and then resolved, even if it ends before its announcement.
 //! * An alert is announced again if it has a later start, because it resolved and fired again, or a new `update`.
+//! * A group has one incident, named after one of its firing alerts. It is replaced when that name becomes untrue.
 //! * At most one notification is in flight. It stays the same until its result is known, so a resend is an exact repeat.
 //!
 //! The dispatcher has no clock and performs no I/O.
@@ -45,6 +46,8 @@ pub struct Grouping {
     pub send_resolved: bool,
     /// Whether silences apply.
     pub obeys_silences: bool,
+    /// For PagerDuty: each server is a group of its own, and a rejected message waits for a change or a reminder.
+    pub pages: bool,
 }
 
 impl Grouping {
@@ -56,6 +59,7 @@ impl Grouping {
         repeat: Some(MINUTE),
         send_resolved: true,
         obeys_silences: false,
+        pages: false,
     };
 
     /// Applies the defaults.
@@ -68,18 +72,35 @@ impl Grouping {
             repeat: Some(settings.repeat_interval.map_or(240 * MINUTE, nanos)).filter(|time| *time > 0),
             send_resolved: settings.send_resolved.unwrap_or(true),
             obeys_silences: true,
+            pages: false,
         }
+    }
+
+    /// The labels that identify an alert's group.
+    fn key(&self, labels: &Labels) -> Labels {
+        let server =
+            ["deployment", "template", "alertname"].into_iter().find(|name| labels.contains_key(*name));
+        let server = server.into_iter().chain(["team"]).filter(|_| self.pages);
+        let names = self.by.iter().map(String::as_str).chain(server);
+        names.filter_map(|name| Some((name.to_owned(), labels.get(name)?.clone()))).collect()
     }
 
     /// When a group's next message is due.
     fn due_at(&self, group: &[&TrackedAlert]) -> Option<Nanos> {
-        let wanted = group.iter().filter_map(|tracked| match tracked.kind() {
-            NotificationKind::Reminder => Some(tracked.sent_at?.saturating_add(self.repeat?)),
+        let wanted = group.iter().filter_map(|tracked| match (tracked.kind(), tracked.rejected_at) {
+            (NotificationKind::Firing | NotificationKind::Reminder, Some(at))
+                if self.pages && at >= tracked.changed_at =>
+            {
+                Some(at.saturating_add(self.repeat?))
+            }
+            (NotificationKind::Reminder, _) => Some(tracked.sent_at?.saturating_add(self.repeat?)),
             _ => Some(tracked.changed_at.saturating_add(self.wait)),
         });
         let after_send =
             group.iter().filter_map(|tracked| Some(tracked.sent_at?.saturating_add(self.interval)));
-        let after_rejection = group.iter().filter_map(|tracked| Some(tracked.rejected_at? + REJECTION_PAUSE));
+        let after_rejection = group
+            .iter()
+            .filter_map(|tracked| Some(tracked.rejected_at.filter(|_| !self.pages)? + REJECTION_PAUSE));
         Some(after_send.chain(after_rejection).fold(wanted.min()?, Nanos::max))
     }
 }
@@ -138,9 +159,9 @@ impl TrackedAlert {
         self.announced = Some((alert.starts_at, update));
     }
 
-    fn to_notified(&self, new_incident: &str) -> NotifiedAlert {
+    fn to_notified(&self) -> NotifiedAlert {
         let ends_at = self.alert.ends_at.filter(|_| self.incident.is_some());
-        let incident = self.incident.as_deref().unwrap_or(new_incident).to_owned();
+        let incident = self.incident.clone().unwrap_or_default();
         NotifiedAlert { alert: Alert { ends_at, ..self.alert.clone() }, kind: self.kind(), incident }
     }
 }
@@ -246,8 +267,10 @@ impl Dispatcher {
         self.alerts.retain(|_, tracked| match tracked.kind() {
             NotificationKind::Resolved => self.grouping.send_resolved,
             NotificationKind::Firing if tracked.alert.ends_at.is_some() => {
-                missed += usize::from(!tracked.is_silenced);
-                !tracked.is_silenced && missed <= MAX_MISSED_ALERTS
+                let is_wanted =
+                    !(tracked.is_silenced || self.grouping.pages && tracked.rejected_at.is_some());
+                missed += usize::from(is_wanted);
+                is_wanted && missed <= MAX_MISSED_ALERTS
             }
             _ => true,
         });
@@ -259,12 +282,7 @@ impl Dispatcher {
         let mut groups: BTreeMap<Labels, Vec<_>> = BTreeMap::new();
         for (labels, tracked) in &self.alerts {
             if self.is_current && (!tracked.is_silenced || tracked.kind() == NotificationKind::Resolved) {
-                let key = self
-                    .grouping
-                    .by
-                    .iter()
-                    .filter_map(|name| Some((name.clone(), labels.get(name)?.clone())));
-                groups.entry(key.collect()).or_default().push(tracked);
+                groups.entry(self.grouping.key(labels)).or_default().push(tracked);
             }
         }
         groups
@@ -287,26 +305,29 @@ impl Dispatcher {
     fn compose(&self, now: Nanos) -> Option<Notification> {
         let mut due = self.groups();
         due.retain(|_, group| self.grouping.due_at(group).is_some_and(|at| at <= now));
-        let (group, members) = if due.len() > MAX_SEPARATE_GROUPS {
+        let (group, members) = if due.len() > MAX_SEPARATE_GROUPS && !self.grouping.pages {
             (Labels::new(), due.into_values().flatten().collect())
         } else {
             due.into_iter().min_by_key(|(_, group)| self.grouping.due_at(group))?
         };
-        let new = members.iter().filter(|tracked| tracked.incident.is_none());
-        let incident = incident_key(new.map(|tracked| &tracked.alert));
-        let mut alerts: Vec<_> = members.iter().map(|tracked| tracked.to_notified(&incident)).collect();
+        let mut alerts: Vec<_> = members.iter().map(|tracked| tracked.to_notified()).collect();
         alerts.sort_by_key(|entry| (entry.kind, !entry.alert.is_critical(), entry.alert.starts_at));
-        let (kind, closed_incidents) = (alerts.first()?.kind, self.closed_incidents(&alerts));
+        let kind = alerts.first()?.kind;
+        let mut closed: BTreeSet<_> = members.iter().filter_map(|tracked| tracked.incident.clone()).collect();
+        if kind != NotificationKind::Reminder {
+            assign_incident(&mut alerts);
+        }
+        let told: BTreeSet<_> = alerts.iter().map(|entry| &entry.alert.labels).collect();
+        let others = self
+            .alerts
+            .values()
+            .filter(|one| one.alert.ends_at.is_none() && !told.contains(&one.alert.labels));
+        let open = alerts.iter().filter(|entry| entry.is_firing()).map(|entry| &entry.incident);
+        for key in open.chain(others.filter_map(|tracked| tracked.incident.as_ref())) {
+            closed.remove(key);
+        }
+        let closed_incidents = closed.into_iter().collect();
         Some(Notification { receiver: self.receiver.clone(), at: now, kind, group, alerts, closed_incidents })
-    }
-
-    /// The incidents of the resolved `alerts` in which nothing fires any more.
-    fn closed_incidents(&self, alerts: &[NotifiedAlert]) -> Vec<String> {
-        let resolved = alerts.iter().filter(|entry| entry.kind == NotificationKind::Resolved);
-        let affected: BTreeSet<_> = resolved.map(|entry| &entry.incident).collect();
-        let firing = self.alerts.values().filter(|tracked| tracked.alert.ends_at.is_none());
-        let open: BTreeSet<_> = firing.filter_map(|tracked| tracked.incident.as_ref()).collect();
-        affected.difference(&open).map(|key| (*key).clone()).collect()
     }
 
     /// Records that the receiver accepted the notification.
@@ -316,7 +337,7 @@ impl Dispatcher {
                 // It ended and was pruned during the request.
                 TrackedAlert::new(&Alert { ends_at: Some(now), ..alert.clone() }, now)
             });
-            tracked.sent_at = Some(now);
+            (tracked.sent_at, tracked.rejected_at) = (Some(now), None);
             tracked.remember(&alert);
             tracked.incident = (kind != NotificationKind::Resolved).then_some(incident);
             if kind == NotificationKind::Resolved && tracked.alert.ends_at.is_some() {
@@ -329,10 +350,15 @@ impl Dispatcher {
     /// Records that the receiver refused the notification's content. Other groups proceed, and this group gets a new
     /// message after a pause.
     pub fn rejected(&mut self, now: Nanos) {
-        for NotifiedAlert { alert, .. } in self.end_intent() {
+        for NotifiedAlert { alert, kind, .. } in self.end_intent() {
             let Some(tracked) = self.alerts.get_mut(&alert.labels) else { continue };
             tracked.rejected_at = Some(now);
-            if tracked.alert.ends_at.is_some_and(|end| now.saturating_sub(end) > REJECTION_PATIENCE) {
+            let is_final = self.grouping.pages && kind == NotificationKind::Resolved;
+            if tracked
+                .alert
+                .ends_at
+                .is_some_and(|end| is_final || now.saturating_sub(end) > REJECTION_PATIENCE)
+            {
                 self.alerts.remove(&alert.labels);
             }
         }
@@ -342,6 +368,17 @@ impl Dispatcher {
         self.has_unsaved_changes = true;
         self.intent.take().map(|notification| notification.alerts).unwrap_or_default()
     }
+}
+
+/// Gives the firing alerts of a message one incident. The current one continues while the alert that it is named after
+/// fires, has no news and is as severe as any.
+fn assign_incident(alerts: &mut [NotifiedAlert]) {
+    let is_current =
+        |entry: &NotifiedAlert| entry.kind == NotificationKind::Reminder && entry.names_incident();
+    let rank = |entry: &&NotifiedAlert| (!entry.alert.is_critical(), !is_current(entry));
+    let Some(lead) = alerts.iter().filter(|entry| entry.is_firing()).min_by_key(rank) else { return };
+    let key = if is_current(lead) { lead.incident.clone() } else { incident_key(&lead.alert) };
+    alerts.iter_mut().filter(|entry| entry.is_firing()).for_each(|entry| entry.incident.clone_from(&key));
 }
 
 #[cfg(test)]

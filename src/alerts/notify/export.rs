@@ -76,9 +76,10 @@ impl NotifyConfig {
 }
 
 fn route_to(receiver: &str, grouping: &Grouping) -> Value {
+    let server = ["deployment", "template", "team"].into_iter().filter(|_| grouping.pages);
     json!({
         "receiver": receiver,
-        "group_by": BTreeSet::from_iter(&grouping.by),
+        "group_by": BTreeSet::from_iter(grouping.by.iter().map(String::as_str).chain(server)),
         "group_wait": duration(grouping.wait),
         "group_interval": duration(grouping.interval),
         "repeat_interval": duration(grouping.repeat.unwrap_or(LONGEST_REPEAT)),

@@ -41,7 +41,7 @@ pub struct Notification {
     pub(super) group: Labels,
     /// The group's alerts, most urgent first.
     pub(super) alerts: Vec<NotifiedAlert>,
-    /// Keys of the incidents whose last alert resolves with this message.
+    /// Keys of the incidents that this message resolves or replaces.
     pub(super) closed_incidents: Vec<String>,
 }
 
@@ -52,8 +52,20 @@ pub struct NotifiedAlert {
     pub alert: Alert,
     /// The news about it.
     pub kind: NotificationKind,
-    /// The key of its incident: the alerts that one message announced together.
+    /// The key of its incident.
     pub incident: String,
+}
+
+impl NotifiedAlert {
+    /// Whether the alert is reported as firing.
+    pub fn is_firing(&self) -> bool {
+        self.kind != NotificationKind::Resolved
+    }
+
+    /// Whether the incident is named after this alert.
+    pub fn names_incident(&self) -> bool {
+        self.incident.starts_with(&fingerprint(&self.alert.labels))
+    }
 }
 
 impl Notification {
@@ -64,7 +76,7 @@ impl Notification {
 
     /// A message about one alert that is an incident of its own.
     pub(super) fn of_alert(receiver: &str, alert: Alert) -> Notification {
-        let incident = incident_key([&alert]);
+        let incident = incident_key(&alert);
         let kind =
             if alert.ends_at.is_some() { NotificationKind::Resolved } else { NotificationKind::Firing };
         Notification {
@@ -78,9 +90,9 @@ impl Notification {
     }
 }
 
-/// The key of the incident that these alerts open.
-pub fn incident_key<'a>(alerts: impl IntoIterator<Item = &'a Alert>) -> String {
-    fingerprint(&alerts.into_iter().map(|alert| (&alert.labels, alert.starts_at)).collect::<Vec<_>>())
+/// The key of an incident that is named after this alert.
+pub fn incident_key(alert: &Alert) -> String {
+    format!("{}-{}", fingerprint(&alert.labels), fingerprint(&(alert.starts_at, alert.annotation("update"))))
 }
 
 /// Sixteen hexadecimal digits that are stable across runs.

@@ -1,14 +1,14 @@
 //! PagerDuty's Events API v2.
 //!
-//! The alerts that are announced together share a `dedup_key`. A later alert gets a new key, because an event for an
-//! acknowledged incident would not page.
+//! An incident keeps the title of its first event. The title therefore names one alert, and the dispatcher replaces the
+//! incident when that alert ends before the others.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
 use crate::alerts::alert::{Labels, one_line};
-use crate::alerts::notify::notification::{Notification, NotificationKind, NotifiedAlert, common_pairs};
+use crate::alerts::notify::notification::{Notification, NotifiedAlert, common_pairs};
 use crate::alerts::notify::settings::PagerDutySettings;
 use crate::config::{Diags, Settings};
 use crate::event::time::to_rfc3339;
@@ -58,19 +58,18 @@ impl PagerDuty {
         Some(PagerDuty { endpoint, routing_key })
     }
 
-    /// Triggers the new incident, or in a reminder the open ones, and resolves the closed ones.
+    /// Triggers or updates the open incidents, and then resolves the closed ones.
     pub fn send(&self, notification: &Notification) -> Result<(), RequestError> {
         let mut incidents: BTreeMap<&str, Vec<NotifiedAlert>> = BTreeMap::new();
-        for entry in &notification.alerts {
-            if entry.kind == notification.kind && entry.kind != NotificationKind::Resolved {
-                incidents.entry(&entry.incident).or_default().push(entry.clone());
-            }
+        for entry in notification.alerts.iter().filter(|entry| entry.is_firing()) {
+            incidents.entry(&entry.incident).or_default().push(entry.clone());
         }
         for (key, alerts) in incidents {
             let mut event = self.event("trigger", key);
             event["payload"] = payload(&Notification {
                 receiver: notification.receiver.clone(),
                 group: Labels::new(),
+                kind: alerts[0].kind,
                 alerts,
                 closed_incidents: Vec::new(),
                 ..*notification
@@ -93,7 +92,8 @@ fn payload(incident: &Notification) -> Value {
     let mut labels = common_pairs(alerts().map(|alert| &alert.labels));
     labels.values_mut().for_each(|value| *value = one_line(value, MAX_LABEL));
     let occurs = |severity: &&str| alerts().any(|alert| alert.label("severity") == Some(severity));
-    let title = incident.title();
+    let lead = incident.alerts.iter().find(|entry| entry.names_incident()).unwrap_or(&incident.alerts[0]);
+    let title = Notification::of_alert(&incident.receiver, lead.alert.clone()).title();
     let mut payload = json!({
         "summary": title[..title.floor_char_boundary(MAX_SUMMARY_BYTES)],
         "source": labels.get("host").map_or("mcpp", String::as_str),

@@ -167,6 +167,56 @@ fn a_rejected_message_blocks_no_other_group_and_is_tried_again() {
     assert_eq!(dispatcher.poll(30 * MINUTE), None);
 }
 
+fn pager(state: DispatcherState) -> Dispatcher {
+    Dispatcher::new(
+        "pager",
+        Grouping { pages: true, wait: 0, interval: 0, ..dispatcher("{}").grouping },
+        state,
+    )
+}
+
+#[test]
+fn each_server_has_one_incident_that_is_named_after_a_firing_alert() {
+    let mut dispatcher = pager(released_state());
+    let mut open = BTreeMap::from([("0123456789abcdef".to_owned(), "released".to_owned())]);
+    for (firing, expected) in [
+        ("a/down b/down", "released"),
+        ("b/down c/slow d/down", "c: slow, d: down, released"),
+        ("c/slow c/down", "c: down"),
+        ("c/slow c/down c/crash", "c: down"),
+        ("c/slow c/crash", "c: crash"),
+        ("", ""),
+    ] {
+        let alerts = Vec::from_iter(firing.split_whitespace().map(|text| {
+            let (name, severity) = (&text[2..], if text.ends_with("slow") { "warning" } else { "critical" });
+            Alert {
+                labels: pairs(&[("deployment", &text[..1]), ("alertname", name), ("severity", severity)]),
+                ..down("")
+            }
+        }));
+        dispatcher.update(0, alerts.iter());
+        while let Some(sent) = dispatcher.poll(0) {
+            for entry in sent.alerts.iter().filter(|entry| entry.is_firing() && entry.names_incident()) {
+                open.entry(entry.incident.clone()).or_insert(entry.alert.summary());
+            }
+            open.retain(|key, _| !sent.closed_incidents.contains(key));
+            dispatcher.delivered(0);
+        }
+        assert_eq!(Vec::from_iter(BTreeSet::from_iter(open.values().cloned())).join(", "), expected);
+    }
+}
+
+#[test]
+fn a_rejected_page_waits_for_the_reminder() {
+    let mut dispatcher = pager(DispatcherState::default());
+    update(&mut dispatcher, 0, "a");
+    dispatcher.poll(0).unwrap();
+    dispatcher.rejected(0);
+    assert_eq!(dispatcher.due_at(), Some(240 * MINUTE));
+    update(&mut dispatcher, 1, "");
+    assert_eq!(dispatcher.due_at(), None);
+}
+
 /// A receiver's view: the incident of each firing alert, and the open incidents.
 #[derive(Default)]
 struct ReceiverModel {
@@ -182,10 +232,8 @@ impl ReceiverModel {
         }
         for NotifiedAlert { alert, kind, incident } in notification.alerts.clone() {
             assert_eq!(self.firing.remove(&alert.labels).is_none(), kind == NotificationKind::Firing);
-            if kind == NotificationKind::Firing {
-                self.open.insert(incident.clone());
-            }
             if kind != NotificationKind::Resolved {
+                self.open.insert(incident.clone());
                 self.firing.insert(alert.labels, incident);
             }
         }
