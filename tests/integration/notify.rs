@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -137,6 +138,44 @@ fn markup_and_line_breaks_stay_text() {
     let mail = wait_for("the mail", || mail.messages().pop());
     assert!(mail["subject"].as_str().unwrap().contains("?q?ok?= & Bcc: other@example.com"), "{mail}");
     assert!(mail.get("bcc").is_none() && text(&mail).contains("\n.\nQUIT\nSilence:"), "{mail}");
+}
+
+#[test]
+fn discord_teams_and_ntfy_get_text_within_their_limits() {
+    let throttled = AtomicBool::new(true);
+    let server = MockServer::start(move |request| {
+        match request.path.starts_with("/webhookb2") && throttled.swap(false, Ordering::Relaxed) {
+            true => HttpReply::json(
+                200,
+                &json!("Microsoft Teams endpoint returned HTTP error 429 with ContextId 1"),
+            ),
+            false => HttpReply::status(200),
+        }
+    });
+    let summary = "@everyone ```[a](b) é";
+    let annotations = json!({ "annotations": { "summary": summary, "description": format!("{}\n", "🙂".repeat(200)).repeat(5) } });
+    let rules = ["a", "b", "c"].map(|template| merged(rule(template), annotations.clone()));
+    let discord = format!("{}/api/webhooks/123456789012345678", server.url());
+    let config = json!({ "webhook": format!("{discord}/plain"), "receivers": {
+        "own": { "webhook": { "url": format!("{discord}/own"), "body": r#"{"content": "{{ .Message }}"}"# } },
+        "teams": { "webhook": { "url": format!("{}/webhookb2/a/IncomingWebhook/b/teams", server.url()) } },
+        "phone": { "webhook": { "url": format!("{}/ntfy", server.url()), "format": "ntfy" } },
+    } });
+    let dir = test_dir();
+    let _process = run(dir.path(), &rules, &config).start();
+    let request = |end: &str, index| {
+        wait_for(end, || server.requests().into_iter().filter(|one| one.path.ends_with(end)).nth(index))
+    };
+    let body = |end, index| serde_json::from_slice::<Value>(&request(end, index).body).unwrap();
+    let content = |end| body(end, 0)["content"].as_str().unwrap().to_owned();
+    assert!(content("plain").len() <= 2000 && content("own").len() <= 2000);
+    assert!(content("plain").contains("\nSilence:") && content("plain").matches("```").count() == 2);
+    assert_eq!(body("plain", 0)["allowed_mentions"], json!({ "parse": [] }));
+    let first = &body("teams", 1)["attachments"][0]["content"]["body"][0]["inlines"][0];
+    assert!(first["type"] == "TextRun" && text(first).contains(summary), "{first}");
+    let push = request("ntfy", 0);
+    assert!(push.body.len() < 4096 && push.header("priority") == Some("5"));
+    assert!(str::from_utf8(&push.body).unwrap().contains(summary));
 }
 
 #[test]

@@ -5,14 +5,15 @@ use std::fmt;
 use crate::output::network_sink::RequestError;
 
 use super::notification::{Notification, NotificationKind};
+use super::settings::WebhookFormat;
 
 pub mod alertmanager;
 mod blocking;
 pub mod body_template;
+mod chat;
 pub mod email;
 pub mod http;
 pub mod pagerduty;
-pub mod slack;
 pub mod webhook;
 
 use body_template::BodyTemplate;
@@ -22,14 +23,12 @@ use pagerduty::PagerDuty;
 
 /// The way to one receiver.
 pub enum Channel {
-    /// A Slack incoming webhook.
-    Slack(HttpEndpoint),
     /// Mail.
     Email(Email),
     /// PagerDuty's Events API v2.
     PagerDuty(PagerDuty),
-    /// A webhook in Alertmanager's format.
-    Webhook(HttpEndpoint),
+    /// A webhook in a known format.
+    Webhook(HttpEndpoint, WebhookFormat),
     /// A webhook with the user's own body.
     Templated(HttpEndpoint, BodyTemplate),
     /// Alertmanager's API.
@@ -40,12 +39,9 @@ impl Channel {
     /// Sends a notification once. Errors contain no secrets.
     pub fn send(&self, notification: &Notification) -> Result<(), RequestError> {
         match self {
-            Channel::Slack(endpoint) => endpoint.post(&slack::body(notification), None),
             Channel::Email(email) => email.send(notification),
             Channel::PagerDuty(service) => service.send(notification),
-            Channel::Webhook(endpoint) => {
-                endpoint.post(&webhook::body(notification), Some(notification.id()))
-            }
+            Channel::Webhook(endpoint, format) => chat::send(endpoint, *format, notification),
             Channel::Templated(endpoint, template) => {
                 let body = template
                     .render(notification)
@@ -68,9 +64,7 @@ impl Channel {
     /// Whether both channels deliver the same messages to the same place.
     pub fn duplicates(&self, other: &Channel) -> bool {
         match (self, other) {
-            (Channel::Slack(a), Channel::Slack(b)) | (Channel::Webhook(a), Channel::Webhook(b)) => {
-                a.url == b.url
-            }
+            (Channel::Webhook(a, own), Channel::Webhook(b, other)) => a.url == b.url && own == other,
             (Channel::Email(a), Channel::Email(b)) => a.to == b.to,
             (Channel::PagerDuty(a), Channel::PagerDuty(b)) => a.routing_key == b.routing_key,
             _ => false,

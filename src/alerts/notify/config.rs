@@ -15,13 +15,13 @@ use super::channel::body_template::BodyTemplate;
 use super::channel::email::{Email, MailServer};
 use super::channel::http::HttpEndpoint;
 use super::channel::pagerduty::PagerDuty;
-use super::channel::{Channel, alertmanager, slack};
+use super::channel::{Channel, alertmanager};
 use super::dispatcher::Grouping;
 use super::notification::Notification;
 use super::routes::Routes;
 use super::settings::{
     EmailEntry, GroupingSettings, HttpOptions, NotifySettings, PagerDutySettings, ReceiverSettings,
-    RouteSettings, TextOrList,
+    RouteSettings, TextOrList, WebhookFormat,
 };
 
 /// The heartbeat's name among the receivers.
@@ -140,8 +140,11 @@ impl NotifyConfig {
         let [chat, webhook, heartbeat] =
             urls.map(|(key, url)| HttpEndpoint::build(&url.as_ref()?.0, key, &http, settings, diags));
         self.heartbeat = heartbeat.map(Arc::new).or(self.heartbeat.take());
-        self.add_short_form("slack", chat.map(Channel::Slack));
-        self.add_short_form("webhook", webhook.map(webhook_channel));
+        self.add_short_form("slack", chat.map(|endpoint| webhook_channel(endpoint, WebhookFormat::Slack)));
+        self.add_short_form(
+            "webhook",
+            webhook.map(|endpoint| webhook_channel(endpoint, WebhookFormat::Alertmanager)),
+        );
         if let Some(routing_key) = given.pagerduty_key.clone() {
             let service = PagerDutySettings { routing_key, url: given.pagerduty_url.clone(), http };
             let service = PagerDuty::build(&service, ["pagerduty_key", "pagerduty_url"], settings, diags);
@@ -240,15 +243,21 @@ impl NotifyConfig {
         }
         if let Some(webhook) = &given.webhook {
             let endpoint = HttpEndpoint::build(&webhook.url.0, "url", &webhook.http, settings, diags)?;
-            return Some(match &webhook.body {
-                Some(body) => Channel::Templated(endpoint, BodyTemplate::build(&body.0, settings, diags)?),
-                None => webhook_channel(endpoint),
-            });
+            let format = webhook.format.or(WebhookFormat::of_url(&endpoint.url)).unwrap_or_default();
+            let Some(body) = &webhook.body else { return Some(Channel::Webhook(endpoint, format)) };
+            if webhook.format.is_some() {
+                let help = Some("remove one of them".to_owned());
+                diags.error(settings.key_at(&["format"]), "`body` replaces `format`", "not used", help);
+            }
+            return Some(Channel::Templated(
+                endpoint,
+                BodyTemplate::build(&body.0, format.max_text(), settings, diags)?,
+            ));
         }
         let server = given.slack.as_ref().or(given.alertmanager.as_ref())?;
         let endpoint = HttpEndpoint::build(&server.url.0, "url", &server.http, settings, diags)?;
         Some(match given.slack {
-            Some(_) => Channel::Slack(endpoint),
+            Some(_) => webhook_channel(endpoint, WebhookFormat::Slack),
             None => Channel::Alertmanager(alertmanager::with_api_path(endpoint)),
         })
     }
@@ -314,8 +323,10 @@ fn child<'a>(settings: &Settings<'a>, key: &str) -> Settings<'a> {
     Settings { node: settings.node.get(key).unwrap_or(settings.node), dir: settings.dir }
 }
 
-fn webhook_channel(endpoint: HttpEndpoint) -> Channel {
-    if slack::is_webhook(&endpoint.url) { Channel::Slack(endpoint) } else { Channel::Webhook(endpoint) }
+/// A webhook in the format of the URL's service, or else in `fallback`.
+fn webhook_channel(endpoint: HttpEndpoint, fallback: WebhookFormat) -> Channel {
+    let format = WebhookFormat::of_url(&endpoint.url).unwrap_or(fallback);
+    Channel::Webhook(endpoint, format)
 }
 
 fn email_channel(

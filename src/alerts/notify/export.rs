@@ -15,9 +15,11 @@ use super::channel::email::{Email, TLS_PORT};
 use super::channel::http::HttpEndpoint;
 use super::config::{HEARTBEAT, NotifyConfig};
 use super::dispatcher::Grouping;
-use super::settings::{RouteSettings, SmtpSecurity};
+use super::settings::{RouteSettings, SmtpSecurity, WebhookFormat};
 
 const SECRETS_DIR: &str = "/etc/alertmanager/secrets";
+
+const SLACK_TEXT: &str = r#"{{ range .Alerts }}{{ .Status }}: {{ print .Annotations.summary "\n" .Annotations.description "\n" | reReplaceAll "<" "&lt;" }}{{ end }}"#;
 
 /// A receiver without a channel. The space keeps its name apart from those of mcpp's receivers.
 const DISCARD: &str = "not sent";
@@ -118,10 +120,9 @@ struct ReceiverExport<'a> {
 impl ReceiverExport<'_> {
     fn channel(&mut self, channel: &Channel, send_resolved: bool) -> Value {
         let (key, config) = match channel {
-            Channel::Slack(endpoint) => ("slack_configs", self.slack(endpoint)),
             Channel::Email(email) => ("email_configs", self.email(email)),
             Channel::PagerDuty(service) => ("pagerduty_configs", self.pagerduty(&service.endpoint)),
-            Channel::Webhook(endpoint) => ("webhook_configs", self.webhook(endpoint)),
+            Channel::Webhook(endpoint, format) => self.formatted(endpoint, *format),
             Channel::Templated(..) => return self.omit("its body template cannot be translated"),
             Channel::Alertmanager(_) => {
                 return self.omit("list it under `alerting` in prometheus.yml instead");
@@ -140,10 +141,25 @@ impl ReceiverExport<'_> {
         json!({ "name": self.name })
     }
 
-    fn slack(&mut self, endpoint: &HttpEndpoint) -> Value {
+    fn formatted(&mut self, endpoint: &HttpEndpoint, format: WebhookFormat) -> (&'static str, Value) {
+        const RECENT: &str = "the webhook URL (for Alertmanager 0.28 or later)";
+        let (key, setting, contents) = match format {
+            WebhookFormat::Alertmanager => return ("webhook_configs", self.webhook(endpoint)),
+            WebhookFormat::Slack => ("slack_configs", "api_url_file", "the webhook URL"),
+            WebhookFormat::Discord => ("discord_configs", "webhook_url_file", RECENT),
+            WebhookFormat::Teams => ("msteamsv2_configs", "webhook_url_file", RECENT),
+            WebhookFormat::Ntfy => (
+                "webhook_configs",
+                "url_file",
+                "the URL with `?template=alertmanager` (for Alertmanager 0.26 or later)",
+            ),
+        };
         self.note_options(endpoint);
-        let text = r#"{{ range .Alerts }}{{ .Status }}: {{ print .Annotations.summary "\n" .Annotations.description "\n" | reReplaceAll "<" "&lt;" }}{{ end }}"#;
-        json!({ "api_url_file": self.secret_file("the webhook URL"), "text": text })
+        let mut config = json!({ setting: self.secret_file(contents) });
+        if format == WebhookFormat::Slack {
+            config["text"] = json!(SLACK_TEXT);
+        }
+        (key, config)
     }
 
     fn pagerduty(&mut self, endpoint: &HttpEndpoint) -> Value {

@@ -21,8 +21,10 @@ const MAX_DESCRIPTION_LINES: usize = 5;
 const MAX_LINE: usize = 300;
 /// Characters of a team or host name.
 const MAX_NAME: usize = 64;
-/// No further alert is added beyond this many bytes. Slack splits messages at 4,000 characters.
-const MAX_TEXT: usize = 3500;
+/// Limit on a message, in bytes. Slack splits messages at 4,000 characters.
+pub(super) const MAX_TEXT: usize = 3500;
+/// Bytes for the line that counts the omitted alerts.
+const MAX_TRAILER: usize = 50;
 
 impl Notification {
     /// The first line of the message.
@@ -41,15 +43,26 @@ impl Notification {
 
     /// The whole message as plain text that is safe for a terminal.
     pub fn text(&self) -> String {
+        self.text_within(MAX_TEXT)
+    }
+
+    /// The message in at most `max_bytes`, which must hold a title. It omits whole lines, so no command is cut.
+    pub(super) fn text_within(&self, max_bytes: usize) -> String {
+        let room = max_bytes - MAX_TRAILER;
         let news = self.alerts.iter().filter(|entry| entry.kind == self.kind).count();
         let detailed = if news <= MAX_DETAILED { news } else { 1 };
-        let mut text =
-            self.title() + &self.alerts.first().map(|entry| details(&entry.alert)).unwrap_or_default();
+        let mut text = self.title();
+        for line in self.alerts.first().map(|entry| details(&entry.alert)).unwrap_or_default().lines().skip(1)
+        {
+            if text.len() + line.len() < room {
+                text += &format!("\n{line}");
+            }
+        }
         for (index, entry) in self.alerts.iter().enumerate().skip(1) {
             let gap = if index <= detailed { "\n\n" } else { "\n" };
             let details = if index < detailed { details(&entry.alert) } else { String::new() };
             let block = format!("{gap}{}{details}", headline(entry, 1, self.at));
-            if index == MAX_LISTED || text.len() + block.len() > MAX_TEXT {
+            if index == MAX_LISTED || text.len() + block.len() > room {
                 return format!("{text}\n… and {} more; see `mcpp alerts`", self.alerts.len() - index);
             }
             text += &block;
@@ -170,6 +183,6 @@ mod tests {
         let huge = format!("{}\n", "é".repeat(1000)).repeat(100);
         let all = ["alertname", "team", "host", "summary", "description", "before", "see"]
             .map(|name| (name, &*huge));
-        assert!(text(&all, &all, None).chars().count() < MAX_TEXT);
+        assert!(text(&all, &all, None).len() <= MAX_TEXT);
     }
 }

@@ -21,7 +21,7 @@ pub struct NotifySettings {
     pub pagerduty_key: Option<MaskedText>,
     /// URL for `pagerduty_key`, such as that of the EU service region.
     pub pagerduty_url: Option<MaskedText>,
-    /// URL that accepts Alertmanager's webhook format, or a Slack incoming webhook. Defines the receiver `webhook`.
+    /// Webhook URL of Slack, Discord, Teams or ntfy.sh, or one that accepts Alertmanager's format. Defines the receiver `webhook`.
     pub webhook: Option<MaskedText>,
     /// URL to request regularly while rules are being evaluated, so that another service notices when mcpp stops.
     pub heartbeat: Option<MaskedText>,
@@ -76,7 +76,7 @@ pub struct ReceiverSettings {
     pub email: Option<EmailEntry>,
     /// Trigger and resolve PagerDuty incidents.
     pub pagerduty: Option<PagerDutySettings>,
-    /// Post JSON to any URL.
+    /// Post to Discord, Teams, ntfy or any other URL.
     pub webhook: Option<WebhookSettings>,
     /// Forward alerts to an Alertmanager, which then groups and silences them.
     pub alertmanager: Option<UrlSettings>,
@@ -165,11 +165,30 @@ pub struct PagerDutySettings {
 pub struct WebhookSettings {
     /// The URL. Use `${NAME}` to read it from a variable.
     pub url: MaskedText,
-    /// Go template of a JSON body: `{"content": "{{ .Message }}"}`. Defaults to Alertmanager's webhook format.
+    /// The format of requests. Defaults to that of the service that the URL belongs to, or else to `alertmanager`.
+    pub format: Option<WebhookFormat>,
+    /// Go template of a JSON body, instead of `format`: `{"content": "{{ .Message }}"}`.
     pub body: Option<MaskedText>,
     /// Connection options.
     #[serde(flatten)]
     pub http: HttpOptions,
+}
+
+/// The format of a webhook's requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum WebhookFormat {
+    /// Alertmanager's webhook format.
+    #[default]
+    Alertmanager,
+    /// A Slack incoming webhook.
+    Slack,
+    /// A Discord webhook.
+    Discord,
+    /// A workflow or connector of Microsoft Teams.
+    Teams,
+    /// An ntfy topic.
+    Ntfy,
 }
 
 /// Mail recipients, with or without their mail server.

@@ -19,27 +19,37 @@ const FIELDS: &str = "Title Message Status Receiver Alerts TruncatedAlerts Commo
 
 /// Labels and annotations of the default rules. Other rules may have any.
 const USUAL_KEYS: &str =
-    "alertname severity deployment template tool team host summary description before see resolved";
+    "alertname severity deployment template tool team host summary update description before see resolved";
 
 /// Limit on the iterations of one rendering.
 const MAX_ITERATIONS: u64 = 100_000;
 
 /// A checked `body` setting.
-pub struct BodyTemplate(Box<gotmpl::Template>);
+pub struct BodyTemplate {
+    template: Box<gotmpl::Template>,
+    /// Limit on `.Message`, in bytes.
+    max_text: usize,
+}
 
 impl BodyTemplate {
     /// Parses the template and tries it on sample notifications.
-    pub fn build(text: &str, settings: &Settings<'_>, diags: &mut Diags) -> Option<BodyTemplate> {
+    pub fn build(
+        text: &str,
+        max_text: usize,
+        settings: &Settings<'_>,
+        diags: &mut Diags,
+    ) -> Option<BodyTemplate> {
         check_fields(text, settings, diags);
         let help = Some(r#"write JSON with values in quotes: {"text": "{{ .Message }}"}"#.to_owned());
-        BodyTemplate::parse(text)
+        BodyTemplate::parse(text, max_text)
             .map_err(|message| diags.error(settings.range_at(&["body"]), message, "here", help))
             .ok()
     }
 
-    fn parse(text: &str) -> Result<BodyTemplate, String> {
+    fn parse(text: &str, max_text: usize) -> Result<BodyTemplate, String> {
         let parsed = gotmpl::Template::new("body").max_range_iters(MAX_ITERATIONS).parse(text);
-        let template = BodyTemplate(Box::new(parsed.map_err(|cause| cause.to_string())?));
+        let template =
+            BodyTemplate { template: Box::new(parsed.map_err(|cause| cause.to_string())?), max_text };
         let pairs: Labels = USUAL_KEYS.split(' ').map(|key| (key.to_owned(), key.to_owned())).collect();
         for ends_at in [None, Some(0)] {
             let alert = Alert { labels: pairs.clone(), annotations: pairs.clone(), starts_at: 0, ends_at };
@@ -54,7 +64,9 @@ impl BodyTemplate {
 
     /// The body for a notification. A missing label is empty.
     pub fn render(&self, notification: &Notification) -> Result<Value, String> {
-        let text = self.0.execute_to_string(&template_data(&webhook::body(notification), true));
+        let mut data = webhook::body(notification);
+        data["message"] = notification.text_within(self.max_text).into();
+        let text = self.template.execute_to_string(&template_data(&data, true));
         let text = text.map_err(|cause| secret_masking::mask(&format!("cannot render the body: {cause}")))?;
         serde_json::from_str(&text.replace("<no value>", ""))
             .map_err(|cause| format!("the rendered body is not JSON: {cause}"))

@@ -10,7 +10,9 @@ use serde_json::Value;
 
 use crate::alerts::notify::settings::HttpOptions;
 use crate::config::{Diags, Settings, secret_masking};
-use crate::output::http_client::{ConnectionSettings, EndpointAddress, HttpClient, SHORT_RESPONSE_LIMIT};
+use crate::output::http_client::{
+    ConnectionSettings, EndpointAddress, HttpClient, HttpResponse, SHORT_RESPONSE_LIMIT,
+};
 use crate::output::network_sink::RequestError;
 
 use super::blocking;
@@ -72,21 +74,32 @@ impl HttpEndpoint {
 
     /// Sends a GET request.
     pub fn get(&self) -> Result<(), RequestError> {
-        self.send(self.client.request(Method::GET, self.url.clone()))
+        self.send(self.client.request(Method::GET, self.url.clone()))?.check(&self.origin())
     }
 
     /// Posts JSON. The key lets the server recognise a repeat.
     pub fn post(&self, body: &Value, idempotency_key: Option<String>) -> Result<(), RequestError> {
-        let mut request = self.client.request(Method::POST, self.url.clone());
+        let mut request = self.json_request(body);
         if let Some(key) = idempotency_key {
             request = request.header("idempotency-key", format!("\"{key}\""));
         }
-        self.send(request.header(CONTENT_TYPE, "application/json").body(body.to_string()))
+        self.send(request)?.check(&self.origin())
     }
 
-    fn send(&self, request: RequestBuilder) -> Result<(), RequestError> {
+    /// A POST request without a body.
+    pub fn post_request(&self) -> RequestBuilder {
+        self.client.request(Method::POST, self.url.clone())
+    }
+
+    /// A POST request with JSON.
+    pub fn json_request(&self, body: &Value) -> RequestBuilder {
+        self.post_request().header(CONTENT_TYPE, "application/json").body(body.to_string())
+    }
+
+    /// Sends a request with the configured headers. Any status is a response.
+    pub fn send(&self, request: RequestBuilder) -> Result<HttpResponse, RequestError> {
         let (target, request) = (self.origin(), request.headers(self.headers.clone()));
-        blocking::wait(&target, self.client.send(request, &target, SHORT_RESPONSE_LIMIT))??.check(&target)
+        blocking::wait(&target, self.client.send(request, &target, SHORT_RESPONSE_LIMIT))?
     }
 }
 

@@ -68,6 +68,7 @@ fn mistakes_have_a_place_and_a_remedy() {
         ("receivers: {a: {pagerduty: {}}}", "`routing_key` is missing"),
         ("receivers: {a: {slack: {url: 'http://h', proxi: x}}}", "did you mean `proxy`?"),
         ("receivers: {a: {slack: {url: 'http://h', headers: {Host: x}}}}", "Host | `Host` is set by mcpp"),
+        ("receivers: {a: {webhook: {url: 'http://h', format: ntfy, body: '1'}}}", "`body` replaces `format`"),
         ("receivers: {a: {}}", "needs exactly one channel"),
         ("receivers: {../a: {}}", "has an invalid name"),
         (
@@ -87,6 +88,25 @@ fn mistakes_have_a_place_and_a_remedy() {
     ] {
         let (_, findings) = load(&[text]);
         assert!(matches!(&findings[..], [one] if one.contains(expected)), "{text}: {findings:?}");
+    }
+}
+
+#[test]
+fn a_plain_url_selects_the_format_and_its_export() {
+    for (url, exported) in [
+        ("hooks.slack.com/triggers/x", "slack_configs"),
+        ("discord.com/api/v10/webhooks/123456789012345678/x?thread_id=1", "discord_configs"),
+        ("a.webhook.office.com/webhookb2/a@b/IncomingWebhook/c/d", "msteamsv2_configs"),
+        (
+            "h/powerautomate/automations/direct/workflows/a/triggers/manual/paths/invoke?sig=x",
+            "msteamsv2_configs",
+        ),
+        ("ntfy.sh/topic", "with `?template=alertmanager`"),
+        ("ntfy.sh/topic?template=alertmanager", "write the URL (for"),
+        ("h/api/webhooks/1/x", "url: https://h/api/webhooks/1/x"),
+    ] {
+        let export = format!("{:?}", load(&[&format!("webhook: https://{url}")]).0.to_alertmanager());
+        assert!(export.contains(exported), "{export}");
     }
 }
 

@@ -1,0 +1,107 @@
+//! The formats of chat and push services.
+//!
+//! * Each body fits the service's limit.
+//! * Log text stays text: it cannot mention anyone, add markup, disguise a link or set a header.
+
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{StatusCode, Url};
+use serde_json::{Value, json};
+
+use crate::alerts::notify::message::MAX_TEXT;
+use crate::alerts::notify::notification::{Notification, NotificationKind};
+use crate::alerts::notify::settings::WebhookFormat;
+use crate::output::network_sink::RequestError;
+
+use super::http::HttpEndpoint;
+use super::webhook;
+
+/// Discord's limit on `content` is 2,000 characters, including the code fence.
+const DISCORD_TEXT: usize = 1990;
+/// Discord's message flag `SUPPRESS_EMBEDS`.
+const NO_LINK_PREVIEWS: u8 = 1 << 2;
+/// A Teams connector reports a failure with status 200 and this text, followed by the true status.
+const TEAMS_FAILURE: &str = "Microsoft Teams endpoint returned HTTP error ";
+
+impl WebhookFormat {
+    /// The format of the service that a URL belongs to. Paths count too, so that a relay needs no setting.
+    pub(in crate::alerts::notify) fn of_url(url: &Url) -> Option<WebhookFormat> {
+        let path: Vec<_> = url.path().trim_end_matches('/').split('/').collect();
+        // With a template, ntfy itself converts Alertmanager's format.
+        let has_template = url.query_pairs().any(|(name, _)| ["template", "tpl"].contains(&&*name));
+        Some(match (url.host_str()?, &path[..]) {
+            ("hooks.slack.com", _) => WebhookFormat::Slack,
+            (_, ["", "services", team, bot, _]) if team.starts_with('T') && bot.starts_with('B') => {
+                WebhookFormat::Slack
+            }
+            (_, ["", "api", .., "webhooks", id, _]) if id.len() >= 17 && id.parse::<u64>().is_ok() => {
+                WebhookFormat::Discord
+            }
+            (_, ["", "webhookb2" | "webhook", _, "IncomingWebhook", ..])
+            | (_, [.., "workflows", _, "triggers", "manual", "paths", "invoke"]) => WebhookFormat::Teams,
+            (host, _) if host.ends_with(".webhook.office.com") => WebhookFormat::Teams,
+            ("ntfy.sh", _) if !has_template => WebhookFormat::Ntfy,
+            _ => return None,
+        })
+    }
+
+    /// Limit on the text, in bytes. The usual one suits Teams (28 KB) and ntfy (under 4,096 bytes).
+    pub(in crate::alerts::notify) fn max_text(self) -> usize {
+        if self == WebhookFormat::Discord { DISCORD_TEXT } else { MAX_TEXT }
+    }
+}
+
+/// Sends a notification in a format.
+pub fn send(
+    endpoint: &HttpEndpoint,
+    format: WebhookFormat,
+    notification: &Notification,
+) -> Result<(), RequestError> {
+    let text = notification.text_within(format.max_text());
+    match format {
+        WebhookFormat::Alertmanager => endpoint.post(&webhook::body(notification), Some(notification.id())),
+        WebhookFormat::Slack => {
+            let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+            endpoint.post(
+                &json!({ "text": text, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false }),
+                None,
+            )
+        }
+        WebhookFormat::Discord => {
+            let content = format!("```\n{}\n```", text.replace("```", "'''"));
+            endpoint.post(&json!({ "content": content, "allowed_mentions": { "parse": [] }, "flags": NO_LINK_PREVIEWS }), None)
+        }
+        WebhookFormat::Teams => {
+            let mut response = endpoint.send(endpoint.json_request(&adaptive_card(&text)))?;
+            if let Some((_, rest)) = String::from_utf8_lossy(&response.body).split_once(TEAMS_FAILURE) {
+                response.status =
+                    rest.get(..3).and_then(|code| code.parse().ok()).unwrap_or(StatusCode::BAD_GATEWAY);
+            }
+            response.check(&endpoint.origin())
+        }
+        WebhookFormat::Ntfy => {
+            let mut news = notification.alerts.iter().filter(|entry| entry.kind == notification.kind);
+            let is_urgent = notification.kind != NotificationKind::Resolved
+                && news.any(|entry| entry.alert.is_critical());
+            let request = endpoint.post_request().header(CONTENT_TYPE, "text/plain; charset=utf-8");
+            let request =
+                request.header("title", "mcpp").header("priority", if is_urgent { "5" } else { "3" });
+            endpoint.send(request.body(text))?.check(&endpoint.origin())
+        }
+    }
+}
+
+/// The format that both workflows and connectors of Teams accept. Unlike a `TextBlock`, a `TextRun` has no Markdown.
+fn adaptive_card(text: &str) -> Value {
+    let lines = text.lines().filter(|line| !line.is_empty()).enumerate().map(|(index, line)| {
+        let run = json!({ "type": "TextRun", "text": line, "weight": if index == 0 { "Bolder" } else { "Default" } });
+        json!({ "type": "RichTextBlock", "inlines": [run] })
+    });
+    let card = json!({
+        "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
+        "type": "AdaptiveCard",
+        "version": "1.2",
+        "msteams": { "width": "Full" },
+        "body": lines.collect::<Value>(),
+    });
+    json!({ "type": "message", "attachments": [{ "contentType": "application/vnd.microsoft.card.adaptive", "content": card }] })
+}
