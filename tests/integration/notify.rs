@@ -72,6 +72,18 @@ fn mail_is_sent_with_starttls_tls_or_neither() {
 }
 
 #[test]
+fn the_greeting_is_a_full_name_or_an_address_and_can_be_set() {
+    let server = SmtpServer::start("none");
+    for hello in [json!(null), json!("mcpp.example.com"), json!("::1")] {
+        let settings = merged(server.settings(), json!({ "username": "", "hello": hello }));
+        send_test("email", &json!({ "email": settings })).assert_code(0);
+    }
+    let greetings: Vec<_> = server.messages().iter().step_by(2).map(|mail| mail["hello"].clone()).collect();
+    assert!(greetings[0].as_str().unwrap().contains('.'), "{greetings:?}");
+    assert_eq!(greetings[1..], ["mcpp.example.com", "[IPv6:::1]"]);
+}
+
+#[test]
 fn mail_fails_without_encryption_trust_or_the_right_password() {
     let (plain, secure) = (SmtpServer::start("none"), SmtpServer::start("starttls"));
     for (settings, error) in [

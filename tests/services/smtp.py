@@ -32,10 +32,11 @@ class Mailbox:
         envelope.rcpt_tos.append(to)
         return "250 OK"
 
-    async def handle_DATA(self, _server: SMTP, _session: Session, envelope: Envelope) -> str:
+    async def handle_DATA(self, _server: SMTP, session: Session, envelope: Envelope) -> str:
         mail = email.message_from_bytes(envelope.original_content or b"", policy=email.policy.SMTP)
         record = {name.lower(): str(value) for name, value in mail.items()}
         record["recipients"] = " ".join(envelope.rcpt_tos)
+        record["hello"] = session.host_name or ""
         record["text"] = mail.get_content().replace("\r\n", "\n").rstrip()
         with self.output.open("a", encoding="utf-8") as file:
             file.write(json.dumps(record) + "\n")

@@ -195,6 +195,9 @@ impl ReceiverExport<'_> {
             config["auth_username"] = json!(name);
             config["auth_password_file"] = json!(self.secret_file("the password"));
         }
+        if let Some(name) = &server.settings.hello {
+            config["hello"] = json!(name);
+        }
         if let Some(ca) = &server.settings.ca {
             config["tls_config"] = json!({ "ca_file": ca });
         }

@@ -225,6 +225,9 @@ pub struct EmailSettings {
     pub security: Option<SmtpSecurity>,
     /// PEM file with CA certificates to trust in addition to the system's.
     pub ca: Option<String>,
+    /// Domain name or IP address to greet the server with. Defaults to the host's name if it has a domain, otherwise to
+    /// the local address.
+    pub hello: Option<String>,
 }
 
 /// Encryption of the connection to a mail server.

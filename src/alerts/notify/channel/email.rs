@@ -1,14 +1,16 @@
 //! Mail over SMTP. A connection that should be encrypted never falls back to plain text.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::ops::Range;
 use std::sync::Arc;
 
 use lettre::address::Envelope;
 use lettre::message::header::{HeaderName, HeaderValue, To};
 use lettre::message::{Mailbox, Mailboxes, SinglePart};
+use lettre::transport::smtp::AsyncSmtpTransportBuilder;
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
 
 use crate::alerts::notify::notification::Notification;
@@ -35,7 +37,8 @@ pub struct MailServer {
     /// The encryption in effect.
     pub security: SmtpSecurity,
     from: Mailbox,
-    transport: SmtpTransport,
+    hello: Option<ClientId>,
+    transport: AsyncSmtpTransportBuilder,
 }
 
 impl MailServer {
@@ -52,6 +55,11 @@ impl MailServer {
         let transport = transport(&server, settings).map_err(|(key, message, help)| {
             diags.error(settings.range_at(&[key]), message, "here", Some(help.to_owned()))
         });
+        let hello = server.hello.as_deref().and_then(client_id);
+        if server.hello.is_some() && hello.is_none() {
+            let help = Some("write a domain name such as mcpp.example.com, or an IP address".to_owned());
+            diags.error(settings.range_at(&["hello"]), "invalid name for the greeting", "here", help);
+        }
         let host = &server.smtp_server;
         let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
         Some(MailServer {
@@ -59,14 +67,42 @@ impl MailServer {
             address,
             security,
             from: from?.into_single()?,
+            hello,
             transport: transport.ok()?,
         })
+    }
+
+    /// A full domain name or an address literal, as strict servers demand (RFC 5321, 4.1.4).
+    async fn greeting(&self) -> ClientId {
+        let host = || {
+            hostname::get()
+                .ok()?
+                .into_string()
+                .ok()
+                .filter(|name| name.contains('.') && !name.starts_with("localhost"))
+        };
+        if let Some(name) = self.hello.clone().or_else(|| client_id(&host()?)) {
+            return name;
+        }
+        let local = tokio::net::lookup_host(&self.address).await.into_iter().flatten().find_map(|server| {
+            let any: IpAddr =
+                if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+            // Connecting a UDP socket selects the route and sends nothing.
+            let socket = UdpSocket::bind((any, 0)).ok()?;
+            socket.connect(server).ok()?;
+            client_id(&socket.local_addr().ok()?.ip().to_string())
+        });
+        local.unwrap_or(ClientId::Ipv4(Ipv4Addr::LOCALHOST))
     }
 
     fn send(&self, to: &[Mailbox], mail: &[u8]) -> Result<(), RequestError> {
         let to = to.iter().map(|mailbox| mailbox.email.clone()).collect();
         let envelope = Envelope::new(Some(self.from.email.clone()), to).map_err(invalid_mail)?;
-        let Err(cause) = blocking::wait(&self.address, self.transport.send_raw(&envelope, mail))? else {
+        let request = async {
+            let transport: SmtpTransport = self.transport.clone().hello_name(self.greeting().await).build();
+            transport.send_raw(&envelope, mail).await
+        };
+        let Err(cause) = blocking::wait(&self.address, request)? else {
             return Ok(());
         };
         let mut secrets = ResponseSecrets::default();
@@ -82,12 +118,25 @@ impl MailServer {
     }
 }
 
-/// The setting to change for a TLS error that does not explain itself.
+/// Parses a domain name, or an IP address with or without brackets.
+fn client_id(text: &str) -> Option<ClientId> {
+    let is_label =
+        |label: &str| !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    match text.trim_matches(['[', ']']).trim_start_matches("IPv6:").parse() {
+        Ok(IpAddr::V4(address)) => Some(ClientId::Ipv4(address)),
+        Ok(IpAddr::V6(address)) => Some(ClientId::Ipv6(address)),
+        Err(_) => text.split('.').all(is_label).then(|| ClientId::Domain(text.to_owned())),
+    }
+}
+
+/// The setting to change for an error that does not explain itself.
 fn remedy(error: &str) -> &'static str {
     if error.contains("UnknownIssuer") {
         "; set `ca` to the server's CA certificate"
     } else if error.contains("InvalidContentType") || error.contains("STARTTLS") {
         "; check that `security` suits the port"
+    } else if error.to_lowercase().contains("helo") {
+        "; set `hello` to a name that the server accepts"
     } else {
         ""
     }
@@ -111,7 +160,7 @@ fn security_and_port(server: &EmailSettings) -> (SmtpSecurity, u16) {
 fn transport(
     server: &EmailSettings,
     settings: &Settings<'_>,
-) -> Result<SmtpTransport, (&'static str, String, &'static str)> {
+) -> Result<AsyncSmtpTransportBuilder, (&'static str, String, &'static str)> {
     let host = &server.smtp_server;
     if host.parse::<IpAddr>().is_err() && !matches!(url::Host::parse(host), Ok(url::Host::Domain(_))) {
         return Err((
@@ -140,7 +189,7 @@ fn transport(
         };
         builder = builder.credentials(Credentials::new(name.clone(), password.0.clone()));
     }
-    Ok(builder.build())
+    Ok(builder)
 }
 
 fn tls_parameters(server: &EmailSettings, settings: &Settings<'_>) -> Result<TlsParameters, String> {

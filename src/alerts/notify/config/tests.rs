@@ -65,6 +65,7 @@ fn mistakes_have_a_place_and_a_remedy() {
         ("email: {smtp_server: 'h:25', from: a@h}", "'h:25' | invalid host name"),
         ("email: {smtp_server: h, from: a@h, username: u}", "u | a user name without a password"),
         ("email: {smtp_server: h, from: a@h, ca: Cargo.toml}", "no certificate found"),
+        ("email: {smtp_server: h, from: a@h, hello: a b}", "a b | invalid name for the greeting"),
         ("receivers: {a: {pagerduty: {}}}", "`routing_key` is missing"),
         ("receivers: {a: {slack: {url: 'http://h', proxi: x}}}", "did you mean `proxy`?"),
         ("receivers: {a: {slack: {url: 'http://h', headers: {Host: x}}}}", "Host | `Host` is set by mcpp"),
