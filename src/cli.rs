@@ -5,6 +5,7 @@ pub mod alerts;
 pub mod check;
 pub mod completions;
 pub mod dashboard;
+#[path = "fleet/data_dirs.rs"]
 mod data_dirs;
 mod deployments;
 pub mod dlq;

@@ -10,6 +10,7 @@ pub mod client;
 pub mod deployment;
 pub mod discovery;
 pub mod docker_context;
+#[path = "fleet/watch.rs"]
 pub mod engine_watch;
 pub mod events;
 pub mod health;

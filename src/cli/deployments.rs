@@ -6,7 +6,9 @@
 pub(super) mod engines;
 pub(super) mod humanize;
 pub(super) mod json_output;
+#[path = "../fleet/log_reader.rs"]
 pub(super) mod log_pipeline;
+#[path = "../fleet/recent_calls.rs"]
 pub(super) mod recent_calls;
 
 use std::io::IsTerminal;

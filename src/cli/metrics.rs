@@ -25,14 +25,22 @@ use crate::platform::status_collector::StatusCollector;
 use render::MetricsView;
 use tools::ToolsByDeployment;
 
+#[path = "../health/container_metrics.rs"]
 pub(in crate::cli) mod containers;
+#[path = "../fleet/exporter.rs"]
 mod exporter;
+#[path = "../fleet/exporter/known_tools.rs"]
 mod known_tools;
 mod render;
+#[path = "../fleet/tool_counts.rs"]
 mod tool_counts;
+#[path = "../fleet/tool_metrics.rs"]
 mod tools;
+#[path = "../fleet/trends/recorder.rs"]
 pub(in crate::cli) mod trend_recorder;
+#[path = "../fleet/trends/sample.rs"]
 mod trend_sample;
+#[path = "../fleet/trends/store.rs"]
 mod trend_store;
 mod trends;
 

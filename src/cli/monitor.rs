@@ -21,9 +21,13 @@ use crate::metrics::self_metrics;
 use crate::plan::Plan;
 use crate::telemetry::error_chain;
 
+#[path = "../fleet/command_flags.rs"]
 mod command_flags;
+#[path = "../fleet/watch/log_disk.rs"]
 mod log_disk;
+#[path = "../fleet/monitor/poller.rs"]
 mod poller;
+#[path = "../fleet/monitor.rs"]
 pub(super) mod runner;
 
 use runner::{Monitor, MonitorOptions};
