@@ -5,8 +5,6 @@ pub mod alerts;
 pub mod check;
 pub mod completions;
 pub mod dashboard;
-#[path = "fleet/data_dirs.rs"]
-mod data_dirs;
 mod deployments;
 pub mod dlq;
 pub mod doctor;
@@ -41,6 +39,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use crate::fleet::data_dirs;
 use crate::relay::child;
 use crate::telemetry::follow_status::clear_status_line;
 use error::{CommandError, CommandResult, fail, usage};

@@ -1,5 +1,6 @@
 //! Decides what is wrong with each deployment. It has no clock and performs no I/O.
 
+pub mod container_metrics;
 pub mod containers;
 pub mod coverage;
 mod engine_poll;

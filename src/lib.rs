@@ -24,6 +24,7 @@ pub mod config;
 pub mod engine;
 pub mod event;
 pub mod expr;
+pub mod fleet;
 pub mod health;
 pub mod input;
 pub mod lexer;

@@ -10,12 +10,10 @@ pub mod client;
 pub mod deployment;
 pub mod discovery;
 pub mod docker_context;
-#[path = "fleet/watch.rs"]
-pub mod engine_watch;
 pub mod events;
 pub mod health;
 mod lenient;
-mod liveness;
+pub mod liveness;
 pub mod mcp;
 pub mod mcp_detection;
 pub mod probe;

@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
-use super::{BAD_FILE, CommandError, CommandResult, FAILED, fail};
+use super::{BAD_FILE, CommandError, CommandResult, FAILED, USAGE, fail};
 use crate::config::report::{Report, ReportStyle};
+use crate::fleet::log_reader::LogReadError;
 use crate::plan::{CheckOptions, LoadError, Plan};
 use crate::telemetry::error_chain;
 use crate::telemetry::follow_status::clear_status_line;
@@ -149,6 +150,19 @@ impl From<LoadError> for CommandError {
             if matches!(error, LoadError::NotFound) { BAD_FILE } else { FAILED },
             [describe(&error)],
         )
+    }
+}
+
+impl From<LogReadError> for CommandError {
+    fn from(error: LogReadError) -> CommandError {
+        match error {
+            LogReadError::Invalid(report) => {
+                print_report(&report);
+                CommandError::reported(USAGE)
+            }
+            LogReadError::Panicked => CommandError::reported(FAILED),
+            other => fail(&error_chain(&other)),
+        }
     }
 }
 

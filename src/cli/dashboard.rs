@@ -28,7 +28,7 @@ use super::terminal::{ColorFlag, has_colour};
 use super::{CommandError, CommandResult, data_dirs, deployments, engine_flags, fail, usage};
 use crate::alerts::notify::{Silence, SilenceStore, SilenceTarget};
 use crate::event::{BoxFuture, Nanos, unix_now};
-use crate::platform::engine_watch::{EngineWatch, WatchSettings};
+use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::platform::select::{LabelFilter, Selection};
 use activity::{ActivityReader, EngineActivity};
 use controls::{ContainerRequest, Controls, Effect, Notice, Operation};
@@ -39,6 +39,9 @@ use screen::{Screen, ScreenEvent};
 
 /// Time between two updates of the screen.
 const TICK: Duration = Duration::from_millis(500);
+
+/// Long, because the engine walks a layer's files to measure it.
+const LAYER_SIZE_INTERVAL: Duration = Duration::from_secs(600);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -108,20 +111,23 @@ async fn start_feeds(args: &DashboardArgs) -> Result<Vec<EngineFeeds>, CommandEr
     let (targets, labels) = (args.targets.clone(), LabelFilter::parse_all(&args.label));
     let mut selection = Selection { targets, labels, allow_unmatched_globs: true, ..Selection::default() };
     selection.all = selection.is_empty();
+    let selection = deployments::resolve(&selection, &all_containers(&engines))?;
+    let targets = selection.to_targets();
     let settings = WatchSettings {
-        selection: deployments::resolve(&selection, &all_containers(&engines))?,
-        refresh: args.refresh,
         limits: findings::health_thresholds(),
-        start_period: (!args.no_probe).then(findings::start_period),
+        probes: (!args.no_probe).then(ProbeSettings::default),
+        layer_sizes: Some(LAYER_SIZE_INTERVAL),
+        is_live: true,
+        ..WatchSettings::new(args.refresh, move |one| selection.matches(one))
     };
     let since = unix_now().saturating_sub(nanos(args.history)).max(0);
-    let targets = settings.selection.to_targets();
+
     let mut feeds = Vec::new();
     for engine in engines {
         let activity =
-            ActivityReader::start(EngineActivity::default(), &engine.flags, &targets, &args.label, since)?;
-        let watch = EngineWatch::start(engine.flags.to_choice().map_err(|why| fail(&why))?, settings.clone());
-        feeds.push(EngineFeeds { name: engine.name, flags: engine.flags, watch, activity });
+            ActivityReader::start(EngineActivity::default(), &engine.choice, &targets, &args.label, since)?;
+        let watch = EngineWatch::start(engine.choice.clone(), settings.clone());
+        feeds.push(EngineFeeds { name: engine.name, choice: engine.choice, watch, activity });
     }
     Ok(feeds)
 }
@@ -190,7 +196,7 @@ impl<'a> Dashboard<'a> {
         let wanted = entry.and_then(|entry| Some((entry.engine, entry.excerpt_range(now)?)));
         self.excerpt = wanted.and_then(|(engine, range)| {
             let current = self.excerpt.take().filter(|reader| reader.serves(&range));
-            current.or_else(|| ExcerptReader::start(&self.engines[engine].flags, range))
+            current.or_else(|| ExcerptReader::start(&self.engines[engine].choice, range))
         });
     }
 

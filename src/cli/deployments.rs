@@ -6,16 +6,14 @@
 pub(super) mod engines;
 pub(super) mod humanize;
 pub(super) mod json_output;
-#[path = "../fleet/log_reader.rs"]
-pub(super) mod log_pipeline;
-#[path = "../fleet/recent_calls.rs"]
-pub(super) mod recent_calls;
 
 use std::io::IsTerminal;
+use std::time::Duration;
 
 use clap::ValueEnum;
 
 use super::{CommandError, FAILED, fail};
+use crate::platform::probe::Prober;
 use crate::platform::select::{ResolvedSelection, Selection, is_mcp};
 use crate::platform::{Client, Deployment};
 
@@ -65,6 +63,11 @@ pub(super) fn filter_selected(all: Vec<Deployment>, selection: &ResolvedSelectio
     let mut chosen: Vec<Deployment> = all.into_iter().filter(|one| selection.matches(one)).collect();
     chosen.sort_by(|a, b| a.name.cmp(&b.name));
     chosen
+}
+
+/// Builds a prober if there is a `timeout` for its probes.
+pub(super) fn prober(client: &Client, timeout: Option<Duration>) -> Result<Option<Prober>, CommandError> {
+    timeout.map(|timeout| Prober::new(client, timeout)).transpose().map_err(|error| fail(&error.to_string()))
 }
 
 /// Returns the hint printed if there are no MCP deployments.

@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 use super::deployments::{self, DeploymentFormat};
 use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour};
-use super::{CommandError, CommandResult, FAILED, fail, print, usage};
+use super::{CommandError, CommandResult, fail, print, usage};
 use crate::config::units;
 use crate::event::{Nanos, SECOND, time, unix_now};
+use crate::fleet::log_reader::docker_source;
 use crate::health::coverage::{Diagnosis, Evidence, Installation, SIGNALS, SignalCoverage, diagnose, rules};
 use crate::output::human;
 use crate::output::human::table::Colour;
@@ -98,9 +99,7 @@ async fn diagnose_text(
     name: &str,
     args: &DoctorArgs,
 ) -> Result<Vec<DoctorReport>, CommandError> {
-    let mut found = Vec::from_iter(
-        evidence::read_in_background(source, args.since).await.ok_or(CommandError::reported(FAILED))?,
-    );
+    let mut found = Vec::from_iter(evidence::read(source, args.since).await?);
     if found.is_empty() {
         found.push((name.into(), Evidence::default()));
     }
@@ -131,12 +130,9 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, Co
         if silent.is_empty() {
             break;
         }
-        let mut source = args.engine.to_settings();
-        source.insert("targets".to_owned(), silent.iter().map(|(one, ..)| one.id.as_str()).collect());
-        source.insert("since".to_owned(), json!(time::to_rfc3339(since)));
-        let found = evidence::read_in_background(json!({ "docker": source }), None)
-            .await
-            .ok_or(CommandError::reported(FAILED))?;
+        let targets: Vec<_> = silent.iter().map(|(one, ..)| &one.id).collect();
+        let source = docker_source(&args.engine.to_choice()?, Some(since), json!({ "targets": targets }));
+        let found = evidence::read(source, None).await?;
         for (one, start, evidence) in silent {
             (*start, *evidence) = (since, found.get(one.id.as_str()).copied().unwrap_or_default());
         }

@@ -1,7 +1,6 @@
 //! Flags for selecting and connecting to a container engine.
 
 use clap::{Args, ValueEnum};
-use serde_json::{Map, Value, json};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
@@ -34,40 +33,18 @@ pub enum EngineBackend {
     Kubernetes,
 }
 
-impl EngineBackend {
-    /// Returns the flag value.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            EngineBackend::Docker => "docker",
-            EngineBackend::Podman => "podman",
-            EngineBackend::Kubernetes => "kubernetes",
-        }
-    }
-}
-
 impl EngineFlags {
-    /// The flags as settings of a `docker` source.
-    pub(super) fn to_settings(&self) -> Map<String, Value> {
-        let mut settings = Map::new();
-        if let Some(host) = &self.host {
-            settings.insert("host".to_owned(), json!(host));
-        }
-        if let Some(backend) = &self.backend {
-            settings.insert("backend".to_owned(), json!(backend.as_str()));
-        }
-        settings
-    }
-
-    /// Converts the flags to a container engine choice. The error is a usage message.
-    pub fn to_choice(&self) -> Result<EngineChoice, String> {
+    /// Converts the flags to a container engine choice.
+    pub fn to_choice(&self) -> Result<EngineChoice, CommandError> {
         let product = match self.backend {
             None => None,
             Some(EngineBackend::Docker) => Some(EngineProduct::Docker),
             Some(EngineBackend::Podman) => Some(EngineProduct::Podman),
             Some(EngineBackend::Kubernetes) => {
-                return Err("--backend kubernetes: mcpp reads Docker and Podman; for Kubernetes pipe \
-                            `kubectl logs --prefix --timestamps …` into `mcpp logs -`"
-                    .to_owned());
+                return Err(usage(
+                    "--backend kubernetes: mcpp reads Docker and Podman; for Kubernetes pipe \
+                            `kubectl logs --prefix --timestamps …` into `mcpp logs -`",
+                ));
             }
         };
         Ok(EngineChoice { host: self.host.clone(), product })
@@ -75,7 +52,7 @@ impl EngineFlags {
 
     /// Connects to the container engine.
     pub async fn connect(&self) -> Result<Client, CommandError> {
-        let choice = self.to_choice().map_err(|message| usage(&message))?;
+        let choice = self.to_choice()?;
         discovery::find(&choice, &Environment::current()).await.map_err(|error| fail(&error.to_string()))
     }
 }

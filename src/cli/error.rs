@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use super::{FAILED, USAGE};
+
 use crate::telemetry::follow_status::clear_status_line;
 
 /// The exit code of a command that ran to its end, or the error that stopped it.
@@ -39,6 +40,11 @@ impl CommandError {
     /// An error whose diagnostics are already printed, because they may mix with warnings.
     pub(super) fn reported(code: u8) -> CommandError {
         CommandError { text: String::new(), code }
+    }
+
+    /// Replaces the exit code.
+    pub(super) fn with_code(self, code: u8) -> CommandError {
+        CommandError { code, ..self }
     }
 
     /// Appends whole lines below the messages.

@@ -6,11 +6,11 @@ use futures_util::{StreamExt as _, stream};
 
 use super::deployments::engines::{EngineSetFlags, ListedEngine, all_containers, print_result};
 use super::deployments::json_output::{DetailLevel, EngineStatuses};
-use super::deployments::recent_calls::CallPipeline;
 use super::deployments::{self, DeploymentFormat, humanize, json_output};
 use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandResult, print, status};
+use crate::fleet::recent_calls::CallPipeline;
 use crate::output::human::table::{Colour, TableCell, framed};
 use crate::output::json_yaml::to_json;
 use crate::platform::Client;
@@ -110,10 +110,10 @@ async fn render_statuses(args: &ListArgs, engines: &[ListedEngine], choice: &Res
     let limits = Thresholds::default();
     let collected = join_all(engines.iter().map(|engine| async move {
         let (client, chosen) = (engine.client()?.clone(), engine.selected(choice));
-        let mut collector = StatusCollector::start(&client, limits).await;
-        let calls = CallPipeline::read(&engine.flags, &chosen, limits.tool_window);
-        let statuses = collector.collect(chosen, false, calls.finish()).await;
-        Some(EngineStatuses { client, machine: collector.machine(), statuses })
+        let collector = StatusCollector::start(&client).await;
+        let calls = CallPipeline::read(&engine.choice, &chosen, limits.tool_window);
+        let statuses = collector.collect(chosen, &limits, None, false, calls.finish()).await;
+        Some(EngineStatuses { client, machine: collector.machine, statuses })
     }));
     let collected: Vec<EngineStatuses> = collected.await.into_iter().flatten().collect();
     if args.format == DeploymentFormat::Json {

@@ -693,18 +693,14 @@ impl LogsArgs {
 pub fn run(args: &LogsArgs) -> CommandResult {
     let env = LogsEnvironment::current();
     let mut args = args.clone();
-    let prepared = args.input().and_then(|input| {
-        if let Err(message) = Interval::parse(&args.reorder) {
-            return Err(format!("--reorder: {message}"));
-        }
-        if let Err(message) = Interval::parse(&args.retry_for) {
-            return Err(format!("--retry-for: {message}"));
-        }
-        args.engine.check()?;
-        // Report usage errors before contacting a container engine.
-        args.to_pipeline(env).map(|_| input)
-    });
-    if matches!(prepared.map_err(|message| usage(&message))?, LogInput::Engine) {
+    let input = args.input().map_err(|message| usage(&message))?;
+    for (flag, value) in [("--reorder", &args.reorder), ("--retry-for", &args.retry_for)] {
+        Interval::parse(value).map_err(|message| usage(&format!("{flag}: {message}")))?;
+    }
+    args.engine.check()?;
+    // Report usage errors before contacting a container engine.
+    args.to_pipeline(env).map_err(|message| usage(&message))?;
+    if matches!(input, LogInput::Engine) {
         targets::resolve(&mut args)?;
     }
     let (pipeline, flags) = args.to_pipeline(env).map_err(|message| usage(&message))?;

@@ -4,51 +4,33 @@
 //! * Unknown values are omitted: no series, no key, `–` in a table.
 
 use std::io::IsTerminal;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use super::engine_flags::{self, EngineFlags};
+use super::run_report::report;
 use super::status::parse_interval;
-use super::{CommandError, CommandResult, deployments, fail, print, usage};
+use super::{CommandError, CommandResult, FAILED, deployments, print, print_notice, usage};
 use crate::config::units;
-use crate::event::{Nanos, time, unix_now};
+use crate::event::{Nanos, unix_now};
+use crate::fleet::exporter::Exporter;
+use crate::fleet::log_reader::docker_source;
+use crate::fleet::tool_metrics::ToolsByDeployment;
+use crate::fleet::watch::ProbeSettings;
+use crate::health::container_metrics;
 use crate::metrics::ExpositionFormat;
-use crate::platform::Client;
 use crate::platform::health::Thresholds;
-use crate::platform::probe::Prober;
 use crate::platform::select::{LabelFilter, Selection};
 use crate::platform::status_collector::StatusCollector;
 use render::MetricsView;
-use tools::ToolsByDeployment;
 
-#[path = "../health/container_metrics.rs"]
-pub(in crate::cli) mod containers;
-#[path = "../fleet/exporter.rs"]
-mod exporter;
-#[path = "../fleet/exporter/known_tools.rs"]
-mod known_tools;
+mod counting;
 mod render;
-#[path = "../fleet/tool_counts.rs"]
-mod tool_counts;
-#[path = "../fleet/tool_metrics.rs"]
-mod tools;
-#[path = "../fleet/trends/recorder.rs"]
-pub(in crate::cli) mod trend_recorder;
-#[path = "../fleet/trends/sample.rs"]
-mod trend_sample;
-#[path = "../fleet/trends/store.rs"]
-mod trend_store;
 mod trends;
-
-/// Timeout for listing a deployment's tools.
-pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Interval between probes of a server that answers. Each probe adds lines to its log.
-pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -97,7 +79,7 @@ pub struct MetricsArgs {
     #[arg(long)]
     pub probe: bool,
     /// Serve metrics for Prometheus at http://ADDRESS/metrics; 0.0.0.0:8000 or :8000 listens on all interfaces.
-    #[arg(long, value_name = "ADDRESS", value_parser = exporter::parse_address)]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     pub serve: Option<SocketAddr>,
     #[command(flatten)]
     engine: EngineFlags,
@@ -128,31 +110,11 @@ impl MetricsArgs {
         Selection { all: named.all || named.is_empty(), ..named }
     }
 
-    /// Starts a status collector, with probes if requested.
-    async fn start_collector(&self, client: &Client) -> Result<StatusCollector, CommandError> {
-        let collector = StatusCollector::start(client, Thresholds::default()).await;
-        if !self.probe {
-            return Ok(collector);
-        }
-        let prober = Prober::new(client, PROBE_TIMEOUT).map_err(|error| fail(&error.to_string()))?;
-        Ok(collector.with_prober(prober, PROBE_INTERVAL))
-    }
-
     /// Parses `--since`.
     fn start_time(&self) -> Result<Option<Nanos>, CommandError> {
         let now = unix_now();
         let begin = self.since.as_ref().map(|since| units::parse_time_bound(since, now, false)).transpose();
         begin.map_err(|message| usage(&format!("--since: {message}")))
-    }
-
-    /// Builds the settings of a source that reads `targets` starting at `since`.
-    fn to_source(&self, targets: Vec<String>, since: Option<Nanos>) -> Map<String, Value> {
-        let mut source = self.engine.to_settings();
-        source.insert("targets".to_owned(), targets.into());
-        if let Some(since) = since {
-            source.insert("since".to_owned(), json!(time::to_rfc3339(since)));
-        }
-        source
     }
 }
 
@@ -166,18 +128,21 @@ pub fn run(args: &MetricsArgs) -> CommandResult {
     }
     engine_flags::block_on(async {
         match args.serve {
-            Some(listen) => exporter::run(args, listen).await,
+            Some(listen) => serve(args, listen).await,
             None => show(args).await,
         }
     })
 }
 
-/// Builds the counting sinks: one for recent calls (a health signal) and one for totals.
-fn sinks(listen: Option<SocketAddr>) -> Value {
-    let listen = listen.map_or(json!({}), |listen| json!({ "listen": listen.to_string() }));
-    // A deployment may be idle for a long time; its series must not expire and reset.
-    let metrics = json!({ "metrics": { "idle": "30d" } });
-    json!({ "calls": { "blackhole": {} }, "metrics": { "stages": [metrics], "prometheus": listen } })
+async fn serve(args: &MetricsArgs, listen: SocketAddr) -> CommandResult {
+    let since = args.start_time()?.unwrap_or(unix_now());
+    let (engine, wanted) = (args.engine.to_choice()?, args.to_selection());
+    let (selection, existing) = deployments::select_by(&args.engine.connect().await?, &wanted).await?;
+    let settings = json!({ "targets": selection.to_targets(), "all": wanted.all, "labels": args.label, "projects": args.project });
+    let (source, probes) =
+        (docker_source(&engine, Some(since), settings), args.probe.then(ProbeSettings::default));
+    let exporter = Exporter { listen, engine, selection, source, probes, notify: print_notice };
+    Ok(report(&exporter.serve(&existing).await?).min(FAILED))
 }
 
 async fn show(args: &MetricsArgs) -> CommandResult {
@@ -185,21 +150,22 @@ async fn show(args: &MetricsArgs) -> CommandResult {
     let client = args.engine.connect().await?;
     let (_, chosen) = deployments::select_by(&client, &args.to_selection()).await?;
     let limits = Thresholds::default();
-    let mut collector = args.start_collector(&client).await?;
-    let calls = tool_counts::count(args, since, &chosen, limits.tool_window).await?;
-    let statuses = collector.collect(chosen, true, async { calls.recent }).await;
+    let collector = StatusCollector::start(&client).await;
+    let prober = deployments::prober(&client, args.probe.then_some(ProbeSettings::default().timeout))?;
+    let calls = counting::count(args, since, &chosen, limits.tool_window).await?;
+    let statuses = collector.collect(chosen, &limits, prober.as_ref(), true, async { calls.recent }).await;
     let tools = calls.counted;
     let terminal = std::io::stdout().is_terminal();
     let format =
         args.format.unwrap_or(if terminal { MetricsOutput::Table } else { MetricsOutput::Prometheus });
     let view = MetricsView {
         statuses: &statuses,
-        machine: collector.machine(),
+        machine: collector.machine,
         tools: ToolsByDeployment::from_snapshot(&tools),
     };
     let text = match format {
         MetricsOutput::Prometheus => {
-            let mut all = containers::snapshot(&statuses, collector.machine());
+            let mut all = container_metrics::snapshot(&statuses, collector.machine);
             all.merge(tools);
             String::from_utf8_lossy(&ExpositionFormat::Text.encode(&all)).into_owned()
         }
@@ -208,4 +174,43 @@ async fn show(args: &MetricsArgs) -> CommandResult {
         MetricsOutput::Table => view.to_table(),
     };
     Ok(print(&text).max(calls.code))
+}
+
+/// Parses a listen address: an IP address or host name with a port, or a port alone.
+fn parse_address(text: &str) -> Result<SocketAddr, String> {
+    const HINT: &str = "use an address like 0.0.0.0:8000";
+    if let Some(address) = units::parse_listen(text) {
+        return Ok(address);
+    }
+    let has_host_and_port =
+        text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
+    if !has_host_and_port {
+        return Err(format!("expected a host and port; {HINT}"));
+    }
+    let all = text.to_socket_addrs().map_err(|cause| format!("{cause}; {HINT}"))?;
+    let all: Vec<SocketAddr> = all.collect();
+    // Prefer IPv4: clients that use the name try both families, and literal addresses are mostly IPv4.
+    let first = all.iter().find(|address| address.is_ipv4()).or(all.first());
+    first.copied().ok_or_else(|| format!("this host has no address; {HINT}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listen_address_accepts_ip_host_name_or_port() {
+        for (text, expected) in [
+            ("0.0.0.0:8000", "0.0.0.0:8000"),
+            (":8000", "0.0.0.0:8000"),
+            ("8000", "0.0.0.0:8000"),
+            ("localhost:18099", "127.0.0.1:18099"),
+            ("[::1]:8000", "[::1]:8000"),
+        ] {
+            assert_eq!(parse_address(text).unwrap().to_string(), expected, "{text}");
+        }
+        for text in ["", ":", "localhost", "127.0.0.1", "70000", ":x", "a:70000"] {
+            assert!(parse_address(text).unwrap_err().contains("like 0.0.0.0:8000"), "{text}");
+        }
+    }
 }

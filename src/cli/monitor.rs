@@ -1,6 +1,6 @@
 //! `mcpp monitor`: evaluates alert rules for deployments, notifies, and restarts failed containers.
 //!
-//! It runs a pipeline without sinks. [`runner`] evaluates beside a pipeline, here and in `mcpp run`.
+//! It runs a pipeline without sinks. [`monitor`] evaluates beside a pipeline, here and in `mcpp run`.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -15,22 +15,13 @@ use super::engine_flags::EngineFlags;
 use super::run_report::report;
 use super::signals::{self, RunSignal};
 use super::timeline::TimelineFormat;
-use super::{CommandError, CommandResult, FAILED, fail, in_background, required_data_dir, usage};
+use super::{CommandError, CommandResult, FAILED, fail, in_background, required_data_dir};
 use crate::engine::{self, EngineOptions};
+use crate::fleet::log_reader::docker_source;
+use crate::fleet::monitor::{self, MonitorOptions};
 use crate::metrics::self_metrics;
 use crate::plan::Plan;
 use crate::telemetry::error_chain;
-
-#[path = "../fleet/command_flags.rs"]
-mod command_flags;
-#[path = "../fleet/watch/log_disk.rs"]
-mod log_disk;
-#[path = "../fleet/monitor/poller.rs"]
-mod poller;
-#[path = "../fleet/monitor.rs"]
-pub(super) mod runner;
-
-use runner::{Monitor, MonitorOptions};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -69,7 +60,7 @@ pub struct MonitorArgs {
 /// Runs until a signal arrives.
 pub fn run(args: &MonitorArgs) -> CommandResult {
     self_metrics::record_start_time();
-    args.engine.to_choice().map_err(|message| usage(&message))?;
+    args.engine.to_choice()?;
     let dir = required_data_dir(args.data_dir.as_deref())?;
     let (sender, receiver) = mpsc::channel();
     signals::forward(sender.clone(), FAILED)?;
@@ -88,13 +79,10 @@ impl MonitorArgs {
         if !self.targets.is_empty() {
             config.deployments.clone_from(&self.targets);
         }
-        let mut source = self.engine.to_settings();
-        source.insert("targets".to_owned(), json!(config.deployments));
-        source.insert("labels".to_owned(), json!(self.label));
-        source.insert("events".to_owned(), json!(true));
         // Existing logs provide the history at the first start.
-        source.insert("since".to_owned(), json!("7d"));
-        let mut plan = counting_plan(&json!({ "docker": source }))?;
+        let settings =
+            json!({ "targets": config.deployments, "labels": self.label, "events": true, "since": "7d" });
+        let mut plan = counting_plan(&docker_source(&self.engine.to_choice()?, None, settings))?;
         plan.add_alerts(config, false);
         Ok(plan)
     }
@@ -110,8 +98,10 @@ impl MonitorArgs {
         let home = (!self.dry_run).then(|| engine::claim_pipeline_dir(dir, &plan.name)).transpose();
         let data_dir = home.map_err(|error| fail(&error_chain(&error)))?;
         let options = EngineOptions { data_dir, ..EngineOptions::default() };
-        let own = MonitorOptions { data_dir: Some(dir), dry_run: self.dry_run, format: self.format };
-        let mut monitor = Monitor::start(&plan, &options.progress, own)?;
+        let own =
+            MonitorOptions { data_dir: Some(dir), dry_run: self.dry_run, report: self.format.to_reporter() };
+        let mut monitor =
+            monitor::start(&plan, &options.progress, &own).map_err(|error| fail(&error.to_string()))?;
         let (stop, _) = watch::channel(false);
         let (stopped, (outcome_sender, outcome)) = (stop.clone(), mpsc::channel());
         in_background(move || {

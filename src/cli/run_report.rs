@@ -1,12 +1,10 @@
 //! Reports the outcome of a run: failures, undelivered events, and dead letters with the command that shows them.
 
-use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use super::data_dirs::data_dir;
 use super::{DONE, FAILED, UNDELIVERED, print_notice};
 use crate::engine::RunOutcome;
+use crate::fleet::command_flags::data_dir_flag;
 
 /// The location of a pipeline's dead letters.
 #[derive(Clone, Debug)]
@@ -101,68 +99,16 @@ impl DlqLocation {
     }
 }
 
-/// Returns ` --data-dir DIR` for a suggested command; empty for the default directory.
-pub(super) fn data_dir_flag(dir: &Path) -> String {
-    if data_dir(None).is_some_and(|default| default == dir) {
-        return String::new();
-    }
-    let path = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    format!(" --data-dir {}", quoted(path.as_os_str()))
-}
-
-/// Quotes a word for the shell.
-pub(super) fn quoted(word: &OsStr) -> String {
-    let bytes = word.as_bytes();
-    let is_plain = |b: &u8| b.is_ascii_alphanumeric() || b"/._-+:@%,=".contains(b);
-    if !bytes.is_empty() && bytes.iter().all(is_plain) {
-        return word.to_string_lossy().into_owned();
-    }
-    // Control and unprintable characters are written as byte escapes.
-    let is_printable = |c: char| c.is_ascii_graphic() || c == ' ' || c.is_alphanumeric();
-    match word.to_str().filter(|text| text.chars().all(is_printable)) {
-        Some(text) => format!("'{}'", text.replace('\'', r"'\''")),
-        None => {
-            let escaped = bytes.iter().map(|b| match b {
-                b'\'' | b'\\' => format!("\\{}", *b as char),
-                b if b.is_ascii_graphic() || *b == b' ' => (*b as char).to_string(),
-                b => format!("\\x{b:02x}"),
-            });
-            format!("$'{}'", escaped.collect::<String>())
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn quoted_words_round_trip_through_a_shell() {
-        for (word, written) in [
-            (&b"/var/lib/mcpp"[..], "/var/lib/mcpp"),
-            (b"", "''"),
-            (b"/a b/$(x)`y`;*", "'/a b/$(x)`y`;*'"),
-            (b"/it's", r"'/it'\''s'"),
-            (b"/\x1b[2J\n'\\", r"$'/\x1b[2J\x0a\'\\'"),
-            (b"/\xff", r"$'/\xff'"),
-            ("/ä".as_bytes(), "'/ä'"),
-        ] {
-            let word = OsStr::from_bytes(word);
-            assert_eq!(quoted(word), written);
-            let read = std::process::Command::new("bash")
-                .args(["-c", &format!("printf %s {written}")])
-                .output()
-                .expect("bash runs");
-            assert_eq!(read.stdout, word.as_bytes(), "{written}");
-        }
-    }
 
     #[test]
     fn command_includes_data_dir_and_pipeline() {
         let location = DlqLocation { data_dir: "/srv/a b".into(), pipeline: "web".to_owned() };
         assert_eq!(location.show_command("out"), "mcpp dlq show out --pipeline web --data-dir '/srv/a b'");
         assert_eq!(location.show_command("-x"), "mcpp dlq show --pipeline web --data-dir '/srv/a b' -- -x");
-        let Some(data_dir) = data_dir(None) else { return };
+        let Some(data_dir) = crate::fleet::data_dirs::data_dir(None) else { return };
         let usual = DlqLocation { data_dir, pipeline: "web".to_owned() };
         assert_eq!(usual.show_command("out"), "mcpp dlq show out --pipeline web");
     }

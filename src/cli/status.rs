@@ -1,32 +1,33 @@
 //! `mcpp status`: shows the health and resource usage of deployments, once or continuously.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use futures_util::future::{join_all, try_join_all};
+use tokio::time::Instant;
 use unicode_width::UnicodeWidthStr;
 
 use super::deployments::engines::{EngineSetFlags, ListedEngine, all_containers, print_result};
 use super::deployments::json_output::{self, DetailLevel, EngineStatuses, each_status};
-use super::deployments::recent_calls::{CallPipeline, CallVisibility, CallWatcher};
 use super::deployments::{self, humanize};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandError, CommandResult, engine_flags, print_notice};
 use super::{DONE, fail};
 use crate::config::units::Interval;
 use crate::event::Nanos;
+use crate::fleet::recent_calls::{CallPipeline, CallVisibility, CallWatcher};
+use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::output::human;
 use crate::output::human::table::{Colour, TableCell, framed, pairs, wrap};
 use crate::output::json_yaml::{to_json, to_json_line, to_yaml};
-use crate::platform::Client;
 use crate::platform::deployment::ContainerState;
-use crate::platform::health::{HealthLevel, Thresholds};
-use crate::platform::probe::{Probe, Prober};
+use crate::platform::health::{HealthLevel, Thresholds, ToolCalls};
+use crate::platform::probe::Probe;
 use crate::platform::resource_usage::{Machine, memory_limit};
 use crate::platform::select::ResolvedSelection;
-use crate::platform::status_collector::{DeploymentStatus, StatusCollector, TIMEOUTS};
+use crate::platform::status_collector::{DeploymentStatus, StatusCollector};
 use live_screen::LiveScreen;
 use quit_key::QuitKey;
 
@@ -180,16 +181,33 @@ pub fn run(args: &StatusArgs) -> CommandResult {
 async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
     let mut engines = args.engine.list().await?;
     let selection = deployments::to_selection(&args.names);
-    let mut choice = deployments::resolve(&selection, &all_containers(&engines))?;
-    let mut pollers: Vec<EnginePoller> = engines.iter().map(|_| EnginePoller::default()).collect();
+    let choice = deployments::resolve(&selection, &all_containers(&engines))?;
+    let mut calls: Vec<EngineCalls> = engines.iter().map(|_| EngineCalls::default()).collect();
     if !args.watch {
-        let view = StatusView::collect(args, &engines, &mut pollers, &choice).await?;
+        let polls =
+            engines.iter().zip(&mut calls).map(|(engine, calls)| collect(args, engine, calls, &choice));
+        let view = StatusView::new(args, &engines, try_join_all(polls).await?, &calls);
         return Ok(print_result(&view.render(false), &engines));
     }
+    let mut watches: Vec<_> =
+        engines.iter().map(|engine| (start_watch(args, engine, &choice), None)).collect();
     let mut screen = LiveScreen::new(args.format == StatusFormat::Table && std::io::stdout().is_terminal());
     loop {
-        let begun = tokio::time::Instant::now();
-        let view = StatusView::collect(args, &engines, &mut pollers, &choice).await?;
+        if !join_all(engines.iter_mut().zip(&mut watches).map(next_poll)).await.contains(&true) {
+            continue;
+        }
+        // A name may have lost its match.
+        let choice = selection.resolve(&all_containers(&engines)).unwrap_or_else(|_| selection.to_matcher());
+        let polls =
+            engines.iter().zip(&mut calls).zip(&watches).map(async |((engine, calls), (watch, _))| {
+                let client = engine.client()?.clone();
+                let recent = calls.count(args, engine, &choice).await.unwrap_or_default();
+                let mut statuses = watch.to_poll(|one| recent.get(&one.id).copied()).statuses;
+                statuses.retain(|one| choice.matches(&one.deployment));
+                statuses.iter_mut().for_each(|one| one.deployment.host.clone_from(&engine.name));
+                Some(EngineStatuses { client, machine: watch.state().machine, statuses })
+            });
+        let view = StatusView::new(args, &engines, join_all(polls).await, &calls);
         let mut text = view.render(false);
         if screen.overflows(&text) {
             // Keep unhealthy deployments visible.
@@ -207,78 +225,77 @@ async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
             Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => return Ok(DONE),
             Err(error) => return Err(fail(&format!("cannot write to stdout: {error}"))),
         }
-        tokio::time::sleep_until(begun + args.refresh).await;
-        list_with_retry(&mut engines, args.refresh).await;
-        // A name may have lost its match.
-        choice = selection.resolve(&all_containers(&engines)).unwrap_or_else(|_| selection.to_matcher());
     }
 }
 
-/// Lists the containers for the next refresh. Retries while no container engine responds, and reports each outage once.
-async fn list_with_retry(engines: &mut [ListedEngine], refresh: Duration) {
-    loop {
-        let listed = engines.iter_mut().map(|engine| async move {
-            let was_reachable = engine.error().is_none();
-            // Use short timeouts so that a hanging container engine is reported promptly.
-            engine.refresh(TIMEOUTS).await;
-            if let Some(error) = engine.error().filter(|_| was_reachable) {
-                print_notice(&format!("{error}; waiting for it"));
-            }
-            engine.error().is_none()
-        });
-        if join_all(listed).await.contains(&true) {
-            return;
-        }
-        tokio::time::sleep(refresh).await;
-    }
+fn start_watch(args: &StatusArgs, engine: &ListedEngine, choice: &ResolvedSelection) -> EngineWatch {
+    let selections = [choice.clone(), deployments::to_selection(&args.names).to_matcher()];
+    let settings = WatchSettings {
+        limits: args.limits.to_thresholds(),
+        probes: args.probe.then_some(ProbeSettings { timeout: args.probe_timeout, interval: Duration::ZERO }),
+        layer_sizes: args.detailed.then_some(Duration::ZERO),
+        ..WatchSettings::new(args.refresh, move |one| {
+            selections.iter().any(|selection| selection.matches(one))
+        })
+    };
+    EngineWatch::start(engine.choice.clone(), settings)
 }
 
-/// Collects the statuses of one container engine, and keeps their history between refreshes.
+/// Waits for an engine's next poll, and returns whether it was reachable. Reports each outage once.
+async fn next_poll(
+    (engine, (watch, after)): (&mut ListedEngine, &mut (EngineWatch, Option<Instant>)),
+) -> bool {
+    let was_reachable = engine.error().is_none();
+    *after = watch.wait_for_poll(*after).await;
+    engine.take_over(&watch.state());
+    if let Some(error) = engine.error().filter(|_| was_reachable) {
+        print_notice(&format!("{error}; waiting for it"));
+    }
+    engine.error().is_none()
+}
+
+/// Polls an engine once. Returns `None` if it is unreachable.
+async fn collect(
+    args: &StatusArgs,
+    engine: &ListedEngine,
+    calls: &mut EngineCalls,
+    choice: &ResolvedSelection,
+) -> Result<Option<EngineStatuses>, CommandError> {
+    let Some(client) = engine.client() else { return Ok(None) };
+    let (collector, limits) = (StatusCollector::start(client).await, args.limits.to_thresholds());
+    let prober = deployments::prober(client, args.probe.then_some(args.probe_timeout))?;
+    let recent = calls.count(args, engine, choice);
+    let statuses =
+        collector.collect(engine.selected(choice), &limits, prober.as_ref(), args.detailed, recent).await;
+    Ok(Some(EngineStatuses { client: client.clone(), machine: collector.machine, statuses }))
+}
+
+/// The tool calls in the logs of one container engine.
 #[derive(Default)]
-struct EnginePoller {
-    collector: Option<StatusCollector>,
-    calls: Option<CallWatcher>,
+struct EngineCalls {
+    watcher: Option<CallWatcher>,
     visibility: CallVisibility,
 }
 
-impl EnginePoller {
-    /// Returns `None` if the engine is unreachable.
-    async fn poll(
+impl EngineCalls {
+    async fn count(
         &mut self,
         args: &StatusArgs,
         engine: &ListedEngine,
         choice: &ResolvedSelection,
-    ) -> Result<Option<EngineStatuses>, CommandError> {
-        let Some(client) = engine.client() else { return Ok(None) };
+    ) -> Option<HashMap<String, ToolCalls>> {
         let (chosen, window) = (engine.selected(choice), args.limits.to_thresholds().tool_window);
-        let collector = match &mut self.collector {
-            Some(collector) => collector,
-            none => none.insert(start_collector(args, client).await?),
+        let recent = if args.watch {
+            let start = || CallWatcher::start(&engine.choice, &chosen, &args.names, window);
+            self.watcher.get_or_insert_with(start).in_window().await
+        } else {
+            CallPipeline::read(&engine.choice, &chosen, window).finish().await
         };
-        let recent = async {
-            let recent = if args.watch {
-                let start = || CallWatcher::start(&engine.flags, &chosen, &args.names, window);
-                self.calls.get_or_insert_with(start).in_window().await
-            } else {
-                CallPipeline::read(&engine.flags, &chosen, window).finish().await
-            };
-            if args.format == StatusFormat::Table && !args.health_only {
-                self.visibility.update(&engine.flags, &chosen, recent.as_ref()).await;
-            }
-            recent
-        };
-        let statuses = collector.collect(chosen.clone(), args.detailed, recent).await;
-        Ok(Some(EngineStatuses { client: client.clone(), machine: collector.machine(), statuses }))
+        if args.format == StatusFormat::Table && !args.health_only {
+            self.visibility.update(&engine.choice, &chosen, recent.as_ref()).await;
+        }
+        recent
     }
-}
-
-async fn start_collector(args: &StatusArgs, client: &Client) -> Result<StatusCollector, CommandError> {
-    let collector = StatusCollector::start(client, args.limits.to_thresholds()).await;
-    if !args.probe {
-        return Ok(collector);
-    }
-    let prober = Prober::new(client, args.probe_timeout).map_err(|error| fail(&error.to_string()))?;
-    Ok(collector.with_prober(prober, Duration::ZERO))
 }
 
 /// The result of one refresh.
@@ -291,16 +308,14 @@ struct StatusView<'a> {
 }
 
 impl<'a> StatusView<'a> {
-    async fn collect(
+    fn new(
         args: &'a StatusArgs,
         engines: &'a [ListedEngine],
-        pollers: &mut [EnginePoller],
-        choice: &ResolvedSelection,
-    ) -> Result<StatusView<'a>, CommandError> {
-        let polls = pollers.iter_mut().zip(engines).map(|(poller, engine)| poller.poll(args, engine, choice));
-        let collected = try_join_all(polls).await?.into_iter().flatten().collect();
-        let invisible = pollers.iter().flat_map(|poller| &poller.visibility.invisible).cloned().collect();
-        Ok(StatusView { args, engines, collected, invisible })
+        polls: Vec<Option<EngineStatuses>>,
+        calls: &[EngineCalls],
+    ) -> StatusView<'a> {
+        let invisible = calls.iter().flat_map(|own| &own.visibility.invisible).cloned().collect();
+        StatusView { args, engines, collected: polls.into_iter().flatten().collect(), invisible }
     }
 
     /// Renders the hint for deployments whose logs show no tool calls, if there are any.

@@ -1,14 +1,16 @@
 //! Prints the timeline of a monitor or a backtest: alerts that fire and resolve, messages and restarts.
 
+use std::sync::Arc;
+
 use chrono::{Local, TimeZone as _};
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
-use super::print;
+use super::{fail, print, print_notice};
 use crate::alerts::Transition;
-use crate::alerts::alert::Alert;
 use crate::alerts::notify::{Notification, details};
 use crate::event::{Nanos, time};
+use crate::fleet::monitor::{MonitorEvent, MonitorReporter};
 use crate::output::human::clean;
 
 /// The format of a timeline.
@@ -40,20 +42,29 @@ impl TimelineFormat {
         self.print_entry(*at, event, alert.name(), &text.unwrap_or_else(|| alert.summary()), fields);
     }
 
-    /// Prints the cause and the suggested commands below a transition in text.
-    pub(super) fn print_details(self, alert: &Alert) {
-        if self == TimelineFormat::Text {
-            print(&details(alert).lines().skip(1).flat_map(|line| ["    ", line, "\n"]).collect::<String>());
-        }
-    }
-
     pub(super) fn print_message(self, message: &Notification) {
         let fields = json!({ "receiver": message.receiver, "kind": message.kind.as_str() });
         self.print_entry(message.at, "would_send", &message.receiver, &message.text(), fields);
     }
 
-    pub(super) fn print_restart(self, at: Nanos, event: &str, deployment: &str, text: &str) {
-        self.print_entry(at, event, "on_failure", text, json!({ "deployment": deployment }));
+    /// Returns the printer of a monitor's timeline.
+    pub(super) fn to_reporter(self) -> MonitorReporter {
+        Arc::new(move |event| match event {
+            MonitorEvent::Started(config) => print_notice(&config.describe()),
+            MonitorEvent::Transition(transition) => self.print_transition(transition),
+            MonitorEvent::Details(alert) if self == TimelineFormat::Text => {
+                print(
+                    &details(alert).lines().skip(1).flat_map(|line| ["    ", line, "\n"]).collect::<String>(),
+                );
+            }
+            MonitorEvent::Details(_) => {}
+            MonitorEvent::Message(message) => self.print_message(message),
+            MonitorEvent::Restart { at, event, deployment, text } => {
+                self.print_entry(at, event, "on_failure", text, json!({ "deployment": deployment }));
+            }
+            // A process that seems to monitor and does not is worse than one that its supervisor restarts.
+            MonitorEvent::Panicked => std::process::exit(fail("the monitor panicked").print().into()),
+        })
     }
 
     fn print_entry(self, at: Nanos, event: &str, subject: &str, text: &str, mut fields: Value) {

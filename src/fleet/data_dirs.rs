@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 
 /// Returns the given data directory, or the default one.
-pub(super) fn data_dir(named: Option<&Path>) -> Option<PathBuf> {
+pub fn data_dir(named: Option<&Path>) -> Option<PathBuf> {
     let default = || default_data_dir(|name| std::env::var_os(name).map(PathBuf::from));
     named.map(Path::to_owned).or_else(default)
 }
 
 /// Lists the pipeline directories in a data directory, with their names. The data directory itself comes first, because
 /// older versions stored data there.
-pub(super) fn pipeline_dirs(dir: &Path) -> Vec<(Option<String>, PathBuf)> {
+pub fn pipeline_dirs(dir: &Path) -> Vec<(Option<String>, PathBuf)> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut all: Vec<_> = entries
         .filter(|path| path.is_dir())

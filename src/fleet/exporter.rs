@@ -6,124 +6,95 @@
 //! * An unreachable container engine is retried and reported by `mcpp_engine_up`. Meanwhile call counts remain and
 //!   container metrics are absent.
 
+mod known_tools;
+
 use std::convert::Infallible;
-use std::net::{SocketAddr, ToSocketAddrs};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use serde_json::json;
-use tokio::time::{Instant, sleep_until};
+use serde_json::Value;
 
-use super::super::deployments::log_pipeline::LogPipeline;
-use super::super::deployments::recent_calls::{CallPipeline, CallWatcher, RecentCalls};
-use super::super::run_report::report;
-use super::super::{CommandError, CommandResult, FAILED, deployments, fail, print_notice};
-use super::known_tools::{EarlierLogs, KnownTools};
-use super::{MetricsArgs, containers, sinks};
-use crate::config::units;
-use crate::event::{BoxFuture, unix_now};
+use super::log_reader::{LogReadError, LogRequest};
+use super::recent_calls::{CallPipeline, CallWatcher, RecentCalls};
+use super::watch::{EngineWatch, ProbeSettings, WatchSettings};
+use crate::engine::RunOutcome;
+use crate::event::BoxFuture;
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
+use crate::output::SendError;
 use crate::output::metric_sink::MetricSink;
-use crate::output::{AnySink, SendError};
-use crate::platform::Client;
-use crate::platform::client::Timeouts;
-use crate::platform::health::Thresholds;
+use crate::platform::Deployment;
+use crate::platform::discovery::EngineChoice;
 use crate::platform::select::ResolvedSelection;
-use crate::platform::status_collector::StatusCollector;
-use crate::telemetry::error_chain;
+use known_tools::{EarlierLogs, KnownTools};
 
 /// Interval between container polls.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Timeouts after which the container engine counts as unreachable.
-const TIMEOUTS: Timeouts = Timeouts { connect: Duration::from_secs(5), read: Duration::from_secs(10) };
-
-/// Parses a listen address: an IP address or host name with a port, or a port alone.
-pub(super) fn parse_address(text: &str) -> Result<SocketAddr, String> {
-    const HINT: &str = "use an address like 0.0.0.0:8000";
-    if let Some(address) = units::parse_listen(text) {
-        return Ok(address);
-    }
-    let has_host_and_port =
-        text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
-    if !has_host_and_port {
-        return Err(format!("expected a host and port; {HINT}"));
-    }
-    let all = text.to_socket_addrs().map_err(|cause| format!("{cause}; {HINT}"))?;
-    let all: Vec<SocketAddr> = all.collect();
-    // Prefer IPv4: clients that use the name try both families, and literal addresses are mostly IPv4.
-    let first = all.iter().find(|address| address.is_ipv4()).or(all.first());
-    first.copied().ok_or_else(|| format!("this host has no address; {HINT}"))
+/// Settings of the exporter.
+pub struct Exporter {
+    /// The address of its page.
+    pub listen: SocketAddr,
+    /// The container engine.
+    pub engine: EngineChoice,
+    /// The containers to poll.
+    pub selection: ResolvedSelection,
+    /// The source that follows their logs.
+    pub source: Value,
+    /// `None` disables probes.
+    pub probes: Option<ProbeSettings>,
+    /// Receives messages for the user.
+    pub notify: fn(&str),
 }
 
-/// Serves until a signal arrives or the pipeline fails.
-pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> CommandResult {
-    let now = unix_now();
-    let since = args.start_time()?.unwrap_or(now);
-    let client = args.engine.connect().await?.with_timeouts(TIMEOUTS);
-    let selection = args.to_selection();
-    let (choice, chosen) = deployments::select_by(&client, &selection).await?;
-    let mut source = args.to_source(choice.to_targets(), Some(since));
-    source.insert("all".to_owned(), json!(selection.all));
-    source.insert("labels".to_owned(), json!(args.label));
-    source.insert("projects".to_owned(), json!(args.project));
-    let window = Thresholds::default().tool_window;
-    let recent_calls = RecentCalls::new(window);
-    let collector = args.start_collector(&client).await?;
-    let mut page = None;
-    let replace = |_: &str, sink| match sink {
-        AnySink::Metrics(sink) => {
-            let own = page.insert(Arc::new(ExporterPage { sink, listen, state: Mutex::default() }));
-            AnySink::Metrics(Box::new(own.clone()))
+impl Exporter {
+    /// Serves until the pipeline fails. `existing` are the selected containers at the start.
+    pub async fn serve(self, existing: &[Deployment]) -> Result<RunOutcome, LogReadError> {
+        let Exporter { listen, engine, selection, source, probes, notify } = self;
+        let settings =
+            WatchSettings { probes, ..WatchSettings::new(POLL_INTERVAL, move |one| selection.matches(one)) };
+        let window = settings.limits.tool_window;
+        let page = Arc::new(ExporterPage { sink: OnceLock::new(), listen, notify, state: Mutex::default() });
+        let (recent_calls, own) = (RecentCalls::new(window), page.clone());
+        let request = LogRequest::new("metrics", source).reduce(recent_calls.sink());
+        let mut reader = request
+            .serve_tools(listen, |server| {
+                own.sink.get_or_init(|| server);
+                Box::new(own)
+            })
+            .follow()?;
+        let calls = CallWatcher::new(CallPipeline::read(&engine, existing, window), recent_calls);
+        let earlier = EarlierLogs::read(&engine, existing)?;
+        tokio::select! {
+            ended = reader.wait() => ended,
+            never = publish_polls(EngineWatch::start(engine, settings), calls, earlier, &page) => match never {},
         }
-        _ => recent_calls.sink(),
-    };
-    let mut reader = LogPipeline::start("metrics", source, &sinks(Some(listen)), replace, false)?;
-    let page = page.ok_or(CommandError::reported(FAILED))?;
-    let calls = CallWatcher::new(CallPipeline::read(&args.engine, &chosen, window), recent_calls);
-    let earlier = EarlierLogs::read(args, &chosen)?;
-    let ended = tokio::select! {
-        ended = reader.wait() => ended,
-        never = poll_containers(&client, collector, &choice, calls, earlier, &page) => match never {},
-    };
-    match ended {
-        Some(Ok(outcome)) => Ok(report(&outcome).min(FAILED)),
-        Some(Err(error)) => Err(fail(&error_chain(&error))),
-        None => Err(CommandError::reported(FAILED)),
     }
 }
 
-/// Polls the containers forever.
-async fn poll_containers(
-    client: &Client,
-    mut collector: StatusCollector,
-    choice: &ResolvedSelection,
+async fn publish_polls(
+    watch: EngineWatch,
     mut calls: CallWatcher,
     mut earlier: EarlierLogs,
     page: &ExporterPage,
 ) -> Infallible {
     earlier.wait().await;
-    let mut is_unreachable = false;
+    let (mut after, mut is_unreachable) = (None, false);
     loop {
-        let begun = Instant::now();
-        let seen = match client.containers(false).await {
-            Ok(all) => {
-                is_unreachable = false;
-                let chosen = deployments::filter_selected(all, choice);
-                let statuses = collector.collect(chosen, false, calls.in_window()).await;
-                page.update(|shown| shown.known = earlier.known_tools(&statuses));
-                Some(containers::snapshot(&statuses, collector.machine()))
+        after = watch.wait_for_poll(after).await;
+        let recent = calls.in_window().await.unwrap_or_default();
+        let poll = watch.to_poll(|one| recent.get(&one.id).copied());
+        if let Some(error) = poll.error.as_ref().filter(|_| !is_unreachable) {
+            (page.notify)(&format!("{error}; waiting for it"));
+        }
+        is_unreachable = poll.error.is_some();
+        page.update(|shown| {
+            if !is_unreachable {
+                shown.known = earlier.known_tools(&poll.statuses);
             }
-            Err(error) => {
-                if !std::mem::replace(&mut is_unreachable, true) {
-                    print_notice(&format!("{error}; waiting for it"));
-                }
-                None
-            }
-        };
-        page.update(|shown| shown.containers = Some(with_engine_up(seen)));
-        sleep_until(begun + POLL_INTERVAL).await;
+            shown.containers = Some(with_engine_up((!is_unreachable).then_some(poll.metrics)));
+        });
     }
 }
 
@@ -138,8 +109,9 @@ fn with_engine_up(snapshot: Option<MetricsSnapshot>) -> MetricsSnapshot {
 
 /// Wraps the `prometheus` sink to publish container metrics along with tool metrics.
 struct ExporterPage {
-    sink: Box<dyn MetricSink>,
+    sink: OnceLock<Box<dyn MetricSink>>,
     listen: SocketAddr,
+    notify: fn(&str),
     state: Mutex<ExportedState>,
 }
 
@@ -152,6 +124,10 @@ struct ExportedState {
 }
 
 impl ExporterPage {
+    fn server(&self) -> &dyn MetricSink {
+        &**self.sink.get().expect("set before the pipeline starts")
+    }
+
     fn update(&self, change: impl FnOnce(&mut ExportedState)) {
         // Keep the lock while publishing, so that an older snapshot cannot replace a newer one.
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -159,15 +135,15 @@ impl ExporterPage {
         if let Some(containers) = &state.containers {
             let mut all = containers.clone();
             all.families.extend(state.known.complete(&state.tools).families);
-            self.sink.publish(Arc::new(all));
+            self.server().publish(Arc::new(all));
         }
     }
 }
 
 impl MetricSink for Arc<ExporterPage> {
     fn open(&self) -> Result<(), SendError> {
-        self.sink.open()?;
-        eprintln!("mcpp: metrics are at http://{}/metrics", self.listen);
+        self.server().open()?;
+        (self.notify)(&format!("metrics are at http://{}/metrics", self.listen));
         Ok(())
     }
 
@@ -176,27 +152,6 @@ impl MetricSink for Arc<ExporterPage> {
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        self.sink.close()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn listen_address_accepts_ip_host_name_or_port() {
-        for (text, expected) in [
-            ("0.0.0.0:8000", "0.0.0.0:8000"),
-            (":8000", "0.0.0.0:8000"),
-            ("8000", "0.0.0.0:8000"),
-            ("localhost:18099", "127.0.0.1:18099"),
-            ("[::1]:8000", "[::1]:8000"),
-        ] {
-            assert_eq!(parse_address(text).unwrap().to_string(), expected, "{text}");
-        }
-        for text in ["", ":", "localhost", "127.0.0.1", "70000", ":x", "a:70000"] {
-            assert!(parse_address(text).unwrap_err().contains("like 0.0.0.0:8000"), "{text}");
-        }
+        self.server().close()
     }
 }

@@ -1,67 +1,188 @@
-//! Reads deployment logs for a command, in an internal pipeline with the command's sinks on a background thread.
+//! Reads logs for a command: an internal pipeline finds the tool calls, and feeds the command's own sinks.
 
-use serde_json::{Map, Value, json};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use serde_json::{Value, json};
 use tokio::sync::{oneshot, watch};
 
 use crate::config::flag_sources::FlagSources;
+use crate::config::report::Report;
 use crate::engine::{self, EngineOptions, RunOutcome, StartError};
-use crate::output::AnySink;
-use crate::plan::{self, Plan};
+use crate::event::{BoxFuture, Nanos, time};
+use crate::metrics::MetricsSnapshot;
+use crate::output::metric_sink::MetricSink;
+use crate::output::{AnySink, SendError, SummarySink};
+use crate::plan::{CheckOptions, Plan};
+use crate::platform::discovery::EngineChoice;
 
-use super::super::{CommandError, USAGE, check};
+/// Why logs were not read.
+#[derive(Debug, thiserror::Error)]
+pub enum LogReadError {
+    /// The source has an invalid setting.
+    #[error("invalid source settings")]
+    Invalid(Box<Report>),
+    /// The system has no thread left.
+    #[error("cannot spawn a thread")]
+    Spawn(#[from] std::io::Error),
+    /// The pipeline did not start.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// The panic hook has reported the cause.
+    #[error("the pipeline panicked")]
+    Panicked,
+}
 
-/// A running pipeline; it stops when this is dropped.
-pub(in crate::cli) struct LogPipeline {
+/// Builds a `docker` source that reads an engine, from `since` if given. `settings` is an object with further settings.
+pub fn docker_source(engine: &EngineChoice, since: Option<Nanos>, mut settings: Value) -> Value {
+    let product = engine.product.map(|product| product.as_str().to_owned());
+    let own = [("host", engine.host.clone()), ("backend", product), ("since", since.map(time::to_rfc3339))];
+    for (key, value) in own.into_iter().filter(|(_, value)| value.is_some()) {
+        settings[key] = json!(value);
+    }
+    json!({ "docker": settings })
+}
+
+/// Turns the sink that the plan has built into the command's own.
+type AttachSink = Box<dyn FnOnce(AnySink) -> AnySink>;
+
+/// Describes the logs to read and their receivers. It needs a reducer, tool metrics, or both.
+pub struct LogRequest {
+    command: &'static str,
+    pipeline: Value,
+    sinks: Vec<(&'static str, AttachSink)>,
+}
+
+impl LogRequest {
+    /// Requests the records of `source`, which has the syntax of a pipeline file.
+    pub fn new(command: &'static str, source: Value) -> LogRequest {
+        let stages = json!([{ "parse": "auto" }, { "extract": "tools" }]);
+        let pipeline = json!({ "name": command, "sources": { "input": source }, "stages": stages });
+        LogRequest { command, pipeline, sinks: Vec::new() }
+    }
+
+    /// Drops the records before `since`, for a source that cannot start at a time.
+    pub fn since(mut self, since: Option<Nanos>) -> LogRequest {
+        if let Some((stages, since)) = self.pipeline["stages"].as_array_mut().zip(since) {
+            stages.push(json!({ "period": { "since": time::to_rfc3339(since) } }));
+        }
+        self
+    }
+
+    /// Passes every batch to `reducer`.
+    pub fn reduce(self, reducer: impl SummarySink + 'static) -> LogRequest {
+        // A plan is checked with sinks of registered kinds; this one accepts any event.
+        self.attach("calls", json!({ "blackhole": {} }), |_| AnySink::Summary(Box::new(reducer)))
+    }
+
+    /// Counts tool calls with the `metrics` stage, and keeps its latest output in `last`.
+    pub fn count_tools(self, last: &LastMetrics) -> LogRequest {
+        let last = last.clone();
+        self.attach_metrics(json!({}), move |_| Box::new(last))
+    }
+
+    /// Serves the output of the `metrics` stage at `listen`, through the sink that `wrap` builds around the server.
+    pub fn serve_tools(
+        self,
+        listen: SocketAddr,
+        wrap: impl FnOnce(Box<dyn MetricSink>) -> Box<dyn MetricSink> + 'static,
+    ) -> LogRequest {
+        self.attach_metrics(json!({ "listen": listen.to_string() }), wrap)
+    }
+
+    fn attach_metrics(
+        self,
+        settings: Value,
+        wrap: impl FnOnce(Box<dyn MetricSink>) -> Box<dyn MetricSink> + 'static,
+    ) -> LogRequest {
+        // A deployment may be idle for a long time; its series must not expire and reset.
+        let entry = json!({ "stages": [{ "metrics": { "idle": "30d" } }], "prometheus": settings });
+        self.attach("metrics", entry, |built| match built {
+            AnySink::Metrics(server) => AnySink::Metrics(wrap(server)),
+            other => other,
+        })
+    }
+
+    fn attach(
+        mut self,
+        name: &'static str,
+        entry: Value,
+        own: impl FnOnce(AnySink) -> AnySink + 'static,
+    ) -> Self {
+        self.pipeline["sinks"][name] = entry;
+        self.sinks.push((name, Box::new(own)));
+        self
+    }
+
+    /// Starts reading the logs to their current end.
+    pub fn read(self) -> Result<LogReader, LogReadError> {
+        self.start(true)
+    }
+
+    /// Starts following the logs.
+    pub fn follow(self) -> Result<LogReader, LogReadError> {
+        self.start(false)
+    }
+
+    fn start(self, once: bool) -> Result<LogReader, LogReadError> {
+        let checked =
+            Plan::from_flags(self.command, &self.pipeline, FlagSources::default(), &CheckOptions::default());
+        let mut plan = checked.plan.ok_or_else(|| LogReadError::Invalid(Box::new(checked.report)))?;
+        for (name, own) in self.sinks {
+            let at = plan.branches.iter().position(|branch| branch.name == name);
+            let mut branch = plan.branches.remove(at.expect("a valid plan has a branch per sink"));
+            branch.sink = own(branch.sink);
+            plan.branches.push(branch);
+        }
+        let (stop, (sender, ended)) = (watch::Sender::new(false), oneshot::channel());
+        let (stopped, options) =
+            (stop.clone(), EngineOptions { once, fail_fast: once, ..EngineOptions::default() });
+        // The receiver may have been dropped.
+        std::thread::Builder::new().spawn(move || drop(sender.send(engine::run(plan, options, &stopped))))?;
+        Ok(LogReader { stop, ended })
+    }
+}
+
+/// A pipeline on a background thread, which does not delay process exit. It stops when this is dropped.
+pub struct LogReader {
     stop: watch::Sender<bool>,
     ended: oneshot::Receiver<Result<RunOutcome, StartError>>,
 }
 
-impl LogPipeline {
-    /// Starts a `docker` source with the settings in `source`. Reads the existing logs if `once`, else follows them.
-    /// `sinks` uses pipeline file syntax; `replace` substitutes the command's own sinks by name.
-    pub(in crate::cli) fn start(
-        command: &str,
-        source: Map<String, Value>,
-        sinks: &Value,
-        mut replace: impl FnMut(&str, AnySink) -> AnySink,
-        once: bool,
-    ) -> Result<LogPipeline, CommandError> {
-        let pipeline = json!({
-            "name": command,
-            "sources": { "input": { "docker": source } },
-            "stages": [{ "parse": "auto" }, { "extract": "tools" }],
-            "sinks": sinks,
-        });
-        let checked =
-            Plan::from_flags(command, &pipeline, FlagSources::default(), &plan::CheckOptions::default());
-        let Some(mut plan) = checked.plan else {
-            check::print_report(&checked.report);
-            return Err(CommandError::reported(USAGE));
-        };
-        let replaced = plan.branches.into_iter().map(|branch| {
-            let sink = replace(&branch.name, branch.sink);
-            plan::Branch { sink, ..branch }
-        });
-        plan.branches = replaced.collect();
-        let (stop, _) = watch::channel(false);
-        let (sender, ended) = oneshot::channel();
-        let stopped = stop.clone();
-        crate::cli::in_background(move || {
-            let options = EngineOptions { once, fail_fast: once, ..EngineOptions::default() };
-            // The receiver may have been dropped.
-            drop(sender.send(engine::run(plan, options, &stopped)));
-        });
-        Ok(LogPipeline { stop, ended })
-    }
-
-    /// Waits until the pipeline finishes or fails. Returns `None` after a panic, which has already been reported.
-    pub(in crate::cli) async fn wait(&mut self) -> Option<Result<RunOutcome, StartError>> {
-        (&mut self.ended).await.ok()
+impl LogReader {
+    /// Waits until the pipeline finishes or fails. Cancel safe.
+    pub async fn wait(&mut self) -> Result<RunOutcome, LogReadError> {
+        Ok((&mut self.ended).await.map_err(|_| LogReadError::Panicked)??)
     }
 }
 
-impl Drop for LogPipeline {
+impl Drop for LogReader {
     fn drop(&mut self) {
         self.stop.send_replace(true);
+    }
+}
+
+/// A sink that keeps the latest metrics.
+#[derive(Clone, Default)]
+pub struct LastMetrics(Arc<Mutex<Arc<MetricsSnapshot>>>);
+
+impl LastMetrics {
+    /// Returns a copy of the latest metrics.
+    pub fn snapshot(&self) -> MetricsSnapshot {
+        MetricsSnapshot::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl MetricSink for LastMetrics {
+    fn open(&self) -> Result<(), SendError> {
+        Ok(())
+    }
+
+    fn publish(&self, metrics: Arc<MetricsSnapshot>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = metrics;
+    }
+
+    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
+        Box::pin(async { Ok(()) })
     }
 }

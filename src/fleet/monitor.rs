@@ -2,49 +2,90 @@
 //!
 //! A full disk or a stalled pipeline does not stop it, because it has to report them.
 
+mod poller;
+
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::join_all;
-use tokio::sync::oneshot;
+use futures_util::future::{join, join_all};
 
 use super::command_flags::CommandFlags;
-use super::poller::Poller;
+use super::worker::Worker;
+use crate::alerts::Transition;
 use crate::alerts::alert::Alert;
+use crate::alerts::config::AlertsConfig;
 use crate::alerts::evaluator::{Evaluator, EvaluatorState, LATENESS, Observations, Restart};
 use crate::alerts::handoff::Parcel;
+use crate::alerts::notify::Notification;
 use crate::alerts::notify::{Notifier, SilenceStore, Simulation};
 use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
-use crate::cli::engine_flags::runtime;
-use crate::cli::timeline::TimelineFormat;
-use crate::cli::{CommandError, fail, print_notice};
 use crate::event::{Nanos, unix_now};
 use crate::metrics::self_metrics::{self, ObservedPipeline};
 use crate::plan::Plan;
 use crate::plan::alerting::PlannedAlerts;
+use crate::platform::discovery::EngineChoice;
+use crate::platform::select::ResolvedSelection;
 use crate::telemetry::Progress;
 use crate::telemetry::read_counters::READ;
+use poller::Poller;
 
 /// How long an evaluation waits for the pipeline's next checkpoint.
 const PARCEL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Options of a monitor.
-#[derive(Clone, Copy)]
-pub(in crate::cli) struct MonitorOptions<'a> {
-    /// The data directory of all pipelines. A dry run only reads its silences.
-    pub data_dir: Option<&'a Path>,
-    pub dry_run: bool,
-    pub format: TimelineFormat,
+/// An entry of a monitor's timeline.
+pub enum MonitorEvent<'a> {
+    /// The monitor starts with these rules.
+    Started(&'a AlertsConfig),
+    /// An alert fires or resolves.
+    Transition(&'a Transition),
+    /// The alert of the preceding transition, with complete commands. A dry run omits it.
+    Details(&'a Alert),
+    /// A dry run would send this message.
+    Message(&'a Notification),
+    /// The result of a restart.
+    Restart {
+        /// Local time.
+        at: Nanos,
+        /// `restarted`, `restart_skipped`, `restart_failed` or `would_restart`.
+        event: &'static str,
+        /// The container's name.
+        deployment: &'a str,
+        /// The reason, and any error.
+        text: &'a str,
+    },
+    /// The monitor has ended after a panic.
+    Panicked,
 }
 
-/// Evaluates rules until dropped.
-pub(in crate::cli) struct Monitor(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
+/// Receives a monitor's timeline, on the monitor's thread.
+pub type MonitorReporter = Arc<dyn Fn(MonitorEvent<'_>) + Send + Sync>;
+
+/// Options of a monitor.
+#[derive(Clone)]
+pub struct MonitorOptions<'a> {
+    /// The data directory of all pipelines. A dry run only reads its silences.
+    pub data_dir: Option<&'a Path>,
+    /// Report messages and restarts instead of performing them.
+    pub dry_run: bool,
+    /// The receiver of the timeline.
+    pub report: MonitorReporter,
+}
+
+/// Why a monitor did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum MonitorError {
+    /// Its files or its notifier are unusable.
+    #[error("{0}")]
+    Open(String),
+    /// The system has no thread left.
+    #[error("cannot spawn a thread for the monitor: {0}")]
+    Spawn(std::io::Error),
+}
 
 /// The destination of an evaluation's results.
 enum Effects {
@@ -58,78 +99,53 @@ struct EvaluationLoop {
     evaluator: Evaluator,
     effects: Effects,
     pipeline: ObservedPipeline,
-    format: TimelineFormat,
+    report: MonitorReporter,
     flags: CommandFlags,
     gaps: u64,
     can_save: bool,
     logged_problems: BTreeSet<String>,
 }
 
-impl Monitor {
-    /// Starts the monitor of a plan, if it has alerts.
-    pub(in crate::cli) fn start(
-        plan: &Plan,
-        progress: &Arc<Progress>,
-        options: MonitorOptions<'_>,
-    ) -> Result<Option<Monitor>, CommandError> {
-        let Some(alerts) = &plan.alerts else { return Ok(None) };
-        let (effects, state) =
-            Effects::open(alerts, &plan.name, options).map_err(|message| fail(&message))?;
-        print_notice(&alerts.config.describe());
-        let host = hostname::get().ok().map(|name| name.to_string_lossy().into_owned());
-        let (pollers, runtime) = (pollers(plan, alerts, options.format), runtime()?);
-        let engines: Vec<_> = pollers.iter().map(|poller| &poller.engine).collect();
-        let mut evaluation = EvaluationLoop {
-            alerts: alerts.clone(),
-            evaluator: Evaluator::new(alerts.config.clone(), state, host),
-            effects,
-            pipeline: ObservedPipeline { pipeline: plan.name.clone(), progress: progress.clone() },
-            format: options.format,
-            flags: CommandFlags::new(&engines, options.data_dir),
-            gaps: READ.gaps.get(),
-            can_save: true,
-            logged_problems: BTreeSet::new(),
-        };
-        let (stop, stopped) = oneshot::channel();
-        let work = move || {
-            let all = async {
-                tokio::select! {
-                    _ = stopped => {}
-                    _ = join_all(pollers.iter().map(Poller::run)), if !pollers.is_empty() => {}
-                    never = evaluation.run(&pollers) => match never {},
-                }
-            };
-            // A process that seems to monitor and does not is worse than one that its supervisor restarts.
-            if catch_unwind(AssertUnwindSafe(|| runtime.block_on(all))).is_err() {
-                std::process::exit(fail("the monitor panicked").print().into());
-            }
-            runtime.shutdown_background();
-        };
-        let thread = std::thread::Builder::new().name("monitor".to_owned()).spawn(work);
-        let thread =
-            thread.map_err(|cause| fail(&format!("cannot spawn a thread for the monitor: {cause}")))?;
-        Ok(Some(Monitor(Some((stop, thread)))))
-    }
+/// Starts the monitor of a plan, if it has alerts. It evaluates until the result is dropped.
+pub fn start(
+    plan: &Plan,
+    progress: &Arc<Progress>,
+    options: &MonitorOptions<'_>,
+) -> Result<Option<Worker>, MonitorError> {
+    let Some(alerts) = &plan.alerts else { return Ok(None) };
+    let (effects, state) = Effects::open(alerts, &plan.name, options).map_err(MonitorError::Open)?;
+    (options.report)(MonitorEvent::Started(&alerts.config));
+    let host = hostname::get().ok().map(|name| name.to_string_lossy().into_owned());
+    let engines = selections_by_engine(plan);
+    let mut evaluation = EvaluationLoop {
+        alerts: alerts.clone(),
+        evaluator: Evaluator::new(alerts.config.clone(), state, host),
+        effects,
+        pipeline: ObservedPipeline { pipeline: plan.name.clone(), progress: progress.clone() },
+        report: options.report.clone(),
+        flags: CommandFlags::new(&Vec::from_iter(engines.iter().map(|(engine, _)| engine)), options.data_dir),
+        gaps: READ.gaps.get(),
+        can_save: true,
+        logged_problems: BTreeSet::new(),
+    };
+    let work = async move || {
+        let (config, report) = (evaluation.alerts.config.clone(), evaluation.report.clone());
+        let pollers: Vec<_> = engines.into_iter().map(|engine| Poller::start(engine, &config)).collect();
+        let polls = join_all(pollers.iter().map(|poller| poller.run(report.clone())));
+        let Err(_) = AssertUnwindSafe(join(polls, evaluation.run(&pollers))).catch_unwind().await;
+        report(MonitorEvent::Panicked);
+    };
+    Worker::start("monitor", work).map(Some).map_err(MonitorError::Spawn)
 }
 
-impl Drop for Monitor {
-    fn drop(&mut self) {
-        if let Some((stop, thread)) = self.0.take() {
-            drop(stop);
-            drop(thread.join());
-        }
-    }
-}
-
-/// Creates one poller per container engine that the plan reads.
-fn pollers(plan: &Plan, alerts: &PlannedAlerts, format: TimelineFormat) -> Vec<Poller> {
-    let mut all: Vec<Poller> = Vec::new();
+/// Lists the container engines that a plan reads, each with the selections of its sources.
+fn selections_by_engine(plan: &Plan) -> Vec<(EngineChoice, Vec<ResolvedSelection>)> {
+    let mut all: Vec<(EngineChoice, Vec<_>)> = Vec::new();
     for (engine, selection) in plan.sources.iter().filter_map(|planned| planned.source.containers()) {
-        let at = all.iter().position(|poller| poller.engine == *engine).unwrap_or_else(|| {
-            all.push(Poller::new(engine, alerts.config.clone(), format));
-            all.len() - 1
-        });
-        all[at].selections.push(selection.to_matcher());
+        match all.iter_mut().find(|(known, _)| known == engine) {
+            Some((_, selections)) => selections.push(selection.to_matcher()),
+            None => all.push((engine.clone(), vec![selection.to_matcher()])),
+        }
     }
     all
 }
@@ -138,7 +154,7 @@ impl Effects {
     fn open(
         alerts: &PlannedAlerts,
         pipeline: &str,
-        options: MonitorOptions<'_>,
+        options: &MonitorOptions<'_>,
     ) -> Result<(Effects, EvaluatorState), String> {
         let config = &alerts.config.notify;
         let Some(data_dir) = options.data_dir.filter(|_| !options.dry_run) else {
@@ -186,19 +202,25 @@ impl EvaluationLoop {
             self.evaluator.to_notify().into_iter().map(|alert| self.flags.apply(alert)).collect();
         self.save_and_notify(seen.now, &alerts);
         for transition in decisions.transitions {
-            self.format.print_transition(&transition);
+            (self.report)(MonitorEvent::Transition(&transition));
             if matches!(self.effects, Effects::Live(..)) {
-                self.format.print_details(&self.flags.apply(transition.alert));
+                (self.report)(MonitorEvent::Details(&self.flags.apply(transition.alert)));
             }
         }
         if let Effects::DryRun(simulation, silences) = &mut self.effects {
             let silences =
                 silences.as_ref().and_then(|store| store.active(seen.now).ok()).unwrap_or_default();
             for message in simulation.step(seen.now, &alerts, &silences) {
-                self.format.print_message(&message);
+                (self.report)(MonitorEvent::Message(&message));
             }
             for Restart { status, summary, .. } in decisions.restarts {
-                self.format.print_restart(seen.now, "would_restart", &status.deployment.name, &summary);
+                let (at, deployment) = (seen.now, &status.deployment.name);
+                (self.report)(MonitorEvent::Restart {
+                    at,
+                    event: "would_restart",
+                    deployment,
+                    text: &summary,
+                });
             }
         } else {
             decisions

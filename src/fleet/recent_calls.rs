@@ -14,27 +14,27 @@ use serde_json::json;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::unix_now;
-use crate::event::{Batch, Cell, Column, Field, NO_TIME, Nanos, Row, SECOND, Schema, time};
-use crate::output::{AnySink, EventInterest, SendError, SummarySink};
+use crate::event::{Batch, Cell, Column, Field, NO_TIME, Nanos, Row, SECOND, Schema};
+use crate::output::{EventInterest, SendError, SummarySink};
 use crate::platform::Deployment;
 use crate::platform::deployment::ContainerState;
 use crate::platform::health::ToolCalls;
 
-use super::super::engine_flags::EngineFlags;
-use super::log_pipeline::LogPipeline;
+use super::log_reader::{LogReader, LogRequest, docker_source};
+use crate::platform::discovery::EngineChoice;
 
 /// How long a poll waits for the logs to be read.
-pub(in crate::cli) const READ_TIMEOUT: Duration = Duration::from_secs(4);
+pub const READ_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How far back the logs are searched for any tool call, as in `mcpp doctor`.
-pub(in crate::cli) const LOOKBACK: Nanos = 6 * 3_600 * SECOND;
+pub const LOOKBACK: Nanos = 6 * 3_600 * SECOND;
 
 /// How long `status` waits for that search.
 const LOOKBACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Tool calls by container and second.
 #[derive(Debug, Default)]
-pub(in crate::cli) struct RecentCalls {
+pub struct RecentCalls {
     window: Nanos,
     /// Per-second buckets by container id.
     by_container: Mutex<HashMap<Box<str>, BTreeMap<i64, ToolCalls>>>,
@@ -54,17 +54,17 @@ struct BatchCalls {
 
 impl RecentCalls {
     /// Creates an empty counter with a window of `window` nanoseconds.
-    pub(in crate::cli) fn new(window: Nanos) -> Arc<RecentCalls> {
+    pub fn new(window: Nanos) -> Arc<RecentCalls> {
         Arc::new(RecentCalls { window, ..RecentCalls::default() })
     }
 
     /// Returns a sink that feeds this counter.
-    pub(in crate::cli) fn sink(self: &Arc<RecentCalls>) -> AnySink {
-        AnySink::Summary(Box::new(CallCounterSink(self.clone())))
+    pub fn sink(self: &Arc<RecentCalls>) -> impl SummarySink + use<> {
+        CallCounterSink(self.clone())
     }
 
     /// Returns each container's calls in the current window.
-    pub(in crate::cli) fn in_window(&self) -> HashMap<String, ToolCalls> {
+    pub fn in_window(&self) -> HashMap<String, ToolCalls> {
         self.since(unix_now().saturating_sub(self.window))
     }
 
@@ -186,47 +186,46 @@ fn time_of(row: &Row) -> Nanos {
 }
 
 /// A pipeline that counts tool calls.
-pub(in crate::cli) struct CallPipeline {
+pub struct CallPipeline {
     counts: Arc<RecentCalls>,
     /// `None` once the pipeline has ended.
-    reader: Option<LogPipeline>,
+    reader: Option<LogReader>,
     is_complete: bool,
 }
 
 impl CallPipeline {
     /// Starts reading the existing logs of these deployments.
-    pub(in crate::cli) fn read(engine: &EngineFlags, chosen: &[Deployment], window: Nanos) -> CallPipeline {
+    pub fn read(engine: &EngineChoice, chosen: &[Deployment], window: Nanos) -> CallPipeline {
         CallPipeline::start(engine, chosen, &[], window, true)
     }
 
     /// Starts reading the logs of these deployments. Unless `once`, also follows new deployments that match `names`, or
     /// all new ones if `names` is empty.
     fn start(
-        engine: &EngineFlags,
+        engine: &EngineChoice,
         chosen: &[Deployment],
         names: &[String],
         window: Nanos,
         once: bool,
     ) -> CallPipeline {
-        let mut source = engine.to_settings();
         let start = unix_now().saturating_sub(window);
-        source.insert("since".to_owned(), json!(time::to_rfc3339(start)));
-        if once || !names.is_empty() {
+        let settings = if once || !names.is_empty() {
             let running =
                 chosen.iter().filter(|one| one.state == ContainerState::Running).map(|one| one.id.as_str());
             let names = names.iter().map(String::as_str).filter(|_| !once);
-            source.insert("targets".to_owned(), running.chain(names).collect());
+            json!({ "targets": running.chain(names).collect::<Vec<_>>() })
         } else {
-            source.insert("all".to_owned(), json!(true));
-        }
+            json!({ "all": true })
+        };
         let counts = RecentCalls::new(window);
-        let sinks = json!({ "calls": { "blackhole": {} } });
-        let reader = LogPipeline::start("status", source, &sinks, |_, _| counts.sink(), once);
+        let request =
+            LogRequest::new("status", docker_source(engine, Some(start), settings)).reduce(counts.sink());
+        let reader = if once { request.read() } else { request.follow() };
         CallPipeline { counts, reader: reader.ok(), is_complete: false }
     }
 
     /// Waits for the final counts. Returns `None` on timeout or failure.
-    pub(in crate::cli) async fn finish(mut self) -> Option<HashMap<String, ToolCalls>> {
+    pub async fn finish(mut self) -> Option<HashMap<String, ToolCalls>> {
         self.wait(READ_TIMEOUT).await.then(|| self.counts.in_window())
     }
 
@@ -234,7 +233,7 @@ impl CallPipeline {
     async fn wait(&mut self, timeout: Duration) -> bool {
         if let Some(reader) = &mut self.reader {
             match tokio::time::timeout(timeout, reader.wait()).await {
-                Ok(ended) => (self.reader, self.is_complete) = (None, matches!(ended, Some(Ok(_)))),
+                Ok(ended) => (self.reader, self.is_complete) = (None, ended.is_ok()),
                 Err(_) => tracing::info!("counting tool calls timed out: the logs are too long"),
             }
         }
@@ -243,13 +242,13 @@ impl CallPipeline {
 }
 
 /// Counts tool calls across repeated polls.
-pub(in crate::cli) struct CallWatcher {
+pub struct CallWatcher {
     /// Reads the logs that existed at the first poll.
     first: CallPipeline,
     /// Counts from the followed logs.
     following: Arc<RecentCalls>,
     /// The pipeline that follows the logs, unless the caller runs it.
-    _follower: Option<LogPipeline>,
+    _follower: Option<LogReader>,
     /// How long the next poll waits for `first`.
     timeout: Duration,
     started: Nanos,
@@ -258,8 +257,8 @@ pub(in crate::cli) struct CallWatcher {
 impl CallWatcher {
     /// Starts following the logs of these deployments and of new ones that match `names`, or of all new ones if `names`
     /// is empty.
-    pub(in crate::cli) fn start(
-        engine: &EngineFlags,
+    pub fn start(
+        engine: &EngineChoice,
         chosen: &[Deployment],
         names: &[String],
         window: Nanos,
@@ -272,12 +271,12 @@ impl CallWatcher {
     }
 
     /// Combines a read of the existing logs with the counts of a pipeline that follows them.
-    pub(in crate::cli) fn new(first: CallPipeline, following: Arc<RecentCalls>) -> CallWatcher {
+    pub fn new(first: CallPipeline, following: Arc<RecentCalls>) -> CallWatcher {
         CallWatcher { first, following, _follower: None, timeout: READ_TIMEOUT, started: unix_now() }
     }
 
     /// Returns the current counts, or `None` while the window includes logs that are not read.
-    pub(in crate::cli) async fn in_window(&mut self) -> Option<HashMap<String, ToolCalls>> {
+    pub async fn in_window(&mut self) -> Option<HashMap<String, ToolCalls>> {
         let is_complete = self.first.wait(std::mem::take(&mut self.timeout)).await;
         if !is_complete {
             let is_followed = unix_now().saturating_sub(self.started) >= self.following.window;
@@ -290,18 +289,18 @@ impl CallWatcher {
 
 /// Finds the running deployments whose logs show no tool calls.
 #[derive(Default)]
-pub(in crate::cli) struct CallVisibility {
+pub struct CallVisibility {
     /// Ids of the containers that were running at the last update.
     checked: HashSet<String>,
     /// Ids of those without a logged call.
-    pub(in crate::cli) invisible: HashSet<String>,
+    pub invisible: HashSet<String>,
 }
 
 impl CallVisibility {
     /// Applies the `recent` counts. Searches the older log of a container without calls once, because it may be idle.
-    pub(in crate::cli) async fn update(
+    pub async fn update(
         &mut self,
-        engine: &EngineFlags,
+        engine: &EngineChoice,
         chosen: &[Deployment],
         recent: Option<&HashMap<String, ToolCalls>>,
     ) {

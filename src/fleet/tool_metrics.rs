@@ -6,28 +6,31 @@ use crate::metrics::{Histogram, MetricValue, MetricsSnapshot};
 
 /// Tools by deployment.
 #[derive(Debug, Default)]
-pub(super) struct ToolsByDeployment<'a>(BTreeMap<&'a str, DeploymentToolMetrics<'a>>);
+pub struct ToolsByDeployment<'a>(BTreeMap<&'a str, DeploymentToolMetrics<'a>>);
 
 /// The tool metrics of one deployment.
 #[derive(Debug, Default)]
-pub(super) struct DeploymentToolMetrics<'a> {
+pub struct DeploymentToolMetrics<'a> {
     /// By tool name; the empty name holds calls without one.
-    pub(super) tools: BTreeMap<&'a str, ToolMetrics<'a>>,
+    pub tools: BTreeMap<&'a str, ToolMetrics<'a>>,
     /// Whether the log covers calls and errors, respectively.
     coverage: [bool; 2],
 }
 
 /// The metrics of one tool.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct ToolMetrics<'a> {
-    pub(super) calls: Option<f64>,
-    pub(super) errors: Option<f64>,
-    pub(super) durations: Option<&'a Histogram>,
+pub struct ToolMetrics<'a> {
+    /// `None` if the log does not show them.
+    pub calls: Option<f64>,
+    /// `None` without a series.
+    pub errors: Option<f64>,
+    /// `None` without a duration.
+    pub durations: Option<&'a Histogram>,
 }
 
 impl<'a> ToolsByDeployment<'a> {
     /// Groups the series of a snapshot.
-    pub(super) fn from_snapshot(snapshot: &'a MetricsSnapshot) -> ToolsByDeployment<'a> {
+    pub fn from_snapshot(snapshot: &'a MetricsSnapshot) -> ToolsByDeployment<'a> {
         let mut all = ToolsByDeployment::default();
         for family in &snapshot.families {
             for series in &family.series {
@@ -61,30 +64,30 @@ impl<'a> ToolsByDeployment<'a> {
     }
 
     /// Returns a deployment's metrics, or `None` if nothing was read from it.
-    pub(super) fn get(&self, deployment: &str) -> Option<&DeploymentToolMetrics<'a>> {
+    pub fn get(&self, deployment: &str) -> Option<&DeploymentToolMetrics<'a>> {
         self.0.get(deployment)
     }
 }
 
 impl DeploymentToolMetrics<'_> {
     /// Total calls of all tools, or `None` if the log does not cover calls.
-    pub(super) fn calls(&self) -> Option<f64> {
+    pub fn calls(&self) -> Option<f64> {
         self.coverage[0].then(|| self.tools.values().filter_map(|tool| tool.calls).sum())
     }
 
     /// Total errors of all tools, or `None` if there are none and the log is not known to cover errors.
-    pub(super) fn errors(&self) -> Option<f64> {
+    pub fn errors(&self) -> Option<f64> {
         let sum = self.tools.values().filter_map(|tool| tool.errors).sum();
         (self.coverage[1] || sum > 0.0).then_some(sum)
     }
 
     /// Whether the log covers the calls of every tool that it mentions.
-    pub(super) fn covers_calls(&self) -> bool {
+    pub fn covers_calls(&self) -> bool {
         self.coverage[0] && self.tools.values().all(|tool| tool.calls.is_some())
     }
 
     /// Whether the log covers all errors.
-    pub(super) fn covers_errors(&self) -> bool {
+    pub fn covers_errors(&self) -> bool {
         self.coverage[1]
     }
 }

@@ -8,15 +8,15 @@ use crate::platform::resource_usage::{Machine, memory_limit};
 use crate::platform::status_collector::DeploymentStatus;
 
 /// A per-deployment metric.
-pub(super) struct ContainerMetric {
+pub struct ContainerMetric {
     metric: &'static MetricInfo,
     /// Extracts the value; `None` if unknown.
-    pub(super) value: fn(&DeploymentStatus, Machine) -> Option<f64>,
+    pub value: fn(&DeploymentStatus, Machine) -> Option<f64>,
 }
 
 impl ContainerMetric {
     /// Returns the name without the common prefix and the `_total` suffix.
-    pub(super) fn key(&self) -> &'static str {
+    pub fn key(&self) -> &'static str {
         let name = self.metric.name;
         let short = name.strip_prefix("mcp_deployment_").unwrap_or(name);
         short.strip_suffix("_total").unwrap_or(short)
@@ -28,7 +28,7 @@ const fn column(name: &str, value: fn(&DeploymentStatus, Machine) -> Option<f64>
 }
 
 /// The container metrics that are CSV columns, in output order.
-pub(super) const COLUMNS: &[ContainerMetric] = &[
+pub const COLUMNS: &[ContainerMetric] = &[
     column("mcp_deployment_status", |seen, _| {
         Some(match seen.health.level {
             HealthLevel::Healthy => 1.0,
@@ -67,7 +67,7 @@ const PROBE_SUCCESS: ContainerMetric =
     column("mcp_deployment_probe_success", |seen, _| Some(f64::from(u8::from(seen.probe.as_ref()?.is_ok()))));
 
 /// All container metrics, in output order.
-pub(super) fn container_metrics() -> impl Iterator<Item = &'static ContainerMetric> {
+pub fn container_metrics() -> impl Iterator<Item = &'static ContainerMetric> {
     COLUMNS.iter().chain([&PROBE_SUCCESS])
 }
 
@@ -76,7 +76,7 @@ fn probe(status: &DeploymentStatus) -> Option<&Probe> {
 }
 
 /// Builds a metrics snapshot from deployment statuses.
-pub(in crate::cli) fn snapshot(all: &[DeploymentStatus], machine: Machine) -> MetricsSnapshot {
+pub fn snapshot(all: &[DeploymentStatus], machine: Machine) -> MetricsSnapshot {
     let families = container_metrics().map(|column| {
         let series = all.iter().filter_map(|seen| {
             let value = MetricValue::Number((column.value)(seen, machine)?);

@@ -66,8 +66,10 @@ impl ContainerRecord {
     ) {
         self.has_run |= status.deployment.state.is_active();
         self.has_answered |= matches!(status.probe, Some(Ok(_)));
-        self.unresponsive_since =
-            status.unresponsive.then(|| self.unresponsive_since.unwrap_or(status.at).min(status.at));
+        self.unresponsive_since = status
+            .unresponsive_since
+            .is_some()
+            .then(|| self.unresponsive_since.unwrap_or(status.at).min(status.at));
         self.count_restarts(details.restarts.unwrap_or(0), status.at, window);
         self.explain_exits(&status.events.exits, lines);
     }
@@ -188,7 +190,7 @@ impl Container<'_> {
     /// Whether it has yet to show that it works, after a start or a missed answer.
     pub fn is_unconfirmed(&self) -> bool {
         let is_unchecked = self.status.deployment.health == Some(HealthCheck::Starting);
-        self.is_running() && (is_unchecked || self.status.unresponsive && self.may_be_busy())
+        self.is_running() && (is_unchecked || self.status.unresponsive_since.is_some() && self.may_be_busy())
     }
 
     pub fn recent_restarts(&self) -> u32 {
@@ -215,7 +217,9 @@ impl Container<'_> {
     fn is_hung(&self) -> bool {
         let timed_out = matches!(&self.status.probe, Some(Err(ProbeError::AllFailed(tried)))
             if tried.iter().any(|address| address.error == McpError::Timeout));
-        self.status.unresponsive && !self.may_be_busy() && (self.record.has_answered || timed_out)
+        self.status.unresponsive_since.is_some()
+            && !self.may_be_busy()
+            && (self.record.has_answered || timed_out)
     }
 
     /// The reasons for its health, or else its state. They may quote a health check's output.

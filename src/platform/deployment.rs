@@ -337,8 +337,12 @@ impl Deployment {
 
     /// Start time, if the container is running and the time is known.
     pub fn running_since(&self) -> Option<Nanos> {
-        let runs = matches!(self.state, ContainerState::Running | ContainerState::Paused);
-        self.details.as_ref()?.started.filter(|_| runs)
+        self.details.as_ref()?.started.filter(|_| self.has_processes())
+    }
+
+    /// Whether it is running or paused.
+    pub fn has_processes(&self) -> bool {
+        matches!(self.state, ContainerState::Running | ContainerState::Paused)
     }
 
     /// The metadata attached to this container's events.

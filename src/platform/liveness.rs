@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
+use crate::event::Nanos;
+
 use super::deployment::Deployment;
 use super::health::Thresholds;
 use super::mcp::McpError;
@@ -17,36 +19,31 @@ use super::probe::{LABEL, Probe, ProbeError, Prober};
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The recent probes of one container.
-#[derive(Debug, Default)]
-pub(super) struct Liveness {
+#[derive(Clone, Debug, Default)]
+pub struct Liveness {
     /// The latest result; `None` if the container cannot be probed.
-    pub(super) result: Option<Result<Probe, ProbeError>>,
+    pub result: Option<Result<Probe, ProbeError>>,
     /// Duration of the latest probe.
-    pub(super) took: Duration,
+    pub took: Duration,
+    /// Start of the first unanswered probe, once their number has reached the threshold.
+    pub unresponsive_since: Option<Nanos>,
+    /// Whether this run of the container has listed its tools.
+    pub has_answered: bool,
     /// Start times of the unanswered probes since the last answer.
     unanswered: Vec<Instant>,
-    answered_at: Option<Instant>,
+
     /// Whether a connection has ever succeeded.
     has_connected: bool,
 }
 
 impl Liveness {
-    /// Whether the last check ended without an answer.
-    pub(super) fn is_unresponsive(&self) -> bool {
-        !self.unanswered.is_empty()
+    /// Forgets the probes, but not that the server is reachable from this host.
+    pub fn for_next_run(&self) -> Liveness {
+        Liveness { has_connected: self.has_connected, ..Liveness::default() }
     }
 
-    /// Probes the deployment, unless it has answered within `interval`.
-    pub(super) async fn check(
-        &mut self,
-        prober: &Prober,
-        deployment: &Deployment,
-        interval: Duration,
-        limits: &Thresholds,
-    ) {
-        if self.answered_at.is_some_and(|time| time.elapsed() < interval) {
-            return;
-        }
+    /// Probes the deployment. `now` is the time on the container engine's clock.
+    pub async fn check(&mut self, prober: &Prober, deployment: &Deployment, limits: &Thresholds, now: Nanos) {
         let window = Duration::from_nanos(limits.probe_window.unsigned_abs());
         self.unanswered.retain(|time| time.elapsed() <= window);
         let is_published =
@@ -57,11 +54,13 @@ impl Liveness {
             self.took = begun.elapsed();
             if !self.lacks_answer(is_published) {
                 self.unanswered.clear();
-                self.answered_at = self.result.is_some().then_some(begun);
+                self.unresponsive_since = None;
+                self.has_answered |= matches!(self.result, Some(Ok(_)));
                 return;
             }
             self.unanswered.push(begun);
             if self.unanswered.len() >= limits.probes as usize {
+                self.unresponsive_since.get_or_insert(now);
                 return;
             }
             sleep_until(begun + RETRY_INTERVAL).await;

@@ -173,13 +173,13 @@ fn used_memory(stats: &ContainerMemoryStats) -> Option<u64> {
 
 /// Samples one run of a container repeatedly. A call costs the engine half as much as [`Client::usage`].
 #[derive(Default)]
-pub(super) struct UsageSampler {
+pub struct UsageSampler {
     previous: Option<(ContainerStatsResponse, Instant)>,
 }
 
 impl UsageSampler {
     /// The current usage, with the average CPU usage since the previous call. The first call takes a second longer.
-    pub(super) async fn sample(&mut self, client: &Client, id: &str) -> Result<Usage, ClientError> {
+    pub async fn sample(&mut self, client: &Client, id: &str) -> Result<Usage, ClientError> {
         let (before, received) = match self.previous.take() {
             Some(previous) => previous,
             None => (client.stats(id, true).await?, Instant::now()),

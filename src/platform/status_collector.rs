@@ -1,22 +1,17 @@
-//! Collects deployment status, once or periodically: details, resource usage, recent events and health.
+//! Collects the status of deployments once: details, resource usage, events and health.
 //!
-//! * A container removed during collection is omitted. One that cannot be inspected keeps its list data.
-//! * Usage samples are retained for the sustained-usage window, so repeated collection is more accurate.
+//! A container removed during collection is omitted. One that cannot be inspected keeps its list data.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
-use tokio_stream::StreamExt as _;
-
-use crate::event::unix_now;
-use crate::event::{Nanos, SECOND, time};
+use crate::event::{DAY, Nanos, SECOND, time, unix_now};
 
 use super::client::{Client, ClientError, Timeouts};
 use super::deployment::{ContainerState, Deployment};
+use super::events::ContainerEvent;
 use super::health::{Health, HealthInputs, Thresholds, ToolCalls, evaluate, restarts_since};
 use super::liveness::Liveness;
 use super::probe::{Probe, ProbeError, Prober};
@@ -24,16 +19,30 @@ use super::recent_events::RecentEvents;
 use super::resource_usage::{Machine, Usage, UsageSample};
 
 /// Containers queried concurrently. Most of the time is spent waiting for a second sample.
-const MAX_CONCURRENCY: usize = 256;
+pub const MAX_CONCURRENCY: usize = 256;
+
+/// Age of the oldest requested event. Old events show whether a container was stopped by request.
+pub const EVENT_HISTORY: Nanos = 7 * DAY;
 
 /// Timeout for reading past events. The stream stays open if the local clock is ahead of the engine's.
 const EVENTS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Limits how long one container can delay the collection.
-pub const TIMEOUTS: Timeouts = Timeouts { connect: Duration::from_secs(5), read: Duration::from_secs(10) };
+const TIMEOUTS: Timeouts = Timeouts { connect: Duration::from_secs(5), read: Duration::from_secs(10) };
 
 /// Clock offsets below this are ignored.
 const CLOCK_TOLERANCE: Nanos = 2 * SECOND;
+
+/// Resource usage and probe results of a container's current run.
+#[derive(Clone, Debug, Default)]
+pub struct RunMeasurements {
+    /// The latest usage.
+    pub usage: Option<Usage>,
+    /// Usage relative to the limits, oldest first.
+    pub samples: Vec<UsageSample>,
+    /// The probes.
+    pub liveness: Liveness,
+}
 
 /// The collected status of a deployment.
 #[derive(Clone, Debug)]
@@ -44,6 +53,8 @@ pub struct DeploymentStatus {
     pub usage: Option<Usage>,
     /// Usage relative to its limits.
     pub sample: Option<UsageSample>,
+    /// The samples of the sustained-usage window, oldest first. The latest one is included at any age.
+    pub samples: Vec<UsageSample>,
     /// Evaluated health.
     pub health: Health,
     /// Its calls in the tool call window, if its log shows any.
@@ -54,15 +65,53 @@ pub struct DeploymentStatus {
     pub probe_time: Option<Duration>,
     /// Restarts in the window of [`Thresholds`].
     pub recent_restarts: u32,
-    /// Its events in that window; empty if they are unavailable.
+    /// Its events of the last [`EVENT_HISTORY`], as far as the engine retains them.
     pub events: RecentEvents,
-    /// Whether the unanswered probes have reached their threshold.
-    pub unresponsive: bool,
+    /// Start of the first unanswered probe, once their number has reached the threshold.
+    pub unresponsive_since: Option<Nanos>,
     /// Collection time by the engine's clock, in ns since the epoch.
     pub at: Nanos,
 }
 
 impl DeploymentStatus {
+    /// Combines the facts about a deployment at the time `at`, and evaluates its health.
+    pub fn new(
+        deployment: Deployment,
+        RunMeasurements { usage, samples, liveness }: RunMeasurements,
+        events: RecentEvents,
+        tools: Option<ToolCalls>,
+        limits: &Thresholds,
+        at: Nanos,
+    ) -> DeploymentStatus {
+        // The log of a killed container has no end for its open calls.
+        let is_running = deployment.state == ContainerState::Running;
+        let tools = tools.map(|tools| ToolCalls { running: tools.running.filter(|_| is_running), ..tools });
+        let unresponsive = liveness.unresponsive_since.is_some();
+        let inputs = HealthInputs {
+            deployment: &deployment,
+            samples: &samples,
+            recent: Some(&events),
+            tools,
+            unresponsive,
+            now: at,
+        };
+        DeploymentStatus {
+            // The samples are already limited to their window.
+            health: evaluate(&inputs, &Thresholds { sustained: Nanos::MAX, ..*limits }),
+            recent_restarts: restarts_since(&inputs, at.saturating_sub(limits.restart_window)),
+            tool_calls: tools.filter(|tools| tools.calls > 0 || tools.running.is_some()),
+            sample: samples.last().copied().filter(|_| usage.is_some()),
+            probe_time: liveness.result.is_some().then_some(liveness.took),
+            probe: liveness.result,
+            unresponsive_since: liveness.unresponsive_since,
+            deployment,
+            usage,
+            samples,
+            events,
+            at,
+        }
+    }
+
     /// How long it has been running, in ns.
     pub fn uptime(&self) -> Option<Nanos> {
         self.deployment.running_since().map(|since| self.at.saturating_sub(since).max(0))
@@ -70,21 +119,21 @@ impl DeploymentStatus {
 }
 
 /// Collects the status of one container engine's deployments.
+#[derive(Clone)]
 pub struct StatusCollector {
-    client: Client,
-    limits: Thresholds,
-    machine: Machine,
+    /// The connection, with short timeouts.
+    pub client: Client,
+    /// Name of the engine's machine.
+    pub hostname: Option<String>,
+    /// Capacity of the engine's machine.
+    pub machine: Machine,
     /// The engine's clock minus the local clock, in ns.
-    clock_offset: Nanos,
-    history: HashMap<String, Vec<UsageSample>>,
-    /// The prober, and the time for which an answer stays valid.
-    prober: Option<(Prober, Duration)>,
-    liveness: HashMap<String, Liveness>,
+    pub clock_offset: Nanos,
 }
 
 impl StatusCollector {
-    /// Fetches the host's capacity and clock from the container engine.
-    pub async fn start(client: &Client, limits: Thresholds) -> StatusCollector {
+    /// Fetches the host's name, capacity and clock from the container engine.
+    pub async fn start(client: &Client) -> StatusCollector {
         let client = client.clone().with_timeouts(TIMEOUTS);
         let info = client.info().await.unwrap_or_else(|cause| {
             tracing::warn!(%cause, "cannot get host information from the container engine");
@@ -96,181 +145,86 @@ impl StatusCollector {
             cpus: info.cpus.and_then(|count| u32::try_from(count).ok()).filter(|count| *count > 0),
             memory: info.memory.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0),
         };
-        let clock = if clock.abs() < CLOCK_TOLERANCE { 0 } else { clock };
-        StatusCollector {
-            client,
-            limits,
-            machine,
-            clock_offset: clock,
-            history: HashMap::new(),
-            prober: None,
-            liveness: HashMap::new(),
-        }
+        let clock_offset = if clock.abs() < CLOCK_TOLERANCE { 0 } else { clock };
+        StatusCollector { client, hostname: info.name, machine, clock_offset }
     }
 
-    /// Enables probing deployments for their tools. One that answers is probed at most once per `interval`.
-    pub fn with_prober(self, prober: Prober, interval: Duration) -> StatusCollector {
-        StatusCollector { prober: Some((prober, interval)), ..self }
-    }
-
-    /// Capacity of the container engine's host.
-    pub fn machine(&self) -> Machine {
-        self.machine
-    }
-
-    /// The engine's clock minus the local clock, in ns.
-    pub fn clock_offset(&self) -> Nanos {
-        self.clock_offset
+    /// The time on the engine's clock.
+    pub fn now(&self) -> Nanos {
+        unix_now().saturating_add(self.clock_offset)
     }
 
     /// Collects the status of the listed deployments; `sizes` includes writable layer sizes. `tools` resolves to tool
-    /// calls by container id, where a missing id means no calls.
+    /// calls by container id.
     pub async fn collect(
-        &mut self,
+        &self,
         listed: Vec<Deployment>,
+        limits: &Thresholds,
+        prober: Option<&Prober>,
         sizes: bool,
         tools: impl Future<Output = Option<HashMap<String, ToolCalls>>>,
     ) -> Vec<DeploymentStatus> {
-        let now = unix_now().saturating_add(self.clock_offset);
-        let since = now.saturating_sub(self.limits.restart_window);
-        let liveness = std::mem::take(&mut self.liveness);
-        let (recent, collected, tools) = tokio::join!(
-            fetch_recent_events(&self.client, since, now),
-            inspect_all(self, liveness, listed, sizes),
-            tools
-        );
-        let at = unix_now().saturating_add(self.clock_offset);
-        let mut history = HashMap::new();
-        let mut statuses = Vec::with_capacity(collected.len());
-        for CollectedStatus { deployment, usage, liveness, .. } in collected {
-            let mut samples = self.history.remove(&deployment.id).unwrap_or_default();
-            samples.retain(|sample| sample.time >= at.saturating_sub(self.limits.sustained));
-            let sample = usage.as_ref().map(|usage| UsageSample::new(&deployment, usage, self.machine, at));
-            samples.extend(sample);
-            let no_events = RecentEvents::default();
-            let own = recent.as_ref().map(|all| all.get(&deployment.id).unwrap_or(&no_events));
-            let tools = tools.as_ref().map(|all| all.get(&deployment.id).copied().unwrap_or_default());
-            // The log of a killed container has no end for its open calls.
-            let is_running = deployment.state == ContainerState::Running;
-            let tools =
-                tools.map(|tools| ToolCalls { running: tools.running.filter(|_| is_running), ..tools });
-            let inputs = HealthInputs {
-                deployment: &deployment,
-                samples: &samples,
-                recent: own,
-                tools,
-                unresponsive: liveness.is_unresponsive(),
-                now: at,
-            };
-            let health = evaluate(&inputs, &self.limits);
-            let recent_restarts = restarts_since(&inputs, since);
-            history.insert(deployment.id.clone(), samples);
-            let (events, unresponsive) = (own.cloned().unwrap_or_default(), liveness.is_unresponsive());
-            let probe = liveness.result.clone();
-            let probe_time = probe.is_some().then_some(liveness.took);
-            self.liveness.insert(deployment.id.clone(), liveness);
-            statuses.push(DeploymentStatus {
-                deployment,
-                usage,
-                sample,
-                health,
-                tool_calls: tools.filter(|tools| tools.calls > 0 || tools.running.is_some()),
-                probe,
-                probe_time,
-                recent_restarts,
-                events,
-                unresponsive,
-                at,
-            });
-        }
-        self.history = history;
-        statuses
+        let mut events: HashMap<String, RecentEvents> = HashMap::new();
+        let history =
+            self.read_events(EVENT_HISTORY, |event| events.entry(event.id.clone()).or_default().add(event));
+        let measured = stream::iter(listed).map(|one| self.measure(one, limits, prober, sizes));
+        let ((), measured, tools) =
+            tokio::join!(history, measured.buffered(MAX_CONCURRENCY).collect::<Vec<_>>(), tools);
+        let (tools, at) = (tools.unwrap_or_default(), self.now());
+        let to_status = |(one, run): (Deployment, RunMeasurements)| {
+            let (events, tools) = (events.remove(&one.id).unwrap_or_default(), tools.get(&one.id).copied());
+            DeploymentStatus::new(one, run, events, tools, limits, at)
+        };
+        measured.into_iter().flatten().map(to_status).collect()
     }
 
-    /// Whether the container engine was recently asked to end a container's latest run.
-    pub async fn is_stop_requested(&self, id: &str) -> bool {
-        let now = unix_now().saturating_add(self.clock_offset);
-        let recent =
-            fetch_recent_events(&self.client, now.saturating_sub(self.limits.restart_window), now).await;
-        recent.is_some_and(|all| all.get(id).is_some_and(|events| events.stop_requested))
-    }
-}
-
-/// Events per container between two times; `None` if the request fails.
-async fn fetch_recent_events(
-    client: &Client,
-    since: Nanos,
-    now: Nanos,
-) -> Option<HashMap<String, RecentEvents>> {
-    let mut all: HashMap<String, RecentEvents> = HashMap::new();
-    let read = async {
-        let mut events = client.events(Some(since), Some(now)).await?;
-        while let Some(event) = events.try_next().await? {
-            all.entry(event.id.clone()).or_default().add(&event);
+    async fn measure(
+        &self,
+        listed: Deployment,
+        limits: &Thresholds,
+        prober: Option<&Prober>,
+        sizes: bool,
+    ) -> Option<(Deployment, RunMeasurements)> {
+        let (one, mut run) = (self.inspect(listed, sizes).await?, RunMeasurements::default());
+        if !one.has_processes() {
+            return Some((one, run));
         }
-        Ok::<_, ClientError>(())
-    };
-    match tokio::time::timeout(EVENTS_TIMEOUT, read).await {
-        Ok(Err(cause)) => {
+        let probe = async {
+            if let Some(prober) = prober {
+                run.liveness.check(prober, &one, limits, self.now()).await;
+            }
+        };
+        let (usage, ()) = tokio::join!(self.client.usage(&one.id), probe);
+        run.usage = usage
+            .inspect_err(|cause| tracing::info!(deployment = one.name, %cause, "cannot get resource usage"))
+            .ok();
+        run.samples
+            .extend(run.usage.as_ref().map(|usage| UsageSample::new(&one, usage, self.machine, self.now())));
+        Some((one, run))
+    }
+
+    /// Adds the details to a listed container, if possible. Returns `None` if it has been removed.
+    pub async fn inspect(&self, mut listed: Deployment, size: bool) -> Option<Deployment> {
+        match self.client.inspect_into(&mut listed, size).await {
+            Ok(()) => {}
+            Err(ClientError::NotFound { .. }) => return None,
+            Err(cause) => tracing::warn!(deployment = listed.name, %cause, "cannot inspect the container"),
+        }
+        Some(listed)
+    }
+
+    /// Passes the engine's events of the last `period` to `add`, oldest first. A failure is logged.
+    pub async fn read_events(&self, period: Nanos, mut add: impl FnMut(&ContainerEvent)) {
+        let read = async {
+            let now = self.now();
+            let mut events = self.client.events(Some(now.saturating_sub(period)), Some(now)).await?;
+            while let Some(event) = events.try_next().await? {
+                add(&event);
+            }
+            Ok::<_, ClientError>(())
+        };
+        if let Ok(Err(cause)) = tokio::time::timeout(EVENTS_TIMEOUT, read).await {
             tracing::warn!(%cause, "cannot get recent events from the container engine");
-            None
         }
-        Ok(Ok(())) | Err(_) => Some(all),
     }
-}
-
-/// The data collected for one container.
-struct CollectedStatus {
-    /// Index in the input list.
-    index: usize,
-    deployment: Deployment,
-    usage: Option<Usage>,
-    liveness: Liveness,
-}
-
-/// Fetches details and usage concurrently, preserving list order.
-async fn inspect_all(
-    collector: &StatusCollector,
-    mut liveness: HashMap<String, Liveness>,
-    listed: Vec<Deployment>,
-    sizes: bool,
-) -> Vec<CollectedStatus> {
-    let limit = Arc::new(Semaphore::new(MAX_CONCURRENCY));
-    let mut tasks = JoinSet::new();
-    for (index, mut deployment) in listed.into_iter().enumerate() {
-        let (client, limit, prober) = (collector.client.clone(), limit.clone(), collector.prober.clone());
-        let (thresholds, mut liveness) =
-            (collector.limits, liveness.remove(&deployment.id).unwrap_or_default());
-        tasks.spawn(async move {
-            let _permit = limit.acquire().await.expect("the semaphore is never closed");
-            match client.inspect_into(&mut deployment, sizes).await {
-                Ok(()) => {}
-                Err(ClientError::NotFound { .. }) => return None,
-                Err(cause) => {
-                    tracing::warn!(deployment = deployment.name, %cause, "cannot inspect the container")
-                }
-            }
-            if !matches!(deployment.state, ContainerState::Running | ContainerState::Paused) {
-                return Some(CollectedStatus {
-                    index,
-                    deployment,
-                    usage: None,
-                    liveness: Liveness::default(),
-                });
-            }
-            let probe = async {
-                if let Some((prober, interval)) = &prober {
-                    liveness.check(prober, &deployment, *interval, &thresholds).await;
-                }
-            };
-            let (usage, ()) = tokio::join!(client.usage(&deployment.id), probe);
-            let usage = usage.inspect_err(|cause| {
-                tracing::info!(deployment = deployment.name, %cause, "cannot get resource usage");
-            });
-            Some(CollectedStatus { index, usage: usage.ok(), liveness, deployment })
-        });
-    }
-    let mut collected: Vec<CollectedStatus> = tasks.join_all().await.into_iter().flatten().collect();
-    collected.sort_by_key(|looked| looked.index);
-    collected
 }

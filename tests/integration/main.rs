@@ -73,4 +73,5 @@ mod tap;
 mod terminal;
 mod tool_records;
 mod tools;
+mod watch;
 mod wrap;

@@ -90,7 +90,7 @@ fn down(limits: Down, container: &Container<'_>, facts: &Facts<'_>) -> Option<Vi
 }
 
 fn not_answering(limits: NotAnswering, container: &Container<'_>, facts: &Facts<'_>) -> Option<Violation> {
-    if !container.is_running() || !container.status.unresponsive {
+    if !container.is_running() || container.status.unresponsive_since.is_none() {
         return None;
     }
     let problem = format!("runs but does not answer, {} failed", count(limits.probes.into(), "probe"));

@@ -51,7 +51,8 @@ fn running(name: &str, image: &str, created: Nanos) -> DeploymentStatus {
         probe_time: None,
         recent_restarts: 0,
         events: Default::default(),
-        unresponsive: false,
+        unresponsive_since: None,
+        samples: Vec::new(),
         at: created,
     }
 }
@@ -305,7 +306,7 @@ fn ten_healthy_minutes_renew_the_restarts() {
 fn a_server_that_was_never_reachable_alerts_after_its_start_period_and_is_not_restarted() {
     let mut host =
         Host::new("actions: { on_failure: restart }\ndefaults: { not_answering: { start_period: 3m } }");
-    host.container().unresponsive = true;
+    host.container().unresponsive_since = Some(0);
     assert_eq!([host.wait(1), host.wait(5)], ["", "not_answering"]);
     assert!(host.restarts.is_empty());
 }
@@ -415,7 +416,7 @@ fn a_long_blocking_call_neither_pages_nor_restarts() {
     let tried = vec![FailedAddress { url: Default::default(), error: McpError::Timeout }];
     host.container().probe = Some(Err(ProbeError::AllFailed(tried)));
     for unresponsive in [true, false, true] {
-        host.container().unresponsive = unresponsive;
+        host.container().unresponsive_since = unresponsive.then_some(0);
         assert_eq!((host.wait(1).as_str(), host.restarts.len()), ("", 0));
     }
     assert_eq!((host.wait(1).as_str(), host.restarts.len()), ("not_answering", 1));

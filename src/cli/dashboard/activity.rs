@@ -9,9 +9,9 @@ use std::sync::Arc;
 use super::log_line::{LineKind, LogFollower, LogLine, LogStore, field_text, kind_of, text_of, time_of};
 use super::tool_stats::{CHART_MINUTES, CallCounts, DurationCounts, MINUTE, ToolStats};
 use crate::event::{Batch, Event, Field, Level, Nanos, RowFlags, SECOND, Value};
+use crate::fleet::watch::WatchedContainer;
 use crate::output::human::{CallLine, clean, headline};
 use crate::platform::Deployment;
-use crate::platform::engine_watch::WatchedContainer;
 
 /// The window of the counts and percentiles on display.
 pub(super) const DISPLAY_WINDOW: Nanos = 15 * MINUTE;

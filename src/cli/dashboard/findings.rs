@@ -7,12 +7,12 @@ use std::time::Duration;
 use super::activity::{ContainerActivity, EngineActivity};
 use super::tool_stats::{DurationCounts, ToolStats};
 use crate::event::{Nanos, SECOND};
+use crate::fleet::watch::WatchedContainer;
 use crate::health::thresholds::{CrashLoop, LogDisk, NotAnswering, Slower, ToolFailing};
 use crate::output::human::{self, duration};
 use crate::platform::EngineProduct;
 use crate::platform::deployment::{ContainerState, Details};
-use crate::platform::engine_watch::WatchedContainer;
-use crate::platform::health::{HealthInputs, HealthLevel, Thresholds, evaluate, restarts_since};
+use crate::platform::health::{HealthLevel, Thresholds, evaluate, restarts_since};
 
 /// A shorter run has failed to start.
 const SHORT_RUN: Nanos = 10 * SECOND;
@@ -190,14 +190,16 @@ impl ServerFacts<'_> {
     }
 
     fn hang(&self) -> Option<Finding> {
-        let since = self.container.run.unresponsive_since?;
+        let (liveness, started) = (&self.container.run.liveness, self.container.deployment.running_since()?);
+        let is_starting = !liveness.has_answered && self.now < started.saturating_add(start_period());
+        let since = liveness.unresponsive_since.filter(|_| !is_starting)?;
         let why = format!("runs, but {} probes got no answer", NotAnswering::default().probes);
         Some(Finding::new(Severity::Hung, "not_answering", Some(since), why))
     }
 
     /// The reasons that `mcpp status` gives, except for probes and tool calls.
     fn health(&self) -> Option<Finding> {
-        let inputs = HealthInputs { unresponsive: false, ..self.container.health_inputs(self.now) };
+        let inputs = self.container.health_inputs(self.now);
         // With many containers, the latest usage sample can be older than the window.
         let limits = Thresholds { sustained: Nanos::MAX, ..health_thresholds() };
         let (health, state) = (evaluate(&inputs, &limits), &self.container.deployment.state);

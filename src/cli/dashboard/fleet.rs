@@ -10,9 +10,9 @@ use super::log_line::{LineKind, LogLine};
 use super::tool_stats::{CallCounts, MINUTE};
 use crate::alerts::alert::Labels;
 use crate::alerts::notify::{Silence, SilenceTarget};
-use crate::cli::engine_flags::EngineFlags;
 use crate::event::{Level, Nanos, template_of};
-use crate::platform::engine_watch::{EngineState, EngineWatch, WatchedContainer};
+use crate::fleet::watch::{EngineState, EngineWatch, WatchedContainer};
+use crate::platform::discovery::EngineChoice;
 use crate::platform::resource_usage::Machine;
 use crate::platform::{Client, Deployment};
 
@@ -20,7 +20,7 @@ use crate::platform::{Client, Deployment};
 pub(super) struct EngineFeeds {
     /// Its name, if it is one of several.
     pub(super) name: Option<String>,
-    pub(super) flags: EngineFlags,
+    pub(super) choice: EngineChoice,
     pub(super) watch: EngineWatch,
     pub(super) activity: ActivityReader,
 }
@@ -200,7 +200,7 @@ impl Fleet {
                     activity: own,
                     engine: activity,
                     product: state.client.as_ref().map(Client::product),
-                    log_bytes: log_path(container).and_then(|path| Some(std::fs::metadata(path).ok()?.len())),
+                    log_bytes: state.log_bytes.get(id).copied(),
                     now: self.now.saturating_add(state.clock_offset),
                 };
                 FleetEntry { engine, ..to_entry(&facts, state.machine, team_label) }
@@ -303,11 +303,6 @@ fn to_entry(facts: &ServerFacts<'_>, machine: Machine, team_label: &str) -> Flee
     }
 }
 
-/// The path contains the container's id, so it exists only on the engine's own machine.
-fn log_path(container: &WatchedContainer) -> Option<&str> {
-    container.deployment.details.as_ref()?.log_path.as_deref()
-}
-
 fn engine_finding(state: &EngineState) -> Option<Finding> {
     if let Some(why) = &state.outage {
         let why = match state.containers.len() {
@@ -316,8 +311,5 @@ fn engine_finding(state: &EngineState) -> Option<Finding> {
         };
         return Some(Finding::new(Severity::Lost, "mcpp_blind", None, why));
     }
-    let disk =
-        state.containers.values().find_map(|container| rustix::fs::statvfs(log_path(container)?).ok())?;
-    let used = disk.f_blocks.saturating_sub(disk.f_bfree) as f64;
-    full_disk(used / (used + disk.f_bavail as f64) * 100.0)
+    full_disk(state.disks.values().copied().reduce(f64::max)?)
 }

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use std::sync::MutexGuard;
 
 use super::log_line::{LineKind, LogFollower, LogLine, LogStore, text_of};
-use crate::cli::engine_flags::EngineFlags;
 use crate::event::{Batch, Event, Nanos};
+use crate::platform::discovery::EngineChoice;
 
 /// Lines retained before the trouble, after its start, and at the end of the log.
 pub(super) const PART_LINES: usize = 2_000;
@@ -103,7 +103,7 @@ pub(super) struct ExcerptReader {
 }
 
 impl ExcerptReader {
-    pub(super) fn start(engine: &EngineFlags, range: ExcerptRange) -> Option<ExcerptReader> {
+    pub(super) fn start(engine: &EngineChoice, range: ExcerptRange) -> Option<ExcerptReader> {
         let store = LogExcerpt { id: range.id.clone(), ..LogExcerpt::new(range.trouble) };
         let targets = [format!("id:{}", range.id)];
         let follower = LogFollower::start(store, engine, &targets, &[], range.since).ok()?;

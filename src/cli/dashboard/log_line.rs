@@ -4,14 +4,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde_json::json;
 
-use crate::cli::CommandError;
-use crate::cli::deployments::log_pipeline::LogPipeline;
-use crate::cli::engine_flags::EngineFlags;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, Reducer};
-use crate::event::{Batch, Event, Field, Level, NO_TIME, Nanos, Schema, Value, time};
+use crate::event::{Batch, Event, Field, Level, NO_TIME, Nanos, Schema, Value};
+use crate::fleet::log_reader::{LogReadError, LogReader, LogRequest, docker_source};
 use crate::output::human::Human;
-use crate::output::{AnySink, SendError, SummarySink};
+use crate::output::{SendError, SummarySink};
+use crate::platform::discovery::EngineChoice;
 
 /// Longer lines are truncated.
 const MAX_LINE_BYTES: usize = 2_000;
@@ -93,29 +92,28 @@ pub(super) trait LogStore: Send + 'static {
 /// Follows logs into a store until dropped.
 pub(super) struct LogFollower<S> {
     store: Arc<Mutex<S>>,
-    _pipeline: LogPipeline,
+    _pipeline: LogReader,
 }
 
 impl<S: LogStore> LogFollower<S> {
     /// Follows the logs of the `targets` that have `labels`.
     pub(super) fn start(
         store: S,
-        engine: &EngineFlags,
+        engine: &EngineChoice,
         targets: &[String],
         labels: &[String],
         since: Nanos,
-    ) -> Result<Self, CommandError> {
-        let mut source = engine.to_settings();
-        let own = [
-            ("targets", json!(targets)),
-            ("labels", json!(labels)),
-            ("since", json!(time::to_rfc3339(since))),
-            ("events", json!(true)),
-        ];
-        source.extend(own.map(|(key, value)| (key.to_owned(), value)));
-        let (store, sinks) = (Arc::new(Mutex::new(store)), json!({ "store": { "blackhole": {} } }));
-        let sink = |_: &str, _: AnySink| AnySink::Summary(Box::new(StoreSink(store.clone())));
-        Ok(LogFollower { _pipeline: LogPipeline::start("dashboard", source, &sinks, sink, false)?, store })
+    ) -> Result<Self, LogReadError> {
+        let source = docker_source(
+            engine,
+            Some(since),
+            json!({ "targets": targets, "labels": labels, "events": true }),
+        );
+        let store = Arc::new(Mutex::new(store));
+        Ok(LogFollower {
+            _pipeline: LogRequest::new("dashboard", source).reduce(StoreSink(store.clone())).follow()?,
+            store,
+        })
     }
 
     /// Locks the store, which pauses the pipeline.

@@ -9,9 +9,9 @@ use super::log_excerpt::{LogExcerpt, PART_LINES};
 use super::log_line::{LineKind, LogLine, LogStore as _};
 use super::tool_stats::{CallCounts, MINUTE};
 use super::*;
+use crate::fleet::watch::{EngineState, WatchedContainer};
 use crate::platform::Deployment;
 use crate::platform::deployment::{ContainerState, Details};
-use crate::platform::engine_watch::{EngineState, WatchedContainer};
 
 const NOW: Nanos = 30_000_000 * MINUTE;
 const HOSTILE: &str = "漢字\x1b]0;title\x07\u{202e}\n e\u{301}";

@@ -8,10 +8,10 @@ use clap::Args;
 use futures_util::future::join_all;
 
 use crate::cli::engine_flags::{EngineBackend, EngineFlags};
-use crate::cli::{CommandError, FAILED, usage};
+use crate::cli::{CommandError, FAILED};
+use crate::fleet::watch::EngineState;
 use crate::platform::address::Address;
-use crate::platform::client::Timeouts;
-use crate::platform::discovery::{self, Environment};
+use crate::platform::discovery::{self, EngineChoice, Environment};
 use crate::platform::select::ResolvedSelection;
 use crate::platform::{Client, Deployment};
 
@@ -28,16 +28,16 @@ pub struct EngineSetFlags {
 }
 
 impl EngineSetFlags {
-    /// Validates the flags. The error is a usage message.
-    pub(in crate::cli) fn check(&self) -> Result<(), String> {
+    /// Validates the flags.
+    pub(in crate::cli) fn check(&self) -> Result<(), CommandError> {
         EngineFlags { host: None, backend: self.backend }.to_choice().map(drop)
     }
 
-    /// Returns each distinct engine, not yet connected.
+    /// Returns each distinct engine of valid flags, not yet connected.
     pub(in crate::cli) fn to_engines(&self) -> Vec<ListedEngine> {
         let engine = |name, host| ListedEngine {
             name,
-            flags: EngineFlags { host, backend: self.backend },
+            choice: EngineFlags { host, backend: self.backend }.to_choice().unwrap_or_default(),
             client: None,
             containers: Ok(Vec::new()),
         };
@@ -56,8 +56,12 @@ impl EngineSetFlags {
     /// Connects to every engine, lists its containers and prints the errors. Fails if no engine responds.
     pub(in crate::cli) async fn list(&self) -> Result<Vec<ListedEngine>, CommandError> {
         let mut engines = self.to_engines();
-        self.check().map_err(|message| usage(&message))?;
-        join_all(engines.iter_mut().map(|engine| engine.refresh(Timeouts::default()))).await;
+        self.check()?;
+        join_all(engines.iter_mut().map(async |engine| {
+            let listed = engine.connect().await;
+            engine.update(listed);
+        }))
+        .await;
         let errors = engines.iter().filter_map(ListedEngine::error);
         if errors.clone().count() == engines.len() {
             return Err(CommandError::new(FAILED, errors));
@@ -92,29 +96,29 @@ fn short_names(host: &str) -> Vec<String> {
 pub(in crate::cli) struct ListedEngine {
     /// Its name, if it is one of several.
     pub(in crate::cli) name: Option<String>,
-    /// The flags that select this engine alone.
-    pub(in crate::cli) flags: EngineFlags,
+    /// Selects this engine alone.
+    pub(in crate::cli) choice: EngineChoice,
     client: Option<Client>,
     containers: Result<Vec<Deployment>, String>,
 }
 
 impl ListedEngine {
-    /// Lists the containers again, connecting first if necessary.
-    pub(in crate::cli) async fn refresh(&mut self, timeouts: Timeouts) {
-        self.containers = self.fetch(timeouts).await;
+    /// Replaces the list with that of a watch.
+    pub(in crate::cli) fn take_over(&mut self, state: &EngineState) {
+        self.client.clone_from(&state.client);
+        self.update(state.error.clone().map_or_else(|| Ok(state.deployments()), Err));
     }
 
-    async fn fetch(&mut self, timeouts: Timeouts) -> Result<Vec<Deployment>, String> {
-        let client = match self.client.clone() {
-            Some(client) => client,
-            None => {
-                let found = discovery::find(&self.flags.to_choice()?, &Environment::current()).await;
-                self.client.insert(found.map_err(|error| error.to_string())?).clone()
-            }
-        };
-        let all =
-            client.with_timeouts(timeouts).containers(false).await.map_err(|error| error.to_string())?;
-        Ok(all.into_iter().map(|one| Deployment { host: self.name.clone(), ..one }).collect())
+    fn update(&mut self, listed: Result<Vec<Deployment>, String>) {
+        let name = |one| Deployment { host: self.name.clone(), ..one };
+        self.containers = listed.map(|all| all.into_iter().map(name).collect());
+    }
+
+    async fn connect(&mut self) -> Result<Vec<Deployment>, String> {
+        let client = discovery::find(&self.choice, &Environment::current())
+            .await
+            .map_err(|error| error.to_string())?;
+        self.client.insert(client).containers(false).await.map_err(|error| error.to_string())
     }
 
     /// The client, if the latest request succeeded.

@@ -19,7 +19,8 @@ fn samples() -> PathBuf {
 }
 
 fn read_files(paths: &[PathBuf]) -> EvidenceByContainer {
-    read(&json!({ "file": { "paths": paths, "follow": false } }), None).expect("files can be read")
+    let found = read(json!({ "file": { "paths": paths, "follow": false } }), None);
+    crate::cli::engine_flags::runtime().unwrap().block_on(found).expect("files can be read")
 }
 
 /// Returns the evidence found in one file.

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::{LogFormat, LogInput, LogsArgs, OUTPUT};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Column, Constant, Field, Schema, template_of};
+use crate::fleet::log_reader::docker_source;
 use crate::plan::{Plan, PlannedStage};
 use crate::stages::{Map, Stage};
 
@@ -14,14 +15,11 @@ fn source_name(index: usize) -> String {
 
 /// Builds the pipeline's `sources`. A `docker` source is repeated for each engine.
 pub(super) fn to_sources(args: &LogsArgs, source: Value) -> Value {
-    let Some(Value::Object(shared)) = source.get("docker") else { return json!({ "input": source }) };
+    let Some(shared) = source.get("docker") else { return json!({ "input": source }) };
     let engines = args.engine.to_engines().into_iter().enumerate();
-    let sources =
-        engines.filter(|(index, _)| !args.skipped_engines.contains(index)).map(|(index, engine)| {
-            let mut settings = engine.flags.to_settings();
-            settings.extend(shared.clone());
-            (source_name(index), json!({ "docker": settings }))
-        });
+    let sources = engines
+        .filter(|(index, _)| !args.skipped_engines.contains(index))
+        .map(|(index, engine)| (source_name(index), docker_source(&engine.choice, None, shared.clone())));
     Value::Object(sources.collect())
 }
 

@@ -8,9 +8,9 @@ use crate::platform::status_collector::DeploymentStatus;
 
 use super::super::deployments::humanize;
 use super::super::terminal::terminal_width;
-use super::containers::container_metrics;
-use super::tools::{DeploymentToolMetrics, ToolMetrics, ToolsByDeployment};
-use super::trend_sample::{TrendSample, csv_header, format_time, now, to_csv};
+use crate::fleet::tool_metrics::{DeploymentToolMetrics, ToolMetrics, ToolsByDeployment};
+use crate::fleet::trends::sample::{TrendSample, csv_header, format_time, now, to_csv};
+use crate::health::container_metrics::container_metrics;
 
 /// The container and tool metrics to render.
 pub(super) struct MetricsView<'a> {

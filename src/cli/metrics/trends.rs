@@ -12,12 +12,12 @@ use crate::output::human::table::{TableCell, framed};
 use crate::platform::Deployment;
 use crate::platform::select::{Selection, UnmatchedTarget};
 
-use super::super::data_dirs::pipeline_dirs;
 use super::super::terminal::terminal_width;
 use super::super::{CommandError, CommandResult, FAILED, existing_data_dir, print, usage};
-use super::trend_sample::{self, TrendSample, csv_header, format_time, to_csv};
-use super::trend_store::{self, STEP};
 use super::{MetricsArgs, MetricsOutput};
+use crate::fleet::data_dirs::pipeline_dirs;
+use crate::fleet::trends::sample::{self, TrendSample, csv_header, format_time, to_csv};
+use crate::fleet::trends::store::{self, STEP};
 
 /// Maximum number of gaps listed on stderr.
 const MAX_LISTED_GAPS: usize = 3;
@@ -44,12 +44,12 @@ pub(super) fn run(args: &MetricsArgs, duration: Duration) -> CommandResult {
     }
     let dir = existing_data_dir(args.data_dir.as_deref())?;
     let length = i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
-    let last = trend_sample::now().div_euclid(STEP) * STEP;
+    let last = sample::now().div_euclid(STEP) * STEP;
     // The current minute may not be recorded yet.
     let range = (last.saturating_sub(length).saturating_add(STEP).max(0), last);
     let mut all = Trends { range, recorded: BTreeSet::new(), rows: BTreeMap::new() };
     for (_, home) in pipeline_dirs(&dir) {
-        trend_store::read(&home, range.0, range.1).into_iter().for_each(|(time, row)| all.add(time, row));
+        store::read(&home, range.0, range.1).into_iter().for_each(|(time, row)| all.add(time, row));
     }
     all.retain_selected(&args.to_selection())?;
     all.report_gaps();

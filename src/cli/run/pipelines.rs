@@ -9,12 +9,13 @@ use std::thread::JoinHandle;
 
 use tokio::sync::watch;
 
-use crate::cli::metrics::trend_recorder::{RecorderState, TrendRecorder};
-use crate::cli::monitor::runner::{Monitor, MonitorOptions};
 use crate::cli::signals::RunSignal;
 use crate::cli::timeline::TimelineFormat;
 use crate::cli::{CommandError, DONE, FAILED, fail, print_notice, progress};
 use crate::engine::{self, EngineOptions, RunOutcome, StartError};
+use crate::fleet::monitor::{self, MonitorOptions};
+use crate::fleet::trends::recorder::TrendRecorder;
+use crate::fleet::worker::Worker;
 use crate::input::Source;
 use crate::metrics::self_metrics::ObservedPipeline;
 use crate::plan::Plan;
@@ -51,8 +52,8 @@ pub(super) struct ActivePipelines {
     line: Option<progress::ProgressLine>,
     backlog_reporter: Option<BacklogReporter>,
     status: Option<RunStatus>,
-    recorders: Vec<TrendRecorder>,
-    monitors: Vec<Monitor>,
+    recorders: Vec<Worker>,
+    monitors: Vec<Worker>,
 }
 
 /// The combined outcome of a set of pipelines.
@@ -172,7 +173,7 @@ impl PipelineStarter<'_> {
         &self,
         plans: &[Plan],
         observed: &[ObservedPipeline],
-    ) -> Result<Vec<Monitor>, CommandError> {
+    ) -> Result<Vec<Worker>, CommandError> {
         if self.args.once && plans.iter().any(|plan| plan.alerts.is_some()) {
             print_notice("--once evaluates no alerts; `mcpp alerts test` runs rules over existing logs");
             return Ok(Vec::new());
@@ -180,11 +181,14 @@ impl PipelineStarter<'_> {
         let options = MonitorOptions {
             data_dir: self.data_dir.as_deref(),
             dry_run: self.args.dry_run,
-            format: TimelineFormat::Log,
+            report: TimelineFormat::Log.to_reporter(),
         };
         let started =
-            plans.iter().zip(observed).map(|(plan, one)| Monitor::start(plan, &one.progress, options));
-        started.filter_map(Result::transpose).collect()
+            plans.iter().zip(observed).map(|(plan, one)| monitor::start(plan, &one.progress, &options));
+        started
+            .filter_map(Result::transpose)
+            .collect::<Result<_, _>>()
+            .map_err(|error| fail(&error.to_string()))
     }
 
     /// Waits for the pipelines to finish.
@@ -201,13 +205,13 @@ impl PipelineStarter<'_> {
 }
 
 /// Starts a trend recorder for the containers that a pipeline follows.
-fn recorder(plan: &Plan, home: &Path) -> Option<TrendRecorder> {
+fn recorder(plan: &Plan, home: &Path) -> Option<Worker> {
     let all = plan.sources.iter().filter_map(|source| source.source.containers());
     let containers: Vec<_> = all.map(|(wanted, selection)| (wanted.clone(), selection.clone())).collect();
     let retention = plan.run.trends;
     let (home, pipeline) = (home.to_owned(), plan.name.clone());
     let is_wanted = !containers.is_empty() && !retention.is_zero();
-    is_wanted.then(|| TrendRecorder::start(RecorderState { home, pipeline, retention, containers }))
+    is_wanted.then(|| TrendRecorder { home, pipeline, retention, containers }.start().ok())?
 }
 
 impl ActivePipelines {

@@ -5,15 +5,13 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use super::super::deployments::log_pipeline::LogPipeline;
-use super::super::deployments::recent_calls::{LOOKBACK, READ_TIMEOUT, RecentCalls};
-use super::tool_counts::LastMetrics;
-use super::{MetricsArgs, sinks};
-use crate::cli::CommandError;
 use crate::event::{Nanos, unix_now};
+use crate::fleet::log_reader::{LastMetrics, LogReadError, LogReader};
+use crate::fleet::recent_calls::{LOOKBACK, READ_TIMEOUT};
+use crate::fleet::tool_counts::request_logs;
 use crate::metrics::{MetricLabel, MetricValue, MetricsSnapshot, Series};
-use crate::output::AnySink;
 use crate::platform::Deployment;
+use crate::platform::discovery::EngineChoice;
 use crate::platform::status_collector::DeploymentStatus;
 
 const COVERAGE: &str = "mcpp_extract_coverage";
@@ -28,7 +26,7 @@ const COUNTERS: [(&str, &str); 3] = [
 /// Reads the tool metrics of the logs before the exporter's start.
 pub(super) struct EarlierLogs {
     /// `None` once the pipeline has ended.
-    reader: Option<LogPipeline>,
+    reader: Option<LogReader>,
     metrics: LastMetrics,
     ids: HashSet<String>,
     read_at: Nanos,
@@ -36,18 +34,11 @@ pub(super) struct EarlierLogs {
 
 impl EarlierLogs {
     /// Starts reading in the background.
-    pub(super) fn read(args: &MetricsArgs, chosen: &[Deployment]) -> Result<EarlierLogs, CommandError> {
+    pub(super) fn read(engine: &EngineChoice, chosen: &[Deployment]) -> Result<EarlierLogs, LogReadError> {
         let (metrics, read_at) = (LastMetrics::default(), unix_now());
         let ids: HashSet<String> = chosen.iter().map(|one| one.id.clone()).collect();
-        let source =
-            args.to_source(ids.iter().map(|id| format!("id:{id}")).collect(), Some(read_at - LOOKBACK));
-        let replace = |_: &str, sink| match sink {
-            AnySink::Metrics(_) => AnySink::Metrics(Box::new(metrics.clone())),
-            _ => RecentCalls::new(0).sink(),
-        };
-        let reader = (!ids.is_empty())
-            .then(|| LogPipeline::start("metrics", source, &sinks(None), replace, true))
-            .transpose()?;
+        let request = request_logs(engine, chosen, Some(read_at - LOOKBACK), &metrics);
+        let reader = (!ids.is_empty()).then(|| request.read()).transpose()?;
         Ok(EarlierLogs { reader, metrics, ids, read_at })
     }
 

@@ -5,80 +5,50 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
+use std::io;
 use std::path::PathBuf;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use tokio::time::Instant;
 
+use super::sample::{TrendSample, now};
+use super::store::{self, STEP};
 use crate::event::SECOND;
-use crate::platform::discovery::{EngineChoice, Environment, find};
+use crate::fleet::tool_counts;
+use crate::fleet::tool_metrics::ToolsByDeployment;
+use crate::fleet::watch::{EngineWatch, WatchSettings};
+use crate::fleet::worker::Worker;
+use crate::platform::Deployment;
+use crate::platform::discovery::EngineChoice;
 use crate::platform::health::{Thresholds, ToolCalls};
-use crate::platform::select::{ResolvedSelection, Selection};
-use crate::platform::status_collector::StatusCollector;
-use crate::platform::{Client, Deployment};
-
-use super::super::deployments;
-use super::super::engine_flags::runtime;
-use super::tool_counts;
-use super::tools::ToolsByDeployment;
-use super::trend_sample::{TrendSample, now};
-use super::trend_store::{self, STEP};
+use crate::platform::select::Selection;
 
 /// Delay before the first sample, so that containers are discovered and counting has started.
 const INITIAL_DELAY: Duration = Duration::from_secs(10);
 
-/// Records samples until dropped.
-pub(in crate::cli) struct TrendRecorder {
-    stop: Option<oneshot::Sender<()>>,
-    thread: Option<JoinHandle<()>>,
-}
-
 /// The containers to sample and the location of the samples.
-pub(in crate::cli) struct RecorderState {
+pub struct TrendRecorder {
     /// The pipeline's directory.
-    pub(in crate::cli) home: PathBuf,
+    pub home: PathBuf,
     /// The pipeline's name.
-    pub(in crate::cli) pipeline: String,
+    pub pipeline: String,
     /// How long samples are kept.
-    pub(in crate::cli) retention: Duration,
+    pub retention: Duration,
     /// The containers that its sources follow.
-    pub(in crate::cli) containers: Vec<(EngineChoice, Selection)>,
+    pub containers: Vec<(EngineChoice, Selection)>,
 }
 
 impl TrendRecorder {
-    /// Starts the recorder thread.
-    pub(in crate::cli) fn start(state: RecorderState) -> TrendRecorder {
-        let (stop, stopped) = oneshot::channel::<()>();
-        let work = move || {
-            let Ok(runtime) = runtime() else { return };
-            runtime.block_on(async {
-                tokio::select! {
-                    // A message and a dropped sender both mean stop.
-                    _ = stopped => {}
-                    never = state.run() => match never {},
-                }
-            });
-        };
-        let thread = std::thread::Builder::new().name("trends".to_owned()).spawn(work);
-        TrendRecorder { stop: Some(stop), thread: thread.ok() }
+    /// Records samples until the result is dropped.
+    pub fn start(self) -> io::Result<Worker> {
+        Worker::start("trends", async move || match self.run().await {})
     }
-}
 
-impl Drop for TrendRecorder {
-    fn drop(&mut self) {
-        drop(self.stop.take());
-        if let Some(thread) = self.thread.take() {
-            drop(thread.join());
-        }
-    }
-}
-
-impl RecorderState {
     async fn run(self) -> Infallible {
+        tokio::time::sleep(INITIAL_DELAY).await;
         let mut watched: Vec<RecordedContainers> =
             self.containers.iter().map(RecordedContainers::new).collect();
-        tokio::time::sleep(INITIAL_DELAY).await;
+
         loop {
             let time = now().div_euclid(STEP) * STEP;
             let (mut rows, mut reachable) = (Vec::new(), false);
@@ -87,7 +57,7 @@ impl RecorderState {
                 reachable |= found.is_some();
                 rows.extend(found.into_iter().flatten());
             }
-            if reachable && let Err(cause) = trend_store::append(&self.home, time, &rows, self.retention) {
+            if reachable && let Err(cause) = store::append(&self.home, time, &rows, self.retention) {
                 tracing::warn!(%cause, "cannot record container trends");
             }
             let next = (time + STEP - now()).clamp(1, STEP);
@@ -98,37 +68,25 @@ impl RecorderState {
 
 /// The selected containers of one container engine.
 struct RecordedContainers {
-    engine_choice: EngineChoice,
-    choice: ResolvedSelection,
-    engine: Option<(Client, StatusCollector)>,
+    watch: EngineWatch,
     /// Per-container call totals of recent polls, oldest first. Health depends on the recent error rate.
     history: VecDeque<HashMap<String, ToolCalls>>,
 }
 
 impl RecordedContainers {
     fn new((wanted, selection): &(EngineChoice, Selection)) -> RecordedContainers {
-        RecordedContainers {
-            engine_choice: wanted.clone(),
-            choice: selection.to_matcher(),
-            engine: None,
-            history: VecDeque::new(),
-        }
+        let selection = selection.to_matcher();
+        // The watch polls only on request, at each full minute.
+        let settings = WatchSettings::new(Duration::MAX, move |one| selection.matches(one));
+        RecordedContainers { watch: EngineWatch::start(wanted.clone(), settings), history: VecDeque::new() }
     }
 
     /// Samples the containers. Returns `None` if the container engine is unreachable, which the source already reports.
-    async fn sample(&mut self, state: &RecorderState, time: i64) -> Option<Vec<TrendSample>> {
+    async fn sample(&mut self, state: &TrendRecorder, time: i64) -> Option<Vec<TrendSample>> {
         let limits = Thresholds::default();
-        if self.engine.is_none() {
-            let client = find(&self.engine_choice, &Environment::current()).await.ok()?;
-            let collector = StatusCollector::start(&client, limits).await;
-            self.engine = Some((client, collector));
-        }
-        let (client, collector) = self.engine.as_mut()?;
-        let Ok(all) = client.containers(false).await else {
-            self.engine = None;
-            return None;
-        };
-        let chosen = deployments::filter_selected(all, &self.choice);
+        self.watch.refresh();
+        self.watch.wait_for_poll(Some(Instant::now())).await;
+        let chosen = self.watch.state().deployments();
         let counted =
             tool_counts::load_saved(&state.home, &state.pipeline, &chosen.iter().collect::<Vec<_>>());
         let tools = ToolsByDeployment::from_snapshot(&counted);
@@ -142,10 +100,10 @@ impl RecordedContainers {
             self.history.pop_front();
         }
         let recent = recent_increase(&self.history);
-        let statuses = collector.collect(chosen, false, async { Some(recent) }).await;
-        let machine = collector.machine();
+        let (poll, machine) =
+            (self.watch.to_poll(|one| recent.get(&one.id).copied()), self.watch.state().machine);
         let row = |one| TrendSample::from_status(time, one, machine, tools.get(&one.deployment.name));
-        Some(statuses.iter().map(row).collect())
+        poll.has_succeeded().then(|| poll.statuses.iter().map(row).collect())
     }
 }
 

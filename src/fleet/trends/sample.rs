@@ -7,16 +7,18 @@ use crate::output::json_yaml::{Members, exact, object, to_json_line};
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::DeploymentStatus;
 
-use super::containers::COLUMNS;
-use super::tools::DeploymentToolMetrics;
+use crate::fleet::tool_metrics::DeploymentToolMetrics;
+use crate::health::container_metrics::COLUMNS;
 
 /// The metrics of one deployment at one point in time.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct TrendSample {
+pub struct TrendSample {
     /// In seconds since the epoch.
-    pub(super) time: i64,
-    pub(super) deployment: String,
-    pub(super) template: Option<String>,
+    pub time: i64,
+    /// The container's name.
+    pub deployment: String,
+    /// Its template.
+    pub template: Option<String>,
     /// In the order of [`keys`]; `None` if unknown.
     values: Vec<Option<f64>>,
 }
@@ -28,7 +30,7 @@ fn keys() -> impl Iterator<Item = &'static str> {
 
 impl TrendSample {
     /// Builds a sample from a deployment's status and tool metrics.
-    pub(super) fn from_status(
+    pub fn from_status(
         time: i64,
         status: &DeploymentStatus,
         machine: Machine,
@@ -47,17 +49,17 @@ impl TrendSample {
     }
 
     /// Returns a value by name.
-    pub(super) fn get(&self, key: &str) -> Option<f64> {
+    pub fn get(&self, key: &str) -> Option<f64> {
         self.values[keys().position(|one| one == key)?]
     }
 
     /// Returns the number of known values.
-    pub(super) fn known_count(&self) -> usize {
+    pub fn known_count(&self) -> usize {
         self.values.iter().flatten().count()
     }
 
     /// Serialises the sample as one line, omitting unknown values.
-    pub(super) fn to_json(&self) -> String {
+    pub fn to_json(&self) -> String {
         let values = keys().zip(self.values.iter().map(|value| value.and_then(exact)));
         to_json_line(&object! {
             time: format_time(self.time),
@@ -68,7 +70,7 @@ impl TrendSample {
     }
 
     /// Parses the output of [`TrendSample::to_json`].
-    pub(super) fn from_json(saved: &Value) -> Option<TrendSample> {
+    pub fn from_json(saved: &Value) -> Option<TrendSample> {
         Some(TrendSample {
             time: parse_time(saved["time"].as_str()?)?,
             deployment: saved["deployment"].as_str()?.to_owned(),
@@ -79,13 +81,13 @@ impl TrendSample {
 }
 
 /// Returns the CSV header line.
-pub(super) fn csv_header() -> String {
+pub fn csv_header() -> String {
     let keys: Vec<&str> = keys().collect();
     format!("time,deployment,template,{}\n", keys.join(","))
 }
 
 /// Formats a CSV line. Unknown values are empty; without a row, only the time is set.
-pub(super) fn to_csv(time: i64, row: Option<&TrendSample>) -> String {
+pub fn to_csv(time: i64, row: Option<&TrendSample>) -> String {
     let name = |name: Option<&str>| quoted(name.unwrap_or_default());
     let mut text = format!(
         "{},{},{}",
@@ -102,17 +104,17 @@ pub(super) fn to_csv(time: i64, row: Option<&TrendSample>) -> String {
 }
 
 /// Formats Unix seconds as RFC 3339.
-pub(super) fn format_time(seconds: i64) -> String {
+pub fn format_time(seconds: i64) -> String {
     DateTime::from_timestamp(seconds, 0).unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
 /// Parses the output of [`format_time`].
-pub(super) fn parse_time(text: &str) -> Option<i64> {
+pub fn parse_time(text: &str) -> Option<i64> {
     Some(DateTime::parse_from_rfc3339(text).ok()?.timestamp())
 }
 
 /// Returns the current time in Unix seconds.
-pub(super) fn now() -> i64 {
+pub fn now() -> i64 {
     chrono::Utc::now().timestamp()
 }
 

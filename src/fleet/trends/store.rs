@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::trend_sample::{TrendSample, format_time, parse_time};
+use super::sample::{TrendSample, format_time, parse_time};
 
 /// Sampling interval in seconds. Sample times are multiples of it.
-pub(super) const STEP: i64 = 60;
+pub const STEP: i64 = 60;
 
 /// Maximum total size of a pipeline's trend files.
 const MAX_BYTES: u64 = 64 << 20;
@@ -29,7 +29,7 @@ fn file(home: &Path, time: i64) -> PathBuf {
 }
 
 /// Appends the samples of one poll and deletes files older than `retention`.
-pub(super) fn append(home: &Path, time: i64, rows: &[TrendSample], retention: Duration) -> io::Result<()> {
+pub fn append(home: &Path, time: i64, rows: &[TrendSample], retention: Duration) -> io::Result<()> {
     let path = file(home, time);
     let dir = home.join("trends");
     fs::create_dir_all(&dir)?;
@@ -73,7 +73,7 @@ fn prune(dir: &Path, first: &Path, max_bytes: u64) -> io::Result<()> {
 }
 
 /// Reads a pipeline's samples in `from..=to`. A poll without containers yields `None`.
-pub(super) fn read(home: &Path, from: i64, to: i64) -> Vec<(i64, Option<TrendSample>)> {
+pub fn read(home: &Path, from: i64, to: i64) -> Vec<(i64, Option<TrendSample>)> {
     let hours = (from.div_euclid(HOUR)..=to.div_euclid(HOUR)).map(|hour| file(home, hour * HOUR));
     // Hours without samples have no file.
     let texts = hours.filter_map(|path| fs::read(path).ok());

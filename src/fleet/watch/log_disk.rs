@@ -5,21 +5,22 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use crate::health::EnginePoll;
+use super::EngineState;
 
-/// Adds log sizes and disk usage to a poll. Without access to a log file, its nearest accessible directory is measured.
-pub(super) fn measure(poll: &mut EnginePoll) {
-    for deployment in poll.statuses.iter().map(|status| &status.deployment) {
+/// Updates the log sizes and the disk usage. Without access to a log file, its nearest accessible directory is measured.
+pub(super) fn measure(state: &mut EngineState) {
+    (state.log_bytes, state.disks) = Default::default();
+    for deployment in state.containers.values().map(|known| &known.deployment) {
         let Some(path) = deployment.details.as_ref().and_then(|details| details.log_path.as_ref()) else {
             continue;
         };
         match fs::metadata(path) {
-            Ok(file) => poll.log_bytes.extend([(deployment.id.clone(), file.len())]),
+            Ok(file) => state.log_bytes.extend([(deployment.id.clone(), file.len())]),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
             // The engine's files are in another mount namespace or a virtual machine.
             Err(_) => continue,
         }
-        poll.disks.extend(usage(Path::new(path)));
+        state.disks.extend(usage(Path::new(path)));
     }
 }
 

@@ -142,7 +142,8 @@ pub(super) fn draw_details(
 ) {
     let (fleet, Some(server)) = (scene.fleet, &entry.server) else { return };
     pane.title(format!("Details of {}", fleet.full_name(entry)).bold(), &entry.team);
-    let facts = to_facts(&server.container.to_status(&health_thresholds(), fleet.now), server.machine, true);
+    let facts =
+        to_facts(&server.container.to_status(None, &health_thresholds(), fleet.now), server.machine, true);
     let name_width = facts.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let mut lines = reasons(entry, fleet, pane.width());
     lines.push(Line::default());

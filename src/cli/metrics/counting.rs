@@ -1,0 +1,116 @@
+//! Counts tool calls for one output of `mcpp metrics`, and reports where the counts come from.
+//!
+//! Running pipelines are preferred to the logs, except with `--since`.
+
+use std::collections::{BTreeSet, HashMap};
+
+use super::MetricsArgs;
+use crate::cli::run_report::report;
+use crate::cli::{CommandError, DONE, FAILED, existing_data_dir};
+use crate::event::{Nanos, time};
+use crate::fleet::data_dirs::{data_dir, pipeline_dirs};
+use crate::fleet::log_reader::LastMetrics;
+use crate::fleet::recent_calls::{CallPipeline, RecentCalls};
+use crate::fleet::tool_counts::{SavedCounts, request_logs};
+use crate::metrics::MetricsSnapshot;
+use crate::platform::Deployment;
+use crate::platform::health::ToolCalls;
+use crate::telemetry::read_counters::READ;
+
+/// Tool call counts for a set of deployments.
+pub(super) struct CountedCalls {
+    /// The output of the `metrics` stage.
+    pub(super) counted: MetricsSnapshot,
+    /// Recent calls by container; `None` if incomplete.
+    pub(super) recent: Option<HashMap<String, ToolCalls>>,
+    /// Exit code; non-zero if reading the logs failed.
+    pub(super) code: u8,
+}
+
+/// Counts tool calls and prints the source of the counts to stderr.
+pub(super) async fn count(
+    args: &MetricsArgs,
+    since: Option<Nanos>,
+    chosen: &[Deployment],
+    window: Nanos,
+) -> Result<CountedCalls, CommandError> {
+    let dir = match &args.data_dir {
+        Some(dir) => Some(existing_data_dir(Some(dir))?),
+        None => data_dir(None),
+    };
+    let running = match (since, dir) {
+        (None, Some(dir)) => SavedCounts::load(&pipeline_dirs(&dir), chosen),
+        _ => SavedCounts::default(),
+    };
+    let (covered, uncovered): (Vec<_>, Vec<_>) =
+        chosen.iter().cloned().partition(|one| running.pipeline_by_deployment.contains_key(&one.name));
+    let mut all = CountedCalls { counted: running.counted, recent: Some(HashMap::new()), code: DONE };
+    if !covered.is_empty() {
+        let pipelines: BTreeSet<&str> = running.pipeline_by_deployment.values().map(String::as_str).collect();
+        eprintln!(
+            "mcpp: tool calls of {} of {} deployments are counted by mcpp run ({}); --since TIME reads the logs",
+            covered.len(),
+            chosen.len(),
+            pipelines.into_iter().collect::<Vec<_>>().join(", ")
+        );
+        // Health depends on the recent error rate, which the saved totals do not provide.
+        all.recent = CallPipeline::read(&args.engine.to_choice()?, &covered, window).finish().await;
+    }
+    if !uncovered.is_empty() {
+        let mut read = count_in_logs(args, since, &uncovered, window, !covered.is_empty()).await?;
+        // A proxy's log counts for its target, which a pipeline may cover.
+        let is_covered = |name: &str| running.pipeline_by_deployment.contains_key(name);
+        for family in &mut read.counted.families {
+            family.series.retain(|one| !one.label("deployment").is_some_and(is_covered));
+        }
+        all.counted.merge(read.counted);
+        all.recent = all.recent.zip(read.recent).map(|(kept, read)| read.into_iter().chain(kept).collect());
+        all.code = read.code;
+    }
+    Ok(all)
+}
+
+/// Counts tool calls in the logs. `others` is set if a running pipeline covers other deployments.
+async fn count_in_logs(
+    args: &MetricsArgs,
+    since: Option<Nanos>,
+    deployments: &[Deployment],
+    window: Nanos,
+    others: bool,
+) -> Result<CountedCalls, CommandError> {
+    let (last, recent_calls) = (LastMetrics::default(), RecentCalls::new(window));
+    let request = request_logs(&args.engine.to_choice()?, deployments, since, &last);
+    let failed = READ.failed.get();
+    let outcome = request.reduce(recent_calls.sink()).read()?.wait().await?;
+    let (all, unreadable) = (deployments.len() as u64, READ.failed.get() - failed);
+    // An unreadable log makes its counts unknown; that is not a failure.
+    let code = if unreadable >= all { DONE } else { report(&outcome).min(FAILED) };
+    if unreadable < all {
+        let subject = if others { format!("those of the other {all}") } else { "tool calls".to_owned() };
+        eprintln!("mcpp: {subject} are counted in {}", describe_range(since));
+    }
+    if unreadable > 0 {
+        eprintln!("mcpp: {}", unreadable_message(deployments, unreadable));
+    }
+    let counted = last.snapshot();
+    Ok(CountedCalls { counted, recent: Some(recent_calls.in_window()), code })
+}
+
+/// Builds the message for counts that are unknown because logs are unreadable.
+fn unreadable_message(deployments: &[Deployment], unreadable: u64) -> String {
+    match deployments {
+        [one] => format!("tool calls of {} are not known: its log cannot be read", one.name),
+        _ => format!(
+            "tool calls of {unreadable} of {} deployments are not known: their logs cannot be read",
+            deployments.len()
+        ),
+    }
+}
+
+/// Describes the range of logs that was read.
+fn describe_range(since: Option<Nanos>) -> String {
+    match since {
+        Some(since) => format!("logs since {}", time::to_rfc3339(since)),
+        None => "all retained logs; use --since TIME to read less".to_owned(),
+    }
+}

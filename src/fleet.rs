@@ -1,0 +1,13 @@
+//! The running parts behind the commands: they watch container engines and read logs, and never print.
+
+pub mod command_flags;
+pub mod data_dirs;
+pub mod exporter;
+pub mod log_reader;
+pub mod monitor;
+pub mod recent_calls;
+pub mod tool_counts;
+pub mod tool_metrics;
+pub mod trends;
+pub mod watch;
+pub mod worker;

@@ -1,0 +1,36 @@
+//! Runs a future on a thread of its own, so that a stalled pipeline cannot delay it.
+
+use std::io;
+use std::thread::JoinHandle;
+
+use tokio::sync::oneshot;
+
+/// Runs until dropped.
+pub struct Worker(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
+
+impl Worker {
+    /// Starts a thread and a runtime for the future that `work` creates.
+    pub(super) fn start(name: &str, work: impl AsyncFnOnce() + Send + 'static) -> io::Result<Worker> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let (stop, stopped) = oneshot::channel();
+        let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+            runtime.block_on(async {
+                tokio::select! {
+                    _ = stopped => {}
+                    () = work() => {}
+                }
+            });
+            runtime.shutdown_background();
+        })?;
+        Ok(Worker(Some((stop, thread))))
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.0.take() {
+            drop(stop);
+            drop(thread.join());
+        }
+    }
+}
