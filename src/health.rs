@@ -1,11 +1,26 @@
 //! Decides what is wrong with each deployment. It has no clock and performs no I/O.
+//!
+//! A [`HealthState`] remembers log counts and container polls. The rules turn them into [`Finding`]s, and
+//! [`Severity`] maps a finding to the words of `mcpp status`, the metrics, the dashboard and the alerts.
+//! `docs/health.md` states the rules.
 
 pub mod container_metrics;
+mod container_rules;
 pub mod containers;
 pub mod coverage;
+pub mod disk_rules;
 mod engine_poll;
+mod finding;
+mod outages;
 mod restarts;
+mod state;
+#[cfg(test)]
+pub(crate) mod testing;
 pub mod thresholds;
+pub mod tool_rules;
 pub mod wording;
 
 pub use engine_poll::EnginePoll;
+pub use finding::{Finding, Health, HealthLevel, Rule, Severity, Subject};
+pub use state::{Facts, HealthSettings, HealthState};
+pub use thresholds::Thresholds;

@@ -9,9 +9,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_with::{As, Same};
 
+use super::tool_events::ToolEvent;
 use crate::event::{Nanos, Signals};
-use crate::metrics::Histogram;
 use crate::metrics::histogram::DURATION_BOUNDS;
+use crate::metrics::{Histogram, Percentiles};
 
 /// Distinct failure causes kept per tool and window.
 const MAX_CAUSES: usize = 8;
@@ -28,14 +29,18 @@ pub type Pairs = As<Vec<(Same, Same)>>;
 
 /// A value that accumulates.
 pub trait Merge: Default {
+    /// Adds `other`.
     fn merge(&mut self, other: Self);
 }
 
 /// The unit that default rules group by: a template, or a deployment without one, and its team.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Service {
+    /// The name of the template or deployment.
     pub name: String,
+    /// Whether the name is that of a template.
     pub is_template: bool,
+    /// The team; empty if unknown.
     pub team: String,
 }
 
@@ -46,6 +51,7 @@ impl Service {
         Service { name: name.to_owned(), is_template: !template.is_empty(), team: team.to_owned() }
     }
 
+    /// The service of an alert.
     pub fn from_labels(labels: &Labels) -> Service {
         let label = |name| labels.get(name).map_or("", String::as_str);
         Service::new(label("deployment"), label("template"), label("team"))
@@ -56,6 +62,7 @@ impl Service {
         if self.is_template { self.name.as_str() } else { "" }
     }
 
+    /// The labels of its alerts.
     pub fn to_labels(&self) -> Labels {
         let pairs =
             [(if self.is_template { "template" } else { "deployment" }, &self.name), ("team", &self.team)];
@@ -67,7 +74,9 @@ impl Service {
 /// The deployment that wrote an event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Emitter {
+    /// Its name.
     pub deployment: String,
+    /// Its template and team.
     pub service: Service,
 }
 
@@ -78,15 +87,26 @@ pub struct Durations(pub Option<Box<Histogram>>);
 
 static BOUNDS: LazyLock<Arc<[f64]>> = LazyLock::new(|| DURATION_BOUNDS.into());
 
+impl DurationSummary for Durations {
+    fn add(&mut self, duration: Nanos) {
+        self.0.get_or_insert_with(|| Box::new(Histogram::new(BOUNDS.clone()))).add_nanos(duration);
+    }
+}
+
 impl Durations {
-    pub fn add(&mut self, nanos: i64) {
-        self.0.get_or_insert_with(|| Box::new(Histogram::new(BOUNDS.clone()))).add_nanos(nanos);
+    /// The mean and the longest duration.
+    pub fn mean_and_max(&self) -> Option<(Nanos, Nanos)> {
+        let all = self.0.as_ref()?;
+        let nanos = |seconds: f64| (seconds * 1e9).round() as Nanos;
+        Some((nanos(all.sum() / all.count() as f64), nanos(all.max()?)))
     }
 
+    /// The number of durations.
     pub fn count(&self) -> u64 {
         self.0.as_ref().map_or(0, |histogram| histogram.count())
     }
 
+    /// A quantile in seconds, accurate to 5 %.
     pub fn quantile(&self, share: f64) -> Option<f64> {
         self.0.as_ref()?.quantile(share)
     }
@@ -114,10 +134,12 @@ impl From<Durations> for serde_json::Value {
     }
 }
 
-/// A number of events, with the time and text of the latest.
+/// Similar events.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Occurrences {
+    /// The number.
     pub count: u64,
+    /// The time and text of the latest.
     pub latest: (Nanos, String),
 }
 
@@ -130,25 +152,75 @@ impl Merge for Occurrences {
     }
 }
 
-/// The calls of one tool.
+/// A summary of durations.
+pub trait DurationSummary: Default {
+    /// Records a duration that is not negative.
+    fn add(&mut self, duration: Nanos);
+}
+
+impl DurationSummary for Percentiles {
+    #[inline]
+    fn add(&mut self, duration: Nanos) {
+        Percentiles::add(self, duration.unsigned_abs());
+    }
+}
+
+/// The calls of one tool. A list `[calls, failures]` also deserialises, which saved state relies on.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct ToolCounts {
+#[serde(default)]
+pub struct ToolCounts<D: Default = Durations> {
+    /// The number of calls.
     pub calls: u64,
+    /// Errors that are not the caller's mistake.
+    pub failures: u64,
     /// Errors that are the caller's mistake: wrong arguments and unknown tools.
     pub rejected: u64,
-    /// All other errors.
-    pub failures: u64,
+    /// The time of the first failure.
     pub first_failure: Option<Nanos>,
-    pub durations: Durations,
+    /// The durations.
+    pub durations: D,
     /// The failures' texts, by [`cause_key`](super::causes::cause_key).
     pub causes: BTreeMap<String, Occurrences>,
 }
 
-impl ToolCounts {
-    pub fn add_cause(&mut self, key: String, cause: Occurrences) {
-        if self.causes.len() < MAX_CAUSES || self.causes.contains_key(&key) {
-            self.causes.entry(key).or_default().merge(cause);
+impl<D: DurationSummary> ToolCounts<D> {
+    /// Counts an event.
+    #[inline]
+    pub fn add(&mut self, event: &ToolEvent) {
+        self.calls += u64::from(event.is_call);
+        match event.error {
+            Some(class) if class.is_callers_fault() => self.rejected += 1,
+            Some(_) => self.failures += 1,
+            None => {}
         }
+        if let Some(duration) = event.duration {
+            self.durations.add(duration);
+        }
+    }
+
+    /// All errors.
+    pub fn errors(&self) -> u64 {
+        self.failures + self.rejected
+    }
+}
+
+impl ToolCounts {
+    /// Adds up the values of a map.
+    pub fn sum<'a, K>(entries: impl Iterator<Item = (K, &'a ToolCounts)>) -> ToolCounts {
+        let mut sum = ToolCounts::default();
+        entries.for_each(|(_, counts)| sum.merge(counts.clone()));
+        sum
+    }
+
+    /// Records failures with one cause. At the limit, a cause that occurred once makes room, so that errors with
+    /// ever new texts cannot hide a frequent one.
+    pub fn add_cause(&mut self, key: String, cause: Occurrences) {
+        if self.causes.len() >= MAX_CAUSES && !self.causes.contains_key(&key) {
+            let rarest = self.causes.iter().min_by_key(|(_, known)| (known.count, known.latest.0));
+            let Some((rarest, _)) = rarest.filter(|(_, known)| known.count <= cause.count) else { return };
+            self.causes.remove(&rarest.clone());
+        }
+        self.causes.entry(key).or_default().merge(cause);
     }
 }
 
@@ -166,6 +238,7 @@ impl Merge for ToolCounts {
 /// Signs of traffic that do not depend on recognising tool calls.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Traffic {
+    /// The number of records.
     pub records: u64,
     /// `POST` requests in an access log, less those that handshakes and probes explain.
     pub requests: i64,
@@ -183,7 +256,9 @@ impl Merge for Traffic {
 pub struct ErrorLine {
     /// Whether it has the level ERROR or above; otherwise it is a line on stderr without a level.
     pub has_level: bool,
+    /// The container engine's time.
     pub time: Nanos,
+    /// Its most informative line.
     pub text: String,
 }
 
@@ -200,9 +275,8 @@ pub struct LogState {
 
 impl Merge for LogState {
     fn merge(&mut self, later: LogState) {
-        if later.coverage.is_some() {
-            (self.coverage, self.in_flight) = (later.coverage, later.in_flight);
-        }
+        self.coverage = later.coverage.or(self.coverage);
+        self.in_flight = later.in_flight.or(self.in_flight.take());
         self.error_lines.extend(later.error_lines);
         self.error_lines.sort_by_key(|line| line.time);
         self.error_lines.drain(..self.error_lines.len().saturating_sub(MAX_ERROR_LINES));
@@ -215,8 +289,14 @@ impl Merge for LogState {
 pub struct Windowed<K, V>(#[serde(with = "Pairs")] BTreeMap<(Nanos, K), V>);
 
 impl<K: Ord, V: Merge> Windowed<K, V> {
+    /// Adds a value to the window that ends at `end`.
     pub fn add(&mut self, end: Nanos, key: K, value: V) {
         self.0.entry((end, key)).or_default().merge(value);
+    }
+
+    /// The window end and key of the oldest entry.
+    pub fn first(&self) -> Option<&(Nanos, K)> {
+        self.0.keys().next()
     }
 
     /// Removes the oldest entry if its window ends at or before `time`.
@@ -238,7 +318,9 @@ impl<K: Ord, V: Merge> Windowed<K, V> {
 /// The counts of some events.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LogCounts {
+    /// By deployment and tool.
     pub tools: Windowed<(Emitter, String), ToolCounts>,
+    /// By deployment. Every window with an event has an entry.
     pub traffic: Windowed<Emitter, Traffic>,
     /// Matches of `logs:` rules, by the rule's fingerprint and the group's labels.
     pub matches: Windowed<(u64, Labels), Occurrences>,
@@ -277,6 +359,6 @@ impl LogCounts {
 
     /// The ends of the first and the last window; `None` without events.
     pub fn span(&self) -> Option<(Nanos, Nanos)> {
-        Some((self.traffic.0.first_key_value()?.0.0, self.traffic.0.last_key_value()?.0.0))
+        Some((self.traffic.first()?.0, self.traffic.0.last_key_value()?.0.0))
     }
 }

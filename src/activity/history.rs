@@ -1,8 +1,8 @@
-//! Recent windows and the last week of each [`Service`], for the default rules about tools.
+//! Recent windows and the last week of each [`Service`], for the rules about tools.
 //!
 //! The key is the template, so the history survives a redeployment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -13,40 +13,132 @@ use crate::event::{DAY, MINUTE, Nanos};
 /// Tools tracked per service, so that invented names in one log cannot displace the tools of others.
 const MAX_TOOLS: usize = MAX_TRACKED / 2;
 
+/// Durations that stand in for the usual ones until there is a previous day.
+const EARLIEST_DURATIONS: u64 = 100;
+
+/// The history of all services.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct History {
+    /// By service.
     #[serde(with = "Pairs")]
     pub services: BTreeMap<Service, ServiceHistory>,
     tool_count: usize,
 }
 
-/// Times are 0 if the event has never happened.
+/// The history of one service. Times are 0 if the event has never happened.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct ServiceHistory {
+    /// By tool.
     pub tools: BTreeMap<String, ToolHistory>,
     /// Calls of the last two days, per [`COARSE_STEP`].
     pub calls: BTreeMap<Nanos, u64>,
+    /// The end of the latest window with a call.
     pub last_call: Nanos,
     last_duration: Nanos,
     last_seen: Nanos,
+    /// Its newest container.
     pub release: Option<Release>,
 }
 
+/// The history of one tool.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ToolHistory {
+    /// Recent counts by the end of their window.
     pub windows: BTreeMap<Nanos, ToolCounts>,
     /// Durations by the end of their UTC day.
     pub days: BTreeMap<Nanos, Durations>,
-    pub total_failures: u64,
+    /// The durations of the first windows that expired.
+    pub earliest: Durations,
+    total_accepted: i64,
+    total_failures: i64,
+    /// The end of the latest window with a failure.
     pub last_failure: Nanos,
+    /// The end of the latest window with a success.
     pub last_success: Nanos,
+    /// The latest outage.
+    pub outage: Option<Outage>,
+    /// The first failure since the latest success, and the totals before it.
+    pub streak: Option<(Nanos, Tally)>,
+    /// The windows up to this time have not changed since they were applied to `outage`.
+    pub tracked_until: Nanos,
+}
+
+/// Calls and failures without the caller's mistakes. Differences of running totals give those of a period.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Tally {
+    /// The logged calls, less the rejected ones.
+    pub accepted: i64,
+    /// The failures.
+    pub failures: i64,
+}
+
+impl Tally {
+    /// The number of calls, which is that of the failures if the log shows nothing else.
+    pub fn calls(self) -> i64 {
+        self.accepted.max(self.failures)
+    }
+
+    /// The share of calls that failed, from 0 to 1.
+    pub fn share(self) -> f64 {
+        self.failures as f64 / self.calls().max(1) as f64
+    }
+}
+
+impl From<&ToolCounts> for Tally {
+    fn from(counts: &ToolCounts) -> Tally {
+        let accepted = counts.calls.cast_signed() - counts.rejected.cast_signed();
+        Tally { accepted, failures: counts.failures.cast_signed() }
+    }
+}
+
+impl std::ops::Add for Tally {
+    type Output = Tally;
+
+    fn add(self, other: Tally) -> Tally {
+        Tally { accepted: self.accepted + other.accepted, failures: self.failures + other.failures }
+    }
+}
+
+impl std::ops::Sub for Tally {
+    type Output = Tally;
+
+    fn sub(self, other: Tally) -> Tally {
+        Tally { accepted: self.accepted - other.accepted, failures: self.failures - other.failures }
+    }
+}
+
+/// A period in which a tool keeps failing.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Outage {
+    /// The time of its first failure.
+    pub since: Nanos,
+    /// The end of its latest window with a failure.
+    pub last_failure: Nanos,
+    /// The tool's totals before it.
+    pub start: Tally,
+    /// The end of the window after which few calls have failed.
+    pub calm_since: Nanos,
+    /// The tool's totals at that time.
+    pub calm: Tally,
+    /// Whether the calls since then have shown that the tool works.
+    pub is_over: bool,
+    /// The keys of its causes.
+    pub causes: BTreeSet<String>,
+    /// When a new cause last displaced the others.
+    pub new_cause_since: Option<Nanos>,
+    /// The share of failures in the milder outage that it has replaced.
+    pub milder_share: Option<f64>,
 }
 
 /// The newest container of a service.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Release {
+    /// Its name.
     pub deployment: String,
+    /// Its creation time.
     pub created: Nanos,
+    /// Its image.
     pub image: String,
     /// The image of the container before; `None` if this is the first that mcpp has seen.
     pub previous_image: Option<String>,
@@ -54,7 +146,9 @@ pub struct Release {
     pub is_probed: bool,
     /// Whether calls and durations were logged before it, and not by it.
     pub missing: [bool; 2],
+    /// Its traffic after its first minute.
     pub traffic: Traffic,
+    /// The calls that its log has shown in any way.
     pub tool_events: u64,
 }
 
@@ -94,6 +188,7 @@ impl History {
         true
     }
 
+    /// Adds a window of a deployment's traffic.
     pub fn add_traffic(&mut self, end: Nanos, emitter: &Emitter, traffic: Traffic) {
         let service = self.services.get_mut(&emitter.service);
         // The first minute has the lines of the start.
@@ -127,7 +222,12 @@ impl History {
         self.services.retain(|_, service| {
             expire(&mut service.calls, now - 2 * DAY);
             service.tools.retain(|_, tool| {
-                expire(&mut tool.windows, now - window);
+                while let Some(old) = tool.windows.first_entry().filter(|old| *old.key() <= now - window) {
+                    let durations = old.remove().durations;
+                    if tool.earliest.count() < EARLIEST_DURATIONS {
+                        tool.earliest.merge(durations);
+                    }
+                }
                 expire(&mut tool.days, now - WEEK);
                 !tool.windows.is_empty() || !tool.days.is_empty() || now - tool.last_failure < window + DAY
             });
@@ -136,6 +236,7 @@ impl History {
         self.tool_count = self.services.values().map(|service| service.tools.len()).sum();
     }
 
+    /// Follows a clock that was set back.
     pub fn rewind(&mut self, by: Nanos) {
         for service in self.services.values_mut() {
             rewind(&mut service.calls, by);
@@ -144,6 +245,16 @@ impl History {
                 rewind(&mut tool.windows, by);
                 tool.last_failure -= by;
                 tool.last_success -= by;
+                tool.tracked_until -= by;
+                tool.streak = None;
+                if let Some(Outage { since, last_failure, calm_since, new_cause_since, .. }) =
+                    &mut tool.outage
+                {
+                    [since, last_failure, calm_since]
+                        .into_iter()
+                        .chain(new_cause_since)
+                        .for_each(|time| *time -= by);
+                }
             }
         }
     }
@@ -167,24 +278,42 @@ impl ServiceHistory {
         if let Some(release) = self.release_at(end - MINUTE, deployment) {
             release.missing[0] &= counts.calls == 0;
             release.missing[1] &= measured == 0;
-            release.tool_events += counts.calls.max(measured).max(counts.failures + counts.rejected);
+            release.tool_events += counts.calls.max(measured).max(counts.errors());
         }
     }
 }
 
 impl ToolHistory {
     fn add(&mut self, end: Nanos, counts: ToolCounts) {
-        self.total_failures += counts.failures;
+        Tally { accepted: self.total_accepted, failures: self.total_failures } =
+            self.total() + Tally::from(&counts);
+        self.tracked_until = self.tracked_until.min(end - 1);
+        // A late window belongs to the totals that were taken after its end.
+        let marks = self
+            .outage
+            .iter_mut()
+            .flat_map(|one| [(one.since - 1, &mut one.start), (one.calm_since, &mut one.calm)]);
+        for (time, totals) in marks.chain(self.streak.iter_mut().map(|(since, totals)| (*since - 1, totals)))
+        {
+            if end <= time {
+                *totals = *totals + Tally::from(&counts);
+            }
+        }
         if counts.failures > 0 {
             self.last_failure = self.last_failure.max(end);
         }
-        if counts.calls > counts.failures + counts.rejected {
+        if counts.calls > counts.errors() {
             self.last_success = self.last_success.max(end);
         }
         if counts.durations.count() > 0 {
             self.days.entry(window_end(end, DAY)).or_default().merge(counts.durations.clone());
         }
         self.windows.entry(end).or_default().merge(counts);
+    }
+
+    /// The running totals.
+    pub fn total(&self) -> Tally {
+        Tally { accepted: self.total_accepted, failures: self.total_failures }
     }
 
     /// The windows that end after `time`, oldest first.

@@ -21,6 +21,7 @@ use crate::config::validate::Validator;
 use crate::config::{Diags, Interval, Settings};
 use crate::event::{DAY, MINUTE, Nanos, Schema, nanos};
 use crate::expr::field_refs::decode_settings;
+use crate::health::HealthSettings;
 use crate::health::thresholds::NotAnswering;
 use crate::health::wording::count;
 use crate::platform::health::Thresholds;
@@ -116,17 +117,28 @@ impl AlertsConfig {
         }
     }
 
+    /// The settings of the health rules. A rule that is turned off has its default thresholds.
+    pub fn health_settings(&self) -> HealthSettings {
+        let all = self.defaults.get().unwrap_or_default();
+        let limits = crate::health::Thresholds {
+            crash_loop: all.crash_loop.get().unwrap_or_default(),
+            not_answering: all.not_answering.get().unwrap_or_default(),
+            tool_failing: all.tool_failing.get().unwrap_or_default(),
+            slower: all.slower.get().unwrap_or_default(),
+            silent: all.silent.get().unwrap_or_default(),
+            coverage_lost: all.coverage_lost.get().unwrap_or_default(),
+            log_disk: all.log_disk.get().unwrap_or_default(),
+            ..Default::default()
+        };
+        let (targets, team_label) = (self.deployments.clone(), self.team_label.clone());
+        HealthSettings { limits, targets, team_label, ..HealthSettings::default() }
+    }
+
     /// How much of the past is evaluated after an absence: enough to decide which log rules fire at its end.
     pub(super) fn replay_horizon(&self) -> Nanos {
         let own = self.rules.iter().filter(|rule| rule.uses_log_clock());
         let own = own.map(|rule| rule.window() + nanos(rule.pending_for));
-        own.fold(self.tool_window(), Nanos::max).min(DAY) + MINUTE
-    }
-
-    /// The longest window in which a default rule examines a tool.
-    pub(super) fn tool_window(&self) -> Nanos {
-        let rules = self.default_rules().into_iter().filter(|rule| rule.uses_log_clock());
-        rules.map(DefaultRule::window).fold(0, Nanos::max)
+        own.fold(self.health_settings().limits.tool_rule_window(), Nanos::max).min(DAY) + MINUTE
     }
 }
 

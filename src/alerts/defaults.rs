@@ -1,4 +1,5 @@
-//! The built-in rules: the defaults, and those that `actions` adds.
+//! The built-in rules: the defaults, and those that `actions` adds. They turn the findings of [`crate::health`] into
+//! alerts.
 //!
 //! A problem is reported by the most specific rule. A more general rule only sustains an alert that already fires.
 
@@ -7,22 +8,18 @@ use std::collections::BTreeMap;
 use super::instances::{Instance, Violation};
 use super::settings::{Actions, DefaultRules, FailureAction, WarningAction};
 use crate::activity::counts::Service;
-use crate::activity::history::History;
 use crate::event::{DAY, Nanos, nanos};
-use crate::health::EnginePoll;
 use crate::health::containers::Container;
 use crate::health::thresholds::{
-    Blind, CoverageLost, CrashLoop, Down, LogDisk, NotAnswering, Silent, Slower, ToolFailing,
+    Blind, CoverageLost, CrashLoop, Down, NotAnswering, Silent, Slower, ToolFailing,
 };
-use crate::health::wording::time_of_day;
+use crate::health::wording::{argument, logs_command, time_of_day};
+use crate::health::{Facts, Finding, Health, Rule, Severity, Subject, disk_rules, tool_rules};
 use crate::telemetry::read_counters::GapCause;
 
+mod blind;
 mod deployments;
-mod host;
 mod tools;
-
-const CRITICAL: &str = "critical";
-const WARNING: &str = "warning";
 
 /// A built-in rule with its thresholds.
 #[derive(Clone, Copy, Debug)]
@@ -33,25 +30,24 @@ pub(super) enum DefaultRule {
     ToolFailing(ToolFailing),
     Slower(Slower),
     Silent(Silent),
-    LogDisk(LogDisk),
+    LogDisk,
     CoverageLost(CoverageLost),
     Blind(Blind),
+    OutOfMemory,
+    /// The part of `HealthCritical` that applies without `actions`.
+    HealthCheck,
     HealthCritical,
     HealthWarning,
     RestartsExhausted,
 }
 
 /// The input of the built-in rules.
-pub(super) struct Facts<'a> {
-    /// The evaluation time, on the rule's clock.
-    pub now: Nanos,
+pub(super) struct RuleFacts<'a> {
+    /// Its time is that of the rule's clock.
+    pub health: Facts<'a>,
     pub rules: &'a [DefaultRule],
-    pub history: &'a History,
-    pub engines: &'a [EnginePoll],
-    /// The observed containers, by name.
-    pub containers: BTreeMap<&'a str, Container<'a>>,
-    /// The entries of `deployments`.
-    pub targets: &'a [String],
+    /// The observed containers; empty for the rules on the log clock.
+    pub containers: &'a [(Container<'a>, Health)],
     pub sink_errors: &'a BTreeMap<String, String>,
     pub gaps: &'a BTreeMap<GapCause, (Nanos, String)>,
     /// Whether reading the logs lags.
@@ -64,11 +60,13 @@ impl DefaultRule {
             [
                 all.crash_loop.get().map(Self::CrashLoop),
                 all.down.get().map(Self::Down),
+                all.out_of_memory.unwrap_or(true).then_some(Self::OutOfMemory),
+                actions.is_none().then_some(Self::HealthCheck),
                 all.not_answering.get().map(Self::NotAnswering),
                 all.tool_failing.get().map(Self::ToolFailing),
                 all.slower.get().map(Self::Slower),
                 all.silent.get().map(Self::Silent),
-                all.log_disk.get().map(Self::LogDisk),
+                all.log_disk.get().map(|_| Self::LogDisk),
                 all.coverage_lost.get().map(Self::CoverageLost),
                 all.mcpp_blind.get().map(Self::Blind),
             ]
@@ -91,10 +89,11 @@ impl DefaultRule {
             Self::ToolFailing(_) => "tool_failing",
             Self::Slower(_) => "slower",
             Self::Silent(_) => "silent",
-            Self::LogDisk(_) => "log_disk",
+            Self::LogDisk => "log_disk",
             Self::CoverageLost(_) => "coverage_lost",
             Self::Blind(_) => "mcpp_blind",
-            Self::HealthCritical => "health_critical",
+            Self::OutOfMemory => "out_of_memory",
+            Self::HealthCheck | Self::HealthCritical => "health_critical",
             Self::HealthWarning => "health_warning",
             Self::RestartsExhausted => "restarts_exhausted",
         }
@@ -114,34 +113,79 @@ impl DefaultRule {
         }
     }
 
-    pub fn evaluate(self, facts: &Facts<'_>) -> Vec<Violation> {
-        match self {
-            Self::ToolFailing(limits) => tools::failing(limits, facts),
-            Self::Slower(limits) => tools::slower(limits, facts),
-            Self::Silent(limits) => tools::silent(limits, facts),
-            Self::CoverageLost(limits) => tools::coverage_lost(limits, facts),
-            Self::LogDisk(limits) => host::log_disk(limits, facts),
-            Self::Blind(limits) => host::blind(limits, facts),
-            _ => deployments::evaluate(self, facts),
-        }
+    pub fn evaluate(self, facts: &RuleFacts<'_>) -> Vec<Violation> {
+        let findings = match self {
+            Self::ToolFailing(_) => {
+                let findings = tool_rules::failing(&facts.health);
+                return findings.iter().filter_map(|finding| tools::failing(finding, facts)).collect();
+            }
+            Self::Slower(_) => tool_rules::slower(&facts.health),
+            Self::Silent(_) => tool_rules::silent(&facts.health),
+            Self::CoverageLost(_) => tool_rules::coverage_lost(&facts.health),
+            Self::LogDisk => disk_rules::log_disk(&facts.health),
+            Self::Blind(limits) => return blind::evaluate(limits, facts),
+            _ => return deployments::evaluate(self, facts),
+        };
+        findings.iter().map(|finding| facts.to_violation(finding)).collect()
     }
 
     /// The first line of the message about a resolved alert, unless its annotation `resolved` has it.
-    pub fn resolution(self, instance: &Instance, facts: &Facts<'_>) -> Option<String> {
+    pub fn resolution(self, instance: &Instance, facts: &RuleFacts<'_>) -> Option<String> {
         match self {
             Self::ToolFailing(_) => tools::failing_resolution(instance, facts),
             Self::Silent(_) => tools::silent_resolution(instance, facts),
-            Self::Slower(_) | Self::CoverageLost(_) | Self::LogDisk(_) | Self::Blind(_) => None,
+            Self::Slower(_) | Self::CoverageLost(_) | Self::LogDisk | Self::Blind(_) => None,
             _ => deployments::resolution(self, instance, facts),
         }
     }
 }
 
-impl Facts<'_> {
+impl RuleFacts<'_> {
+    fn to_violation(&self, finding: &Finding) -> Violation {
+        let (service, now) = (&finding.service, self.health.now);
+        let summary = match &finding.subject {
+            Subject::Deployment(name) => format!("{name}: {}", finding.why),
+            _ => tools::about(service, &finding.why),
+        };
+        let logs = |target: &str, flag: &str| logs_command(target, finding.since.unwrap_or(now), now) + flag;
+        let found = Violation::new(service.to_labels(), finding.severity, summary)
+            .annotate("description", finding.cause.clone())
+            .annotate("before", self.redeployment(service).unwrap_or_default());
+        let found = match &finding.subject {
+            Subject::Deployment(name) if finding.rule == Rule::LogDisk => found.label("deployment", name),
+            Subject::Deployment(name) => {
+                found.label("deployment", name).annotate("see", logs(name, " --events"))
+            }
+            Subject::Service if finding.rule == Rule::CoverageLost => {
+                let release =
+                    self.health.state.history.services.get(service).and_then(|own| own.release.as_ref());
+                let name = release.and_then(|release| argument(&release.deployment));
+                found.annotate("see", format!("mcpp doctor {}", name.unwrap_or_default()))
+            }
+            Subject::Tool(_) | Subject::Service => found
+                .label("tool", finding.tool().unwrap_or_default())
+                .annotate("see", logs(&service.name, " --tools")),
+            Subject::Disk(mount) => {
+                let limits = self.health.settings.limits.log_disk;
+                let limit = if finding.severity == Severity::Warning {
+                    limits.percent
+                } else {
+                    limits.critical_percent
+                };
+                found
+                    .label("mountpoint", mount)
+                    .annotate("resolved", format!("log disk {mount} is below {limit} % again."))
+            }
+            Subject::Engine => found,
+        };
+        let only_sustains = finding.is_marginal || finding.rule == Rule::Silent && self.is_lagging;
+        Violation { since: finding.since, only_sustains, ..found }
+    }
+
     /// Describes a redeployment in the last day: `redeployed 03:01, 1.8 → 1.9.`
     fn redeployment(&self, service: &Service) -> Option<String> {
-        let release = self.history.services.get(service)?.release.as_ref()?;
-        let old = release.previous_image.as_ref().filter(|_| self.now - release.created < DAY)?;
+        let release = self.health.state.history.services.get(service)?.release.as_ref()?;
+        let old = release.previous_image.as_ref().filter(|_| self.health.now - release.created < DAY)?;
         let change = match (old.rsplit_once(':'), release.image.rsplit_once(':')) {
             _ if *old == release.image => String::new(),
             (Some((name, from)), Some((other, to))) if name == other => format!(", {from} → {to}"),

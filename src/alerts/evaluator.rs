@@ -10,26 +10,26 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::value::RawValue;
 
 use super::alert::{Alert, Labels};
 use super::config::AlertsConfig;
-use super::defaults::{DefaultRule, Facts};
+use super::defaults::{DefaultRule, RuleFacts};
 use super::event_groups::EventGroups;
 use super::handoff::Parcel;
 use super::instances::{Instances, Round, Transition};
 use super::known_metrics::{is_polled, uses_log_clock};
-use super::log_counter::MAX_LIVE_ENTRIES;
 use super::rule::Rule;
 use super::series_store::{Retention, SeriesStore};
 use super::settings::FailureAction;
-use super::tool_series::ToolSeries;
+use super::tool_series;
 use super::user_rules::RuleInput;
-use crate::activity::counts::{LogCounts, Merge as _, Pairs, Service};
-use crate::activity::history::{History, Release};
+use crate::activity::counter::MAX_LIVE_ENTRIES;
+use crate::activity::counts::{LogCounts, Pairs};
 use crate::event::{MINUTE, Nanos, SECOND, nanos};
-use crate::health::EnginePoll;
-use crate::health::containers::{Container, ContainerRecord, Unobserved};
+use crate::health::{EnginePoll, Facts, HealthSettings, HealthState};
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
 use crate::platform::health::ToolCalls;
@@ -91,7 +91,7 @@ pub struct Decisions {
 
 /// The state that survives a restart of mcpp. Times are 0 before their first event.
 #[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, remote = "Self")]
 pub struct EvaluatorState {
     wall_clock: Nanos,
     log_clock: Nanos,
@@ -103,18 +103,50 @@ pub struct EvaluatorState {
     parcel_id: i64,
     /// Windows that the log clock has not reached.
     upcoming: LogCounts,
-    history: History,
-    series: ToolSeries,
+    #[serde(flatten, skip_deserializing)]
+    health: HealthState,
     events: BTreeMap<u64, EventGroups>,
     store: SeriesStore,
     /// How far the clock was set back in total. The store's times include it, so they never decrease.
     store_offset: Nanos,
-    /// By container id.
-    containers: BTreeMap<String, ContainerRecord>,
     /// By rule name.
     alerts: BTreeMap<String, Instances>,
     #[serde(with = "Pairs")]
     resolved: BTreeMap<Labels, Alert>,
+}
+
+impl Serialize for EvaluatorState {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        EvaluatorState::serialize(self, to)
+    }
+}
+
+/// Reads the text twice, because `flatten` cannot read maps with numbers as keys.
+impl<'de> Deserialize<'de> for EvaluatorState {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let text = Box::<RawValue>::deserialize(from)?;
+        let health = HealthState::deserialize(&*text).map_err(D::Error::custom)?;
+        Ok(EvaluatorState { health, ..EvaluatorState::deserialize(&*text).map_err(D::Error::custom)? })
+    }
+}
+
+/// The deployments and templates whose state is unknown.
+#[derive(Debug, Default)]
+struct Unobserved {
+    names: BTreeSet<String>,
+    /// Whether a container engine has no successful poll.
+    any_engine: bool,
+    every_engine: bool,
+    /// Whether a poll has failed, as opposed to the first one not having finished.
+    is_outage: bool,
+}
+
+impl Unobserved {
+    /// Whether an alert with these labels may depend on an unobserved container.
+    fn affects(&self, labels: &Labels) -> bool {
+        let name = labels.get("deployment").or_else(|| labels.get("template"));
+        name.map_or(self.any_engine, |name| self.names.contains(name))
+    }
 }
 
 /// The rules to evaluate.
@@ -130,6 +162,7 @@ enum Pass {
 pub struct Evaluator {
     config: Arc<AlertsConfig>,
     defaults: Vec<DefaultRule>,
+    settings: HealthSettings,
     host: Option<String>,
     state: EvaluatorState,
     started: Option<Nanos>,
@@ -155,6 +188,7 @@ impl Evaluator {
         state.events = keys.map(|key| (key, state.events.remove(&key).unwrap_or_default())).collect();
         Evaluator {
             defaults: config.default_rules(),
+            settings: config.health_settings(),
             config,
             host,
             state,
@@ -194,7 +228,9 @@ impl Evaluator {
 
     /// The calls that count for a deployment's health, by its name.
     pub fn recent_calls(&self) -> HashMap<String, ToolCalls> {
-        self.state.series.recent_calls()
+        let all = self.state.health.activity.deployments.iter();
+        let sums = all.map(|(name, own)| (name.clone(), own.calls_after(0).counts));
+        sums.map(|(name, sum)| (name, ToolCalls::new(sum.calls, sum.errors()))).collect()
     }
 
     /// Evaluates all rules, with the new log counts if there are any.
@@ -204,8 +240,8 @@ impl Evaluator {
             self.accept(parcel, seen.now);
         }
         self.state.gaps.extend(seen.gaps.iter().map(|(cause, log)| (*cause, (seen.now, log.clone()))));
-        let mut decisions = Decisions { restarts: self.track_containers(seen), ..Decisions::default() };
-        self.track_releases(seen);
+        self.observe_containers(seen);
+        let mut decisions = Decisions { restarts: self.decide_restarts(seen), ..Decisions::default() };
         self.sample_gauges(seen);
         self.advance_log_clock(seen, &mut decisions.transitions);
         decisions.transitions.extend(self.evaluate(Pass::Wall, seen.now, seen));
@@ -245,108 +281,57 @@ impl Evaluator {
 
     fn accept(&mut self, mut parcel: Parcel, now: Nanos) {
         (self.state.parcel_id, self.read_until) = (parcel.id, parcel.read_until);
-        for (deployment, log) in std::mem::take(&mut parcel.counts.states) {
-            if let Some(series) = self.state.series.touch(&deployment, now) {
-                series.log.merge(log);
-            }
-        }
+        self.state.health.add_log_states(&mut parcel.counts, now);
         self.state.upcoming.merge(parcel.counts, MAX_LIVE_ENTRIES);
     }
 
-    /// Updates the container records and decides on restarts.
-    fn track_containers(&mut self, seen: &Observations) -> Vec<Restart> {
-        let mut before = std::mem::take(&mut self.state.containers);
-        let (mut restarts, mut uninspected) = (Vec::new(), BTreeSet::new());
-        for (engine, poll) in seen.engines.iter().enumerate() {
-            for status in &poll.statuses {
-                let id = &status.deployment.id;
-                if status.deployment.details.is_none() {
-                    uninspected.insert(id);
-                } else if !self.state.containers.contains_key(id) {
-                    let mut record = before.remove(id).unwrap_or_default();
-                    let summary = self.track_container(&mut record, status, poll, seen.now);
-                    restarts.extend(summary.map(|summary| Restart {
-                        engine,
-                        status: status.clone(),
-                        summary,
-                    }));
-                    self.state.containers.insert(id.clone(), record);
-                }
-            }
-        }
+    fn facts<'a>(&'a self, now: Nanos, seen: &'a Observations) -> Facts<'a> {
+        Facts { now, settings: &self.settings, state: &self.state.health, engines: &seen.engines }
+    }
+
+    fn observe_containers(&mut self, seen: &Observations) {
         let failed: Vec<_> = seen.engines.iter().filter(|poll| !poll.has_succeeded()).collect();
-        before.retain(|id, record| {
-            uninspected.contains(id) || failed.iter().any(|poll| poll.engine == record.engine)
-        });
-        let names = before.values().flat_map(|record| [record.name.clone(), record.service.name.clone()]);
         self.unobserved = Unobserved {
-            names: names.collect(),
+            names: self.state.health.observe(&seen.engines, seen.now, &self.settings),
             any_engine: !failed.is_empty(),
             every_engine: failed.len() == seen.engines.len(),
             is_outage: failed.iter().any(|poll| poll.error.is_some()),
         };
-        self.state.containers.append(&mut before);
-        restarts
     }
 
-    /// Returns the summary of a restart, if one is due.
-    fn track_container(
-        &mut self,
-        record: &mut ContainerRecord,
-        status: &DeploymentStatus,
-        poll: &EnginePoll,
-        now: Nanos,
-    ) -> Option<String> {
-        let (deployment, config) = (&status.deployment, &self.config);
-        let team = deployment.label(&config.team_label).unwrap_or_default();
-        record.service =
-            Service::new(&deployment.name, deployment.template.as_deref().unwrap_or_default(), team);
-        (record.engine, record.name) = (poll.engine.clone(), deployment.name.clone());
-        let lines = self.state.series.touch(&deployment.name, now).map_or(&[][..], |series| {
-            series.service = record.service.clone();
-            &series.log.error_lines
-        });
-        let details = deployment.details.as_deref()?;
-        record.classify_exit(status, details, poll.omits_stops);
-        record.update(status, details, lines, config.thresholds().restart_window);
-        let Some(actions) = config.actions.filter(|all| all.on_failure == FailureAction::Restart) else {
-            record.budget = Default::default();
-            return None;
+    /// Updates the restart budgets, and returns the restarts that are due.
+    fn decide_restarts(&mut self, seen: &Observations) -> Vec<Restart> {
+        let Some(actions) = self.config.actions.filter(|all| all.on_failure == FailureAction::Restart) else {
+            self.state.health.containers.values_mut().for_each(|record| record.budget = Default::default());
+            return Vec::new();
         };
-        let container = container(config, status, record)?;
-        let (is_failing, reasons) = (container.needs_restart(), container.reasons());
-        // A slow health check must not count as a recovery.
-        let polled_at = poll.began.filter(|_| is_failing || !container.is_unconfirmed())?;
-        let is_due =
-            record.budget.update(is_failing, polled_at, now, actions.restart_delay.0, actions.max_restarts);
-        is_due.then(|| {
-            format!("{}: {reasons} ({} of {})", record.name, record.budget.used, actions.max_restarts)
-        })
-    }
-
-    fn track_releases(&mut self, seen: &Observations) {
-        let mut running: Vec<_> = containers(&self.config, &self.state.containers, seen).collect();
-        // A stdio tool has a new container for each call.
-        running.retain(|one| !(one.details.auto_remove && one.details.open_stdin));
-        running.sort_by_key(|one| one.status.deployment.created);
-        let newest: BTreeMap<_, _> = running.iter().map(|one| (&one.record.service, one.status)).collect();
-        for (service, status) in newest {
-            let release = Release {
-                deployment: status.deployment.name.clone(),
-                created: status.deployment.created.unwrap_or(0),
-                image: status.deployment.image.clone().unwrap_or_default(),
-                is_probed: status.probe.is_some() || status.deployment.health.is_some(),
-                ..Release::default()
-            };
-            self.state.history.observe_release(service.clone(), release, seen.now);
+        let (mut budgets, mut restarts) = (Vec::new(), Vec::new());
+        for (one, health) in self.facts(seen.now, seen).health() {
+            let (mut budget, is_failing) = (one.record.budget, one.needs_restart());
+            // A slow health check must not count as a recovery.
+            let is_known = one.status.deployment.details.is_some() && (is_failing || !one.is_unconfirmed());
+            let Some(polled_at) = one.poll.began.filter(|_| is_known) else { continue };
+            if budget.update(is_failing, polled_at, seen.now, actions.restart_delay.0, actions.max_restarts) {
+                let (name, reasons) = (&one.record.name, health.reasons().join("; "));
+                restarts.push(Restart {
+                    engine: seen.engines.iter().position(|poll| std::ptr::eq(poll, one.poll)).unwrap_or(0),
+                    status: one.status.clone(),
+                    summary: format!("{name}: {reasons} ({} of {})", budget.used, actions.max_restarts),
+                });
+            }
+            budgets.push((one.status.deployment.id.clone(), budget));
         }
+        for (id, budget) in budgets {
+            self.state.health.containers.entry(id).and_modify(|record| record.budget = budget);
+        }
+        restarts
     }
 
     fn sample_gauges(&mut self, seen: &Observations) {
         if self.config.rules.iter().flat_map(Rule::metrics).all(uses_log_clock) {
             return;
         }
-        let mut all = self.state.series.gauges();
+        let mut all = tool_series::gauges(&self.state.health.activity);
         all.merge(seen.internal.clone());
         seen.engines.iter().for_each(|poll| all.merge(poll.metrics.clone()));
         if !seen.engines.is_empty() && seen.engines.iter().all(|poll| poll.began.is_some()) {
@@ -388,30 +373,16 @@ impl Evaluator {
     /// Moves the log clock to `time`, and applies the windows up to it. A late event counts in its own window.
     pub(super) fn close_windows(&mut self, time: Nanos) {
         let state = &mut self.state;
-        let previous = std::mem::replace(&mut state.log_clock, time);
-        let mut is_complete = std::mem::take(&mut state.upcoming.dropped) == 0;
-        while let Some(((end, emitter), traffic)) = state.upcoming.traffic.pop_until(time) {
-            state.history.add_traffic(end, &emitter, traffic);
-            if previous - end >= MAX_COUNTER_DELAY {
-                let text = format!(
-                    "records of '{}' arrive over 5 minutes after their own time, too late for most rules; \
-                     check its time zone and output buffering",
-                    emitter.deployment
-                );
-                self.problems.entry(LATE_PROBLEM.to_owned()).or_insert((time, text)).0 = time;
-            }
-            if let Some(series) = state.series.touch(&emitter.deployment, end)
-                && (emitter.service.is_template || !series.service.is_template)
-            {
-                series.service = emitter.service;
-            }
+        let late = std::mem::replace(&mut state.log_clock, time) - MAX_COUNTER_DELAY;
+        if let Some((_, emitter)) = state.upcoming.traffic.first().filter(|(end, _)| *end <= late) {
+            let text = format!(
+                "records of '{}' arrive over 5 minutes after their own time, too late for most rules; \
+                 check its time zone and output buffering",
+                emitter.deployment
+            );
+            self.problems.entry(LATE_PROBLEM.to_owned()).or_insert((time, text)).0 = time;
         }
-        while let Some(((end, (emitter, tool)), counts)) = state.upcoming.tools.pop_until(time) {
-            if previous - end < MAX_COUNTER_DELAY {
-                is_complete &= state.series.add(end, &emitter, &tool, &counts);
-            }
-            is_complete &= state.history.add_tool(end, emitter, tool, counts);
-        }
+        let is_complete = state.health.add_windows(&mut state.upcoming, time, late);
         while let Some(((end, (rule, labels)), events)) = state.upcoming.matches.pop_until(time) {
             if let Some(groups) = state.events.get_mut(&rule) {
                 groups.add(end, labels, events);
@@ -420,10 +391,11 @@ impl Evaluator {
         for condition in self.config.rules.iter().filter_map(Rule::event_condition) {
             state.events.entry(condition.fingerprint).or_default().expire(time - condition.within);
         }
-        state.history.expire(time, self.config.tool_window());
-        state.series.expire(time);
+        state.health.advance(time, &self.settings);
         if self.config.rules.iter().flat_map(Rule::metrics).any(uses_log_clock) {
-            state.store.append_from_zero(time + state.store_offset, &state.series.counters());
+            state
+                .store
+                .append_from_zero(time + state.store_offset, &tool_series::counters(&state.health.activity));
         }
         if !is_complete || state.store.is_truncated() {
             let text = "too many deployments, tools or groups: rules miss some of them; monitor fewer \
@@ -463,14 +435,13 @@ impl Evaluator {
         alerts: &mut BTreeMap<String, Instances>,
         out: &mut Vec<Transition>,
     ) {
-        let observed = containers(&self.config, &self.state.containers, seen);
-        let facts = Facts {
-            now: time,
+        let health = self.facts(time, seen);
+        let mut containers = if pass == Pass::Wall { health.health() } else { Vec::new() };
+        containers.retain(|(one, _)| one.status.deployment.details.is_some());
+        let facts = RuleFacts {
+            health,
             rules: &self.defaults,
-            history: &self.state.history,
-            engines: &seen.engines,
-            containers: observed.map(|one| (one.record.name.as_str(), one)).collect(),
-            targets: &self.config.deployments,
+            containers: &containers,
             sink_errors: &seen.sink_errors,
             gaps: &self.state.gaps,
             is_lagging: self.lagging_since.is_some(),
@@ -544,7 +515,8 @@ impl Evaluator {
 
     /// Adds the template and team of the deployment, and the host.
     fn enrich(&self, labels: &Labels) -> Labels {
-        let series = labels.get("deployment").and_then(|name| self.state.series.deployments.get(name));
+        let series =
+            labels.get("deployment").and_then(|name| self.state.health.activity.deployments.get(name));
         let mut all = series.map(|series| series.service.to_labels()).unwrap_or_default();
         all.extend(self.host.clone().map(|host| ("host".to_owned(), host)));
         all.extend(labels.clone());
@@ -556,7 +528,7 @@ impl EvaluatorState {
     /// Follows a clock that was set back, so that timers and windows keep their remaining time.
     fn rewind(&mut self, by: Nanos, step: Nanos) {
         self.alerts.values_mut().for_each(|instances| instances.rewind(by));
-        self.containers.values_mut().for_each(|record| record.budget.rewind(by));
+        self.health.containers.values_mut().for_each(|record| record.budget.rewind(by));
         self.gaps.values_mut().for_each(|(time, _)| *time -= by);
         self.resolved.clear();
         self.store_offset += by;
@@ -565,33 +537,10 @@ impl EvaluatorState {
         let by = by / step * step;
         self.log_clock -= by;
         self.upcoming.rewind(by);
-        self.history.rewind(by);
-        self.series.rewind(by);
+        self.health.history.rewind(by);
+        self.health.activity.rewind(by);
         self.events.values_mut().for_each(|groups| groups.rewind(by));
     }
-}
-
-fn container<'a>(
-    config: &AlertsConfig,
-    status: &'a DeploymentStatus,
-    record: &'a ContainerRecord,
-) -> Option<Container<'a>> {
-    Some(Container {
-        status,
-        details: status.deployment.details.as_deref()?,
-        record,
-        is_named: config.deployments.contains(&record.name),
-        probe_limits: config.not_answering().unwrap_or_default(),
-    })
-}
-
-fn containers<'a>(
-    config: &'a AlertsConfig,
-    records: &'a BTreeMap<String, ContainerRecord>,
-    seen: &'a Observations,
-) -> impl Iterator<Item = Container<'a>> {
-    let statuses = seen.engines.iter().flat_map(|poll| &poll.statuses);
-    statuses.filter_map(|status| container(config, status, records.get(&status.deployment.id)?))
 }
 
 #[cfg(test)]

@@ -84,9 +84,13 @@ fn difference(rule: DefaultRule) -> Option<&'static str> {
     Some(match rule {
         DefaultRule::Down(_) => "also fires after a stop by request",
         DefaultRule::NotAnswering(_) => "needs `mcpp metrics --serve ADDRESS --probe`",
-        DefaultRule::ToolFailing(_) => "also counts wrong arguments and unknown tools",
+        DefaultRule::ToolFailing(_) => {
+            "also counts wrong arguments and unknown tools, and uses one threshold for its start and end"
+        }
+        DefaultRule::OutOfMemory => "misses a kill if the container restarts before the next scrape",
+        DefaultRule::HealthCheck => "also fires for a crash loop or a hang",
         DefaultRule::CoverageLost(_) => "also fires without traffic",
-        DefaultRule::LogDisk(_) => "omitted; use node_exporter's file system metrics",
+        DefaultRule::LogDisk => "omitted; use node_exporter's file system metrics",
         DefaultRule::RestartsExhausted => "omitted; only mcpp restarts containers",
         _ => return None,
     })
@@ -134,6 +138,13 @@ fn translate(rule: DefaultRule) -> Vec<ExportedRule> {
         DefaultRule::CoverageLost(CoverageLost { after, .. }) => {
             ("warning", coverage_lost(), after.0, "its log has stopped showing {{ $labels.signal }}")
         }
+        DefaultRule::OutOfMemory => {
+            ("warning", "mcp_deployment_out_of_memory == 1".to_owned(), at_once, "ran out of memory")
+        }
+        DefaultRule::HealthCheck => {
+            let expr = "mcp_deployment_status == 0 and ignoring (template) mcp_deployment_uptime_seconds";
+            ("critical", expr.to_owned(), at_once, "unhealthy")
+        }
         DefaultRule::HealthCritical => {
             ("critical", "mcp_deployment_status == 0".to_owned(), at_once, "unhealthy")
         }
@@ -141,7 +152,7 @@ fn translate(rule: DefaultRule) -> Vec<ExportedRule> {
             ("warning", "mcp_deployment_status == 0.5".to_owned(), Duration::from_secs(60), "health warning")
         }
         DefaultRule::Blind(limits) => return blind(limits),
-        DefaultRule::LogDisk(_) | DefaultRule::RestartsExhausted => return Vec::new(),
+        DefaultRule::LogDisk | DefaultRule::RestartsExhausted => return Vec::new(),
     };
     vec![exported(
         severity,

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::alert::{Alert, Labels};
 use crate::activity::counts::Pairs;
 use crate::event::Nanos;
+use crate::health::Severity;
 
 /// A label set for which a rule's condition holds.
 #[derive(Debug, Default)]
@@ -20,13 +21,13 @@ pub(super) struct Violation {
     pub since: Option<Nanos>,
     /// Keeps a firing alert from resolving, but starts none.
     pub only_sustains: bool,
-    /// A running total at the start of the problem, for the message at its end.
-    pub baseline: u64,
 }
 
 impl Violation {
-    pub fn new(labels: Labels, severity: &str, summary: String) -> Violation {
-        Violation { labels, ..Violation::default() }.label("severity", severity).annotate("summary", summary)
+    pub fn new(labels: Labels, severity: Severity, summary: String) -> Violation {
+        Violation { labels, ..Violation::default() }
+            .label("severity", severity.alert_severity())
+            .annotate("summary", summary)
     }
 
     /// Sets a label, unless the value is empty.
@@ -47,7 +48,6 @@ impl Violation {
 pub(super) struct Instance {
     pub alert: Alert,
     pub is_firing: bool,
-    pub baseline: u64,
     active_since: Nanos,
     /// The first evaluation without the condition.
     clear_since: Option<Nanos>,
@@ -141,7 +141,6 @@ impl Instance {
         Instance {
             alert: Alert { labels, annotations: BTreeMap::new(), starts_at, ends_at: None },
             is_firing: false,
-            baseline: violation.baseline,
             active_since: round.time,
             clear_since: None,
         }

@@ -9,7 +9,8 @@ use super::promql::EvalError;
 use super::rule::{Condition, Rule};
 use super::series_store::SeriesStore;
 use crate::event::{Nanos, nanos};
-use crate::health::wording::{count, logs_command, span};
+use crate::health::wording::{count, logs_command};
+use crate::output::human::time_span;
 
 /// The input of the user's rules.
 pub(super) struct RuleInput<'a> {
@@ -35,7 +36,8 @@ impl RuleInput<'_> {
                     self.events.get(&condition.fingerprint).into_iter().flat_map(EventGroups::totals);
                 let exceeding = groups.filter(|(_, events)| events.count > condition.more_than);
                 let found = exceeding.map(|(labels, events)| {
-                    let detail = format!(", {} in {}", count(events.count, "event"), span(condition.within));
+                    let detail =
+                        format!(", {} in {}", count(events.count, "event"), time_span(condition.within));
                     self.render(rule, labels.clone(), events.count as f64, &detail, &events.latest.1)
                 });
                 found.collect()

@@ -132,6 +132,27 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    /// The value of [`Cursor::next_row`] after the last cell.
+    pub const END: u32 = u32::MAX;
+
+    /// The row of the first cell that the cursor has not passed.
+    #[inline]
+    pub fn next_row(&self) -> u32 {
+        self.0.first().map_or(Cursor::END, |(row, _)| *row)
+    }
+
+    /// Passes and returns the next cell if it is at `row`.
+    #[inline]
+    pub fn take(&mut self, row: u32) -> Cell {
+        match self.0 {
+            [(at, cell), rest @ ..] if *at == row => {
+                self.0 = rest;
+                *cell
+            }
+            _ => Cell::Missing,
+        }
+    }
+
     /// The cell at `row`, which must not be less than in the previous call.
     pub fn at(&mut self, row: u32) -> Cell {
         while let [(at, _), rest @ ..] = self.0

@@ -1,96 +1,158 @@
-//! Container polls, and the facts about each container that outlast the container engine's short event history.
+//! The facts about each container, including those that outlast the container engine's short event history.
 //!
-//! * An exit is a crash only if the events show it without a request to stop. Without events its cause is unknown,
-//!   unless the restart policy proves a request.
-//! * A container that could not be polled is *unobserved*: its alerts neither start nor resolve.
+//! An exit is a crash only if the events show it without a request to stop. Without events its cause is unknown, unless
+//! the restart policy proves a request.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 
 use super::restarts::RestartBudget;
-use super::thresholds::NotAnswering;
-use crate::activity::counts::{ErrorLine, Labels, Service};
-use crate::event::{Nanos, SECOND, nanos};
+use super::{EnginePoll, Facts, Finding, HealthSettings, Rule, Severity, Subject};
+use crate::activity::causes::top_causes;
+use crate::activity::counts::{ErrorLine, Service};
+use crate::activity::deployments::{DeploymentActivity, ERROR_LINE_RETENTION};
+use crate::event::{DAY, MINUTE, Nanos, SECOND, nanos};
 use crate::platform::deployment::{ContainerState, Details, HealthCheck};
 use crate::platform::mcp::McpError;
 use crate::platform::probe::ProbeError;
+use crate::platform::recent_events::Crash;
+use crate::platform::select::Selection;
 use crate::platform::status_collector::DeploymentStatus;
-use crate::stages::redact::mask_text;
 
 /// Exits and restarts remembered per container.
 const MAX_EXITS: usize = 100;
 /// An older line without a level is ordinary output, such as a banner, and does not explain an exit.
 const MAX_STDERR_AGE: Nanos = 10 * SECOND;
+/// An older exit was not witnessed: the container is a leftover, and is not restarted.
+const MAX_EXIT_AGE: Nanos = 10 * MINUTE;
+/// An engine that shuts down stops its containers within this time, and reports each stop as a request.
+const SHUTDOWN_TIME: Nanos = 2 * MINUTE;
 
 /// Why a container's latest run ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExitCause {
+    /// The events do not show it.
     #[default]
     Unknown,
     /// The process ended without a request.
     Spontaneous,
+    /// The container engine was asked to stop it.
     Requested,
 }
 
 /// The remembered facts about one container.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ContainerRecord {
-    pub engine: String,
+    pub(super) engine: String,
+    /// The container's name.
     pub name: String,
+    /// Its template and team.
     pub service: Service,
+    /// Why its latest run ended.
     pub exit_cause: ExitCause,
-    /// The last error before each recent exit.
-    pub exits: BTreeMap<Nanos, Option<ErrorLine>>,
-    /// When the engine's restart count was seen to grow.
-    pub restarts: Vec<Nanos>,
+    /// The restarts by the monitor.
     pub budget: RestartBudget,
+    /// The last error before each recent exit.
+    exits: BTreeMap<Nanos, Option<ErrorLine>>,
+    /// When the engine's restart count was seen to grow.
+    restarts: Vec<Nanos>,
     /// Start of the run that `exit_cause` describes.
     run: Option<Nanos>,
     /// The engine's restart count, and when it was polled.
     restart_count: Option<(u64, Nanos)>,
     has_run: bool,
+    /// When the latest poll that showed it active began.
+    last_active: Nanos,
+    /// Whether its engine has been unreachable since its latest poll.
+    has_missed_polls: bool,
+    /// Whether it has published a port, or has logged a call without being a stdio server.
+    pub(super) has_served: bool,
     has_answered: bool,
+    /// Start of the latest run that answered a probe.
+    answered_run: Option<Nanos>,
     /// The first of the consecutive polls in which it was unresponsive.
-    unresponsive_since: Option<Nanos>,
+    pub(super) unresponsive_since: Option<Nanos>,
+    /// The time of the latest OOM kill.
+    pub(super) out_of_memory: Option<Nanos>,
+    /// Whether it was started with `--rm`, and not for one client.
+    is_removed_on_exit: bool,
+    /// The time and description of the crash after which the engine removed it.
+    removal: Option<(Nanos, String)>,
 }
 
 impl ContainerRecord {
-    /// Applies a poll, and the error lines read so far. Repeating it changes nothing.
-    pub fn update(
+    /// Applies a poll, and the log read so far. Repeating it changes nothing. `window` is that of the restarts.
+    pub(super) fn update(
         &mut self,
         status: &DeploymentStatus,
         details: &Details,
-        lines: &[ErrorLine],
+        poll: &EnginePoll,
+        activity: Option<&DeploymentActivity>,
         window: Nanos,
     ) {
-        self.has_run |= status.deployment.state.is_active();
-        self.has_answered |= matches!(status.probe, Some(Ok(_)));
-        self.unresponsive_since = status
-            .unresponsive_since
-            .is_some()
-            .then(|| self.unresponsive_since.unwrap_or(status.at).min(status.at));
+        self.classify_exit(status, details, poll.omits_stops);
+        if status.deployment.state.is_active() {
+            (self.has_run, self.last_active) = (true, poll.began.unwrap_or(status.at));
+        }
+        let has_calls = activity.is_some_and(|own| !own.totals.is_empty());
+        self.has_served |= details.publishes_ports || has_calls && !details.open_stdin;
+        self.is_removed_on_exit = details.auto_remove && !serves_one_client(details);
+        if matches!(status.probe, Some(Ok(_))) {
+            (self.has_answered, self.answered_run) = (true, details.started);
+        }
+        self.unresponsive_since =
+            status.unresponsive_since.map(|_| self.unresponsive_since.unwrap_or(status.at).min(status.at));
+        self.out_of_memory = self.out_of_memory.max(status.events.out_of_memory);
+        if details.out_of_memory {
+            // The flag lasts until the next start, so only these times are certain.
+            self.out_of_memory = self.out_of_memory.max(details.started).max(details.finished);
+        }
+        self.has_missed_polls = false;
         self.count_restarts(details.restarts.unwrap_or(0), status.at, window);
-        self.explain_exits(&status.events.exits, lines);
+        // The engine may have forgotten the event of an exit. A recent one may still arrive.
+        let is_forgotten = |end: &Nanos| {
+            status.at - end > MAX_STDERR_AGE
+                && !status.events.ended
+                && self.exits.keys().last() < details.started.as_ref()
+        };
+        let forgotten =
+            details.finished.filter(|end| !status.deployment.state.is_active() && is_forgotten(end));
+        self.explain_exits(status.events.exits.iter().chain(&forgotten), activity);
     }
 
     /// Decides why the latest run ended; see [`EnginePoll::omits_stops`].
-    pub fn classify_exit(&mut self, status: &DeploymentStatus, details: &Details, omits_stops: bool) {
-        let is_active = status.deployment.state.is_active();
-        if std::mem::replace(&mut self.run, details.started) != details.started || is_active {
+    fn classify_exit(&mut self, status: &DeploymentStatus, details: &Details, omits_stops: bool) {
+        let (one, events) = (&status.deployment, &status.events);
+        if std::mem::replace(&mut self.run, details.started) != details.started || one.state.is_active() {
             self.exit_cause = ExitCause::Unknown;
         }
-        if self.budget.used > 0 && !is_active && details.error.is_some() {
+        let may_be_stop = fits_a_stop(one.exit_code) && !details.out_of_memory;
+        // Only a request keeps the engine from applying the restart policy.
+        let defies_policy = one.should_run && one.state == ContainerState::Exited && details.error.is_none();
+        let is_recent = events.exits.last().is_none_or(|end| status.at - end < MAX_EXIT_AGE);
+        self.exit_cause = match (self.exit_cause, events.ended) {
             // The monitor's own restart has stopped the container and failed to start it.
-            self.exit_cause = ExitCause::Spontaneous;
-        } else if status.events.stop_requested {
-            self.exit_cause = ExitCause::Requested;
-        } else if status.events.ended && self.exit_cause == ExitCause::Unknown {
-            self.exit_cause =
-                if omits_stops { infer_exit_cause(status, details) } else { ExitCause::Spontaneous };
-        } else if !omits_stops && self.exit_cause == ExitCause::Unknown && defies_policy(status, details) {
-            self.exit_cause = ExitCause::Requested;
-        }
+            _ if self.budget.used > 0 && !one.state.is_active() && details.error.is_some() => {
+                ExitCause::Spontaneous
+            }
+            _ if events.stop_requested => ExitCause::Requested,
+            (ExitCause::Unknown, true) if omits_stops && may_be_stop => {
+                if defies_policy {
+                    ExitCause::Requested
+                } else {
+                    ExitCause::Unknown
+                }
+            }
+            (ExitCause::Unknown, true) if is_recent => ExitCause::Spontaneous,
+            // For Podman a reboot explains it too.
+            (ExitCause::Unknown, false) if !omits_stops && may_be_stop && defies_policy => {
+                ExitCause::Requested
+            }
+            (known, _) => known,
+        };
     }
 
     fn count_restarts(&mut self, count: u64, at: Nanos, window: Nanos) {
@@ -102,99 +164,256 @@ impl ContainerRecord {
         self.restarts.retain(|time| (0..window).contains(&(at - time)));
     }
 
-    fn explain_exits(&mut self, times: &[Nanos], lines: &[ErrorLine]) {
+    fn explain_exits<'a>(
+        &mut self,
+        times: impl Iterator<Item = &'a Nanos>,
+        activity: Option<&DeploymentActivity>,
+    ) {
         for time in times {
             self.exits.entry(*time).or_default();
         }
         while self.exits.len() > MAX_EXITS {
             self.exits.pop_first();
         }
-        let mut previous = 0;
+        let (lines, mut previous) = (activity.map_or(&[][..], |own| &own.log.error_lines), 0);
         for (time, cause) in &mut self.exits {
             let in_run = lines.iter().filter(|line| previous < line.time && line.time <= *time);
-            let candidates = in_run.filter(|line| line.has_level || *time - line.time <= MAX_STDERR_AGE);
-            *cause = candidates.chain(cause.as_ref()).max().cloned();
+            let max_age =
+                |line: &ErrorLine| if line.has_level { ERROR_LINE_RETENTION } else { MAX_STDERR_AGE };
+            *cause =
+                in_run.filter(|line| *time - line.time <= max_age(line)).chain(cause.as_ref()).max().cloned();
             previous = *time;
         }
     }
-}
 
-/// Whether only a request explains that Docker has not restarted a container. For Podman a reboot does too.
-fn defies_policy(status: &DeploymentStatus, details: &Details) -> bool {
-    details.error.is_none() && infer_exit_cause(status, details) == ExitCause::Requested
-}
-
-/// Judges an exit by its code and the restart policy, which only a request keeps the engine from applying.
-fn infer_exit_cause(status: &DeploymentStatus, details: &Details) -> ExitCause {
-    let fits_a_stop =
-        matches!(status.deployment.exit_code, Some(0 | 130 | 137 | 143)) && !details.out_of_memory;
-    match (fits_a_stop, status.deployment.should_run) {
-        _ if status.deployment.state.is_active() => ExitCause::Unknown,
-        (true, true) => ExitCause::Requested,
-        (false, false) => ExitCause::Spontaneous,
-        _ => ExitCause::Unknown,
+    /// The last error before each of the latest `exits`, grouped.
+    pub fn exit_causes(&self, exits: u32) -> String {
+        let latest = self.exits.values().skip(self.exits.len().saturating_sub(exits as usize));
+        top_causes(latest.flatten().map(|line| (line.text.as_str(), 1)))
     }
+
+    /// Doubts a stop request just before the engine became unreachable. If it was one, the events show it again.
+    pub(super) fn note_outage(&mut self, poll: &EnginePoll) {
+        self.has_missed_polls |= poll.error.is_some();
+        let is_just_before = poll.began.is_some_and(|time| time - self.last_active < SHUTDOWN_TIME);
+        if is_just_before && self.exit_cause == ExitCause::Requested {
+            self.exit_cause = ExitCause::Unknown;
+        }
+    }
+
+    /// Applies a poll that lacks the container. Returns whether it was a server that crashed and was removed by the
+    /// engine, which is remembered until it has a successor, for at most a day.
+    pub(super) fn outlives_container(
+        &mut self,
+        id: &str,
+        poll: &EnginePoll,
+        activity: Option<&DeploymentActivity>,
+        now: Nanos,
+    ) -> bool {
+        let events = poll.removed.get(id).filter(|events| events.ended);
+        if std::mem::take(&mut self.is_removed_on_exit) && self.exit_cause != ExitCause::Requested {
+            self.removal = match events {
+                Some(events)
+                    if events.stop_requested || poll.omits_stops && fits_a_stop(events.exit_code) =>
+                {
+                    None
+                }
+                Some(events) => events.exit_code.filter(|code| *code != 0 || self.has_served).map(|code| {
+                    let is_oom = events.out_of_memory >= Some(now - MAX_EXIT_AGE);
+                    (*events.exits.last().unwrap_or(&now), describe_exit(code, is_oom) + " and was removed")
+                }),
+                // An engine that restarts removes such containers, and forgets its events.
+                None => (self.has_served && self.has_missed_polls)
+                    .then(|| (self.last_active, "was removed without a stop request".to_owned())),
+            };
+        }
+        let Some((time, _)) = self.removal else { return false };
+        self.explain_exits(events.iter().flat_map(|events| &events.exits), activity);
+        let mut others =
+            poll.statuses.iter().map(|status| &status.deployment).filter(|one| one.state.is_active());
+        let has_successor = others.any(|one| {
+            one.name == self.name
+                || one.template.as_ref() == Some(&self.service.name) && one.created > Some(time)
+        });
+        !has_successor && now - time < DAY
+    }
+
+    pub(super) fn removal_finding(&self) -> Option<Finding> {
+        let (time, why) = self.removal.clone()?;
+        Some(Finding {
+            since: Some(time),
+            cause: self.exit_causes(1),
+            ..self.finding(Rule::Down, Severity::Down, why)
+        })
+    }
+
+    /// Creates a finding about the container.
+    pub fn finding(&self, rule: Rule, severity: Severity, why: String) -> Finding {
+        Finding::new(rule, severity, &self.service, Subject::Deployment(self.name.clone()), why)
+    }
+}
+
+/// Whether a container is a stdio server that exists only for the client that started it.
+pub(super) fn serves_one_client(details: &Details) -> bool {
+    details.auto_remove && details.open_stdin && !details.publishes_ports
+}
+
+/// Whether a stop request would cause this exit code.
+fn fits_a_stop(code: Option<i64>) -> bool {
+    matches!(code, Some(0 | 130 | 137 | 143))
+}
+
+/// Formats an exit, with the signal that its code stands for.
+pub(super) fn describe_exit(code: i64, is_out_of_memory: bool) -> String {
+    let signal = match code {
+        129 => " (SIGHUP)",
+        130 => " (SIGINT)",
+        132 => " (SIGILL)",
+        134 => " (SIGABRT)",
+        135 => " (SIGBUS)",
+        136 => " (SIGFPE)",
+        137 => " (SIGKILL)",
+        139 => " (SIGSEGV)",
+        143 => " (SIGTERM)",
+        _ => "",
+    };
+    let memory = if is_out_of_memory { "ran out of memory and " } else { "" };
+    format!("{memory}ended with exit code {code}{signal}")
 }
 
 /// A polled container with its record.
 #[derive(Clone, Copy)]
 pub struct Container<'a> {
+    /// Its latest poll.
     pub status: &'a DeploymentStatus,
+    /// The result of its inspection; empty if that has failed.
     pub details: &'a Details,
+    /// The remembered facts.
     pub record: &'a ContainerRecord,
-    /// Whether `deployments` lists it by name.
-    pub is_named: bool,
-    pub probe_limits: NotAnswering,
+    /// The calls in its log.
+    pub activity: Option<&'a DeploymentActivity>,
+    /// The poll of its engine.
+    pub poll: &'a EnginePoll,
+    pub(super) settings: &'a HealthSettings,
+    pub(super) now: Nanos,
 }
 
-impl Container<'_> {
+impl<'a> Container<'a> {
+    pub(super) fn new(facts: &Facts<'a>, poll: &'a EnginePoll, status: &'a DeploymentStatus) -> Option<Self> {
+        static UNKNOWN: LazyLock<Details> = LazyLock::new(Details::default);
+        Some(Container {
+            status,
+            details: status.deployment.details.as_deref().unwrap_or(&UNKNOWN),
+            record: facts.state.containers.get(&status.deployment.id)?,
+            activity: facts.state.activity.deployments.get(&status.deployment.name),
+            poll,
+            settings: facts.settings,
+            now: facts.now,
+        })
+    }
+
+    /// Whether it runs, and is neither paused nor restarting.
     pub fn is_running(&self) -> bool {
         self.status.deployment.state == ContainerState::Running
     }
 
+    /// Whether it has ended by request.
     pub fn is_stopped_by_request(&self) -> bool {
         self.record.exit_cause == ExitCause::Requested && !self.status.deployment.state.is_active()
+    }
+
+    /// Whether the targets list it by name.
+    pub(super) fn is_named(&self) -> bool {
+        self.settings.targets.contains(&self.record.name)
+    }
+
+    /// Whether a target matches it in any way.
+    pub(super) fn is_targeted(&self) -> bool {
+        let selection = Selection { targets: self.settings.targets.clone(), ..Selection::default() };
+        !selection.is_empty() && selection.to_matcher().matches(&self.status.deployment)
     }
 
     /// Whether it is a server in use, as opposed to a one-off container or a leftover.
     pub fn is_in_use(&self) -> bool {
         let is_recent = self.record.has_run || self.record.exit_cause == ExitCause::Spontaneous;
-        let deployment = &self.status.deployment;
-        self.is_named || deployment.should_run || self.is_running() || is_recent && !self.details.auto_remove
+        self.is_named()
+            || self.status.deployment.should_run
+            || self.is_running()
+            || is_recent && !serves_one_client(self.details)
     }
 
-    /// Whether it should run and does not.
-    pub fn is_down(&self) -> bool {
-        let deployment = &self.status.deployment;
-        let has_ended = match deployment.state {
-            ContainerState::Exited => deployment.should_run || deployment.has_failed() || self.is_named,
-            ContainerState::Created => self.details.error.is_some(),
-            ContainerState::Dead | ContainerState::Restarting => true,
-            _ => false,
-        };
-        has_ended && self.is_in_use() && !self.is_stopped_by_request()
+    /// Whether it has served, and has exited without a sign of a request. Podman omits half of those signs, and without
+    /// events or an earlier poll, a stop long ago is the likely explanation.
+    pub(super) fn has_stopped_serving(&self) -> bool {
+        self.record.has_served
+            && if self.status.events.ended { !self.poll.omits_stops } else { self.record.last_active > 0 }
+    }
+
+    /// The size of its log file, if that is accessible.
+    pub fn log_bytes(&self) -> Option<u64> {
+        self.poll.log_bytes.get(&self.status.deployment.id).copied()
     }
 
     /// Whether a start or a long call may explain its missing answers.
     pub fn may_be_busy(&self) -> bool {
-        let is_recent = |since: Nanos| self.status.at - since < nanos(self.probe_limits.pending_for.0);
-        self.is_in_start_period() || self.record.unresponsive_since.is_some_and(is_recent)
+        let wait = nanos(self.settings.limits.not_answering.pending_for.0);
+        self.is_in_start_period()
+            || self.record.unresponsive_since.is_some_and(|since| self.status.at - since < wait)
     }
 
-    fn is_in_start_period(&self) -> bool {
-        self.details.started.is_some_and(|started| {
-            (0..nanos(self.probe_limits.start_period.0)).contains(&(self.status.at - started))
-        })
+    pub(super) fn is_in_start_period(&self) -> bool {
+        let period = 0..nanos(self.settings.limits.not_answering.start_period.0);
+        let has_answered_in_this_run =
+            self.record.answered_run.is_some() && self.record.answered_run == self.details.started;
+        !has_answered_in_this_run
+            && self.details.started.is_some_and(|started| period.contains(&(self.status.at - started)))
+    }
+
+    /// The result of its health check. Docker says `unhealthy` from an exit or a pause until the next check.
+    pub(super) fn health_check(&self) -> Option<&HealthCheck> {
+        match self.status.deployment.health.as_ref().filter(|_| self.is_running())? {
+            HealthCheck::Unhealthy if self.details.failed_checks == Some(0) => Some(&HealthCheck::Starting),
+            check => Some(check),
+        }
     }
 
     /// Whether it has yet to show that it works, after a start or a missed answer.
     pub fn is_unconfirmed(&self) -> bool {
-        let is_unchecked = self.status.deployment.health == Some(HealthCheck::Starting);
-        self.is_running() && (is_unchecked || self.status.unresponsive_since.is_some() && self.may_be_busy())
+        let is_unchecked = self.health_check() == Some(&HealthCheck::Starting);
+        self.is_running() && (is_unchecked || self.record.unresponsive_since.is_some() && self.may_be_busy())
     }
 
+    pub(super) fn restart_window_start(&self) -> Nanos {
+        self.status.at - nanos(self.settings.limits.crash_loop.within.0)
+    }
+
+    /// The crashes that the events show in the restart window, oldest first.
+    pub(super) fn crashes(&self) -> impl DoubleEndedIterator<Item = &Crash> {
+        let is_crash = |one: &&Crash| !(self.poll.omits_stops && fits_a_stop(one.exit_code));
+        self.status
+            .events
+            .crashes
+            .iter()
+            .filter(is_crash)
+            .filter(|one| one.restarted >= self.restart_window_start())
+    }
+
+    /// The known restarts after a crash in the window. The engine's count omits restarts by request.
+    pub fn recent_crashes(&self) -> u32 {
+        let (start, total) = (Some(self.restart_window_start()), self.details.restarts.unwrap_or(0));
+        let is_young = self.status.deployment.created >= start;
+        let counted = if is_young { total } else { total.min(u64::from(self.details.started >= start)) };
+        let seen = self.crashes().count().max(self.record.restarts.len());
+        u32::try_from(counted.max(seen as u64)).unwrap_or(u32::MAX)
+    }
+
+    /// The known restarts in the window, including those by request.
     pub fn recent_restarts(&self) -> u32 {
-        self.status.recent_restarts.max(self.record.restarts.len() as u32)
+        let start = self.restart_window_start();
+        let in_events = self.status.events.restarts.iter().filter(|time| **time >= start).count() as u32;
+        // Even without events, the start and finish times reveal the last restart.
+        let last = self.details.last_run_boundary().is_some() && self.details.finished >= Some(start);
+        self.recent_crashes().max(in_events).max(u32::from(last))
     }
 
     /// Whether it fails in a way that a restart may repair, and that no operator has asked for.
@@ -203,11 +422,13 @@ impl Container<'_> {
         match (&deployment.state, self.record.exit_cause) {
             (_, ExitCause::Requested) => false,
             (ContainerState::Running, _) => {
-                deployment.health == Some(HealthCheck::Unhealthy) || self.is_hung()
+                self.health_check() == Some(&HealthCheck::Unhealthy) || self.is_hung()
             }
             (ContainerState::Exited, ExitCause::Spontaneous) => {
                 // A stdio server is useless without the client that started it.
-                deployment.has_failed() && !self.details.auto_remove && !self.details.open_stdin
+                (deployment.has_failed() || self.has_stopped_serving())
+                    && !self.details.auto_remove
+                    && !self.details.open_stdin
             }
             _ => false,
         }
@@ -217,35 +438,8 @@ impl Container<'_> {
     fn is_hung(&self) -> bool {
         let timed_out = matches!(&self.status.probe, Some(Err(ProbeError::AllFailed(tried)))
             if tried.iter().any(|address| address.error == McpError::Timeout));
-        self.status.unresponsive_since.is_some()
+        self.record.unresponsive_since.is_some()
             && !self.may_be_busy()
             && (self.record.has_answered || timed_out)
-    }
-
-    /// The reasons for its health, or else its state. They may quote a health check's output.
-    pub fn reasons(&self) -> String {
-        match self.status.health.reasons.as_slice() {
-            [] => self.status.deployment.state_name().to_owned(),
-            reasons => mask_text(&reasons.join("; ")),
-        }
-    }
-}
-
-/// The deployments and templates whose state is unknown.
-#[derive(Debug, Default)]
-pub struct Unobserved {
-    pub names: BTreeSet<String>,
-    /// Whether a container engine has no successful poll.
-    pub any_engine: bool,
-    pub every_engine: bool,
-    /// Whether a poll has failed, as opposed to the first one not having finished.
-    pub is_outage: bool,
-}
-
-impl Unobserved {
-    /// Whether an alert with these labels may depend on an unobserved container.
-    pub fn affects(&self, labels: &Labels) -> bool {
-        let name = labels.get("deployment").or_else(|| labels.get("template"));
-        name.map_or(self.any_engine, |name| self.names.contains(name))
     }
 }

@@ -15,8 +15,9 @@ const MAX_DELAY: Nanos = 5 * MINUTE;
 const RECOVERY: Nanos = 10 * MINUTE;
 
 /// The restarts of one container.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct RestartBudget {
+    /// The restarts since the last recovery.
     pub used: u32,
     /// Whether the container failed again after its last permitted restart.
     pub is_exhausted: bool,
@@ -54,6 +55,7 @@ impl RestartBudget {
         has_more
     }
 
+    /// Follows a clock that was set back.
     pub fn rewind(&mut self, by: Nanos) {
         self.due = self.due.map(|time| time - by);
         self.last_failure -= by;

@@ -1,4 +1,4 @@
-//! The thresholds of the rules, as the alerts file writes them.
+//! The thresholds of the rules. The alerts file and the flags of `mcpp status` set them.
 
 use std::time::Duration;
 
@@ -6,6 +6,62 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::config::{Interval, Size};
+use crate::event::{MINUTE, Nanos, nanos};
+
+/// The thresholds of all rules.
+#[derive(Clone, Copy, Debug)]
+pub struct Thresholds {
+    /// Percent of the CPU limit.
+    pub cpu: f64,
+    /// Percent of the memory limit.
+    pub memory: f64,
+    /// How long usage must stay above its threshold.
+    pub sustained: Nanos,
+    /// Percent of a deployment's calls that fail.
+    pub tool_errors: f64,
+    /// The window for those calls.
+    pub tool_window: Nanos,
+    /// For crash loops and restarts.
+    pub crash_loop: CrashLoop,
+    /// For probes.
+    pub not_answering: NotAnswering,
+    /// For single tools that fail.
+    pub tool_failing: ToolFailing,
+    /// For single tools that slow down.
+    pub slower: Slower,
+    /// For missing calls.
+    pub silent: Silent,
+    /// For missing signals.
+    pub coverage_lost: CoverageLost,
+    /// For disk space.
+    pub log_disk: LogDisk,
+}
+
+impl Default for Thresholds {
+    fn default() -> Self {
+        Thresholds {
+            cpu: 60.0,
+            memory: 80.0,
+            sustained: MINUTE,
+            tool_errors: 10.0,
+            tool_window: 5 * MINUTE,
+            crash_loop: CrashLoop::default(),
+            not_answering: NotAnswering::default(),
+            tool_failing: ToolFailing::default(),
+            slower: Slower::default(),
+            silent: Silent::default(),
+            coverage_lost: CoverageLost::default(),
+            log_disk: LogDisk::default(),
+        }
+    }
+}
+
+impl Thresholds {
+    /// The longest window in which a rule examines a single tool.
+    pub fn tool_rule_window(&self) -> Nanos {
+        nanos(self.tool_failing.within.0.max(self.slower.within.0))
+    }
+}
 
 const fn minutes(count: u64) -> Interval {
     Interval(Duration::from_secs(60 * count))
@@ -30,9 +86,9 @@ macro_rules! thresholds {
 }
 
 thresholds! {
-    /// A container restarts repeatedly.
+    /// A container crashes repeatedly.
     CrashLoop {
-        /// Minimum number of restarts.
+        /// Minimum number of restarts after a crash.
         #[schemars(range(min = 1, max = 100))]
         restarts: u32 = 3,
         /// Time window for counting them.
@@ -68,14 +124,14 @@ thresholds! {
         /// Time window for counting.
         within: Interval = minutes(15),
     }
-    /// A tool is slower than in the week before.
+    /// A tool is slower than usual.
     Slower {
         /// The 95th percentile that is always tolerated.
         p95: Interval = Interval(Duration::from_secs(1)),
-        /// The tolerated multiple of the previous week's 95th percentile.
+        /// The tolerated multiple of the usual 95th percentile.
         #[schemars(range(min = 1))]
         factor: f64 = 2.0,
-        /// Minimum number of calls, both in the window and in the week.
+        /// Minimum number of calls, both in the window and before it.
         #[schemars(range(min = 1))]
         calls: u64 = 20,
         /// Time window for the percentile.

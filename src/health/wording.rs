@@ -3,7 +3,7 @@
 use chrono::{Local, TimeZone as _};
 
 use crate::activity::periods::COARSE_STEP;
-use crate::event::{DAY, MINUTE, Nanos, SECOND};
+use crate::event::{DAY, MINUTE, Nanos};
 
 /// Formats the local time of day: `03:05`.
 pub fn time_of_day(time: Nanos) -> String {
@@ -14,16 +14,6 @@ pub fn time_of_day(time: Nanos) -> String {
 pub fn past_time(time: Nanos, now: Nanos) -> String {
     let format = if now - time < DAY { "%H:%M" } else { "%Y-%m-%dT%H:%M" };
     Local.timestamp_nanos(time).format(format).to_string()
-}
-
-/// Formats a duration: `31 min`.
-pub fn span(time: Nanos) -> String {
-    match time.max(0) / MINUTE {
-        0 => format!("{} s", time.max(0) / SECOND),
-        minutes @ ..120 => format!("{minutes} min"),
-        minutes @ ..2_880 => format!("{} h", minutes / 60),
-        _ => format!("{} days", time / DAY),
-    }
 }
 
 /// Formats a count with its noun: `1 call`, `2 calls`.

@@ -165,6 +165,11 @@ impl Histogram {
         None
     }
 
+    /// The largest value, if it is known.
+    pub fn max(&self) -> Option<f64> {
+        self.range.map(|(_, max)| max)
+    }
+
     /// Upper bounds with cumulative counts. The last bound is infinite.
     pub fn buckets(&self) -> impl Iterator<Item = (f64, u64)> + '_ {
         let bounds = self.bounds.iter().copied().chain([f64::INFINITY]);

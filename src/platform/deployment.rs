@@ -129,10 +129,14 @@ pub struct Details {
     pub arguments: CommandLine,
     /// The published and exposed ports in its configuration, which a stopped container has too.
     pub ports: Vec<Port>,
+    /// Whether its configuration publishes a port, even one that the engine chooses at each start.
+    pub publishes_ports: bool,
     /// Attached networks.
     pub networks: Vec<String>,
     /// Output of recent health checks, oldest first.
     pub checks: Vec<String>,
+    /// The number of health checks that have failed in a row.
+    pub failed_checks: Option<u64>,
 }
 
 /// The words of a command. They may hold secrets, so `Debug` omits them.
@@ -490,6 +494,7 @@ impl Deployment {
         let ports = published.chain(inspected.config.exposed_ports.iter().map(|(key, none)| (key, none)));
         self.details = Some(Box::new(Details {
             ports: ports.filter_map(|(key, binding)| Port::from_binding(key, binding)).collect(),
+            publishes_ports: !host.port_bindings.is_empty(),
             restarts: inspected.restart_count.and_then(|n| u64::try_from(n).ok()),
             out_of_memory: inspected.state.oom_killed.unwrap_or(false),
             error: inspected.state.error,
@@ -513,6 +518,7 @@ impl Deployment {
             variables: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
             entry_point: CommandLine(inspected.config.entrypoint),
             arguments: CommandLine(inspected.config.cmd),
+            failed_checks: inspected.state.health.failing_streak.and_then(|n| u64::try_from(n).ok()),
             checks: inspected.state.health.log.into_iter().filter_map(|run| run.output).collect(),
         }));
         self.proxy_for = self.find_proxy_for();

@@ -3,6 +3,20 @@
 use super::events::{ContainerAction, ContainerEvent};
 use crate::event::Nanos;
 
+/// Times of each kind retained per container.
+const MAX_TIMES: usize = 256;
+
+/// An exit without a request, after which the container was started again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Crash {
+    /// When the next run began.
+    pub restarted: Nanos,
+    /// How long the run lasted, if its start is known.
+    pub ran: Option<Nanos>,
+    /// Its exit code.
+    pub exit_code: Option<i64>,
+}
+
 /// Summary of a deployment's recent container events.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecentEvents {
@@ -16,6 +30,12 @@ pub struct RecentEvents {
     pub stop_requested: bool,
     /// Times of exits.
     pub exits: Vec<Nanos>,
+    /// The code of the latest exit.
+    pub exit_code: Option<i64>,
+    /// The restarts that followed a crash.
+    pub crashes: Vec<Crash>,
+    /// Time of the latest start.
+    pub started: Option<Nanos>,
 }
 
 impl RecentEvents {
@@ -24,14 +44,21 @@ impl RecentEvents {
         let Some(time) = event.time else { return };
         match event.action {
             ContainerAction::Die => {
-                self.ended = true;
-                self.exits.push(time);
+                (self.ended, self.exit_code) = (true, event.exit_code());
+                push_bounded(&mut self.exits, time);
             }
             ContainerAction::Start => {
-                self.stop_requested = false;
-                if std::mem::take(&mut self.ended) {
-                    self.restarts.push(time);
+                let ran = self.started.replace(time).zip(self.exits.last()).map(|(start, end)| end - start);
+                if self.ended {
+                    push_bounded(&mut self.restarts, time);
                 }
+                if self.ended && !self.stop_requested {
+                    push_bounded(
+                        &mut self.crashes,
+                        Crash { restarted: time, ran, exit_code: self.exit_code },
+                    );
+                }
+                (self.ended, self.stop_requested) = (false, false);
             }
             ContainerAction::Stop => self.stop_requested = true,
             // Other signals, such as SIGHUP, ask for a reload. Podman does not report the signal.
@@ -42,4 +69,9 @@ impl RecentEvents {
             _ => {}
         }
     }
+}
+
+fn push_bounded<T>(list: &mut Vec<T>, item: T) {
+    list.drain(..list.len().saturating_sub(MAX_TIMES - 1));
+    list.push(item);
 }

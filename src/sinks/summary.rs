@@ -1,7 +1,5 @@
 //! `summary`: prints tables of tools and levels when the run ends.
 //!
-//! * Counts are plain sums over the fields from `extract: tools`, which puts each call, error and duration on exactly
-//!   one event.
 //! * A value that a deployment's logs cannot show is printed as a dash, never 0. `extract` reports what they show. For
 //!   an export, calls and durations are known once one occurs; errors also once a single line ends a call with its
 //!   outcome.
@@ -11,9 +9,11 @@ use std::io;
 
 use rustc_hash::FxHashMap;
 
+use crate::activity::counts::ToolCounts;
+use crate::activity::tool_events::for_each_tool_event;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, OWN_STATE, Reducer};
-use crate::event::{Batch, Cell, Column, Cursor, Field, Row, RowFlags, Schema, Span, Value};
+use crate::event::{Batch, Cell, Field, RowFlags, Schema, Span};
 use crate::metrics::Percentiles;
 
 use super::console::{ColorChoice, ConsoleStream};
@@ -104,7 +104,7 @@ struct DeploymentCounts {
     seen: bool,
     /// By [`Level`](crate::event::Level); 0: no level.
     levels: [u64; 7],
-    tools: Vec<ToolCounts>,
+    tools: Vec<ToolRow>,
     index: FxHashMap<Box<[u8]>, usize>,
     /// Its logs distinguish success from failure.
     shows_outcome: bool,
@@ -114,18 +114,10 @@ struct DeploymentCounts {
 
 /// One tool of a deployment.
 #[derive(Debug, Default)]
-struct ToolCounts {
+struct ToolRow {
     /// Empty for calls whose lines do not name the tool.
     name: Box<[u8]>,
-    calls: u64,
-    errors: u64,
-    durations: Percentiles,
-}
-
-impl ToolCounts {
-    fn is_empty(&self) -> bool {
-        self.calls == 0 && self.errors == 0 && self.durations.count() == 0
-    }
+    counts: ToolCounts<Percentiles>,
 }
 
 impl SummaryCounts {
@@ -171,7 +163,7 @@ impl SummaryCounts {
             None => {
                 self.tools += 1;
                 let name = if full { OTHERS.as_bytes() } else { name };
-                deployment.tools.push(ToolCounts { name: name.into(), ..ToolCounts::default() });
+                deployment.tools.push(ToolRow { name: name.into(), ..ToolRow::default() });
                 deployment.index.insert(name.into(), deployment.tools.len() - 1);
                 deployment.tools.len() - 1
             }
@@ -189,12 +181,16 @@ impl SummaryCounts {
             for (mine, theirs) in mine.levels.iter_mut().zip(&mut theirs.levels) {
                 *mine += std::mem::take(theirs);
             }
-            for tool in theirs.tools.iter_mut().filter(|tool| !tool.is_empty()) {
-                let at = self.tool_index(index, &tool.name);
-                let mine = &mut self.deployments[index].tools[at];
-                mine.calls += std::mem::take(&mut tool.calls);
-                mine.errors += std::mem::take(&mut tool.errors);
-                mine.durations.merge(&mut tool.durations);
+            for ToolRow { name, counts } in &mut theirs.tools {
+                if counts.calls + counts.errors() + counts.durations.count() == 0 {
+                    continue;
+                }
+                let at = self.tool_index(index, name);
+                let mine = &mut self.deployments[index].tools[at].counts;
+                mine.calls += std::mem::take(&mut counts.calls);
+                mine.failures += std::mem::take(&mut counts.failures);
+                mine.rejected += std::mem::take(&mut counts.rejected);
+                mine.durations.merge(&mut counts.durations);
             }
         }
     }
@@ -224,19 +220,6 @@ impl Summary {
     }
 }
 
-/// Calls `f` for every row that is not dropped and has a value in the field's column.
-fn for_each_cell(batch: &Batch, field: Field, mut f: impl FnMut(u32, &Row, Cell)) {
-    let Some((_, Column::Sparse(cells))) = batch.columns().iter().find(|(name, _)| *name == field) else {
-        return;
-    };
-    for (number, cell) in cells {
-        let row = &batch.rows[*number as usize];
-        if row.alive() && *cell != Cell::Missing {
-            f(*number, row, *cell);
-        }
-    }
-}
-
 impl Reducer for Summary {
     type Delta = SummaryCounts;
 
@@ -262,51 +245,23 @@ impl Reducer for Summary {
         let mut indices = vec![None; batch.origins.len()];
         // Stages write each name once per batch, so its span serves as the cache key.
         let mut cache = [(0, Span::EMPTY, (0, 0)); 1 << NAME_CACHE_BITS];
-        let mut find = |counts: &mut SummaryCounts, names: &mut Cursor<'_>, number: u32, row: &Row| {
-            let span = match names.at(number) {
-                Cell::Text(span) => span,
-                _ => Span::EMPTY,
-            };
+        for_each_tool_event(batch, |event| {
+            let origin = batch.rows[event.index].origin;
+            let span = if let Cell::Text(span) = event.name { span } else { Span::EMPTY };
             let slot = &mut cache[span.cache_slot(NAME_CACHE_BITS)];
-            if (slot.0, slot.1) == (row.origin, span) && !span.is_empty() {
-                return slot.2;
+            if (slot.0, slot.1) != (origin, span) || span.is_empty() {
+                let at = usize::from(origin);
+                let index = *indices[at].get_or_insert_with(|| scratch.deployment_for_origin(batch, at));
+                let name = event.tool(batch, &mut plain);
+                let tool = scratch.tool_index(index, &name[..name.len().min(MAX_TOOL_NAME_BYTES)]);
+                *slot = (origin, span, (index, tool));
             }
-            let origin = usize::from(row.origin);
-            let index = *indices[origin].get_or_insert_with(|| counts.deployment_for_origin(batch, origin));
-            let name = match batch.value_with_cursor(names, number as usize, Field::TOOL_NAME) {
-                Value::Text(name) => name,
-                name => {
-                    plain.clear();
-                    crate::output::template::write_value(name, &mut plain);
-                    &plain
-                }
-            };
-            let found = (index, counts.tool_index(index, &name[..name.len().min(MAX_TOOL_NAME_BYTES)]));
-            *slot = (row.origin, span, found);
-            found
-        };
-        let names = batch.cursor(Field::TOOL_NAME);
-        let mut rows = names;
-        for_each_cell(batch, Field::TOOL_CALL, |number, row, cell| {
-            if cell == Cell::Bool(true) {
-                let (index, tool) = find(scratch, &mut rows, number, row);
-                scratch.deployments[index].tools[tool].calls += 1;
-            }
-        });
-        let mut rows = names;
-        for_each_cell(batch, Field::TOOL_ERROR, |number, row, _| {
-            let (index, tool) = find(scratch, &mut rows, number, row);
-            scratch.deployments[index].tools[tool].errors += 1;
-        });
-        let mut rows = names;
-        let mut calls = batch.cursor(Field::TOOL_CALL);
-        for_each_cell(batch, Field::TOOL_DURATION, |number, row, cell| {
-            let Cell::Duration(ns) = cell else { return };
-            let (index, tool) = find(scratch, &mut rows, number, row);
+            let (index, tool) = slot.2;
             let deployment = &mut scratch.deployments[index];
-            deployment.tools[tool].durations.add(ns.max(0) as u64);
+            deployment.tools[tool].counts.add(&event);
             // An event that closes a call.
-            deployment.shows_outcome |= !deployment.coverage_reported && calls.at(number) == Cell::Bool(true);
+            deployment.shows_outcome |=
+                !deployment.coverage_reported && event.is_call && event.duration.is_some();
         });
     }
 

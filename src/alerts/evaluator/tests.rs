@@ -3,15 +3,16 @@
 use std::path::Path;
 
 use super::*;
-use crate::activity::counts::{Emitter, ErrorLine, Occurrences, ToolCounts, Traffic};
+use crate::activity::counts::{
+    DurationSummary as _, Emitter, ErrorLine, Occurrences, Service, ToolCounts, Traffic,
+};
 use crate::activity::periods::window_end;
 use crate::alerts::config::AlertsReader;
 use crate::config::Diags;
 use crate::event::{DAY, Field, Presence, Schema};
+use crate::health::testing::{event, running};
 use crate::metrics::MetricLabel;
-use crate::platform::Deployment;
 use crate::platform::deployment::{ContainerState, Details, HealthCheck};
-use crate::platform::health::{Health, HealthLevel};
 use crate::platform::mcp::McpError;
 use crate::platform::probe::{FailedAddress, ProbeError};
 
@@ -28,33 +29,6 @@ struct Host {
     lag: Nanos,
     transitions: Vec<Transition>,
     restarts: Vec<Nanos>,
-}
-
-fn running(name: &str, image: &str, created: Nanos) -> DeploymentStatus {
-    let deployment = Deployment {
-        id: name.into(),
-        name: name.into(),
-        template: Some("github".into()),
-        image: Some(image.into()),
-        state: ContainerState::Running,
-        created: Some(created),
-        details: Some(Box::new(Details { started: Some(created), ..Details::default() })),
-        ..Deployment::default()
-    };
-    DeploymentStatus {
-        tool_calls: None,
-        deployment,
-        usage: None,
-        sample: None,
-        health: Health { level: HealthLevel::Healthy, reasons: Vec::new() },
-        probe: None,
-        probe_time: None,
-        recent_restarts: 0,
-        events: Default::default(),
-        unresponsive_since: None,
-        samples: Vec::new(),
-        at: created,
-    }
 }
 
 fn gauge(name: &str, label: (&str, &str), value: f64) -> MetricsSnapshot {
@@ -96,6 +70,15 @@ impl Host {
         (status.events.ended, status.events.stop_requested) = (is_seen, is_requested);
     }
 
+    fn details(&mut self) -> &mut Details {
+        self.container().deployment.details.as_mut().unwrap()
+    }
+
+    fn events(&mut self, actions: &str) {
+        let now = self.seen.now;
+        actions.split(' ').for_each(|action| event(self.container(), now, action));
+    }
+
     fn emitter(&mut self) -> Emitter {
         Emitter {
             deployment: self.container().deployment.name.clone(),
@@ -119,22 +102,23 @@ impl Host {
         self.counts.matches.add(window_end(self.seen.now - age, STEP), key, events);
     }
 
+    fn step(&mut self) {
+        self.seen.now += STEP;
+        let now = self.seen.now;
+        self.seen.engines[0].began = Some(now);
+        self.seen.engines[0].statuses.iter_mut().for_each(|status| status.at = now);
+        let parcel =
+            Parcel { id: now, counts: std::mem::take(&mut self.counts), read_until: Some(now - self.lag) };
+        let decisions = self.evaluator.step(&self.seen, Some(parcel));
+        self.transitions.extend(decisions.transitions);
+        self.restarts.extend(decisions.restarts.iter().map(|_| now));
+    }
+
     /// Evaluates for some minutes, and returns the rules that fire afterwards.
     fn run(&mut self, minutes: i64, mut before_step: impl FnMut(&mut Host)) -> String {
         for _ in 0..minutes * MINUTE / STEP {
             before_step(self);
-            self.seen.now += STEP;
-            let now = self.seen.now;
-            self.seen.engines[0].began = Some(now);
-            self.seen.engines[0].statuses.iter_mut().for_each(|status| status.at = now);
-            let parcel = Parcel {
-                id: now,
-                counts: std::mem::take(&mut self.counts),
-                read_until: Some(now - self.lag),
-            };
-            let decisions = self.evaluator.step(&self.seen, Some(parcel));
-            self.transitions.extend(decisions.transitions);
-            self.restarts.extend(decisions.restarts.iter().map(|_| now));
+            self.step();
         }
         self.evaluator.alerts(true).map(Alert::name).collect::<Vec<_>>().join(" ")
     }
@@ -298,7 +282,7 @@ fn ten_healthy_minutes_renew_the_restarts() {
         host.container().deployment.health = None;
         assert_eq!(host.wait(healthy_minutes), "");
         host.container().deployment.health = Some(HealthCheck::Unhealthy);
-        assert_eq!((host.wait(2).as_str(), host.restarts.len()), ("restarts_exhausted", restarts));
+        assert_eq!((host.wait(2).ends_with("restarts_exhausted"), host.restarts.len()), (true, restarts));
     }
 }
 
@@ -306,7 +290,7 @@ fn ten_healthy_minutes_renew_the_restarts() {
 fn a_server_that_was_never_reachable_alerts_after_its_start_period_and_is_not_restarted() {
     let mut host =
         Host::new("actions: { on_failure: restart }\ndefaults: { not_answering: { start_period: 3m } }");
-    host.container().unresponsive_since = Some(0);
+    host.container().unresponsive_since = Some(START);
     assert_eq!([host.wait(1), host.wait(5)], ["", "not_answering"]);
     assert!(host.restarts.is_empty());
 }
@@ -332,7 +316,7 @@ fn slower_compares_with_the_previous_container() {
         for (name, millis, calls) in [("old", usual, 100), ("new", current, calls)] {
             host.absence(3 * 24 * 60, |_| {});
             *host.container() = running(name, "github:2", host.seen.now);
-            let mut counts = ToolCounts { calls, ..ToolCounts::default() };
+            let mut counts: ToolCounts = ToolCounts { calls, ..ToolCounts::default() };
             (0..calls).for_each(|_| counts.durations.add(millis * 1_000_000));
             host.log("search", counts);
             host.wait(1);
@@ -416,7 +400,7 @@ fn a_long_blocking_call_neither_pages_nor_restarts() {
     let tried = vec![FailedAddress { url: Default::default(), error: McpError::Timeout }];
     host.container().probe = Some(Err(ProbeError::AllFailed(tried)));
     for unresponsive in [true, false, true] {
-        host.container().unresponsive_since = unresponsive.then_some(0);
+        host.container().unresponsive_since = unresponsive.then_some(START);
         assert_eq!((host.wait(1).as_str(), host.restarts.len()), ("", 0));
     }
     assert_eq!((host.wait(1).as_str(), host.restarts.len()), ("not_answering", 1));
@@ -447,4 +431,107 @@ fn old_output_on_stderr_is_not_the_cause_of_an_exit() {
         assert_eq!(host.wait(3), "down");
         assert_eq!(host.transitions[0].alert.annotation("description").is_some(), is_cause);
     }
+}
+
+#[test]
+fn a_server_that_stops_serving_without_a_request_pages() {
+    let cases = [
+        ("{}", "die:0", "down"),
+        ("{}", "kill:15 die:0 stop", ""),
+        ("{}", "oom die:137 start", "out_of_memory"),
+        ("{}", "kill:15 die:0 start kill:15 die:0 start kill:15 die:0 start", ""),
+        ("{}", "unhealthy", "health_critical"),
+        ("actions: { on_failure: ignore }", "unhealthy", ""),
+        ("{}", "paused", ""),
+        ("deployments: [github]", "paused", "down"),
+    ];
+    for (settings, events, rule) in cases {
+        let mut host = Host::new(settings);
+        host.run(1, |host| host.calls(1, 0));
+        match events {
+            "unhealthy" => host.container().deployment.health = Some(HealthCheck::Unhealthy),
+            "paused" => host.container().deployment.state = ContainerState::Paused,
+            _ => host.events(events),
+        }
+        assert_eq!(host.wait(3), rule, "{settings} {events}");
+        assert_eq!(host.transitions.len(), usize::from(!rule.is_empty()), "{settings} {events}");
+    }
+}
+
+#[test]
+fn a_stop_by_an_engine_that_shuts_down_is_no_request() {
+    for (minutes_before, rule) in [(0, "down"), (5, "")] {
+        let mut host = Host::new("{}");
+        host.details().publishes_ports = true;
+        host.events("kill:15 die:0 stop");
+        host.step();
+        host.wait(minutes_before);
+        let failed = EnginePoll { error: Some("refused".into()), ..EnginePoll::default() };
+        let poll = std::mem::replace(&mut host.seen.engines[0], failed);
+        host.step();
+        host.seen.engines[0] = poll;
+        host.container().events = Default::default();
+        assert_eq!(host.wait(3), rule);
+    }
+}
+
+#[test]
+fn a_crashed_server_that_the_engine_removes_is_down_until_it_has_a_successor() {
+    for (events, is_stdio, rule) in
+        [("die:1", false, "down"), ("die:1", true, ""), ("kill:9 die:137", false, "")]
+    {
+        let mut host = Host::new("{}");
+        (host.details().auto_remove, host.details().open_stdin) = (true, is_stdio);
+        host.wait(1);
+        host.events(events);
+        let removed = host.seen.engines[0].statuses.remove(0);
+        host.seen.engines[0].removed.insert("web".into(), removed.events);
+        host.wait(1);
+        host.seen.engines[0].removed.clear();
+        assert_eq!(host.run(30, |host| host.absence(0, |_| {})), rule);
+        assert!(rule.is_empty() || host.last("summary").ends_with("ended with exit code 1 and was removed"));
+        host.seen.engines[0].statuses.push(running("web-2", "github:1.8", host.seen.now));
+        assert_eq!(host.wait(1), "");
+    }
+}
+
+#[test]
+fn giving_up_restarts_does_not_mute_a_later_problem() {
+    let mut host = Host::new("deployments: [web]\nactions: { on_failure: restart, max_restarts: 0 }");
+    host.events("die:1");
+    assert_eq!(host.wait(1), "restarts_exhausted");
+    host.events("start");
+    assert_eq!(host.wait(1), "");
+    host.container().deployment.state = ContainerState::Paused;
+    assert_eq!(host.wait(3), "down");
+}
+
+#[test]
+fn a_tool_that_fails_during_an_upgrade_keeps_its_alert() {
+    let mut host = Host::new("{}");
+    assert_eq!(host.run(20, |host| host.calls(4, 4)), "tool_failing");
+    let mut saved = serde_json::to_value(host.evaluator.state()).unwrap();
+    let tool = saved["history"]["services"][0][1]["tools"]["search"].as_object_mut().unwrap();
+    for added_later in ["earliest", "total_accepted", "outage", "streak", "tracked_until"] {
+        tool.remove(added_later).unwrap();
+    }
+    saved["series"]["deployments"]["web"]["recent"] =
+        serde_json::json!({ host.seen.now.to_string(): [9, 3] });
+    let state: EvaluatorState = serde_json::from_str(&saved.to_string()).unwrap();
+    assert_eq!(state.health.activity.deployments["web"].calls_after(0).errors(), Some(3));
+    host.evaluator = Evaluator::new(host.evaluator.config.clone(), state, None);
+    assert_eq!((host.wait(1).as_str(), host.transitions.len()), ("tool_failing", 1));
+    assert_eq!(host.run(2, |host| host.calls(4, 0)), "");
+}
+
+#[test]
+fn a_server_that_crashes_at_uneven_intervals_pages_once() {
+    let mut host = Host::new("{}");
+    for minutes in [0, 0, 0, 3, 0, 0, 5, 1, 0, 2] {
+        host.wait(minutes);
+        host.events("die:1 start");
+        host.step();
+    }
+    assert_eq!((host.wait(1).as_str(), host.transitions.len()), ("crash_loop", 1));
+    assert_eq!(host.wait(10), "");
 }

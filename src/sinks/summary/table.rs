@@ -6,7 +6,7 @@ use crate::event::Level;
 use crate::output::human::table::{Colour, TableCell, plain};
 use crate::output::human::{ShortNames, UNKNOWN, clean, duration};
 
-use super::{DeploymentCounts, SummaryCounts, SummarySettings, ToolCounts};
+use super::{DeploymentCounts, SummaryCounts, SummarySettings, ToolRow};
 
 /// Which of a tool's counts are known from the logs. A tool with only errors or durations has an unknown call count,
 /// not 0.
@@ -16,24 +16,27 @@ struct ToolCoverage {
 }
 
 impl ToolCoverage {
-    fn new(deployment: &DeploymentCounts, tool: &ToolCounts) -> ToolCoverage {
+    fn new(deployment: &DeploymentCounts, tool: &ToolRow) -> ToolCoverage {
         ToolCoverage {
-            calls: tool.calls > 0,
+            calls: tool.counts.calls > 0,
             errors: deployment.shows_outcome
-                || tool.errors > 0
-                || !deployment.coverage_reported && deployment.tools.iter().any(|tool| tool.errors > 0),
+                || tool.counts.errors() > 0
+                || !deployment.coverage_reported
+                    && deployment.tools.iter().any(|tool| tool.counts.errors() > 0),
         }
     }
 }
 
 /// Sorts deployments by name, and their tools by calls, then name.
-fn sorted(total: &SummaryCounts) -> Vec<(&DeploymentCounts, Vec<&ToolCounts>)> {
+fn sorted(total: &SummaryCounts) -> Vec<(&DeploymentCounts, Vec<&ToolRow>)> {
     let mut all: Vec<_> = total
         .deployments
         .iter()
         .map(|deployment| {
             let mut tools: Vec<_> = deployment.tools.iter().collect();
-            tools.sort_by_key(|tool| (std::cmp::Reverse(tool.calls.max(tool.errors)), &tool.name));
+            tools.sort_by_key(|tool| {
+                (std::cmp::Reverse(tool.counts.calls.max(tool.counts.errors())), &tool.name)
+            });
             (deployment, tools)
         })
         .collect();
@@ -101,24 +104,24 @@ fn figure(is_known: bool, value: impl ToString, is_red: bool) -> TableCell {
     TableCell::coloured(text, if is_red { Colour::Red } else { Colour::None })
 }
 
-fn tool_row(deployment: &str, tool: &ToolCounts, shows: &ToolCoverage) -> Vec<TableCell> {
-    let share = 100.0 * tool.errors as f64 / tool.calls.max(1) as f64;
+fn tool_row(deployment: &str, tool: &ToolRow, shows: &ToolCoverage) -> Vec<TableCell> {
+    let share = 100.0 * tool.counts.errors() as f64 / tool.counts.calls.max(1) as f64;
     let length =
         |ns: Option<u64>| TableCell::or_unknown(ns.map(|ns| duration(i64::try_from(ns).unwrap_or(i64::MAX))));
     vec![
         TableCell::new(deployment),
         TableCell::new(&tool_name(tool)),
-        figure(shows.calls, tool.calls, false),
-        figure(shows.errors, tool.errors, tool.errors > 0),
-        figure(shows.errors && shows.calls, format!("{share:.1}"), tool.errors > 0),
-        length(tool.durations.percentile(50.0)),
-        length(tool.durations.percentile(95.0)),
-        length(tool.durations.percentile(99.0)),
-        length(tool.durations.max()),
+        figure(shows.calls, tool.counts.calls, false),
+        figure(shows.errors, tool.counts.errors(), tool.counts.errors() > 0),
+        figure(shows.errors && shows.calls, format!("{share:.1}"), tool.counts.errors() > 0),
+        length(tool.counts.durations.percentile(50.0)),
+        length(tool.counts.durations.percentile(95.0)),
+        length(tool.counts.durations.percentile(99.0)),
+        length(tool.counts.durations.max()),
     ]
 }
 
-fn tool_name(tool: &ToolCounts) -> String {
+fn tool_name(tool: &ToolRow) -> String {
     if tool.name.is_empty() {
         return "(not named)".to_owned();
     }
@@ -137,19 +140,19 @@ pub(super) fn as_json(total: &SummaryCounts, settings: &SummarySettings) -> Stri
                 entry.insert("tool".into(), json!(String::from_utf8_lossy(&tool.name)));
             }
             if shows.calls {
-                entry.insert("calls".into(), json!(tool.calls));
+                entry.insert("calls".into(), json!(tool.counts.calls));
             }
             if shows.errors {
-                entry.insert("errors".into(), json!(tool.errors));
+                entry.insert("errors".into(), json!(tool.counts.errors()));
             }
-            if tool.durations.count() > 0 {
-                entry.insert("durations".into(), json!(tool.durations.count()));
+            if tool.counts.durations.count() > 0 {
+                entry.insert("durations".into(), json!(tool.counts.durations.count()));
             }
             let durations = [
-                ("p50_ms", tool.durations.percentile(50.0)),
-                ("p95_ms", tool.durations.percentile(95.0)),
-                ("p99_ms", tool.durations.percentile(99.0)),
-                ("max_ms", tool.durations.max()),
+                ("p50_ms", tool.counts.durations.percentile(50.0)),
+                ("p95_ms", tool.counts.durations.percentile(95.0)),
+                ("p99_ms", tool.counts.durations.percentile(99.0)),
+                ("max_ms", tool.counts.durations.max()),
             ];
             for (key, ns) in durations {
                 if let Some(ns) = ns {

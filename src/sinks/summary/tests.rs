@@ -152,7 +152,7 @@ fn keys_are_bounded_and_nothing_is_lost() {
     let (_, total) = total(&batches, SummarySettings::default());
     let tools = &total.deployments[0].tools;
     assert_eq!(tools.len(), MAX_ROWS + 1);
-    assert_eq!(tools.iter().map(|tool| tool.calls).sum::<u64>(), 3 * MAX_ROWS as u64);
+    assert_eq!(tools.iter().map(|tool| tool.counts.calls).sum::<u64>(), 3 * MAX_ROWS as u64);
     assert_eq!(total.deployments.len(), MAX_ROWS + 1);
     let events: u64 = total.deployments.iter().flat_map(|d| d.levels).sum();
     assert_eq!(events, 5 * MAX_ROWS as u64);

@@ -1,0 +1,235 @@
+//! The reducer that turns events into [`LogCounts`].
+
+use std::collections::BTreeMap;
+
+use memchr::memmem::Finder;
+use rustc_hash::FxHashMap;
+
+use super::causes::cause_key;
+use super::counts::{
+    Emitter, ErrorLine, LogCounts, LogState, MAX_ERROR_LINES, Merge as _, Occurrences, Service, ToolCounts,
+    Traffic,
+};
+use super::periods::{COARSE_STEP, WEEK, window_end};
+use super::tool_events::for_each_tool_event;
+use crate::event::reducer::Reducer;
+use crate::event::{Batch, DAY, Event, Field, Level, MINUTE, NO_TIME, Nanos, Row, RowFlags, SECOND, Value};
+use crate::output::human::{self, CallLine, clean};
+use crate::output::template::write_value;
+
+/// Window entries of each kind that wait to be applied.
+pub const MAX_LIVE_ENTRIES: usize = 100_000;
+/// Window entries of each kind in a recording, which is evaluated as a whole.
+const MAX_RECORDED_ENTRIES: usize = 1_000_000;
+/// A timestamp further from the container engine's has a wrong time zone, or was held back in a buffer.
+const MAX_CLOCK_ERROR: Nanos = 5 * MINUTE;
+/// Length limit of labels and quoted lines, in characters.
+const MAX_TEXT: usize = 200;
+/// Of error lines closer together than this, only the last can be the cause of an exit.
+const ERROR_LINE_SPACING: Nanos = SECOND / 20;
+
+/// Counts events in windows of their own time.
+pub struct ActivityCounter {
+    step: Nanos,
+    horizon: Option<Nanos>,
+    team_field: String,
+    post: Finder<'static>,
+}
+
+/// A live row with its time and the end of its window.
+#[derive(Clone, Copy)]
+pub struct TimedRow {
+    /// The row's index in its batch.
+    pub index: usize,
+    /// The event's time.
+    pub time: Nanos,
+    /// The end of its window.
+    pub end: Nanos,
+}
+
+/// The time at which an event counts: its timestamp, unless the container engine's clock contradicts it.
+pub fn event_time(row: &Row) -> Option<Nanos> {
+    let [own, engine] = [row.timestamp, row.engine_time].map(|time| (time != NO_TIME).then_some(time));
+    own.filter(|own| engine.is_none_or(|engine| own.abs_diff(engine) <= MAX_CLOCK_ERROR.unsigned_abs()))
+        .or(engine)
+}
+
+impl ActivityCounter {
+    /// Creates a counter with windows of length `step`. Events older than `horizon` serve only as history, and get longer
+    /// windows. A recording has no horizon.
+    pub fn new(step: Nanos, horizon: Option<Nanos>, team_label: &str) -> ActivityCounter {
+        let horizon = horizon.map(|horizon| horizon + 2 * COARSE_STEP);
+        ActivityCounter {
+            step,
+            horizon,
+            team_field: format!("labels.{team_label}"),
+            post: Finder::new(b"POST /"),
+        }
+    }
+
+    /// Whether it counts a recording.
+    pub fn is_recording(&self) -> bool {
+        self.horizon.is_none()
+    }
+
+    /// Counts a batch, and returns its rows, sorted by origin and window.
+    pub fn count(&self, delta: &mut LogCounts, batch: &Batch) -> Vec<TimedRow> {
+        let mut rows = self.timed_rows(batch, &mut delta.untimed);
+        let mut tools = count_tools(batch, &rows);
+        let origin = |row: &TimedRow| batch.rows[row.index].origin;
+        rows.sort_by_key(|row| (origin(row), row.end));
+        for rows in rows.chunk_by(|a, b| origin(a) == origin(b)) {
+            let emitter = self.emitter(batch, rows[0].index);
+            for window in rows.chunk_by(|a, b| a.end == b.end) {
+                let (end, records) = (window[0].end, window.len() as u64);
+                let raw = window.iter().map(|row| batch.text.stored(batch.rows[row.index].raw));
+                let requests = raw.map(|line| self.request_weight(line)).sum();
+                delta.traffic.add(end, emitter.clone(), Traffic { records, requests });
+                for (tool, counts) in tools.remove(&(origin(&window[0]), end)).unwrap_or_default() {
+                    delta.tools.add(end, (emitter.clone(), label_text(Value::Text(&tool))), counts);
+                }
+            }
+            let state = LogState { error_lines: error_lines(batch, rows), ..LogState::default() };
+            delta.states.entry(emitter.deployment).or_default().merge(state);
+        }
+        record_coverage(delta, batch);
+        rows
+    }
+
+    /// Assigns rows to windows. A row without a time has that of the preceding row in a recording, else the read time.
+    fn timed_rows(&self, batch: &Batch, untimed: &mut u64) -> Vec<TimedRow> {
+        let (mut rows, mut previous) = (Vec::with_capacity(batch.rows.len()), batch.previous_time);
+        for index in batch.alive() {
+            let own = event_time(&batch.rows[index]);
+            let (time, step) = match self.horizon {
+                None => (own.unwrap_or(previous), self.step),
+                Some(horizon) => {
+                    let time = own.unwrap_or(batch.read_at).min(batch.read_at);
+                    match batch.read_at.saturating_sub(time) {
+                        age if age > WEEK + DAY => continue,
+                        age => (time, if age > horizon { COARSE_STEP } else { self.step }),
+                    }
+                }
+            };
+            previous = time;
+            let is_usable = (0..Nanos::MAX / 2).contains(&time);
+            *untimed += u64::from(own.is_none() || !is_usable);
+            rows.extend(is_usable.then(|| TimedRow { index, time, end: window_end(time, step) }));
+        }
+        rows
+    }
+
+    fn emitter(&self, batch: &Batch, row: usize) -> Emitter {
+        let deployment = label_text(batch.value(row, Field::DEPLOYMENT));
+        let template = label_text(batch.value(row, Field::TEMPLATE));
+        let team = label_text(batch.label(row, &self.team_field));
+        Emitter { service: Service::new(&deployment, &template, &team), deployment }
+    }
+
+    /// An MCP handshake has one request with status 202, and two with 200 that are no tool calls.
+    fn request_weight(&self, line: &[u8]) -> i64 {
+        let Some(at) = self.post.find(line) else { return 0 };
+        let weight = |word: &[u8]| match word {
+            b"200" => Some(1),
+            b"202" => Some(-2),
+            _ => None,
+        };
+        line[at..].split(|byte| *byte == b' ').take(4).find_map(weight).unwrap_or(0)
+    }
+}
+
+/// The counts by origin and window end, then by tool name.
+type BatchTools = FxHashMap<(u16, Nanos), FxHashMap<Vec<u8>, ToolCounts>>;
+
+/// `rows` are in their original order.
+fn count_tools(batch: &Batch, rows: &[TimedRow]) -> BatchTools {
+    let (mut all, mut scratch) = (BatchTools::default(), Vec::new());
+    for_each_tool_event(batch, |event| {
+        let Ok(at) = rows.binary_search_by_key(&event.index, |row| row.index) else { return };
+        let TimedRow { index, time, end } = rows[at];
+        let tools = all.entry((batch.rows[index].origin, end)).or_default();
+        let counts = tools.entry(event.tool(batch, &mut scratch).to_vec()).or_default();
+        counts.add(&event);
+        if event.error.is_some_and(|class| !class.is_callers_fault()) {
+            counts.first_failure = Some(counts.first_failure.unwrap_or(time).min(time));
+            let reason = CallLine::from_event(&Event { batch, index }).reason;
+            if !reason.is_empty() {
+                counts.add_cause(cause_key(&reason), Occurrences { count: 1, latest: (time, reason) });
+            }
+        }
+    });
+    all
+}
+
+/// The last error lines among the rows of one container.
+fn error_lines(batch: &Batch, rows: &[TimedRow]) -> Vec<ErrorLine> {
+    let mut lines: Vec<ErrorLine> = Vec::new();
+    for timed in rows.iter().rev() {
+        let row = &batch.rows[timed.index];
+        let (has_level, time) = (row.level >= Some(Level::Error), row.engine_time);
+        let is_error = has_level || row.level.is_none() && row.stream.as_str() == Some("stderr");
+        if !is_error || time == NO_TIME || row.flags.has(RowFlags::EMITTED) {
+            continue;
+        }
+        if lines
+            .last()
+            .is_none_or(|next| next.time - time > ERROR_LINE_SPACING || has_level && !next.has_level)
+        {
+            let text = headline(batch, timed.index);
+            lines.extend(text.contains(char::is_alphanumeric).then_some(ErrorLine { has_level, time, text }));
+        }
+        if lines.len() == MAX_ERROR_LINES {
+            break;
+        }
+    }
+    lines
+}
+
+/// The most informative line of a row's message.
+pub fn headline(batch: &Batch, row: usize) -> String {
+    let mut scratch = Vec::new();
+    let text = String::from_utf8_lossy(batch.text.plain(batch.rows[row].message, &mut scratch));
+    label_text(Value::Text(human::headline(&text).as_bytes()))
+}
+
+/// Converts a value to one short line without control characters.
+pub fn label_text(value: Value<'_>) -> String {
+    let mut bytes = Vec::new();
+    write_value(value, &mut bytes);
+    bytes.truncate(4 * MAX_TEXT);
+    clean(&bytes, true).chars().take(MAX_TEXT).map(|c| if c == '\n' { ' ' } else { c }).collect()
+}
+
+fn record_coverage(delta: &mut LogCounts, batch: &Batch) {
+    for calls in &batch.calls {
+        let origin = batch.origins.get(usize::from(calls.origin));
+        let Some(deployment) = origin.and_then(|shared| shared.origin.deployment.as_ref()) else { continue };
+        let in_flight = calls.running.as_ref().map(|running| {
+            let mut tools = BTreeMap::new();
+            for call in running {
+                let tool = label_text(Value::Text(call.tool.as_deref().unwrap_or_default().as_bytes()));
+                let (count, oldest) = tools.entry(tool).or_insert((0, call.since));
+                (*count, *oldest) = (*count + 1, call.since.min(*oldest));
+            }
+            tools
+        });
+        let state = delta.states.entry(label_text(Value::Text(deployment.as_bytes()))).or_default();
+        // A proxy or spans report every signal in place of the server's own log.
+        let is_observed = batch.partition.origin.observed.has_observer;
+        state.coverage = Some(if is_observed { [true; 3].into() } else { calls.shows });
+        state.in_flight = in_flight.filter(|_| !is_observed);
+    }
+}
+
+impl Reducer for ActivityCounter {
+    type Delta = LogCounts;
+
+    fn absorb(&self, delta: &mut LogCounts, batch: &Batch) {
+        self.count(delta, batch);
+    }
+
+    fn merge(&self, into: &mut LogCounts, from: &mut LogCounts) {
+        let limit = if self.is_recording() { MAX_RECORDED_ENTRIES } else { MAX_LIVE_ENTRIES };
+        into.merge(std::mem::take(from), limit);
+    }
+}

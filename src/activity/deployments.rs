@@ -1,0 +1,178 @@
+//! The calls of each deployment: totals for PromQL, and recent windows for health and display.
+//!
+//! The key is the name, so the counts continue when a container is recreated.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::counts::{Durations, Emitter, LogState, MAX_TRACKED, Merge as _, Service, ToolCounts};
+use super::periods::{expire, rewind};
+use crate::event::{DAY, MINUTE, NO_TIME, Nanos, Signals};
+
+/// How long an error line can become the cause of an exit.
+pub const ERROR_LINE_RETENTION: Nanos = 10 * MINUTE;
+
+/// The activity of all deployments.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Deployments {
+    /// By name.
+    pub deployments: BTreeMap<String, DeploymentActivity>,
+    series_count: usize,
+}
+
+/// The activity of one deployment.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct DeploymentActivity {
+    /// Its template and team.
+    pub service: Service,
+    /// The latest state of its log.
+    pub log: LogState,
+    /// By tool.
+    pub totals: BTreeMap<String, ToolTotals>,
+    /// The calls and errors of all tools, by the end of their window.
+    pub recent: BTreeMap<Nanos, ToolCounts>,
+    last_seen: Nanos,
+}
+
+/// All calls of one tool of a deployment.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct ToolTotals {
+    /// Fixed at the first call, because under other labels the total would look like a burst.
+    pub template: String,
+    /// The number of calls.
+    pub calls: u64,
+    /// The number of errors, including the caller's mistakes.
+    pub errors: u64,
+    /// The durations.
+    pub durations: Durations,
+    /// The end of the latest window with an event.
+    pub last_seen: Nanos,
+    /// The end of the latest window with a failure.
+    #[serde(default)]
+    pub last_failure: Nanos,
+    /// The recent windows, for display.
+    #[serde(skip)]
+    windows: BTreeMap<Nanos, ToolCounts>,
+}
+
+/// How long windows are kept.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct WindowRetention {
+    /// For [`DeploymentActivity::recent`].
+    pub sums: Nanos,
+    /// For [`DeploymentActivity::tools_after`], whose windows are much larger.
+    pub tools: Nanos,
+}
+
+/// A deployment's calls in a period, as far as its log shows them.
+#[derive(Clone, Debug, Default)]
+pub struct RecentCalls {
+    /// The sum of all tools.
+    pub counts: ToolCounts,
+    /// The signals that the log shows. Any other count of 0 means unknown.
+    pub shows: Signals<bool>,
+    /// The number of open calls, and the start of the oldest.
+    pub running: Option<(u64, Nanos)>,
+}
+
+impl RecentCalls {
+    /// The number of calls, if it is known.
+    pub fn calls(&self) -> Option<u64> {
+        (self.shows.calls || self.counts.calls > 0).then_some(self.counts.calls)
+    }
+
+    /// The number of errors including the caller's mistakes, if it is known.
+    pub fn errors(&self) -> Option<u64> {
+        (self.shows.errors || self.counts.errors() > 0).then_some(self.counts.errors())
+    }
+}
+
+impl Deployments {
+    /// Returns a deployment's entry and marks it as active at `time`; `None` at the limit.
+    pub fn touch(&mut self, deployment: &str, time: Nanos) -> Option<&mut DeploymentActivity> {
+        if self.deployments.len() >= MAX_TRACKED && !self.deployments.contains_key(deployment) {
+            return None;
+        }
+        let own = self.deployments.entry(deployment.to_owned()).or_default();
+        own.last_seen = own.last_seen.max(time);
+        Some(own)
+    }
+
+    /// Adds a window of one tool. Returns `false` if a limit prevents it.
+    pub fn add(&mut self, end: Nanos, emitter: &Emitter, tool: &str, counts: &ToolCounts) -> bool {
+        let is_full = self.series_count >= MAX_TRACKED;
+        let Some(own) = self.touch(&emitter.deployment, end) else { return false };
+        let ToolCounts { calls, failures, rejected, .. } = *counts;
+        own.recent.entry(end).or_default().merge(ToolCounts {
+            calls,
+            failures,
+            rejected,
+            ..Default::default()
+        });
+        let is_new = !own.totals.contains_key(tool);
+        if is_new && is_full {
+            return false;
+        }
+        let totals = own.totals.entry(tool.to_owned()).or_default();
+        if is_new {
+            emitter.service.template().clone_into(&mut totals.template);
+        }
+        totals.calls += calls;
+        totals.errors += counts.errors();
+        totals.durations.merge(counts.durations.clone());
+        totals.last_seen = totals.last_seen.max(end);
+        totals.last_failure = totals.last_failure.max(if failures > 0 { end } else { 0 });
+        totals.windows.entry(end).or_default().merge(counts.clone());
+        self.series_count += usize::from(is_new);
+        true
+    }
+
+    /// Drops old windows, and idle series: after a day, or sooner near the limit, which one container per call reaches
+    /// quickly.
+    pub fn expire(&mut self, now: Nanos, retention: WindowRetention) {
+        let is_crowded = self.series_count.max(self.deployments.len()) > MAX_TRACKED * 3 / 4;
+        let oldest = now - if is_crowded { 15 * MINUTE } else { DAY };
+        self.deployments.retain(|_, own| {
+            expire(&mut own.recent, now - retention.sums);
+            // The last line may explain an exit that no poll has shown yet.
+            let lines = &mut own.log.error_lines;
+            let old = lines.partition_point(|line| line.time <= now - ERROR_LINE_RETENTION);
+            lines.drain(..old.min(lines.len().saturating_sub(1)));
+            own.totals.retain(|_, totals| {
+                expire(&mut totals.windows, now - retention.tools);
+                !is_crowded || totals.last_seen > oldest
+            });
+            own.last_seen > oldest
+        });
+        self.series_count = self.deployments.values().map(|own| own.totals.len()).sum();
+    }
+
+    /// Follows a clock that was set back.
+    pub fn rewind(&mut self, by: Nanos) {
+        for own in self.deployments.values_mut() {
+            rewind(&mut own.recent, by);
+            own.log.error_lines.clear();
+            own.totals.values_mut().for_each(|totals| totals.last_failure -= by);
+        }
+    }
+}
+
+impl DeploymentActivity {
+    /// The counts of each tool in the windows that end after `time`.
+    pub fn tools_after(&self, time: Nanos) -> impl Iterator<Item = (&String, ToolCounts)> {
+        let tools = self.totals.iter();
+        tools.map(move |(name, totals)| (name, ToolCounts::sum(totals.windows.range(time + 1..))))
+    }
+
+    /// The calls in the windows that end after `time`, without their durations and causes.
+    pub fn calls_after(&self, time: Nanos) -> RecentCalls {
+        let open = || self.log.in_flight.iter().flat_map(BTreeMap::values);
+        let oldest = open().map(|(_, since)| *since).filter(|since| *since != NO_TIME).min();
+        RecentCalls {
+            counts: ToolCounts::sum(self.recent.range(time + 1..)),
+            shows: self.log.coverage.unwrap_or_default(),
+            running: oldest.map(|since| (open().map(|(count, _)| count).sum(), since)),
+        }
+    }
+}

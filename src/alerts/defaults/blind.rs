@@ -1,0 +1,71 @@
+//! The default rule about mcpp itself.
+
+use super::RuleFacts;
+use crate::alerts::alert::Labels;
+use crate::alerts::instances::Violation;
+use crate::event::{MINUTE, Nanos, nanos};
+use crate::health::thresholds::Blind;
+use crate::health::wording::time_of_day;
+use crate::health::{EnginePoll, Severity};
+use crate::output::human::time_span;
+use crate::stages::redact::mask_text;
+use crate::telemetry::read_counters::GapCause;
+
+/// How long a gap keeps its alert firing.
+const GAP_DURATION: Nanos = 15 * MINUTE;
+
+pub(super) fn evaluate(limits: Blind, facts: &RuleFacts<'_>) -> Vec<Violation> {
+    let violation = |cause: &str, pending_for: Nanos, problem: &str, recovery: &str| {
+        let found =
+            Violation::new(Labels::new(), Severity::Lost, format!("mcpp: {problem}")).label("cause", cause);
+        Violation { pending_for, ..found.annotate("resolved", format!("mcpp: {recovery}.")) }
+    };
+    let (engine_for, sink_for) = (nanos(limits.engine_for.0), nanos(limits.sink_for.0));
+    let mut all = Vec::new();
+    for poll in facts.health.engines.iter().filter(|poll| !poll.has_succeeded()) {
+        let problem = "cannot reach the container engine, so its deployments are not monitored";
+        let wait = if poll.began.is_some() { engine_for } else { Nanos::MAX };
+        let found = violation("engine", wait, problem, "reaches the container engine again");
+        all.push(
+            found
+                .label("engine", &poll.engine)
+                .annotate("description", poll.error.clone().unwrap_or_default()),
+        );
+    }
+    for (sink, error) in facts.sink_errors {
+        let (problem, recovery) =
+            (format!("sink {sink} cannot deliver"), format!("sink {sink} delivers again"));
+        let found = violation("sink", sink_for, &problem, &recovery).label("sink", sink);
+        all.push(found.annotate("description", mask_text(error)));
+    }
+    if facts.is_lagging {
+        let problem = "reading the logs lags, so rules miss recent events";
+        let only_sustains = !facts.health.engines.iter().all(EnginePoll::has_succeeded);
+        all.push(Violation {
+            only_sustains,
+            ..violation("lag", sink_for.max(5 * MINUTE), problem, "has caught up")
+        });
+    }
+    let recent =
+        facts.gaps.iter().filter(|(_, (time, _))| limits.gaps && facts.health.now - time < GAP_DURATION);
+    all.extend(recent.map(|(cause, (time, log))| gap(*cause, *time, log)));
+    all
+}
+
+/// A removal only warns, because it is routine for containers that serve one call.
+fn gap(cause: GapCause, time: Nanos, log: &str) -> Violation {
+    let (severity, label, description) = match cause {
+        GapCause::Rotation => (
+            Severity::Lost,
+            "gap",
+            "Lines were rotated away before they were read; keep more or larger files.",
+        ),
+        GapCause::Removal => {
+            (Severity::Warning, "removal", "The container was removed, so its last lines may be missing.")
+        }
+    };
+    Violation::new(Labels::new(), severity, format!("mcpp: gap in the log of {log} at {}", time_of_day(time)))
+        .label("cause", label)
+        .annotate("description", description.to_owned())
+        .annotate("resolved", format!("mcpp: no further gap for {}.", time_span(GAP_DURATION)))
+}

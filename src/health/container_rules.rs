@@ -1,0 +1,186 @@
+//! The rules about one container.
+
+use super::containers::{Container, ExitCause, describe_exit};
+use super::{Finding, Rule, Severity};
+use crate::event::{MINUTE, SECOND, nanos};
+use crate::platform::deployment::{ContainerState, HealthCheck};
+use crate::platform::resource_usage::UsageSample;
+use crate::stages::redact::mask_text;
+
+/// A shorter run has failed to start. Docker has the same limit.
+const SHORT_RUN: i64 = 10 * SECOND;
+
+impl Container<'_> {
+    /// Applies all rules. The engine's texts, such as a health check's output, are masked.
+    pub(super) fn findings(&self) -> Vec<Finding> {
+        let mut all = Vec::from_iter(self.state_finding());
+        if matches!(self.status.deployment.state, ContainerState::Running | ContainerState::Restarting) {
+            let others = [self.restarts(), self.out_of_memory(), self.hang(), self.failing_check()];
+            all.extend(others.into_iter().flatten().chain(self.usage()).chain(self.tool_errors()));
+        }
+        all
+    }
+
+    fn finding(&self, rule: Rule, severity: Severity, why: impl Into<String>) -> Finding {
+        self.record.finding(rule, severity, why.into())
+    }
+
+    fn state_finding(&self) -> Option<Finding> {
+        let one = &self.status.deployment;
+        let idle = |why: &str| self.finding(Rule::Stopped, Severity::Idle, why);
+        let down = |why: &str| self.finding(Rule::Down, Severity::Down, mask_text(why));
+        let found = match (&one.state, &self.details.error) {
+            (ContainerState::Running, _) => return None,
+            (ContainerState::Paused, _) => {
+                return Some(if self.is_targeted() { down("paused") } else { idle("paused") });
+            }
+            (ContainerState::Restarting, _) => {
+                let ended =
+                    one.exit_code.filter(|code| *code != 0).map(|code| describe_exit(code, false) + " and ");
+                let why = ended.unwrap_or_default() + "is restarting";
+                Finding {
+                    cause: self.record.exit_causes(1),
+                    ..self.finding(Rule::Restarting, Severity::Warning, why)
+                }
+            }
+            (ContainerState::Exited, _) => self.exit(),
+            (ContainerState::Dead, _) => down("dead: the engine can neither start nor remove it"),
+            (ContainerState::Created, Some(error)) => down(&format!("could not be started: {error}")),
+            (ContainerState::Created, None) => idle("never started"),
+            (ContainerState::Removing, _) => idle("being removed"),
+            (ContainerState::Other(word), _) => idle(&format!("the container engine reports '{word}'")),
+            (ContainerState::Unknown, _) => idle("the container engine reports no state"),
+        };
+        Some(Finding { since: self.details.finished.or(one.created), ..found })
+    }
+
+    fn exit(&self) -> Finding {
+        let (one, record) = (&self.status.deployment, self.record);
+        if self.is_stopped_by_request() {
+            let severity = if one.should_run || one.has_failed() { Severity::Halted } else { Severity::Idle };
+            return self.finding(Rule::Stopped, severity, "stopped by request");
+        }
+        let why = match one.exit_code {
+            Some(code) if code != 0 || self.details.out_of_memory => {
+                describe_exit(code, self.details.out_of_memory)
+            }
+            Some(_) if one.should_run => {
+                "ended with exit code 0, but its restart policy expects it to run".into()
+            }
+            Some(_) if self.has_stopped_serving() || self.is_named() => {
+                "ended with exit code 0 without a stop request".into()
+            }
+            Some(_) => return self.finding(Rule::Stopped, Severity::Idle, "finished without an error"),
+            None if one.should_run || self.is_named() => "ended; exit code unknown".into(),
+            None => return self.finding(Rule::Stopped, Severity::Idle, "ended; exit code unknown"),
+        };
+        let cause = match (&self.details.error, record.exit_causes(1)) {
+            (Some(error), _) => mask_text(error),
+            (None, cause) if cause.is_empty() && record.exit_cause == ExitCause::Unknown => {
+                "The engine's events do not show whether it was stopped by request.".to_owned()
+            }
+            (None, cause) => cause,
+        };
+        Finding { cause, ..self.finding(Rule::Down, Severity::Down, why) }
+    }
+
+    /// Reports a crash loop until the server serves again, and otherwise recent restarts.
+    fn restarts(&self) -> Option<Finding> {
+        let (limits, crashes) = (self.settings.limits.crash_loop, self.recent_crashes());
+        let recent = |restarts: u32| {
+            let times = if restarts == 1 { String::new() } else { format!(" {restarts} times") };
+            format!("restarted{times} in the last {} minutes", nanos(limits.within.0) / MINUTE)
+        };
+        let total = self.details.restarts.unwrap_or(0);
+        let (rule, severity, mut why) = if crashes >= limits.restarts && !self.serves_again() {
+            (Rule::CrashLoop, Severity::Down, format!("crash loop, {}", recent(crashes)))
+        } else if total >= u64::from(limits.restarts) && self.has_failed_to_start() {
+            // The engine pauses for up to a minute, and its events may have expired.
+            (Rule::CrashLoop, Severity::Down, format!("crash loop, restarted {total} times"))
+        } else {
+            (Rule::Restarted, Severity::Warning, recent(Some(self.recent_restarts()).filter(|n| *n > 0)?))
+        };
+        if rule == Rule::CrashLoop && self.out_of_memory().is_some() {
+            why += ", out of memory";
+        }
+        let first = self.crashes().next().map(|crash| crash.restarted).filter(|_| rule == Rule::CrashLoop);
+        let (since, cause) = (first.or(self.details.finished), self.record.exit_causes(crashes));
+        Some(Finding { since, cause, ..self.finding(rule, severity, why) })
+    }
+
+    fn has_failed_to_start(&self) -> bool {
+        let run = self.details.finished.zip(self.details.started).map(|(end, start)| end - start);
+        !self.is_running() && run.is_some_and(|run| run < SHORT_RUN)
+    }
+
+    /// Whether the current run has lasted twice as long as those of the crash loop.
+    fn serves_again(&self) -> bool {
+        let Some(started) = self.details.started.filter(|_| self.is_running()) else { return false };
+        // The run before the first crash may have been a long and healthy one.
+        let runs = self.crashes().rev().take((self.settings.limits.crash_loop.restarts as usize - 1).max(1));
+        let longest = runs.filter_map(|crash| crash.ran).max().unwrap_or_else(|| {
+            let first = self.restart_window_start().max(self.status.deployment.created.unwrap_or(0));
+            (started - first) / i64::from(self.recent_crashes().max(1))
+        });
+        self.status.at - started >= longest.saturating_mul(2).max(SHORT_RUN) && !self.is_unconfirmed()
+    }
+
+    fn out_of_memory(&self) -> Option<Finding> {
+        let since = Some(self.record.out_of_memory.filter(|time| *time >= self.restart_window_start())?);
+        Some(Finding { since, ..self.finding(Rule::OutOfMemory, Severity::Warning, "ran out of memory") })
+    }
+
+    fn hang(&self) -> Option<Finding> {
+        let since = Some(self.record.unresponsive_since.filter(|_| self.is_running())?);
+        let (severity, why) = match self.is_in_start_period() {
+            true => (Severity::Warning, "has started but does not answer yet"),
+            false => (Severity::Hung, "runs but does not answer"),
+        };
+        Some(Finding { since, ..self.finding(Rule::NotAnswering, severity, why) })
+    }
+
+    fn failing_check(&self) -> Option<Finding> {
+        let last = self.details.checks.last();
+        let output = last.and_then(|text| text.lines().map(str::trim).find(|line| !line.is_empty()));
+        let (severity, why) = match (self.health_check()?, output) {
+            (HealthCheck::Unhealthy, None) => (Severity::Down, "fails".to_owned()),
+            (HealthCheck::Unhealthy, Some(output)) => {
+                (Severity::Down, format!("fails: {}", mask_text(output)))
+            }
+            (HealthCheck::Starting, _) => (Severity::Warning, "is still starting".to_owned()),
+            (HealthCheck::Healthy | HealthCheck::Other(_), _) => return None,
+        };
+        Some(self.finding(Rule::HealthCheck, severity, format!("its health check {why}")))
+    }
+
+    /// Samples arrive irregularly, so they need not cover the whole window.
+    fn usage(&self) -> impl Iterator<Item = Finding> {
+        let (limits, samples) = (&self.settings.limits, &self.status.samples);
+        let check = |resource: &str, share: fn(&UsageSample) -> Option<f64>, limit: f64| {
+            let last =
+                share(samples.last()?).filter(|_| samples.iter().all(|one| share(one) > Some(limit)))?;
+            Some(self.finding(
+                Rule::Usage,
+                Severity::Warning,
+                format!("uses {last:.0} % of its {resource} limit"),
+            ))
+        };
+        [check("CPU", |one| one.cpu, limits.cpu), check("memory", |one| one.memory, limits.memory)]
+            .into_iter()
+            .flatten()
+    }
+
+    fn tool_errors(&self) -> Option<Finding> {
+        let limits = &self.settings.limits;
+        let counts = self.activity?.calls_after(self.now - limits.tool_window).counts;
+        let (calls, errors, minutes) =
+            (counts.calls, counts.errors(), limits.tool_window as f64 / MINUTE as f64);
+        (calls > 0 && errors as f64 * 100.0 > limits.tool_errors * calls as f64).then(|| {
+            let why = format!("{errors} of {calls} tool calls failed in the last {minutes:.0} minutes");
+            self.finding(Rule::ToolErrors, Severity::Warning, why)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

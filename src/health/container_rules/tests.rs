@@ -1,0 +1,189 @@
+use crate::activity::counts::{Emitter, LogCounts, Service, ToolCounts};
+use crate::event::{DAY, MINUTE, Nanos, SECOND};
+use crate::health::testing::{NOW, event, running};
+use crate::health::{EnginePoll, Facts, HealthSettings, HealthState};
+use crate::platform::deployment::{ContainerState, Details, HealthCheck};
+use crate::platform::resource_usage::UsageSample;
+use crate::platform::status_collector::DeploymentStatus;
+
+/// Builds a container that was created a day ago from events such as `90 kill:15`, where 90 is the age in seconds.
+fn container(events: &str) -> DeploymentStatus {
+    let mut status = running("web", "github:1", NOW - DAY);
+    status.at = NOW;
+    for (age, action) in events.split(", ").filter_map(|text| text.split_once(' ')) {
+        event(&mut status, NOW - age.parse::<Nanos>().unwrap() * SECOND, action);
+    }
+    status
+}
+
+fn details(status: &mut DeploymentStatus) -> &mut Details {
+    status.deployment.details.as_mut().unwrap()
+}
+
+/// The words of status and the dashboard, and the reasons.
+fn judge(poll: EnginePoll, counts: LogCounts) -> String {
+    let (mut state, settings, engines) = (HealthState::default(), HealthSettings::default(), [poll]);
+    state.update(counts, &engines, NOW, &settings);
+    let (_, health) =
+        Facts { now: NOW, settings: &settings, state: &state, engines: &engines }.health().remove(0);
+    let label = health.0.first().map_or("ok", |worst| worst.severity.label());
+    format!("{} {label} {}", health.level().as_str(), health.reasons().join("; ")).trim_end().to_owned()
+}
+
+fn judged(status: DeploymentStatus) -> String {
+    judge(EnginePoll { statuses: vec![status], ..EnginePoll::default() }, LogCounts::default())
+}
+
+#[test]
+fn the_state_determines_the_level() {
+    for (state, expected) in [
+        ("running", "healthy ok"),
+        ("dead", "critical DOWN dead: the engine can neither start nor remove it"),
+        ("paused", "unknown stop paused"),
+        ("created", "unknown stop never started"),
+        ("restarting", "warning WARN is restarting"),
+        ("quantum", "unknown stop the container engine reports 'quantum'"),
+        ("", "unknown stop the container engine reports no state"),
+    ] {
+        let mut status = container("");
+        status.deployment.state = ContainerState::parse(state);
+        assert_eq!(judged(status), expected);
+    }
+}
+
+#[test]
+fn a_health_check_counts_while_the_container_runs_and_hides_lesser_reasons() {
+    for (events, check, expected) in [
+        ("", "healthy", "warning WARN uses 99 % of its CPU limit"),
+        ("", "odd", "warning WARN uses 99 % of its CPU limit"),
+        ("", "starting", "warning WARN its health check is still starting; uses 99 % of its CPU limit"),
+        ("", "unhealthy", "critical DOWN its health check fails: password=**************"),
+        ("9 die:0", "unhealthy", "unknown stop finished without an error"),
+    ] {
+        let mut status = container(events);
+        status.deployment.health = HealthCheck::parse(check);
+        details(&mut status).checks = vec!["ok".into(), "\n password=hunter2hunter2 \n".into()];
+        status.samples = vec![UsageSample { time: NOW, cpu: Some(99.0), memory: None }];
+        assert_eq!(judged(status), expected);
+    }
+}
+
+#[test]
+fn an_exit_is_judged_by_its_events_restart_policy_and_ports() {
+    for (events, setup, expected) in [
+        ("9 die:0", "", "unknown stop finished without an error"),
+        ("9 die:0", "port", "critical DOWN ended with exit code 0 without a stop request"),
+        ("9 die:0", "port forgotten", "unknown stop finished without an error"),
+        ("9 die:0", "port podman", "unknown stop finished without an error"),
+        ("9 kill:1, 9 die:129", "always", "critical DOWN ended with exit code 129 (SIGHUP)"),
+        ("9 die:139", "", "critical DOWN ended with exit code 139 (SIGSEGV)"),
+        ("9 oom, 9 die:137", "", "critical DOWN ran out of memory and ended with exit code 137 (SIGKILL)"),
+        (
+            "9 die:0",
+            "always podman forgotten",
+            "critical DOWN ended with exit code 0, but its restart policy expects it to run",
+        ),
+        ("9 die:143", "always forgotten", "critical stop stopped by request"),
+        ("9 kill:15, 9 die:0, 9 stop", "always", "critical stop stopped by request"),
+        ("9 kill:9, 9 die:137", "", "critical stop stopped by request"),
+        ("9 die:0, 9 stop", "port", "unknown stop stopped by request"),
+        ("9 kill:1, 9 die:2", "", "critical DOWN ended with exit code 2"),
+        ("30 die:0, 30 stop, 20 start, 9 die:2", "", "critical DOWN ended with exit code 2"),
+    ] {
+        let mut status = container(events);
+        status.deployment.should_run = setup.contains("always");
+        details(&mut status).publishes_ports = setup.contains("port");
+        if setup.contains("forgotten") {
+            status.events = Default::default();
+        }
+        let poll = EnginePoll {
+            statuses: vec![status],
+            omits_stops: setup.contains("podman"),
+            ..EnginePoll::default()
+        };
+        assert_eq!(judge(poll, LogCounts::default()), expected, "{events} {setup}");
+    }
+}
+
+#[test]
+fn only_crashes_make_a_loop_and_only_until_the_server_serves_again() {
+    let restarts = |actions: &[&str], ages: &[i64]| {
+        let events = ages.iter().flat_map(|age| actions.iter().map(move |action| format!("{age} {action}")));
+        judged(container(&events.collect::<Vec<_>>().join(", ")))
+    };
+    let (crash, by_hand) = (&["die:1", "start"][..], &["kill:15", "die:143", "stop", "start", "restart"][..]);
+    let (looping, over) = ("critical DOWN crash loop, restarted 3 times", "warning WARN restarted 3 times");
+    for (actions, ages, expected) in [
+        (crash, &[2_400, 1_800, 1_200][..], "healthy ok"),
+        (crash, &[60], "warning WARN restarted in the last 10 minutes"),
+        (crash, &[1_200, 5, 4], "warning WARN restarted 2 times"),
+        (crash, &[11, 10, 9], looping),
+        (crash, &[12, 11, 10], over),
+        (crash, &[400, 280, 160], looping),
+        (by_hand, &[3, 2, 1], over),
+        (
+            &["oom", "die:137", "start"],
+            &[5],
+            "warning WARN restarted in the last 10 minutes; ran out of memory",
+        ),
+    ] {
+        let found = restarts(actions, ages);
+        assert!(found.starts_with(expected), "{actions:?} {ages:?}: {found}");
+    }
+}
+
+#[test]
+fn the_restart_count_stands_in_for_expired_events() {
+    for (created, events, expected) in [
+        (
+            5 * MINUTE,
+            "3 die:1, 2 start",
+            "critical DOWN crash loop, restarted 7 times in the last 10 minutes",
+        ),
+        (DAY, "3 die:1, 2 start", "warning WARN restarted in the last 10 minutes"),
+        (DAY, "", "healthy ok"),
+        (DAY, "31 start, 30 die:1", "critical DOWN crash loop, restarted 7 times"),
+    ] {
+        let mut status = container(events);
+        (status.events, status.deployment.created) = (Default::default(), Some(NOW - created));
+        details(&mut status).restarts = Some(7);
+        if status.deployment.state == ContainerState::Exited {
+            status.deployment.state = ContainerState::Restarting;
+        }
+        assert_eq!(judged(status), expected);
+    }
+}
+
+#[test]
+fn only_sustained_usage_counts() {
+    for (samples, expected) in [
+        (&[(60.0, 80.0)][..], "healthy ok"),
+        (&[(61.0, 80.0)], "warning WARN uses 61 % of its CPU limit"),
+        (&[(10.0, 10.0), (99.0, 99.0)], "healthy ok"),
+        (&[(1.0, 81.0)], "warning WARN uses 81 % of its memory limit"),
+    ] {
+        let mut status = container("");
+        let sample = |&(cpu, memory)| UsageSample { time: NOW, cpu: Some(cpu), memory: Some(memory) };
+        status.samples = samples.iter().map(sample).collect();
+        assert_eq!(judged(status), expected);
+    }
+}
+
+#[test]
+fn failing_calls_cause_a_warning_only_where_they_occur() {
+    for (deployment, [calls, failures, rejected], others, expected) in [
+        ("web", [10, 1, 0], 0, "healthy ok"),
+        ("web", [30, 0, 12], 0, "warning WARN 12 of 30 tool calls failed in the last 5 minutes"),
+        ("web", [8, 8, 0], 200, "warning WARN push fails, 8 of 8 since "),
+        ("web", [0, 5, 0], 0, "warning WARN push fails, 5 times since "),
+        ("replica", [8, 8, 0], 0, "healthy ok"),
+    ] {
+        let (mut counts, service) = (LogCounts::default(), Service::new("", "github", ""));
+        let key =
+            |tool: &str| (Emitter { deployment: deployment.into(), service: service.clone() }, tool.into());
+        counts.tools.add(NOW, key("push"), ToolCounts { calls, failures, rejected, ..Default::default() });
+        counts.tools.add(NOW, key("list"), ToolCounts { calls: others, ..Default::default() });
+        let found = judge(EnginePoll { statuses: vec![container("")], ..EnginePoll::default() }, counts);
+        assert!(found.starts_with(expected), "{found}");
+    }
+}

@@ -1,0 +1,188 @@
+//! Decides when a tool starts and stops failing.
+//!
+//! * An outage starts when the failures of the window exceed the threshold, or sooner when the latest calls fail so
+//!   often that chance cannot explain it.
+//! * It ends when the calls since some moment fail at most half as often as is tolerated, and chance cannot explain the
+//!   improvement. A steady share near the threshold is therefore one outage, and a repair shows after a few calls.
+//! * It also ends when failures pause for much longer than they did during it, because a log may show no successes.
+//! * When the share of failures doubles, a new outage replaces the old one, so that a lasting problem hides no worse one.
+
+use std::collections::BTreeSet;
+use std::collections::btree_map::Range;
+
+use super::thresholds::ToolFailing;
+use crate::activity::counts::ToolCounts;
+use crate::activity::history::{Outage, Tally, ToolHistory};
+use crate::event::{Nanos, nanos};
+
+/// Chance is ruled out below a probability of e^-16, about one in ten million.
+const CONVINCING: f64 = 16.0;
+/// The pause that ends an outage is at most this multiple of the window.
+const MAX_PAUSE_WINDOWS: i64 = 8;
+/// Causes remembered per outage. Further ones are not announced.
+const MAX_KNOWN_CAUSES: usize = 32;
+
+/// Whether calls that fail with the probability `expected` cannot plausibly give these counts (Chernoff bound).
+fn is_unlike(seen: Tally, expected: f64) -> bool {
+    let term = |own: f64, other: f64| if own > 0.0 { own * (own / other).ln() } else { 0.0 };
+    seen.calls() as f64 * (term(seen.share(), expected) + term(1.0 - seen.share(), 1.0 - expected))
+        > CONVINCING
+}
+
+/// Whether an outage lasts at `now`.
+pub(super) fn lasts(outage: &Outage, limits: ToolFailing, now: Nanos) -> bool {
+    let (within, failures) = (nanos(limits.within.0), (outage.calm - outage.start).failures.max(1));
+    let pause = ((outage.last_failure - outage.since) / failures).saturating_mul(CONVINCING as i64);
+    !outage.is_over
+        && now - outage.last_failure < pause.clamp(within, within.saturating_mul(MAX_PAUSE_WINDOWS))
+}
+
+/// Applies the windows that were added since the last call.
+pub(super) fn track(tool: &mut ToolHistory, limits: ToolFailing) {
+    let (mut outage, mut streak) = (tool.outage.take(), tool.streak);
+    let new = tool.windows.range(tool.tracked_until + 1..);
+    let mut total = new.clone().fold(tool.total(), |total, (_, counts)| total - Tally::from(counts));
+    for (&end, counts) in new {
+        if counts.calls > counts.errors() {
+            streak = None;
+        } else if counts.failures > 0 && counts.calls > 0 {
+            streak.get_or_insert((counts.first_failure.unwrap_or(end), total));
+        }
+        total = total + Tally::from(counts);
+        let window = TrackedWindow { tool, end, counts, total, limits };
+        match outage.as_mut().filter(|outage| lasts(outage, limits, end)) {
+            Some(outage) if end < outage.calm_since => {}
+            Some(outage) => window.follow(outage),
+            None if counts.failures > 0 => {
+                outage = window
+                    .begin(outage.as_ref().map_or(0, |previous| previous.last_failure), streak)
+                    .or(outage);
+            }
+            None => {}
+        }
+    }
+    (tool.outage, tool.streak) = (outage, streak);
+    tool.tracked_until = tool.windows.last_key_value().map_or(0, |(end, _)| *end);
+}
+
+/// One window of a tool.
+struct TrackedWindow<'a> {
+    tool: &'a ToolHistory,
+    end: Nanos,
+    counts: &'a ToolCounts,
+    /// The tool's totals at its end.
+    total: Tally,
+    limits: ToolFailing,
+}
+
+impl TrackedWindow<'_> {
+    /// This window and the preceding ones within the rule's time that end after `after`.
+    fn recent(&self, after: Nanos) -> Range<'_, Nanos, ToolCounts> {
+        let after = after.clamp(self.end - nanos(self.limits.within.0), self.end);
+        self.tool.windows.range(after + 1..self.end + 1)
+    }
+
+    fn exceeds(&self, sum: Tally, share: f64) -> bool {
+        sum.failures >= self.limits.failures.cast_signed() && sum.share() > share
+    }
+
+    /// Starts an outage if the calls after `after` show one. A rare tool needs its `streak` for that.
+    fn begin(&self, after: Nanos, streak: Option<(Nanos, Tally)>) -> Option<Outage> {
+        let tolerated = self.limits.percent / 100.0;
+        let (onset, sum, is_sudden) = self.find_onset(after, tolerated, tolerated / 2.0);
+        let streak =
+            streak.filter(|(since, _)| *since > after).map(|(since, start)| (since, self.total - start));
+        let streak = streak.filter(|(_, own)| self.exceeds(*own, tolerated) && is_unlike(*own, tolerated));
+        onset
+            .filter(|_| is_sudden || self.exceeds(sum, tolerated))
+            .or(streak)
+            .map(|onset| self.new_outage(onset))
+    }
+
+    /// Returns the time and the calls since more than `share` began to fail, all recent calls, and whether chance cannot
+    /// explain the latest failures. The onset reaches back as long as that adds a greater share than `background`.
+    fn find_onset(&self, after: Nanos, share: f64, background: f64) -> (Option<(Nanos, Tally)>, Tally, bool) {
+        let excess = |sum: Tally| sum.failures as f64 - sum.calls() as f64 * background;
+        let (mut onset, mut sum, mut is_sudden) = (None::<(Nanos, Tally)>, Tally::default(), false);
+        for (&time, counts) in self.recent(after).rev() {
+            sum = sum + Tally::from(counts);
+            is_sudden |= self.exceeds(sum, share) && is_unlike(sum, share);
+            if counts.failures > 0 && onset.is_none_or(|(_, later)| excess(sum) >= excess(later)) {
+                onset = Some((counts.first_failure.unwrap_or(time), sum));
+            }
+        }
+        (onset, sum, is_sudden)
+    }
+
+    fn new_outage(&self, (since, own): (Nanos, Tally)) -> Outage {
+        let causes: BTreeSet<_> =
+            self.recent(since - 1).flat_map(|(_, counts)| counts.causes.keys()).collect();
+        let causes = causes.into_iter().take(MAX_KNOWN_CAUSES).cloned().collect();
+        let (start, calm) = (self.total - own, self.total);
+        Outage {
+            since,
+            last_failure: self.end,
+            start,
+            calm,
+            calm_since: self.end,
+            causes,
+            ..Outage::default()
+        }
+    }
+
+    /// Applies the window to a lasting outage.
+    fn follow(&self, outage: &mut Outage) {
+        let (limits, within) = (self.limits, nanos(self.limits.within.0));
+        let (before, after) = (outage.calm - outage.start, self.total - outage.calm);
+        // Even a tool that has failed every time might succeed now and then.
+        let usual = before.failures as f64 / (before.calls() + 1) as f64;
+        if self.counts.failures > 0 {
+            let (onset, recent, is_worse) = self.find_onset(0, 2.0 * usual, 2.0 * usual);
+            if let Some(onset) = onset.filter(|_| is_worse && self.end - outage.since > within) {
+                *outage =
+                    Outage { milder_share: outage.milder_share.or(Some(usual)), ..self.new_outage(onset) };
+                return;
+            }
+            // Without calls in the log, only the number of failures can fall below a lower threshold.
+            if before.accepted > 0 || recent.failures * 2 > limits.failures.cast_signed() {
+                outage.last_failure = outage.last_failure.max(self.end);
+            }
+            self.note_causes(outage);
+        }
+        if after.share() > limits.percent / 200.0 {
+            (outage.calm, outage.calm_since) = (self.total, self.end);
+            return;
+        }
+        // The return to a milder outage is no repair.
+        let usual = outage.milder_share.unwrap_or(usual);
+        outage.is_over = after.calls() >= limits.failures.cast_signed()
+            && self.end - outage.calm_since >= within / 15
+            && after.share() < usual
+            && is_unlike(after, usual);
+    }
+
+    /// Records the causes that have become frequent. One that has displaced the others is new.
+    fn note_causes(&self, outage: &mut Outage) {
+        for key in self.counts.causes.keys() {
+            if outage.causes.contains(key) || outage.causes.len() >= MAX_KNOWN_CAUSES {
+                continue;
+            }
+            let windows =
+                self.recent(outage.since - 1).map(|(_, counts)| (counts.causes.get(key), counts.failures));
+            let mut windows = windows.skip_while(|(cause, _)| cause.is_none());
+            // The first window may still have failures of the old cause.
+            let Some((Some(first), _)) = windows.next() else { continue };
+            let (own, all) = windows.fold((0, 0), |(own, all), (cause, failures)| {
+                (own + cause.map_or(0, |one| one.count), all + failures)
+            });
+            if own >= self.limits.failures {
+                outage.causes.insert(key.clone());
+                outage.new_cause_since =
+                    (own * 10 >= all * 9).then_some(first.latest.0).or(outage.new_cause_since);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

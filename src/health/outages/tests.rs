@@ -1,0 +1,163 @@
+use crate::activity::causes::cause_key;
+use crate::activity::counts::{Emitter, LogCounts, Occurrences, Service, ToolCounts};
+use crate::activity::periods::window_end;
+use crate::event::{DAY, HOUR, MINUTE, Nanos, SECOND};
+use crate::health::{Facts, Finding, HealthSettings, HealthState, tool_rules};
+
+const START: Nanos = 20_000 * DAY;
+const STEP: Nanos = 15 * SECOND;
+
+/// Calls a tool at a fixed interval. `error` gets the time since the start.
+fn calls(
+    interval: Nanos,
+    length: Nanos,
+    mut error: impl FnMut(Nanos) -> Option<&'static str>,
+) -> impl Iterator<Item = (Nanos, ToolCounts)> {
+    (0..length / interval).map(move |number| {
+        let (time, mut counts) =
+            (START + number * interval + 1, ToolCounts { calls: 1, ..Default::default() });
+        if let Some(text) = error(number * interval) {
+            (counts.failures, counts.first_failure) = (1, Some(time));
+            counts.add_cause(cause_key(text), Occurrences { count: 1, latest: (time, text.into()) });
+        }
+        (time, counts)
+    })
+}
+
+fn to_counts(calls: impl Iterator<Item = (Nanos, ToolCounts)>) -> LogCounts {
+    let mut all = LogCounts::default();
+    let emitter = Emitter { deployment: "web".into(), service: Service::new("web", "", "") };
+    calls.for_each(|(time, counts)| {
+        all.tools.add(window_end(time, STEP), (emitter.clone(), "push".into()), counts)
+    });
+    all
+}
+
+fn finding(state: &HealthState, now: Nanos) -> Option<Finding> {
+    tool_rules::failing(&Facts { now, settings: &HealthSettings::default(), state, engines: &[] }).pop()
+}
+
+/// The changes that a monitor would report until `length`, each with its minute.
+fn timeline(calls: impl Iterator<Item = (Nanos, ToolCounts)>, length: Nanos) -> Vec<(i64, &'static str)> {
+    let (mut counts, mut state, settings) =
+        (to_counts(calls), HealthState::default(), HealthSettings::default());
+    let (mut changes, mut before) = (Vec::new(), None);
+    for now in (START..START + length).step_by(STEP as usize) {
+        state.add_windows(&mut counts, now, 0);
+        state.advance(now, &settings);
+        let outage = state.history.services.values().find_map(|own| own.tools["push"].outage.as_ref());
+        let current = finding(&state, now).map(|found| (found.since, outage.unwrap().new_cause_since));
+        let change = match (std::mem::replace(&mut before, current), current) {
+            (None, Some(_)) => "starts",
+            (Some(_), None) => "ends",
+            (Some(old), Some(new)) if old.0 != new.0 => "worse",
+            (old, new) if old != new => "new cause",
+            _ => continue,
+        };
+        changes.push(((now - START) / MINUTE, change));
+    }
+    changes
+}
+
+/// Draws numbers from 0 to 1.
+fn dice(seed: u64) -> impl FnMut() -> f64 {
+    let mut state = seed;
+    move || {
+        state = xxhash_rust::xxh3::xxh3_64(&state.to_le_bytes());
+        state as f64 / u64::MAX as f64
+    }
+}
+
+#[test]
+fn a_day_at_a_steady_share_of_failures_pages_at_most_twice() {
+    for (seed, (share, seconds)) in
+        [0.15, 0.2, 0.25].into_iter().flat_map(|p| [3, 10, 60].map(|s| (p, s))).enumerate()
+    {
+        let mut draw = dice(seed as u64);
+        let error = |_| (draw() < share).then(|| ["timeout", "reset", "API 502"][(draw() * 3.0) as usize]);
+        let changes = timeline(calls(seconds * SECOND, DAY, error), DAY);
+        let pages = changes.iter().filter(|(_, change)| *change != "ends").count();
+        assert!(pages <= 2 && (share < 0.2 || pages > 0), "{share} every {seconds} s: {changes:?}");
+    }
+}
+
+#[test]
+fn a_repair_shows_within_two_minutes_and_a_second_outage_is_its_own() {
+    let error = |time| matches!(time / MINUTE, 20..35 | 45..55).then_some("API 403");
+    let changes = timeline(calls(2 * SECOND, HOUR, error), HOUR);
+    assert_eq!(changes, [(20, "starts"), (36, "ends"), (45, "starts"), (56, "ends")]);
+}
+
+#[test]
+fn a_short_total_outage_of_a_busy_tool_is_found() {
+    let error = |time| (30 * MINUTE..30 * MINUTE + 35 * SECOND).contains(&time).then_some("down");
+    assert_eq!(timeline(calls(SECOND / 5, 33 * MINUTE, error), 33 * MINUTE), [(30, "starts"), (31, "ends")]);
+}
+
+#[test]
+fn a_share_well_below_the_threshold_ends_an_outage() {
+    let mut draw = dice(1);
+    let error = |time| (draw() < if time < HOUR { 0.4 } else { 0.06 }).then_some("timeout");
+    let changes = timeline(calls(10 * SECOND, 3 * HOUR, error), 3 * HOUR);
+    assert!(matches!(changes[..], [(..10, "starts"), (60..90, "ends")]), "{changes:?}");
+}
+
+#[test]
+fn a_cause_that_displaces_the_first_is_announced_once() {
+    let error = |time| Some(if (30..50).contains(&(time / MINUTE % 60)) { "API 401" } else { "API 403" });
+    assert_eq!(timeline(calls(2 * SECOND, 2 * HOUR, error), 2 * HOUR), [(0, "starts"), (30, "new cause")]);
+}
+
+#[test]
+fn an_outage_ends_when_the_calls_end() {
+    assert_eq!(timeline(calls(SECOND, MINUTE, |_| Some("down")), HOUR), [(0, "starts"), (16, "ends")]);
+}
+
+#[test]
+fn an_outage_dates_from_its_start_however_the_log_is_read() {
+    let error = |time| (time >= HOUR || time % (5 * MINUTE) == 2 * MINUTE).then_some("down");
+    let (now, settings) = (START + 2 * HOUR, HealthSettings::default());
+    for part_length in [7, 500, usize::MAX] {
+        let (mut all, mut state) = (calls(2 * SECOND, 2 * HOUR, error).peekable(), HealthState::default());
+        while let Some(&(time, _)) = all.peek() {
+            let part = to_counts(all.by_ref().take(part_length));
+            state.update(part, &[], if part_length == 7 { time } else { now }, &settings);
+        }
+        let found = finding(&state, now).unwrap();
+        assert_eq!(found.since, Some(START + HOUR + 1));
+        assert!(found.why.starts_with("push fails, 1800 of 1800 since "), "{}", found.why);
+    }
+}
+
+#[test]
+fn a_lasting_share_of_failures_does_not_hide_a_total_outage() {
+    let mut draw = dice(2);
+    let error = |time| (draw() < 0.22 || time / HOUR == 2).then_some("timeout");
+    let changes = timeline(calls(5 * SECOND, 4 * HOUR, error), 4 * HOUR);
+    assert!(matches!(changes[..], [(_, "starts"), (120..123, "worse")]), "{changes:?}");
+}
+
+#[test]
+fn a_rarely_called_tool_that_always_fails_is_found() {
+    assert_eq!(timeline(calls(6 * MINUTE, 6 * HOUR, |_| Some("down")), 6 * HOUR), [(54, "starts")]);
+}
+
+#[test]
+fn occasional_failures_end_an_outage_in_a_log_without_calls() {
+    let failures =
+        calls(SECOND, 2 * HOUR, |time| (time < MINUTE || time % (10 * MINUTE) == 0).then_some("down"));
+    let changes =
+        timeline(failures.map(|(time, counts)| (time, ToolCounts { calls: 0, ..counts })), 2 * HOUR);
+    assert!(matches!(changes[..], [(0, "starts"), (..45, "ends")]), "{changes:?}");
+}
+
+#[test]
+fn older_successes_that_arrive_late_end_no_outage() {
+    let (now, settings, mut state) = (START + 20 * MINUTE, HealthSettings::default(), HealthState::default());
+    let failures = || calls(2 * SECOND, 25 * MINUTE, |_| Some("down")).skip(450);
+    state.update(to_counts(failures().take(150)), &[], now, &settings);
+    state.update(to_counts(calls(SECOND / 10, 14 * MINUTE, |_| None)), &[], now, &settings);
+    state.update(to_counts(failures().skip(150)), &[], now + 5 * MINUTE, &settings);
+    let found = finding(&state, now + 5 * MINUTE).unwrap();
+    assert!(found.why.starts_with("push fails, 300 of 300 since "), "{}", found.why);
+}

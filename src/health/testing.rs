@@ -1,0 +1,65 @@
+//! Containers for the tests of rules.
+
+use crate::event::{DAY, Nanos};
+use crate::platform::Deployment;
+use crate::platform::deployment::{ContainerState, Details};
+use crate::platform::events::{ContainerAction, ContainerEvent};
+use crate::platform::health::{Health, HealthLevel};
+use crate::platform::status_collector::DeploymentStatus;
+
+pub(crate) const NOW: Nanos = 20_000 * DAY;
+
+/// A container of the template `github` that has run since it was created.
+pub(crate) fn running(name: &str, image: &str, created: Nanos) -> DeploymentStatus {
+    let deployment = Deployment {
+        id: name.into(),
+        name: name.into(),
+        template: Some("github".into()),
+        image: Some(image.into()),
+        state: ContainerState::Running,
+        created: Some(created),
+        details: Some(Box::new(Details { started: Some(created), ..Details::default() })),
+        ..Deployment::default()
+    };
+    DeploymentStatus {
+        tool_calls: None,
+        deployment,
+        usage: None,
+        sample: None,
+        health: Health { level: HealthLevel::Healthy, reasons: Vec::new() },
+        probe: None,
+        probe_time: None,
+        recent_restarts: 0,
+        events: Default::default(),
+        unresponsive_since: None,
+        samples: Vec::new(),
+        at: created,
+    }
+}
+
+/// Applies an event, such as `start`, `kill:SIGNAL` or `die:CODE`, as a container engine would report it.
+pub(crate) fn event(status: &mut DeploymentStatus, time: Nanos, text: &str) {
+    let (action, value) = text.split_once(':').unwrap_or((text, ""));
+    let (action, one) = (ContainerAction::parse(action), &mut status.deployment);
+    let details = one.details.as_mut().unwrap();
+    match action {
+        ContainerAction::Start => {
+            (one.state, one.exit_code) = (ContainerState::Running, Some(0));
+            (details.started, details.out_of_memory) = (Some(time), false);
+        }
+        ContainerAction::Die => {
+            (one.state, one.exit_code, details.finished) =
+                (ContainerState::Exited, value.parse().ok(), Some(time));
+        }
+        ContainerAction::OutOfMemory => details.out_of_memory = true,
+        _ => {}
+    }
+    let attributes = ["signal", "exitCode"].map(|key| (key.to_owned(), value.to_owned())).into();
+    status.events.add(&ContainerEvent {
+        id: one.id.clone(),
+        name: None,
+        action,
+        time: Some(time),
+        attributes,
+    });
+}
