@@ -31,7 +31,7 @@ use crate::event::{BoxFuture, Nanos, unix_now};
 use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::platform::select::{LabelFilter, Selection};
 use activity::{ActivityReader, EngineActivity};
-use controls::{ContainerRequest, Controls, Effect, Notice, Operation};
+use controls::{ContainerRequest, Controls, Effect, Notice, Operation, SortOrder};
 use findings::nanos;
 use fleet::{EngineFeeds, Fleet};
 use log_excerpt::ExcerptReader;
@@ -47,7 +47,7 @@ const EXAMPLES: &str = "\
 Examples:
   mcpp dashboard
   mcpp dashboard github jira --history 24h
-  mcpp dashboard --label team=search
+  mcpp dashboard --label team=search --sort memory
   mcpp dashboard --host https://web-1 --host https://web-2
 
 Press ? for the keys, and q to quit.";
@@ -71,6 +71,9 @@ pub struct DashboardArgs {
     /// Take each deployment's team from this container label.
     #[arg(long, value_name = "KEY", default_value = "team")]
     team_label: String,
+    /// Sort the servers in this order. The key s changes it.
+    #[arg(long, value_enum, value_name = "ORDER", default_value = "worst")]
+    sort: SortOrder,
     /// Do not request tool lists from the servers. A hung server then looks healthy.
     #[arg(long)]
     no_probe: bool,
@@ -152,7 +155,7 @@ impl<'a> Dashboard<'a> {
             engines: start_feeds(args).await?,
             silences: data_dirs::data_dir(args.data_dir.as_deref()).map(|dir| SilenceStore::new(&dir)),
             fleet: Fleet::default(),
-            controls: Controls::new(args.read_only),
+            controls: Controls::new(args.read_only, args.sort),
             excerpt: None,
             requests: JoinSet::new(),
         })

@@ -69,6 +69,12 @@ fn the_few_troubled_servers_lead_sixty_healthy_ones() {
     tmux.press("o End", "^>ok +ok59");
     tmux.resize(80, 24);
     tmux.expect("^>ok +ok59.* 1 call$");
+    tmux.press("s", r"sorted by cpu\n.*▼CPU");
+    tmux.click(
+        "CALLS",
+        r"sorted by calls\n.*▼CALLS +FAIL\n>WARN +git.* 7 +6\n.*push fails.*\n ok +ok14.* 1 +0$",
+    );
+    tmux.click("STATE", r"^\n STATE.*WHY\n>DOWN");
 }
 
 /// Runs `body`, and checks that mcpp erases the screen only when asked to afterwards.

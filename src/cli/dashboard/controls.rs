@@ -6,13 +6,14 @@
 
 use std::time::{Duration, Instant};
 
+use clap::ValueEnum;
 use ratatui::crossterm::event::{
     Event, KeyCode, KeyEvent, KeyModifiers, MouseButton, MouseEvent, MouseEventKind,
 };
 use ratatui::layout::{Position, Rect};
 
 use super::findings::{Severity, nanos};
-use super::fleet::{EntryKey, Fleet, FleetEntry};
+use super::fleet::{EntryKey, Fleet, FleetEntry, ServerSummary};
 use super::log_excerpt::LineKey;
 use crate::alerts::notify::SilenceTarget;
 use crate::cli::status::parse_interval;
@@ -34,6 +35,36 @@ pub(super) enum Page {
     Tools,
     Details,
     Help,
+}
+
+/// The order of the list. Figures sort from the highest, with unknown values last.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub(super) enum SortOrder {
+    #[default]
+    Worst,
+    Cpu,
+    Memory,
+    Calls,
+    Failures,
+}
+
+impl SortOrder {
+    fn next(self) -> SortOrder {
+        let all = SortOrder::value_variants();
+        all[(self as usize + 1) % all.len()]
+    }
+
+    /// The server's figure in this order, if it is known.
+    fn figure(self, server: &ServerSummary) -> Option<f64> {
+        let count = |count: u64| (count > 0 || server.shows_calls).then_some(count as f64);
+        match self {
+            SortOrder::Worst => None,
+            SortOrder::Cpu => server.container.run.usage.as_ref()?.cpu_percent,
+            SortOrder::Memory => server.memory().map(|bytes| bytes as f64),
+            SortOrder::Calls => count(server.counts.calls),
+            SortOrder::Failures => count(server.counts.failures),
+        }
+    }
 }
 
 /// A change of a container.
@@ -110,6 +141,7 @@ pub(super) type ListRow<'a> = Option<&'a FleetEntry>;
 pub(super) enum ClickTarget {
     Entry(EntryKey),
     Key(KeyCode),
+    Sort(SortOrder),
 }
 
 /// Facts about the last frame that input depends on.
@@ -141,6 +173,7 @@ pub(super) struct Controls {
     pub(super) filter: String,
     pub(super) log_filter: String,
     pub(super) is_unfolded: bool,
+    pub(super) order: SortOrder,
     /// Index of the selected row.
     pub(super) cursor: usize,
     /// First visible line of the list.
@@ -153,7 +186,7 @@ pub(super) struct Controls {
     pub(super) layout: FrameLayout,
     /// `None` selects the fold.
     selected: Option<EntryKey>,
-    /// Until the first input, the selection stays on the worst row.
+    /// Until the first input in an order, the selection stays on the first row.
     has_input: bool,
     is_read_only: bool,
 }
@@ -165,13 +198,13 @@ pub(super) fn matches_filter(text: &str, filter: &str) -> bool {
 }
 
 impl Controls {
-    pub(super) fn new(is_read_only: bool) -> Controls {
-        Controls { is_read_only, ..Controls::default() }
+    pub(super) fn new(is_read_only: bool, order: SortOrder) -> Controls {
+        Controls { is_read_only, order, ..Controls::default() }
     }
 
-    /// The rows of the list. A filter also searches the folded servers.
+    /// The rows of the list. A filter and an order by a figure also cover the folded servers.
     pub(super) fn rows<'a>(&self, fleet: &'a Fleet) -> Vec<ListRow<'a>> {
-        if !self.filter.is_empty() {
+        if !self.filter.is_empty() || self.order != SortOrder::Worst {
             let matches = |entry: &&FleetEntry| {
                 let name = fleet.full_name(entry);
                 let mut words = vec![entry.severity().label(), &entry.name, &name, &entry.team];
@@ -179,7 +212,10 @@ impl Controls {
                 words.extend(entry.findings.iter().map(|finding| finding.why.as_str()));
                 matches_filter(&words.join(" "), &self.filter)
             };
-            return fleet.entries.iter().filter(matches).map(Some).collect();
+            let figure = |row: &ListRow<'_>| self.order.figure((*row)?.server.as_ref()?);
+            let mut rows = Vec::from_iter(fleet.entries.iter().filter(matches).map(Some));
+            rows.sort_by(|a, b| figure(b).unwrap_or(-1.0).total_cmp(&figure(a).unwrap_or(-1.0)));
+            return rows;
         }
         let (others, healthy) =
             fleet.entries.split_at(fleet.entries.partition_point(|one| one.severity() != Severity::Ok));
@@ -256,7 +292,8 @@ impl Controls {
             KeyCode::End | KeyCode::Char('G') => self.scroll(isize::MAX, fleet),
             KeyCode::Esc if is_list => self.filter.clear(),
             KeyCode::Esc | KeyCode::Left => self.page = Page::List,
-            KeyCode::Char('o') if is_list => self.toggle_fold(fleet),
+            KeyCode::Char('s') if is_list => self.sort(self.order.next()),
+            KeyCode::Char('o') if is_list && self.order == SortOrder::Worst => self.toggle_fold(fleet),
             KeyCode::Enter if is_list && self.selected.is_none() => self.toggle_fold(fleet),
             KeyCode::Enter => self.toggle(Page::Why, fleet),
             KeyCode::Char('l') => self.toggle(Page::Log, fleet),
@@ -322,6 +359,7 @@ impl Controls {
                 let position = Position::new(mouse.column, mouse.row);
                 match self.layout.targets.iter().find(|(area, _)| area.contains(position))?.1.clone() {
                     ClickTarget::Key(code) => return self.on_key(code.into(), fleet),
+                    ClickTarget::Sort(order) => self.sort(order),
                     ClickTarget::Entry(key) if self.selected.as_ref() == Some(&key) => {
                         self.toggle(Page::Why, fleet)
                     }
@@ -340,6 +378,10 @@ impl Controls {
             Page::Why => self.toggle(Page::Log, fleet),
             _ => self.pending_scroll = lines,
         }
+    }
+
+    fn sort(&mut self, order: SortOrder) {
+        (self.order, self.cursor, self.selected, self.has_input) = (order, 0, None, false);
     }
 
     fn toggle_fold(&mut self, fleet: &Fleet) {

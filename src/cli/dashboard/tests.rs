@@ -12,6 +12,7 @@ use super::*;
 use crate::fleet::watch::{EngineState, WatchedContainer};
 use crate::platform::Deployment;
 use crate::platform::deployment::{ContainerState, Details};
+use crate::platform::resource_usage::Usage;
 
 const NOW: Nanos = 30_000_000 * MINUTE;
 const HOSTILE: &str = "漢字\x1b]0;title\x07\u{202e}\n e\u{301}";
@@ -223,12 +224,36 @@ fn the_selection_and_a_question_stay_with_their_server() {
 }
 
 #[test]
+fn each_figure_sorts_all_servers_with_unknown_values_last() {
+    let mut engine = TestEngine::default();
+    engine.deploy("dead", ContainerState::Dead, 1);
+    for (name, cpu, memory, counts) in
+        [("x", 9.0, 0, [7, 0, 0]), ("y", 0.0, 2, [3, 1, 0]), ("z", 5.0, 1, [9, 2, 0])]
+    {
+        engine.deploy(name, ContainerState::Running, 10);
+        engine.log(name, vec![record(1, counts)]);
+        let usage = Usage { cpu_percent: Some(cpu), memory: Some(memory), ..Usage::default() };
+        engine.state.containers.get_mut(name).unwrap().run.usage = Some(usage);
+    }
+    let (fleet, mut controls) = (engine.fleet(), Controls::default());
+    for expected in ["x z y dead", "y z x dead", "z x y dead", "z y x dead", "dead (fold)"] {
+        press(&mut controls, &fleet, "Gs");
+        let names = controls.rows(&fleet).into_iter().map(|row| row.map_or("(fold)", |entry| &entry.name));
+        assert_eq!((&*Vec::from_iter(names).join(" "), controls.cursor), (expected, 0));
+    }
+}
+
+#[test]
 fn nothing_changes_without_a_typed_yes() {
     let fleet = running("a").fleet();
     for (is_read_only, keys, effects) in
         [(false, "ojRySyz\n", 3), (true, "ojRySyz\n", 0), (false, "ojR\nySnyz0s\n", 0)]
     {
-        assert_eq!(press(&mut Controls::new(is_read_only), &fleet, keys).len(), effects, "{keys}");
+        assert_eq!(
+            press(&mut Controls::new(is_read_only, SortOrder::Worst), &fleet, keys).len(),
+            effects,
+            "{keys}"
+        );
     }
     let mut controls = Controls::default();
     press(&mut controls, &fleet, "ojS");
@@ -272,7 +297,7 @@ proptest::proptest! {
     #![proptest_config(proptest::test_runner::Config { cases: 400, ..crate::lexer::seeded() })]
 
     #[test]
-    fn any_keys_at_any_size_draw_only_text(keys in "[jkgG oltdzR/?\n]{1,5}", width in 0..170u16, height in 0..40u16) {
+    fn any_keys_at_any_size_draw_only_text(keys in "[jkgG olstdzR/?\n]{1,5}", width in 0..170u16, height in 0..40u16) {
         let mut engine = running("a");
         engine.deploy(HOSTILE, ContainerState::Dead, 1);
         engine.log("a", vec![CallRecord { tool: HOSTILE.into(), reason: HOSTILE.repeat(9), ..record(1, [6, 6, 0]) }]);

@@ -45,7 +45,7 @@ pub(super) fn draw(scene: &Scene<'_>, controls: &mut Controls, buffer: &mut Buff
     controls.layout = FrameLayout::default();
     let screen = buffer.area;
     let mut pane = Pane::new(buffer, Rect { height: screen.height.saturating_sub(2), ..screen });
-    header::draw(scene, &mut pane);
+    header::draw(scene, controls.order, &mut pane);
     controls.layout.page_rows = pane.height().saturating_sub(2);
     match (controls.page, controls.entry(scene.fleet)) {
         (Page::Help, _) => {

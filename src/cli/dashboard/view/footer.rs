@@ -26,19 +26,20 @@ const MORE_HINTS: [KeyHint; 6] = [
     (Char('S'), "stop"),
 ];
 
-const HELP: [(&str, &str); 17] = [
+const HELP: [(&str, &str); 18] = [
     ("↑ ↓  k j", "Move or scroll; also PgUp, PgDn, Home (g) and End (G)"),
     ("Enter", "Show why: reasons, calls, tools and log"),
     ("l", "Show the log from before the trouble; End follows it"),
     ("t", "Show the tools with p50, p95 and last error"),
     ("d", "Show the container's details"),
     ("o", "Open or fold the healthy servers"),
+    ("s", "Sort by CPU, memory, calls, failures, or worst first"),
     ("/", "Filter the list or the log by words"),
     ("z", "Silence notifications, or end the silence"),
     ("R  S", "Restart or stop the server, after a question"),
     ("r  Ctrl-L", "Refresh now; repaint the screen"),
     ("Esc  q", "Go back or clear the filter; quit"),
-    ("Mouse", "Click to select, again to open; Shift selects text"),
+    ("Mouse", "Click to select or sort, again to open; Shift selects text"),
     ("", ""),
     ("DOWN  HANG", "Crashed or unhealthy; running without answering"),
     ("WARN  stop", "Running with problems; stopped on purpose"),
@@ -85,7 +86,7 @@ fn draw_hints(controls: &mut Controls, pane: &mut Pane<'_>) {
         ((Esc, "back"), (Enter, "why"), (Char('l'), "logs"), (Char('/'), "filter"));
     let (tools, silence) = ((Char('t'), "tools"), (Char('z'), "silence"));
     let own: &[KeyHint] = match controls.page {
-        Page::List => &[why, logs, filter, tools, silence],
+        Page::List => &[why, logs, filter, (Char('s'), "sort"), tools, silence],
         Page::Why => &[back, logs, tools, silence],
         Page::Log => &[back, (End, "follow"), filter, why],
         Page::Tools | Page::Details => &[back, why, logs],

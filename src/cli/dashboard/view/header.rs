@@ -1,15 +1,17 @@
 //! The totals at the top of every page.
 
+use clap::ValueEnum as _;
 use ratatui::style::Stylize as _;
 use ratatui::text::{Line, Span};
 
 use super::Scene;
 use super::pane::{Pane, clock, counted, justify, style_of};
+use crate::cli::dashboard::controls::SortOrder;
 use crate::cli::dashboard::findings::Severity;
 use crate::cli::dashboard::fleet::{Fleet, ServerSummary};
 use crate::output::human::{self, UNKNOWN};
 
-pub(super) fn draw(scene: &Scene<'_>, pane: &mut Pane<'_>) {
+pub(super) fn draw(scene: &Scene<'_>, order: SortOrder, pane: &mut Pane<'_>) {
     let fleet = scene.fleet;
     let (hosts, time) = (fleet.hosts.join(" "), fleet.updated.map(clock).unwrap_or_default());
     let count = counted(fleet.hosts.len(), "host");
@@ -27,7 +29,8 @@ pub(super) fn draw(scene: &Scene<'_>, pane: &mut Pane<'_>) {
         &[&format!("auto-refresh {seconds}s"), &format!("↻ {seconds}s")],
         pane.width(),
     ));
-    pane.line("");
+    let sorted = order.to_possible_value().filter(|_| order != SortOrder::Worst);
+    pane.line(Line::from_iter(sorted.map(|order| format!("sorted by {}  ", order.get_name()).bold())));
 }
 
 /// Counts the servers in a state. Hung servers count as down.

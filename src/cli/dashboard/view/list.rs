@@ -3,17 +3,24 @@
 use std::collections::{HashMap, HashSet};
 
 use ratatui::crossterm::event::KeyCode;
+use ratatui::layout::Rect;
 use ratatui::style::Stylize as _;
 use ratatui::text::{Line, Span};
 
 use super::log;
 use super::pane::{Pane, call_columns, clock, column, counted, justify, short_time, state, widest};
-use crate::cli::dashboard::controls::{ClickTarget, Controls, ListRow};
+use crate::cli::dashboard::controls::{ClickTarget, Controls, ListRow, SortOrder};
 use crate::cli::dashboard::findings::Severity;
 use crate::cli::dashboard::fleet::{FeedLine, Fleet, FleetEntry, ServerSummary};
 use crate::output::human::{self, UNKNOWN};
 
-const FIGURE_HEADINGS: &str = " CPU   MEMORY CALLS  FAIL";
+/// The figures' columns, each with its title and width.
+const FIGURES: [(SortOrder, &str, usize); 4] = [
+    (SortOrder::Cpu, "CPU", 4),
+    (SortOrder::Memory, "MEMORY", 9),
+    (SortOrder::Calls, "CALLS", 6),
+    (SortOrder::Failures, "FAIL", 6),
+];
 
 /// The width of STATE and SINCE, with their gaps.
 const FIXED_COLUMNS: usize = 14;
@@ -34,7 +41,7 @@ impl ListColumns {
     fn new(fleet: &Fleet, rows: &[ListRow<'_>], has_figures: bool, width: usize) -> ListColumns {
         let optional = |widest: usize| if widest == 0 { 0 } else { widest.clamp(4, 10) };
         let team = optional(widest(rows.iter().flatten().map(|entry| &entry.team)));
-        let last = if has_figures { FIGURE_HEADINGS.len() } else { MIN_WHY_COLUMNS };
+        let last = if has_figures { FIGURES.iter().map(|(.., width)| width).sum() } else { MIN_WHY_COLUMNS };
         let room = width.saturating_sub(FIXED_COLUMNS + last + team + 4);
         let name = widest(rows.iter().flatten().map(|entry| &entry.name)).clamp(8, room.max(8));
         let host = optional(widest(&fleet.hosts));
@@ -43,10 +50,23 @@ impl ListColumns {
         ListColumns { name, team, host, has_figures }
     }
 
-    fn headings(&self) -> Span<'static> {
+    /// Writes the titles, which sort on a click. `▼` marks the figure that orders the list.
+    fn draw_headings(&self, controls: &mut Controls, pane: &mut Pane<'_>) {
         let names =
             [column("SERVER", self.name), column("TEAM", self.team), column("HOST", self.host)].concat();
-        format!("STATE  {names}SINCE  {}", if self.has_figures { FIGURE_HEADINGS } else { "WHY" }).dim()
+        let why = if self.has_figures { "" } else { "WHY" };
+        let mut titles = vec![(SortOrder::Worst, format!("STATE  {names}SINCE  {why}").dim())];
+        titles.extend(FIGURES.iter().filter(|_| self.has_figures).map(|&(order, title, width)| {
+            let is_sorted = order == controls.order;
+            let text = format!("{:>width$}", if is_sorted { format!("▼{title}") } else { title.to_owned() });
+            (order, if is_sorted { text.bold() } else { text.dim() })
+        }));
+        let mut area =
+            Rect { width: 1, ..pane.line(Line::from_iter(titles.iter().map(|(_, title)| title.clone()))) };
+        for (order, title) in titles {
+            area = Rect { x: area.right(), width: title.width() as u16, ..area };
+            controls.layout.targets.push((area, ClickTarget::Sort(order)));
+        }
     }
 
     fn lines(&self, entry: &FleetEntry, fleet: &Fleet) -> Vec<Line<'static>> {
@@ -113,12 +133,13 @@ fn fold_line(fleet: &Fleet, is_unfolded: bool, width: usize) -> Line<'static> {
 
 pub(super) fn draw(fleet: &Fleet, has_figures: bool, controls: &mut Controls, pane: &mut Pane<'_>) {
     let rows = controls.rows(fleet);
+    let has_figures = has_figures || controls.order != SortOrder::Worst;
     let columns = ListColumns::new(fleet, &rows, has_figures, pane.width());
     if !controls.filter.is_empty() {
         let note = format!("{} of {}; Esc clears", rows.len(), fleet.entries.len());
         pane.title(format!("Filter: {}", controls.filter).yellow(), &note);
     }
-    pane.line(columns.headings());
+    columns.draw_headings(controls, pane);
     if fleet.updated.is_none() && rows.is_empty() {
         pane.line("connecting…".dim());
     } else if fleet.entries.is_empty() {
