@@ -43,7 +43,8 @@ pub struct AlertsConfig {
     pub deployments: Vec<String>,
     pub(super) defaults: Toggle<DefaultRules>,
     pub(super) actions: Option<Actions>,
-    pub(super) team_label: String,
+    /// The container label that names a deployment's team.
+    pub team_label: String,
 }
 
 impl Default for AlertsConfig {
@@ -163,6 +164,14 @@ impl AlertsDocument {
         };
         has_key_of(schemars::schema_for!(NotifySettings))
             && !has_key_of(schemars::schema_for!(AlertsSettings))
+    }
+
+    /// Removes the notification settings. `None` if the document consists of them.
+    pub fn without_receivers(mut self) -> Option<AlertsDocument> {
+        if let NodeValue::Map(entries) = &mut self.node.value {
+            entries.retain(|(key, ..)| key != "notifications");
+        }
+        (!self.is_notify_settings()).then_some(self)
     }
 
     fn settings<'a>(&'a self, node: &'a Node) -> Settings<'a> {

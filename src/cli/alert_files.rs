@@ -6,10 +6,11 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::{BAD_FILE, CommandError, USAGE, check, fail};
-use crate::alerts::config::{AlertsConfig, AlertsReader};
+use crate::alerts::config::{AlertsConfig, AlertsDocument, AlertsReader};
 use crate::config::flag_sources::FlagSources;
 use crate::config::report::Report;
 use crate::plan::alerting::read_documents;
+use crate::plan::files::{LoadError, read_file};
 use crate::plan::{CheckOptions, Plan};
 
 /// The files that configure alerting.
@@ -35,6 +36,13 @@ impl AlertFiles {
 
     /// Reads and checks the files.
     pub(super) fn check(&self) -> Result<(AlertsConfig, Report), CommandError> {
+        self.check_with(|paths, reader| read_documents(paths, Path::new(""), reader))
+    }
+
+    fn check_with(
+        &self,
+        read: impl FnOnce(&[PathBuf], &mut AlertsReader<'_>) -> Result<Vec<AlertsDocument>, LoadError>,
+    ) -> Result<(AlertsConfig, Report), CommandError> {
         let paths: Vec<_> =
             self.alert_config.iter().chain(&self.config).chain(&self.alerts).cloned().collect();
         let mut plan = counting_plan(&json!({ "docker": { "events": true } }))?;
@@ -43,18 +51,33 @@ impl AlertFiles {
         let variables = CheckOptions::default().variables;
         let mut reader =
             AlertsReader { files: &mut files, secrets: &mut secrets, diags: &mut diags, variables };
-        let documents = read_documents(&paths, Path::new(""), &mut reader)
-            .map_err(|error| fail(&check::describe(&error)))?;
+        let documents = read(&paths, &mut reader).map_err(|error| fail(&check::describe(&error)))?;
         let config = reader.build(documents, &schema);
         Ok((config, Report::new(files, diags, secrets)))
     }
 
     /// Reads the files and prints their findings.
     pub(super) fn load(&self) -> Result<AlertsConfig, CommandError> {
-        let (config, report) = self.check()?;
-        check::print_report(&report);
-        if report.has_errors() { Err(CommandError::reported(BAD_FILE)) } else { Ok(config) }
+        report(self.check()?)
     }
+
+    /// Like [`AlertFiles::load`], but skips the receivers, whose secrets only a monitor needs.
+    pub(super) fn load_rules(&self) -> Result<AlertsConfig, CommandError> {
+        report(self.check_with(|paths, reader| {
+            let mut documents = Vec::new();
+            for path in paths {
+                let file = read_file(path)?;
+                let document = reader.parse(&file.name, &file.folder, &file.text);
+                documents.extend(document.and_then(AlertsDocument::without_receivers));
+            }
+            Ok(documents)
+        })?)
+    }
+}
+
+fn report((config, report): (AlertsConfig, Report)) -> Result<AlertsConfig, CommandError> {
+    check::print_report(&report);
+    if report.has_errors() { Err(CommandError::reported(BAD_FILE)) } else { Ok(config) }
 }
 
 /// Builds a plan without branches that parses a source's logs and extracts tool calls.

@@ -16,16 +16,19 @@ mod view;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
+use super::alert_files::AlertFiles;
 use super::deployments::engines::{EngineSetFlags, all_containers};
 use super::status::{parse_interval, parse_refresh};
 use super::terminal::{ColorFlag, has_colour};
 use super::{CommandError, CommandResult, data_dirs, deployments, engine_flags, fail, usage};
+use crate::alerts::config::AlertsConfig;
 use crate::alerts::notify::{Silence, SilenceStore, SilenceTarget};
 use crate::event::{BoxFuture, Nanos, unix_now};
 use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
@@ -43,10 +46,15 @@ const TICK: Duration = Duration::from_millis(500);
 /// Long, because the engine walks a layer's files to measure it.
 const LAYER_SIZE_INTERVAL: Duration = Duration::from_secs(600);
 
+/// States the default itself, because one given to clap would override the files.
+const TEAM_LABEL_HELP: &str =
+    "Take each deployment's team from this container label, instead of the files' team_label [default: team]";
+
 const EXAMPLES: &str = "\
 Examples:
   mcpp dashboard
   mcpp dashboard github jira --history 24h
+  mcpp dashboard --alerts alerts.yaml
   mcpp dashboard --label team=search --sort memory
   mcpp dashboard --host https://web-1 --host https://web-2
 
@@ -68,9 +76,14 @@ pub struct DashboardArgs {
     /// Read this much of each log at the start, for charts and usual durations.
     #[arg(long, value_name = "TIME", default_value = "6h", value_parser = parse_interval)]
     history: Duration,
-    /// Take each deployment's team from this container label.
-    #[arg(long, value_name = "KEY", default_value = "team")]
-    team_label: String,
+    /// Read thresholds from this file of `mcpp monitor`, such as health-check.json.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Read thresholds from this file of `mcpp monitor`, such as alerts.yaml; repeatable.
+    #[arg(long, value_name = "FILE")]
+    alerts: Vec<PathBuf>,
+    #[arg(long, value_name = "KEY", help = TEAM_LABEL_HELP)]
+    team_label: Option<String>,
     /// Sort the servers in this order. The key s changes it.
     #[arg(long, value_enum, value_name = "ORDER", default_value = "worst")]
     sort: SortOrder,
@@ -92,6 +105,9 @@ pub struct DashboardArgs {
 
 /// Runs the command and returns the exit code.
 pub fn run(args: &DashboardArgs) -> CommandResult {
+    let files = AlertFiles { config: args.config.clone(), alerts: args.alerts.clone(), alert_config: None };
+    let mut config = files.load_rules()?;
+    config.team_label = args.team_label.clone().unwrap_or(config.team_label);
     let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
     if is_dumb || !io::stdin().is_terminal() || !io::stdout().is_terminal() {
         return Err(usage(
@@ -100,7 +116,7 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
     }
     let runtime = engine_flags::runtime()?;
     let ended = runtime.block_on(async {
-        let shown = Dashboard::start(args).await?.show().await;
+        let shown = Dashboard::start(args, config).await?.show().await;
         shown.map_err(|error| fail(&format!("cannot use the terminal: {error}")))
     });
     // A pending name lookup must not delay the exit.
@@ -109,7 +125,7 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
 }
 
 /// Resolves the targets and starts collecting from every engine.
-async fn start_feeds(args: &DashboardArgs) -> Result<Vec<EngineFeeds>, CommandError> {
+async fn start_feeds(args: &DashboardArgs, config: &AlertsConfig) -> Result<Vec<EngineFeeds>, CommandError> {
     let engines = args.engine.list().await?;
     let (targets, labels) = (args.targets.clone(), LabelFilter::parse_all(&args.label));
     let mut selection = Selection { targets, labels, allow_unmatched_globs: true, ..Selection::default() };
@@ -117,7 +133,7 @@ async fn start_feeds(args: &DashboardArgs) -> Result<Vec<EngineFeeds>, CommandEr
     let selection = deployments::resolve(&selection, &all_containers(&engines))?;
     let targets = selection.to_targets();
     let settings = WatchSettings {
-        limits: findings::health_thresholds(),
+        limits: config.thresholds(),
         probes: (!args.no_probe).then(ProbeSettings::default),
         layer_sizes: Some(LAYER_SIZE_INTERVAL),
         is_live: true,
@@ -149,12 +165,12 @@ struct Dashboard<'a> {
 }
 
 impl<'a> Dashboard<'a> {
-    async fn start(args: &'a DashboardArgs) -> Result<Dashboard<'a>, CommandError> {
+    async fn start(args: &'a DashboardArgs, config: AlertsConfig) -> Result<Dashboard<'a>, CommandError> {
         Ok(Dashboard {
             args,
-            engines: start_feeds(args).await?,
+            engines: start_feeds(args, &config).await?,
             silences: data_dirs::data_dir(args.data_dir.as_deref()).map(|dir| SilenceStore::new(&dir)),
-            fleet: Fleet::default(),
+            fleet: Fleet { config: Arc::new(config), ..Fleet::default() },
             controls: Controls::new(args.read_only, args.sort),
             excerpt: None,
             requests: JoinSet::new(),
@@ -193,7 +209,7 @@ impl<'a> Dashboard<'a> {
         let now = unix_now();
         // Changing a silence reports an unreadable store; the list is useful without it.
         let silences = self.silences.as_ref().and_then(|store| store.active(now).ok()).unwrap_or_default();
-        self.fleet = self.fleet.next(&self.engines, &self.args.team_label, &silences, now);
+        self.fleet = self.fleet.next(&self.engines, &silences, now);
         self.controls.keep_selection(&self.fleet);
         let entry = self.controls.entry(&self.fleet).filter(|_| self.controls.layout.shows_log);
         let wanted = entry.and_then(|entry| Some((entry.engine, entry.excerpt_range(now)?)));

@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use serde_json::json;
 
 use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::services::{Container, ContainerBuilder, Engine, docker, podman, unique};
 use crate::harness::tmux::Tmux;
-use crate::harness::{mcpp, test_dir, wait_until};
+use crate::harness::{mcpp, test_dir, wait_until, write_file};
 
 const IDLE: &str = "exec sleep 3600";
 const HEALTHY: &str = "echo \"Tool 'read' completed in 12ms\"; exec sleep 3600";
@@ -193,6 +194,39 @@ fn every_exit_restores_the_terminal() {
         assert_eq!(tmux.expect("^code").trim(), format!("before\ncode {code}"), "{how}");
         assert_eq!(modes(), "0011\n", "{how}");
     }
+}
+
+#[test]
+fn a_bad_alerts_file_is_refused_as_by_the_monitor() {
+    let dir = test_dir();
+    write_file(dir.path(), "bad.yaml", "defaults: { crash_loop: { restart: 2 } }\n");
+    for file in ["bad.yaml", "missing.yaml"] {
+        let [dashboard, monitor] = ["dashboard", "monitor"].map(|command| {
+            let mut process = Command::new(env!("CARGO_BIN_EXE_mcpp"));
+            process.args([command, "--alerts", file, "--data-dir", "data"]).current_dir(dir.path());
+            let output = process.output().unwrap();
+            (output.status.code(), String::from_utf8(output.stderr).unwrap())
+        });
+        assert!(dashboard.1.contains(file), "{dashboard:?}");
+        assert_eq!(dashboard, monitor);
+    }
+}
+
+#[test]
+fn the_alerts_file_gives_thresholds_and_teams_without_its_secrets() {
+    let (dir, group, engine) = (test_dir(), unique("g"), docker());
+    let text =
+        "team_label: owner\ndefaults: { crash_loop: { restarts: 1 } }\nnotifications: { webhook: '${HOOK}' }";
+    write_file(dir.path(), "alerts.yaml", text);
+    write_file(dir.path(), "alert-config.json", r#"{ "pagerduty_key": "${KEY}" }"#);
+    let script = "[ -e /ran ] && exec sleep 3600; touch /ran; exit 1";
+    let once = server(&engine, &group, "once", script).option("--restart=always");
+    let _once = once.label("owner", "ann").label("team", "data").start();
+    let flags = format!("--host {} --alerts alerts.yaml", engine.host());
+    dashboard(dir.path(), &group, &flags).expect(r"once-\S+ +ann .*crash loop, 1×");
+    let other = test_dir();
+    write_file(other.path(), "alerts.yaml", text);
+    dashboard(other.path(), &group, &format!("{flags} --team-label team")).expect(r"once-\S+ +data ");
 }
 
 #[test]

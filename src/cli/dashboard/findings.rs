@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use super::activity::{ContainerActivity, EngineActivity};
 use super::tool_stats::{DurationCounts, ToolStats};
+use crate::alerts::config::AlertsConfig;
 use crate::event::{Nanos, SECOND};
 use crate::fleet::watch::WatchedContainer;
-use crate::health::thresholds::{CrashLoop, LogDisk, NotAnswering, Slower, ToolFailing};
+use crate::health::thresholds::{LogDisk, NotAnswering, Slower, ToolFailing};
 use crate::output::human::{self, duration};
 use crate::platform::EngineProduct;
 use crate::platform::deployment::{ContainerState, Details};
@@ -68,18 +69,6 @@ pub(super) fn nanos(time: Duration) -> Nanos {
     Nanos::try_from(time.as_nanos()).unwrap_or(Nanos::MAX)
 }
 
-/// The health thresholds, with restarts and probes as in the alert rules.
-pub(super) fn health_thresholds() -> Thresholds {
-    let (crashes, hangs) = (CrashLoop::default(), NotAnswering::default());
-    Thresholds {
-        restarts: crashes.restarts,
-        restart_window: nanos(crashes.within.0),
-        probes: hangs.probes,
-        probe_window: nanos(hangs.within.0),
-        ..Thresholds::default()
-    }
-}
-
 /// How long a started server may take to answer.
 pub(super) fn start_period() -> Nanos {
     nanos(NotAnswering::default().start_period.0)
@@ -106,6 +95,7 @@ fn tool_finding(rule: &'static str, tool: &str, since: Option<Nanos>, problem: &
 /// The data about one server.
 pub(super) struct ServerFacts<'a> {
     pub(super) container: &'a WatchedContainer,
+    pub(super) config: &'a AlertsConfig,
     pub(super) activity: &'a ContainerActivity,
     pub(super) engine: &'a EngineActivity,
     pub(super) product: Option<EngineProduct>,
@@ -171,7 +161,8 @@ impl ServerFacts<'_> {
     }
 
     fn crash_loop(&self) -> Option<Finding> {
-        let (one, events, limits) = (&self.container.deployment, &self.container.events, health_thresholds());
+        let (one, events, limits) =
+            (&self.container.deployment, &self.container.events, self.config.thresholds());
         let start = self.now - limits.restart_window;
         let restarts = restarts_since(&self.container.health_inputs(self.now), start);
         let total = self.restarts_if_failing_at_start().max(u64::from(restarts));
@@ -193,7 +184,7 @@ impl ServerFacts<'_> {
         let (liveness, started) = (&self.container.run.liveness, self.container.deployment.running_since()?);
         let is_starting = !liveness.has_answered && self.now < started.saturating_add(start_period());
         let since = liveness.unresponsive_since.filter(|_| !is_starting)?;
-        let why = format!("runs, but {} probes got no answer", NotAnswering::default().probes);
+        let why = format!("runs, but {} probes got no answer", self.config.thresholds().probes);
         Some(Finding::new(Severity::Hung, "not_answering", Some(since), why))
     }
 
@@ -201,7 +192,7 @@ impl ServerFacts<'_> {
     fn health(&self) -> Option<Finding> {
         let inputs = self.container.health_inputs(self.now);
         // With many containers, the latest usage sample can be older than the window.
-        let limits = Thresholds { sustained: Nanos::MAX, ..health_thresholds() };
+        let limits = Thresholds { sustained: Nanos::MAX, ..self.config.thresholds() };
         let (health, state) = (evaluate(&inputs, &limits), &self.container.deployment.state);
         let (severity, rule) = match health.level {
             HealthLevel::Healthy => return None,

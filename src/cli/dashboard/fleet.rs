@@ -9,6 +9,7 @@ use super::log_excerpt::ExcerptRange;
 use super::log_line::{LineKind, LogLine};
 use super::tool_stats::{CallCounts, MINUTE};
 use crate::alerts::alert::Labels;
+use crate::alerts::config::AlertsConfig;
 use crate::alerts::notify::{Silence, SilenceTarget};
 use crate::event::{Level, Nanos, template_of};
 use crate::fleet::watch::{EngineState, EngineWatch, WatchedContainer};
@@ -137,6 +138,8 @@ pub(super) struct FeedLine {
 /// The data on display.
 #[derive(Default)]
 pub(super) struct Fleet {
+    /// The thresholds, and the label of teams.
+    pub(super) config: Arc<AlertsConfig>,
     pub(super) entries: Vec<FleetEntry>,
     /// Errors, failed calls and exits, oldest first.
     pub(super) feed: Vec<FeedLine>,
@@ -151,21 +154,10 @@ pub(super) struct Fleet {
 
 impl Fleet {
     /// Takes the snapshot that follows this one.
-    pub(super) fn next(
-        &self,
-        engines: &[EngineFeeds],
-        team_label: &str,
-        silences: &[Silence],
-        now: Nanos,
-    ) -> Fleet {
-        let mut next = Fleet { now, ..Fleet::default() };
+    pub(super) fn next(&self, engines: &[EngineFeeds], silences: &[Silence], now: Nanos) -> Fleet {
+        let mut next = Fleet { now, config: self.config.clone(), ..Fleet::default() };
         for engine in engines {
-            next.add_engine(
-                engine.name.as_deref(),
-                &engine.watch.state(),
-                &mut engine.activity.lock(),
-                team_label,
-            );
+            next.add_engine(engine.name.as_deref(), &engine.watch.state(), &mut engine.activity.lock());
         }
         next.finish(self, silences);
         next
@@ -176,7 +168,6 @@ impl Fleet {
         name: Option<&str>,
         state: &EngineState,
         activity: &mut EngineActivity,
-        team_label: &str,
     ) {
         let (engine, host) = (self.hosts.len(), name.or(state.hostname.as_deref()).unwrap_or("engine"));
         self.hosts.push(host.to_owned());
@@ -197,13 +188,14 @@ impl Fleet {
             let entry = state.containers.get(id).map(|container| {
                 let facts = ServerFacts {
                     container,
+                    config: &self.config,
                     activity: own,
                     engine: activity,
                     product: state.client.as_ref().map(Client::product),
                     log_bytes: state.log_bytes.get(id).copied(),
                     now: self.now.saturating_add(state.clock_offset),
                 };
-                FleetEntry { engine, ..to_entry(&facts, state.machine, team_label) }
+                FleetEntry { engine, ..to_entry(&facts, state.machine) }
             });
             own.add_to_chart(&mut self.chart, self.now);
             // A stdio server has a container per call, whose clean exits would fill the feed.
@@ -283,7 +275,7 @@ fn is_clean_exit(line: &LogLine) -> bool {
     line.kind == LineKind::Lifecycle && line.level == Some(Level::Info)
 }
 
-fn to_entry(facts: &ServerFacts<'_>, machine: Machine, team_label: &str) -> FleetEntry {
+fn to_entry(facts: &ServerFacts<'_>, machine: Machine) -> FleetEntry {
     let one = &facts.container.deployment;
     let server = ServerSummary {
         container: facts.container.clone(),
@@ -295,7 +287,7 @@ fn to_entry(facts: &ServerFacts<'_>, machine: Machine, team_label: &str) -> Flee
     };
     FleetEntry {
         name: if template_of(&one.name).is_some() { service_of(one) } else { &one.name }.to_owned(),
-        team: one.label(team_label).unwrap_or_default().to_owned(),
+        team: one.label(&facts.config.team_label).unwrap_or_default().to_owned(),
         findings: facts.findings(),
         since: one.running_since(),
         server: Some(server),

@@ -48,7 +48,7 @@ impl TestEngine {
 
     fn fleet(&mut self) -> Fleet {
         let mut fleet = Fleet { now: NOW, ..Fleet::default() };
-        fleet.add_engine(None, &self.state, &mut self.activity, "team");
+        fleet.add_engine(None, &self.state, &mut self.activity);
         fleet.finish(&Fleet::default(), &[]);
         fleet
     }

@@ -7,7 +7,7 @@ use super::pane::{Pane, call_columns, column, hanging, short_time, state, widest
 use super::{Scene, chart, log};
 use crate::cli::dashboard::activity::ToolRow;
 use crate::cli::dashboard::controls::Controls;
-use crate::cli::dashboard::findings::{Severity, health_thresholds};
+use crate::cli::dashboard::findings::Severity;
 use crate::cli::dashboard::fleet::{Fleet, FleetEntry};
 use crate::cli::status::to_facts;
 use crate::output::human::{self, UNKNOWN, duration};
@@ -142,8 +142,11 @@ pub(super) fn draw_details(
 ) {
     let (fleet, Some(server)) = (scene.fleet, &entry.server) else { return };
     pane.title(format!("Details of {}", fleet.full_name(entry)).bold(), &entry.team);
-    let facts =
-        to_facts(&server.container.to_status(None, &health_thresholds(), fleet.now), server.machine, true);
+    let facts = to_facts(
+        &server.container.to_status(None, &fleet.config.thresholds(), fleet.now),
+        server.machine,
+        true,
+    );
     let name_width = facts.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let mut lines = reasons(entry, fleet, pane.width());
     lines.push(Line::default());
