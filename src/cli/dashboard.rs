@@ -1,8 +1,8 @@
 //! `mcpp dashboard`: a full-screen view of all deployments, worst first.
 //!
 //! An [`EngineWatch`] and an [`ActivityReader`] per container engine collect in the background. At each tick,
-//! [`findings`] judges their data and [`fleet`] sorts the result. [`controls`] applies the user's input, and [`view`]
-//! draws. Input never waits for a container engine.
+//! [`findings`] judges their data, [`monitors`] adds the firing alerts and [`fleet`] sorts the result. [`controls`]
+//! applies the user's input, and [`view`] draws. Input never waits for a container engine.
 
 mod activity;
 mod controls;
@@ -10,6 +10,7 @@ mod findings;
 mod fleet;
 mod log_excerpt;
 mod log_line;
+mod monitors;
 mod screen;
 mod tool_stats;
 mod view;
@@ -28,6 +29,7 @@ use super::deployments::engines::{EngineSetFlags, all_containers};
 use super::status::{parse_interval, parse_refresh};
 use super::terminal::{ColorFlag, has_colour};
 use super::{CommandError, CommandResult, data_dirs, deployments, engine_flags, fail, usage};
+use crate::alerts::alert::Alert;
 use crate::alerts::config::AlertsConfig;
 use crate::alerts::notify::{Silence, SilenceStore, SilenceTarget};
 use crate::event::{BoxFuture, Nanos, unix_now};
@@ -93,7 +95,7 @@ pub struct DashboardArgs {
     /// Disable the keys that restart, stop and silence.
     #[arg(long)]
     read_only: bool,
-    /// Store silences in this data directory, which must be that of `mcpp monitor`.
+    /// Read alerts and store silences in this data directory, which must be that of `mcpp monitor`.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// When to use colours; auto checks NO_COLOR and CLICOLOR_FORCE.
@@ -101,6 +103,17 @@ pub struct DashboardArgs {
     color: ColorFlag,
     #[command(flatten)]
     engine: EngineSetFlags,
+}
+
+impl DashboardArgs {
+    /// Whether an alert's own labels show that the targets and labels select its server.
+    fn selects(&self, alert: &Alert, team_label: &str) -> bool {
+        let is_target =
+            |name: &String| ["deployment", "template"].iter().any(|key| alert.label(key) == Some(name));
+        let team = alert.label("team").map(|team| format!("{team_label}={team}"));
+        (self.targets.is_empty() || self.targets.iter().any(is_target))
+            && self.label.iter().all(|label| Some(label) == team.as_ref())
+    }
 }
 
 /// Runs the command and returns the exit code.
@@ -155,7 +168,7 @@ async fn start_feeds(args: &DashboardArgs, config: &AlertsConfig) -> Result<Vec<
 struct Dashboard<'a> {
     args: &'a DashboardArgs,
     engines: Vec<EngineFeeds>,
-    silences: Option<SilenceStore>,
+    data_dir: Option<PathBuf>,
     fleet: Fleet,
     controls: Controls,
     /// Reads the selected server's log while it is on the screen.
@@ -169,7 +182,7 @@ impl<'a> Dashboard<'a> {
         Ok(Dashboard {
             args,
             engines: start_feeds(args, &config).await?,
-            silences: data_dirs::data_dir(args.data_dir.as_deref()).map(|dir| SilenceStore::new(&dir)),
+            data_dir: data_dirs::data_dir(args.data_dir.as_deref()),
             fleet: Fleet { config: Arc::new(config), ..Fleet::default() },
             controls: Controls::new(args.read_only, args.sort),
             excerpt: None,
@@ -206,10 +219,17 @@ impl<'a> Dashboard<'a> {
     }
 
     fn update(&mut self) {
-        let now = unix_now();
+        let (now, dir) = (unix_now(), self.data_dir.as_deref());
+        let mut fleet = self.fleet.next(&self.engines, now);
+        let (alerts, notes) = dir.map(|dir| monitors::read(dir, now)).unwrap_or_default();
+        for one in alerts {
+            let is_selected = self.args.selects(&one.alert, &fleet.config.team_label);
+            fleet.add_alert(one, is_selected);
+        }
         // Changing a silence reports an unreadable store; the list is useful without it.
-        let silences = self.silences.as_ref().and_then(|store| store.active(now).ok()).unwrap_or_default();
-        self.fleet = self.fleet.next(&self.engines, &silences, now);
+        let silences = dir.and_then(|dir| SilenceStore::new(dir).active(now).ok()).unwrap_or_default();
+        fleet.finish(&self.fleet, &silences);
+        self.fleet = Fleet { notes, ..fleet };
         self.controls.keep_selection(&self.fleet);
         let entry = self.controls.entry(&self.fleet).filter(|_| self.controls.layout.shows_log);
         let wanted = entry.and_then(|entry| Some((entry.engine, entry.excerpt_range(now)?)));
@@ -258,7 +278,7 @@ impl<'a> Dashboard<'a> {
 
     /// Adds a silence, or removes it if there is no duration.
     fn set_silence(&mut self, target: SilenceTarget, duration: Option<Nanos>) {
-        let Some(store) = &self.silences else {
+        let Some(store) = self.data_dir.as_deref().map(SilenceStore::new) else {
             self.controls.notice =
                 Some(Notice::error("no data directory: HOME is not set; name one with --data-dir"));
             return;

@@ -152,6 +152,25 @@ fn actions_reach_only_the_selected_server_of_two_engines() {
     tmux.expect("No deployments yet");
 }
 
+#[test]
+fn the_alerts_of_a_monitor_are_shown_while_it_runs() {
+    let (dir, group, engine) = (test_dir(), unique("g"), docker());
+    let _quiet = server(&engine, &group, "quiet", HEALTHY).start();
+    let rules = "evaluation_interval: 1s\ndefaults: false\nalerts:
+  - { name: up, condition: mcp_deployment_status == 1, annotations: { summary: it runs, description: since today } }
+  - { name: few, condition: count(mcp_deployment_status) < 2, labels: { severity: critical } }";
+    write_file(dir.path(), "alerts.yaml", rules);
+    let flags = format!("--host {} --data-dir data --label dashboard.test={group}", engine.host());
+    let monitor = format!("$MCPP monitor --alerts alerts.yaml {flags} >monitor.log 2>&1 & echo $! >pid");
+    let tmux = Tmux::start(dir.path(), &format!("{monitor}; $MCPP dashboard {flags}"));
+    tmux.expect(r"2 alerts firing\n.*\n>ALERT +few .*\[firing\] few\n(.*disk.*\n)? ALERT +quiet-.*\[firing\] up: it runs");
+    tmux.press("/ quiet Enter Enter", "ALERT +up: it runs – since today");
+    tmux.press("Escape", "Filter: quiet");
+    tmux.press("z Enter", r"\[silenced\] up: it runs");
+    tmux.run(&["run-shell", &format!("kill $(cat {}/pid)", dir.path().display())]);
+    assert!(!tmux.expect("no alerts from monitor, which stopped").contains("ALERT"));
+}
+
 /// An engine with one container, behind a proxy that allows no changes.
 fn read_only_engine() -> MockEngine {
     let one = json!({ "Id": "ab", "Names": ["/git"], "State": "dead", "Labels": { "template": "t" } });

@@ -210,6 +210,7 @@ impl Controls {
                 let mut words = vec![entry.severity().label(), &entry.name, &name, &entry.team];
                 words.extend(entry.deployment().and_then(|one| one.template.as_deref()));
                 words.extend(entry.findings.iter().map(|finding| finding.why.as_str()));
+                words.extend(entry.alerts.iter().flat_map(|one| ["alert", one.text.as_str()]));
                 matches_filter(&words.join(" "), &self.filter)
             };
             let figure = |row: &ListRow<'_>| self.order.figure((*row)?.server.as_ref()?);
@@ -218,7 +219,7 @@ impl Controls {
             return rows;
         }
         let (others, healthy) =
-            fleet.entries.split_at(fleet.entries.partition_point(|one| one.severity() != Severity::Ok));
+            fleet.entries.split_at(fleet.entries.partition_point(|one| one.urgency() != Severity::Ok));
         let shown = healthy.iter().filter(|entry| self.is_unfolded || self.selected == Some(entry.key()));
         others.iter().map(Some).chain((!healthy.is_empty()).then_some(None)).chain(shown.map(Some)).collect()
     }
@@ -386,7 +387,7 @@ impl Controls {
 
     fn toggle_fold(&mut self, fleet: &Fleet) {
         self.is_unfolded = !self.is_unfolded;
-        if !self.is_unfolded && self.entry(fleet).is_some_and(|entry| entry.severity() == Severity::Ok) {
+        if !self.is_unfolded && self.entry(fleet).is_some_and(|entry| entry.urgency() == Severity::Ok) {
             self.selected = None;
         }
     }

@@ -7,8 +7,9 @@ use super::activity::{ActivityReader, CallChart, DISPLAY_WINDOW, EngineActivity,
 use super::findings::{Finding, ServerFacts, Severity, full_disk};
 use super::log_excerpt::ExcerptRange;
 use super::log_line::{LineKind, LogLine};
+use super::monitors::FiringAlert;
 use super::tool_stats::{CallCounts, MINUTE};
-use crate::alerts::alert::Labels;
+use crate::alerts::alert::{Alert, Labels};
 use crate::alerts::config::AlertsConfig;
 use crate::alerts::notify::{Silence, SilenceTarget};
 use crate::event::{Level, Nanos, template_of};
@@ -29,7 +30,7 @@ pub(super) struct EngineFeeds {
 /// Identifies an entry: the engine's index and the container's name, which is empty for the engine itself.
 pub(super) type EntryKey = (usize, String);
 
-/// A server, or a problem of a whole engine.
+/// A server, a problem of a whole engine, or alerts without a listed server.
 #[derive(Default)]
 pub(super) struct FleetEntry {
     /// Index of the container engine.
@@ -39,9 +40,11 @@ pub(super) struct FleetEntry {
     pub(super) team: String,
     /// Worst first.
     pub(super) findings: Vec<Finding>,
+    /// Most urgent first.
+    pub(super) alerts: Vec<FiringAlert>,
     /// Start of the current state.
     pub(super) since: Option<Nanos>,
-    /// The silence that covers the worst finding.
+    /// The silence that covers the worst finding, or else the first alert.
     pub(super) silence: Option<Silence>,
     pub(super) server: Option<ServerSummary>,
 }
@@ -74,11 +77,27 @@ impl FleetEntry {
     }
 
     pub(super) fn key(&self) -> EntryKey {
-        (self.engine, self.deployment().map(|one| one.name.clone()).unwrap_or_default())
+        let name = match self.deployment() {
+            Some(one) => one.name.clone(),
+            // No container's name has a space.
+            None if self.findings.is_empty() => format!("alert {}", self.name),
+            None => String::new(),
+        };
+        (self.engine, name)
     }
 
     pub(super) fn severity(&self) -> Severity {
         self.findings.first().map_or(Severity::Ok, |finding| finding.severity)
+    }
+
+    /// The severity, or that of the first alert if it is worse. It decides the entry's place in the list.
+    pub(super) fn urgency(&self) -> Severity {
+        self.severity().min(self.alerts.first().map_or(Severity::Ok, FiringAlert::urgency))
+    }
+
+    /// The alert that stands in for the worst finding if there is none.
+    pub(super) fn leading_alert(&self) -> Option<&Alert> {
+        self.alerts.first().filter(|_| self.findings.is_empty()).map(|one| &one.alert)
     }
 
     fn rule(&self) -> Option<&'static str> {
@@ -91,7 +110,7 @@ impl FleetEntry {
 
     /// The log from a minute before the trouble. For a server that fell silent earlier, it includes the last lines.
     pub(super) fn excerpt_range(&self, now: Nanos) -> Option<ExcerptRange> {
-        let trouble = self.since.filter(|_| self.severity() != Severity::Ok);
+        let trouble = self.since.filter(|_| self.urgency() != Severity::Ok);
         let last = self.server.as_ref()?.last_logged.unwrap_or(now);
         let since = trouble.map_or(last - DISPLAY_WINDOW, |trouble| trouble.min(last) - MINUTE);
         Some(ExcerptRange { id: self.id()?.to_owned(), since, trouble })
@@ -99,6 +118,9 @@ impl FleetEntry {
 
     /// The target that silences the worst finding. Alerts about tools name the template, not the deployment.
     pub(super) fn silence_target(&self) -> SilenceTarget {
+        if let Some(alert) = self.leading_alert() {
+            return SilenceTarget::for_alert(&alert.labels);
+        }
         let rule = self.rule().unwrap_or_default();
         match (self.deployment(), self.tool()) {
             (Some(one), Some(tool)) => SilenceTarget::Part(
@@ -147,19 +169,22 @@ pub(super) struct Fleet {
     pub(super) chart: CallChart,
     /// The engines' names.
     pub(super) hosts: Vec<String>,
+    /// The number of alerts on display.
+    pub(super) alerts: usize,
+    /// Notes about monitors whose alerts are unknown.
+    pub(super) notes: Vec<String>,
     /// Time of the latest container list.
     pub(super) updated: Option<Nanos>,
     pub(super) now: Nanos,
 }
 
 impl Fleet {
-    /// Takes the snapshot that follows this one.
-    pub(super) fn next(&self, engines: &[EngineFeeds], silences: &[Silence], now: Nanos) -> Fleet {
+    /// Starts the snapshot that follows this one. [`Fleet::finish`] completes it.
+    pub(super) fn next(&self, engines: &[EngineFeeds], now: Nanos) -> Fleet {
         let mut next = Fleet { now, config: self.config.clone(), ..Fleet::default() };
         for engine in engines {
             next.add_engine(engine.name.as_deref(), &engine.watch.state(), &mut engine.activity.lock());
         }
-        next.finish(self, silences);
         next
     }
 
@@ -214,6 +239,33 @@ impl Fleet {
         }
     }
 
+    /// Adds an alert to the servers that it names; of a template, to the active ones if there are any. Otherwise the
+    /// alert gets a row of its own, unless it is about a server that the user has not selected.
+    pub(super) fn add_alert(&mut self, firing: FiringAlert, is_selected: bool) {
+        let is_named = |one: &Deployment| match firing.alert.label("deployment") {
+            Some(name) => one.name == name,
+            None => firing.subject() == Some(service_of(one)),
+        };
+        let activity =
+            |entry: &FleetEntry| Some(entry.deployment().filter(|one| is_named(one))?.state.is_active());
+        let name = firing.subject().unwrap_or(firing.alert.name());
+        let is_own_row =
+            |entry: &FleetEntry| entry.server.is_none() && entry.findings.is_empty() && entry.name == name;
+        let best = self.entries.iter().filter_map(activity).max();
+        if best.is_none() && !is_selected && firing.subject().is_some() {
+            return;
+        }
+        if best.is_none() && !self.entries.iter().any(is_own_row) {
+            let team = firing.alert.label("team").unwrap_or_default().to_owned();
+            self.entries.push(FleetEntry { name: name.to_owned(), team, ..FleetEntry::default() });
+        }
+        for entry in &mut self.entries {
+            let is_shown_here = if best.is_some() { activity(entry) == best } else { is_own_row(entry) };
+            entry.alerts.extend(is_shown_here.then(|| firing.clone()));
+        }
+        self.alerts += 1;
+    }
+
     /// Dates, names and sorts the entries. A problem that continues from `previous` keeps its start.
     pub(super) fn finish(&mut self, previous: &Fleet, silences: &[Silence]) {
         let before: HashMap<EntryKey, &FleetEntry> =
@@ -226,12 +278,16 @@ impl Fleet {
                 let since = finding.since.unwrap_or(self.now);
                 entry.since = Some(same.and_then(|old| old.since).map_or(since, |old| old.min(since)));
             }
-            let labels = entry.alert_labels();
-            entry.silence = silences.iter().find(|silence| silence.mutes(&labels, self.now)).cloned();
+            entry.since = entry.leading_alert().map(|alert| alert.starts_at).or(entry.since);
+            let silence = |labels: &Labels| silences.iter().find(|silence| silence.mutes(labels, self.now));
+            let labels =
+                entry.leading_alert().map_or_else(|| entry.alert_labels(), |alert| alert.labels.clone());
+            entry.silence = silence(&labels).cloned();
+            entry.alerts.iter_mut().for_each(|one| one.is_silenced = silence(&one.alert.labels).is_some());
         }
         self.disambiguate_names();
         self.entries.sort_by_cached_key(|one| {
-            (one.severity(), one.rule() != Some("tool_failing"), one.name.clone(), one.key())
+            (one.urgency(), one.severity(), one.rule() != Some("tool_failing"), one.name.clone(), one.key())
         });
         let names: HashMap<EntryKey, &String> =
             self.entries.iter().map(|one| (one.key(), &one.name)).collect();

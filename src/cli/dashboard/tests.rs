@@ -9,6 +9,7 @@ use super::log_excerpt::{LogExcerpt, PART_LINES};
 use super::log_line::{LineKind, LogLine, LogStore as _};
 use super::tool_stats::{CallCounts, MINUTE};
 use super::*;
+use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
 use crate::fleet::watch::{EngineState, WatchedContainer};
 use crate::platform::Deployment;
 use crate::platform::deployment::{ContainerState, Details};
@@ -22,6 +23,8 @@ const HOSTILE: &str = "漢字\x1b]0;title\x07\u{202e}\n e\u{301}";
 struct TestEngine {
     state: EngineState,
     activity: EngineActivity,
+    /// Each with whether the user has selected its server.
+    alerts: Vec<(Alert, bool)>,
 }
 
 impl TestEngine {
@@ -49,8 +52,18 @@ impl TestEngine {
     fn fleet(&mut self) -> Fleet {
         let mut fleet = Fleet { now: NOW, ..Fleet::default() };
         fleet.add_engine(None, &self.state, &mut self.activity);
+        self.alerts
+            .iter()
+            .for_each(|(alert, is_selected)| fleet.add_alert(alert.clone().into(), *is_selected));
         fleet.finish(&Fleet::default(), &[]);
         fleet
+    }
+
+    fn fire(&mut self, rule: &str, labels: &[(&str, &str)], is_selected: bool) {
+        let labels =
+            labels.iter().copied().chain([("alertname", rule)]).map(|(k, v)| (k.into(), v.into())).collect();
+        self.alerts
+            .push((Alert { labels, annotations: [].into(), starts_at: NOW, ends_at: None }, is_selected));
     }
 
     fn warning(&mut self) -> String {
@@ -244,6 +257,51 @@ fn each_figure_sorts_all_servers_with_unknown_values_last() {
 }
 
 #[test]
+fn an_alert_is_shown_on_the_server_that_it_names_or_in_its_own_row() {
+    let mut engine = running("a");
+    engine.deploy("b", ContainerState::Running, 10);
+    engine.deploy("old", ContainerState::Created, 300);
+    engine.fire("one", &[("deployment", "b"), ("template", "git"), ("severity", "critical")], false);
+    engine.fire("all", &[("template", "git")], false);
+    engine.fire("down", &[("deployment", "removed"), ("template", "git")], true);
+    engine.fire("down", &[("deployment", "unselected"), ("template", "git")], false);
+    engine.fire("quota", &[("user", "ann")], false);
+    engine.fire("quota", &[("user", "bob")], false);
+    let fleet = engine.fleet();
+    let rows = fleet.entries.iter().map(|entry| {
+        format!(
+            "{}: {}",
+            entry.name,
+            Vec::from_iter(entry.alerts.iter().map(|one| one.alert.name())).join(" ")
+        )
+    });
+    assert_eq!(
+        Vec::from_iter(rows),
+        ["b: one all", "a: all", "quota: quota quota", "removed: down", "old: "]
+    );
+    assert_eq!(fleet.alerts, 5);
+    let effects = press(&mut Controls::default(), &fleet, "z\n");
+    assert!(
+        matches!(&effects[..], [Effect::Silence(target, _)] if target.to_string() == "b/one"),
+        "{effects:?}"
+    );
+}
+
+#[test]
+fn the_alerts_of_a_stuck_monitor_are_not_current() {
+    let (dir, mut engine) = (tempfile::tempdir().unwrap(), TestEngine::default());
+    engine.fire("quota", &[], true);
+    let (files, state) = MonitorFiles::open(&monitor_dir(dir.path(), "p")).unwrap();
+    let firing = vec![engine.alerts.remove(0).0];
+    files.save(&state, &MonitorStatus { updated_at: NOW, firing, ..MonitorStatus::default() }).unwrap();
+    let read = |now| {
+        let (alerts, notes) = monitors::read(dir.path(), now);
+        (alerts.len(), notes.len())
+    };
+    assert_eq!([NOW + MINUTE, NOW + 9 * MINUTE].map(read), [(1, 0), (0, 1)]);
+}
+
+#[test]
 fn nothing_changes_without_a_typed_yes() {
     let fleet = running("a").fleet();
     for (is_read_only, keys, effects) in
@@ -300,6 +358,7 @@ proptest::proptest! {
     fn any_keys_at_any_size_draw_only_text(keys in "[jkgG olstdzR/?\n]{1,5}", width in 0..170u16, height in 0..40u16) {
         let mut engine = running("a");
         engine.deploy(HOSTILE, ContainerState::Dead, 1);
+        engine.fire(HOSTILE, &[], true);
         engine.log("a", vec![CallRecord { tool: HOSTILE.into(), reason: HOSTILE.repeat(9), ..record(1, [6, 6, 0]) }]);
         let text = frame(&mut engine, &excerpt(30, 9, HOSTILE), &keys, (width, height)).concat();
         assert!(!text.contains(|c: char| c.is_control() || c == '\u{202e}'));

@@ -43,7 +43,7 @@ const HELP: [(&str, &str); 18] = [
     ("", ""),
     ("DOWN  HANG", "Crashed or unhealthy; running without answering"),
     ("WARN  stop", "Running with problems; stopped on purpose"),
-    ("LOST", "The container engine is unreachable"),
+    ("LOST  ALERT", "The engine is unreachable; a monitor's rule fires"),
     ("CALLS  FAIL", "Last 15 minutes; – if the log does not show them"),
 ];
 

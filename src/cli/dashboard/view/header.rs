@@ -30,7 +30,12 @@ pub(super) fn draw(scene: &Scene<'_>, order: SortOrder, pane: &mut Pane<'_>) {
         pane.width(),
     ));
     let sorted = order.to_possible_value().filter(|_| order != SortOrder::Worst);
-    pane.line(Line::from_iter(sorted.map(|order| format!("sorted by {}  ", order.get_name()).bold())));
+    let mut line = Line::from_iter(sorted.map(|order| format!("sorted by {}  ", order.get_name()).bold()));
+    line.extend(
+        (fleet.alerts > 0).then(|| format!("{} firing  ", counted(fleet.alerts, "alert")).red().bold()),
+    );
+    line.push_span(fleet.notes.join("; ").yellow());
+    pane.line(line);
 }
 
 /// Counts the servers in a state. Hung servers count as down.

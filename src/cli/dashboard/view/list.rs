@@ -8,7 +8,9 @@ use ratatui::style::Stylize as _;
 use ratatui::text::{Line, Span};
 
 use super::log;
-use super::pane::{Pane, call_columns, clock, column, counted, justify, short_time, state, widest};
+use super::pane::{
+    Pane, alert_state, call_columns, clock, column, counted, justify, short_time, state, widest,
+};
 use crate::cli::dashboard::controls::{ClickTarget, Controls, ListRow, SortOrder};
 use crate::cli::dashboard::findings::Severity;
 use crate::cli::dashboard::fleet::{FeedLine, Fleet, FleetEntry, ServerSummary};
@@ -27,6 +29,9 @@ const FIXED_COLUMNS: usize = 14;
 
 /// The width that names leave to WHY, if the terminal allows it.
 const MIN_WHY_COLUMNS: usize = 34;
+
+/// Lines for the alerts of one row.
+const MAX_ALERT_LINES: usize = 2;
 
 /// Widths of the variable columns; 0 hides one.
 struct ListColumns {
@@ -70,30 +75,49 @@ impl ListColumns {
     }
 
     fn lines(&self, entry: &FleetEntry, fleet: &Fleet) -> Vec<Line<'static>> {
+        let is_alert = entry.leading_alert().is_some();
+        let host = if is_alert && entry.server.is_none() { "" } else { &fleet.hosts[entry.engine] };
         let mut line = Line::from(vec![
-            state(entry.severity()),
+            if is_alert { alert_state(entry.urgency()) } else { state(entry.severity()) },
             column(&entry.name, self.name).bold(),
             column(&entry.team, self.team).into(),
-            column(&fleet.hosts[entry.engine], self.host).into(),
+            column(host, self.host).into(),
             column(&entry.since.map(|since| short_time(since, fleet.now)).unwrap_or_default(), 5).into(),
         ]);
-        let why = reason(entry);
-        if !self.has_figures {
-            line.extend(why);
-            line.extend(entry.server.as_ref().filter(|_| entry.findings.is_empty()).map(usage_text));
-            return vec![line];
+        let mut reasons = reasons(entry).into_iter();
+        if self.has_figures {
+            line.extend(entry.server.iter().flat_map(figures));
+        } else {
+            line.extend(reasons.next().unwrap_or_else(|| entry.server.iter().map(usage_text).collect()));
         }
-        line.extend(entry.server.iter().flat_map(figures));
-        let second = (!why.is_empty()).then(|| ["       └ ".dim()].into_iter().chain(why).collect());
-        [line].into_iter().chain(second).collect()
+        let further = reasons.map(|why| ["       └ ".dim()].into_iter().chain(why).collect());
+        [line].into_iter().chain(further).collect()
     }
 }
 
-fn reason(entry: &FleetEntry) -> Vec<Span<'static>> {
-    let silenced = entry.silence.as_ref().map(|_| "[silenced] ".magenta());
-    let why = entry.findings.first().map(|finding| finding.why.clone().into());
-    let more = (entry.findings.len() > 1).then(|| format!(" (+{})", entry.findings.len() - 1).dim());
-    [silenced, why, more].into_iter().flatten().collect()
+/// The worst finding, and the first alerts of other rules.
+fn reasons(entry: &FleetEntry) -> Vec<Vec<Span<'static>>> {
+    let reason = |is_silenced: bool, is_firing: bool, text: &String, more: usize| {
+        let mark =
+            if is_silenced { Some("[silenced] ".magenta()) } else { is_firing.then(|| "[firing] ".red()) };
+        let more = (more > 0).then(|| format!(" (+{more})").dim());
+        [mark, Some(text.clone().into()), more].into_iter().flatten().collect()
+    };
+    let worst = entry.findings.first();
+    let (same, others): (Vec<_>, Vec<_>) =
+        entry.alerts.iter().partition(|one| worst.is_some_and(|finding| finding.rule == one.alert.name()));
+    let worst = worst.map(|finding| {
+        reason(entry.silence.is_some(), !same.is_empty(), &finding.why, entry.findings.len() - 1)
+    });
+    let alerts = others.iter().zip(1..=MAX_ALERT_LINES).map(|(one, number)| {
+        reason(
+            one.is_silenced,
+            true,
+            &one.text,
+            if number == MAX_ALERT_LINES { others.len() - number } else { 0 },
+        )
+    });
+    worst.into_iter().chain(alerts).collect()
 }
 
 fn cpu_and_memory(server: &ServerSummary) -> [String; 2] {
@@ -119,7 +143,7 @@ fn usage_text(server: &ServerSummary) -> Span<'static> {
 }
 
 fn fold_line(fleet: &Fleet, is_unfolded: bool, width: usize) -> Line<'static> {
-    let healthy = || fleet.servers().filter(|(entry, _)| entry.severity() == Severity::Ok);
+    let healthy = || fleet.servers().filter(|(entry, _)| entry.urgency() == Severity::Ok);
     let hides_calls =
         |server: &ServerSummary| !server.shows_calls && server.container.deployment.proxy_for.is_none();
     let remark = match healthy().filter(|(_, server)| hides_calls(server)).count() {

@@ -193,6 +193,11 @@ pub(super) fn state(severity: Severity) -> Span<'static> {
     Span::styled(format!("{:7}", severity.label()), style_of(severity))
 }
 
+/// The word for an alert, in the column of states.
+pub(super) fn alert_state(urgency: Severity) -> Span<'static> {
+    Span::styled("ALERT  ", style_of(urgency))
+}
+
 /// Formats the local time of day with seconds.
 pub(super) fn clock(time: Nanos) -> String {
     Local.timestamp_nanos(time).format("%H:%M:%S").to_string()

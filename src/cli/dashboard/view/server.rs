@@ -3,7 +3,7 @@
 use ratatui::style::Stylize as _;
 use ratatui::text::{Line, Span};
 
-use super::pane::{Pane, call_columns, column, hanging, short_time, state, widest};
+use super::pane::{Pane, alert_state, call_columns, column, hanging, short_time, state, widest};
 use super::{Scene, chart, log};
 use crate::cli::dashboard::activity::ToolRow;
 use crate::cli::dashboard::controls::Controls;
@@ -24,6 +24,15 @@ fn reasons(entry: &FleetEntry, fleet: &Fleet, width: usize) -> Vec<Line<'static>
     let mut lines = Vec::new();
     for finding in &entry.findings {
         lines.extend(hanging(vec![state(finding.severity)], finding.why.as_str().into(), width));
+    }
+    for one in &entry.alerts {
+        let cause = one.alert.annotation("description").map(|text| format!(" – {text}")).unwrap_or_default();
+        let silenced = if one.is_silenced { "[silenced] " } else { "" };
+        lines.extend(hanging(
+            vec![alert_state(one.urgency())],
+            format!("{silenced}{}{cause}", one.text).into(),
+            width,
+        ));
     }
     if lines.is_empty() {
         lines.push(vec![state(Severity::Ok), "no problem found".into()].into());
@@ -52,7 +61,8 @@ pub(super) fn draw_why(scene: &Scene<'_>, entry: &FleetEntry, controls: &mut Con
     let (fleet, height) = (scene.fleet, pane.height());
     let gap = || (height >= SPACIOUS_LINES).then(Line::default);
     pane.title(fleet.full_name(entry).cyan().bold(), &entry.team);
-    pane.lines(abridged(reasons(entry, fleet, pane.width()), height / 3, 'd'));
+    let reasons = reasons(entry, fleet, pane.width());
+    pane.lines(if entry.server.is_some() { abridged(reasons, height / 3, 'd') } else { reasons });
     pane.line(history(entry, fleet));
     pane.lines(gap());
     let Some(server) = &entry.server else { return };
