@@ -35,6 +35,7 @@ use crate::alerts::notify::{Silence, SilenceStore, SilenceTarget};
 use crate::event::{BoxFuture, Nanos, unix_now};
 use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::platform::select::{LabelFilter, Selection};
+use crate::stages::redact::mask_text;
 use activity::{ActivityReader, EngineActivity};
 use controls::{ContainerRequest, Controls, Effect, Notice, Operation, SortOrder};
 use findings::nanos;
@@ -270,7 +271,7 @@ impl<'a> Dashboard<'a> {
                 Ok(()) => Notice::info(format!("{done} {name}")),
                 Err(error) => {
                     let why = error.message().map_or_else(|| error.to_string(), str::to_owned);
-                    Notice::error(format!("cannot {} {name}: {why}", operation.verb()))
+                    Notice::error(format!("cannot {} {name}: {}", operation.verb(), mask_text(&why)))
                 }
             }
         });

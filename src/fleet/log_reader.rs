@@ -69,6 +69,14 @@ impl LogRequest {
         self
     }
 
+    /// Masks secrets with the defaults of the `redact` stage.
+    pub fn redact(mut self) -> LogRequest {
+        if let Some(stages) = self.pipeline["stages"].as_array_mut() {
+            stages.push(json!({ "redact": {} }));
+        }
+        self
+    }
+
     /// Passes every batch to `reducer`.
     pub fn reduce(self, reducer: impl SummarySink + 'static) -> LogRequest {
         // A plan is checked with sinks of registered kinds; this one accepts any event.

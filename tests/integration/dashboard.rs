@@ -171,6 +171,30 @@ fn the_alerts_of_a_monitor_are_shown_while_it_runs() {
     assert!(!tmux.expect("no alerts from monitor, which stopped").contains("ALERT"));
 }
 
+#[test]
+fn secrets_are_masked_on_every_page() {
+    let (dir, group, engine) = (test_dir(), unique("g"), docker());
+    let script = r#"echo 'ERROR login failed: password=hunter2hunter2'
+        for i in 1 2 3 4 5 6; do echo "Tool 'push' failed after 6ms: token=hunter2hunter2"; done; exec sleep 3600"#;
+    let _git = server(&engine, &group, "git", script)
+        .option("--health-cmd=echo secret=hunter2hunter2; exit 1")
+        .option("--health-interval=1s")
+        .option("--health-retries=1")
+        .start();
+    let tmux = dashboard(dir.path(), &group, &format!("--host {}", engine.host()));
+    tmux.resize(125, 40);
+    for (keys, pattern) in [
+        ("g", r"(?s)secret=\*.*password=\*.*token=\*"),
+        ("Enter", r"(?s)secret=\*.*push fails.*token=\*.*password=\*"),
+        ("l", r"(?s)Log of git.*password=\*"),
+        ("t", r"(?s)Tools of git.*token=\*"),
+        ("d", r"(?s)Details of git.*secret=\*"),
+    ] {
+        let screen = tmux.press(keys, pattern);
+        assert!(!screen.contains("hunter2"), "{screen}");
+    }
+}
+
 /// An engine with one container, behind a proxy that allows no changes.
 fn read_only_engine() -> MockEngine {
     let one = json!({ "Id": "ab", "Names": ["/git"], "State": "dead", "Labels": { "template": "t" } });

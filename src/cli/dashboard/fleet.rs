@@ -17,6 +17,7 @@ use crate::fleet::watch::{EngineState, EngineWatch, WatchedContainer};
 use crate::platform::discovery::EngineChoice;
 use crate::platform::resource_usage::Machine;
 use crate::platform::{Client, Deployment};
+use crate::stages::redact::mask_text;
 
 /// The background readers of one container engine.
 pub(super) struct EngineFeeds {
@@ -266,11 +267,13 @@ impl Fleet {
         self.alerts += 1;
     }
 
-    /// Dates, names and sorts the entries. A problem that continues from `previous` keeps its start.
+    /// Masks, dates, names and sorts the entries. A problem that continues from `previous` keeps its start.
     pub(super) fn finish(&mut self, previous: &Fleet, silences: &[Silence]) {
         let before: HashMap<EntryKey, &FleetEntry> =
             previous.entries.iter().map(|one| (one.key(), one)).collect();
         for entry in &mut self.entries {
+            // Reasons quote the container engine, such as the output of a health check.
+            entry.findings.iter_mut().for_each(|finding| finding.why = mask_text(&finding.why));
             if let Some(finding) = entry.findings.first() {
                 let same = before.get(&entry.key()).filter(|old| {
                     (old.id(), old.rule(), old.tool()) == (entry.id(), entry.rule(), entry.tool())

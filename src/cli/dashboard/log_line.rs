@@ -96,7 +96,7 @@ pub(super) struct LogFollower<S> {
 }
 
 impl<S: LogStore> LogFollower<S> {
-    /// Follows the logs of the `targets` that have `labels`.
+    /// Follows the logs of the `targets` that have `labels`, with secrets masked.
     pub(super) fn start(
         store: S,
         engine: &EngineChoice,
@@ -111,7 +111,10 @@ impl<S: LogStore> LogFollower<S> {
         );
         let store = Arc::new(Mutex::new(store));
         Ok(LogFollower {
-            _pipeline: LogRequest::new("dashboard", source).reduce(StoreSink(store.clone())).follow()?,
+            _pipeline: LogRequest::new("dashboard", source)
+                .redact()
+                .reduce(StoreSink(store.clone()))
+                .follow()?,
             store,
         })
     }

@@ -11,6 +11,7 @@ use crate::cli::dashboard::findings::Severity;
 use crate::cli::dashboard::fleet::{Fleet, FleetEntry};
 use crate::cli::status::to_facts;
 use crate::output::human::{self, UNKNOWN, duration};
+use crate::stages::redact::mask_text;
 
 const WINDOW_NOTE: &str = "last 15 minutes";
 
@@ -161,7 +162,7 @@ pub(super) fn draw_details(
     let mut lines = reasons(entry, fleet, pane.width());
     lines.push(Line::default());
     for (name, value) in facts {
-        lines.extend(hanging(vec![column(name, name_width).dim()], value.into(), pane.width()));
+        lines.extend(hanging(vec![column(name, name_width).dim()], mask_text(&value).into(), pane.width()));
     }
     pane.scrolled(lines, controls);
 }
