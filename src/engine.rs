@@ -87,6 +87,8 @@ pub struct EngineOptions {
 /// How a run ended.
 #[derive(Debug, Default)]
 pub struct RunOutcome {
+    /// Files and container logs that could not be read, or not to their end.
+    pub unreadable: u64,
     /// Fatal errors, one line each.
     pub failed: Vec<String>,
     /// The reader of a sink's output closed the pipe.

@@ -40,10 +40,35 @@ pub struct Progress {
     pub in_period: Counter,
     /// Batches run again after a panic.
     pub panics: Counter,
+    /// What the file and container readers count.
+    pub read: read_counters::ReadCounters,
+    /// The followed containers.
+    pub follow: follow_status::FollowStatus,
     /// Sink health by branch name; set once the run has started.
     pub sinks: OnceLock<Vec<(String, Arc<health::SinkHealth>)>>,
     /// Event counters by branch name; set once the run has started.
     pub branches: OnceLock<Vec<(String, Arc<BranchCounters>)>>,
+}
+
+impl Progress {
+    /// Continues the source counters of the run before a reload. Their metrics are sums for the whole process.
+    pub fn carry_over(&self, before: &Progress) {
+        for (own, old) in self.source_totals().into_iter().zip(before.source_totals()) {
+            own.add(old.get());
+        }
+    }
+
+    fn source_totals(&self) -> [&Counter; 6] {
+        let Progress { read, follow, .. } = self;
+        [
+            &read.gaps,
+            &read.gap_bytes,
+            &read.rotations,
+            &read.failed,
+            &follow.reconnects,
+            &follow.reader_changes,
+        ]
+    }
 }
 
 /// Event accounting for one branch.

@@ -25,7 +25,6 @@ use crate::event::{Level, Nanos, time, unix_now};
 use crate::plan::{self, Plan};
 use crate::platform::select::{LabelFilter, Selection};
 use crate::stages::filter::Filter;
-use crate::telemetry::read_counters::READ;
 use crate::telemetry::{Progress, error_chain};
 
 mod event_context;
@@ -800,7 +799,11 @@ fn run_pipeline(
         }
         Ok(outcome) => Ok(match report(&outcome).min(FAILED) {
             DONE if fail_on::has_matched(&outcome.branches) => MATCHED,
-            DONE if (args.strict || args.fail_on.is_some()) && READ.failed.get() > 0 => FAILED,
+            DONE if (args.strict || args.fail_on.is_some())
+                && (outcome.unreadable > 0 || !args.skipped_engines.is_empty()) =>
+            {
+                FAILED
+            }
             code => code,
         }),
         Err(error) => Err(fail(&error_chain(&error))),

@@ -4,6 +4,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 
 use clap::Args;
@@ -21,7 +22,7 @@ use crate::fleet::log_reader::docker_source;
 use crate::fleet::monitor::{self, MonitorOptions};
 use crate::metrics::self_metrics;
 use crate::plan::Plan;
-use crate::telemetry::error_chain;
+use crate::telemetry::{Progress, error_chain};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -64,9 +65,9 @@ pub fn run(args: &MonitorArgs) -> CommandResult {
     let dir = required_data_dir(args.data_dir.as_deref())?;
     let (sender, receiver) = mpsc::channel();
     signals::forward(sender.clone(), FAILED)?;
-    let mut plan = args.load()?;
+    let (mut plan, mut progress) = (args.load()?, Arc::<Progress>::default());
     loop {
-        match args.run_until_reload(plan, &dir, sender.clone(), &receiver)? {
+        match args.run_until_reload(plan, &mut progress, &dir, sender.clone(), &receiver)? {
             (_, Some(next)) => plan = next,
             (code, None) => return Ok(code),
         }
@@ -91,6 +92,7 @@ impl MonitorArgs {
     fn run_until_reload(
         &self,
         plan: Plan,
+        progress: &mut Arc<Progress>,
         dir: &Path,
         sender: Sender<RunSignal>,
         signals: &Receiver<RunSignal>,
@@ -98,6 +100,8 @@ impl MonitorArgs {
         let home = (!self.dry_run).then(|| engine::claim_pipeline_dir(dir, &plan.name)).transpose();
         let data_dir = home.map_err(|error| fail(&error_chain(&error)))?;
         let options = EngineOptions { data_dir, ..EngineOptions::default() };
+        options.progress.carry_over(progress);
+        progress.clone_from(&options.progress);
         let own =
             MonitorOptions { data_dir: Some(dir), dry_run: self.dry_run, report: self.format.to_reporter() };
         let mut monitor =

@@ -12,7 +12,6 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use crate::telemetry::Progress;
 use crate::telemetry::follow_status::lock_terminal;
-use crate::telemetry::read_counters::READ;
 
 /// Delay before the bar appears.
 const INITIAL_DELAY: Duration = Duration::from_millis(700);
@@ -45,8 +44,8 @@ pub(super) fn show(all: Vec<Arc<Progress>>) -> Option<ProgressLine> {
                 // The first draw replaces the status line.
                 eprint!("\r\x1b[K");
             }
-            let known = READ.backlog_unknown.get() == 0;
-            let total = if known { READ.backlog.get() } else { 0 };
+            let known = all.iter().all(|progress| progress.read.backlog_unknown.get() == 0);
+            let total = if known { all.iter().map(|progress| progress.read.backlog.get()).sum() } else { 0 };
             let style = if total > 0 {
                 "{bytes} of {total_bytes}, {binary_bytes_per_sec}, {eta} left {wide_bar}"
             } else {

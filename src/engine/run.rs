@@ -21,7 +21,6 @@ use crate::output::dead_letter::DeadLetters;
 use crate::plan::{Branch, Plan};
 use crate::telemetry::error_chain;
 use crate::telemetry::failpoint;
-use crate::telemetry::read_counters::READ;
 
 use super::aggregate_state::{self, AggregateStore};
 use super::checkpointer::{self, Checkpointer};
@@ -198,6 +197,7 @@ fn run_with_context(
     // One per source, plus one for the root sender that theirs are derived from.
     let barrier = Arc::new(StartupBarrier::new(shared.clone(), plan.sources.len() as u64 + 1));
     let root_sender = SourceSender::new(senders, inline_lane, plan.run.memory, saved.partitions, barrier)
+        .with_progress(shared.progress.clone())
         .with_backlog_limit(options.backlog_limit.clone());
     let mut sources = plan.sources.len();
     for planned in plan.sources {
@@ -322,7 +322,8 @@ fn run_with_context(
     outcome.dead_letters_lost = outcome.dead_letters > 0 && options.data_dir.is_none();
     outcome.undelivered =
         branches.iter().map(|(_, c)| c.in_flight.get()).sum::<u64>() + shared.aggregates.lost_events();
-    outcome.truncated = shared.progress.truncated.get() + READ.truncated_lines.get();
+    outcome.truncated = shared.progress.truncated.get() + shared.progress.read.truncated_lines.get();
+    outcome.unreadable = shared.progress.read.failed.get();
     outcome.branches = branches;
     // Once the directory is unlocked, the socket belongs to the next run.
     drop(tap_server);

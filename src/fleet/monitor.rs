@@ -31,7 +31,6 @@ use crate::plan::alerting::PlannedAlerts;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::select::ResolvedSelection;
 use crate::telemetry::Progress;
-use crate::telemetry::read_counters::READ;
 use poller::Poller;
 
 /// How long an evaluation waits for the pipeline's next checkpoint.
@@ -124,7 +123,7 @@ pub fn start(
         pipeline: ObservedPipeline { pipeline: plan.name.clone(), progress: progress.clone() },
         report: options.report.clone(),
         flags: CommandFlags::new(&Vec::from_iter(engines.iter().map(|(engine, _)| engine)), options.data_dir),
-        gaps: READ.gaps.get(),
+        gaps: progress.read.gaps.get(),
         can_save: true,
         logged_problems: BTreeSet::new(),
     };
@@ -195,7 +194,7 @@ impl EvaluationLoop {
             sink_errors: sinks
                 .filter_map(|(name, health)| Some((name.clone(), health.failing()?.reason)))
                 .collect(),
-            gaps: READ.new_gaps(&mut self.gaps),
+            gaps: self.pipeline.progress.read.new_gaps(&mut self.gaps),
         };
         let decisions = self.evaluator.step(&seen, parcel);
         let alerts: Vec<_> =

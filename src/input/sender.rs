@@ -21,6 +21,7 @@ use tokio::sync::{Semaphore, watch};
 use crate::checkpoint::AckNotifier;
 use crate::checkpoint::snapshot::SavedPartition;
 use crate::event::{Buffer, FlushReason, NO_TIME, Nanos, PartitionId, SharedOrigin};
+use crate::telemetry::Progress;
 
 use super::DynDecoder;
 use super::backlog_limit::BacklogLimit;
@@ -144,6 +145,7 @@ pub struct SourceSender {
     /// Prefix of its partition keys: `SOURCE/`.
     prefix: String,
     ready: AtomicBool,
+    progress: Arc<Progress>,
     backlog_limit: Option<Arc<BacklogLimit>>,
 }
 
@@ -189,6 +191,7 @@ impl SourceSender {
             }),
             prefix: String::new(),
             backlog_limit: None,
+            progress: Arc::default(),
             ready: AtomicBool::new(false),
         }
     }
@@ -199,8 +202,20 @@ impl SourceSender {
             shared: self.shared.clone(),
             prefix: format!("{name}/"),
             backlog_limit: self.backlog_limit.clone(),
+            progress: self.progress.clone(),
             ready: AtomicBool::new(false),
         }
+    }
+
+    /// Lets the sources count in `progress`.
+    pub fn with_progress(mut self, progress: Arc<Progress>) -> SourceSender {
+        self.progress = progress;
+        self
+    }
+
+    /// The counters of the run.
+    pub fn progress(&self) -> &Arc<Progress> {
+        &self.progress
     }
 
     /// Lets the sources skip the backlog outside `limit`.

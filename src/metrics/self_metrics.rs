@@ -6,9 +6,7 @@ use std::sync::{Arc, LazyLock};
 
 use super::catalog::{MetricInfo, lookup};
 use super::{MetricLabel, MetricValue, MetricsSnapshot, Series};
-use crate::telemetry::follow_status::FOLLOW;
 use crate::telemetry::health::SinkHealth;
-use crate::telemetry::read_counters::READ;
 use crate::telemetry::receive_counters::RECEIVE;
 use crate::telemetry::{BranchSnapshot, Progress};
 
@@ -26,6 +24,8 @@ enum CounterReader {
     Process(fn() -> f64),
     /// One process-wide value per label value.
     Labelled(fn() -> Vec<(&'static str, u64)>),
+    /// The sum over all pipelines.
+    Total(fn(&Progress) -> u64),
     /// One value per pipeline.
     Pipeline(fn(&Progress) -> u64),
     /// One value per sink.
@@ -65,17 +65,17 @@ const READERS: &[(&MetricInfo, CounterReader)] = &[
         CounterReader::Pipeline(|progress| progress.evicted.get()),
     ),
     (lookup("mcpp_pipeline_panics_total"), CounterReader::Pipeline(|progress| progress.panics.get())),
-    (lookup("mcpp_source_gaps_total"), CounterReader::Process(|| READ.gaps.get() as f64)),
-    (lookup("mcpp_source_gap_bytes_total"), CounterReader::Process(|| READ.gap_bytes.get() as f64)),
-    (lookup("mcpp_source_rotations_total"), CounterReader::Process(|| READ.rotations.get() as f64)),
-    (lookup("mcpp_source_failed_files_total"), CounterReader::Process(|| READ.failed.get() as f64)),
+    (lookup("mcpp_source_gaps_total"), CounterReader::Total(|progress| progress.read.gaps.get())),
+    (lookup("mcpp_source_gap_bytes_total"), CounterReader::Total(|progress| progress.read.gap_bytes.get())),
+    (lookup("mcpp_source_rotations_total"), CounterReader::Total(|progress| progress.read.rotations.get())),
+    (lookup("mcpp_source_failed_files_total"), CounterReader::Total(|progress| progress.read.failed.get())),
     (
         lookup("mcpp_source_engine_reconnects_total"),
-        CounterReader::Process(|| FOLLOW.reconnects.get() as f64),
+        CounterReader::Total(|progress| progress.follow.reconnects.get()),
     ),
     (
         lookup("mcpp_source_reader_changes_total"),
-        CounterReader::Process(|| FOLLOW.reader_changes.get() as f64),
+        CounterReader::Total(|progress| progress.follow.reader_changes.get()),
     ),
     (lookup("mcpp_source_http_requests_total"), CounterReader::Process(|| RECEIVE.requests.get() as f64)),
     (lookup("mcpp_source_http_events_total"), CounterReader::Process(|| RECEIVE.events.get() as f64)),
@@ -164,6 +164,9 @@ pub fn snapshot(observed: &[ObservedPipeline]) -> MetricsSnapshot {
             CounterReader::Process(read) => add(&[env!("CARGO_PKG_VERSION")], read()),
             CounterReader::Labelled(read) => {
                 read().into_iter().for_each(|(kind, value)| add(&[kind], value as f64))
+            }
+            CounterReader::Total(read) => {
+                add(&[], observed.iter().map(|one| read(&one.progress)).sum::<u64>() as f64)
             }
             CounterReader::Pipeline(read) => {
                 observed.iter().for_each(|one| add(&[&one.pipeline], read(&one.progress) as f64));

@@ -18,7 +18,6 @@ use crate::input::decode::template_of;
 use crate::input::file_reader::{self, FilePosition, FileTarget, PathsProvider};
 use crate::input::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
-use crate::telemetry::read_counters::READ;
 
 /// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
@@ -115,7 +114,7 @@ impl Source for FileSource {
             return Box::pin(async { Err(SourceError::Nothing(message)) });
         }
         if mode.once {
-            READ.failed.add(missing.len() as u64);
+            sender.progress().read.failed.add(missing.len() as u64);
         }
         for name in missing {
             tracing::warn!(

@@ -30,7 +30,6 @@ use crate::input::{
     text_schema,
 };
 use crate::lexer::date_order::DateOrders;
-use crate::telemetry::read_counters::READ;
 
 /// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
@@ -183,7 +182,6 @@ impl StdinBuffer {
             let end = memchr(b'\n', new).map(|at| at + 1);
             self.skipping = end.is_none();
             let skipped = end.unwrap_or(new.len());
-            READ.skipped.add(skipped as u64);
             self.offset += skipped as u64;
             new = &new[skipped..];
         }

@@ -1,4 +1,4 @@
-//! Process-wide status of followed containers, for display to the user.
+//! The status of a run's followed containers, and of the terminal that displays it.
 //!
 //! * Sources update it per batch or per change, never per line.
 //! * The notice queue is bounded and drops the oldest entries.
@@ -48,7 +48,7 @@ impl fmt::Display for FollowNotice {
 }
 
 /// Counters and pending notices for followed containers.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct FollowStatus {
     /// Deployments currently being followed.
     pub deployments: Counter,
@@ -59,19 +59,11 @@ pub struct FollowStatus {
     state: Mutex<FollowState>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct FollowState {
     notices: VecDeque<FollowNotice>,
     last: Option<(String, Instant)>,
 }
-
-/// The process-wide instance.
-pub static FOLLOW: FollowStatus = FollowStatus {
-    deployments: Counter::new(),
-    reader_changes: Counter::new(),
-    reconnects: Counter::new(),
-    state: Mutex::new(FollowState { notices: VecDeque::new(), last: None }),
-};
 
 /// The state of the terminal. Writers must hold its lock.
 #[derive(Debug)]

@@ -402,3 +402,21 @@ fn dead_letters_are_listed_filtered_and_purged() {
     assert!(code == 0 && text.contains("2 dead letters removed"), "{text}");
     assert_eq!(run(&["list"]).1, "no dead letters\n");
 }
+
+#[test]
+fn source_counters_survive_a_reload() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let scrape = |line: &str| value(&get(port, "/metrics")?.1, line);
+    let path = dir.path().join("in.log");
+    fs::write(&path, "ERROR one\n").unwrap();
+    let child = start(dir.path(), &pipeline(port, "true"));
+    wait("the record", || scrape("mcpp_pipeline_read_records_total{pipeline=\"p\"}").filter(|n| *n == 1.0));
+    fs::rename(&path, dir.path().join("in.log.1")).unwrap();
+    fs::write(&path, "ERROR two\n").unwrap();
+    wait("the rotation", || scrape("mcpp_source_rotations_total").filter(|count| *count == 1.0));
+    fs::write(dir.path().join("p.yaml"), format!("name: q\n{}", pipeline(port, "true"))).unwrap();
+    signal(&child, "HUP");
+    wait("the new pipeline", || scrape("mcpp_pipeline_read_records_total{pipeline=\"q\"}"));
+    assert_eq!(scrape("mcpp_source_rotations_total"), Some(1.0));
+    assert_eq!(wait_for_exit(child).0, 0);
+}

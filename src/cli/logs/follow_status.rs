@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::event::nanos;
 use crate::output::human::{grouped, time_span};
 use crate::telemetry::Progress;
-use crate::telemetry::follow_status::{FOLLOW, FollowNotice, lock_terminal, lock_terminal_for_output};
+use crate::telemetry::follow_status::{FollowNotice, lock_terminal, lock_terminal_for_output};
 
 /// Idle time before the status line appears.
 const IDLE_DELAY: Duration = Duration::from_secs(3);
@@ -31,31 +31,36 @@ pub(super) fn start(progress: Arc<Progress>, sink: &'static str, waiting: &'stat
         let (mut matched, mut changed) = (0, Instant::now());
         while !stop.load(Ordering::Relaxed) {
             std::thread::park_timeout(POLL_INTERVAL);
-            print_notices(Some(waiting));
+            print_notices(&progress, Some(waiting));
             let now = count(&progress, sink);
             if now != matched {
                 (matched, changed) = (now, Instant::now());
             }
             if is_terminal && changed.elapsed() >= IDLE_DELAY {
-                let last = FOLLOW.last_read().map(|(name, at)| (name, at.elapsed()));
-                redraw(&status_line(FOLLOW.deployments.get(), progress.records.get(), matched, last));
+                let last = progress.follow.last_read().map(|(name, at)| (name, at.elapsed()));
+                redraw(&status_line(
+                    progress.follow.deployments.get(),
+                    progress.records.get(),
+                    matched,
+                    last,
+                ));
             }
         }
         drop(lock_terminal_for_output());
         // The run is over, so omit the waiting message.
-        print_notices(None);
+        print_notices(&progress, None);
     };
     let thread = std::thread::Builder::new().name("screen".to_owned()).spawn(body);
     FollowScreen { done, thread: thread.ok() }
 }
 
 /// Prints the pending notices, one per line.
-fn print_notices(waiting: Option<&str>) {
-    let notes = FOLLOW.take_notices();
+fn print_notices(progress: &Progress, waiting: Option<&str>) {
+    let notes = progress.follow.take_notices();
     if notes.is_empty() {
         return;
     }
-    let awaited = waiting.filter(|_| FOLLOW.deployments.get() == 0);
+    let awaited = waiting.filter(|_| progress.follow.deployments.get() == 0);
     let last = notes.len() - 1;
     let _guard = lock_terminal_for_output();
     for (at, note) in notes.iter().enumerate() {

@@ -10,7 +10,6 @@ use crate::output::human::table::pairs;
 use crate::platform::deployment::ContainerState;
 use crate::platform::select::{self, UnmatchedTarget};
 use crate::platform::{Deployment, mcp_detection, self_container};
-use crate::telemetry::read_counters::READ;
 
 /// Maximum number of deployments listed in a hint.
 const MAX_LISTED: usize = 30;
@@ -28,7 +27,6 @@ pub(super) fn resolve(args: &mut LogsArgs) -> Result<(), CommandError> {
         // A followed source waits for its engine.
         if !args.follow {
             args.skipped_engines = (0..engines.len()).filter(|at| engines[*at].error().is_some()).collect();
-            READ.failed.add(args.skipped_engines.len() as u64);
         }
         let all = all_containers(&engines);
         let selection = args.to_selection();

@@ -15,7 +15,6 @@ use crate::fleet::tool_counts::{SavedCounts, request_logs};
 use crate::metrics::MetricsSnapshot;
 use crate::platform::Deployment;
 use crate::platform::health::ToolCalls;
-use crate::telemetry::read_counters::READ;
 
 /// Tool call counts for a set of deployments.
 pub(super) struct CountedCalls {
@@ -80,9 +79,9 @@ async fn count_in_logs(
 ) -> Result<CountedCalls, CommandError> {
     let (last, recent_calls) = (LastMetrics::default(), RecentCalls::new(window));
     let request = request_logs(&args.engine.to_choice()?, deployments, since, &last);
-    let failed = READ.failed.get();
+
     let outcome = request.reduce(recent_calls.sink()).read()?.wait().await?;
-    let (all, unreadable) = (deployments.len() as u64, READ.failed.get() - failed);
+    let (all, unreadable) = (deployments.len() as u64, outcome.unreadable);
     // An unreadable log makes its counts unknown; that is not a failure.
     let code = if unreadable >= all { DONE } else { report(&outcome).min(FAILED) };
     if unreadable < all {

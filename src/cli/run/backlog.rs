@@ -15,7 +15,6 @@ use crate::event::{SECOND, nanos};
 use crate::output::human::{bytes, time_span};
 use crate::plan::Plan;
 use crate::telemetry::Progress;
-use crate::telemetry::read_counters::READ;
 
 /// Delay from the first bytes to the report, long enough to estimate throughput.
 const WARM_UP: Duration = Duration::from_millis(1500);
@@ -28,8 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The inputs of the backlog report.
 pub(super) struct BacklogReport {
     all: Vec<Arc<Progress>>,
-    /// Counter values at the start, since the counters are process-wide.
-    baseline: (u64, u64, u64),
+
     /// The noun used for an input: "container" or "log".
     input_noun: &'static str,
     /// Whether there is no saved position and reading starts at the beginning.
@@ -42,22 +40,13 @@ pub(super) struct BacklogReporter {
     thread: Option<JoinHandle<()>>,
 }
 
-fn backlog_counters() -> (u64, u64, u64) {
-    (READ.backlog.get(), READ.backlog_unknown.get(), READ.backlog_logs.get())
-}
-
 impl BacklogReport {
-    /// Creates the report. Call this before the plans start.
+    /// Creates the report.
     pub(super) fn new(plans: &[Plan], all: Vec<Arc<Progress>>, is_first: bool) -> BacklogReport {
         let mut sources = plans.iter().flat_map(|plan| &plan.sources);
         let only_containers = sources.all(|source| matches!(source.kind, "docker" | "container_files"));
         let is_first = is_first && plans.iter().all(|plan| !plan.run.from_now);
-        BacklogReport {
-            all,
-            baseline: backlog_counters(),
-            input_noun: if only_containers { "container" } else { "log" },
-            is_first,
-        }
+        BacklogReport { all, input_noun: if only_containers { "container" } else { "log" }, is_first }
     }
 
     /// Starts the reporting thread.
@@ -85,9 +74,12 @@ impl BacklogReport {
             }
         }
         let begun = begun.unwrap_or_else(Instant::now);
-        let (known, unknown, logs) = backlog_counters();
-        let (total, unknown) = (known - self.baseline.0, unknown - self.baseline.1);
-        let logs = logs - self.baseline.2;
+        let (mut total, mut unknown, mut logs) = (0, 0, 0);
+        for read in self.all.iter().map(|progress| &progress.read) {
+            total += read.backlog.get();
+            unknown += read.backlog_unknown.get();
+            logs += read.backlog_logs.get();
+        }
         let left = |read: u64| {
             let time = begun.elapsed().mul_f64(total.saturating_sub(read) as f64 / read.max(1) as f64);
             time_span(nanos(time).max(SECOND))

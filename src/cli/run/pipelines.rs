@@ -77,7 +77,12 @@ impl PipelineStarter<'_> {
                 progress: Arc::new(Progress::default()),
             })
             .collect();
-        self.running.write().unwrap_or_else(PoisonError::into_inner).clone_from(&observed);
+        let mut running = self.running.write().unwrap_or_else(PoisonError::into_inner);
+        for old in std::mem::replace(&mut *running, observed.clone()) {
+            let heir = observed.iter().find(|new| new.pipeline == old.pipeline).or(observed.first());
+            heir.inspect(|new| new.progress.carry_over(&old.progress));
+        }
+        drop(running);
         let listens: Vec<_> = match self.args.api {
             _ if self.args.dry_run => Vec::new(),
             Some(listen) => vec![listen],

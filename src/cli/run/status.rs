@@ -22,7 +22,7 @@ use crate::metrics::self_metrics::ObservedPipeline;
 use crate::output::human::{clean, grouped, time_span};
 use crate::sinks::console::{ConsoleStream, StreamReader};
 use crate::telemetry::BranchSnapshot;
-use crate::telemetry::follow_status::{FOLLOW, clear_status_line, lock_terminal};
+use crate::telemetry::follow_status::{clear_status_line, lock_terminal};
 
 use super::super::run_report::DlqLocation;
 
@@ -208,12 +208,14 @@ fn draw(pipelines: &[Pipeline], done: &AtomicBool) {
             (records, changed) = (now, Some(Instant::now()));
         }
         // Only containers have a name here; a later record came from another source.
-        let named = FOLLOW
-            .last_read()
+        let follows = || pipelines.iter().map(|(one, _)| &one.progress.follow);
+        let named = follows()
+            .filter_map(|follow| follow.last_read())
+            .max_by_key(|(_, at)| *at)
             .filter(|(_, at)| changed.is_none_or(|changed| changed < *at + DRAW_INTERVAL * 2));
         let last = named.map(|(name, at)| (Some(name), at)).or(changed.map(|at| (None, at)));
         let last = last.map(|(name, at)| (name, at.elapsed()));
-        let text = line(FOLLOW.deployments.get(), &events(pipelines), last);
+        let text = line(follows().map(|follow| follow.deployments.get()).sum(), &events(pipelines), last);
         let columns = terminal_size::terminal_size_of(std::io::stderr()).map(|(width, _)| width.0);
         let columns = columns.filter(|columns| *columns > 0).unwrap_or(80);
         let mut terminal = lock_terminal();

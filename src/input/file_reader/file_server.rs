@@ -20,7 +20,6 @@ use super::{dir_index, rotated_files};
 use crate::checkpoint::machine_id::machine_id;
 use crate::event::{FlushReason, unix_now};
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
-use crate::telemetry::read_counters::READ;
 use discovery::Discovery;
 use poll_schedule::PollSchedule;
 
@@ -116,7 +115,7 @@ pub(crate) fn run(
     let watcher = DirWatcher::new(mode.once, shutdown.clone(), handle);
     let mut provider = provider;
     provider.set_waker(watcher.waker());
-    let failed = READ.failed.get();
+    let failed = sender.progress().read.failed.get();
     let mut server = FileServer {
         provider,
         tails: Vec::new(),
@@ -163,7 +162,7 @@ pub(crate) fn run(
     server.save_renamed(&cx);
     dir_index::clear_cache();
     let read = server.tails.iter().any(|tail| tail.was_read);
-    if mode.once && !read && READ.failed.get() > failed && !*shutdown.borrow() {
+    if mode.once && !read && sender.progress().read.failed.get() > failed && !*shutdown.borrow() {
         return Err(SourceError::Nothing(format!("none of the files can be read: {description}")));
     }
     Ok(())

@@ -11,6 +11,7 @@ use super::gaps::{Gap, GapReport};
 use super::resume::{self, PendingFile};
 use super::run_boundaries::RunBoundaries;
 use crate::event::{Nanos, SharedOrigin};
+use crate::telemetry::Progress;
 
 /// A log to read: its path and metadata.
 #[derive(Clone, Debug)]
@@ -50,8 +51,8 @@ impl FileTarget {
     }
 
     /// Logs a gap at `offset` and sends it to the gap channel.
-    pub(super) fn report_gap(&self, gap: Gap, offset: u64) {
-        gap.log(&self.name, offset);
+    pub(super) fn report_gap(&self, gap: Gap, offset: u64, progress: &Progress) {
+        gap.log(&self.name, offset, &progress.read);
         if let Some(gaps) = &self.gaps {
             let (key, name, origin) = (self.key.clone(), self.name.clone(), self.origin.origin.clone());
             // The receiver closes only when the source stops.

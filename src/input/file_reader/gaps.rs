@@ -10,7 +10,8 @@ use super::text_file::TextFile;
 use crate::event::time::{TimeReader, to_rfc3339};
 use crate::event::{NO_TIME, Nanos, Origin};
 use crate::input::decode::{StreamPositions, read_line, sniff};
-use crate::telemetry::read_counters::{GapCause, READ};
+use crate::telemetry::read_counters::GapCause;
+use crate::telemetry::read_counters::ReadCounters;
 
 /// A report of log data that was removed before it could be read.
 #[derive(Clone, Debug)]
@@ -49,9 +50,9 @@ impl Gap {
     }
 
     /// Counts and logs the gap.
-    pub(super) fn log(self, partition: &str, position: u64) {
-        READ.record_gap(GapCause::Rotation, partition);
-        READ.gap_bytes.add(self.min_bytes);
+    pub(super) fn log(self, partition: &str, position: u64, read: &ReadCounters) {
+        read.record_gap(GapCause::Rotation, partition);
+        read.gap_bytes.add(self.min_bytes);
         let time = |time: Nanos| (time != NO_TIME).then(|| to_rfc3339(time));
         tracing::warn!(
             %partition,
@@ -59,7 +60,7 @@ impl Gap {
             size_at_least = self.min_bytes,
             after = time(self.after),
             before = time(self.before),
-            gaps = READ.gaps.get(),
+            gaps = read.gaps.get(),
             "text was rotated away before it could be read"
         );
     }

@@ -17,6 +17,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use memchr::{memchr, memrchr};
@@ -43,9 +44,8 @@ use crate::input::decode::{Framing, SinceFilter, StreamPositions, first_after, s
 use crate::input::idle_timer::{self, IdleTimer};
 use crate::input::sender::{BufferPermit, Position};
 use crate::input::{PartitionSender, PartitionStart, SourceSender};
+use crate::telemetry::Progress;
 use crate::telemetry::failpoint;
-use crate::telemetry::follow_status::FOLLOW;
-use crate::telemetry::read_counters::READ;
 
 mod skip_backlog;
 mod successor_chain;
@@ -118,6 +118,7 @@ enum TailRole {
 pub(super) struct Tail {
     pub(super) target: FileTarget,
     role: TailRole,
+    progress: Arc<Progress>,
     /// Index of the source's paths.
     known_paths: Rc<KnownPaths>,
     /// Files to be read, oldest first.
@@ -219,6 +220,7 @@ impl Tail {
             closed: None,
             pending_boundaries: 0,
             role: TailRole::Active,
+            progress: cx.sender.progress().clone(),
             file: None,
             renamed_tail: None,
             target,
@@ -266,8 +268,11 @@ impl Tail {
                 // Newer rotated files imply that this one was rotated too, and so was full.
                 let full = tail.target.rotates_at.filter(|_| tail.files.len() > 1).unwrap_or(0);
                 let min_bytes = seen.max(full.saturating_sub(position.offset));
-                tail.target
-                    .report_gap(Gap::new(min_bytes, position.streams.as_ref(), &tail.files), position.offset);
+                tail.target.report_gap(
+                    Gap::new(min_bytes, position.streams.as_ref(), &tail.files),
+                    position.offset,
+                    &tail.progress,
+                );
             }
             None => tail.previous = Some(Box::new(Predecessor::At(position.clone()))),
         }
@@ -312,7 +317,6 @@ impl Tail {
     /// Closes the file to free its descriptor. A later step reopens it.
     pub(super) fn park(&mut self) {
         let Some(OpenFile { position, path, id, .. }) = self.open.take().map(|open| *open) else { return };
-        READ.files.sub(1);
         self.files.push_front(PendingFile {
             path,
             start: StartAt::Position(Box::new(position)),
@@ -496,7 +500,7 @@ impl Tail {
         (open.position.at, open.position.ended) = (unix_now(), false);
         if let Some(streams) = &mut open.position.streams {
             streams.advance_lines(open.position.format, &permit.buffer);
-            FOLLOW.record_read(&sender.partition().name);
+            self.progress.follow.record_read(&sender.partition().name);
         }
         failpoint::point("source-before-deliver");
         // Arrival time: no later than the modification time, if known.
@@ -525,7 +529,6 @@ impl Tail {
             open.file.unread(offset + used as u64, &scratch[used..]);
             open.position.offset += used as u64;
             open.position.before = Fingerprint::default();
-            READ.skipped.add(used as u64);
             if got == 0 {
                 return Ok(false);
             }
@@ -652,7 +655,7 @@ impl Tail {
             return;
         }
         let name = &self.target.name;
-        FOLLOW.reader_changes.add(1);
+        self.progress.follow.reader_changes.add(1);
         match position_after(&streams, &self.target) {
             Some(position) => {
                 tracing::info!(container = name, "log file is readable again; resuming from the file");
@@ -663,7 +666,7 @@ impl Tail {
                 if gap.is_empty() {
                     tracing::info!(container = name, "log file is readable again; reading it from the start");
                 } else {
-                    self.target.report_gap(gap, 0);
+                    self.target.report_gap(gap, 0, &self.progress);
                 }
             }
         }
@@ -687,9 +690,9 @@ impl Tail {
                 _ => unknown += 1,
             }
         }
-        READ.backlog.add(known);
-        READ.backlog_unknown.add(unknown);
-        READ.backlog_logs.add(u64::from(known + unknown > 0));
+        self.progress.read.backlog.add(known);
+        self.progress.read.backlog_unknown.add(unknown);
+        self.progress.read.backlog_logs.add(u64::from(known + unknown > 0));
     }
 
     /// Opens the next file. Returns `false` if there is none.
@@ -748,7 +751,6 @@ impl Tail {
                 if let Some(position) = read {
                     self.resume_at(&mut open, position);
                 }
-                READ.files.add(1);
                 self.file = Some(open.id);
                 (self.open, self.target.preopened) = (Some(Box::new(open)), None);
                 if is_read {
@@ -858,7 +860,7 @@ impl Tail {
     fn report_error(&mut self, path: &Path, cause: &io::Error) {
         self.retry_at = Some(Instant::now() + RETRY_DELAY);
         if !std::mem::replace(&mut self.warned, true) {
-            READ.failed.add(1);
+            self.progress.read.failed.add(1);
             tracing::warn!(partition = %self.target.name, path = %path.display(), %cause, "cannot read a file; continuing with the other files");
         }
     }
@@ -873,6 +875,7 @@ impl Tail {
                 }
                 (file, _) => file?,
             };
+        file.count_failures_in(&self.progress);
         let metadata = file.metadata()?;
         let format = self.format.unwrap_or(Framing::Lines(Default::default()));
         let mut position = match &pending.start {
@@ -1136,7 +1139,7 @@ impl Tail {
         if let Some(open) = &mut self.open {
             open.is_final = true;
         }
-        READ.rotations.add(1);
+        self.progress.read.rotations.add(1);
         failpoint::point("source-rotation-seen");
         true
     }
@@ -1157,7 +1160,7 @@ impl Tail {
         if !known.as_deref().is_some_and(exists) {
             let min_bytes = known.map_or(0, |known| known.size);
             let read = self.position.as_ref().and_then(|position| position.streams.as_ref());
-            self.target.report_gap(Gap::new(min_bytes, read, &self.files), 0);
+            self.target.report_gap(Gap::new(min_bytes, read, &self.files), 0, &self.progress);
         }
     }
 
@@ -1167,12 +1170,11 @@ impl Tail {
         if self.is_renamed() {
             return self.end(cx);
         }
-        READ.truncations.add(1);
         let located = resume::locate(&open.position, &self.target.path, &cx.known_paths);
         match located.lost_bytes {
             Some(min_bytes) if min_bytes > 0 => {
                 let gap = Gap::new(min_bytes, open.position.streams.as_ref(), &located.files);
-                self.target.report_gap(gap, open.position.offset);
+                self.target.report_gap(gap, open.position.offset, &self.progress);
             }
             Some(_) => {
                 let name = &self.target.name;
@@ -1240,7 +1242,7 @@ impl Tail {
             cx.owners.finish(id, &self.target.key, &position, exists);
         }
         if self.file.is_none() && self.position.is_none() && self.target.gaps.is_some() {
-            self.target.report_gap(Gap::new(0, None, &self.files), 0);
+            self.target.report_gap(Gap::new(0, None, &self.files), 0, &self.progress);
         }
         if let (Some(sender), Some(position)) = (&mut self.sender, &self.position) {
             sender.send_marker(unix_now(), position.to_lazy(), FlushReason::EndOfInput);
@@ -1406,7 +1408,11 @@ impl Tail {
         let position: FilePosition = serde_json::from_value(cx.sender.peek(&target.key)?).ok()?;
         if let Some(min_bytes) = resume::locate(&position, &target.path, &cx.known_paths).lost_bytes {
             if !cx.resume_in_compressed_copy(&position) && min_bytes > 0 {
-                target.report_gap(Gap::new(min_bytes, None, &VecDeque::new()), position.offset);
+                target.report_gap(
+                    Gap::new(min_bytes, None, &VecDeque::new()),
+                    position.offset,
+                    cx.sender.progress(),
+                );
             }
             cx.sender.forget(&target.key);
             return None;

@@ -50,6 +50,8 @@ pub(crate) struct ReceivedRecord {
 /// Everything a run has delivered so far.
 #[derive(Default)]
 pub(crate) struct Observed {
+    /// The counters of the run.
+    pub(crate) progress: Arc<crate::telemetry::Progress>,
     pub(crate) records: Vec<ReceivedRecord>,
     /// State of each partition after its latest batch.
     pub(crate) saved: HashMap<String, SavedPartition>,
@@ -180,11 +182,14 @@ pub(crate) fn start_with(
     let seen = Arc::new(Mutex::new(Observed { initial: saved.clone(), ..Observed::default() }));
     let (sender, receiver) = channel();
     let (shared, watching) = (seen.clone(), RecordingObserver(seen.clone()));
+    let progress = seen.lock().unwrap().progress.clone();
     let consumer = std::thread::spawn(move || consume(receiver, &shared));
     let ended = std::thread::spawn(move || {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let emit = SourceSender::new(vec![sender], None, budget, saved, Arc::new(watching)).for_source("s");
+        let emit = SourceSender::new(vec![sender], None, budget, saved, Arc::new(watching))
+            .with_progress(progress)
+            .for_source("s");
         runtime.block_on(source.run(emit, mode, shutdown))
     });
     Running { seen, stop, ended, consumer }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use super::json_array::ArrayReader;
 use crate::event::{Nanos, SECOND};
 use crate::input::decode::reserve;
+use crate::telemetry::Progress;
 use compression::{Decompressor, FileFormat, SNIFF_BYTES, TextEncoding};
 use growing_file::GrowingFile;
 
@@ -32,6 +33,7 @@ pub(super) struct TextFile {
     text: RefCell<TextSource>,
     /// The whole content of a small file; see [`TextFile::cache_head`].
     cached: Option<Vec<u8>>,
+    progress: Option<Arc<Progress>>,
 }
 
 /// How the text is obtained.
@@ -81,10 +83,23 @@ impl TextFile {
         if !file.metadata()?.is_file() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "is not a regular file"));
         }
-        let body =
-            TextFile { file: Arc::new(file), path, text: RefCell::new(TextSource::Unknown), cached: None };
+        let body = TextFile {
+            file: Arc::new(file),
+            path,
+            text: RefCell::new(TextSource::Unknown),
+            cached: None,
+            progress: None,
+        };
         body.text()?;
         Ok(body)
+    }
+
+    /// Counts damaged and incomplete data in `progress`. Files that are opened only for a comparison count nothing.
+    pub(super) fn count_failures_in(&mut self, progress: &Arc<Progress>) {
+        self.progress = Some(progress.clone());
+        if let TextSource::Encoded(encoded) = self.text.get_mut() {
+            encoded.count_failures_in(progress);
+        }
     }
 
     /// Returns the text source, after checking for changes and retrying encoding detection.
@@ -104,7 +119,8 @@ impl TextFile {
                 FileFormat::Plain => TextSource::Plain,
                 FileFormat::Encoded(encoding) => {
                     archive::refuse(&growing_file::peek(&self.file, encoding, SNIFF_BYTES), Some(encoding))?;
-                    let growing = GrowingFile::new(self.file.clone(), self.path.clone(), encoding);
+                    let mut growing = GrowingFile::new(self.file.clone(), self.path.clone(), encoding);
+                    self.progress.iter().for_each(|progress| growing.count_failures_in(progress));
                     TextSource::Encoded(Box::new(growing))
                 }
             };

@@ -41,9 +41,7 @@ use crate::platform::deployment::ContainerState;
 use crate::platform::events::to_seconds;
 use crate::platform::{Client, ClientError, Deployment, EngineProduct};
 use crate::telemetry::failpoint;
-use crate::telemetry::follow_status::FOLLOW;
 use crate::telemetry::read_counters::GapCause;
-use crate::telemetry::read_counters::READ;
 
 /// Bounds for the delay between polls. The delay equals the last request's duration, leaving the engine time for other
 /// work.
@@ -209,7 +207,7 @@ impl ApiReader {
             let position = SavedPosition::parse(&saved.position.get());
             followed_run = (position.ended && !container.state.is_active()).then_some(0);
             if position.by_file {
-                FOLLOW.reader_changes.add(1);
+                shared.sender.progress().follow.reader_changes.add(1);
                 tracing::info!(container = %container.name, "cannot read the log file; resuming through the API");
             }
             let known = position.streams.filter(|streams| streams.latest != NO_TIME);
@@ -399,6 +397,7 @@ impl ApiReader {
                 self.name()
             );
             report_gap(
+                self.shared.sender.progress(),
                 GapCause::Removal,
                 self.shared.lifecycle.as_ref(),
                 &self.id,
@@ -419,6 +418,7 @@ impl ApiReader {
             to_rfc3339(self.cursor.streams.latest)
         );
         report_gap(
+            self.shared.sender.progress(),
             GapCause::Rotation,
             self.shared.lifecycle.as_ref(),
             &self.id,
@@ -437,9 +437,13 @@ impl ApiReader {
         self.sender.inner.partition().origin.origin.clone()
     }
 
+    fn count_truncated(&mut self) {
+        self.shared.sender.progress().read.truncated_lines.add(std::mem::take(&mut self.splitter.truncated));
+    }
+
     fn give_up(mut self, why: String) -> ReadOutcome {
         tracing::warn!(container = %self.name(), why, "cannot get this container's log from the container engine; skipping it");
-        READ.failed.add(1);
+        self.shared.sender.progress().read.failed.add(1);
         self.sender.send_marker(&self.cursor.streams, FlushReason::EndOfInput);
         ReadOutcome::Unreadable(self.name().to_owned())
     }
@@ -475,6 +479,7 @@ impl ApiReader {
             };
             permit.buffer.clear();
             let more = self.splitter.drain_into(&mut permit.buffer, size, &mut self.cursor);
+            self.count_truncated();
             if !permit.buffer.is_empty() && !self.send_batch(permit) {
                 return false;
             }
@@ -507,6 +512,7 @@ impl ApiReader {
                 to_rfc3339(to)
             );
             report_gap(
+                self.shared.sender.progress(),
                 GapCause::Rotation,
                 self.shared.lifecycle.as_ref(),
                 &self.id,
@@ -525,7 +531,7 @@ impl ApiReader {
         }
         failpoint::point("docker-delivered");
         self.shared.delivered.fetch_add(1, Ordering::Relaxed);
-        FOLLOW.record_read(self.name());
+        self.shared.sender.progress().follow.record_read(self.name());
         self.sender.reset_idle(false);
         true
     }
@@ -679,6 +685,7 @@ impl ApiReader {
             }
             let mut rest = Vec::new();
             self.splitter.finish(&mut rest, &mut self.cursor);
+            self.count_truncated();
             self.report_omitted();
             if self.cursor.take_run_boundary() {
                 self.sender.send_marker(&self.cursor.streams, FlushReason::ContainerExit);

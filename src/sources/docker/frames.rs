@@ -13,7 +13,6 @@ use crate::event::time::TimeReader;
 use crate::event::{NO_TIME, Nanos, OutputStream, SECOND};
 use crate::input::decode::StreamPositions;
 use crate::input::decode::docker_stream::{HEADER_LEN, stream_of, time_of};
-use crate::telemetry::read_counters::READ;
 
 /// Allowance for a record's prefix: a timestamp and a space.
 const MAX_TIMESTAMP_BYTES: usize = 64;
@@ -314,6 +313,8 @@ pub(super) struct RecordSplitter {
     skip_line: bool,
     /// How much of the first line has been searched for its end.
     scanned: usize,
+    /// Records truncated since the reader last took this count.
+    pub(super) truncated: u64,
 }
 
 impl RecordSplitter {
@@ -328,6 +329,7 @@ impl RecordSplitter {
             skip: 0,
             skip_line: false,
             scanned: 0,
+            truncated: 0,
         }
     }
 
@@ -353,7 +355,6 @@ impl RecordSplitter {
         self.skip -= if self.skip_line { 0 } else { skipped };
         self.skip_line &= end.is_none();
         self.consumed += skipped;
-        READ.skipped.add(skipped as u64);
         self.skip == 0 && !self.skip_line
     }
 
@@ -415,7 +416,7 @@ impl RecordSplitter {
             push_frame(out, stream, &self.buffer[from..from + kept]);
         }
         if !whole {
-            READ.truncated_lines.add(1);
+            self.truncated += 1;
         }
         self.skip = length - kept;
         self.consumed += HEADER_LEN + kept;
@@ -451,7 +452,7 @@ impl RecordSplitter {
         }
         self.consumed += length;
         if cut {
-            READ.truncated_lines.add(1);
+            self.truncated += 1;
             self.skip_line = true;
         }
         true

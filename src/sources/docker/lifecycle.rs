@@ -16,8 +16,9 @@ use crate::input::file_reader::container_seed;
 use crate::input::{PartitionSender, PartitionStart, SourceSender};
 use crate::platform::Deployment;
 use crate::platform::events::{ContainerAction, ContainerEvent};
+use crate::telemetry::Progress;
 use crate::telemetry::failpoint;
-use crate::telemetry::read_counters::{GapCause, READ};
+use crate::telemetry::read_counters::GapCause;
 
 /// Lifecycle events of one container, queued for sending.
 struct LifecycleRecord {
@@ -127,6 +128,7 @@ impl LifecycleSender {
 
 /// Counts and logs a gap, and emits a gap event if lifecycle events are enabled.
 pub(super) fn report_gap(
+    progress: &Progress,
     cause: GapCause,
     lifecycle: Option<&LifecycleSender>,
     id: &str,
@@ -134,8 +136,8 @@ pub(super) fn report_gap(
     origin: Option<Origin>,
     text: String,
 ) {
-    READ.record_gap(cause, name);
-    tracing::warn!(container = name, gaps = READ.gaps.get(), "{text}");
+    progress.read.record_gap(cause, name);
+    tracing::warn!(container = name, gaps = progress.read.gaps.get(), "{text}");
     if let Some(lifecycle) = lifecycle {
         lifecycle.send_gap(id, name, origin, text);
     }

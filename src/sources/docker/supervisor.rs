@@ -43,7 +43,7 @@ use crate::platform::proxies::ProxyLinks;
 use crate::platform::select::ResolvedSelection;
 use crate::platform::{Client, ClientError, Deployment, EngineProduct};
 use crate::telemetry::failpoint;
-use crate::telemetry::follow_status::{FOLLOW, FollowNotice};
+use crate::telemetry::follow_status::{FollowNotice, FollowStatus};
 use crate::telemetry::read_counters::GapCause;
 
 const MAX_CONCURRENT_INSPECTS: usize = 16;
@@ -69,7 +69,7 @@ pub(super) async fn run(
         sender.ready();
         if !std::mem::replace(&mut lost, true) {
             tracing::warn!("{error}\n  waiting for it");
-            FOLLOW.push_notice(FollowNotice::EngineLost(error.to_string()));
+            sender.progress().follow.push_notice(FollowNotice::EngineLost(error.to_string()));
         }
         tokio::select! {
             () = tokio::time::sleep(backoff.next_delay()) => {}
@@ -77,7 +77,7 @@ pub(super) async fn run(
         }
     };
     if lost {
-        report_reconnect();
+        report_reconnect(&sender.progress().follow);
     }
     let lifecycle = source.events.then(|| LifecycleSender::new(sender.clone()));
     let shared = Arc::new(ReaderContext {
@@ -125,10 +125,10 @@ pub(super) async fn run(
     supervisor.stop().await
 }
 
-fn report_reconnect() {
+fn report_reconnect(follow: &FollowStatus) {
     tracing::info!("the container engine is reachable again");
-    FOLLOW.reconnects.add(1);
-    FOLLOW.push_notice(FollowNotice::EngineBack);
+    follow.reconnects.add(1);
+    follow.push_notice(FollowNotice::EngineBack);
 }
 
 /// Time of the latest lifecycle event in the saved positions.
@@ -171,21 +171,21 @@ impl KnownContainer {
         }
     }
 
-    fn set_followed(&mut self, followed: bool) {
+    fn set_followed(&mut self, followed: bool, follow: &FollowStatus) {
         if followed && !self.counted {
-            FOLLOW.deployments.add(1);
+            follow.deployments.add(1);
         } else if !followed && self.counted {
-            FOLLOW.deployments.sub(1);
+            follow.deployments.sub(1);
         }
         self.counted = followed;
     }
 
     /// Marks it as running, and announces a restart if it had exited.
-    fn mark_running(&mut self) {
+    fn mark_running(&mut self, follow: &FollowStatus) {
         if std::mem::take(&mut self.ended) {
-            FOLLOW.push_notice(FollowNotice::StartedAgain(self.deployment.name.clone()));
+            follow.push_notice(FollowNotice::StartedAgain(self.deployment.name.clone()));
         }
-        self.set_followed(true);
+        self.set_followed(true, follow);
     }
 
     fn notify_reader(&self) {
@@ -283,7 +283,7 @@ impl Supervisor {
                 Err(error) => error.to_string(),
             };
             tracing::warn!(why, "lost the connection to the container engine; waiting for it");
-            FOLLOW.push_notice(FollowNotice::EngineLost(why));
+            self.shared.sender.progress().follow.push_notice(FollowNotice::EngineLost(why));
             // The connection may have failed before the first listing; do not keep the pipeline waiting.
             self.shared.sender.ready();
             let client = loop {
@@ -295,7 +295,7 @@ impl Supervisor {
                 }
             };
             *self.shared.client.lock().unwrap_or_else(|e| e.into_inner()) = client;
-            report_reconnect();
+            report_reconnect(&self.shared.sender.progress().follow);
             failpoint::point("docker-engine-back");
         }
     }
@@ -382,7 +382,7 @@ impl Supervisor {
     /// Waits for the readers to finish after the shutdown signal.
     async fn stop(mut self) -> Result<(), SourceError> {
         for known in self.known.values_mut() {
-            known.set_followed(false);
+            known.set_followed(false, &self.shared.sender.progress().follow);
         }
         while let Some(done) = self.readers.join_next().await {
             self.on_reader_finished(done);
@@ -433,9 +433,9 @@ impl Supervisor {
                     // Its start event may have been missed.
                     known.notify_reader();
                     if one.state == ContainerState::Running {
-                        known.mark_running();
+                        known.mark_running(&self.shared.sender.progress().follow);
                     } else {
-                        known.set_followed(false);
+                        known.set_followed(false, &self.shared.sender.progress().follow);
                     }
                 }
                 _ => new.push(one),
@@ -530,9 +530,16 @@ impl Supervisor {
         known.attached = true;
         known.ended =
             at_start && matches!(known.deployment.state, ContainerState::Exited | ContainerState::Dead);
-        known.set_followed(known.has_started || known.deployment.state == ContainerState::Running);
+        known.set_followed(
+            known.has_started || known.deployment.state == ContainerState::Running,
+            &self.shared.sender.progress().follow,
+        );
         if !at_start {
-            FOLLOW.push_notice(FollowNotice::Joined(known.deployment.name.clone()));
+            self.shared
+                .sender
+                .progress()
+                .follow
+                .push_notice(FollowNotice::Joined(known.deployment.name.clone()));
         }
         self.chosen += 1;
         self.update_origins(id);
@@ -641,10 +648,14 @@ impl Supervisor {
             ContainerAction::Die => {
                 self.files.add_run_boundary(id, RunBoundary::End(run_end_time(&event)));
                 if let Some(known) = self.known.get_mut(id).filter(|known| known.attached) {
-                    known.set_followed(false);
+                    known.set_followed(false, &self.shared.sender.progress().follow);
                     known.ended = true;
                     let name = known.deployment.name.clone();
-                    FOLLOW.push_notice(FollowNotice::Exited(name, event.exit_code()));
+                    self.shared
+                        .sender
+                        .progress()
+                        .follow
+                        .push_notice(FollowNotice::Exited(name, event.exit_code()));
                 }
             }
             ContainerAction::Rename => match &event.name {
@@ -676,7 +687,11 @@ impl Supervisor {
         known.deployment.rename(name);
         self.files.rename(&known.deployment);
         if known.attached {
-            FOLLOW.push_notice(FollowNotice::Renamed(old, known.deployment.name.clone()));
+            self.shared
+                .sender
+                .progress()
+                .follow
+                .push_notice(FollowNotice::Renamed(old, known.deployment.name.clone()));
         }
         self.update_origins(id);
     }
@@ -699,7 +714,7 @@ impl Supervisor {
         known.has_started = true;
         if known.attached {
             known.notify_reader();
-            known.mark_running();
+            known.mark_running(&self.shared.sender.progress().follow);
             self.files.add_run_boundary(id, RunBoundary::Start);
         } else if self.can_start_reading(id) {
             self.start_reading(id, false);
@@ -751,6 +766,7 @@ impl Supervisor {
             let text =
                 format!("{} was removed before its log could be opened: all its output", deployment.name);
             report_gap(
+                self.shared.sender.progress(),
                 GapCause::Removal,
                 self.lifecycle.as_ref(),
                 id,
@@ -767,7 +783,7 @@ impl Supervisor {
     fn remove(&mut self, id: &str) {
         self.take_early_file(id);
         let Some(mut known) = self.known.remove(id) else { return };
-        known.set_followed(false);
+        known.set_followed(false, &self.shared.sender.progress().follow);
         self.files.remove(id);
         self.shared.sender.retire(id);
         self.shared.sender.retire(&lifecycle_key(id));
@@ -775,7 +791,7 @@ impl Supervisor {
             process.send_modify(|process| process.removed = true);
         }
         if known.attached {
-            FOLLOW.push_notice(FollowNotice::Removed(known.deployment.name));
+            self.shared.sender.progress().follow.push_notice(FollowNotice::Removed(known.deployment.name));
         }
     }
 
@@ -876,7 +892,15 @@ impl Supervisor {
             when.unwrap_or_default(),
             to_rfc3339(read_at(position)),
         );
-        report_gap(GapCause::Removal, self.lifecycle.as_ref(), id, &name, Some(origin), text);
+        report_gap(
+            self.shared.sender.progress(),
+            GapCause::Removal,
+            self.lifecycle.as_ref(),
+            id,
+            &name,
+            Some(origin),
+            text,
+        );
     }
 }
 

@@ -445,7 +445,7 @@ impl FileServer {
                     let unread = place.size.saturating_sub(place.offset);
                     if !cx.resume_in_compressed_copy(&place) && unread > 0 {
                         let gap = Gap::new(unread, place.streams.as_ref(), &VecDeque::new());
-                        target.report_gap(gap, place.offset);
+                        target.report_gap(gap, place.offset, cx.sender.progress());
                     }
                     cx.sender.forget(&key);
                     continue;

@@ -359,11 +359,11 @@ fn lost_data_is_a_gap_and_the_rest_is_read() {
     fs::remove_file(&path).unwrap();
     append(dir.path().join("unrelated"), "x\n");
     append(&path, "two\n");
-    let gaps = crate::telemetry::read_counters::READ.gaps.get();
+
     let second = resumed(dir.path(), "a.log", &first);
     assert_eq!(texts(&second), ["two"]);
     assert_eq!(second.skips, 1);
-    assert!(crate::telemetry::read_counters::READ.gaps.get() > gaps);
+    assert_eq!(second.progress.read.gaps.get(), 1);
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use super::follow::resumed;
 use super::*;
-use crate::telemetry::read_counters::READ;
 
 fn from_now(dir: &Path, saved: HashMap<String, SavedPartition>) -> Running {
     let mode = RunMode { once: false, from_now: true, live: false };
@@ -18,14 +17,12 @@ fn files_that_were_read_to_their_end_and_removed_are_forgotten() {
     assert_eq!(first.saved.len(), 300);
     (1..300).for_each(|number| fs::remove_file(path(number)).unwrap());
     append(path(0), "10:00:01 more\n");
-    let gaps = READ.gaps.get();
     let begun = Instant::now();
     let second = resumed(dir.path(), "*.log", &first);
     assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
     assert_eq!(texts(&second), ["10:00:01 more"]);
     assert_eq!((second.forgotten.len(), second.opened), (299, 1));
-    // Other tests read at the same time, so this is a bound.
-    assert!(READ.gaps.get() < gaps + 299);
+    assert_eq!(second.progress.read.gaps.get(), 0);
 }
 
 #[test]
@@ -43,10 +40,9 @@ fn unread_end_of_a_removed_file_is_a_gap() {
     position["offset"] = 4.into();
     saved.position = position.into();
     fs::remove_file(dir.path().join("a.log")).unwrap();
-    let gaps = READ.gap_bytes.get();
     let second = resumed(dir.path(), "*.log", &first);
     assert_eq!(second.forgotten.len(), 1);
-    assert!(READ.gap_bytes.get() >= gaps + 4);
+    assert_eq!(second.progress.read.gap_bytes.get(), 4);
 }
 
 #[test]

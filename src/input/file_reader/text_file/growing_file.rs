@@ -18,7 +18,7 @@ use memchr::memrchr;
 use super::super::json_array::ArrayReader;
 use super::compression::{Decompressor, TextEncoding};
 use crate::input::decode::reserve;
-use crate::telemetry::read_counters::READ;
+use crate::telemetry::Progress;
 
 /// Bytes decoded in advance, to find out whether EOF is near.
 const READ_AHEAD: usize = 64 * 1024;
@@ -130,6 +130,7 @@ pub(super) struct GrowingFile {
     is_read: bool,
     /// The incomplete-file warning was logged.
     reported: bool,
+    progress: Option<Arc<Progress>>,
 }
 
 impl GrowingFile {
@@ -151,7 +152,13 @@ impl GrowingFile {
             corrupt_since: None,
             is_read: false,
             reported: false,
+            progress: None,
         }
+    }
+
+    /// Counts its failures in `progress`, including damage that it has already found.
+    pub(super) fn count_failures_in(&mut self, progress: &Arc<Progress>) {
+        self.progress.insert(progress.clone()).read.failed.add(self.corrupt_since.is_some().into());
     }
 
     /// Whether the whole file is decoded and, during a comparison, reaches the requested offset. A restarted copy may
@@ -240,7 +247,7 @@ impl GrowingFile {
             Err(error) if error.raw_os_error().is_some() => return Err(error),
             Err(cause) => {
                 (self.at_end, self.corrupt_since) = (true, Some(Instant::now()));
-                READ.failed.add(1);
+                self.progress.iter().for_each(|progress| progress.read.failed.add(1));
                 let path = self.path.display();
                 tracing::warn!(%path, %cause, "compressed file is damaged; reading stops at the damaged data");
             }
@@ -351,7 +358,7 @@ impl GrowingFile {
             return;
         }
         self.reported = true;
-        READ.failed.add(1);
+        self.progress.iter().for_each(|progress| progress.read.failed.add(1));
         let path = self.path.display();
         tracing::warn!(%path, "compressed file is incomplete (still being copied, or truncated); the remaining lines will be read once they are written");
     }
