@@ -23,3 +23,8 @@ pub mod variables;
 pub use diagnostic::Diags;
 pub use settings::Settings;
 pub use units::{Interval, Size};
+
+/// The default of a switch that is on.
+pub(crate) fn yes() -> bool {
+    true
+}

@@ -27,7 +27,6 @@ pub mod http_client;
 pub mod ndjson;
 pub mod network_sink;
 pub mod request_body;
-pub mod settings;
 pub mod template;
 #[cfg(test)]
 pub(crate) mod test_batch;

@@ -20,7 +20,6 @@ use crate::config::source_files::SourceFiles;
 use crate::config::validate::Validator;
 use crate::config::{Diags, Interval, Settings};
 use crate::event::{DAY, MINUTE, Nanos, Schema, nanos};
-use crate::expr::field_refs::decode_settings;
 use crate::health::HealthSettings;
 use crate::health::thresholds::NotAnswering;
 use crate::health::wording::count;
@@ -233,7 +232,7 @@ impl AlertsReader<'_> {
         }
         self.validate(document, schemars::schema_for!(AlertsSettings))?;
         let root = &document.node;
-        let mut given: AlertsSettings = decode_settings(&document.settings(root), self.diags)?;
+        let mut given: AlertsSettings = document.settings(root).read(self.diags)?;
         if let Some(node) = root.get("notifications").filter(|_| given.notifications.is_some()) {
             config.notify.add(&document.settings(node), self.diags);
         }

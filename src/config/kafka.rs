@@ -41,7 +41,7 @@ pub struct KafkaTls {
     /// Password of the private key.
     pub key_password: Option<MaskedText>,
     /// Verify the brokers' certificates. `false` accepts any certificate; use it only for testing.
-    #[serde(default = "yes")]
+    #[serde(default = "crate::config::yes")]
     pub verify: bool,
 }
 
@@ -71,10 +71,6 @@ pub enum Mechanism {
     #[default]
     #[serde(rename = "scram-sha-512")]
     ScramSha512,
-}
-
-fn yes() -> bool {
-    true
 }
 
 /// Connection settings of a cluster.

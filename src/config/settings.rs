@@ -6,6 +6,7 @@ use std::path::Path;
 
 use serde::de::DeserializeOwned;
 
+use super::Diags;
 use super::document::{Node, NodeValue};
 use super::variables;
 
@@ -24,6 +25,11 @@ impl Settings<'_> {
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, String> {
         variables::select(self.node);
         serde_json::from_value(self.node.to_json()).map_err(|e| e.to_string())
+    }
+
+    /// Like [`Settings::decode`], but reports the error to `diags`.
+    pub fn read<T: DeserializeOwned>(&self, diags: &mut Diags) -> Option<T> {
+        self.decode().map_err(|error| diags.error(self.range(), error, "these settings", None)).ok()
     }
 
     /// The location of all the settings.

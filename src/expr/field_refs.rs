@@ -6,8 +6,6 @@
 
 use std::ops::Range;
 
-use serde::de::DeserializeOwned;
-
 use crate::config::suggest::near_miss;
 use crate::config::{Diags, Settings};
 use crate::event::field::{KNOWN, KnownField, RECORD_PREFIX};
@@ -42,17 +40,6 @@ impl FieldNames {
                 path.push(&index);
                 settings.range_at(&path)
             }
-        }
-    }
-}
-
-/// Deserializes the settings, reporting a failure to `diags`.
-pub fn decode_settings<T: DeserializeOwned>(settings: &Settings<'_>, diags: &mut Diags) -> Option<T> {
-    match settings.decode() {
-        Ok(read) => Some(read),
-        Err(reason) => {
-            diags.error(settings.range(), "invalid settings", reason, None);
-            None
         }
     }
 }

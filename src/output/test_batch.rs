@@ -111,3 +111,9 @@ impl TestBatch {
         }
     }
 }
+
+/// Runs a future that needs neither I/O nor timers.
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    runtime.block_on(future)
+}

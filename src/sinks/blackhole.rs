@@ -10,14 +10,14 @@ use serde_json::Value;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Event, NO_TIME, OutputStream, Schema};
 
-use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink, SinkKind, settings};
+use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink, SinkKind};
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "blackhole",
     summary: "counts and discards events",
     schema: || schemars::schema_for!(BlackholeSettings),
-    build: |given, diags| Some(AnySink::Sink(Box::new(Blackhole::new(settings::read(given, diags)?)))),
+    build: |given, diags| Some(AnySink::Sink(Box::new(Blackhole::new(given.read(diags)?)))),
 };
 
 /// Discards events after counting them, their message bytes, and how many have a time and a stream.
@@ -133,7 +133,10 @@ mod tests {
             caught_up: false,
             backlog: None,
         };
-        assert_eq!(settings::block_on(sink.send(&from, &chunk)).unwrap(), ChunkResult::AllStored);
+        assert_eq!(
+            crate::output::test_batch::block_on(sink.send(&from, &chunk)).unwrap(),
+            ChunkResult::AllStored
+        );
         let expected = Sums { events: 2, message_bytes: 11, with_time: 1, stdout: 1, stderr: 1 };
         assert_eq!(sink.sums(), expected);
         assert!(chunk.frames.is_empty() && chunk.bytes.is_empty());

@@ -61,7 +61,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
 
 /// Builds a console, reporting invalid settings to `diags`.
 pub fn from_settings(given: &Settings<'_>, diags: &mut Diags) -> Option<Console> {
-    let settings: ConsoleSettings = crate::output::settings::read(given, diags)?;
+    let settings: ConsoleSettings = given.read(diags)?;
     let format = match settings.format.as_str() {
         "human" => Some(ConsoleFormat::Human),
         "calls" => Some(ConsoleFormat::Calls),

@@ -27,7 +27,7 @@ use crate::output::http_client::{
     endpoint,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
-use crate::output::{AnySink, Chunk, ChunkResult, FrameResult, Rejection, SendError, SinkKind, settings};
+use crate::output::{AnySink, Chunk, ChunkResult, FrameResult, Rejection, SendError, SinkKind};
 
 mod bulk;
 mod cluster;
@@ -83,7 +83,7 @@ pub struct ElasticsearchSettings {
     #[serde(default)]
     pub operation: Operation,
     /// Use the event id as the document id. Otherwise the index generates ids, and resent events are duplicated.
-    #[serde(default = "yes")]
+    #[serde(default = "crate::config::yes")]
     pub id: bool,
     /// Document layout.
     #[serde(default)]
@@ -117,10 +117,6 @@ pub struct ElasticsearchSettings {
 
 fn index_name() -> String {
     "mcp-platform-%Y.%m.%d".to_owned()
-}
-
-fn yes() -> bool {
-    true
 }
 
 fn connect_timeout() -> Interval {
@@ -164,7 +160,7 @@ struct ReducedReport {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
-    let settings: ElasticsearchSettings = settings::read(given, diags)?;
+    let settings: ElasticsearchSettings = given.read(diags)?;
     let before = diags.findings.len();
     let mut endpoints = Vec::new();
     for (at, text) in settings.endpoints.iter().enumerate() {

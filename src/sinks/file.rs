@@ -29,9 +29,7 @@ use crate::event::{BoxFuture, Event, FieldDemand, Schema};
 use crate::telemetry::failpoint;
 
 use crate::output::line_format::LineFormat;
-use crate::output::{
-    AnySink, Chunk, ChunkOrigin, ChunkResult, FrameResult, SendError, Sink, SinkKind, settings,
-};
+use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, FrameResult, SendError, Sink, SinkKind};
 
 mod mode;
 mod rotated_files;
@@ -69,10 +67,10 @@ pub struct FileSettings {
     pub format: String,
     /// Append the event id to JSON output as the last key, `id`. The ids deduplicate events replayed after a kill;
     /// without them, duplicates are possible.
-    #[serde(default = "yes")]
+    #[serde(default = "crate::config::yes")]
     pub id: bool,
     /// Append to an existing file. `false` truncates it at startup, unless an earlier run is resumed.
-    #[serde(default = "yes")]
+    #[serde(default = "crate::config::yes")]
     pub append: bool,
     /// Permissions of the file and its rotated files, in octal as for `chmod`: `"0640"` lets the group read. Default: the umask
     /// decides.
@@ -101,10 +99,6 @@ fn json_format() -> String {
     "json".to_owned()
 }
 
-fn yes() -> bool {
-    true
-}
-
 impl FileSettings {
     /// Default settings for a path.
     pub fn new(path: impl Into<String>) -> FileSettings {
@@ -114,7 +108,7 @@ impl FileSettings {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
-    let settings: FileSettings = settings::read(given, diags)?;
+    let settings: FileSettings = given.read(diags)?;
     let line = LineFormat::parse(&settings.format, given, "", diags);
     if settings.path.is_empty() || settings.path.ends_with('/') {
         diags.error(given.range_at(&["path"]), "the path must name a file", "this is a directory", None);

@@ -25,7 +25,7 @@ use crate::output::http_client::{
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
 use crate::output::template::Template;
-use crate::output::{AnySink, Chunk, SendError, SinkKind, ndjson, settings};
+use crate::output::{AnySink, Chunk, SendError, SinkKind, ndjson};
 
 mod body;
 mod target;
@@ -161,7 +161,7 @@ pub struct HttpSink {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
-    let settings: HttpSettings = settings::read(given, diags)?;
+    let settings: HttpSettings = given.read(diags)?;
     let before = diags.findings.len();
     let template = read_template(&settings.url, given, &["url"], diags);
     let endpoint = template.as_ref().and_then(|template| read_url(&settings.url, template, given, diags));

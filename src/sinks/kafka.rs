@@ -37,7 +37,7 @@ use crate::output::http_client::RequestBody;
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::template::Template;
-use crate::output::{AnySink, Chunk, FrameResult, Rejection, SendError, SinkKind, settings};
+use crate::output::{AnySink, Chunk, FrameResult, Rejection, SendError, SinkKind};
 
 mod producer;
 mod record_header;
@@ -185,7 +185,7 @@ struct SinkSession {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
-    let settings: KafkaSettings = settings::read(given, diags)?;
+    let settings: KafkaSettings = given.read(diags)?;
     let format = LineFormat::parse(settings.format.as_deref().unwrap_or("json"), given, "", diags);
     let mut template = |path: &[&str], key: &'static str, text: &str| match Template::parse(text) {
         Ok(template) => Some((key, template)),

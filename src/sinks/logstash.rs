@@ -18,7 +18,7 @@ use crate::event::{BoxFuture, Event, Schema};
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{HttpVersion, RequestBody, TlsSettings, tls};
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
-use crate::output::{AnySink, Chunk, FrameResult, SendError, SinkKind, beats, settings};
+use crate::output::{AnySink, Chunk, FrameResult, SendError, SinkKind, beats};
 
 mod protocol;
 
@@ -78,7 +78,7 @@ fn io_timeout() -> Interval {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
-    let settings: LogstashSettings = settings::read(given, diags)?;
+    let settings: LogstashSettings = given.read(diags)?;
     let before = diags.findings.len();
     let mut hosts = Vec::new();
     for (at, text) in settings.hosts.iter().enumerate() {

@@ -32,7 +32,7 @@ use crate::output::http_client::{
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::template::{Template, write_value};
-use crate::output::{AnySink, Chunk, SendError, SinkKind, event_fields, settings};
+use crate::output::{AnySink, Chunk, SendError, SinkKind, event_fields};
 
 pub mod entry;
 mod limits;
@@ -195,7 +195,7 @@ pub struct Loki {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
-    let settings: LokiSettings = settings::read(given, diags)?;
+    let settings: LokiSettings = given.read(diags)?;
     let before = diags.findings.len();
     let endpoint = EndpointAddress::parse(&settings.url, given.range_at(&["url"]), diags);
     let tenant = settings.tenant.as_ref().map(|text| parse_template(text, given, &["tenant"], diags));

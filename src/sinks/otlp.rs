@@ -24,7 +24,7 @@ use crate::output::http_client::{
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::template::Template;
-use crate::output::{AnySink, Chunk, EventInterest, SendError, SinkKind, settings};
+use crate::output::{AnySink, Chunk, EventInterest, SendError, SinkKind};
 
 mod endpoint;
 mod record;
@@ -161,7 +161,7 @@ pub struct Otlp {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
-    let settings: OtlpSettings = settings::read(given, diags)?;
+    let settings: OtlpSettings = given.read(diags)?;
     let before = diags.findings.len();
     let endpoint = http_client::EndpointAddress::parse(&settings.url, given.range_at(&["url"]), diags);
     let headers = read_headers(&settings.headers, given, diags);

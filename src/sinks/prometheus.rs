@@ -23,7 +23,7 @@ use crate::net::http_server::{
 };
 use crate::output::http_client::compression::Compression;
 use crate::output::metric_sink::MetricSink;
-use crate::output::{AnySink, SendError, SinkKind, settings};
+use crate::output::{AnySink, SendError, SinkKind};
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
@@ -52,7 +52,7 @@ impl Default for PrometheusSettings {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
-    let PrometheusSettings { listen, path } = settings::read(given, diags)?;
+    let PrometheusSettings { listen, path } = given.read(diags)?;
     if !path.starts_with('/') || path.contains(['?', '#', ' ']) {
         let help = Some("write a path, such as /metrics".into());
         diags.error(given.range_at(&["path"]), format!("`{path}` is not a valid URL path"), "this", help);

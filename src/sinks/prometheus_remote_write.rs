@@ -31,7 +31,7 @@ use crate::output::http_client::{
 };
 use crate::output::metric_sink::MetricSink;
 use crate::output::network_sink::RequestError;
-use crate::output::{AnySink, SendError, SinkKind, settings};
+use crate::output::{AnySink, SendError, SinkKind};
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
@@ -95,7 +95,7 @@ fn connect_timeout() -> Interval {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
-    let settings: RemoteWriteSettings = settings::read(given, diags)?;
+    let settings: RemoteWriteSettings = given.read(diags)?;
     let endpoint = EndpointAddress::parse(&settings.url, given.range_at(&["url"]), diags);
     let connection = ConnectionSettings {
         tls: &settings.tls,

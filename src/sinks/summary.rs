@@ -17,7 +17,7 @@ use crate::event::{Batch, Cell, Field, RowFlags, Schema, Span};
 use crate::metrics::Percentiles;
 
 use super::console::{ColorChoice, ConsoleStream};
-use crate::output::{AnySink, EventInterest, SendError, SinkKind, SummarySink, settings};
+use crate::output::{AnySink, EventInterest, SendError, SinkKind, SummarySink};
 
 mod table;
 
@@ -26,7 +26,7 @@ pub const KIND: SinkKind = SinkKind {
     name: "summary",
     summary: "prints a table of tools and levels at the end",
     schema: || schemars::schema_for!(SummarySettings),
-    build: |given, diags| Some(AnySink::Summary(Box::new(Summary::new(settings::read(given, diags)?)))),
+    build: |given, diags| Some(AnySink::Summary(Box::new(Summary::new(given.read(diags)?)))),
 };
 
 /// When the run ends, prints calls, errors and durations per tool, and event counts per level. Requires

@@ -61,13 +61,7 @@ fn paths() -> Vec<String> {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
-    let settings: ContainerFilesSettings = match given.decode() {
-        Ok(settings) => settings,
-        Err(error) => {
-            diags.error(given.range(), error, "these settings", None);
-            return None;
-        }
-    };
+    let settings: ContainerFilesSettings = given.read(diags)?;
     let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line);
     let paths =
         PathPatterns::from_settings(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));

@@ -141,13 +141,7 @@ pub enum ReadMethod {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
-    let settings: DockerSettings = match given.decode() {
-        Ok(settings) => settings,
-        Err(error) => {
-            diags.error(given.range(), error, "these settings", None);
-            return None;
-        }
-    };
+    let settings: DockerSettings = given.read(diags)?;
     let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line);
     let mut since = None;
     if let Some(text) = &settings.since {

@@ -41,7 +41,7 @@ pub struct FileSettings {
     #[serde(default)]
     pub exclude: Vec<String>,
     /// Follow new lines and new files. With `false` or `--once`, stop at the end of the files.
-    #[serde(default = "yes")]
+    #[serde(default = "crate::config::yes")]
     pub follow: bool,
     /// Deployment name for lines that do not carry one.
     pub deployment: Option<String>,
@@ -50,18 +50,8 @@ pub struct FileSettings {
     pub longest_line: Size,
 }
 
-fn yes() -> bool {
-    true
-}
-
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
-    let settings: FileSettings = match given.decode() {
-        Ok(settings) => settings,
-        Err(error) => {
-            diags.error(given.range(), error, "these settings", None);
-            return None;
-        }
-    };
+    let settings: FileSettings = given.read(diags)?;
     let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line);
     let paths =
         PathPatterns::from_settings(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));

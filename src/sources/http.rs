@@ -104,13 +104,7 @@ fn timeout() -> Interval {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
-    let settings: HttpSettings = match given.decode() {
-        Ok(settings) => settings,
-        Err(error) => {
-            diags.error(given.range(), error, "these settings", None);
-            return None;
-        }
-    };
+    let settings: HttpSettings = given.read(diags)?;
     let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line);
     let HttpSettings { listen, token, tls, max_body, max_requests, rate, timeout, read_timeout, .. } =
         settings;

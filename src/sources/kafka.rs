@@ -92,13 +92,7 @@ const RESERVED_OPTIONS: [&str; 6] = [
 ];
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
-    let settings: KafkaSettings = match given.decode() {
-        Ok(settings) => settings,
-        Err(error) => {
-            diags.error(given.range(), error, "these settings", None);
-            return None;
-        }
-    };
+    let settings: KafkaSettings = given.read(diags)?;
     let longest = validate_line_limit(given, diags, "longest_record", settings.longest_record)?;
     for (key, list) in [("brokers", &settings.brokers), ("topics", &settings.topics)] {
         if list.is_empty() || list.iter().any(|name| name.trim().is_empty()) {

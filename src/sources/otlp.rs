@@ -121,13 +121,7 @@ fn timeout() -> Interval {
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     let OtlpSourceSettings { listen, token, tls, max_body, max_requests, rate, timeout, read_timeout } =
-        match given.decode() {
-            Ok(settings) => settings,
-            Err(error) => {
-                diags.error(given.range(), error, "these settings", None);
-                return None;
-            }
-        };
+        given.read(diags)?;
     let address = listen.clone();
     let settings =
         ReceiverSettings { listen, token, tls, max_body, max_requests, rate, timeout, read_timeout };

@@ -68,13 +68,7 @@ const SNIFF_TIMEOUT: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
-    let settings: StdinSettings = match given.decode() {
-        Ok(settings) => settings,
-        Err(error) => {
-            diags.error(given.range(), error, "these settings", None);
-            return None;
-        }
-    };
+    let settings: StdinSettings = given.read(diags)?;
     let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line)?;
     Some(Box::new(Stdin { id: settings.id, deployment: settings.deployment, max_line_bytes: longest }))
 }

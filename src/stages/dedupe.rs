@@ -53,7 +53,7 @@ fn default_keys() -> usize {
 }
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let config: DedupeSettings = field_refs::decode_settings(settings, diags)?;
+    let config: DedupeSettings = settings.read(diags)?;
     if config.by.as_slice().is_empty() {
         let help = "omit `by` to compare level and message".to_owned();
         diags.error(settings.range_at(&["by"]), "no fields to compare", "no field", Some(help));

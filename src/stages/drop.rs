@@ -25,7 +25,7 @@ pub const KIND: StageKind = StageKind {
 pub struct DropSettings(FieldNames);
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let DropSettings(names) = field_refs::decode_settings(settings, diags)?;
+    let DropSettings(names) = settings.read(diags)?;
     for (at, name) in names.as_slice().iter().enumerate() {
         if let Some(reason) = protection_reason(name) {
             let range = names.range(settings, &[], at);

@@ -12,7 +12,6 @@ use crate::event::batch::is_core;
 use crate::event::escape::escape_into;
 use crate::event::partition::{Identity, Origin};
 use crate::event::{Batch, Cell, Column, Constant, Field, FieldType, Presence, Schema, Value};
-use crate::expr::field_refs;
 
 use super::{Map, Stage, StageKind};
 use crate::expr::prefilter::{PushdownHint, StageLiterals};
@@ -36,13 +35,13 @@ pub const KIND: StageKind = StageKind {
 #[serde(deny_unknown_fields)]
 pub struct EnrichSettings {
     /// The deployment (the container's name). Set by the source; `false` removes it.
-    #[serde(default = "yes")]
+    #[serde(default = "crate::config::yes")]
     deployment: bool,
     /// The deployment's template. Set by the source; `false` removes it.
-    #[serde(default = "yes")]
+    #[serde(default = "crate::config::yes")]
     template: bool,
     /// The container's id. Set by the source; `false` removes it.
-    #[serde(default = "yes")]
+    #[serde(default = "crate::config::yes")]
     container: bool,
     /// The container's image, as `image`.
     #[serde(default)]
@@ -67,12 +66,8 @@ pub struct EnrichSettings {
 /// The field that `path` sets.
 const PATH_FIELD: &str = "log.file.path";
 
-fn yes() -> bool {
-    true
-}
-
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let config: EnrichSettings = field_refs::decode_settings(settings, diags)?;
+    let config: EnrichSettings = settings.read(diags)?;
     let mut constants = Vec::new();
     let mut names = OriginNames::default();
     for (name, json) in &config.fields {

@@ -103,18 +103,14 @@ impl From<Expr> for Filter {
 impl Filter {
     /// Builds the filter, reporting errors in patterns and expressions at their locations.
     pub fn from_settings(settings: &Settings<'_>, diags: &mut Diags) -> Option<Filter> {
-        let (patterns, path): (FilterPatterns, &'static [&'static str]) = match settings.decode() {
-            Ok(FilterSettings::Expression(text)) => {
+        let (patterns, path): (FilterPatterns, &'static [&'static str]) = match settings.read(diags)? {
+            FilterSettings::Expression(text) => {
                 (FilterPatterns { condition: Some(text), ..FilterPatterns::default() }, &[])
             }
-            Ok(FilterSettings::Constant(keeps)) => {
+            FilterSettings::Constant(keeps) => {
                 (FilterPatterns { condition: Some(keeps.to_string()), ..FilterPatterns::default() }, &[])
             }
-            Ok(FilterSettings::Patterns(patterns)) => (patterns, &["where"]),
-            Err(error) => {
-                diags.error(settings.range(), error, "these settings", None);
-                return None;
-            }
+            FilterSettings::Patterns(patterns) => (patterns, &["where"]),
         };
         let mut filter = Filter { path, ..Filter::default() };
         let before = diags.findings.len();

@@ -26,7 +26,7 @@ pub const KIND: StageKind = StageKind {
 pub struct KeepSettings(FieldNames);
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let KeepSettings(names) = field_refs::decode_settings(settings, diags)?;
+    let KeepSettings(names) = settings.read(diags)?;
     let named = names.as_slice().iter().map(|name| Field::named(name));
     // An alias such as `severity` also keeps the field that it is parsed into.
     let fields = named.flat_map(|field| std::iter::once(field).chain(field.alias_target())).collect();

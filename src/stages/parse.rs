@@ -107,13 +107,9 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
 impl Parse {
     /// Builds the stage from its settings and reports each error with its location.
     pub fn from_settings(settings: &Settings<'_>, diags: &mut Diags) -> Option<Parse> {
-        let (map, name): (ParseOptions, Option<String>) = match settings.decode() {
-            Ok(ParseSettings::Name(name)) => (ParseOptions::default(), Some(name)),
-            Ok(ParseSettings::Map(map)) => (map, None),
-            Err(error) => {
-                diags.error(settings.range(), error, "these settings", None);
-                return None;
-            }
+        let (map, name): (ParseOptions, Option<String>) = match settings.read(diags)? {
+            ParseSettings::Name(name) => (ParseOptions::default(), Some(name)),
+            ParseSettings::Map(map) => (map, None),
         };
         let before = diags.findings.len();
         let mut parse = Parse::default();

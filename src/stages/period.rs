@@ -16,7 +16,6 @@ use crate::config::{Diags, Settings, units};
 use crate::event::{
     Batch, DropReason, EventKey, Field, FlushReason, NO_TIME, Nanos, Presence, Row, Schema, StageState,
 };
-use crate::expr::field_refs;
 
 use super::filter::owned_event::{BufferedEvents, OwnedEvent, prepend, remove_rows};
 use super::{Scan, Stage, StageKind};
@@ -48,7 +47,7 @@ const MAX_BUFFERED: usize = 200;
 const VERSION: u64 = 1;
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let config: PeriodSettings = field_refs::decode_settings(settings, diags)?;
+    let config: PeriodSettings = settings.read(diags)?;
     if config.since.is_none() && config.until.is_none() {
         let help = Some("write since: or until:".to_owned());
         diags.error(

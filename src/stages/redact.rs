@@ -14,7 +14,6 @@ use std::sync::LazyLock;
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, Schema, Span, json};
-use crate::expr::field_refs;
 
 use super::{Map, Stage, StageKind};
 
@@ -52,7 +51,7 @@ pub struct RedactSettings {
 }
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let config: RedactSettings = field_refs::decode_settings(settings, diags)?;
+    let config: RedactSettings = settings.read(diags)?;
     let mut patterns = Vec::new();
     for (at, pattern) in config.patterns.iter().enumerate() {
         match regex::bytes::Regex::new(pattern) {

@@ -33,7 +33,7 @@ pub const KIND: StageKind = StageKind {
 pub struct RenameSettings(BTreeMap<String, String>);
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let RenameSettings(names) = field_refs::decode_settings(settings, diags)?;
+    let RenameSettings(names) = settings.read(diags)?;
     let mut renames: Vec<Rename> = Vec::new();
     for (old, new) in names {
         if let Some(reason) = protection_reason(&old) {

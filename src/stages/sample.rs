@@ -33,16 +33,12 @@ pub struct SampleSettings {
     #[serde(default)]
     by: Option<String>,
     /// Whether errors (level ERROR and above, failed tool calls) always pass.
-    #[serde(default = "yes")]
+    #[serde(default = "crate::config::yes")]
     keep_errors: bool,
 }
 
-fn yes() -> bool {
-    true
-}
-
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let config: SampleSettings = field_refs::decode_settings(settings, diags)?;
+    let config: SampleSettings = settings.read(diags)?;
     if !(0.0..=1.0).contains(&config.rate) {
         let help = Some("write 0.1 for every tenth event".to_owned());
         diags.error(settings.range_at(&["rate"]), "`rate` must be between 0 and 1", "out of range", help);

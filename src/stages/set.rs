@@ -15,7 +15,6 @@ use super::{Map, Stage, StageKind};
 use crate::config::document::NodeValue;
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, FieldDemand, FieldType, Presence, Schema, Value};
-use crate::expr::field_refs;
 use crate::expr::json_builder::MAX_COMPUTED_LEN;
 use crate::expr::prefilter::{PushdownHint, StageLiterals};
 use crate::expr::{EvalScratch, Expr, ValueExpr, report};
@@ -54,7 +53,7 @@ enum SetValue {
 }
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let SetSettings(mut values) = field_refs::decode_settings(settings, diags)?;
+    let SetSettings(mut values) = settings.read(diags)?;
     let NodeValue::Map(entries) = &settings.node.value else { return None };
     if entries.is_empty() {
         diags.error(

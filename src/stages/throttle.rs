@@ -54,7 +54,7 @@ fn default_keys() -> usize {
 }
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let config: ThrottleSettings = field_refs::decode_settings(settings, diags)?;
+    let config: ThrottleSettings = settings.read(diags)?;
     let names = config.key.unwrap_or(FieldNames::Many(Vec::new()));
     let fields = names.as_slice().iter().map(|name| Field::named(name)).collect();
     let time = i64::try_from(config.per.0.as_nanos()).unwrap_or(i64::MAX).max(1);

@@ -16,7 +16,6 @@ use serde_json::Value;
 use super::{DynScan, Map, Stage, StageKind, UNKNOWN, filter};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DynStageState, EventKey, FieldDemand, FlushReason, NO_TIME, Nanos, Schema};
-use crate::expr::field_refs;
 use crate::expr::prefilter::{PushdownHint, RequiredLiterals, StageLiterals};
 use crate::expr::{EvalScratch, Expr};
 use hidden_rows::HiddenRows;
@@ -42,7 +41,7 @@ pub enum WhenSettings {
 
 /// Parses the condition.
 pub fn condition(settings: &Settings<'_>, diags: &mut Diags) -> Option<Expr> {
-    let text = match field_refs::decode_settings(settings, diags)? {
+    let text = match settings.read(diags)? {
         WhenSettings::Expression(text) => text,
         WhenSettings::Constant(yes) => yes.to_string(),
     };

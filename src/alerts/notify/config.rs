@@ -9,7 +9,6 @@ use crate::config::document::NodeValue;
 use crate::config::{Diags, Interval, Settings, suggest};
 use crate::event::unix_now;
 use crate::output::network_sink::RequestError;
-use crate::output::settings::read;
 
 use super::channel::body_template::BodyTemplate;
 use super::channel::email::{Email, MailServer};
@@ -57,7 +56,7 @@ pub struct AlertReceiver {
 impl NotifyConfig {
     /// Checks and adds one file's [`NotifySettings`], which may use the mail server and receivers of earlier files.
     pub fn add(&mut self, settings: &Settings<'_>, diags: &mut Diags) {
-        let Some(given) = read::<NotifySettings>(settings, diags) else { return };
+        let Some(given) = settings.read::<NotifySettings>(diags) else { return };
         if given.receivers.len() > MAX_RECEIVERS {
             let help = Some("forward the alerts to an Alertmanager instead".to_owned());
             return diags.error(

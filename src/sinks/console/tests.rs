@@ -5,7 +5,7 @@ use crate::config::units::Interval;
 use crate::event::unix_now;
 use crate::event::{Level, NO_TIME};
 use crate::output::Backlog;
-use crate::output::settings::block_on;
+use crate::output::test_batch::block_on;
 use crate::output::test_batch::{TIME, TestBatch};
 
 /// The bytes written, and the errors to return before writes succeed.

@@ -1,8 +1,8 @@
 use std::io::Read as _;
 
 use super::*;
-use crate::output::settings::block_on;
 use crate::output::test_batch::TestBatch;
+use crate::output::test_batch::block_on;
 
 fn sink(dir: &Path, change: impl FnOnce(&mut FileSettings)) -> FileSink {
     let mut settings = FileSettings::new("out/log.ndjson");

@@ -14,7 +14,7 @@ use super::window::{WindowKind, WindowRules};
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::{Field, Nanos};
-use crate::expr::field_refs::{self, FieldNames};
+use crate::expr::field_refs::FieldNames;
 use crate::stages::Stage;
 
 /// Maximum window length in nanoseconds.
@@ -160,7 +160,7 @@ fn nanos(interval: Interval) -> Nanos {
 
 /// Builds the stage from its settings.
 pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let config: AggregateSettings = field_refs::decode_settings(settings, diags)?;
+    let config: AggregateSettings = settings.read(diags)?;
     let before = diags.findings.len();
     let shape = window_kind(&config, settings, diags);
     let mut columns = Vec::new();

@@ -41,14 +41,7 @@ pub struct ExtractRules {
 
 /// Builds the stage from its settings.
 pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let decoded = match settings.decode::<ExtractSettings>() {
-        Ok(decoded) => decoded,
-        Err(error) => {
-            diags.error(settings.range(), error, "these settings", None);
-            return None;
-        }
-    };
-    let (tools, rules) = match decoded {
+    let (tools, rules) = match settings.read(diags)? {
         ExtractSettings::What(ExtractTarget::Tools) => (true, Vec::new()),
         ExtractSettings::Rules(rules) => (rules.tools.unwrap_or(true), rules.rules),
     };

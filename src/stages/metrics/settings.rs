@@ -13,7 +13,7 @@ use super::{Metrics, tool_metrics};
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::{Field, FieldType, SECOND, Schema};
-use crate::expr::field_refs::{self, FieldNames, check_field, decode_settings};
+use crate::expr::field_refs::{self, FieldNames, check_field};
 use crate::metrics::{MetricType, histogram, is_label_name, is_metric_name};
 use crate::stages::Stage;
 
@@ -110,7 +110,7 @@ pub struct MeterSettings {
 
 /// Builds the stage from its settings.
 pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let config = match decode_settings(settings, diags)? {
+    let config = match settings.read(diags)? {
         MetricsSettings::What(BuiltinMetrics::Tools) => OwnSettings::default(),
         MetricsSettings::Own(own) => own,
     };
