@@ -70,7 +70,12 @@ impl Diags {
 
     /// Whether any finding is an error.
     pub fn has_errors(&self) -> bool {
-        self.findings.iter().any(|f| f.severity == Severity::Error)
+        self.has_errors_after(0)
+    }
+
+    /// Whether any finding after the first `count` is an error.
+    pub fn has_errors_after(&self, count: usize) -> bool {
+        self.findings[count..].iter().any(|f| f.severity == Severity::Error)
     }
 }
 

@@ -77,7 +77,7 @@ impl HttpClient {
     /// Builds a client; `settings` provides the locations for diagnostics. Reads the referenced files but does not
     /// connect.
     pub fn from_settings(
-        connection: &ConnectionSettings<'_>,
+        connection: &ConnectionSettings,
         settings: &Settings<'_>,
         diags: &mut Diags,
     ) -> Option<HttpClient> {
@@ -87,22 +87,22 @@ impl HttpClient {
     /// Like [`HttpClient::from_settings`], for a specific HTTP version.
     pub fn with_version(
         version: HttpVersion,
-        connection: &ConnectionSettings<'_>,
+        connection: &ConnectionSettings,
         settings: &Settings<'_>,
         diags: &mut Diags,
     ) -> Option<HttpClient> {
-        let credentials = match connection.auth {
+        let credentials = match &connection.auth {
             Some(auth) => auth.to_header(settings, diags).map(Some),
             None => Some(None),
         };
-        let tls = tls::client_config(connection.tls, version, settings, diags);
-        let proxy = match connection.proxy {
+        let tls = tls::client_config(&connection.tls, version, settings, diags);
+        let proxy = match &connection.proxy {
             Some(url) => endpoint::read_proxy(url, settings, diags).map(Some),
             None => Some(None),
         };
         let (credentials, tls, proxy) = (credentials?, tls?, proxy?);
         let mut builder = http_defaults::client()
-            .connect_timeout(connection.connect_timeout)
+            .connect_timeout(connection.connect_timeout.0)
             .pool_idle_timeout(Duration::from_secs(60))
             .tcp_keepalive(Duration::from_secs(30))
             .tls_backend_preconfigured(tls);
@@ -119,7 +119,7 @@ impl HttpClient {
         match builder.build() {
             Ok(client) => {
                 let mut secrets = ResponseSecrets::default();
-                if let Some(auth) = connection.auth {
+                if let Some(auth) = &connection.auth {
                     auth.secrets().for_each(|secret| secrets.add(secret));
                 }
                 if let Some((_, value)) = &credentials {

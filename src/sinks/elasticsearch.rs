@@ -15,16 +15,13 @@ use std::time::{Duration, Instant};
 use reqwest::Method;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE};
 
-use crate::config::diagnostic::Severity;
-use crate::config::units::Interval;
 use crate::config::{Diags, Settings, suggest};
 use crate::event::unix_now;
 use crate::event::{BoxFuture, Event, Field, Schema};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
-    AuthSettings, Compression, ConnectionSettings, EndpointAddress, HttpClient, RequestBody, TlsSettings,
-    endpoint,
+    Compression, ConnectionSettings, EndpointAddress, HttpClient, RequestBody, endpoint,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::{AnySink, Chunk, ChunkResult, FrameResult, Rejection, SendError, SinkKind};
@@ -101,26 +98,13 @@ pub struct ElasticsearchSettings {
     /// Request body compression: `none` or `gzip`.
     #[serde(default)]
     pub compression: Compression,
-    /// Authentication credentials.
-    #[serde(default)]
-    pub auth: Option<AuthSettings>,
-    /// TLS settings.
-    #[serde(default)]
-    pub tls: TlsSettings,
-    /// Proxy URL. If unset, `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply.
-    #[serde(default)]
-    pub proxy: Option<String>,
-    /// Timeout for opening a connection.
-    #[serde(default = "connect_timeout")]
-    pub connect_timeout: Interval,
+    /// How to connect.
+    #[serde(flatten)]
+    pub connection: ConnectionSettings,
 }
 
 fn index_name() -> String {
     "mcp-platform-%Y.%m.%d".to_owned()
-}
-
-fn connect_timeout() -> Interval {
-    Interval(Duration::from_secs(10))
 }
 
 /// The bulk operation used for documents.
@@ -205,14 +189,8 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
             report("index", "a template for this name would match every index", help);
         }
     }
-    let connection = ConnectionSettings {
-        tls: &settings.tls,
-        proxy: settings.proxy.as_deref(),
-        auth: settings.auth.as_ref(),
-        connect_timeout: settings.connect_timeout.0,
-    };
-    let client = HttpClient::from_settings(&connection, given, diags);
-    if diags.findings[before..].iter().any(|finding| finding.severity == Severity::Error) {
+    let client = HttpClient::from_settings(&settings.connection, given, diags);
+    if diags.has_errors_after(before) {
         return None;
     }
     let (index, mut client) = (index?, client?);

@@ -14,14 +14,13 @@ use std::time::Duration;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method as Verb, Url};
 
-use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Event, Field, FieldDemand, Nanos, Schema, unix_now};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
-    AuthSettings, Compression, ConnectionSettings, EndpointAddress, HttpClient, HttpResponse, RequestBody,
-    SHORT_RESPONSE_LIMIT, TlsSettings, endpoint,
+    Compression, ConnectionSettings, EndpointAddress, HttpClient, HttpResponse, RequestBody,
+    SHORT_RESPONSE_LIMIT, endpoint,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
 use crate::output::template::Template;
@@ -85,23 +84,9 @@ pub struct HttpSettings {
     /// Request body compression.
     #[serde(default)]
     pub compression: Compression,
-    /// Authentication credentials.
-    #[serde(default)]
-    pub auth: Option<AuthSettings>,
-    /// TLS settings.
-    #[serde(default)]
-    pub tls: TlsSettings,
-    /// Proxy URL. If unset, `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply.
-    #[serde(default)]
-    pub proxy: Option<String>,
-    /// Timeout for opening a connection.
-    #[serde(default = "connect_timeout")]
-    #[schemars(default = "connect_timeout")]
-    pub connect_timeout: Interval,
-}
-
-fn connect_timeout() -> Interval {
-    Interval(Duration::from_secs(10))
+    /// How to connect.
+    #[serde(flatten)]
+    pub connection: ConnectionSettings,
 }
 
 /// HTTP method.
@@ -169,14 +154,8 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         settings.headers.iter().filter_map(|(name, value)| read_header(name, value, given, diags)).collect();
     let body = settings.body.as_ref().and(given.node.get("body"));
     let body = body.map(|node| BodyTemplate::from_settings(&Settings { node, ..*given }, diags));
-    let connection = ConnectionSettings {
-        tls: &settings.tls,
-        proxy: settings.proxy.as_deref(),
-        auth: settings.auth.as_ref(),
-        connect_timeout: settings.connect_timeout.0,
-    };
-    let client = HttpClient::from_settings(&connection, given, diags);
-    if diags.findings[before..].iter().any(|f| f.severity == crate::config::diagnostic::Severity::Error) {
+    let client = HttpClient::from_settings(&settings.connection, given, diags);
+    if diags.has_errors_after(before) {
         return None;
     }
     let (template, endpoint, mut client) = (template?, endpoint?, client?);

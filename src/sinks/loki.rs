@@ -18,17 +18,13 @@ use base64::engine::general_purpose::STANDARD;
 use reqwest::Url;
 use reqwest::header::HeaderName;
 
-use crate::config::diagnostic::Severity;
-use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::escape::escape_into;
 use crate::event::unix_now;
 use crate::event::{BoxFuture, Event, Field, NO_TIME, Schema};
 
 use crate::output::delivery::DeliveryOptions;
-use crate::output::http_client::{
-    AuthSettings, Compression, ConnectionSettings, EndpointAddress, HttpClient, RequestBody, TlsSettings,
-};
+use crate::output::http_client::{Compression, ConnectionSettings, EndpointAddress, HttpClient, RequestBody};
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::template::{Template, write_value};
@@ -130,27 +126,13 @@ pub struct LokiSettings {
     /// Compression of JSON requests: `none` or `gzip`. Protobuf is always compressed with snappy.
     #[serde(default)]
     pub compression: Compression,
-    /// Authentication credentials.
-    #[serde(default)]
-    pub auth: Option<AuthSettings>,
-    /// TLS settings.
-    #[serde(default)]
-    pub tls: TlsSettings,
-    /// Proxy URL. If unset, `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply.
-    #[serde(default)]
-    pub proxy: Option<String>,
-    /// Timeout for opening a connection.
-    #[serde(default = "connect_timeout")]
-    #[schemars(default = "connect_timeout")]
-    pub connect_timeout: Interval,
+    /// How to connect.
+    #[serde(flatten)]
+    pub connection: ConnectionSettings,
 }
 
 fn message() -> String {
     "{message}".to_owned()
-}
-
-fn connect_timeout() -> Interval {
-    Interval(Duration::from_secs(10))
 }
 
 /// Request encoding.
@@ -216,14 +198,8 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         }
         _ => {}
     }
-    let connection = ConnectionSettings {
-        tls: &settings.tls,
-        proxy: settings.proxy.as_deref(),
-        auth: settings.auth.as_ref(),
-        connect_timeout: settings.connect_timeout.0,
-    };
-    let client = HttpClient::from_settings(&connection, given, diags);
-    if diags.findings[before..].iter().any(|finding| finding.severity == Severity::Error) {
+    let client = HttpClient::from_settings(&settings.connection, given, diags);
+    if diags.has_errors_after(before) {
         return None;
     }
     let (mut endpoint, mut client, line) = (endpoint?, client?, line?);

@@ -5,22 +5,19 @@
 //! * A record resent after a failure may arrive twice; `log.record.uid` identifies the duplicates.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceRequest;
 use reqwest::Method;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TE};
 
-use crate::config::diagnostic::Severity;
-use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Event, Field, Schema};
 use crate::net::otlp::Signal;
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
-    self, AuthSettings, Compression, ConnectionSettings, HttpClient, HttpResponse, HttpVersion, RequestBody,
-    SHORT_RESPONSE_LIMIT, TlsSettings,
+    self, Compression, ConnectionSettings, HttpClient, HttpResponse, HttpVersion, RequestBody,
+    SHORT_RESPONSE_LIMIT,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::template::Template;
@@ -109,27 +106,13 @@ pub struct OtlpSettings {
     /// Add the raw record as `log.record.original`. Always added for records that are not valid UTF-8.
     #[serde(default)]
     pub original: bool,
-    /// Authentication credentials.
-    #[serde(default)]
-    pub auth: Option<AuthSettings>,
-    /// TLS settings.
-    #[serde(default)]
-    pub tls: TlsSettings,
-    /// Proxy URL. If unset, `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply.
-    #[serde(default)]
-    pub proxy: Option<String>,
-    /// Timeout for opening a connection.
-    #[serde(default = "connect_timeout")]
-    #[schemars(default = "connect_timeout")]
-    pub connect_timeout: Interval,
+    /// How to connect.
+    #[serde(flatten)]
+    pub connection: ConnectionSettings,
 }
 
 fn gzip() -> Compression {
     Compression::Gzip
-}
-
-fn connect_timeout() -> Interval {
-    Interval(Duration::from_secs(10))
 }
 
 /// Transport protocol, named as in `OTEL_EXPORTER_OTLP_PROTOCOL`.
@@ -184,19 +167,13 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
             help,
         );
     }
-    let connection = ConnectionSettings {
-        tls: &settings.tls,
-        proxy: settings.proxy.as_deref(),
-        auth: settings.auth.as_ref(),
-        connect_timeout: settings.connect_timeout.0,
-    };
     let client = HttpClient::with_version(
         if is_grpc { HttpVersion::Http2 } else { HttpVersion::Http1 },
-        &connection,
+        &settings.connection,
         given,
         diags,
     );
-    if diags.findings[before..].iter().any(|finding| finding.severity == Severity::Error) {
+    if diags.has_errors_after(before) {
         return None;
     }
     let (mut endpoint, mut client) = (endpoint?, client?);

@@ -26,9 +26,7 @@ use crate::event::{BoxFuture, Nanos, unix_now};
 use crate::metrics::{MetricLabel, MetricsSnapshot, is_label_name, remote_write};
 
 use crate::output::delivery::DeliveryOptions;
-use crate::output::http_client::{
-    AuthSettings, ConnectionSettings, EndpointAddress, HttpClient, SHORT_RESPONSE_LIMIT, TlsSettings,
-};
+use crate::output::http_client::{ConnectionSettings, EndpointAddress, HttpClient, SHORT_RESPONSE_LIMIT};
 use crate::output::metric_sink::MetricSink;
 use crate::output::network_sink::RequestError;
 use crate::output::{AnySink, SendError, SinkKind};
@@ -71,39 +69,19 @@ pub struct RemoteWriteSettings {
     /// a label.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// Authentication credentials.
-    #[serde(default)]
-    pub auth: Option<AuthSettings>,
-    /// TLS settings.
-    #[serde(default)]
-    pub tls: TlsSettings,
-    /// Proxy URL. If unset, `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply.
-    #[serde(default)]
-    pub proxy: Option<String>,
-    /// Timeout for opening a connection.
-    #[serde(default = "connect_timeout")]
-    #[schemars(default = "connect_timeout")]
-    pub connect_timeout: Interval,
+    /// How to connect.
+    #[serde(flatten)]
+    pub connection: ConnectionSettings,
 }
 
 fn every() -> Interval {
     Interval(Duration::from_secs(15))
 }
 
-fn connect_timeout() -> Interval {
-    Interval(Duration::from_secs(10))
-}
-
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: RemoteWriteSettings = given.read(diags)?;
     let endpoint = EndpointAddress::parse(&settings.url, given.range_at(&["url"]), diags);
-    let connection = ConnectionSettings {
-        tls: &settings.tls,
-        proxy: settings.proxy.as_deref(),
-        auth: settings.auth.as_ref(),
-        connect_timeout: settings.connect_timeout.0,
-    };
-    let client = HttpClient::from_settings(&connection, given, diags);
+    let client = HttpClient::from_settings(&settings.connection, given, diags);
     let mut valid = true;
     for name in settings.labels.keys().filter(|name| !is_label_name(name)) {
         let help = Some("use letters, digits and _; do not start with a digit or __".into());

@@ -31,7 +31,6 @@ pub use settings::{DateOrder, Multiline, ParseOptions, ParseSettings};
 pub use state::ParseState;
 
 use super::{Scan, Stage, StageKind};
-use crate::config::diagnostic::Severity;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 use crate::event::time_resolution::DefaultZone;
@@ -194,7 +193,7 @@ impl Parse {
             parse.explicit_multiline = !matches!(multiline, Multiline::Off);
             parse.multiline = multiline;
         }
-        let is_valid = diags.findings[before..].iter().all(|found| found.severity == Severity::Warning);
+        let is_valid = !diags.has_errors_after(before);
         is_valid.then_some(parse)
     }
 

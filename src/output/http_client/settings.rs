@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::header::{AUTHORIZATION, HeaderName, HeaderValue};
 
+use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 
 /// A secret that never appears in messages.
@@ -59,17 +60,25 @@ pub struct AuthSettings {
     pub header: Option<String>,
 }
 
-/// The settings needed to build a client.
-#[derive(Clone, Copy, Debug)]
-pub struct ConnectionSettings<'a> {
-    /// `tls`.
-    pub tls: &'a TlsSettings,
-    /// `proxy`.
-    pub proxy: Option<&'a str>,
-    /// `auth`.
-    pub auth: Option<&'a AuthSettings>,
-    /// `connect_timeout`.
-    pub connect_timeout: Duration,
+/// The settings needed to build a client. Each HTTP sink has them among its own.
+#[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
+pub struct ConnectionSettings {
+    /// Authentication credentials.
+    #[serde(default)]
+    pub auth: Option<AuthSettings>,
+    /// TLS settings.
+    #[serde(default)]
+    pub tls: TlsSettings,
+    /// Proxy URL. If unset, `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply.
+    #[serde(default)]
+    pub proxy: Option<String>,
+    /// Timeout for opening a connection.
+    #[serde(default = "connect_timeout")]
+    pub connect_timeout: Interval,
+}
+
+fn connect_timeout() -> Interval {
+    Interval(Duration::from_secs(10))
 }
 
 impl AuthSettings {

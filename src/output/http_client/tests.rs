@@ -115,15 +115,7 @@ fn echoed_secrets_are_masked() {
         &mut diags,
     );
     let given = Settings { node: &node, dir: std::path::Path::new(".") };
-    let auth =
-        AuthSettings { api_key: Some(settings::MaskedText("id:apik".to_owned())), ..AuthSettings::default() };
-    let tls = TlsSettings::default();
-    let connection = ConnectionSettings {
-        tls: &tls,
-        proxy: None,
-        auth: Some(&auth),
-        connect_timeout: Duration::from_secs(5),
-    };
+    let connection = serde_json::from_str(r#"{"auth": {"api_key": "id:apik"}}"#).unwrap();
     let mut client = HttpClient::from_settings(&connection, &given, &mut diags).unwrap();
     let setting = |path: &[&str]| {
         let node = path.iter().fold(&node, |node, key| node.get(key).unwrap());
@@ -215,13 +207,7 @@ fn certificates_are_loaded_and_errors_have_a_location() {
     let read = |text: &str| {
         let (node, mut diags) = (node(text), Diags::default());
         let given = Settings { node: &node, dir: &directory };
-        let tls: TlsSettings = serde_json::from_value(node.get("tls").unwrap().to_json()).unwrap();
-        let connection = ConnectionSettings {
-            tls: &tls,
-            proxy: None,
-            auth: None,
-            connect_timeout: Duration::from_secs(5),
-        };
+        let connection = given.decode().unwrap();
         assert_eq!(HttpClient::from_settings(&connection, &given, &mut diags).is_none(), diags.has_errors());
         diags
             .findings

@@ -83,15 +83,13 @@ pub(super) fn is_html_page(reply: &HttpResponse) -> bool {
 mod tests {
     use super::*;
     use crate::config::{Diags, Settings, document};
-    use crate::output::http_client::{ConnectionSettings, TlsSettings};
 
     #[test]
     fn signal_path_is_appended_to_the_url() {
         let node = document::parse("{}", 0, &mut Diags::default()).unwrap();
         let given = Settings { node: &node, dir: std::path::Path::new(".") };
-        let (tls, connect_timeout) = (TlsSettings::default(), std::time::Duration::from_secs(1));
-        let connection = ConnectionSettings { tls: &tls, proxy: None, auth: None, connect_timeout };
-        let wire = HttpClient::from_settings(&connection, &given, &mut Diags::default()).unwrap();
+        let wire =
+            HttpClient::from_settings(&given.decode().unwrap(), &given, &mut Diags::default()).unwrap();
         for (written, signal, first, other) in [
             ("http://a:4318", OtlpSignal::Logs, "http://a:4318/v1/logs", None),
             ("http://a:4318/", OtlpSignal::Traces, "http://a:4318/v1/traces", None),

@@ -9,6 +9,7 @@ use reqwest::{Method, RequestBuilder, Url};
 use serde_json::Value;
 
 use crate::alerts::notify::settings::HttpOptions;
+use crate::config::units::Interval;
 use crate::config::{Diags, Settings, secret_masking};
 use crate::output::http_client::{
     ConnectionSettings, EndpointAddress, HttpClient, HttpResponse, SHORT_RESPONSE_LIMIT,
@@ -41,10 +42,10 @@ impl HttpEndpoint {
     ) -> Option<HttpEndpoint> {
         let address = parse_url(url.trim(), settings.range_at(&[key]), diags)?;
         let connection = ConnectionSettings {
-            tls: &options.tls,
-            proxy: options.proxy.as_ref().map(|proxy| proxy.0.as_str()),
-            auth: options.auth.as_ref(),
-            connect_timeout: CONNECT_TIMEOUT,
+            tls: options.tls.clone(),
+            proxy: options.proxy.as_ref().map(|proxy| proxy.0.clone()),
+            auth: options.auth.clone(),
+            connect_timeout: Interval(CONNECT_TIMEOUT),
         };
         let mut client = HttpClient::from_settings(&connection, settings, diags)?;
         client.use_endpoint(&address);
