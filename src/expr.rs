@@ -26,6 +26,7 @@ use std::ops::Range;
 use regex::bytes::Regex;
 
 use crate::config::diagnostic::Severity;
+use crate::config::variables::TemplateText;
 use crate::config::{Diags, Settings};
 use crate::event::{Field, FieldDemand, Level, Schema};
 
@@ -42,8 +43,9 @@ pub struct Expr {
 
 impl Expr {
     /// Parses a condition, returning all errors on failure.
-    pub fn parse(text: &str) -> Result<Expr, Vec<ExprError>> {
-        let (root, problems) = parse::parse(text);
+    pub fn parse<'a>(source: impl Into<TemplateText<'a>>) -> Result<Expr, Vec<ExprError>> {
+        let source = source.into();
+        let (text, (root, problems)) = (source.text, parse::parse(source));
         if problems.is_empty() { Ok(Expr { root, text: text.to_owned() }) } else { Err(problems) }
     }
 
@@ -54,7 +56,9 @@ impl Expr {
         path: &[&str],
         diags: &mut Diags,
     ) -> Option<Expr> {
-        Expr::parse(text).map_err(|problems| report(problems, settings, path, diags)).ok()
+        Expr::parse(settings.text_at(path, text))
+            .map_err(|problems| report(problems, settings, path, diags))
+            .ok()
     }
 
     /// The condition that holds if none of `conditions` does. It has no text, so it cannot be checked.

@@ -14,6 +14,7 @@ use saphyr_parser::{Event, Parser, ScalarStyle};
 
 use super::Diags;
 use super::source_map::{self, Style};
+use super::variables::SettingValues;
 
 /// Maximum nesting of lists and maps; over ten times what a pipeline needs.
 pub const DEPTH: usize = 64;
@@ -44,11 +45,20 @@ pub enum NodeValue {
         text: String,
         /// File offset of each decoded byte.
         offsets: Vec<usize>,
+        /// The parts that are values of variables.
+        values: SettingValues,
     },
     /// A list.
     List(Vec<Node>),
     /// A map, in the file's order: key text, key range, value.
     Map(Vec<(String, Range<usize>, Node)>),
+}
+
+impl NodeValue {
+    /// Text without values of variables.
+    pub fn text(text: impl Into<String>, offsets: Vec<usize>) -> NodeValue {
+        NodeValue::Text { text: text.into(), offsets, values: SettingValues::default() }
+    }
 }
 
 impl Node {
@@ -338,7 +348,7 @@ impl TreeBuilder<'_> {
         let source = self.source(&range);
         let offsets = source_map::map(source, text, style, range.start);
         let trimmed = range.start + source.trim_end().len();
-        let value = NodeValue::Text { text: text.to_owned(), offsets };
+        let value = NodeValue::text(text, offsets);
         Node { value, range: range.start..trimmed.max(range.start) }
     }
 

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::document::{Node, NodeValue};
-use super::variables::{self, SettingTexts, SettingValues};
+use super::variables::{self, SettingValues};
 use super::{Diags, secret_masking};
 
 mod address;
@@ -106,9 +106,7 @@ pub fn expand(
     secrets: &mut Secrets,
     diags: &mut Diags,
 ) {
-    let mut expander = Expander { dir, variables, secrets, diags, texts: SettingTexts::new() };
-    expander.expand_node(node, "", false);
-    variables::set_file_texts(expander.texts);
+    Expander { dir, variables, secrets, diags }.expand_node(node, "", false);
 }
 
 /// A segment of a text: literal, or the expansion of a `${…}`.
@@ -125,7 +123,6 @@ struct Expander<'a> {
     variables: VariableLookup<'a>,
     secrets: &'a mut Secrets,
     diags: &'a mut Diags,
-    texts: SettingTexts,
 }
 
 impl Expander<'_> {
@@ -141,7 +138,7 @@ impl Expander<'_> {
                     self.expand_node(value, key, is_secret || has_credentials);
                 }
             }
-            NodeValue::Text { text, offsets } if text.contains("${") => {
+            NodeValue::Text { text, offsets, .. } if text.contains("${") => {
                 let mut pieces = self.pieces(text, offsets);
                 let end = offsets[text.len()];
                 if text.starts_with("${") && reference_end(text, 0) == Some(text.len()) {
@@ -157,10 +154,7 @@ impl Expander<'_> {
                 let text: String = pieces.iter().map(|piece| piece.text.as_str()).collect();
                 let mut offsets: Vec<usize> = pieces.into_iter().flat_map(|piece| piece.offsets).collect();
                 offsets.push(end);
-                if !values.parts.is_empty() {
-                    self.texts.insert(node.range.clone(), (text.clone(), values));
-                }
-                node.value = NodeValue::Text { text, offsets };
+                node.value = NodeValue::Text { text, offsets, values };
             }
             _ => {}
         }
@@ -361,14 +355,13 @@ mod tests {
         let variables = |name: &str| (name == "V").then(|| value.to_owned());
         expand(&mut node, Path::new("."), &variables, &mut Secrets::default(), &mut diags);
         assert_eq!(diags.findings, [], "{text}");
-        variables::select(&node);
         let mut found = &node;
         while let NodeValue::Map(entries) = &found.value {
             found = &entries[0].2;
         }
-        let NodeValue::Text { text, offsets } = &found.value else { panic!("{found:?}") };
+        let NodeValue::Text { text, offsets, values } = &found.value else { panic!("{found:?}") };
         assert_eq!(offsets.len(), text.len() + 1);
-        (text.clone(), SettingValues::lookup(text))
+        (text.clone(), values.clone())
     }
 
     #[test]
@@ -383,10 +376,14 @@ mod tests {
             ("a: '${V:-{deployment}}-x'", "y", "y-x", None),
             ("a: '${V:-{}-{x}'", "", "{-{x}", Some(0)),
         ] {
-            let (found, given) = with_value(text, value);
+            let (found, values) = with_value(text, value);
             assert_eq!(found, expanded, "{text}");
             let from = if text.starts_with("a: '{x}") { 1 } else { 0 };
-            assert_eq!(given.find(&found, from, &['{']), first_brace, "{text}");
+            assert_eq!(
+                variables::TemplateText { text: &found, values }.find(from, &['{']),
+                first_brace,
+                "{text}"
+            );
         }
     }
 

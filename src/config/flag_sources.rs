@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::document::{Node, NodeValue};
 use super::secret_masking;
 use super::source_files::SourceFiles;
-use super::variables::{self, SettingTexts, SettingValues, is_template};
+use super::variables::{SettingValues, is_template};
 
 /// Maps a pipeline's text values to the flags they come from.
 #[derive(Clone, Debug)]
@@ -94,26 +94,6 @@ impl FlagSources {
 
     /// Converts a value to a tree whose locations point at the flags.
     pub fn to_tree(&self, value: &Value) -> Node {
-        let (tree, mut texts) = (self.node(value), SettingTexts::new());
-        self.add_secret(&tree, &mut texts);
-        variables::set_file_texts(texts);
-        tree
-    }
-
-    /// Adds the texts of a node that may be secret.
-    fn add_secret(&self, node: &Node, texts: &mut SettingTexts) {
-        match &node.value {
-            NodeValue::List(items) => items.iter().for_each(|item| self.add_secret(item, texts)),
-            NodeValue::Map(entries) => entries.iter().for_each(|(_, _, value)| self.add_secret(value, texts)),
-            NodeValue::Text { text, .. } => {
-                let given = self.secret.get(text).map(|given| (text.clone(), given.clone()));
-                texts.extend(given.map(|given| (node.range.clone(), given)));
-            }
-            _ => {}
-        }
-    }
-
-    fn node(&self, value: &Value) -> Node {
         let value = match value {
             Value::Null => NodeValue::Null,
             Value::Bool(yes) => NodeValue::Bool(*yes),
@@ -124,11 +104,12 @@ impl FlagSources {
             Value::String(text) => {
                 let offsets = self.texts.get(text).cloned().unwrap_or_else(|| vec![0; text.len() + 1]);
                 let range = offsets[0]..offsets[text.len()];
-                return Node { value: NodeValue::Text { text: text.clone(), offsets }, range };
+                let values = self.secret.get(text).cloned().unwrap_or_default();
+                return Node { value: NodeValue::Text { text: text.clone(), offsets, values }, range };
             }
-            Value::Array(items) => NodeValue::List(items.iter().map(|item| self.node(item)).collect()),
+            Value::Array(items) => NodeValue::List(items.iter().map(|item| self.to_tree(item)).collect()),
             Value::Object(entries) => {
-                let entry = |(key, value): (&String, &Value)| (key.clone(), 0..0, self.node(value));
+                let entry = |(key, value): (&String, &Value)| (key.clone(), 0..0, self.to_tree(value));
                 NodeValue::Map(entries.iter().map(entry).collect())
             }
         };

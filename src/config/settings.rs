@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::Diags;
 use super::document::{Node, NodeValue};
-use super::variables;
+use super::variables::TemplateText;
 
 /// One component's settings, validated against its schema.
 #[derive(Clone, Copy, Debug)]
@@ -23,13 +23,22 @@ impl Settings<'_> {
     /// Deserialises the settings. Fails only if type and schema disagree; the caller reports that error at
     /// [`Settings::range`].
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, String> {
-        variables::select(self.node);
         serde_json::from_value(self.node.to_json()).map_err(|e| e.to_string())
     }
 
     /// Like [`Settings::decode`], but reports the error to `diags`.
     pub fn read<T: DeserializeOwned>(&self, diags: &mut Diags) -> Option<T> {
         self.decode().map_err(|error| diags.error(self.range(), error, "these settings", None)).ok()
+    }
+
+    /// `text`, which is the setting at `path` or its default, with the values of variables in it.
+    pub fn text_at<'t>(&self, path: &[&str], text: &'t str) -> TemplateText<'t> {
+        match &self.find(path).value {
+            NodeValue::Text { text: given, values, .. } if given == text => {
+                TemplateText { text, values: values.clone() }
+            }
+            _ => text.into(),
+        }
     }
 
     /// The location of all the settings.

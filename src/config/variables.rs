@@ -2,32 +2,15 @@
 //!
 //! * A value is literal text: its braces name no field. The one exception is [`is_template`].
 //! * A value may be secret: [`to_parts`] writes the variable's name instead, and [`TextPart::to_text`] inserts its current value.
-//! * Values are looked up by the complete text of a setting, so templated settings stay plain strings. Only the settings that
-//!   this thread decoded last are searched: each kind decodes its settings and then parses their templates. If two of them
-//!   have equal texts and one is a template, both are.
 
-use std::cell::RefCell;
-use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{PoisonError, RwLock};
-
-use super::document::{Node, NodeValue};
 
 /// Shorter pieces are not replaced: they occur in ordinary words.
 const MIN_PIECE_LEN: usize = 6;
 
-thread_local! {
-    /// Texts with substituted values, from the file that this thread expanded last.
-    static FILE: RefCell<SettingTexts> = RefCell::default();
-    /// The subset in the settings that this thread decoded last, by text.
-    static SETTINGS: RefCell<HashMap<String, SettingValues>> = RefCell::default();
-}
-
 /// Constant pieces of templates that contain values: expanded, and as written in the file. The newest is last.
 static PIECES: RwLock<Vec<(String, String)>> = RwLock::new(Vec::new());
-
-/// Texts and their substituted values, by location in the file.
-pub(super) type SettingTexts = HashMap<Range<usize>, (String, SettingValues)>;
 
 /// The values in the text of one setting, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,43 +21,48 @@ pub struct SettingValues {
     pub(super) is_template: bool,
 }
 
-impl SettingValues {
-    /// The values in a text of the settings that were decoded last.
-    pub fn lookup(text: &str) -> SettingValues {
-        SETTINGS.with_borrow(|texts| texts.get(text).cloned()).unwrap_or_default()
-    }
+/// The text of a template or expression, with the values in it. [`Settings::text_at`](super::Settings::text_at) returns
+/// it for a setting; other text has no values.
+#[derive(Clone, Debug)]
+pub struct TemplateText<'a> {
+    /// The text after substitution.
+    pub text: &'a str,
+    pub(super) values: SettingValues,
+}
 
-    /// Like [`SettingValues::lookup`], for settings that take date specifiers. A value that is the complete setting may
-    /// contain them, as in `mcp-%Y.%m.%d`.
-    pub fn lookup_dated(text: &str) -> SettingValues {
-        let mut values = SettingValues::lookup(text);
-        let is_whole = matches!(values.parts.as_slice(), [(part, _)] if *part == (0..text.len()));
-        values.is_template |= is_whole && text.contains('%');
-        values
+impl<'a, T: AsRef<str> + ?Sized> From<&'a T> for TemplateText<'a> {
+    fn from(text: &'a T) -> Self {
+        TemplateText { text: text.as_ref(), values: SettingValues::default() }
+    }
+}
+
+impl TemplateText<'_> {
+    /// For settings that take date specifiers. A value that is the complete setting may contain them, as in
+    /// `mcp-%Y.%m.%d`.
+    pub fn with_dates(mut self) -> Self {
+        let is_whole = matches!(self.values.parts.as_slice(), [(part, _)] if *part == (0..self.text.len()));
+        self.values.is_template |= is_whole && self.text.contains('%');
+        self
     }
 
     /// Whether a byte is from a variable.
-    pub fn contains(&self, at: usize) -> bool {
-        self.parts.iter().any(|(part, _)| part.contains(&at))
+    pub fn is_value(&self, at: usize) -> bool {
+        self.values.parts.iter().any(|(part, _)| part.contains(&at))
     }
 
     /// The offset of the first of `chars` at or after byte `from`, skipping literal values.
-    pub fn find(&self, text: &str, from: usize, chars: &[char]) -> Option<usize> {
-        let mut at = from;
-        loop {
-            at += text.get(at..)?.find(chars)?;
-            let inside = self.parts.iter().find(|(part, _)| !self.is_template && part.contains(&at));
-            let Some((part, _)) = inside else { return Some(at) };
-            at = part.end;
-        }
+    pub fn find(&self, from: usize, chars: &[char]) -> Option<usize> {
+        let mut found = self.text.get(from..)?.match_indices(chars).map(|(at, _)| from + at);
+        found.find(|at| self.values.is_template || !self.is_value(*at))
     }
 
     /// Registers `piece`, the constant piece that bytes `range` of the text expand to, if it contains values. `number` is its
     /// index in the template.
-    pub fn register_piece(&self, text: &str, range: Range<usize>, number: usize, piece: &str) {
+    pub fn register_piece(&self, range: Range<usize>, number: usize, piece: &str) {
+        let TemplateText { text, values } = self;
         let (mut written, mut at, mut has_value) = (String::new(), range.start, false);
         for (part, name) in
-            self.parts.iter().filter(|(part, _)| part.start < range.end && part.end > range.start)
+            values.parts.iter().filter(|(part, _)| part.start < range.end && part.end > range.start)
         {
             written.push_str(text.get(at..part.start).unwrap_or_default());
             written.push_str(name);
@@ -90,47 +78,6 @@ impl SettingValues {
             pieces.retain(|(known, name)| (known.as_str(), name) != (piece, &written));
             pieces.push((piece.to_owned(), written));
         }
-    }
-}
-
-/// Replaces the texts of the previous file.
-pub(super) fn set_file_texts(texts: SettingTexts) {
-    FILE.set(texts);
-}
-
-/// Selects the settings that [`SettingValues::lookup`] searches.
-pub(super) fn select(settings: &Node) {
-    let (mut found, mut templates) = (HashMap::new(), Vec::new());
-    FILE.with_borrow(|file| collect(settings, file, &mut found, &mut templates));
-    for text in templates {
-        found.entry(text).and_modify(|values: &mut SettingValues| values.is_template = true);
-    }
-    SETTINGS.set(found);
-}
-
-/// Collects the texts of a node with their values, and the texts that may be templates.
-fn collect(
-    node: &Node,
-    file: &SettingTexts,
-    found: &mut HashMap<String, SettingValues>,
-    templates: &mut Vec<String>,
-) {
-    match &node.value {
-        NodeValue::List(items) => items.iter().for_each(|item| collect(item, file, found, templates)),
-        NodeValue::Map(entries) => {
-            entries.iter().for_each(|(_, _, value)| collect(value, file, found, templates));
-        }
-        NodeValue::Text { text, .. } => match file.get(&node.range).filter(|(known, _)| known == text) {
-            Some((_, values)) => {
-                if values.is_template {
-                    templates.push(text.clone());
-                }
-                found.insert(text.clone(), values.clone());
-            }
-            None if text.contains('{') => templates.push(text.clone()),
-            None => {}
-        },
-        _ => {}
     }
 }
 
@@ -238,29 +185,36 @@ mod tests {
         let (dir, variables) = (std::path::Path::new("."), |_: &str| Some("{team}".to_owned()));
         let mut secrets = crate::config::expand::Secrets::default();
         crate::config::expand::expand(&mut root, dir, &variables, &mut secrets, &mut diags);
-        for (key, first_brace) in [("a", None), ("b", Some(0)), ("c", Some(0))] {
-            select(root.get(key).unwrap());
-            assert_eq!(SettingValues::lookup("{team}").find("{team}", 0, &['{']), first_brace, "{key}");
+        let settings = crate::config::Settings { node: &root, dir };
+        for (path, first_brace) in [
+            (&["a", "headers", "x"][..], None),
+            (&["b", "key"], Some(0)),
+            (&["c", "headers", "x"], None),
+            (&["c", "key"], Some(0)),
+        ] {
+            assert_eq!(settings.text_at(path, "{team}").find(0, &['{']), first_brace, "{path:?}");
         }
+    }
+
+    /// A text in which `part` is the value of a variable.
+    fn given(text: &str, part: Range<usize>) -> TemplateText<'_> {
+        let parts = vec![(part, "${A_KEY_OF_THIS_TEST}".to_owned())];
+        TemplateText { text, values: SettingValues { parts, is_template: false } }
     }
 
     #[test]
     fn date_specifiers_apply_in_a_whole_setting_value() {
-        let given = |end| SettingValues { parts: vec![(0..end, "${V}".to_owned())], is_template: false };
-        SETTINGS.set([("a-%Y".to_owned(), given(4)), ("%Y-%m".to_owned(), given(2))].into());
-        assert_eq!(SettingValues::lookup_dated("a-%Y").find("a-%Y", 0, &['%']), Some(2));
-        assert_eq!(SettingValues::lookup_dated("%Y-%m").find("%Y-%m", 0, &['%']), Some(3));
+        assert_eq!(given("a-%Y", 0..4).with_dates().find(0, &['%']), Some(2));
+        assert_eq!(given("%Y-%m", 0..2).with_dates().find(0, &['%']), Some(3));
     }
 
     #[test]
     fn pieces_are_stored_as_references_and_restored_with_current_values() {
-        let name = "${A_KEY_OF_THIS_TEST}".to_owned();
-        let given = |end| SettingValues { parts: vec![(5..end, name.clone())], is_template: false };
-        given(12).register_piece("?key=first-1&x", 0..14, 0, "?key=first-1&x");
+        given("?key=first-1&x", 5..12).register_piece(0..14, 0, "?key=first-1&x");
         let parts = to_parts("/in/blue?key=first-1&x\n");
         let setting = TextPart::Setting { setting: "?key=${A_KEY_OF_THIS_TEST}&x".to_owned() };
         assert_eq!(parts, [TextPart::Text("/in/blue".into()), setting.clone(), TextPart::Text("\n".into())]);
-        given(11).register_piece("?key=other2&x", 0..13, 0, "?key=other2&x");
+        given("?key=other2&x", 5..11).register_piece(0..13, 0, "?key=other2&x");
         assert_eq!(setting.to_text().as_deref(), Ok("?key=other2&x"));
         // Requests in the spool still contain the previous value.
         assert_eq!(to_parts("/in/blue?key=first-1&x\n"), parts);

@@ -28,7 +28,7 @@ use super::term::{Term, TermKind};
 use super::{CompareOp, Comparison, ExprError, ExprNode, FieldRef, LiteralValue, Relation};
 use crate::config::diagnostic::{Severity, regex_error};
 use crate::config::suggest;
-use crate::config::variables::SettingValues;
+use crate::config::variables::TemplateText;
 
 /// Maximum nesting depth of parentheses and `not`.
 const MAX_DEPTH: usize = 64;
@@ -39,13 +39,9 @@ const MAX_ERRORS: usize = 20;
 type ParseResult<'a, T> = IResult<&'a str, T>;
 
 /// Parses an expression and collects all errors.
-pub(super) fn parse(text: &str) -> (ExprNode, Vec<ExprError>) {
-    let parser = ExprParser {
-        source: text,
-        problems: RefCell::default(),
-        depth: Cell::new(0),
-        variables: SettingValues::lookup(text),
-    };
+pub(super) fn parse(variables: TemplateText<'_>) -> (ExprNode, Vec<ExprError>) {
+    let text = variables.text;
+    let parser = ExprParser { source: text, problems: RefCell::default(), depth: Cell::new(0), variables };
     let mut nodes = Vec::new();
     let mut rest = text;
     loop {
@@ -73,7 +69,7 @@ struct ExprParser<'a> {
     problems: RefCell<Vec<ExprError>>,
     depth: Cell<usize>,
     /// The parts of the source that are values of variables.
-    variables: SettingValues,
+    variables: TemplateText<'a>,
 }
 
 fn skip_space(i: &str) -> &str {

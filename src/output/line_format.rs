@@ -43,7 +43,7 @@ impl LineFormat {
                 );
                 None
             }
-            _ => match Template::parse(text) {
+            _ => match Template::parse(settings.text_at(&["format"], text)) {
                 Ok(template) => Some(LineFormat::Template(template)),
                 Err((bytes, error)) => {
                     diags.error(settings.range_in(&["format"], bytes), error, "in this template", None);

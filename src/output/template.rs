@@ -7,7 +7,7 @@ use std::io::Write as _;
 use std::ops::Range;
 
 use crate::config::suggest::near_miss;
-use crate::config::variables::SettingValues;
+use crate::config::variables::TemplateText;
 use crate::config::{Diags, Settings};
 use crate::event::escape::unescape_into;
 use crate::event::time::TimeWriter;
@@ -39,16 +39,17 @@ enum TemplatePart {
 
 impl Template {
     /// Parses a template. An error is a byte range and a message. Variable values are treated as literal text.
-    pub fn parse(text: &str) -> Result<Template, (Range<usize>, String)> {
-        let variables = SettingValues::lookup(text);
+    pub fn parse<'a>(source: impl Into<TemplateText<'a>>) -> Result<Template, (Range<usize>, String)> {
+        let source = source.into();
+        let text = source.text;
         let mut parts = Vec::new();
         let mut literal = String::new();
         // Start of the current literal, and the next byte to read.
         let (mut start, mut at) = (0, 0);
-        while let Some(brace) = variables.find(text, at, &['{', '}']) {
+        while let Some(brace) = source.find(at, &['{', '}']) {
             literal.push_str(&text[at..brace]);
             let brace_char = char::from(text.as_bytes()[brace]);
-            if variables.find(text, brace + 1, &[brace_char]) == Some(brace + 1) {
+            if source.find(brace + 1, &[brace_char]) == Some(brace + 1) {
                 literal.push(brace_char);
                 at = brace + 2;
                 continue;
@@ -59,7 +60,7 @@ impl Template {
                     "unmatched closing brace; write '}}' for a literal brace".to_owned(),
                 ));
             }
-            let Some(end) = variables.find(text, brace, &['}']) else {
+            let Some(end) = source.find(brace, &['}']) else {
                 return Err((
                     brace..text.len(),
                     "a brace is not closed; write '{{' for a literal brace".to_owned(),
@@ -70,7 +71,7 @@ impl Template {
                 return Err((brace..end + 1, "the name of a field is missing".to_owned()));
             }
             if !literal.is_empty() {
-                variables.register_piece(text, start..brace, parts.len(), &literal);
+                source.register_piece(start..brace, parts.len(), &literal);
                 parts.push(TemplatePart::Text(std::mem::take(&mut literal)));
             }
             parts.push(TemplatePart::Field(Field::named(name), brace + 1..end));
@@ -79,10 +80,21 @@ impl Template {
         }
         literal.push_str(&text[at..]);
         if !literal.is_empty() {
-            variables.register_piece(text, start..text.len(), parts.len(), &literal);
+            source.register_piece(start..text.len(), parts.len(), &literal);
             parts.push(TemplatePart::Text(literal));
         }
         Ok(Template { parts })
+    }
+
+    /// Parses the template of the setting at `path` and reports an error at its location in the file.
+    pub fn from_setting(
+        text: &str,
+        settings: &Settings<'_>,
+        path: &[&str],
+        diags: &mut Diags,
+    ) -> Option<Template> {
+        let report = |(bytes, message)| diags.error(settings.range_in(path, bytes), message, "here", None);
+        Template::parse(settings.text_at(path, text)).map_err(report).ok()
     }
 
     /// Reports fields that no event has. `key` is the setting that contains the template.
@@ -254,8 +266,8 @@ mod tests {
             let mut secrets = crate::config::expand::Secrets::default();
             let directory = std::path::Path::new(".");
             crate::config::expand::expand(&mut node, directory, &variables, &mut secrets, &mut diags);
-            let settings: serde_json::Value = Settings { node: &node, dir: directory }.decode().unwrap();
-            let text = settings["a"].as_str().unwrap();
+            let json = node.to_json();
+            let text = Settings { node: &node, dir: directory }.text_at(&["a"], json["a"].as_str().unwrap());
             let mut out = Vec::new();
             Template::parse(text).unwrap().write(&event, &mut out);
             assert_eq!(String::from_utf8(out).unwrap(), line, "{setting}");

@@ -154,13 +154,9 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
             diags,
         ));
     }
-    let index = match IndexName::parse(&settings.index) {
-        Ok(index) => Some(index),
-        Err((bytes, message)) => {
-            diags.error(given.range_in(&["index"], bytes), message, "here", None);
-            None
-        }
-    };
+    let index = IndexName::parse(given.text_at(&["index"], &settings.index))
+        .map_err(|(bytes, message)| diags.error(given.range_in(&["index"], bytes), message, "here", None))
+        .ok();
     let mut report = |key: &str, message: &str, help: &str| {
         diags.error(given.range_at(&[key]), message, "here", Some(help.to_owned()));
     };

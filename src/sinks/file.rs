@@ -23,7 +23,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::{Value, json};
 
 use crate::config::units::{Interval, Size};
-use crate::config::variables::SettingValues;
+use crate::config::variables::TemplateText;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Event, FieldDemand, Schema};
 use crate::telemetry::failpoint;
@@ -114,7 +114,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         diags.error(given.range_at(&["path"]), "the path must name a file", "this is a directory", None);
         return None;
     }
-    if let Some(part) = placeholder(&settings.path) {
+    if let Some(part) = placeholder(&given.text_at(&["path"], &settings.path).with_dates()) {
         let help = "give each deployment a sink with a `filter`; `rotate: { interval: 1d }` starts a new file each day";
         let message = "the file path does not support placeholders";
         diags.error(given.range_in(&["path"], part), message, "not expanded", Some(help.to_owned()));
@@ -149,11 +149,11 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
 
 /// Finds the first placeholder that other sinks would expand: `{deployment}`, `%Y`. Text substituted from variables is
 /// literal.
-fn placeholder(path: &str) -> Option<Range<usize>> {
-    let given = SettingValues::lookup_dated(path);
-    let field = || given.find(path, 0, &['{']).and_then(|at| Some(at..given.find(path, at, &['}'])? + 1));
+fn placeholder(given: &TemplateText<'_>) -> Option<Range<usize>> {
+    let path = given.text;
+    let field = || given.find(0, &['{']).and_then(|at| Some(at..given.find(at, &['}'])? + 1));
     let is_date = |at: usize| path[at + 1..].starts_with(|c: char| c.is_ascii_alphabetic());
-    let is_own = |at: usize| given.find(path, at, &['%']) == Some(at);
+    let is_own = |at: usize| given.find(at, &['%']) == Some(at);
     let date =
         || path.match_indices('%').find(|(at, _)| is_date(*at) && is_own(*at)).map(|(at, _)| at..at + 2);
     field().or_else(date)

@@ -148,7 +148,7 @@ pub struct HttpSink {
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: HttpSettings = given.read(diags)?;
     let before = diags.findings.len();
-    let template = read_template(&settings.url, given, &["url"], diags);
+    let template = Template::from_setting(&settings.url, given, &["url"], diags);
     let endpoint = template.as_ref().and_then(|template| read_url(&settings.url, template, given, diags));
     let headers: Vec<Header> =
         settings.headers.iter().filter_map(|(name, value)| read_header(name, value, given, diags)).collect();
@@ -196,16 +196,6 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         unanswered: UnansweredKeys::default(),
         client,
     })))
-}
-
-fn read_template(text: &str, given: &Settings<'_>, path: &[&str], diags: &mut Diags) -> Option<Template> {
-    match Template::parse(text) {
-        Ok(template) => Some(template),
-        Err((bytes, message)) => {
-            diags.error(given.range_in(path, bytes), message, "here", None);
-            None
-        }
-    }
 }
 
 /// Parses the URL with `x` substituted for each field. Fields are allowed only after the host.
@@ -264,7 +254,7 @@ fn read_header(name: &str, value: &str, given: &Settings<'_>, diags: &mut Diags)
         report(&format!("`{name}` is set by mcpp itself"));
         return None;
     }
-    let template = read_template(value, given, &path, diags)?;
+    let template = Template::from_setting(value, given, &path, diags)?;
     let constant = match template.as_constant().map(|text| HeaderValue::from_str(text.trim())) {
         Some(Ok(mut value)) => {
             value.set_sensitive(true);

@@ -154,9 +154,6 @@ fn largest() -> Size {
     Size(1 << 20)
 }
 
-/// A template and the name of its setting.
-type NamedTemplate = (&'static str, Template);
-
 /// A librdkafka record and the id that tracks it.
 type TrackedRecord<'p> = (EventId, FutureRecord<'p, [u8], [u8]>);
 
@@ -164,10 +161,10 @@ type RequestResult = Result<SinkResponse, RequestError>;
 
 /// The `kafka` sink.
 pub struct KafkaSink {
-    topic: NamedTemplate,
-    key: NamedTemplate,
+    topic: Template,
+    key: Template,
     format: LineFormat,
-    headers: Vec<(String, NamedTemplate)>,
+    headers: Vec<(String, Template)>,
     config: ClientConfig,
     transactional: bool,
     address: String,
@@ -187,19 +184,13 @@ struct SinkSession {
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: KafkaSettings = given.read(diags)?;
     let format = LineFormat::parse(settings.format.as_deref().unwrap_or("json"), given, "", diags);
-    let mut template = |path: &[&str], key: &'static str, text: &str| match Template::parse(text) {
-        Ok(template) => Some((key, template)),
-        Err((bytes, message)) => {
-            diags.error(given.range_in(path, bytes), message, "here", None);
-            None
-        }
-    };
-    let topic = template(&["topic"], "topic", &settings.topic);
-    let key = template(&["key"], "key", &settings.key);
+    let mut template = |path: &[&str], text: &str| Template::from_setting(text, given, path, diags);
+    let topic = template(&["topic"], &settings.topic);
+    let key = template(&["key"], &settings.key);
     let headers: Option<Vec<_>> = settings
         .headers
         .iter()
-        .map(|(name, text)| Some((name.clone(), template(&["headers", name], "headers", text)?)))
+        .map(|(name, text)| Some((name.clone(), template(&["headers", name], text)?)))
         .collect();
     if settings.topic.is_empty() {
         diags.error(given.range_at(&["topic"]), "the topic name is empty", "no name", None);
@@ -211,7 +202,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     }
     let mut config = configure(&settings, given, diags)?;
     let topic = topic?;
-    if topic.1.as_constant().is_none() && config.get("topic.metadata.propagation.max.ms").is_none() {
+    if topic.as_constant().is_none() && config.get("topic.metadata.propagation.max.ms").is_none() {
         config.set("topic.metadata.propagation.max.ms", TOPIC_CREATION_WAIT_MS);
     }
     let batch = config.get("batch.size").and_then(|size| size.parse().ok()).unwrap_or(DEFAULT_BATCH_BYTES);
@@ -572,7 +563,7 @@ impl NetworkSink for KafkaSink {
     }
 
     fn has_groups(&self) -> bool {
-        self.topic.1.as_constant().is_none()
+        self.topic.as_constant().is_none()
     }
 
     fn group_name(&self, _group: &str, frame: &RequestFrame<'_>) -> Option<String> {
@@ -585,9 +576,10 @@ impl NetworkSink for KafkaSink {
 
     fn check(&self, input: &Schema, given: &Settings<'_>, diags: &mut Diags) {
         self.format.check(input, given, diags);
-        let named = [&self.topic, &self.key].into_iter().chain(self.headers.iter().map(|(_, named)| named));
-        for (key, template) in named {
-            template.check(input, given, key, diags);
+        self.topic.check(input, given, "topic", diags);
+        self.key.check(input, given, "key", diags);
+        for (name, value) in &self.headers {
+            value.check_at(input, given, &["headers", name], diags);
         }
     }
 
@@ -598,9 +590,9 @@ impl NetworkSink for KafkaSink {
         origin.extend_from_slice(batch.partition.key.as_bytes());
         let numbering = SequenceSource { origin: xxh3_128(&origin), epoch: batch.epoch };
         let mut head = record_header::HeaderWriter::new(numbering, &mut chunk.bytes);
-        head.topic(|out| self.topic.1.write(&event, out));
-        head.field(|out| self.key.1.write(&event, out));
-        for (name, (_, value)) in &self.headers {
+        head.topic(|out| self.topic.write(&event, out));
+        head.field(|out| self.key.write(&event, out));
+        for (name, value) in &self.headers {
             head.field(|out| out.extend_from_slice(name.as_bytes()));
             head.field(|out| value.write(&event, out));
         }

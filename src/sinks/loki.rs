@@ -180,7 +180,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: LokiSettings = given.read(diags)?;
     let before = diags.findings.len();
     let endpoint = EndpointAddress::parse(&settings.url, given.range_at(&["url"]), diags);
-    let tenant = settings.tenant.as_ref().map(|text| parse_template(text, given, &["tenant"], diags));
+    let tenant = settings.tenant.as_ref().map(|text| Template::from_setting(text, given, &["tenant"], diags));
     let labels = named_templates(settings.labels.as_ref(), DEFAULT_LABELS, "labels", given, diags);
     let metadata = named_templates(settings.metadata.as_ref(), DEFAULT_METADATA, "metadata", given, diags);
     let line = LineFormat::parse(&settings.format, given, "", diags);
@@ -226,16 +226,6 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     })))
 }
 
-fn parse_template(text: &str, given: &Settings<'_>, path: &[&str], diags: &mut Diags) -> Option<Template> {
-    match Template::parse(text) {
-        Ok(template) => Some(template),
-        Err((bytes, message)) => {
-            diags.error(given.range_in(path, bytes), message, "here", None);
-            None
-        }
-    }
-}
-
 /// Parses name-template pairs, sorted by name, and reports errors.
 fn named_templates(
     configured: Option<&BTreeMap<String, String>>,
@@ -259,7 +249,7 @@ fn named_templates(
             diags.error(given.range_at(&path), message, "here", help);
             continue;
         }
-        let Some(template) = parse_template(text, given, &path, diags) else { continue };
+        let Some(template) = Template::from_setting(text, given, &path, diags) else { continue };
         if key == "labels" {
             for (field, bytes) in
                 template.fields().filter(|(field, _)| HIGH_CARDINALITY_FIELDS.contains(field))

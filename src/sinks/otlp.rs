@@ -150,12 +150,8 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let headers = read_headers(&settings.headers, given, diags);
     let mut resource = Vec::new();
     for (name, text) in &settings.resource {
-        match Template::parse(text) {
-            Ok(template) => resource.push((name.clone(), template)),
-            Err((bytes, message)) => {
-                diags.error(given.range_in(&["resource", name], bytes), message, "here", None)
-            }
-        }
+        let template = Template::from_setting(text, given, &["resource", name], diags);
+        resource.extend(template.map(|template| (name.clone(), template)));
     }
     let is_grpc = settings.protocol == OtlpProtocol::Grpc;
     if is_grpc && settings.compression == Compression::Zstd {

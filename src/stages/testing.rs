@@ -141,7 +141,7 @@ pub fn node(json: &serde_json::Value) -> Node {
         Json::Number(n) => {
             n.as_i64().map_or_else(|| NodeValue::Float(n.as_f64().expect("a number")), NodeValue::Int)
         }
-        Json::String(s) => NodeValue::Text { text: s.clone(), offsets: (0..=s.len()).collect() },
+        Json::String(s) => NodeValue::text(s, (0..=s.len()).collect()),
         Json::Array(items) => NodeValue::List(items.iter().map(node).collect()),
         Json::Object(members) => {
             NodeValue::Map(members.iter().map(|(k, v)| (k.clone(), 0..0, node(v))).collect())

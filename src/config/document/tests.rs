@@ -88,7 +88,7 @@ proptest::proptest! {
 fn check_locations(node: &Node, text: &str) {
     assert!(text.get(node.range.start - 7..node.range.end - 7).is_some(), "{node:?} in {text:?}");
     match &node.value {
-        NodeValue::Text { text: decoded, offsets } => {
+        NodeValue::Text { text: decoded, offsets, .. } => {
             assert_eq!(offsets.len(), decoded.len() + 1);
             assert!(offsets.is_sorted());
             for offset in offsets {

@@ -98,7 +98,7 @@ impl<'a> ExprParser<'a> {
         let quote = i.chars().next().filter(|c| matches!(c, '"' | '\''))?;
         // A variable substituted inside quotes is literal text, even if it contains quotes or backslashes.
         let start = self.offset(i);
-        quoted(i, quote, |at| self.variables.contains(start + at) && !self.variables.contains(start))
+        quoted(i, quote, |at| self.variables.is_value(start + at) && !self.variables.is_value(start))
     }
 
     /// A value without quotes: a number with or without unit, a time, a level, true or false.

@@ -83,9 +83,7 @@ pub(crate) struct Running {
 
 fn node(value: &serde_json::Value) -> Node {
     let value = match value {
-        serde_json::Value::String(text) => {
-            NodeValue::Text { text: text.clone(), offsets: vec![0; text.len() + 1] }
-        }
+        serde_json::Value::String(text) => NodeValue::text(text, vec![0; text.len() + 1]),
         serde_json::Value::Bool(b) => NodeValue::Bool(*b),
         serde_json::Value::Array(items) => NodeValue::List(items.iter().map(node).collect()),
         serde_json::Value::Object(map) => {

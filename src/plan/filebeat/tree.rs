@@ -12,7 +12,7 @@ pub(super) fn node(value: NodeValue) -> Node {
 }
 
 pub(super) fn text(text: impl Into<String>) -> Node {
-    node(NodeValue::Text { text: text.into(), offsets: Vec::new() })
+    node(NodeValue::text(text, Vec::new()))
 }
 
 pub(super) fn flag(value: bool) -> Node {
@@ -42,7 +42,7 @@ pub(super) fn locate(node: &mut Node, range: &Range<usize>) {
     }
     node.range = range.clone();
     match &mut node.value {
-        NodeValue::Text { text, offsets } => {
+        NodeValue::Text { text, offsets, .. } => {
             *offsets = std::iter::repeat_n(range.start, text.len()).chain([range.end]).collect();
         }
         NodeValue::List(items) => items.iter_mut().for_each(|item| locate(item, range)),

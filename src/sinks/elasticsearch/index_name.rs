@@ -11,7 +11,7 @@ use std::ops::Range;
 use chrono::DateTime;
 use chrono::format::{Item, StrftimeItems};
 
-use crate::config::variables::SettingValues;
+use crate::config::variables::TemplateText;
 use crate::event::{Event, Field, NO_TIME, Nanos};
 use crate::output::template::write_field;
 
@@ -53,12 +53,13 @@ type IndexNameError = (Range<usize>, String);
 
 impl IndexName {
     /// Parses a template. The error holds the offending byte range and a message.
-    pub fn parse(text: &str) -> Result<IndexName, IndexNameError> {
-        let given = SettingValues::lookup_dated(text);
+    pub fn parse<'a>(source: impl Into<TemplateText<'a>>) -> Result<IndexName, IndexNameError> {
+        let given = source.into().with_dates();
+        let text = given.text;
         let mut parts = Vec::new();
         let mut plain = String::new();
         let mut at = 0;
-        while let Some(start) = given.find(text, at, &['%', '{', '}']) {
+        while let Some(start) = given.find(at, &['%', '{', '}']) {
             plain.push_str(&text[at..start]);
             let (part, end) = match text.as_bytes()[start] {
                 b'}' => return Err((start..start + 1, "unmatched closing brace".to_owned())),

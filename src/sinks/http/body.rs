@@ -6,7 +6,6 @@
 
 use std::borrow::Cow;
 
-use super::read_template;
 use crate::config::document::{Node, NodeValue};
 use crate::config::variables::{TextPart, to_parts};
 use crate::config::{Diags, Settings};
@@ -81,7 +80,7 @@ impl BodyTemplate {
                 self.add_json("]");
             }
             NodeValue::Text { text, .. } => {
-                let Some(template) = read_template(text, value, &[], diags) else { return };
+                let Some(template) = Template::from_setting(text, value, &[], diags) else { return };
                 self.add_string(&template);
                 self.templates.push((template, value.node.clone()));
             }

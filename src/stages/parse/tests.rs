@@ -965,9 +965,7 @@ fn custom_rules_extract_typed_fields() {
     fn to_node(json: &serde_json::Value) -> crate::config::document::NodeValue {
         use crate::config::document::{Node, NodeValue};
         match json {
-            serde_json::Value::String(text) => {
-                NodeValue::Text { text: text.clone(), offsets: (0..=text.len()).collect() }
-            }
+            serde_json::Value::String(text) => NodeValue::text(text, (0..=text.len()).collect()),
             serde_json::Value::Object(map) => NodeValue::Map(
                 map.iter().map(|(k, v)| (k.clone(), 0..1, Node { range: 0..1, value: to_node(v) })).collect(),
             ),
