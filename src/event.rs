@@ -37,7 +37,7 @@ pub use schema::{Presence, Schema};
 pub use span::{Buffer, Lease, Span, Text};
 pub use stage_state::{DynStageState, FlushReason, StageState};
 pub use time::{DAY, HOUR, MINUTE, NO_TIME, Nanos, SECOND, nanos, unix_now};
-pub use tool_calls::{CallInFlight, Signals, ToolCallCoverage};
+pub use tool_calls::{CallInFlight, CallSignal, NO_FORMAT, Signals, ToolCallCoverage};
 pub use value::{Cell, Column, Constant, Cursor, Value};
 
 /// A future that a trait object can return.

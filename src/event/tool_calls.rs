@@ -6,7 +6,26 @@ use serde::{Deserialize, Serialize};
 
 use super::time::Nanos;
 
-/// One value for each signal that a log may show about tool calls. It is saved as a list.
+/// The rank that stands for no log format. It is worse than every format's.
+pub const NO_FORMAT: u8 = u8::MAX;
+
+/// A signal that a log may show about tool calls.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CallSignal {
+    /// Calls.
+    Calls,
+    /// Failed calls.
+    Errors,
+    /// Call durations.
+    Durations,
+}
+
+impl CallSignal {
+    /// All signals, in their saved order.
+    pub const ALL: [CallSignal; 3] = [CallSignal::Calls, CallSignal::Errors, CallSignal::Durations];
+}
+
+/// One value for each [`CallSignal`]. It is saved as a list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "[T; 3]", into = "[T; 3]")]
 pub struct Signals<T: Clone> {
@@ -16,6 +35,36 @@ pub struct Signals<T: Clone> {
     pub errors: T,
     /// For durations.
     pub durations: T,
+}
+
+impl<T: Clone> Signals<T> {
+    /// The same value for every signal.
+    pub fn all(value: T) -> Signals<T> {
+        Signals { calls: value.clone(), errors: value.clone(), durations: value }
+    }
+
+    /// Converts each value.
+    pub fn map<U: Clone>(self, f: impl Fn(T) -> U) -> Signals<U> {
+        Signals { calls: f(self.calls), errors: f(self.errors), durations: f(self.durations) }
+    }
+}
+
+impl<T: Clone> std::ops::Index<CallSignal> for Signals<T> {
+    type Output = T;
+
+    fn index(&self, signal: CallSignal) -> &T {
+        [&self.calls, &self.errors, &self.durations][signal as usize]
+    }
+}
+
+impl<T: Clone> std::ops::IndexMut<CallSignal> for Signals<T> {
+    fn index_mut(&mut self, signal: CallSignal) -> &mut T {
+        match signal {
+            CallSignal::Calls => &mut self.calls,
+            CallSignal::Errors => &mut self.errors,
+            CallSignal::Durations => &mut self.durations,
+        }
+    }
 }
 
 impl<T: Clone> From<[T; 3]> for Signals<T> {
@@ -45,8 +94,8 @@ pub struct ToolCallCoverage {
     pub origin: u16,
     /// Whether the logs show calls, errors and durations. A measure that they do not show is unknown, not zero.
     pub shows: Signals<bool>,
-    /// For each measure, the log format it is counted from, as an index into `extract`'s list; 255 if none.
-    pub formats: [u8; 3],
+    /// For each measure, the log format it is counted from, as an index into `extract`'s list, or [`NO_FORMAT`].
+    pub formats: Signals<u8>,
     /// Calls in flight; `None` if the logs do not show both starts and ends.
     pub running: Option<Vec<CallInFlight>>,
 }

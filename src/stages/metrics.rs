@@ -15,7 +15,7 @@ use super::StageKind;
 use super::aggregator::{Aggregator, EmittedEvent, Watermark};
 use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
-use crate::event::{Batch, Field, FieldDemand, FieldType, NO_TIME, Nanos, Presence, Schema};
+use crate::event::{Batch, CallSignal, Field, FieldDemand, FieldType, NO_TIME, Nanos, Presence, Schema};
 use crate::expr::prefilter::{PushdownHint, StageLiterals};
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue, MetricsSnapshot, Series};
@@ -121,7 +121,7 @@ impl Metrics {
                 let deployment = values(&row.key).next().and_then(|name| counts.deployments.get(name));
                 // A tool with errors or durations was called, so its call count is unknown rather than 0.
                 let has_other_signals = || row.cells[1..].iter().any(|cell| !cell.is_empty());
-                deployment.is_some_and(|deployment| deployment.covered[meter])
+                deployment.is_some_and(|deployment| deployment.covered[CallSignal::ALL[meter]])
                     && (meter > 0 || !has_other_signals())
             };
             let is_empty = row.cells[meter].is_empty();
@@ -362,12 +362,12 @@ impl Aggregator for Metrics {
             }
             families.extend(in_flight);
             let series = total.deployments.iter().flat_map(|(name, one)| {
-                SIGNALS.iter().zip(one.covered).map(|(signal, shows)| Series {
+                SIGNALS.iter().zip(CallSignal::ALL).map(|(label, signal)| Series {
                     labels: vec![
                         MetricLabel { name: "deployment".into(), value: name.clone() },
-                        MetricLabel::new("signal", signal),
+                        MetricLabel::new("signal", label),
                     ],
-                    value: MetricValue::Number(f64::from(u8::from(shows))),
+                    value: MetricValue::Number(f64::from(u8::from(one.covered[signal]))),
                     exemplar: None,
                 })
             });

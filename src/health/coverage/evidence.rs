@@ -42,7 +42,7 @@ impl Default for Evidence {
             records: 0,
             counts: [0; 3],
             nameless: 0,
-            format_ranks: [u8::MAX; 3],
+            format_ranks: [crate::event::NO_FORMAT; 3],
             library: None,
             program: None,
             wrapped: false,
@@ -148,7 +148,7 @@ impl EvidenceScanner {
         let mut all = vec![Evidence::default(); batch.origins.len()];
         for calls in &batch.calls {
             if let Some(seen) = all.get_mut(usize::from(calls.origin)) {
-                seen.merge(&Evidence { format_ranks: calls.formats, ..Evidence::default() });
+                seen.merge(&Evidence { format_ranks: calls.formats.into(), ..Evidence::default() });
             }
         }
         let mut plain = Vec::new();

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use crate::event::{ErrorClass, NO_TIME, Nanos, SECOND, SharedOrigin};
+use crate::event::{CallSignal, ErrorClass, NO_FORMAT, NO_TIME, Nanos, SECOND, SharedOrigin, Signals};
 
 use super::json_rpc::{NO_ID, directions_match, is_outbound};
 use super::observation::{CallFormat, CallPhase, Observation};
@@ -39,17 +39,6 @@ const MAX_DONE: usize = 64;
 
 /// Maximum number of counted open calls if no end was ever seen, as when a server logs requests but not responses.
 const MAX_ENDLESS: usize = 256;
-
-/// The counted signals. Each has its own format precedence.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CallSignal {
-    /// Calls.
-    Calls,
-    /// Failed calls.
-    Errors,
-    /// Call durations.
-    Durations,
-}
 
 /// A record's contribution to the counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
@@ -87,12 +76,12 @@ pub struct ContainerCalls {
     pub origin: Arc<SharedOrigin>,
     /// Sequence number of the last tool record, for LRU eviction.
     pub last_used: u64,
-    /// Rank of the most complete format seen, per [`CallSignal`]; 255 if none.
-    pub best_rank: [u8; 3],
+    /// Rank of the most complete format seen, per [`CallSignal`]; [`NO_FORMAT`] if none.
+    pub best_rank: Signals<u8>,
     /// The best ranks among lines without a tool name.
-    pub nameless: [u8; 3],
+    pub nameless: Signals<u8>,
     /// The best ranks per tool.
-    pub tools: Arc<FxHashMap<u32, [u8; 3]>>,
+    pub tools: Arc<FxHashMap<u32, Signals<u8>>>,
     /// How often a more complete format took precedence.
     pub changes: u64,
     /// Bit set of the formats seen.
@@ -135,8 +124,8 @@ impl ContainerCalls {
             key,
             origin,
             last_used: 0,
-            best_rank: [u8::MAX; 3],
-            nameless: [u8::MAX; 3],
+            best_rank: Signals::all(NO_FORMAT),
+            nameless: Signals::all(NO_FORMAT),
             tools: Arc::default(),
             changes: 0,
             formats_seen: 0,
@@ -248,7 +237,7 @@ impl ContainerCalls {
             }
             call.starts = seen.format.bit();
             call.id = seen.id;
-            call.views.0 = seen.wording;
+            call.wordings.first = seen.wording;
             self.finish(call);
         } else {
             let missed = RecordOutcome { call: true, finished: Some(CallOutcome::Success), ..outcome };
@@ -283,14 +272,14 @@ impl ContainerCalls {
             update_call(call, seen, name, record);
             // The same handler line again is another call.
             if seen.format == CallFormat::Handler && call.starts & bit == 0 && call.ends == 0 {
-                call.views.1 = seen.wording;
+                call.wordings.end = seen.wording;
             }
             call.starts |= bit;
             if call.id == 0 || call.id == NO_ID && seen.format == CallFormat::Rpc {
                 call.id = seen.id;
             }
             if claims {
-                call.views.0 = seen.wording;
+                call.wordings.first = seen.wording;
             }
             outcome.name = call.name;
             return outcome;
@@ -304,7 +293,7 @@ impl ContainerCalls {
         }
         call.starts = bit;
         (call.id, call.session) = (seen.id, seen.session);
-        call.views.0 = seen.wording;
+        call.wordings.first = seen.wording;
         self.open.push_back(call);
         self.evict_unfinished(record);
         outcome
@@ -313,7 +302,7 @@ impl ContainerCalls {
     /// Whether a handler's start is worded differently from that of the newest call.
     fn may_repeat_start(&self, seen: &Observation) -> bool {
         seen.format == CallFormat::Handler
-            && self.open.back().is_some_and(|call| call.views.0 != seen.wording)
+            && self.open.back().is_some_and(|call| call.wordings.first != seen.wording)
     }
 
     /// Drops counted calls that are too old or whose ends are never logged, so that they do not accumulate.
@@ -330,7 +319,7 @@ impl ContainerCalls {
 
     fn on_middle(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
         let running = self.open.iter().any(|call| {
-            call.name == name && call.starts & seen.format.bit() != 0 && call.views.0 != seen.wording
+            call.name == name && call.starts & seen.format.bit() != 0 && call.wordings.first != seen.wording
         });
         if running || self.explicit_starts || self.end_formats & seen.format.bit() != 0 {
             return RecordOutcome::uncounted(name);
@@ -390,7 +379,7 @@ impl ContainerCalls {
         let class = seen.error.or(if call.stub { call.class } else { None });
         update_call(&mut call, seen, name, record);
         call.ends |= bit;
-        call.views.1 = seen.wording;
+        call.wordings.end = seen.wording;
         if call.id == 0 {
             call.id = seen.id;
         }
@@ -422,7 +411,7 @@ impl ContainerCalls {
         // The line with the duration finishes the call. If no handler ran, no duration will follow.
         let durations = self.best_rank_for(CallSignal::Durations, known);
         let ran = !matches!(call.class, Some(ErrorClass::UnknownTool | ErrorClass::InvalidParams));
-        if call.counted && (durations == u8::MAX || durations == rank || !ran) {
+        if call.counted && (durations == NO_FORMAT || durations == rank || !ran) {
             outcome.finished = call.close();
         }
         if self.defer_until_named(seen, found, &call, record, &mut outcome) {
@@ -472,9 +461,9 @@ impl ContainerCalls {
             let newest = self.open.iter().rposition(|call| call.starts & endless != 0 && same(call));
             newest.or_else(|| self.open.iter().position(running)).map(CallSlot::Open).or_else(|| {
                 let matches_finished = |call: &ToolCall| {
-                    let is_over = call.views.1 == Observation::AFTER_RESULT;
+                    let is_over = call.wordings.end == Observation::AFTER_RESULT;
                     let is_candidate = call.matches_name(name) && call.errors & bit == 0 && !is_over;
-                    let reworded = reporter == 0 && call.views.0 != seen.wording;
+                    let reworded = reporter == 0 && call.wordings.first != seen.wording;
                     if call.stub && reworded && call.name == name && call.errors == bit {
                         return call.is_near(record, MAX_LINE_GAP);
                     }
@@ -490,7 +479,7 @@ impl ContainerCalls {
             stub.class = Some(class);
             stub.errors = bit;
             stub.reporters = reporter;
-            stub.views.0 = seen.wording;
+            stub.wordings.first = seen.wording;
             stub.failed = may_count;
             outcome.error = may_count.then_some(class);
             self.finish(stub);
@@ -593,13 +582,13 @@ fn is_repeated_end(call: &ToolCall, seen: &Observation, name: u32, record: &Reco
     if seen.parent != 0 || call.parent != 0 {
         return seen.id != 0 && (call.parent == seen.id || call.id == seen.parent);
     }
-    if call.views.1 == Observation::AFTER_RESULT {
+    if call.wordings.end == Observation::AFTER_RESULT {
         return false;
     }
     if seen.wording == Observation::AFTER_RESULT {
         return call.is_near(record, MAX_LINE_GAP);
     }
-    if call.name != name || call.views.1 == seen.wording || !call.is_near(record, MAX_LINE_GAP) {
+    if call.name != name || call.wordings.end == seen.wording || !call.is_near(record, MAX_LINE_GAP) {
         return false;
     }
     if seen.id != 0 && call.id != 0 {
@@ -653,13 +642,13 @@ impl ContainerCalls {
                 let lacks_id = seen.format == CallFormat::Rpc && (call.id == NO_ID) != (seen.id == NO_ID);
                 let is_same =
                     seen.id != 0 && call.id == seen.id || lacks_id && call.is_near(record, MAX_LINE_GAP);
-                if is_same && call.views.0 != seen.wording {
+                if is_same && call.wordings.first != seen.wording {
                     return Some(CallSlot::Open(at));
                 }
                 // A handler may announce a call in several sentences.
                 if seen.format == CallFormat::Handler
-                    && call.views.0 != seen.wording
-                    && call.views.1 != seen.wording
+                    && call.wordings.first != seen.wording
+                    && call.wordings.end != seen.wording
                     && call.ends == 0
                     && call.is_near(record, MAX_LINE_GAP)
                 {
@@ -718,7 +707,7 @@ impl ContainerCalls {
             if same_id && seen.format == CallFormat::Request && call.starts & CallFormat::Library.bit() != 0 {
                 continue;
             }
-            if seen.format == CallFormat::Rpc && !directions_match(call.views.0, seen.wording) {
+            if seen.format == CallFormat::Rpc && !directions_match(call.wordings.first, seen.wording) {
                 continue;
             }
             let off = seen.duration.and_then(|d| {
@@ -827,11 +816,10 @@ impl ContainerCalls {
         }
         self.ignore_own_lines();
         self.end_formats |= CallFormat::CallLine.bit();
-        for signal in [CallSignal::Calls, CallSignal::Errors, CallSignal::Durations] {
+        for signal in CallSignal::ALL {
             // A rule for one tool must not keep the call lines from the others.
-            let at = signal as usize;
-            self.nameless[at] = self.nameless[at].min(CallFormat::CallLine.rank());
-            self.best_rank[at] = self.best_rank[at].min(CallFormat::CallLine.rank());
+            self.nameless[signal] = self.nameless[signal].min(CallFormat::CallLine.rank());
+            self.best_rank[signal] = self.best_rank[signal].min(CallFormat::CallLine.rank());
         }
     }
 
@@ -879,7 +867,7 @@ impl ContainerCalls {
     /// Records that a format reported a signal of a tool, and returns whether that format may count it.
     #[inline(always)]
     fn claim_signal(&mut self, format: CallFormat, signal: CallSignal, name: u32) -> bool {
-        let (rank, at) = (format.rank(), signal as usize);
+        let rank = format.rank();
         let best = self.best_rank_for(signal, name);
         if rank <= best && !self.unclaimed.reports.is_empty() {
             self.unclaimed.claim(format, signal, name);
@@ -887,12 +875,12 @@ impl ContainerCalls {
         if rank >= best {
             return rank == best;
         }
-        self.changes += u64::from(best != u8::MAX);
-        self.best_rank[at] = self.best_rank[at].min(rank);
+        self.changes += u64::from(best != NO_FORMAT);
+        self.best_rank[signal] = self.best_rank[signal].min(rank);
         if name == NAMELESS {
-            self.nameless[at] = rank;
+            self.nameless[signal] = rank;
         } else if self.tools.len() < MAX_TOOLS || self.tools.contains_key(&name) {
-            Arc::make_mut(&mut self.tools).entry(name).or_insert([u8::MAX; 3])[at] = rank;
+            Arc::make_mut(&mut self.tools).entry(name).or_insert(Signals::all(NO_FORMAT))[signal] = rank;
         }
         true
     }
@@ -902,15 +890,14 @@ impl ContainerCalls {
         call.best_rank() <= self.best_rank_for(CallSignal::Calls, call.name)
     }
 
-    /// Rank of the most complete format that has reported a signal of a tool; 255 if none.
+    /// Rank of the most complete format that has reported a signal of a tool; [`NO_FORMAT`] if none.
     #[inline(always)]
     pub fn best_rank_for(&self, signal: CallSignal, name: u32) -> u8 {
-        let at = signal as usize;
         match self.tools.get(&name) {
-            _ if name == NAMELESS => self.best_rank[at],
-            Some(own) => own[at].min(self.nameless[at]),
-            None if self.tools.len() >= MAX_TOOLS => self.best_rank[at],
-            None => self.nameless[at],
+            _ if name == NAMELESS => self.best_rank[signal],
+            Some(own) => own[signal].min(self.nameless[signal]),
+            None if self.tools.len() >= MAX_TOOLS => self.best_rank[signal],
+            None => self.nameless[signal],
         }
     }
 }

@@ -3,11 +3,11 @@
 //! The mounted server logs `Error calling tool 'get_issue'`. Each server around it repeats the line at once, with its
 //! prefix: `Error calling tool 'jira_get_issue'`. Calls are logged under the outermost name.
 
-use super::correlation::{CallSignal, ContainerCalls};
+use super::correlation::ContainerCalls;
 use super::observation::{CallFormat, ErrorReporter, Observation};
 use super::state::ToolNames;
 use super::tool_call::{MAX_LINE_GAP, RecordRef, ToolCall};
-use crate::event::ErrorClass;
+use crate::event::{ErrorClass, NO_FORMAT};
 
 /// How to count a failure.
 pub enum MountedFailure {
@@ -58,6 +58,6 @@ impl ContainerCalls {
     }
 
     fn has_calls(&self, name: u32) -> bool {
-        self.tools.get(&name).is_some_and(|ranks| ranks[CallSignal::Calls as usize] != u8::MAX)
+        self.tools.get(&name).is_some_and(|ranks| ranks.calls != NO_FORMAT)
     }
 }

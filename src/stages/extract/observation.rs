@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::event::ErrorClass;
+use crate::event::{ErrorClass, NO_FORMAT};
 
 /// The log formats that report tool calls. A signal is counted from the most complete format that reports it in a
 /// container's output; the others only fill in missing details.
@@ -88,14 +88,14 @@ impl CallFormat {
         CallFormat::ALL.get(usize::from(rank)).copied()
     }
 
-    /// The rank of the format with this number; 255 if there is none.
+    /// The rank of the format with this number; [`NO_FORMAT`] if there is none.
     pub fn rank_of_number(number: u8) -> u8 {
-        RANKS.get(usize::from(number)).copied().unwrap_or(u8::MAX)
+        RANKS.get(usize::from(number)).copied().unwrap_or(NO_FORMAT)
     }
 
-    /// The best rank in a bit set of formats; 255 if it is empty.
+    /// The best rank in a bit set of formats; [`NO_FORMAT`] if it is empty.
     pub fn best_rank_in(mut formats: u16) -> u8 {
-        let mut best = u8::MAX;
+        let mut best = NO_FORMAT;
         while formats != 0 {
             best = best.min(CallFormat::rank_of_number(formats.trailing_zeros() as u8));
             formats &= formats - 1;

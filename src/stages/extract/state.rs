@@ -8,10 +8,10 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap;
 use serde_json::{Value, json};
 
-use crate::event::{EventKey, NO_TIME, Nanos, Origin, SharedOrigin, StageState};
+use crate::event::{EventKey, NO_FORMAT, NO_TIME, Nanos, Origin, SharedOrigin, Signals, StageState};
 
 use super::correlation::lapse::Unclaimed;
-use super::correlation::{CallSignal, ContainerCalls, START_TIMEOUT_RECORDS};
+use super::correlation::{ContainerCalls, START_TIMEOUT_RECORDS};
 use super::observation::CallFormat;
 use super::repetition::SentenceHistory;
 use super::span_history::SpanHistory;
@@ -125,11 +125,10 @@ pub fn is_due(call: &ToolCall, clock: Nanos, seq: u64) -> bool {
 
 impl ContainerCalls {
     /// Which signals the container's output reports: calls, errors, durations. The others are unknown, not zero.
-    pub fn covers(&self) -> [bool; 3] {
-        let mut covers = self.best_rank.map(|best| best != u8::MAX);
+    pub fn covers(&self) -> Signals<bool> {
+        let mut covers = self.best_rank.map(|best| best != NO_FORMAT);
         // Tracebacks cover only some failures, and which ones depends on the version.
-        covers[CallSignal::Errors as usize] &=
-            self.best_rank[CallSignal::Errors as usize] != CallFormat::Error.rank();
+        covers.errors &= self.best_rank.errors != CallFormat::Error.rank();
         covers
     }
 
@@ -255,8 +254,8 @@ impl ExtractState {
     }
 
     /// Which signals the container's output reports: calls, errors, durations. The others are unknown, not zero.
-    pub fn coverage(&self, origin: &Origin) -> [bool; 3] {
-        self.find(origin).map_or([false; 3], |at| self.containers[at].covers())
+    pub fn coverage(&self, origin: &Origin) -> Signals<bool> {
+        self.find(origin).map_or(Signals::all(false), |at| self.containers[at].covers())
     }
 
     /// How often a more complete format took precedence for a signal.
@@ -266,11 +265,11 @@ impl ExtractState {
 }
 
 /// Converts ranks to the numbers of their formats, which stay the same when a format is added.
-fn saved_ranks(ranks: [u8; 3]) -> [u8; 3] {
-    ranks.map(|rank| CallFormat::from_rank(rank).map_or(u8::MAX, |format| format as u8))
+fn saved_ranks(ranks: Signals<u8>) -> Signals<u8> {
+    ranks.map(|rank| CallFormat::from_rank(rank).map_or(NO_FORMAT, |format| format as u8))
 }
 
-fn restored_ranks(numbers: [u8; 3]) -> [u8; 3] {
+fn restored_ranks(numbers: Signals<u8>) -> Signals<u8> {
     numbers.map(CallFormat::rank_of_number)
 }
 
@@ -335,11 +334,11 @@ impl StageState for ExtractState {
             key: String,
             origin: SavedOrigin,
             used: u64,
-            authority: [u8; 3],
+            authority: Signals<u8>,
             #[serde(default)]
-            nameless: Option<[u8; 3]>,
+            nameless: Option<Signals<u8>>,
             #[serde(default)]
-            tools: FxHashMap<u32, [u8; 3]>,
+            tools: FxHashMap<u32, Signals<u8>>,
             changes: u64,
             told: u16,
             ended: u16,

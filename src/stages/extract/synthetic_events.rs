@@ -138,7 +138,7 @@ pub fn call_coverage(origin: usize, container: &ContainerCalls, names: &ToolName
         |call: &ToolCall| CallInFlight { tool: names.shared(call.name), since: call.place.event_time() };
     ToolCallCoverage {
         origin: u16::try_from(origin).unwrap_or(0),
-        shows: container.covers().into(),
+        shows: container.covers(),
         formats: container.best_rank,
         running: container.in_flight().map(|calls| calls.map(running).collect()),
     }

@@ -520,7 +520,7 @@ fn open_calls_are_lost_when_the_container_exits() {
     stage.flush(&mut state, &mut end, 0, FlushReason::ContainerExit);
     assert_eq!(summarize(&end), ["3+1 call lost b", "4+1 call c"]);
     assert_eq!(end.counts.emitted, 2);
-    assert_eq!(state.coverage(&batch.origins[0].origin), [false; 3], "a restart resets the coverage");
+    assert_eq!(state.coverage(&batch.origins[0].origin), [false; 3].into(), "a restart resets the coverage");
 }
 
 #[test]
@@ -691,7 +691,7 @@ fn calls_correlate_across_streams_but_not_containers() {
     assert_eq!(summarize(&batch), ["2 call 5000us a", "3 call 5000us a"]);
     assert_eq!(state.containers.len(), 2);
     assert_eq!(state.containers[1].open.len() + state.containers[0].open.len(), 0);
-    assert_eq!(state.coverage(&batch.origins[1].origin), [true; 3]);
+    assert_eq!(state.coverage(&batch.origins[1].origin), [true; 3].into());
     assert_eq!(state.precedence_changes(), 1);
 }
 
@@ -1037,7 +1037,7 @@ fn saved_formats_keep_their_meaning() {
         }],
     }]});
     let mut state = ExtractState::restore(&saved).unwrap();
-    assert_eq!(state.containers[0].best_rank, [CallFormat::Timing.rank(); 3]);
+    assert_eq!(state.containers[0].best_rank, [CallFormat::Timing.rank(); 3].into());
     assert_eq!(state.containers[0].open[0].best_rank(), CallFormat::Handler.rank());
     let mut batch = Lines::untimed("tool_error: a x\nTool 'a' failed after 5ms: x").batch(0, 2);
     Extract::tools().apply(&mut state, &mut batch, 0);

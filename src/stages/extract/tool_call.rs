@@ -104,6 +104,22 @@ mod hex {
     }
 }
 
+/// The wording hashes of a call's records. It is saved as a pair.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(into = "(u32, u32)")]
+pub struct Wordings {
+    /// The hash of its first record.
+    pub first: u32,
+    /// The hash of its end record.
+    pub end: u32,
+}
+
+impl From<Wordings> for (u32, u32) {
+    fn from(wordings: Wordings) -> (u32, u32) {
+        (wordings.first, wordings.end)
+    }
+}
+
 /// An open or finished call, or an error whose call is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ToolCall {
@@ -133,8 +149,9 @@ pub struct ToolCall {
     /// Bit set of the [reporters](super::observation::ErrorReporter) that have logged its failure.
     #[serde(default)]
     pub reporters: u8,
-    /// Wording hashes of its first record and of its end record.
-    pub views: (u32, u32),
+    /// How its records are worded.
+    #[serde(rename = "views")]
+    pub wordings: Wordings,
     /// The duration, if reported.
     pub duration: Option<i64>,
     /// The error class, if reported.
@@ -172,7 +189,7 @@ impl ToolCall {
             errors: 0,
             durations: 0,
             reporters: 0,
-            views: (0, 0),
+            wordings: Wordings::default(),
             duration: None,
             class: None,
             counted: false,

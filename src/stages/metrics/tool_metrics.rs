@@ -14,12 +14,13 @@ use serde_json::{Value as Json, json};
 use super::definition::{LabelSet, MetricDefinition, MetricSource, deployment_of};
 use super::deployment_labels::{DeploymentLabels, LabelValues, TEMPLATE};
 use crate::event::{
-    Batch, CallInFlight, Column, Field, Identity, NO_TIME, Nanos, RowFlags, Value, template_of,
+    Batch, CallInFlight, CallSignal, Column, Field, Identity, NO_FORMAT, NO_TIME, Nanos, RowFlags, Signals,
+    Value, template_of,
 };
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue as Number, Series, histogram};
 
-/// The signals, in the order of the group's metrics and of the coverage arrays.
+/// The signals, in the order of the group's metrics and of [`CallSignal::ALL`].
 pub const SIGNALS: [&str; 3] = ["calls", "errors", "duration"];
 
 /// Returns the definitions of the tool metrics.
@@ -46,7 +47,7 @@ pub fn group() -> LabelSet {
 #[derive(Clone, Debug, Default)]
 pub struct DeploymentTools {
     /// Whether the output reports each signal.
-    pub covered: [bool; 3],
+    pub covered: Signals<bool>,
     /// When the deployment became idle; [`NO_TIME`] if it had input since the last expiry check.
     pub idle_since: Nanos,
     /// The calls in flight; `None` if the output does not report them.
@@ -80,9 +81,9 @@ impl DeploymentTools {
             (_, None) => {}
         }
         if later.is_reported {
-            (self.covered, self.is_reported) = ([false; 3], true);
+            (self.covered, self.is_reported) = (Signals::all(false), true);
         }
-        self.covered.iter_mut().zip(later.covered).for_each(|(mine, theirs)| *mine |= theirs);
+        self.covered |= later.covered;
         self.labels.extend(later.labels);
         self.running = later.running.or(self.running.take());
     }
@@ -125,22 +126,23 @@ pub fn for_each_deployment(
         found.labels = labels.values(&batch.origins[origin].origin);
     }
     // A proxy or spans report every signal, also for a container that is newer than their last call.
-    found[0].covered = [batch.partition.origin.observed.has_observer; 3];
+    found[0].covered = Signals::all(batch.partition.origin.observed.has_observer);
     let mut has_coverage = vec![false; batch.origins.len()];
     for calls in &batch.calls {
         let Some(found) = found.get_mut(usize::from(calls.origin)) else { continue };
         has_coverage[usize::from(calls.origin)] = true;
         let running = calls.running.as_ref().map(|running| group_by_tool(running));
-        let is_reported = found.container.is_some() && calls.formats != [u8::MAX; 3];
+        let is_reported = found.container.is_some() && calls.formats != Signals::all(NO_FORMAT);
         found.merge(DeploymentTools {
-            covered: calls.shows.into(),
+            covered: calls.shows,
             running,
             is_reported,
             ..DeploymentTools::default()
         });
     }
     // Exported records have no coverage information, so infer it from their fields.
-    for (signal, field) in [Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION].into_iter().enumerate()
+    for (signal, field) in
+        CallSignal::ALL.into_iter().zip([Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION])
     {
         let Some((_, Column::Sparse(cells))) = batch.columns().iter().find(|(name, _)| *name == field) else {
             continue;
@@ -148,15 +150,14 @@ pub fn for_each_deployment(
         for (number, _) in cells {
             let row = &batch.rows[*number as usize];
             let shows = &mut found[usize::from(row.origin)].covered;
-            if !row.alive()
-                || has_coverage[usize::from(row.origin)]
-                || (shows[signal] && (signal != 2 || shows[1]))
-            {
+            if !row.alive() || has_coverage[usize::from(row.origin)] {
                 continue;
             }
             shows[signal] = true;
-            let closes = signal == 2 && batch.value(*number as usize, Field::TOOL_CALL) == Value::Bool(true);
-            shows[1] |= closes;
+            // A call with a duration has finished, so its failure would show.
+            if signal == CallSignal::Durations && !shows.errors {
+                shows.errors = batch.value(*number as usize, Field::TOOL_CALL) == Value::Bool(true);
+            }
         }
     }
     for (origin, found) in found.into_iter().enumerate() {

@@ -7,12 +7,14 @@
 //! * The reports must span [`START_TIMEOUT`], unless the input ends. They are then counted, as late events.
 //! * A rule's precedence never lapses.
 
+use crate::event::{CallSignal, NO_FORMAT, Signals};
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::super::observation::{CallFormat, CallPhase, Observation};
 use super::super::tool_call::{NAMELESS, RecordRef, START_TIMEOUT, ToolCall, elapsed};
-use super::{CallSignal, ContainerCalls, RecordOutcome};
+use super::{ContainerCalls, RecordOutcome};
 
 const MIN_UNCLAIMED: usize = 3;
 
@@ -20,8 +22,6 @@ const LONG_RUN: usize = 8;
 
 /// Maximum number of remembered reports per container. At the limit, their span does not matter.
 pub const MAX_UNCLAIMED: usize = 256;
-
-const SIGNALS: [CallSignal; 3] = [CallSignal::Calls, CallSignal::Errors, CallSignal::Durations];
 
 /// The counts of a record that a more complete format was expected to report.
 #[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
@@ -75,7 +75,7 @@ impl Unclaimed {
 
     fn total(&self, format: CallFormat, signal: CallSignal) -> u64 {
         let [starts, ends, errors, durations] = self.totals[format as usize];
-        [starts.max(ends), errors, durations][signal as usize]
+        Signals { calls: starts.max(ends), errors, durations }[signal]
     }
 
     /// Whether a format has only stray lines among those of a weaker one.
@@ -114,7 +114,7 @@ impl ContainerCalls {
     ) {
         let record = RecordRef { key: record.lost_key(), ..*record };
         let mut report = UnclaimedReport { record, outcome, format, is_start };
-        for signal in SIGNALS {
+        for signal in CallSignal::ALL {
             if self.preferred_to(&report, signal).is_none() {
                 report.remove(signal);
             }
@@ -136,7 +136,7 @@ impl ContainerCalls {
     /// Returns the format that `weaker` has outlasted, if any.
     fn outlasted_by(&self, weaker: CallFormat, is_ending: bool) -> Option<CallFormat> {
         let Unclaimed { reports, .. } = &self.unclaimed;
-        SIGNALS.into_iter().find_map(|signal| {
+        CallSignal::ALL.into_iter().find_map(|signal| {
             let own = || reports.iter().filter(|report| report.format == weaker && report.has(signal));
             let (first, last, count) = (own().next()?, own().next_back()?, own().count());
             let stronger = self.preferred_to(last, signal)?;
@@ -158,7 +158,7 @@ impl ContainerCalls {
     ) {
         let Some(lapsed) = self.outlasted_by(weaker, is_ending) else { return };
         let is_freed = |report: &UnclaimedReport| {
-            SIGNALS.iter().any(|signal| self.preferred_to(report, *signal) == Some(lapsed))
+            CallSignal::ALL.iter().any(|signal| self.preferred_to(report, *signal) == Some(lapsed))
         };
         let (mut freed, kept): (Vec<_>, Vec<_>) = self.unclaimed.reports.iter().copied().partition(is_freed);
         self.unclaimed.reports.clear();
@@ -166,7 +166,7 @@ impl ContainerCalls {
         // Several weaker formats may have reported the same calls, and the best of them takes the precedence.
         freed.sort_by_key(|report| report.format.rank());
         for mut report in freed {
-            for signal in SIGNALS {
+            for signal in CallSignal::ALL {
                 if report.has(signal) && !self.claim_signal(report.format, signal, report.outcome.name) {
                     report.remove(signal);
                 }
@@ -189,11 +189,12 @@ impl ContainerCalls {
                 self.open[at].place.key = self.open[at].place.key.to_late();
             }
         }
-        self.best_rank = [u8::MAX; 3];
+        self.best_rank = Signals::all(NO_FORMAT);
         for ranks in Arc::make_mut(&mut self.tools).values_mut().chain([&mut self.nameless]) {
-            for (rank, best) in ranks.iter_mut().zip(&mut self.best_rank) {
+            for signal in CallSignal::ALL {
+                let (rank, best) = (&mut ranks[signal], &mut self.best_rank[signal]);
                 if *rank == format.rank() {
-                    *rank = u8::MAX;
+                    *rank = NO_FORMAT;
                 }
                 *best = (*best).min(*rank);
             }

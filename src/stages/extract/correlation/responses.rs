@@ -7,11 +7,11 @@
 
 use std::cmp::Reverse;
 
-use crate::event::{NO_TIME, Nanos};
+use crate::event::{CallSignal, NO_FORMAT, NO_TIME, Nanos};
 
 use super::super::observation::{CallFormat, CallPhase, Observation};
 use super::super::tool_call::{MAX_LINE_GAP, NAMELESS, RecordRef, ToolCall};
-use super::{CallSignal, CallSlot, ContainerCalls, MAX_DONE, RecordOutcome};
+use super::{CallSlot, ContainerCalls, MAX_DONE, RecordOutcome};
 
 /// Maximum number of waiting responses per container. Their calls must still be among the finished ones.
 pub const MAX_RESPONSES: usize = MAX_DONE / 2;
@@ -23,7 +23,7 @@ impl ContainerCalls {
     pub(super) fn defer_response(&mut self, seen: &Observation, record: &RecordRef) {
         // The coverage is known at once.
         self.claim_signal(FORMAT, CallSignal::Errors, NAMELESS);
-        if self.best_rank_for(CallSignal::Calls, NAMELESS) == u8::MAX {
+        if self.best_rank_for(CallSignal::Calls, NAMELESS) == NO_FORMAT {
             self.claim_signal(FORMAT, CallSignal::Calls, NAMELESS);
         }
         self.formats_seen |= FORMAT.bit();
