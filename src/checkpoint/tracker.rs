@@ -7,6 +7,8 @@
 //!
 //! Each partition has one tracker. It does no I/O; the [`checkpoint`](super::snapshot) persists its results.
 
+use crate::event::FlushReason;
+
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -54,8 +56,9 @@ pub struct FlushRecord {
     pub seq: u64,
     /// The time passed to the stages, in ns since the Unix epoch.
     pub now: i64,
-    /// The reason: 0 idle, 1 container exit, 2 end of input, 3 end of text, 4 live pause.
-    pub end: u8,
+    /// Why the stages were flushed.
+    #[serde(rename = "end")]
+    pub reason: FlushReason,
 }
 
 /// The ack tracker of one partition.

@@ -265,12 +265,8 @@ impl Lane {
         let flushed = state.flushed;
         while let Some(flush) = state.stages.to_replay.pop_front_if(|flush| flush.seq <= state.stages.seq) {
             state.stages.last_flush = flush.number;
-            let replayed = BatchInput {
-                read_at: flush.now,
-                flush: Some(decode_flush_reason(flush)),
-                arrived_at: 0,
-                ..input
-            };
+            let replayed =
+                BatchInput { read_at: flush.now, flush: Some(flush.reason), arrived_at: 0, ..input };
             self.run_batch(state, Text::default(), replayed);
             counts.add(&self.batch.counts);
         }
@@ -388,13 +384,13 @@ impl Lane {
         let shared = &self.shared;
         shared.record_counts(&self.batch.counts, bytes);
         if std::mem::take(&mut state.flushed) && state.checkpointed {
-            let end = input.flush.map_or(0, encode_flush_reason);
+            let reason = input.flush.unwrap_or(FlushReason::Idle);
             state.max_flush += 1;
             state.stages.last_flush = state.max_flush;
             // Any flushes still to be replayed are either already passed or unreachable.
             state.stages.to_replay.clear();
             let flush =
-                FlushRecord { number: state.max_flush, seq: state.stages.seq, now: input.read_at, end };
+                FlushRecord { number: state.max_flush, seq: state.stages.seq, now: input.read_at, reason };
             shared.journal_flushes(&state.partition.key, &[flush]);
             self.group.get_or_insert_default();
         }
@@ -521,25 +517,5 @@ impl EngineState {
             reducer.merge(into, scratch);
         }
         self.counters[at].absorbed.add(std::mem::take(absorbed));
-    }
-}
-
-fn decode_flush_reason(flush: FlushRecord) -> FlushReason {
-    match flush.end {
-        1 => FlushReason::ContainerExit,
-        2 => FlushReason::EndOfInput,
-        3 => FlushReason::EndOfText,
-        4 => FlushReason::LivePause,
-        _ => FlushReason::Idle,
-    }
-}
-
-fn encode_flush_reason(reason: FlushReason) -> u8 {
-    match reason {
-        FlushReason::Idle => 0,
-        FlushReason::ContainerExit => 1,
-        FlushReason::EndOfInput => 2,
-        FlushReason::EndOfText => 3,
-        FlushReason::LivePause => 4,
     }
 }

@@ -6,21 +6,36 @@ use serde_json::Value;
 
 use super::batch::EventKey;
 
-/// Why a stateful stage is asked to flush.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// Why a stateful stage is asked to flush. It is saved as its number.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
+#[serde(from = "u8", into = "u8")]
 pub enum FlushReason {
     /// The source polled at `now` and found no new data.
-    Idle,
+    Idle = 0,
     /// Input paused briefly while a user follows the output, so a just-started record gets a shorter timeout. More data
     /// may already be available.
-    LivePause,
+    LivePause = 4,
     /// The container exited (or the file will not grow). The next record belongs to a new run.
-    ContainerExit,
+    ContainerExit = 1,
     /// A self-contained text, such as a request body, ended. Its last record is complete and is not joined with the
     /// next. State about the container is kept.
-    EndOfText,
+    EndOfText = 3,
     /// The partition's input ended permanently.
-    EndOfInput,
+    EndOfInput = 2,
+}
+
+impl From<u8> for FlushReason {
+    fn from(number: u8) -> FlushReason {
+        use FlushReason::*;
+        let all = [LivePause, ContainerExit, EndOfText, EndOfInput];
+        all.into_iter().find(|reason| *reason as u8 == number).unwrap_or(Idle)
+    }
+}
+
+impl From<FlushReason> for u8 {
+    fn from(reason: FlushReason) -> u8 {
+        reason as u8
+    }
 }
 
 /// State kept between batches. Cloned before every batch for rollback after a panic, so keep it small.

@@ -2,7 +2,7 @@ use super::*;
 use crate::checkpoint::snapshot::SavedPartition;
 
 fn flush_record(number: u64) -> FlushRecord {
-    FlushRecord { number, seq: number * 10, now: 7, end: 0 }
+    FlushRecord { number, seq: number * 10, now: 7, reason: crate::event::FlushReason::Idle }
 }
 
 fn saved(cut: u64) -> Checkpoint {
