@@ -7,6 +7,7 @@
 //! * A record over the length limit is truncated, whether or not its end was read.
 //! * Decoding depends only on the bytes and the state, never on batch boundaries.
 
+mod container_log_state;
 mod content_ids;
 mod cri;
 mod date_sample;
@@ -21,12 +22,13 @@ mod since;
 mod stream_positions;
 
 pub(crate) use crate::event::template_of;
+pub use container_log_state::ContainerLogState;
 pub use content_ids::ContentIds;
-pub use cri::{Cri, CriState};
+pub use cri::Cri;
 pub use date_sample::sample_dates;
 pub use detect::{Framing, sniff};
 pub use docker_stream::DockerStream;
-pub use json_file::{JsonFile, JsonFileState};
+pub use json_file::JsonFile;
 pub use lifecycle::LifecycleDecoder;
 pub use lines::{LineDecoder, LineState};
 pub(crate) use lines::{has_late_prefix, strip_bom};

@@ -6,12 +6,13 @@
 //! * A malformed line is kept as text, with the time of the previous line.
 
 use memchr::memchr;
-use serde_json::{Value, json};
 
-use super::partial_lines::{PartialLines, SourceRecord};
-use super::{Ordinals, first_record_start, record_position, restore_text, row, take_text, truncated_len};
+use super::partial_lines::SourceRecord;
+use super::{
+    ContainerLogState, first_record_start, record_position, restore_text, row, take_text, truncated_len,
+};
 use crate::event::time::{TimeReader, parse_rfc3339};
-use crate::event::{Batch, EventKey, FlushReason, NO_TIME, Nanos, OutputStream, RowFlags, Span, StageState};
+use crate::event::{Batch, FlushReason, Nanos, OutputStream, RowFlags, Span};
 use crate::input::Decoder;
 
 /// Decodes the CRI log format.
@@ -27,15 +28,6 @@ impl Cri {
     }
 }
 
-/// Per-partition state of the CRI decoder.
-#[derive(Clone, Debug)]
-pub struct CriState {
-    clock: TimeReader,
-    last_time: Nanos,
-    ordinals: Ordinals,
-    parts: PartialLines,
-}
-
 pub(super) struct CriLine {
     pub(super) time: Nanos,
     pub(super) stream: OutputStream,
@@ -44,18 +36,13 @@ pub(super) struct CriLine {
 }
 
 impl Decoder for Cri {
-    type State = CriState;
+    type State = ContainerLogState;
 
-    fn start(&self) -> CriState {
-        CriState {
-            clock: TimeReader::default(),
-            last_time: NO_TIME,
-            ordinals: Ordinals::default(),
-            parts: PartialLines::default(),
-        }
+    fn start(&self) -> ContainerLogState {
+        ContainerLogState::default()
     }
 
-    fn decode(&self, state: &mut CriState, batch: &mut Batch, mut seq: u64) -> u64 {
+    fn decode(&self, state: &mut ContainerLogState, batch: &mut Batch, mut seq: u64) -> u64 {
         let text = take_text(batch);
         let buf = text.buf();
         let mut at = first_record_start(batch, buf, seq);
@@ -69,7 +56,7 @@ impl Decoder for Cri {
         seq
     }
 
-    fn flush(&self, state: &mut CriState, batch: &mut Batch, now: Nanos, end: FlushReason) {
+    fn flush(&self, state: &mut ContainerLogState, batch: &mut Batch, now: Nanos, end: FlushReason) {
         state.parts.flush(batch, now, end);
     }
 }
@@ -77,7 +64,7 @@ impl Decoder for Cri {
 impl Cri {
     fn decode_line(
         &self,
-        state: &mut CriState,
+        state: &mut ContainerLogState,
         batch: &mut Batch,
         buf: &[u8],
         at: usize,
@@ -137,36 +124,6 @@ pub(super) fn parse_header(line: &[u8], clock: &mut TimeReader) -> Option<CriLin
     let text = (line.len() - rest.len() + tags.len() + 1).min(line.len());
     let time = clock.read_utc(head).or_else(|| parse_rfc3339(head))?;
     Some(CriLine { time, stream, partial: more, text_start: text })
-}
-
-impl StageState for CriState {
-    fn pending_keys(&self) -> Vec<EventKey> {
-        self.parts.pending_keys()
-    }
-
-    fn save(&self) -> Value {
-        json!({
-            "version": 1,
-            "last": self.last_time,
-            "ordinals": self.ordinals.save(),
-            "parts": self.parts.save(),
-        })
-    }
-
-    fn restore(saved: &Value) -> Result<CriState, String> {
-        let state = || {
-            Some(CriState {
-                clock: TimeReader::default(),
-                last_time: saved["last"].as_i64()?,
-                ordinals: Ordinals::restore(&saved["ordinals"])?,
-                parts: PartialLines::restore(&saved["parts"])?,
-            })
-        };
-        if saved["version"] != 1 {
-            return Err(format!("unknown decoder state version {}", saved["version"]));
-        }
-        state().ok_or_else(|| "invalid decoder state".to_owned())
-    }
 }
 
 #[cfg(test)]

@@ -8,9 +8,12 @@
 
 use memchr::memchr;
 
-use super::json_file::{JsonFileState, SPLIT_LEN};
+use super::json_file::SPLIT_LEN;
 use super::partial_lines::SourceRecord;
-use super::{Ordinals, StreamPositions, record_position, restore_text, row, take_text, truncated_len};
+use super::{
+    ContainerLogState, Ordinals, StreamPositions, record_position, restore_text, row, take_text,
+    truncated_len,
+};
 use crate::event::time::parse_rfc3339;
 use crate::event::{Batch, FlushReason, Nanos, OutputStream, RowFlags, Span};
 use crate::input::Decoder;
@@ -33,7 +36,14 @@ impl DockerStream {
         DockerStream { max_len, until_newline, resume_after }
     }
 
-    fn decode_frame(&self, state: &mut JsonFileState, batch: &mut Batch, frame: &[u8], at: usize, seq: u64) {
+    fn decode_frame(
+        &self,
+        state: &mut ContainerLogState,
+        batch: &mut Batch,
+        frame: &[u8],
+        at: usize,
+        seq: u64,
+    ) {
         let stream = stream_of(frame[0]);
         let record = &frame[HEADER_LEN..];
         let (body, whole) = match record.strip_suffix(b"\n") {
@@ -93,13 +103,13 @@ fn first_frame_len(bytes: &[u8]) -> usize {
 }
 
 impl Decoder for DockerStream {
-    type State = JsonFileState;
+    type State = ContainerLogState;
 
-    fn start(&self) -> JsonFileState {
-        JsonFileState { ordinals: Ordinals::after(&self.resume_after), ..JsonFileState::default() }
+    fn start(&self) -> ContainerLogState {
+        ContainerLogState { ordinals: Ordinals::after(&self.resume_after), ..ContainerLogState::default() }
     }
 
-    fn decode(&self, state: &mut JsonFileState, batch: &mut Batch, mut seq: u64) -> u64 {
+    fn decode(&self, state: &mut ContainerLogState, batch: &mut Batch, mut seq: u64) -> u64 {
         let text = take_text(batch);
         let buf = text.buf();
         let mut at = 0;
@@ -115,7 +125,7 @@ impl Decoder for DockerStream {
         seq
     }
 
-    fn flush(&self, state: &mut JsonFileState, batch: &mut Batch, now: Nanos, end: FlushReason) {
+    fn flush(&self, state: &mut ContainerLogState, batch: &mut Batch, now: Nanos, end: FlushReason) {
         state.parts.flush(batch, now, end);
     }
 

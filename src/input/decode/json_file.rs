@@ -13,17 +13,16 @@ mod string_scan;
 use std::ops::Range;
 
 use memchr::{memchr, memrchr};
-use serde_json::{Value, json};
 
 use string_scan::{has_unicode_escapes, scan_string};
 
-use super::partial_lines::{PartialLines, SourceRecord};
-use super::{Ordinals, first_record_start, record_position, restore_text, row, take_text, truncated_len};
+use super::partial_lines::SourceRecord;
+use super::{
+    ContainerLogState, first_record_start, record_position, restore_text, row, take_text, truncated_len,
+};
 use crate::event::json::{self, JsonType};
 use crate::event::time::{TimeReader, parse_rfc3339};
-use crate::event::{
-    Batch, EventKey, FlushReason, NO_TIME, Nanos, OutputStream, RowFlags, Span, StageState, escape,
-};
+use crate::event::{Batch, FlushReason, Nanos, OutputStream, RowFlags, Span, escape};
 use crate::input::Decoder;
 
 /// Decoded length at which Docker splits a line (`defaultBufSize` of its copier).
@@ -42,26 +41,6 @@ impl JsonFile {
     }
 }
 
-/// Per-partition state of the json-file decoder.
-#[derive(Clone, Debug)]
-pub struct JsonFileState {
-    pub(super) clock: TimeReader,
-    pub(super) last_time: Nanos,
-    pub(super) ordinals: Ordinals,
-    pub(super) parts: PartialLines,
-}
-
-impl Default for JsonFileState {
-    fn default() -> JsonFileState {
-        JsonFileState {
-            clock: TimeReader::default(),
-            last_time: NO_TIME,
-            ordinals: Ordinals::default(),
-            parts: PartialLines::default(),
-        }
-    }
-}
-
 /// A parsed line: the still escaped `log` value, the stream and the time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct JsonFileLine {
@@ -74,13 +53,13 @@ struct JsonFileLine {
 }
 
 impl Decoder for JsonFile {
-    type State = JsonFileState;
+    type State = ContainerLogState;
 
-    fn start(&self) -> JsonFileState {
-        JsonFileState::default()
+    fn start(&self) -> ContainerLogState {
+        ContainerLogState::default()
     }
 
-    fn decode(&self, state: &mut JsonFileState, batch: &mut Batch, mut seq: u64) -> u64 {
+    fn decode(&self, state: &mut ContainerLogState, batch: &mut Batch, mut seq: u64) -> u64 {
         let text = take_text(batch);
         let buf = text.buf();
         let mut hits = std::mem::take(&mut batch.hits);
@@ -102,7 +81,7 @@ impl Decoder for JsonFile {
         seq
     }
 
-    fn flush(&self, state: &mut JsonFileState, batch: &mut Batch, now: Nanos, end: FlushReason) {
+    fn flush(&self, state: &mut ContainerLogState, batch: &mut Batch, now: Nanos, end: FlushReason) {
         state.parts.flush(batch, now, end);
     }
 }
@@ -111,7 +90,7 @@ impl JsonFile {
     #[inline]
     fn decode_line(
         &self,
-        state: &mut JsonFileState,
+        state: &mut ContainerLogState,
         batch: &mut Batch,
         buf: &[u8],
         range: Range<usize>,
@@ -151,7 +130,14 @@ impl JsonFile {
     }
 
     #[cold]
-    fn push_malformed(&self, state: &mut JsonFileState, batch: &mut Batch, line: &[u8], at: usize, seq: u64) {
+    fn push_malformed(
+        &self,
+        state: &mut ContainerLogState,
+        batch: &mut Batch,
+        line: &[u8],
+        at: usize,
+        seq: u64,
+    ) {
         batch.unicode_escapes = true;
         let ordinal = state.ordinals.next(OutputStream::None, state.last_time);
         let position = record_position(batch, at, ordinal, seq);
@@ -342,36 +328,6 @@ fn decoded_length(log: &[u8]) -> usize {
     let mut out = Vec::with_capacity(log.len());
     escape::unescape_into(log, &mut out);
     out.len()
-}
-
-impl StageState for JsonFileState {
-    fn pending_keys(&self) -> Vec<EventKey> {
-        self.parts.pending_keys()
-    }
-
-    fn save(&self) -> Value {
-        json!({
-            "version": 1,
-            "last": self.last_time,
-            "ordinals": self.ordinals.save(),
-            "parts": self.parts.save(),
-        })
-    }
-
-    fn restore(saved: &Value) -> Result<JsonFileState, String> {
-        let state = || {
-            Some(JsonFileState {
-                clock: TimeReader::default(),
-                last_time: saved["last"].as_i64()?,
-                ordinals: Ordinals::restore(&saved["ordinals"])?,
-                parts: PartialLines::restore(&saved["parts"])?,
-            })
-        };
-        if saved["version"] != 1 {
-            return Err(format!("unknown decoder state version {}", saved["version"]));
-        }
-        state().ok_or_else(|| "invalid decoder state".to_owned())
-    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 use super::*;
-use crate::event::Identity;
+use crate::event::{Identity, NO_TIME};
 use crate::input::decode::tests::decode;
 
 #[test]

@@ -1,7 +1,8 @@
 use super::*;
-use crate::event::Identity;
+use crate::event::{EventKey, Identity, StageState};
 use crate::input::decode::tests::{batch, decode, decoded_rows};
 use proptest::prelude::*;
+use serde_json::Value;
 
 /// Oracle for the slow path: parses a line with `serde_json` and chrono.
 fn reference(line: &[u8]) -> Option<(Vec<u8>, OutputStream, Nanos)> {
@@ -62,7 +63,7 @@ fn lines_without_a_prefilter_hit_are_not_validated() {
                 line_ends.extend(memchr::memchr_iter(b'\n', input.as_bytes()).map(|at| at as u32));
             });
         }
-        JsonFile::new(1 << 20).decode(&mut JsonFileState::default(), &mut batch, 0);
+        JsonFile::new(1 << 20).decode(&mut ContainerLogState::default(), &mut batch, 0);
         let rows = batch.rows.iter().map(|row| !row.flags.has(RowFlags::PREFILTER_MISS));
         assert_eq!(rows.collect::<Vec<_>>(), seen);
         // The invalid escape is detected only in lines that are validated.
