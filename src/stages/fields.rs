@@ -3,6 +3,7 @@
 pub mod export_keys;
 pub mod field_writer;
 pub mod key_aliases;
+pub mod key_limit;
 pub mod keyed_state;
 pub mod labels;
 pub mod record_fields;

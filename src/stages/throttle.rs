@@ -6,11 +6,12 @@
 
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
-use crate::event::{Batch, DropReason, Field, FlushReason, Nanos, Schema};
-use crate::expr::field_refs::{self, FieldNames};
-use crate::stages::fields::keyed_state::{EventInstant, KeyHasher, KeyedState, Retention};
+use crate::event::{DropReason, Field, nanos};
+use crate::expr::field_refs::FieldNames;
+use crate::stages::fields::key_limit::{KeyLimit, default_keys, default_records};
+use crate::stages::fields::keyed_state::Retention;
 
-use super::{Scan, Stage, StageKind};
+use super::{Stage, StageKind};
 
 /// `throttle`
 pub const KIND: StageKind = StageKind {
@@ -44,71 +45,18 @@ pub struct ThrottleSettings {
     max_keys: usize,
 }
 
-fn default_records() -> u64 {
-    1_000
-}
-
-/// An entry takes about 64 bytes and is cloned for every batch.
-fn default_keys() -> usize {
-    4_096
-}
-
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let config: ThrottleSettings = settings.read(diags)?;
     let names = config.key.unwrap_or(FieldNames::Many(Vec::new()));
-    let fields = names.as_slice().iter().map(|name| Field::named(name)).collect();
-    let time = i64::try_from(config.per.0.as_nanos()).unwrap_or(i64::MAX).max(1);
-    let retention = Retention { time, records: config.records.max(1) };
-    let limit = config.limit.max(1);
-    Some(Stage::Scan(Box::new(Throttle {
+    Some(Stage::Scan(Box::new(KeyLimit {
+        setting: "key",
+        fields: names.as_slice().iter().map(|name| Field::named(name)).collect(),
         names,
-        fields,
-        limit,
-        retention,
+        limit: config.limit.max(1),
+        reason: DropReason::Throttled,
+        retention: Retention { time: nanos(config.per.0).max(1), records: config.records.max(1) },
         max_keys: config.max_keys.max(1),
     })))
-}
-
-struct Throttle {
-    names: FieldNames,
-    fields: Vec<Field>,
-    limit: u64,
-    retention: Retention,
-    max_keys: usize,
-}
-
-impl Scan for Throttle {
-    type State = KeyedState;
-
-    fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
-        field_refs::check_fields(&self.names, &["key"], input, settings, diags);
-        input.to_filtered()
-    }
-
-    fn new_state(&self) -> KeyedState {
-        KeyedState::default()
-    }
-
-    fn apply(&self, state: &mut KeyedState, batch: &mut Batch, _now: Nanos) {
-        let mut hasher = KeyHasher::new(&self.fields);
-        let mut evicted = 0;
-        for row in 0..batch.rows.len() {
-            if !batch.rows[row].alive() {
-                continue;
-            }
-            let Some(key) = hasher.hash(batch, row) else { continue };
-            let now = EventInstant::from_row(batch, &batch.rows[row]);
-            let is_live = |then, now| self.retention.covers(then, now);
-            let entry = state.touch(key, now, is_live, self.max_keys, &mut evicted);
-            entry.count += 1;
-            if entry.count > self.limit {
-                batch.drop_row(row, DropReason::Throttled);
-            }
-        }
-        batch.counts.evicted += evicted;
-    }
-
-    fn flush(&self, _state: &mut KeyedState, _batch: &mut Batch, _now: Nanos, _reason: FlushReason) {}
 }
 
 #[cfg(test)]
