@@ -15,7 +15,7 @@ use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, Hea
 use reqwest::{Method as Verb, Url};
 
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, Event, Field, FieldDemand, Nanos, Schema, unix_now};
+use crate::event::{BoxFuture, Event, Field, FieldDemand, MINUTE, Nanos, Schema, unix_now};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
@@ -33,7 +33,7 @@ use body::BodyTemplate;
 use target::{TargetValues, UrlTemplate, write_group};
 
 /// How long a request may get 409 responses before the conflict counts as permanent.
-const MAX_CONFLICT_WAIT: Nanos = 300 * 1_000_000_000;
+const MAX_CONFLICT_WAIT: Nanos = 5 * MINUTE;
 
 /// Phrases in a 409 response that refer to an unfinished request, in lower case and without separators.
 const IN_PROGRESS_PHRASES: [&str; 11] = [

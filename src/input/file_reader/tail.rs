@@ -39,7 +39,7 @@ use super::seek_record::position_after;
 use super::text_file::TextFile;
 use super::{rotated_files, unwritten_zeros};
 use crate::checkpoint::snapshot::SavedPartition;
-use crate::event::{FlushReason, Identity, NO_TIME, Nanos, PartitionId, SECOND, unix_now};
+use crate::event::{FlushReason, Identity, NO_TIME, Nanos, PartitionId, SECOND, nanos, unix_now};
 use crate::input::decode::{Framing, SinceFilter, StreamPositions, first_after, sniff};
 use crate::input::idle_timer::{self, IdleTimer};
 use crate::input::sender::{BufferPermit, Position};
@@ -563,7 +563,7 @@ impl Tail {
         }
         let now = Instant::now();
         if std::mem::take(&mut self.read_since_eof)
-            && unix_now() - open.file.modified() >= idle_timer::INITIAL_DELAY.as_nanos() as i64
+            && unix_now() - open.file.modified() >= nanos(idle_timer::INITIAL_DELAY)
         {
             // The last write is old, so the idle timeout has already elapsed.
             self.idle_timer.reschedule(Duration::ZERO);
@@ -1437,7 +1437,7 @@ impl Tail {
         let [_, changed] = change_times(&*open.file.metadata()?);
         let idle = unix_now().saturating_sub(changed);
         let is_removed = open.file.metadata()?.nlink() == 0;
-        let timed_out = self.role == TailRole::Renamed && idle >= RENAMED_IDLE_TIMEOUT.as_nanos() as i64;
+        let timed_out = self.role == TailRole::Renamed && idle >= nanos(RENAMED_IDLE_TIMEOUT);
         open.is_final = cx.once || open.file.needs_decoding() || is_removed || timed_out;
         Ok(if open.is_final { ReadStep::Progress } else { ReadStep::Idle })
     }

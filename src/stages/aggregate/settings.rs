@@ -13,12 +13,12 @@ use super::late_events::LatenessBounds;
 use super::window::{WindowKind, WindowRules};
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
-use crate::event::{Field, Nanos};
 use crate::expr::field_refs::FieldNames;
+use crate::event::{DAY, Field, Nanos, nanos};
 use crate::stages::Stage;
 
 /// Maximum window length in nanoseconds.
-const MAX_WINDOW: Nanos = 3650 * 24 * 60 * 60 * 1_000_000_000;
+const MAX_WINDOW: Nanos = 3650 * DAY;
 
 /// Maximum number of windows that one event can belong to.
 const MAX_OVERLAP: i64 = 1_440;
@@ -154,10 +154,6 @@ fn max_groups() -> usize {
     10_000
 }
 
-fn nanos(interval: Interval) -> Nanos {
-    i64::try_from(interval.0.as_nanos()).unwrap_or(i64::MAX)
-}
-
 /// Builds the stage from its settings.
 pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let config: AggregateSettings = settings.read(diags)?;
@@ -191,7 +187,7 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     }
     let by = GroupKey::new(config.by.as_ref().map(FieldNames::as_slice).unwrap_or_default());
     let overflow_key = by.filled_with(OVERFLOW_VALUE).into();
-    let (lateness, idle) = (nanos(config.lateness), nanos(config.idle));
+    let (lateness, idle) = (nanos(config.lateness.0), nanos(config.idle.0));
     let accumulators = super::accumulators_for(&columns);
     let rules = WindowRules {
         kind: shape?,
@@ -233,12 +229,12 @@ fn window_kind(config: &AggregateSettings, settings: &Settings<'_>, diags: &mut 
             reject("session", "`session` cannot be combined with `window`", "write `window` or `session`")
         }
         (None, Some(_), _) => reject("every", "`every` requires a fixed window length", "add `window`"),
-        (None, None, Some(pause)) if nanos(pause) == 0 => {
+        (None, None, Some(pause)) if nanos(pause.0) == 0 => {
             reject("session", "a timeout of 0 closes every session immediately", "write `session: 30s`")
         }
-        (None, None, Some(pause)) => Some(WindowKind::Session { pause: nanos(pause) }),
+        (None, None, Some(pause)) => Some(WindowKind::Session { pause: nanos(pause.0) }),
         (Some(window), every, None) => {
-            let (length, every) = (nanos(window), nanos(every.unwrap_or(window)));
+            let (length, every) = (nanos(window.0), nanos(every.unwrap_or(window).0));
             if !(1_000_000..=MAX_WINDOW).contains(&length) {
                 return reject("window", "`window` must be between 1ms and 3650d", "write `window: 1m`");
             }

@@ -12,7 +12,7 @@ use super::deployment_labels::DeploymentLabels;
 use super::{Metrics, tool_metrics};
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
-use crate::event::{Field, FieldType, SECOND, Schema};
+use crate::event::{Field, FieldType, SECOND, Schema, nanos};
 use crate::expr::field_refs::{self, FieldNames, check_field};
 use crate::metrics::{MetricType, histogram, is_label_name, is_metric_name};
 use crate::stages::Stage;
@@ -154,8 +154,7 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         }
         groups.push(group);
     }
-    let nanos = |interval: Interval| i64::try_from(interval.0.as_nanos()).unwrap_or(i64::MAX);
-    let (idle, every) = (nanos(config.idle), nanos(config.every));
+    let (idle, every) = (nanos(config.idle.0), nanos(config.every.0));
     if every < SECOND {
         let help = Some("write at least 1s".to_owned());
         diags.error(settings.range_at(&["every"]), "the interval is too short", "under a second", help);
