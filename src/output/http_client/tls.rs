@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::CryptoProvider;
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
@@ -61,14 +61,16 @@ fn configure(
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(|why| ("", why.to_string()))?;
+    let algorithms = provider.signature_verification_algorithms;
+    let custom = |named| Arc::new(CustomVerifier { algorithms, named });
     let builder = if !tls.verify {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyCertVerifier(provider)))
+        builder.dangerous().with_custom_certificate_verifier(custom(None))
     } else if let Some(name) = name {
         // Fails without root certificates, because no server could be verified.
         let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
             .build()
             .map_err(|why| ("server_name", why.to_string()))?;
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(NamedVerifier { inner, name }))
+        builder.dangerous().with_custom_certificate_verifier(custom(Some((inner, name))))
     } else {
         builder.with_root_certificates(roots)
     };
@@ -106,63 +108,15 @@ pub fn read_certificates(
     Ok(found)
 }
 
-/// Accepts any certificate. Only checks that the server has the matching private key.
+/// Checks that the server has its certificate's private key, and verifies the certificate as configured.
 #[derive(Debug)]
-struct AcceptAnyCertVerifier(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AcceptAnyCertVerifier {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        rustls::crypto::verify_tls12_signature(
-            message,
-            cert,
-            signed,
-            &self.0.signature_verification_algorithms,
-        )
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        rustls::crypto::verify_tls13_signature(
-            message,
-            cert,
-            signed,
-            &self.0.signature_verification_algorithms,
-        )
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
+struct CustomVerifier {
+    algorithms: WebPkiSupportedAlgorithms,
+    /// Verifies the certificate against this name instead of the URL's host. With `None`, any certificate is accepted.
+    named: Option<(Arc<WebPkiServerVerifier>, ServerName<'static>)>,
 }
 
-/// Verifies the certificate against a configured name instead of the URL's host.
-#[derive(Debug)]
-struct NamedVerifier {
-    inner: Arc<WebPkiServerVerifier>,
-    name: ServerName<'static>,
-}
-
-impl ServerCertVerifier for NamedVerifier {
+impl ServerCertVerifier for CustomVerifier {
     fn verify_server_cert(
         &self,
         cert: &CertificateDer<'_>,
@@ -171,7 +125,10 @@ impl ServerCertVerifier for NamedVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.inner.verify_server_cert(cert, intermediates, &self.name, ocsp, now)
+        match &self.named {
+            Some((verifier, name)) => verifier.verify_server_cert(cert, intermediates, name, ocsp, now),
+            None => Ok(ServerCertVerified::assertion()),
+        }
     }
 
     fn verify_tls12_signature(
@@ -180,7 +137,7 @@ impl ServerCertVerifier for NamedVerifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls12_signature(message, cert, signed)
+        rustls::crypto::verify_tls12_signature(message, cert, signed, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -189,10 +146,10 @@ impl ServerCertVerifier for NamedVerifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls13_signature(message, cert, signed)
+        rustls::crypto::verify_tls13_signature(message, cert, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.inner.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }
