@@ -18,7 +18,6 @@ mod partition_state;
 mod record_filter;
 mod replay_filter;
 mod run;
-mod shutdown;
 mod sink_worker;
 mod stage_runner;
 mod state_dir;

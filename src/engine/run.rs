@@ -1,53 +1,39 @@
-//! The lifecycle of a run: thread startup, supervision and drain.
+//! The start of a run: it opens the checkpoint and the sinks, and starts the threads. [`supervisor`] takes over from there.
 //!
-//! * A run checks that it can spawn its threads before it opens sources and sinks.
-//! * A panic in a source ends the run. A source that misses the shutdown deadline is abandoned: the batches it has sent
-//!   are still delivered, and positions are saved.
+//! A run checks that it can spawn its threads before it opens sources and sinks.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 use crate::checkpoint::snapshot::Checkpoint;
 use crate::input::{self, RunMode, SourceError, SourceSender};
 use crate::output::SendError;
 use crate::output::dead_letter::DeadLetters;
 use crate::plan::{Branch, Plan};
-use crate::telemetry::error_chain;
-use crate::telemetry::failpoint;
 
 use super::aggregate_state::{self, AggregateStore};
 use super::checkpointer::{self, Checkpointer};
 use super::external_commits::ExternalCommits;
 use super::lane::LaneRunner;
+use super::open_sinks::{self, SinkStart};
 use super::partition_observer::StartupBarrier;
-use super::shutdown::ShutdownWatch;
 use super::sink_worker::{self, GivingUp, SinkEnd};
 use super::tap::TapServer;
-use super::threads::{self, ThreadLimitWatch};
-use super::{EngineOptions, EngineState, RunOutcome, StartError, dry_run, lane_totals, open_sinks};
+use super::{EngineOptions, EngineState, RunOutcome, StartError, dry_run, threads};
 
 mod downstream;
+mod supervisor;
 
 use downstream::{BranchTelemetry, DownstreamContext};
-
-/// The exit report of a source or sink, sent to the supervising thread.
-enum ThreadReport {
-    Source(String, Result<(), SourceEnd>),
-    Sink(usize, SinkEnd),
-}
-
-/// Why a source ended abnormally.
-enum SourceEnd {
-    Failed(SourceError),
-    Panicked(String),
-}
+use supervisor::{SourceEnd, Supervisor, ThreadReport};
 
 /// Runs a plan until its sources end or `stop` becomes true, then drains it.
 ///
@@ -58,11 +44,24 @@ pub fn run(plan: Plan, options: EngineOptions, stop: &watch::Sender<bool>) -> Re
 
 /// Like [`run`], with a context if this is a downstream run.
 fn run_with_context(
+    plan: Plan,
+    options: EngineOptions,
+    stop: &watch::Sender<bool>,
+    context: Option<DownstreamContext>,
+) -> Result<RunOutcome, StartError> {
+    let _stop_on_panic = StopOnPanic(stop);
+    let mut supervisor = start(plan, options, stop, context)?;
+    supervisor.supervise();
+    Ok(supervisor.drain())
+}
+
+/// Opens the sinks and starts the lanes, the sinks' threads and the sources.
+fn start(
     mut plan: Plan,
     mut options: EngineOptions,
     stop: &watch::Sender<bool>,
     context: Option<DownstreamContext>,
-) -> Result<RunOutcome, StartError> {
+) -> Result<Supervisor<'_>, StartError> {
     if options.dry_run {
         options.data_dir = None;
         let wrap = |b: Branch| Branch { sink: dry_run::wrap(&b.name, b.sink), ..b };
@@ -74,34 +73,18 @@ fn run_with_context(
     // Late-event branches receive nothing from this run's sources.
     let late: Vec<Branch> = plan.branches.extract_if(.., |branch| branch.late_of.is_some()).collect();
     let resumes = plan.sources.iter().any(|s| s.source.resumes());
-    let (checkpointer, mut saved) = match &options.data_dir {
-        Some(dir) => {
-            let name = context.as_ref().map_or(&plan.name, |place| &place.checkpoint);
-            let (checkpointer, saved) = Checkpointer::open(dir, name, &plan.branches)?;
-            (Some(checkpointer), saved)
-        }
-        None => (None, Checkpoint::default()),
-    };
-    let branch_stages = plan.branches.iter().flat_map(|b| &b.stages);
-    let aggregating = plan.branches.iter().filter(|b| b.aggregator.is_some()).map(|b| b.name.as_str());
-    checkpointer::validate_saved(
-        &mut saved,
-        &plan.stages.iter().chain(branch_stages).collect::<Vec<_>>(),
-        &aggregating.collect::<Vec<_>>(),
-    );
+    let name = context.as_ref().map_or(&plan.name, |context| &context.checkpoint);
+    let (checkpointer, saved) = open_checkpoint(&plan, name, &options)?;
     let lanes = plan.run.lanes.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, |n| n.get()));
     let lanes = lanes.max(1);
     // Each source needs a reader thread and one for file notifications. One more runs short blocking tasks.
     threads::check_available(WORKERS + lanes + plan.branches.len() + 2 * plan.sources.len() + 1)?;
-    let runtime = threads::start_runtime(WORKERS)?;
-    let runtime = DetachedRuntime(Some(runtime));
+    let runtime = DetachedRuntime(Some(threads::start_runtime(WORKERS)?));
     let handle = runtime.handle();
     let telemetry: Vec<BranchTelemetry> = match &context {
         Some(context) => vec![context.telemetry.clone()],
         None => plan.branches.iter().map(|_| Default::default()).collect(),
     };
-    // The runtime waits for the sources, so they must be stopped even if this thread panics.
-    let _stop_on_panic = StopOnPanic(stop);
     let late: Vec<(Branch, BranchTelemetry)> =
         late.into_iter().map(|branch| (branch, BranchTelemetry::default())).collect();
     // Telemetry covers all sinks, including those for late events.
@@ -163,25 +146,81 @@ fn run_with_context(
         stop.send_replace(true);
         aggregate_state::close(&shared.branches, &handle);
     };
-    let mut senders = Vec::new();
-    let mut lane_threads = Vec::new();
-    let mut runners = Vec::new();
+    let (mut senders, mut lane_threads) = (Vec::new(), Vec::new());
     for number in 0..lanes {
         let (sender, batches) = mpsc::channel();
         senders.push(sender);
         let runner = Arc::new(LaneRunner::new(shared.clone()));
-        runners.push(runner.clone());
-        let thread = spawn(&format!("lane-{number}"), move || runner.run(&batches));
-        lane_threads.push(thread.inspect_err(not_started)?);
+        let own = runner.clone();
+        let thread = spawn(&format!("lane-{number}"), move || own.run(&batches)).inspect_err(not_started)?;
+        lane_threads.push((thread, runner));
     }
-    let inline_lane =
-        runners.first().filter(|_| lanes == 1).map(|runner| runner.clone() as Arc<dyn input::InlineLane>);
-    let mut sink_threads = 0;
+    let inline_lane = (lanes == 1).then(|| lane_threads[0].1.clone() as Arc<dyn input::InlineLane>);
+    let sinks = start_sinks(&shared, inboxes, &reports, &handle).inspect_err(not_started)?;
+    let mode = RunMode { once: options.once, from_now: plan.run.from_now, live: options.live };
+    // One per source, plus one for the root sender that theirs are derived from.
+    let barrier = Arc::new(StartupBarrier::new(shared.clone(), plan.sources.len() as u64 + 1));
+    let root_sender = SourceSender::new(senders, inline_lane, plan.run.memory, saved.partitions, barrier)
+        .with_progress(shared.progress.clone())
+        .with_backlog_limit(options.backlog_limit.clone());
+    let sources = plan.sources.len();
+    for planned in plan.sources {
+        let source = planned.source.run(root_sender.for_source(&planned.name), mode, stop.subscribe());
+        handle.spawn(report_source(planned.name, handle.spawn(source), reports.clone()));
+    }
+    drop(root_sender);
+    Ok(Supervisor {
+        stop,
+        deadline: plan.run.shutdown,
+        stopped: None,
+        saved_at: Instant::now(),
+        outcome: RunOutcome { branches, ..RunOutcome::default() },
+        reported,
+        sources,
+        sinks,
+        lanes: lane_threads,
+        downstream_outcomes,
+        tap_server,
+        shared,
+        runtime,
+    })
+}
+
+/// Opens the checkpoint `name` if there is a data directory, and returns the saved state that still fits the plan.
+fn open_checkpoint(
+    plan: &Plan,
+    name: &str,
+    options: &EngineOptions,
+) -> Result<(Option<Checkpointer>, Checkpoint), StartError> {
+    let (checkpointer, mut saved) = match &options.data_dir {
+        Some(dir) => {
+            let (checkpointer, saved) = Checkpointer::open(dir, name, &plan.branches)?;
+            (Some(checkpointer), saved)
+        }
+        None => (None, Checkpoint::default()),
+    };
+    let branch_stages = plan.branches.iter().flat_map(|b| &b.stages);
+    let aggregating = plan.branches.iter().filter(|b| b.aggregator.is_some()).map(|b| b.name.as_str());
+    checkpointer::validate_saved(
+        &mut saved,
+        &plan.stages.iter().chain(branch_stages).collect::<Vec<_>>(),
+        &aggregating.collect::<Vec<_>>(),
+    );
+    Ok((checkpointer, saved))
+}
+
+/// Starts a thread for each sink that has an inbox, and returns their number.
+fn start_sinks(
+    shared: &Arc<EngineState>,
+    inboxes: Vec<SinkStart>,
+    reports: &Sender<ThreadReport>,
+    handle: &Handle,
+) -> Result<usize, StartError> {
+    let mut started = 0;
     for (at, inbox) in inboxes.into_iter().enumerate() {
         let Some((inbox, storage)) = inbox else { continue };
         let (shared, reports, handle) = (shared.clone(), reports.clone(), handle.clone());
-        let name = format!("sink-{}", shared.branches[at].name);
-        let body = move || {
+        spawn(&format!("sink-{}", shared.branches[at].name), move || {
             // Always report the sink's exit, even after a panic.
             let run = || sink_worker::run(&shared, at, inbox, storage, &handle);
             let ended = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
@@ -189,148 +228,26 @@ fn run_with_context(
                 SinkEnd::Failed(SendError::Refused { destination: shared.branches[at].name.clone(), reason })
             });
             drop(reports.send(ThreadReport::Sink(at, ended)));
-        };
-        spawn(&name, body).inspect_err(not_started)?;
-        sink_threads += 1;
+        })?;
+        started += 1;
     }
-    let mode = RunMode { once: options.once, from_now: plan.run.from_now, live: options.live };
-    // One per source, plus one for the root sender that theirs are derived from.
-    let barrier = Arc::new(StartupBarrier::new(shared.clone(), plan.sources.len() as u64 + 1));
-    let root_sender = SourceSender::new(senders, inline_lane, plan.run.memory, saved.partitions, barrier)
-        .with_progress(shared.progress.clone())
-        .with_backlog_limit(options.backlog_limit.clone());
-    let mut sources = plan.sources.len();
-    for planned in plan.sources {
-        let source = planned.source.run(root_sender.for_source(&planned.name), mode, stop.subscribe());
-        let (name, reports) = (planned.name, reports.clone());
-        let source = handle.spawn(source);
-        handle.spawn(async move {
-            let result = match source.await {
-                Ok(result) => result.map_err(SourceEnd::Failed),
-                Err(error) => {
-                    let text = |panic: Box<dyn Any + Send>| threads::panic_text(&*panic).to_owned();
-                    Err(SourceEnd::Panicked(
-                        error.try_into_panic().map_or_else(|error| error.to_string(), text),
-                    ))
-                }
-            };
-            drop(reports.send(ThreadReport::Source(name, result)));
-        });
-    }
-    drop(root_sender);
+    Ok(started)
+}
 
-    let mut shutdown = ShutdownWatch {
-        shared: &shared,
-        stop,
-        deadline: plan.run.shutdown,
-        stopped: None,
-        outcome: RunOutcome::default(),
-        enforce_deadline: !is_downstream,
+/// Waits for a source's task and reports how it ended.
+async fn report_source(
+    name: String,
+    task: JoinHandle<Result<(), SourceError>>,
+    reports: Sender<ThreadReport>,
+) {
+    let result = match task.await {
+        Ok(result) => result.map_err(SourceEnd::Failed),
+        Err(error) => {
+            let text = |panic: Box<dyn Any + Send>| threads::panic_text(&*panic).to_owned();
+            Err(SourceEnd::Panicked(error.try_into_panic().map_or_else(|error| error.to_string(), text)))
+        }
     };
-    let mut saved_at = Instant::now();
-    let mut thread_limit = ThreadLimitWatch::new(&handle);
-    while sources > 0 && !shutdown.sources_timed_out() {
-        match reported.recv_timeout(Duration::from_millis(100)) {
-            Ok(ThreadReport::Source(name, result)) => {
-                sources -= 1;
-                let cause = match result {
-                    Ok(()) => continue,
-                    Err(SourceEnd::Failed(error)) => error_chain(&error),
-                    Err(SourceEnd::Panicked(text)) => {
-                        // Stop the other sources too, so that the failure is not hidden.
-                        stop.send_replace(true);
-                        format!("panicked: {text}")
-                    }
-                };
-                shutdown.outcome.failed.push(format!("source {name}: {cause}"));
-            }
-            Ok(ThreadReport::Sink(at, ended)) => {
-                sink_threads -= 1;
-                shutdown.sink_ended(at, ended);
-            }
-            Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => break,
-        }
-        shutdown.poll();
-        if !*stop.borrow() && thread_limit.poll_exhausted() {
-            shutdown.outcome.failed.push(StartError::ThreadLimit.to_string());
-            stop.send_replace(true);
-        }
-        if shared.is_save_due(saved_at) {
-            shared.save();
-            saved_at = Instant::now();
-        }
-    }
-    if sources > 0 {
-        // Their batches are still delivered and positions saved. The sources end with the process.
-        let late = format!("{sources} of the sources did not stop in time and were abandoned");
-        shutdown.outcome.failed.push(late);
-    }
-    let ended = lane_threads.into_iter().zip(runners).map(|(thread, runner)| match sources {
-        0 => thread.join().ok(),
-        _ => runner.close(),
-    });
-    let totals = ended
-        .map(|totals| {
-            totals.unwrap_or_else(|| {
-                shared.report_error("a lane panicked".to_owned());
-                shared.branches.iter().map(|_| None).collect()
-            })
-        })
-        .collect();
-    failpoint::point("lanes-done");
-    for sink in &shared.sinks {
-        sink.close();
-    }
-    while sink_threads > 0 {
-        match reported.recv_timeout(Duration::from_millis(100)) {
-            Ok(ThreadReport::Sink(at, ended)) => {
-                sink_threads -= 1;
-                shutdown.sink_ended(at, ended);
-            }
-            Ok(ThreadReport::Source(..)) | Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => break,
-        }
-        shutdown.poll();
-        if shared.is_save_due(saved_at) {
-            shared.save();
-            saved_at = Instant::now();
-        }
-    }
-    failpoint::point("sinks-done");
-    let mut outcome = std::mem::take(&mut shutdown.outcome);
-    for (name, error) in lane_totals::finish(&shared.branches, totals) {
-        match error {
-            SendError::Closed { .. } => outcome.closed = true,
-            error => outcome.failed.push(format!("sink {name}: {}", error_chain(&error))),
-        }
-    }
-    // A stopped run may have unread input, so its windows stay open for the next run.
-    shared.aggregates.input_ended(*stop.borrow() && shared.checkpointer.is_some());
-    shared.save();
-    for (name, error) in aggregate_state::close(&shared.branches, &handle) {
-        outcome.failed.push(format!("sink {name}: {}", error_chain(&error)));
-    }
-    for downstream in downstream_outcomes.lock().unwrap_or_else(|e| e.into_inner()).drain(..) {
-        // Remove the events that the downstream run delivered from the checkpoint.
-        shared.save();
-        outcome.merge(downstream);
-    }
-    outcome.failed.append(&mut shared.errors.lock().unwrap_or_else(|e| e.into_inner()));
-    outcome.dead_letters += shared.dead_letter_count.load(Ordering::Relaxed);
-    outcome.spooled += shared.spooled.load(Ordering::Relaxed);
-    outcome.dead_letters_lost = outcome.dead_letters > 0 && options.data_dir.is_none();
-    outcome.undelivered =
-        branches.iter().map(|(_, c)| c.in_flight.get()).sum::<u64>() + shared.aggregates.lost_events();
-    outcome.truncated = shared.progress.truncated.get() + shared.progress.read.truncated_lines.get();
-    outcome.unreadable = shared.progress.read.failed.get();
-    outcome.branches = branches;
-    // Once the directory is unlocked, the socket belongs to the next run.
-    drop(tap_server);
-    if let Some(checkpointer) = &shared.checkpointer {
-        checkpointer.release();
-    }
-    Ok(outcome)
+    drop(reports.send(ThreadReport::Source(name, result)));
 }
 
 /// Threads of the runtime that sinks and sources share.

@@ -1,0 +1,190 @@
+//! Supervises a started run until its sources end, then drains it.
+//!
+//! * A panic in a source ends the run.
+//! * A source that misses the shutdown deadline is abandoned: the batches it has sent are still delivered, and
+//!   positions are saved.
+
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::{Arc, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+
+use super::{DetachedRuntime, downstream};
+use crate::engine::lane::LaneRunner;
+use crate::engine::lane_totals::{self, LaneTotals};
+use crate::engine::sink_worker::SinkEnd;
+use crate::engine::tap::TapServer;
+use crate::engine::threads::ThreadLimitWatch;
+use crate::engine::{EngineState, RunOutcome, StartError, aggregate_state};
+use crate::input::SourceError;
+use crate::output::SendError;
+use crate::telemetry::{error_chain, failpoint};
+
+/// Extra time after the deadline for sources to disconnect.
+const DISCONNECT_GRACE: Duration = Duration::from_secs(5);
+
+/// The longest wait for a report before the stop signal and the checkpoint are checked.
+const TICK: Duration = Duration::from_millis(100);
+
+/// The exit report of a source or sink, sent to the supervising thread.
+pub(super) enum ThreadReport {
+    Source(String, Result<(), SourceEnd>),
+    Sink(usize, SinkEnd),
+}
+
+/// Why a source ended abnormally.
+pub(super) enum SourceEnd {
+    Failed(SourceError),
+    Panicked(String),
+}
+
+/// A started run, owned by the supervising thread.
+pub(super) struct Supervisor<'a> {
+    pub(super) stop: &'a watch::Sender<bool>,
+    pub(super) deadline: Duration,
+    pub(super) stopped: Option<Instant>,
+    pub(super) saved_at: Instant,
+    pub(super) outcome: RunOutcome,
+    pub(super) reported: Receiver<ThreadReport>,
+    /// Sources that have not ended.
+    pub(super) sources: usize,
+    /// Sink threads that have not ended.
+    pub(super) sinks: usize,
+    pub(super) lanes: Vec<(JoinHandle<LaneTotals>, Arc<LaneRunner>)>,
+    pub(super) downstream_outcomes: downstream::Outcomes,
+    pub(super) tap_server: Option<TapServer>,
+    pub(super) shared: Arc<EngineState>,
+    /// The last field, so that it is dropped after the sinks that use it.
+    pub(super) runtime: DetachedRuntime,
+}
+
+impl Supervisor<'_> {
+    /// Waits until the sources have ended or run out of time.
+    pub(super) fn supervise(&mut self) {
+        let handle = self.runtime.handle();
+        let mut thread_limit = ThreadLimitWatch::new(&handle);
+        while self.sources > 0 && !self.sources_timed_out() {
+            match self.reported.recv_timeout(TICK) {
+                Ok(ThreadReport::Source(name, result)) => {
+                    self.sources -= 1;
+                    let cause = match result {
+                        Ok(()) => continue,
+                        Err(SourceEnd::Failed(error)) => error_chain(&error),
+                        Err(SourceEnd::Panicked(text)) => {
+                            // Stop the other sources too, so that the failure is not hidden.
+                            self.stop.send_replace(true);
+                            format!("panicked: {text}")
+                        }
+                    };
+                    self.outcome.failed.push(format!("source {name}: {cause}"));
+                }
+                Ok(ThreadReport::Sink(at, ended)) => self.sink_ended(at, ended),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => break,
+            }
+            if !*self.stop.borrow() && thread_limit.poll_exhausted() {
+                self.outcome.failed.push(StartError::ThreadLimit.to_string());
+                self.stop.send_replace(true);
+            }
+            self.tick();
+        }
+        if self.sources > 0 {
+            // Their batches are still delivered and positions saved. The sources end with the process.
+            let late = format!("{} of the sources did not stop in time and were abandoned", self.sources);
+            self.outcome.failed.push(late);
+        }
+    }
+
+    /// Finishes the lanes, the sinks and the downstream runs, in this order, and saves the last checkpoint.
+    pub(super) fn drain(mut self) -> RunOutcome {
+        let mut totals = Vec::new();
+        for (thread, runner) in self.lanes.drain(..) {
+            let ended = if self.sources == 0 { thread.join().ok() } else { runner.close() };
+            totals.push(ended.unwrap_or_else(|| {
+                self.shared.report_error("a lane panicked".to_owned());
+                self.shared.branches.iter().map(|_| None).collect()
+            }));
+        }
+        failpoint::point("lanes-done");
+        self.shared.sinks.iter().for_each(|sink| sink.close());
+        while self.sinks > 0 {
+            match self.reported.recv_timeout(TICK) {
+                Ok(ThreadReport::Sink(at, ended)) => self.sink_ended(at, ended),
+                Ok(ThreadReport::Source(..)) | Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => break,
+            }
+            self.tick();
+        }
+        failpoint::point("sinks-done");
+        let (shared, mut outcome) = (&self.shared, self.outcome);
+        for (name, error) in lane_totals::finish(&shared.branches, totals) {
+            match error {
+                SendError::Closed { .. } => outcome.closed = true,
+                error => outcome.failed.push(format!("sink {name}: {}", error_chain(&error))),
+            }
+        }
+        // A stopped run may have unread input, so its windows stay open for the next run.
+        shared.aggregates.input_ended(*self.stop.borrow() && shared.checkpointer.is_some());
+        shared.save();
+        for (name, error) in aggregate_state::close(&shared.branches, &self.runtime.handle()) {
+            outcome.failed.push(format!("sink {name}: {}", error_chain(&error)));
+        }
+        for downstream in self.downstream_outcomes.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+            // Remove the events that the downstream run delivered from the checkpoint.
+            shared.save();
+            outcome.merge(downstream);
+        }
+        outcome.failed.append(&mut shared.errors.lock().unwrap_or_else(PoisonError::into_inner));
+        outcome.dead_letters += shared.dead_letter_count.load(Ordering::Relaxed);
+        outcome.spooled += shared.spooled.load(Ordering::Relaxed);
+        outcome.dead_letters_lost = outcome.dead_letters > 0 && shared.checkpointer.is_none();
+        outcome.undelivered = outcome.branches.iter().map(|(_, c)| c.in_flight.get()).sum::<u64>()
+            + shared.aggregates.lost_events();
+        outcome.truncated = shared.progress.truncated.get() + shared.progress.read.truncated_lines.get();
+        outcome.unreadable = shared.progress.read.failed.get();
+        // Once the directory is unlocked, the socket belongs to the next run.
+        drop(self.tap_server);
+        if let Some(checkpointer) = &shared.checkpointer {
+            checkpointer.release();
+        }
+        outcome
+    }
+
+    fn sink_ended(&mut self, at: usize, ended: SinkEnd) {
+        self.sinks -= 1;
+        match ended {
+            SinkEnd::Done => return,
+            SinkEnd::Closed => self.outcome.closed = true,
+            SinkEnd::Failed(error) => {
+                let name = &self.shared.branches[at].name;
+                self.outcome.failed.push(format!("sink {name}: {}", error_chain(&error)));
+            }
+        }
+        self.stop.send_replace(true);
+    }
+
+    /// Whether the sources have run out of time to stop. A downstream run has no deadline, because its source ends with
+    /// the upstream run.
+    fn sources_timed_out(&self) -> bool {
+        !self.shared.is_downstream
+            && self.stopped.is_some_and(|since| since.elapsed() >= self.deadline + DISCONNECT_GRACE)
+    }
+
+    /// Checks the stop signal and saves a checkpoint that is due. Sinks give up after three quarters of the deadline.
+    fn tick(&mut self) {
+        if *self.stop.borrow() {
+            self.shared.stopping.store(true, Ordering::Relaxed);
+            let since = *self.stopped.get_or_insert_with(Instant::now);
+            if since.elapsed() >= self.deadline * 3 / 4 {
+                self.shared.giving_up.store(true, Ordering::Relaxed);
+            }
+        }
+        if self.shared.is_save_due(self.saved_at) {
+            self.shared.save();
+            self.saved_at = Instant::now();
+        }
+    }
+}
