@@ -29,9 +29,7 @@ use super::reader_context::ReaderContext;
 use super::standby::{self, OPEN_TIMEOUT, StandbyPool, StandbyResponse};
 use super::tail_search::TailSearch;
 use crate::event::time::to_rfc3339;
-use crate::event::{
-    FlushReason, Identity, NO_TIME, Nanos, Origin, PartitionId, SECOND, SharedOrigin, unix_now,
-};
+use crate::event::{FlushReason, Identity, NO_TIME, Nanos, PartitionId, SECOND, SharedOrigin, unix_now};
 use crate::input::decode::{DockerStream, SinceFilter, StreamPositions};
 use crate::input::file_reader::container_seed;
 use crate::input::{DynDecoder, PartitionStart};
@@ -117,7 +115,21 @@ enum ResponseEnd {
 }
 
 /// State shared by the responses of one read attempt.
-struct ResponseSummary {
+struct ReadAttempt {
+    client: Client,
+    /// The log's path, without `since` and `follow`.
+    log: String,
+    /// The first request's path, for messages.
+    path: String,
+    since: Option<Nanos>,
+    follows: bool,
+    /// The standby that continues the backlog.
+    backlog_standby: Option<StandbyResponse>,
+    last: LastResponse,
+    /// A standby was joined.
+    is_joined: bool,
+    /// The last record was old when the followed response ended.
+    was_quiet: bool,
     requested_at: Nanos,
     /// Bytes sent to the lane before the request.
     sent_at_start: u64,
@@ -396,15 +408,7 @@ impl ApiReader {
                 "{} was removed before its log could be read to the end: any output{from} is lost",
                 self.name()
             );
-            report_gap(
-                self.shared.sender.progress(),
-                GapCause::Removal,
-                self.shared.lifecycle.as_ref(),
-                &self.id,
-                self.name(),
-                Some(self.origin()),
-                text,
-            );
+            self.report_gap(GapCause::Removal, text);
         }
         self.end()
     }
@@ -417,15 +421,7 @@ impl ApiReader {
             self.name(),
             to_rfc3339(self.cursor.streams.latest)
         );
-        report_gap(
-            self.shared.sender.progress(),
-            GapCause::Rotation,
-            self.shared.lifecycle.as_ref(),
-            &self.id,
-            self.name(),
-            Some(self.origin()),
-            text,
-        );
+        self.report_gap(GapCause::Rotation, text);
     }
 
     /// The container's name, which may change.
@@ -433,8 +429,10 @@ impl ApiReader {
         &self.sender.inner.partition().name
     }
 
-    fn origin(&self) -> Origin {
-        self.sender.inner.partition().origin.origin.clone()
+    fn report_gap(&self, cause: GapCause, text: String) {
+        let origin = self.sender.inner.partition().origin.origin.clone();
+        let (progress, lifecycle) = (self.shared.sender.progress(), self.shared.lifecycle.as_ref());
+        report_gap(progress, cause, lifecycle, &self.id, self.name(), Some(origin), text);
     }
 
     fn count_truncated(&mut self) {
@@ -511,15 +509,7 @@ impl ApiReader {
                 to_rfc3339(from),
                 to_rfc3339(to)
             );
-            report_gap(
-                self.shared.sender.progress(),
-                GapCause::Rotation,
-                self.shared.lifecycle.as_ref(),
-                &self.id,
-                self.name(),
-                Some(self.origin()),
-                text,
-            );
+            self.report_gap(GapCause::Rotation, text);
             self.sender.inner.skip_gap(unix_now());
         }
         self.sent += permit.buffer.len() as u64;
@@ -570,7 +560,52 @@ impl ApiReader {
 
     /// Requests the log and reads the response.
     async fn request_log(&mut self) -> Result<ResponseEnd, ClientError> {
-        let (known, starts) = (self.cursor.streams, self.lifecycle.borrow().starts);
+        let starts = self.lifecycle.borrow().starts;
+        let resumes = self.begin_request();
+        let since = self.requested_since;
+        let log = format!("/containers/{}/logs?stdout=1&stderr=1&timestamps=1", percent_encode(&self.id));
+        let follows = !self.shared.once && self.mode != RequestMode::Poll;
+        let client = self.shared.client();
+        let use_standby = follows && self.mode == RequestMode::Follow && self.should_use_standby(&client);
+        if follows {
+            self.mode = RequestMode::Follow;
+        }
+        let mut attempt = ReadAttempt {
+            client,
+            path: log.clone() + &since_query(since),
+            log,
+            since,
+            follows,
+            backlog_standby: None,
+            last: LastResponse::Followed,
+            is_joined: false,
+            was_quiet: true,
+            requested_at: unix_now(),
+            sent_at_start: self.sent,
+            first_data_at: None,
+            last_lagging: None,
+            window: (Instant::now(), self.sent),
+            needs_standby: use_standby,
+            standbys: StandbyPool::default(),
+        };
+        failpoint::point("docker-before-attach");
+        let Some(body) = self.open_response(resumes, &mut attempt).await? else {
+            return Ok(ResponseEnd::Stop);
+        };
+        self.sender.on_response();
+        self.may_have_rotated = false;
+        if use_standby && !self.renew_standby(&mut attempt).await {
+            return Ok(ResponseEnd::Stop);
+        }
+        Ok(match self.read_responses(body, &mut attempt).await? {
+            ResponseEnd::Complete => self.conclude(&attempt, starts),
+            ended => ended,
+        })
+    }
+
+    /// Prepares the cursor and chooses the request's `since`. Returns whether it resumes after a known record.
+    fn begin_request(&mut self) -> bool {
+        let known = self.cursor.streams;
         // If timestamps went backwards in a response, repeat the whole request: the records after that point are older
         // than the position.
         let again = self.cursor.is_desynced();
@@ -589,94 +624,75 @@ impl ApiReader {
             let tail_start = self.tail_start.filter(|start| resumes && *start <= known.latest);
             self.requested_since = resume_from.or(self.start_time).max(self.shared.since).max(tail_start);
         }
-        let since = self.requested_since;
-        let to_query = |since: Option<Nanos>| {
-            since.map_or_else(String::new, |since| format!("&since={}", to_seconds(since)))
-        };
-        let log = format!("/containers/{}/logs?stdout=1&stderr=1&timestamps=1", percent_encode(&self.id));
-        let follows = !self.shared.once && self.mode != RequestMode::Poll;
-        let client = self.shared.client();
-        let use_standby = follows && self.mode == RequestMode::Follow && self.should_use_standby(&client);
-        if follows {
-            self.mode = RequestMode::Follow;
+        resumes
+    }
+
+    /// Opens the first response of an attempt; `None` on shutdown.
+    async fn open_response(
+        &mut self,
+        resumes: bool,
+        attempt: &mut ReadAttempt,
+    ) -> Result<Option<ResponseBody>, ClientError> {
+        let (known, mut body) = (self.cursor.streams, None);
+        if resumes && std::mem::take(&mut attempt.needs_standby) {
+            let opening = open_with_standby(&attempt.client, &attempt.log, attempt.since);
+            let Some(both) = self.sender.with_heartbeats(&known, opening).await else { return Ok(None) };
+            (body, attempt.backlog_standby) = both.unzip();
         }
-        let mut summary = ResponseSummary {
-            requested_at: unix_now(),
-            sent_at_start: self.sent,
-            first_data_at: None,
-            last_lagging: None,
-            window: (Instant::now(), self.sent),
-            needs_standby: use_standby,
-            standbys: StandbyPool::default(),
-        };
-        failpoint::point("docker-before-attach");
-        let (mut body, mut standby) = (None, None);
-        if resumes && std::mem::take(&mut summary.needs_standby) {
-            let query = to_query(since);
-            let opening = open_with_standby(&client, &log, &query);
-            let Some(both) = self.sender.with_heartbeats(&known, opening).await else {
-                return Ok(ResponseEnd::Stop);
-            };
-            (body, standby) = both.unzip();
-        }
-        let mut path = log.clone() + &to_query(since);
         if let Some(search) = self.tail_search.take() {
-            let opening = Box::pin(search.open(&client, &path, follows));
-            let Some(opened) = self.sender.with_heartbeats(&known, opening).await else {
-                return Ok(ResponseEnd::Stop);
-            };
+            let opening = Box::pin(search.open(&attempt.client, &attempt.path, attempt.follows));
+            let Some(opened) = self.sender.with_heartbeats(&known, opening).await else { return Ok(None) };
             if let Some((end, buffered)) = opened {
                 // A backlog standby would request the whole log again.
-                (body, summary.needs_standby, summary.first_data_at) = (Some(end), false, Some(unix_now()));
+                (body, attempt.needs_standby, attempt.first_data_at) = (Some(end), false, Some(unix_now()));
                 self.splitter.buffer(true).extend_from_slice(&buffered);
                 if !self.deliver().await {
-                    return Ok(ResponseEnd::Stop);
+                    return Ok(None);
                 }
                 self.tail_start = Some(self.cursor.streams.first);
                 self.requested_since = self.tail_start;
             }
         }
-        let mut body = match body {
-            Some(body) => body,
-            None => {
-                let wait = if follows { ReadTimeout::Disabled } else { ReadTimeout::Enabled };
-                path += if follows { "&follow=1" } else { "" };
-                let Some(response) = self.sender.with_heartbeats(&known, client.get(&path, wait)).await
-                else {
-                    return Ok(ResponseEnd::Stop);
-                };
-                response?.error_for_status().await?.body
-            }
-        };
-        self.sender.on_response();
-        self.may_have_rotated = false;
-        if use_standby && !self.renew_standby(&log, &mut summary).await {
-            return Ok(ResponseEnd::Stop);
+        if body.is_some() {
+            return Ok(body);
         }
-        let (mut is_joined, mut last, mut was_quiet) = (false, LastResponse::Followed, true);
+        let wait = if attempt.follows { ReadTimeout::Disabled } else { ReadTimeout::Enabled };
+        attempt.path += if attempt.follows { "&follow=1" } else { "" };
+        let request = attempt.client.get(&attempt.path, wait);
+        let Some(response) = self.sender.with_heartbeats(&known, request).await else { return Ok(None) };
+        Ok(Some(response?.error_for_status().await?.body))
+    }
+
+    /// Reads a response, and then the standby or tail responses that continue it.
+    async fn read_responses(
+        &mut self,
+        mut body: ResponseBody,
+        attempt: &mut ReadAttempt,
+    ) -> Result<ResponseEnd, ClientError> {
         loop {
-            let follows_on = follows && standby.is_none() && last == LastResponse::Followed;
-            match self.read_body(&mut body, follows_on, &mut summary).await? {
+            let may_idle = attempt.follows
+                && attempt.backlog_standby.is_none()
+                && attempt.last == LastResponse::Followed;
+            match self.read_body(&mut body, may_idle, attempt).await? {
                 BodyResult::Ended(ended) => return Ok(ended),
                 BodyResult::LargeBacklog => {
-                    // Reuse this response's `since`: records after a clock step have older timestamps.
-                    let query = to_query(since);
-                    // Data is waiting, so send no idle heartbeats.
+                    // Reuse this response's `since`: records after a clock step have older timestamps. Data is waiting,
+                    // so send no idle heartbeats.
                     let both = tokio::select! {
-                        both = open_with_standby(&client, &log, &query) => both,
+                        both = open_with_standby(&attempt.client, &attempt.log, attempt.since) => both,
                         _ = self.sender.shutdown.wait_for(|stop| *stop) => return Ok(ResponseEnd::Stop),
                     };
                     // Without a standby, continue with this response.
                     if let Some((history, ahead)) = both {
-                        (body, standby) = (history, Some(ahead));
+                        (body, attempt.backlog_standby) = (history, Some(ahead));
                         self.splitter.clear();
                         self.cursor.begin(true, false);
-                        summary.sent_at_start = self.sent;
+                        attempt.sent_at_start = self.sent;
                     }
                     continue;
                 }
                 BodyResult::StandbyDue => {
-                    if !self.renew_standby(&log, &mut summary).await {
+                    if !self.renew_standby(attempt).await {
                         return Ok(ResponseEnd::Stop);
                     }
                     continue;
@@ -694,63 +710,68 @@ impl ApiReader {
                 return Ok(ResponseEnd::Stop);
             }
             if let Some(message) = self.cursor.take_engine_error() {
-                let host = client.address().to_string();
-                return Err(ClientError::Rejected { host, resource: path, status: 200, message });
+                let (host, resource) = (attempt.client.address().to_string(), attempt.path.clone());
+                return Err(ClientError::Rejected { host, resource, status: 200, message });
             }
-            let next = match standby.take() {
+            let next = match attempt.backlog_standby.take() {
                 Some(next) => next,
-                None if last != LastResponse::Followed || !follows || !may_omit_tail(&client) => break,
+                None if !may_idle || !may_omit_tail(&attempt.client) => break,
                 None if self.cursor.streams.latest == NO_TIME => break,
                 None => {
-                    was_quiet = self.is_old(EXIT_WINDOW);
+                    attempt.was_quiet = self.is_old(EXIT_WINDOW);
                     if self.may_have_rotated {
                         // The next response must reveal any lines this one omitted.
                         break;
                     }
-                    if let Some(end) = self.request_tail(&client, &log).await {
-                        (body, last, summary.needs_standby) = (end, LastResponse::Tail, false);
+                    if let Some(end) = self.request_tail(&attempt.client, &attempt.log).await {
+                        (body, attempt.last, attempt.needs_standby) = (end, LastResponse::Tail, false);
                         continue;
                     }
-                    let Some(next) = summary.standbys.take() else { break };
-                    last = LastResponse::Standby;
+                    let Some(next) = attempt.standbys.take() else { break };
+                    attempt.last = LastResponse::Standby;
                     next
                 }
             };
             if self.cursor.is_desynced() {
                 return Ok(ResponseEnd::Again(RequestMode::FollowWithoutStandby));
             }
-            (body, is_joined) = (next.body, true);
-            self.cursor.join(since, standby::transport_buffer_bytes(&client));
+            (body, attempt.is_joined) = (next.body, true);
+            self.cursor.join(attempt.since, standby::transport_buffer_bytes(&attempt.client));
             self.splitter.buffer(true).extend_from_slice(&next.buffered);
             if !self.deliver().await {
                 return Ok(ResponseEnd::Stop);
             }
         }
+        Ok(ResponseEnd::Complete)
+    }
+
+    /// Decides what follows the attempt's last response, and whether the engine followed run number `starts` to its end.
+    fn conclude(&mut self, attempt: &ReadAttempt, starts: u64) -> ResponseEnd {
         if self.cursor.is_joining() {
-            return Ok(ResponseEnd::Again(RequestMode::FollowWithoutStandby));
+            return ResponseEnd::Again(RequestMode::FollowWithoutStandby);
         }
-        if !follows && !self.shared.once {
+        if !attempt.follows && !self.shared.once {
             let busy = std::mem::take(&mut self.may_have_rotated);
-            return Ok(ResponseEnd::Again(if busy { RequestMode::Poll } else { RequestMode::Follow }));
+            return ResponseEnd::Again(if busy { RequestMode::Poll } else { RequestMode::Follow });
         }
-        if let Some(first) = summary.first_data_at {
-            let is_quiet = summary.last_lagging.is_none_or(|behind| behind.elapsed() >= CAUGHT_UP_AFTER);
+        if let Some(first) = attempt.first_data_at {
+            let is_quiet = attempt.last_lagging.is_none_or(|behind| behind.elapsed() >= CAUGHT_UP_AFTER);
             // A record newer than the start of the response proves that the engine was following.
-            let followed = is_joined || is_quiet || self.cursor.streams.latest > first;
-            let is_whole = match last {
-                LastResponse::Followed => followed && was_quiet,
+            let followed = attempt.is_joined || is_quiet || self.cursor.streams.latest > first;
+            let is_whole = match attempt.last {
+                LastResponse::Followed => followed && attempt.was_quiet,
                 LastResponse::Tail => self.cursor.overlaps(),
                 LastResponse::Standby => standby::engine_was_blocked(self.cursor.standby_lag()),
             };
             self.followed_run = is_whole.then_some(starts);
         }
-        Ok(ResponseEnd::Complete)
+        ResponseEnd::Complete
     }
 
     /// Opens another standby. Returns `false` on shutdown.
-    async fn renew_standby(&mut self, log: &str, summary: &mut ResponseSummary) -> bool {
-        let length = (self.sent - summary.sent_at_start) / self.cursor.delivered().max(1);
-        let renew = summary.standbys.renew(&self.shared, log, self.sent, length);
+    async fn renew_standby(&mut self, attempt: &mut ReadAttempt) -> bool {
+        let length = (self.sent - attempt.sent_at_start) / self.cursor.delivered().max(1);
+        let renew = attempt.standbys.renew(&self.shared, &attempt.log, self.sent, length);
         self.sender.with_heartbeats(&self.cursor.streams, renew).await.is_some()
     }
 
@@ -759,7 +780,7 @@ impl ApiReader {
         &mut self,
         body: &mut ResponseBody,
         follows: bool,
-        summary: &mut ResponseSummary,
+        attempt: &mut ReadAttempt,
     ) -> Result<BodyResult, ClientError> {
         let size = self.rotates_at;
         let exceeds_rotation_size = |bytes: u64| size.is_some_and(|size| bytes >= size);
@@ -767,7 +788,7 @@ impl ApiReader {
             if self.cursor.join_failed() {
                 return Ok(BodyResult::Ended(ResponseEnd::Again(RequestMode::FollowWithoutStandby)));
             }
-            let timeout = match summary.standbys.is_empty() {
+            let timeout = match attempt.standbys.is_empty() {
                 _ if follows && self.may_have_rotated => STALL_TIMEOUT,
                 true => Duration::MAX,
                 false => ROTATION_WINDOW,
@@ -777,7 +798,7 @@ impl ApiReader {
             let more = self.sender.with_heartbeats(&self.cursor.streams, next).await;
             let Some(more) = more else { return Ok(BodyResult::Ended(ResponseEnd::Stop)) };
             let Ok(more) = more else {
-                if summary.standbys.take().is_some() {
+                if attempt.standbys.take().is_some() {
                     continue;
                 }
                 return Ok(BodyResult::Ended(ResponseEnd::Again(RequestMode::Poll)));
@@ -785,7 +806,7 @@ impl ApiReader {
             if !more? {
                 return Ok(BodyResult::Complete);
             }
-            summary.first_data_at.get_or_insert_with(unix_now);
+            attempt.first_data_at.get_or_insert_with(unix_now);
             // Coalesce records to amortise the per-batch cost.
             let size = self.sender.inner.batch_size();
             let time = if body.is_high_volume() { COALESCE_TIME.1 } else { COALESCE_TIME.0 };
@@ -794,31 +815,31 @@ impl ApiReader {
                 return Ok(BodyResult::Ended(ResponseEnd::Stop));
             }
             if self.is_behind() || body.is_high_volume() {
-                summary.last_lagging = Some(Instant::now());
+                attempt.last_lagging = Some(Instant::now());
             }
-            self.may_have_rotated = exceeds_rotation_size(self.sent - summary.sent_at_start);
-            if summary.window.0.elapsed() > ROTATION_WINDOW {
-                if self.sent - summary.window.1 < HIGH_VOLUME_BYTES {
-                    summary.standbys = StandbyPool::default();
+            self.may_have_rotated = exceeds_rotation_size(self.sent - attempt.sent_at_start);
+            if attempt.window.0.elapsed() > ROTATION_WINDOW {
+                if self.sent - attempt.window.1 < HIGH_VOLUME_BYTES {
+                    attempt.standbys = StandbyPool::default();
                 }
-                summary.window = (Instant::now(), self.sent);
+                attempt.window = (Instant::now(), self.sent);
             }
-            if follows && (self.cursor.is_desynced() || exceeds_rotation_size(self.sent - summary.window.1)) {
+            if follows && (self.cursor.is_desynced() || exceeds_rotation_size(self.sent - attempt.window.1)) {
                 self.may_have_rotated = true;
                 return Ok(BodyResult::Ended(ResponseEnd::Again(RequestMode::Poll)));
             }
             if !more? {
                 return Ok(BodyResult::Complete);
             }
-            let is_old = self.cursor.streams.latest < summary.requested_at;
-            if summary.needs_standby && is_old && self.sent - summary.sent_at_start >= LARGE_BACKLOG_BYTES {
-                summary.needs_standby = false;
+            let is_old = self.cursor.streams.latest < attempt.requested_at;
+            if attempt.needs_standby && is_old && self.sent - attempt.sent_at_start >= LARGE_BACKLOG_BYTES {
+                attempt.needs_standby = false;
                 return Ok(BodyResult::LargeBacklog);
             }
-            let is_high_volume = self.sent - summary.window.1 >= HIGH_VOLUME_BYTES;
+            let is_high_volume = self.sent - attempt.window.1 >= HIGH_VOLUME_BYTES;
             if follows
                 && is_high_volume
-                && summary.standbys.is_due(self.sent)
+                && attempt.standbys.is_due(self.sent)
                 && self.should_use_standby(&self.shared.client())
             {
                 return Ok(BodyResult::StandbyDue);
@@ -832,13 +853,18 @@ impl ApiReader {
 async fn open_with_standby(
     client: &Client,
     log: &str,
-    since: &str,
+    since: Option<Nanos>,
 ) -> Option<(ResponseBody, StandbyResponse)> {
     let standby = StandbyResponse::open(client, log).await?;
-    let history =
-        async { client.get(&format!("{log}{since}"), ReadTimeout::Disabled).await?.error_for_status().await };
+    let path = format!("{log}{}", since_query(since));
+    let history = async { client.get(&path, ReadTimeout::Disabled).await?.error_for_status().await };
     let history = tokio::time::timeout(OPEN_TIMEOUT, history).await.ok()?.ok()?;
     Some((history.body, standby))
+}
+
+/// The query parameter for a start time.
+fn since_query(since: Option<Nanos>) -> String {
+    since.map_or_else(String::new, |since| format!("&since={}", to_seconds(since)))
 }
 
 /// Whether this engine version may omit a container's last lines.
