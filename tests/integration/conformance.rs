@@ -8,6 +8,7 @@
 use crate::harness::kafka;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -56,6 +57,8 @@ struct Server {
     /// Configuration of a sink that sends to this server.
     sink: String,
     requests: Box<dyn Fn() -> Requests>,
+    /// The server, if it speaks plain HTTP.
+    web: Option<Arc<MockServer>>,
 }
 
 /// A kind of sink.
@@ -119,10 +122,11 @@ fn web(
             MockResponse::TooLarge => HttpReply::status(413),
         }
     });
-    let sink = sink(&web.url());
+    let (sink, web) = (sink(&web.url()), Arc::new(web));
+    let own = web.clone();
     let requests =
-        move || web.requests().iter().filter_map(|received| Some((received.at, read(received)?))).collect();
-    Some(Server { sink, requests: Box::new(requests) })
+        move || own.requests().iter().filter_map(|received| Some((received.at, read(received)?))).collect();
+    Some(Server { sink, requests: Box::new(requests), web: Some(web) })
 }
 
 /// Starts a gRPC server.
@@ -145,7 +149,7 @@ fn grpc(plan: Plan) -> Option<Server> {
     });
     let sink = format!("otlp: {{ url: '{}', protocol: grpc }}", grpc.url());
     let requests = move || grpc.calls().iter().map(|call| (call.at, read(call))).collect();
-    Some(Server { sink, requests: Box::new(requests) })
+    Some(Server { sink, requests: Box::new(requests), web: None })
 }
 
 /// Starts mock brokers with responses scripted in advance. Each request has one event; the stored messages serve as the
@@ -180,7 +184,7 @@ fn brokers(plan: Plan) -> Option<Server> {
         let message = |record: &kafka::ConsumedRecord| export::message(&record.json()).to_owned();
         stored.iter().map(|record| (Instant::now(), vec![message(record)])).collect()
     };
-    Some(Server { sink, requests: Box::new(requests) })
+    Some(Server { sink, requests: Box::new(requests), web: None })
 }
 
 fn http(url: &str) -> String {
@@ -377,6 +381,44 @@ fn only_rejected_events_become_dead_letters() {
         if kind.has_per_event_results {
             assert!(came.sent.values().all(|times| *times == 1), "{}: {:?}", kind.name, came.sent);
         }
+    }
+}
+
+#[test]
+fn dead_letter_is_replayed_unchanged() {
+    for kind in KINDS {
+        let dir = test_dir();
+        let line =
+            r#"{"time":"2026-01-27T16:47:31.000005Z","level":"info","msg":"two bad","trace_id":"4bf9"}"#;
+        let input = write_file(dir.path(), "in.log", format!("{line}\n"));
+        let send = |command: &[&str], plan: Plan| {
+            let server = (kind.start)(plan).unwrap();
+            let pipeline = format!(
+                "sources: {{ in: {{ file: {{ paths: ['{input}'] }} }} }}\nstages: [ {{ parse: auto }} ]\n\
+                 sinks: {{ out: {{ {} }} }}\n",
+                server.sink
+            );
+            let pipeline = write_file(dir.path(), "pipeline.yaml", pipeline);
+            let command = mcpp(command).args([&pipeline, "--data-dir"]).args([dir.path().join("data")]);
+            command.output().assert_code(0);
+            server
+        };
+        let refusing = send(&["run", "--once"], |_, messages| per_event(messages, |_| EventResult::Refused));
+        assert_eq!(
+            crate::harness::read_dead_letters(&dir.path().join("data"), "out").len(),
+            1,
+            "{}",
+            kind.name
+        );
+        let storing = send(&["dlq", "replay", "out", "--pipeline"], |_, messages| all_stored(messages));
+        let stored: Vec<String> =
+            (storing.requests)().into_iter().flat_map(|(_, messages)| messages).collect();
+        assert_eq!(stored, ["two bad"], "{}", kind.name);
+        let first_body = |server: Server| {
+            let requests = server.web?.requests();
+            requests.into_iter().map(|request| request.body).find(|body| !body.is_empty())
+        };
+        assert_eq!(first_body(storing), first_body(refusing), "{}", kind.name);
     }
 }
 

@@ -189,24 +189,6 @@ fn only_the_oversized_entry_becomes_a_dead_letter() {
     assert!(streams(&last).iter().all(|stream| stream.entries.iter().all(|entry| entry.line.len() < 100)));
 }
 
-#[test]
-fn dead_letter_is_replayed_unchanged() {
-    let (refuses, dir) =
-        (MockServer::start(|_| HttpReply::Full(400, vec![], b"no labels".to_vec())), test_dir());
-    run(dir.path(), LINES, &format!("url: '{}'", refuses.url())).assert_code(0);
-    assert_eq!(dead_letters(dir.path()).len(), 4);
-    let takes = accepting_server();
-    let pipeline = std::fs::read_to_string(dir.path().join("pipeline.yaml")).unwrap();
-    let pipeline = write_file(dir.path(), "pipeline.yaml", pipeline.replace(&refuses.url(), &takes.url()));
-    let replay =
-        mcpp(["dlq", "replay", "out", "--pipeline", &pipeline, "--data-dir"]).args([dir.path().join("data")]);
-    replay.output().assert_code(0);
-    let found = received_streams(&takes);
-    assert_eq!(found.iter().map(|stream| stream.entries.len()).sum::<usize>(), 4);
-    let four = found.iter().flat_map(|stream| &stream.entries).find(|entry| entry.line == "four").unwrap();
-    assert_eq!((four.time(), four.metadata("trace_id")), (START + 4_000_005, Some("4bf9")));
-}
-
 /// The entry whose line starts with `start`.
 #[track_caller]
 fn entry(loki: &Loki, start: &str) -> EntryAdapter {

@@ -236,7 +236,7 @@ fn partial_success_is_reported_and_never_retried() {
 }
 
 #[test]
-fn dead_letter_is_replayed_unchanged() {
+fn dead_letter_of_http_is_replayed_over_grpc() {
     let (refuses, dir) = (MockServer::start(|_| Web1::Full(400, vec![], b"no".to_vec())), test_dir());
     run(dir.path(), LINES, &format!("url: '{}', {MORE}", refuses.url())).assert_code(0);
     assert_eq!(dead_letters(dir.path()).len(), 4);
