@@ -1,8 +1,11 @@
-//! Microbenchmarks for each step: decode, parse, filter, extract, redact, encode. Run one with
+//! Microbenchmarks for each step: prefilter, decode, parse, filter, extract, redact, encode. Run one with
 //! `cargo bench --bench stages -- parse`.
 #![allow(missing_docs, reason = "criterion's macros generate undocumented functions")]
 
+use aho_corasick::{AhoCorasick, AhoCorasickKind, MatchKind};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
+use mcpp::stages::extract::prefilter::built_in_literals;
+use mcpp::stages::parse::LiteralFilter;
 
 mod lane;
 
@@ -40,6 +43,32 @@ fn stage(c: &mut Criterion, name: &str, before: &str, stage: &str) {
     group.finish();
 }
 
+/// Searches a batch for the literals of `extract: tools` and for line ends, with our Teddy and with `aho-corasick`. The
+/// latter has less to do: it skips overlapping matches and escapes.
+fn prefilter(c: &mut Criterion) {
+    let log = docker_log(LINES);
+    let piece = split_batches(&log)[0];
+    let literals = built_in_literals();
+    let teddy = LiteralFilter::new(&literals).expect("the built-in literals suit the prefilter");
+    let mut builder = AhoCorasick::builder();
+    builder.match_kind(MatchKind::LeftmostFirst).kind(Some(AhoCorasickKind::DFA));
+    let automaton = builder.build(&literals).expect("the built-in literals are few");
+    let (mut hits, mut line_ends) = (Vec::new(), Vec::new());
+    let mut group = c.benchmark_group("prefilter");
+    group.throughput(Throughput::Bytes(piece.len() as u64));
+    group.bench_function("teddy", |b| {
+        b.iter(|| {
+            hits.clear();
+            line_ends.clear();
+            teddy.search(piece, &mut hits, &mut line_ends);
+        });
+    });
+    group.bench_function("aho-corasick", |b| {
+        b.iter(|| (automaton.find_iter(piece).count(), memchr::memchr_iter(b'\n', piece).count()));
+    });
+    group.finish();
+}
+
 fn decode(c: &mut Criterion) {
     let log = docker_log(LINES);
     let piece = split_batches(&log)[0].to_vec();
@@ -65,6 +94,7 @@ fn encode(c: &mut Criterion) {
 }
 
 fn parts(c: &mut Criterion) {
+    prefilter(c);
     decode(c);
     stage(c, "parse", "", r#"{"parse":"auto"}"#);
     stage(c, "filter", r#"{"parse":"auto"}"#, r#"{"filter":"level >= WARN and not (message contains 'x')"}"#);

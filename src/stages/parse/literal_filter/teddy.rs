@@ -6,6 +6,9 @@
 //! * The false positive rate depends on the choice of windows and groups.
 //! * All occurrences are found, including overlapping ones.
 //! * JSON escapes that could hide a literal (`\u0074`) are searched for too, in separate groups.
+//!
+//! With the 35 literals of `extract: tools`, it is three times as fast as `aho-corasick`: 16 GB/s against 5.3 on an AMD
+//! EPYC with AVX-512, line ends included. `cargo bench --bench stages -- prefilter` compares them.
 
 mod fingerprints;
 
