@@ -106,6 +106,13 @@ static STATIC_MCPP: LazyLock<String> = LazyLock::new(|| {
     let libraries = glob::glob(&format!("{}/libmcpp-*.rlib", deps.display())).unwrap().flatten();
     let library = libraries.max_by_key(|path| path.metadata().unwrap().modified().unwrap()).unwrap();
     let output = format!("{}/mcpp-static", env!("CARGO_TARGET_TMPDIR"));
+    // Tests in other processes share the file, and only the first one links it.
+    let lock = std::fs::File::create(format!("{output}.lock")).unwrap();
+    lock.lock().unwrap();
+    let modified = |path: &str| std::fs::metadata(path).and_then(|file| file.modified()).ok();
+    if modified(&output) > modified(env!("CARGO_BIN_EXE_mcpp")) {
+        return output;
+    }
     let mut rustc = Command::new("rustc");
     rustc.args(["--edition=2024", "src/main.rs", "-C", FLAG, "-C", "strip=symbols", "-o", &output]);
     rustc.arg(format!("--extern=mcpp={}", library.display())).arg(format!("-Ldependency={}", deps.display()));

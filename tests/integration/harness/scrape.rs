@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -16,15 +16,16 @@ pub struct Scraper {
 }
 
 /// A free port below the ephemeral range (32768), so that no outgoing connection takes it while the process restarts.
+///
+/// Tests run in separate processes. A UDP socket with the same number reserves the port until this one exits.
 pub fn port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    loop {
-        let next = u32::from(NEXT.fetch_add(1, Ordering::Relaxed));
-        let port = 20_000 + ((std::process::id() * 16 + next) % 12_000) as u16;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
+    let mut ports = (0..12_000).map(|next| 20_000 + ((std::process::id() * 16 + next) % 12_000) as u16);
+    let reserve = |port: &u16| {
+        // Reserve first: probing another test's port could keep its server from binding.
+        UdpSocket::bind(("127.0.0.1", *port)).map(std::mem::forget).is_ok()
+            && TcpListener::bind(("127.0.0.1", *port)).is_ok()
+    };
+    ports.find(reserve).expect("a free port")
 }
 
 /// The response body of a `GET`; `None` if the request fails or the response is incomplete.
