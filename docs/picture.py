@@ -4,7 +4,7 @@
     docs/picture.py docs/quickstart.svg 'mcpp run pipelines/quickstart.yaml --once' \\
         '4:✓ slow_query 202 ms' '11:→ slow_query' '2:✓ read_file 100' '2:✗ broken 45 ms' \\
         '5:✓ slow_query 1.2 s mcp.tool' '21:deployment  tool' -- \\
-        target/release/mcpp run pipelines/quickstart.yaml --once
+        target/debug/mcpp run pipelines/quickstart.yaml --once
 
 Each excerpt is COUNT lines, starting at the first line that contains TEXT. `⋮` separates the excerpts. Without
 excerpts, the whole output is drawn.

@@ -31,7 +31,7 @@ fn blocks() -> Vec<(String, String)> {
     blocks
 }
 
-/// Runs a block verbatim. `target/release/mcpp` and `mcpp` resolve to the already built binary under test.
+/// Runs a block verbatim. `target/debug/mcpp` and `mcpp` resolve to the already built binary under test.
 fn run(block: &str, dir: &Path) -> (bool, String, String) {
     let binary = env!("CARGO_BIN_EXE_mcpp");
     for (link, to) in [("fixtures", "fixtures"), ("pipelines", "pipelines")] {
@@ -40,19 +40,16 @@ fn run(block: &str, dir: &Path) -> (bool, String, String) {
             std::os::unix::fs::symlink(Path::new(ROOT).join(to), link).unwrap();
         }
     }
-    let release = dir.join("target/release");
-    fs::create_dir_all(&release).unwrap();
-    if !release.join("mcpp").exists() {
-        std::os::unix::fs::symlink(binary, release.join("mcpp")).unwrap();
-        fs::write(
-            release.join("cargo"),
-            "#!/bin/sh\n[ \"$*\" = \"build --release --locked --no-default-features\" ]\n",
-        )
-        .unwrap();
+    let debug = dir.join("target/debug");
+    fs::create_dir_all(&debug).unwrap();
+    if !debug.join("mcpp").exists() {
+        std::os::unix::fs::symlink(binary, debug.join("mcpp")).unwrap();
+        fs::write(debug.join("cargo"), "#!/bin/sh\n[ \"$*\" = \"build --locked --no-default-features\" ]\n")
+            .unwrap();
         let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-        fs::set_permissions(release.join("cargo"), mode).unwrap();
+        fs::set_permissions(debug.join("cargo"), mode).unwrap();
     }
-    let path = format!("{}:{}", release.display(), std::env::var("PATH").unwrap_or_default());
+    let path = format!("{}:{}", debug.display(), std::env::var("PATH").unwrap_or_default());
     let output = Command::new("bash")
         .args(["-euo", "pipefail", "-c", block])
         .current_dir(dir)
