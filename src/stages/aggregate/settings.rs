@@ -13,8 +13,8 @@ use super::late_events::LatenessBounds;
 use super::window::{WindowKind, WindowRules};
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
-use crate::expr::field_refs::FieldNames;
 use crate::event::{DAY, Field, Nanos, nanos};
+use crate::expr::field_refs::FieldNames;
 use crate::stages::Stage;
 
 /// Maximum window length in nanoseconds.
