@@ -18,12 +18,13 @@ fn accepting_server() -> MockServer {
     MockServer::start(|_| HttpReply::status(200))
 }
 
-/// Runs a pipeline of [`LINES`] into a sink with these settings.
+/// Runs a pipeline of [`LINES`] into a sink with these settings. Joining lines would hold back the last one, so a busy
+/// machine would send it in a request of its own.
 fn run(dir: &Path, sink: &str) -> ProcessOutput {
     let input = write_file(dir, "in.log", LINES);
     let pipeline = format!(
         "sources: {{ in: {{ file: {{ paths: ['{input}'], deployment: 'a b' }} }} }}\n\
-         stages: [ {{ parse: auto }} ]\nsinks:\n  out:\n    {sink}\n"
+         stages: [ {{ parse: {{ multiline: off }} }} ]\nsinks:\n  out:\n    {sink}\n"
     );
     let pipeline = write_file(dir, "pipeline.yaml", pipeline);
     mcpp(["run", "--once", &pipeline, "--data-dir"]).args([dir.join("data")]).output()
@@ -142,7 +143,7 @@ fn configured_proxy_is_used() {
     let input = write_file(dir.path(), "in.log", LINES);
     let command = mcpp(["logs", "--file", &input, "--to", "http://logs.invalid/in"]);
     command.env("http_proxy", &proxy.url()).output().assert_code(0);
-    assert_eq!(proxy.requests().len(), 2);
+    assert_eq!(messages(&proxy.requests()).len(), 6);
 }
 
 /// A server that calls `respond` with each request and its zero-based index.
