@@ -210,6 +210,8 @@ impl AlertsReader<'_> {
                 rules.extend(given.alerts.into_iter().flatten().zip(settings));
             }
         }
+        config.notify.patience =
+            config.defaults.get().and_then(|all| all.mcpp_blind.get()).unwrap_or_default().sink_for.0;
         if let Some((_, settings)) = rules.get(MAX_RULES) {
             let help = Some("combine rules that differ only in a label".into());
             self.diags.error(settings.range(), format!("more than {MAX_RULES} rules"), "one too many", help);

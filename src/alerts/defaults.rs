@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::instances::{Instance, Violation};
+use super::notify::ReceiverFailure;
 use super::settings::{Actions, DefaultRules, FailureAction, WarningAction};
 use crate::activity::counts::Service;
 use crate::event::{DAY, Nanos, nanos};
@@ -49,6 +50,7 @@ pub(super) struct RuleFacts<'a> {
     /// The observed containers; empty for the rules on the log clock.
     pub containers: &'a [(Container<'a>, Health)],
     pub sink_errors: &'a BTreeMap<String, String>,
+    pub receivers: &'a [ReceiverFailure],
     pub gaps: &'a BTreeMap<GapCause, (Nanos, String)>,
     /// Whether reading the logs lags.
     pub is_lagging: bool,

@@ -21,6 +21,7 @@ use super::event_groups::EventGroups;
 use super::handoff::Parcel;
 use super::instances::{Instances, Round, Transition};
 use super::known_metrics::{is_polled, uses_log_clock};
+use super::notify::ReceiverFailure;
 use super::rule::Rule;
 use super::series_store::{Retention, SeriesStore};
 use super::settings::FailureAction;
@@ -63,6 +64,8 @@ pub struct Observations {
     pub engines: Vec<EnginePoll>,
     /// mcpp's internal metrics.
     pub internal: MetricsSnapshot,
+    /// The receivers with undelivered alerts.
+    pub receivers: Vec<ReceiverFailure>,
     /// The latest error of each failing sink.
     pub sink_errors: BTreeMap<String, String>,
     /// Logs in which a gap was found since the last evaluation.
@@ -443,6 +446,7 @@ impl Evaluator {
             rules: &self.defaults,
             containers: &containers,
             sink_errors: &seen.sink_errors,
+            receivers: &seen.receivers,
             gaps: &self.state.gaps,
             is_lagging: self.lagging_since.is_some(),
         };

@@ -22,7 +22,7 @@ pub use config::NotifyConfig;
 pub use export::AlertmanagerExport;
 pub use message::details;
 pub use notification::{Notification, NotificationKind};
-pub use notifier::Notifier;
+pub use notifier::{Notifier, ReceiverFailure};
 pub use settings::NotifySettings;
 pub use silence::{Silence, SilenceStore, SilenceTarget};
 pub use simulation::Simulation;

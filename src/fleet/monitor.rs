@@ -191,6 +191,10 @@ impl EvaluationLoop {
             now: unix_now(),
             engines: pollers.iter().map(|poller| poller.latest.borrow().clone()).collect(),
             internal: self_metrics::snapshot(std::slice::from_ref(&self.pipeline)),
+            receivers: match &self.effects {
+                Effects::Live(notifier, _) => notifier.failures(),
+                Effects::DryRun(..) => Vec::new(),
+            },
             sink_errors: sinks
                 .filter_map(|(name, health)| Some((name.clone(), health.failing()?.reason)))
                 .collect(),

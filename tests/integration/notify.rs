@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -229,6 +230,38 @@ fn failures_are_retried_without_delaying_others_or_revealing_secrets() {
         let bytes = std::fs::read(path).unwrap();
         assert_no_secrets(&String::from_utf8_lossy(&zstd::decode_all(bytes.as_slice()).unwrap_or(bytes)));
     }
+}
+
+#[test]
+fn a_dead_receiver_is_reported_despite_routes_and_stops_the_heartbeat() {
+    let is_archived = Arc::new(AtomicBool::new(true));
+    let archived = is_archived.clone();
+    let team = MockServer::start(move |request| {
+        HttpReply::json(if archived.load(Ordering::Relaxed) { 410 } else { 200 }, &json!(request.path))
+    });
+    let (dir, other, heartbeat) =
+        (test_dir(), Inbox::webhook(), MockServer::start(|_| HttpReply::status(200)));
+    let config = json!({
+        "slack_webhook": format!("{}/{SLACK_TOKEN}", team.url()),
+        "webhook": other.url(),
+        "heartbeat": heartbeat.url(),
+        "heartbeat_interval": "1s",
+        "routes": [{ "match": { "severity": "critical" }, "to": "slack" }, { "to": "webhook" }],
+    });
+    let command = run(dir.path(), &[rule("github")], &config);
+    let pipeline = std::fs::read_to_string(dir.path().join("app.yaml")).unwrap();
+    write_file(dir.path(), "app.yaml", pipeline.replace(r#""defaults": false"#, r#""defaults": true"#));
+    let _process = command.start();
+    let report = other.message(0);
+    assert_eq!(report["commonLabels"]["receiver"], "slack");
+    assert!(report["message"].as_str().unwrap().contains("410 Gone"), "{report}");
+    assert_no_secrets(&report.to_string());
+    let (beats, attempts) = (heartbeat.requests().len(), team.requests().len());
+    wait_until("two retries", || team.requests().len() >= attempts + 2);
+    assert!(heartbeat.requests().len() <= beats + 1);
+    is_archived.store(false, Ordering::Relaxed);
+    wait_until("heartbeats", || heartbeat.requests().len() > beats + 1);
+    assert_eq!(other.message(1)["status"], "resolved");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::RuleFacts;
 use crate::alerts::alert::Labels;
 use crate::alerts::instances::Violation;
+use crate::alerts::notify::ReceiverFailure;
 use crate::event::{MINUTE, Nanos, nanos};
 use crate::health::thresholds::Blind;
 use crate::health::wording::time_of_day;
@@ -37,6 +38,14 @@ pub(super) fn evaluate(limits: Blind, facts: &RuleFacts<'_>) -> Vec<Violation> {
             (format!("sink {sink} cannot deliver"), format!("sink {sink} delivers again"));
         let found = violation("sink", sink_for, &problem, &recovery).label("sink", sink);
         all.push(found.annotate("description", mask_text(error)));
+    }
+    for ReceiverFailure { receiver, error, is_lasting, .. } in facts.receivers {
+        let (problem, recovery) = (
+            format!("cannot notify the receiver {receiver}"),
+            format!("reaches the receiver {receiver} again"),
+        );
+        let found = violation("receiver", 0, &problem, &recovery).label("receiver", receiver);
+        all.push(Violation { only_sustains: !is_lasting, ..found.annotate("description", mask_text(error)) });
     }
     if facts.is_lagging {
         let problem = "reading the logs lags, so rules miss recent events";

@@ -37,6 +37,8 @@ pub struct NotifyConfig {
     pub(super) receivers: Vec<AlertReceiver>,
     pub(super) grouping: GroupingSettings,
     pub(super) heartbeat: Option<Arc<HttpEndpoint>>,
+    /// How long a receiver may be unreachable before it counts as failing for good.
+    pub(in crate::alerts) patience: Duration,
     heartbeat_interval: Option<Interval>,
     routes: Vec<RouteSettings>,
     /// The server for addresses that have none of their own.

@@ -293,6 +293,13 @@ impl Dispatcher {
         self.groups().values().filter_map(|group| self.grouping.due_at(group)).min()
     }
 
+    /// Whether a message is in flight or an alert was rejected, or either is unknown before the first evaluation.
+    pub fn has_undelivered(&self) -> bool {
+        !self.is_current
+            || self.intent.is_some()
+            || self.alerts.values().any(|one| one.rejected_at.is_some() && !one.is_silenced)
+    }
+
     /// The notification to send now. It is returned until [`Self::delivered`] or [`Self::rejected`] is called.
     pub fn poll(&mut self, now: Nanos) -> Option<Notification> {
         if self.intent.is_none() {

@@ -2,6 +2,7 @@
 //!
 //! * Each receiver has its own thread and state file, so a failing one delays no other.
 //! * The intent is saved before a request and the result after it. A kill in between repeats that one message.
+//! * The heartbeat stops while a receiver fails for good, because alerts are then being lost.
 //! * Unusable storage does not stop a notification: a full disk is a reason to send one.
 
 use std::path::{Path, PathBuf};
@@ -35,12 +36,33 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Time for requests in flight at shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A receiver with undelivered alerts.
+#[derive(Clone, Debug)]
+pub struct ReceiverFailure {
+    /// The receiver's name.
+    pub receiver: String,
+    /// The latest error, without secrets.
+    pub error: String,
+    /// Whether it refuses messages, or has been unreachable for too long.
+    pub is_lasting: bool,
+    since: Instant,
+}
+
+/// The state that a receiver's thread shares with the monitor.
+#[derive(Debug)]
+struct SharedReceiver {
+    name: String,
+    dispatcher: Mutex<Dispatcher>,
+    failure: Mutex<Option<ReceiverFailure>>,
+}
+
 /// Sends the notifications and heartbeats of a running monitor.
 #[derive(Debug)]
 pub struct Notifier {
     routes: Routes,
-    dispatchers: Vec<(String, Arc<Mutex<Dispatcher>>)>,
-    /// One for each thread, which ends when its sender is dropped.
+    receivers: Vec<Arc<SharedReceiver>>,
+    patience: Duration,
+    /// One for each thread, with the heartbeat's last. A thread ends when its sender is dropped.
     wakers: Vec<SyncSender<()>>,
     threads: Vec<JoinHandle<()>>,
     has_stopped: Arc<AtomicBool>,
@@ -60,7 +82,8 @@ impl Notifier {
         retain_status(state_dir, &config.destination_names());
         let mut notifier = Notifier {
             routes: config.routes(),
-            dispatchers: Vec::new(),
+            receivers: Vec::new(),
+            patience: config.patience,
             wakers: Vec::new(),
             threads: Vec::new(),
             has_stopped: Arc::default(),
@@ -69,7 +92,11 @@ impl Notifier {
             let path = dir.join(format!("{}.json", receiver.name));
             let dispatcher = Dispatcher::new(&receiver.name, config.grouping(receiver), read_state(&path)?);
             let worker = ReceiverWorker {
-                dispatcher: Arc::new(Mutex::new(dispatcher)),
+                shared: Arc::new(SharedReceiver {
+                    name: receiver.name.clone(),
+                    dispatcher: Mutex::new(dispatcher),
+                    failure: Mutex::default(),
+                }),
                 channel: receiver.channel.clone(),
                 silences: silences.clone(),
                 status: StatusWriter::open(state_dir, &receiver.name),
@@ -79,7 +106,14 @@ impl Notifier {
                 can_read_silences: true,
                 is_abandoned: notifier.has_stopped.clone(),
             };
-            notifier.dispatchers.push((receiver.name.clone(), worker.dispatcher.clone()));
+            if worker.status.is_failing() {
+                // A restart must not pass for a recovery.
+                worker.record_failure(&RequestError::Retryable {
+                    reason: "not retried yet".to_owned(),
+                    after: None,
+                });
+            }
+            notifier.receivers.push(worker.shared.clone());
             notifier.spawn(move |updates| worker.run(updates))?;
         }
         if let Some(endpoint) = config.heartbeat.clone() {
@@ -99,14 +133,21 @@ impl Notifier {
 
     /// Passes on the result of an evaluation: all firing alerts, and any resolved ones. Waits for no I/O.
     pub fn update(&self, alerts: Vec<Alert>) {
-        for (name, dispatcher) in &self.dispatchers {
-            let routed = alerts.iter().filter(|alert| self.routes.reaches(name, &alert.labels));
-            lock(dispatcher).update(unix_now(), routed);
+        for receiver in &self.receivers {
+            lock(&receiver.dispatcher).update(unix_now(), self.routes.select(&receiver.name, &alerts));
         }
-        for waker in &self.wakers {
+        let sends_heartbeat = !self.failures().iter().any(|failure| failure.is_lasting);
+        for waker in self.wakers.iter().take(self.receivers.len() + usize::from(sends_heartbeat)) {
             // A full channel already holds a wake-up.
             let _ = waker.try_send(());
         }
+    }
+
+    /// The receivers that currently fail.
+    pub fn failures(&self) -> Vec<ReceiverFailure> {
+        let mut all: Vec<_> = self.receivers.iter().filter_map(|one| lock(&one.failure).clone()).collect();
+        all.iter_mut().for_each(|failure| failure.is_lasting |= failure.since.elapsed() >= self.patience);
+        all
     }
 
     /// Waits up to five seconds for requests in flight. The next run sends the rest.
@@ -124,8 +165,8 @@ impl Drop for Notifier {
     }
 }
 
-fn lock(dispatcher: &Mutex<Dispatcher>) -> MutexGuard<'_, Dispatcher> {
-    dispatcher.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn read_state(path: &Path) -> Result<DispatcherState, NotifyError> {
@@ -158,7 +199,7 @@ fn send_heartbeats(
 
 /// The thread of one receiver.
 struct ReceiverWorker {
-    dispatcher: Arc<Mutex<Dispatcher>>,
+    shared: Arc<SharedReceiver>,
     channel: Arc<Channel>,
     silences: SilenceStore,
     status: StatusWriter,
@@ -187,13 +228,16 @@ impl ReceiverWorker {
             self.save();
             return pause;
         }
-        let notification = lock(&self.dispatcher).poll(unix_now());
+        let notification = lock(&self.shared.dispatcher).poll(unix_now());
+        if !lock(&self.shared.dispatcher).has_undelivered() {
+            *lock(&self.shared.failure) = None;
+        }
         self.save();
         if let Some(notification) = notification {
             self.send(&notification);
             return Duration::ZERO;
         }
-        let due = lock(&self.dispatcher).due_at();
+        let due = lock(&self.shared.dispatcher).due_at();
         due.map_or(Duration::MAX, |at| {
             Duration::from_nanos(at.saturating_sub(unix_now()).try_into().unwrap_or(0))
         })
@@ -205,7 +249,7 @@ impl ReceiverWorker {
             tracing::error!(%cause, "ignoring silences");
         }
         self.can_read_silences = silences.is_ok();
-        lock(&self.dispatcher).silence(unix_now(), &silences.unwrap_or_default());
+        lock(&self.shared.dispatcher).silence(unix_now(), &silences.unwrap_or_default());
     }
 
     fn send(&mut self, notification: &Notification) {
@@ -217,9 +261,9 @@ impl ReceiverWorker {
         }
         self.failures = if result.is_ok() { 0 } else { self.failures.saturating_add(1) };
         match &result {
-            Ok(()) => lock(&self.dispatcher).delivered(unix_now()),
+            Ok(()) => lock(&self.shared.dispatcher).delivered(unix_now()),
             Err(RequestError::Rejected { .. } | RequestError::TooLarge { .. }) => {
-                lock(&self.dispatcher).rejected(unix_now())
+                lock(&self.shared.dispatcher).rejected(unix_now())
             }
             Err(RequestError::Retryable { after: Some(after), .. }) => self.back_off(*after),
             Err(_) => self.back_off(Duration::ZERO),
@@ -227,6 +271,23 @@ impl ReceiverWorker {
         self.save();
         failpoint::point("notify-result-saved");
         self.status.record(&result);
+        if let Err(cause) = result {
+            self.record_failure(&cause);
+        }
+    }
+
+    fn record_failure(&self, cause: &RequestError) {
+        let mut slot = lock(&self.shared.failure);
+        let (since, was_lasting) =
+            slot.take().map_or((Instant::now(), false), |one| (one.since, one.is_lasting));
+        let is_lasting = was_lasting
+            || !matches!(cause, RequestError::Retryable { .. } | RequestError::ServerError { .. });
+        *slot = Some(ReceiverFailure {
+            receiver: self.shared.name.clone(),
+            error: cause.to_string(),
+            is_lasting,
+            since,
+        });
     }
 
     fn back_off(&mut self, at_least: Duration) {
@@ -235,7 +296,7 @@ impl ReceiverWorker {
     }
 
     fn save(&self) {
-        let Some(state) = lock(&self.dispatcher).unsaved_state() else { return };
+        let Some(state) = lock(&self.shared.dispatcher).unsaved_state() else { return };
         if let Err(cause) = state_file::write(&self.path, &state) {
             tracing::error!(%cause, "cannot save notification state; a restart may repeat messages");
         }

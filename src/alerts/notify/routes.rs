@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::alerts::alert::Labels;
+use crate::alerts::alert::{Alert, Labels};
 
 use super::settings::{RouteSettings, TextOrList};
 
@@ -22,8 +22,25 @@ impl Routes {
             .insert(0, RouteSettings { labels, to: TextOrList::Text(receiver.to_owned()), continues: true });
     }
 
-    /// Whether an alert with these labels goes to `receiver`.
-    pub fn reaches(&self, receiver: &str, labels: &Labels) -> bool {
+    /// The alerts that go to `receiver`.
+    ///
+    /// An alert about a failing receiver also goes to that receiver, where its delivery proves the recovery. It goes to
+    /// all receivers if its routes lead to no working one.
+    pub fn select<'a>(&self, receiver: &str, alerts: &'a [Alert]) -> impl Iterator<Item = &'a Alert> {
+        let subject = |alert: &'a Alert| alert.label("receiver").filter(|_| alert.name() == "mcpp_blind");
+        let failing: Vec<_> =
+            alerts.iter().filter(|alert| alert.ends_at.is_none()).filter_map(subject).collect();
+        alerts.iter().filter(move |alert| {
+            let is_needed = |subject: &str| {
+                let named = self.0.iter().flat_map(|route| route.to.as_slice()).map(String::as_str);
+                let mut working = named.filter(|name| *name != subject && !failing.contains(name));
+                subject == receiver || !working.any(|name| self.reaches(name, &alert.labels))
+            };
+            self.reaches(receiver, &alert.labels) || subject(alert).is_some_and(is_needed)
+        })
+    }
+
+    fn reaches(&self, receiver: &str, labels: &Labels) -> bool {
         let mut matching = self.0.iter().filter(|route| matches(route, labels));
         matching
             .find(|route| names(route, receiver) || !route.continues)

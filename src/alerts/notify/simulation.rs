@@ -54,8 +54,7 @@ impl Simulation {
             while let Some(due) = receiver.dispatcher.due_at().filter(|due| *due < now) {
                 receiver.deliver(due, &mut sent);
             }
-            let routed = alerts.iter().filter(|alert| self.routes.reaches(&receiver.name, &alert.labels));
-            receiver.dispatcher.update(now, routed);
+            receiver.dispatcher.update(now, self.routes.select(&receiver.name, alerts));
             receiver.dispatcher.silence(now, silences);
             receiver.deliver(now, &mut sent);
         }

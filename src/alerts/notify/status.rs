@@ -64,6 +64,11 @@ impl StatusWriter {
         StatusWriter { path, status: ReceiverStatus { name: receiver.to_owned(), error: None, ..saved } }
     }
 
+    /// Whether the latest request failed, also in the previous run.
+    pub fn is_failing(&self) -> bool {
+        self.status.failing_since.is_some()
+    }
+
     /// Records the result of a request. A repeated error is logged once.
     pub fn record(&mut self, result: &Result<(), RequestError>) {
         let status = &mut self.status;
