@@ -61,6 +61,17 @@ pub struct MetricFamily {
     pub series: Vec<Series>,
 }
 
+/// The definition of a user's own metric.
+#[derive(Clone, Debug)]
+pub struct CustomMetric {
+    /// The name of the family.
+    pub name: Arc<str>,
+    /// The metric type.
+    pub kind: MetricType,
+    /// The labels that its series may have.
+    pub labels: Vec<String>,
+}
+
 /// The Prometheus metric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetricType {
@@ -73,6 +84,11 @@ pub enum MetricType {
 }
 
 impl MetricType {
+    /// The endings that turn the name of a family into the names of its series.
+    pub fn suffixes(self) -> &'static [&'static str] {
+        if self == MetricType::Histogram { &["_bucket", "_sum", "_count"] } else { &[""] }
+    }
+
     /// The type's name in the exposition formats.
     pub fn as_str(self) -> &'static str {
         match self {

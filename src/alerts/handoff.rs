@@ -42,6 +42,7 @@ pub(super) struct HandoffSlots {
     /// A parcel whose checkpoint is being written.
     pub sealed: Option<Parcel>,
     pub durable: Option<Parcel>,
+    metrics: Vec<Arc<MetricsSnapshot>>,
 }
 
 impl Handoff {
@@ -73,6 +74,11 @@ impl Handoff {
         }
     }
 
+    /// The checkpointed metrics of the pipeline's branches.
+    pub fn metrics(&self) -> Vec<Arc<MetricsSnapshot>> {
+        self.lock().metrics.clone()
+    }
+
     /// Returns the counts of a recording, once its pipeline has ended.
     pub fn take_recording(&self) -> LogCounts {
         self.lock().durable.take().unwrap_or_default().counts
@@ -87,6 +93,10 @@ impl MetricSink for Arc<Handoff> {
 
     fn publish(&self, _: Arc<MetricsSnapshot>) {
         self.release_sealed();
+    }
+
+    fn observe(&self, all: &[Arc<MetricsSnapshot>]) {
+        self.lock().metrics = all.to_vec();
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {

@@ -333,8 +333,10 @@ impl AggregateStore {
 impl UnpublishedTotals {
     /// Publishes the totals to the metric sinks. Call it once they are saved, or if there is no checkpoint.
     pub(super) fn publish(self, branches: &[Branch]) {
+        let all: Vec<_> = self.0.iter().flatten().cloned().collect();
         for (branch, snapshot) in branches.iter().zip(self.0) {
             if let (AnySink::Metrics(sink), Some(snapshot)) = (&branch.sink, snapshot) {
+                sink.observe(&all);
                 sink.publish(snapshot);
             }
         }

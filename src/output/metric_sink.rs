@@ -24,6 +24,9 @@ pub trait MetricSink: Send + Sync {
     /// Publishes the latest checkpointed metrics. Called about once a second if they changed; must not block.
     fn publish(&self, metrics: Arc<MetricsSnapshot>);
 
+    /// Receives the checkpointed metrics of all branches, before its own; must not block.
+    fn observe(&self, _all: &[Arc<MetricsSnapshot>]) {}
+
     /// Finishes pending work and frees resources. Called at shutdown, after the final metrics were published.
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>>;
 }

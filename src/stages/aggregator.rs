@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, DynReducer, OWN_STATE, Reducer};
 use crate::event::{FieldDemand, Nanos, Schema};
-use crate::metrics::MetricsSnapshot;
+use crate::metrics::{CustomMetric, MetricsSnapshot};
 
 use super::UNKNOWN;
 use crate::expr::prefilter::{PushdownHint, StageLiterals};
@@ -49,6 +49,11 @@ pub trait Aggregator: Reducer {
     /// Whether it can feed a metrics sink.
     fn emits_metrics(&self) -> bool {
         false
+    }
+
+    /// The user's own metrics among those that it emits.
+    fn custom_metrics(&self) -> Vec<CustomMetric> {
+        Vec::new()
     }
 
     /// Describes the predicates that can be pushed down before parsing. `input` is the schema before this stage.
@@ -109,6 +114,8 @@ pub trait DynAggregator: DynReducer {
     fn demand(&self) -> FieldDemand;
     /// See [`Aggregator::emits_metrics`].
     fn emits_metrics(&self) -> bool;
+    /// See [`Aggregator::custom_metrics`].
+    fn custom_metrics(&self) -> Vec<CustomMetric>;
     /// See [`Aggregator::pushdown_hint`].
     fn pushdown_hint(&self, input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint;
     /// See [`Aggregator::is_large`].
@@ -142,6 +149,9 @@ impl<F: Aggregator> DynAggregator for F {
     }
     fn emits_metrics(&self) -> bool {
         Aggregator::emits_metrics(self)
+    }
+    fn custom_metrics(&self) -> Vec<CustomMetric> {
+        Aggregator::custom_metrics(self)
     }
     fn pushdown_hint(&self, input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint {
         Aggregator::pushdown_hint(self, input, stage_literals)

@@ -18,7 +18,7 @@ use crate::event::reducer::Reducer;
 use crate::event::{Batch, CallSignal, Field, FieldDemand, FieldType, NO_TIME, Nanos, Presence, Schema};
 use crate::expr::prefilter::{PushdownHint, StageLiterals};
 use crate::metrics::catalog::{MetricInfo, lookup};
-use crate::metrics::{MetricFamily, MetricLabel, MetricValue, MetricsSnapshot, Series};
+use crate::metrics::{CustomMetric, MetricFamily, MetricLabel, MetricValue, MetricsSnapshot, Series};
 
 mod definition;
 mod deployment_labels;
@@ -256,6 +256,15 @@ impl Aggregator for Metrics {
 
     fn emits_metrics(&self) -> bool {
         true
+    }
+
+    fn custom_metrics(&self) -> Vec<CustomMetric> {
+        let describe = |group: &LabelSet| CustomMetric {
+            name: group.metrics[0].name.clone(),
+            kind: group.metrics[0].kind,
+            labels: group.labels.iter().map(|(name, _)| name.to_string()).collect(),
+        };
+        self.groups.iter().skip(usize::from(self.tools)).map(describe).collect()
     }
 
     fn pushdown_hint(&self, _input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint {
