@@ -299,6 +299,11 @@ impl<K: Ord, V: Merge> Windowed<K, V> {
         self.0.keys().next()
     }
 
+    /// The key of each entry, oldest first.
+    pub fn keys(&self) -> impl Iterator<Item = &K> {
+        self.0.keys().map(|(_, key)| key)
+    }
+
     /// Removes the oldest entry if its window ends at or before `time`.
     pub fn pop_until(&mut self, time: Nanos) -> Option<((Nanos, K), V)> {
         self.0.first_entry().filter(|entry| entry.key().0 <= time).map(|entry| entry.remove_entry())

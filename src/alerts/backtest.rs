@@ -47,6 +47,7 @@ pub fn run(
     let (span, step) = (recording.span()?, nanos(config.step));
     let needs_more = |rule: &mut Rule| !rule.uses_log_clock() || !rule.metrics().all(uses_log_clock);
     let mut skipped: Vec<String> = config.rules.extract_if(.., needs_more).map(|rule| rule.name).collect();
+    skipped.dedup();
     let defaults = config.default_rules().into_iter().filter(|rule| !rule.uses_log_clock());
     skipped.extend(defaults.map(|rule| rule.name().to_owned()));
 

@@ -10,10 +10,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::defaults::DefaultRule;
-use super::known_metrics::is_polled;
+use super::known_metrics::{KnownMetrics, is_polled};
 use super::notify::{NotifyConfig, NotifySettings};
+use super::promql::Query;
 use super::rule::Rule;
-use super::settings::{Actions, AlertsSettings, DefaultRules, PollInterval, Toggle};
+use super::rule_groups::{items, quote_scalars};
+use super::settings::{Actions, AlertsSettings, DefaultRules, PollInterval, RuleKind, RuleSettings, Toggle};
 use crate::config::document::{self, Node, NodeValue};
 use crate::config::expand::{Secrets, VariableLookup, expand};
 use crate::config::source_files::SourceFiles;
@@ -23,6 +25,7 @@ use crate::event::{DAY, MINUTE, Nanos, Schema, nanos};
 use crate::health::HealthSettings;
 use crate::health::thresholds::NotAnswering;
 use crate::health::wording::count;
+use crate::metrics::{CustomMetric, is_metric_name};
 use crate::platform::health::Thresholds;
 
 const MAX_RULES: usize = 1_000;
@@ -30,8 +33,10 @@ const MAX_RULES: usize = 1_000;
 /// The checked configuration of a monitor.
 #[derive(Clone, Debug)]
 pub struct AlertsConfig {
-    /// The user's rules.
+    /// The user's rules, with each recording rule before those that read it.
     pub rules: Vec<Rule>,
+    /// The names of the derived metrics that rules use.
+    pub(super) derived: BTreeSet<String>,
     /// Receivers and routes.
     pub notify: NotifyConfig,
     /// Time between evaluations.
@@ -50,6 +55,7 @@ impl Default for AlertsConfig {
     fn default() -> Self {
         AlertsConfig {
             rules: Vec::new(),
+            derived: BTreeSet::new(),
             notify: NotifyConfig::default(),
             step: Duration::from_secs(15),
             poll_interval: None,
@@ -64,13 +70,20 @@ impl Default for AlertsConfig {
 impl AlertsConfig {
     /// The enabled default rules, and those that `actions` implies.
     pub(super) fn default_rules(&self) -> Vec<DefaultRule> {
-        DefaultRule::enabled(self.defaults.get(), self.actions)
+        let mut rules = DefaultRule::enabled(self.defaults.get(), self.actions);
+        rules.retain(|rule| !self.rules.iter().any(|own| own.name == rule.name() && !own.is_recording));
+        rules
     }
 
     /// The names of all enabled rules.
     pub fn rule_names(&self) -> BTreeSet<&str> {
         let defaults = self.default_rules().into_iter().map(|rule| -> &str { rule.name() });
-        self.rules.iter().map(|rule| rule.name.as_str()).chain(defaults).collect()
+        self.rules
+            .iter()
+            .filter(|rule| !rule.is_recording)
+            .map(|rule| rule.name.as_str())
+            .chain(defaults)
+            .collect()
     }
 
     /// Summarises the rules and receivers in one line.
@@ -199,16 +212,35 @@ impl AlertsReader<'_> {
     }
 
     /// Combines documents for events with this schema. The result is usable only if no error was reported.
-    pub fn build(&mut self, mut documents: Vec<AlertsDocument>, schema: &Schema) -> AlertsConfig {
+    pub fn build(&mut self, documents: Vec<AlertsDocument>, schema: &Schema) -> AlertsConfig {
+        self.build_with(documents, schema, &[])
+    }
+
+    /// Like [`build`](Self::build), for a pipeline whose `metrics` stages derive these metrics.
+    pub fn build_with(
+        &mut self,
+        mut documents: Vec<AlertsDocument>,
+        schema: &Schema,
+        derived: &[CustomMetric],
+    ) -> AlertsConfig {
         let mut config = AlertsConfig::default();
         documents.sort_by_cached_key(|document| !document.is_notify_settings());
-        let mut rules = Vec::new();
+        let (mut rules, mut group_step, mut has_step) = (Vec::new(), config.step, false);
         for document in &mut documents {
             let Some(given) = self.apply(document, &mut config) else { continue };
-            if let Some(NodeValue::List(nodes)) = document.node.get("alerts").map(|node| &node.value) {
-                let settings = nodes.iter().map(|node| document.settings(node));
-                rules.extend(given.alerts.into_iter().flatten().zip(settings));
+            let root = document.settings(&document.node);
+            has_step |= given.evaluation_interval.is_some();
+            rules.extend(given.alerts.into_iter().flatten().zip(items(root, "alerts")));
+            for (group, settings) in given.groups.into_iter().flatten().zip(items(root, "groups")) {
+                group_step = group
+                    .interval
+                    .filter(|time| !time.0.is_zero())
+                    .map_or(group_step, |time| time.0.min(group_step));
+                rules.extend(group.into_rules(settings, self.diags));
             }
+        }
+        if !has_step {
+            config.step = group_step.max(Duration::from_secs(1));
         }
         config.notify.patience =
             config.defaults.get().and_then(|all| all.mcpp_blind.get()).unwrap_or_default().sink_for.0;
@@ -217,11 +249,49 @@ impl AlertsReader<'_> {
             self.diags.error(settings.range(), format!("more than {MAX_RULES} rules"), "one too many", help);
             return config;
         }
+        let (built_in, mut metrics) = (KnownMetrics::new(&[]), KnownMetrics::new(derived));
+        sort_by_dependency(&mut rules);
         for (given, settings) in &rules {
-            self.check_name(&given.name, settings.range_at(&["name"]), &config);
+            self.check_name(given, settings.range_at(&[given.kind.keys()[0]]), &config, &metrics);
             self.check_interval(settings.node.get("within"), config.step, DAY);
-            config.rules.extend(Rule::build(given, settings, schema, config.step, self.diags));
+            let Some(mut rule) = Rule::build(given, settings, schema, config.step, &mut metrics, self.diags)
+            else {
+                continue;
+            };
+            if let number @ 1.. = config
+                .rules
+                .iter()
+                .filter(|other| other.name == rule.name && other.is_recording == rule.is_recording)
+                .count()
+            {
+                rule.key = format!("{}\0{number}", rule.name);
+            }
+            config.rules.push(rule);
         }
+        let read: BTreeSet<_> = config
+            .rules
+            .iter()
+            .filter_map(Rule::query)
+            .flat_map(Query::selectors)
+            .map(|one| &one.metric)
+            .collect();
+        for (given, settings) in rules.iter().filter(|(given, _)| given.kind == RuleKind::Recording) {
+            if !read.contains(&given.name) && metrics.get(&given.name).is_some() {
+                let help =
+                    Some("mcpp does not publish recorded series; leave this rule to Prometheus".into());
+                self.diags.warning(
+                    settings.range_at(&["record"]),
+                    "no rule reads this series",
+                    "has no effect",
+                    help,
+                );
+            }
+        }
+        let is_read = |metric: &&CustomMetric| {
+            let mut names = metric.kind.suffixes().iter().map(|suffix| format!("{}{suffix}", metric.name));
+            names.any(|name| read.contains(&name) && built_in.get(&name).is_none())
+        };
+        config.derived = derived.iter().filter(is_read).map(|metric| metric.name.to_string()).collect();
         config
     }
 
@@ -265,6 +335,11 @@ impl AlertsReader<'_> {
         let before = self.diags.findings.len();
         if let NodeValue::Map(entries) = &mut document.node.value {
             entries.retain(|(key, ..)| !key.starts_with("x-"));
+            for (key, _, groups) in entries.iter_mut().filter(|(key, ..)| key == "groups") {
+                quote_scalars(groups, key, self.files);
+            }
+            // A Prometheus rule file has no variables: `${1}` refers to a regular expression.
+            document.is_expanded |= entries.iter().all(|(key, ..)| key == "groups");
         }
         if !document.is_expanded {
             expand(&mut document.node, &document.dir, self.variables, self.secrets, self.diags);
@@ -276,12 +351,36 @@ impl AlertsReader<'_> {
         (self.diags.findings.len() == before).then_some(())
     }
 
-    fn check_name(&mut self, name: &str, range: Range<usize>, config: &AlertsConfig) {
+    fn check_name(
+        &mut self,
+        given: &RuleSettings,
+        range: Range<usize>,
+        config: &AlertsConfig,
+        metrics: &KnownMetrics,
+    ) {
+        let name = given.name.as_str();
+        let is_built_in = config.default_rules().iter().any(|rule| rule.name() == name);
         let help = if name.trim().is_empty() || name.len() > 200 || name.contains(char::is_control) {
             "use one line of 1 to 200 characters"
-        } else if config.rules.iter().any(|rule| rule.name == name) {
+        } else if given.kind == RuleKind::Recording {
+            if is_metric_name(name) && !metrics.sampled_names().any(|known| known == name) {
+                return;
+            }
+            "use letters, digits, `_` and `:`, and a name that no metric has"
+        } else if given.kind == RuleKind::Alerting {
+            if is_built_in {
+                let help = Some("rename it to keep both, or turn the built-in rule off".into());
+                self.diags.warning(
+                    range,
+                    format!("this rule replaces the built-in rule `{name}`"),
+                    "same name",
+                    help,
+                );
+            }
+            return;
+        } else if config.rules.iter().any(|rule| rule.name == name && !rule.is_recording) {
             "another rule has this name; rename one of them"
-        } else if config.default_rules().iter().any(|rule| rule.name() == name) {
+        } else if is_built_in {
             "a built-in rule has this name; rename this rule, or turn that one off"
         } else {
             return;
@@ -302,6 +401,23 @@ impl AlertsReader<'_> {
             self.diags.error(node.range.clone(), "this time is out of range", "this time", help);
         }
     }
+}
+
+/// Moves the recording rules to the front, each after those that it reads. In a cycle, a series stays unknown.
+fn sort_by_dependency(rules: &mut Vec<(RuleSettings, Settings<'_>)>) {
+    let mut waiting: Vec<_> = rules
+        .extract_if(.., |(rule, _)| rule.kind == RuleKind::Recording)
+        .map(|entry| (entry.0.condition.as_deref().and_then(|text| Query::parse(text).ok()), entry))
+        .collect();
+    let mut sorted = Vec::new();
+    while !waiting.is_empty() {
+        let names: BTreeSet<_> = waiting.iter().map(|(_, (rule, _))| &rule.name).collect();
+        let is_ready = |query: &Option<Query>| {
+            query.iter().flat_map(Query::selectors).all(|one| !names.contains(&one.metric))
+        };
+        sorted.push(waiting.remove(waiting.iter().position(|(query, _)| is_ready(query)).unwrap_or(0)).1);
+    }
+    rules.splice(..0, sorted);
 }
 
 /// Accepts `"smtp_port": "587"`, which also works in the Python scripts that share `alert-config.json`.

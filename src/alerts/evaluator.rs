@@ -66,6 +66,8 @@ pub struct Observations {
     pub internal: MetricsSnapshot,
     /// The receivers with undelivered alerts.
     pub receivers: Vec<ReceiverFailure>,
+    /// The metrics of the pipeline's own stages.
+    pub derived: Vec<Arc<MetricsSnapshot>>,
     /// The latest error of each failing sink.
     pub sink_errors: BTreeMap<String, String>,
     /// Logs in which a gap was found since the last evaluation.
@@ -186,7 +188,9 @@ impl Evaluator {
         retention.values_mut().for_each(|time| *time += margin);
         state.store.set_retention(retention);
         let names = config.rule_names();
-        state.alerts.retain(|name, _| names.contains(name.as_str()));
+        state.alerts.retain(|name, _| {
+            names.contains(name.as_str()) || config.rules.iter().any(|rule| rule.key == *name)
+        });
         let keys = config.rules.iter().filter_map(Rule::event_condition).map(|one| one.fingerprint);
         state.events = keys.map(|key| (key, state.events.remove(&key).unwrap_or_default())).collect();
         Evaluator {
@@ -275,7 +279,7 @@ impl Evaluator {
     }
 
     fn drop_pending(&mut self, on_log_clock: bool) {
-        let own = self.config.rules.iter().map(|rule| (rule.name.as_str(), rule.uses_log_clock()));
+        let own = self.config.rules.iter().map(|rule| (rule.key.as_str(), rule.uses_log_clock()));
         let all = own.chain(self.defaults.iter().map(|rule| (rule.name(), rule.uses_log_clock())));
         for (name, _) in all.filter(|(_, clock)| *clock == on_log_clock) {
             self.state.alerts.get_mut(name).into_iter().for_each(Instances::drop_pending);
@@ -342,7 +346,16 @@ impl Evaluator {
             let series = vec![Series { labels: Vec::new(), value, exemplar: None }];
             all.families.push(const { lookup("mcpp_engine_up") }.with_series(series));
         }
-        self.state.store.append(seen.now + self.state.store_offset, &all);
+        let time = seen.now + self.state.store_offset;
+        self.state.store.append(time, &all);
+        // A backlog of old events would look like a burst.
+        if self.read_until.is_some_and(|time| seen.now - time <= MAX_LAG) {
+            // Of two families with one name, the store keeps the one that it gets last.
+            let all = seen.derived.iter().rev().flat_map(|snapshot| &snapshot.families);
+            let families =
+                all.filter(|family| self.config.derived.contains(&*family.name)).cloned().collect();
+            self.state.store.append_from_zero(time, &MetricsSnapshot { families });
+        }
     }
 
     /// The time up to which windows can close; `None` while the clock waits for a lagging log.
@@ -412,9 +425,9 @@ impl Evaluator {
         self.evaluate_defaults(pass, time, seen, &mut alerts, &mut out);
         let config = self.config.clone();
         for rule in config.rules.iter().filter(|rule| rule.uses_log_clock() == (pass != Pass::Wall)) {
-            let instances = alerts.entry(rule.name.clone()).or_default();
+            let instances = alerts.entry(rule.key.clone()).or_default();
             if let Err(text) = self.evaluate_rule(rule, pass, time, instances, &mut out) {
-                self.problems.insert(rule.name.clone(), (time, text));
+                self.problems.insert(rule.key.clone(), (time, text));
             }
         }
         self.state.alerts = alerts;
@@ -471,7 +484,7 @@ impl Evaluator {
 
     /// A rule that cannot be evaluated keeps its alerts.
     fn evaluate_rule(
-        &self,
+        &mut self,
         rule: &Rule,
         pass: Pass,
         time: Nanos,
@@ -486,8 +499,13 @@ impl Evaluator {
         let enrich = &|labels: &Labels| self.enrich(labels);
         let input =
             RuleInput { now: time, store: &self.state.store, store_time, events: &self.state.events, enrich };
-        let found =
-            input.evaluate(rule).map_err(|error| format!("cannot evaluate rule {}: {error}", rule.name))?;
+        let failed = |error| format!("cannot evaluate rule {}: {error}", rule.name);
+        if rule.is_recording {
+            let samples = input.record(rule).map_err(failed)?;
+            self.state.store.record(store_time, &rule.name, samples);
+            return Ok(());
+        }
+        let found = input.evaluate(rule).map_err(failed)?;
         let has_polled_window = !needs_polls || self.is_window_full(Pass::Wall, time, rule.window());
         let is_absence_unproven =
             rule.tests_absence() && (!has_polled_window || needs_polls && self.unobserved.any_engine);

@@ -28,7 +28,10 @@ struct RuleGroup {
 
 #[derive(Default, Serialize)]
 struct ExportedRule {
+    #[serde(skip_serializing_if = "String::is_empty")]
     alert: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    record: String,
     expr: String,
     #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
     pending_for: Option<String>,
@@ -57,8 +60,10 @@ pub fn to_prometheus(config: &AlertsConfig, watchdog: bool) -> RuleExport {
             notes.push(format!("{}: omitted; count its events with a `metrics` stage", rule.name));
             continue;
         };
+        let name = |is_used: bool| if is_used { rule.name.clone() } else { String::new() };
         rules.push(ExportedRule {
-            alert: rule.name.clone(),
+            alert: name(!rule.is_recording),
+            record: name(rule.is_recording),
             expr: query.text().to_owned(),
             pending_for: duration(rule.pending_for),
             keep_firing_for: duration(rule.keep_firing_for),
@@ -72,7 +77,7 @@ pub fn to_prometheus(config: &AlertsConfig, watchdog: bool) -> RuleExport {
         );
         notes.extend(difference(rule).map(|text| format!("{}: {text}", rule.name())));
     }
-    if watchdog {
+    if watchdog && !config.rule_names().contains("Watchdog") {
         rules.push(ExportedRule { alert: "Watchdog".into(), expr: "vector(1)".into(), ..Default::default() });
     }
     let group = RuleGroup { name: "mcpp", interval: duration(config.step).unwrap_or_default(), rules };
@@ -154,12 +159,8 @@ fn translate(rule: DefaultRule) -> Vec<ExportedRule> {
         DefaultRule::Blind(limits) => return blind(limits),
         DefaultRule::LogDisk | DefaultRule::RestartsExhausted => return Vec::new(),
     };
-    vec![exported(
-        severity,
-        &expr,
-        wait,
-        &format!("{{{{ or $labels.deployment $labels.template }}}}: {problem}"),
-    )]
+    let subject = if expr.contains(" by (template") { "template" } else { "deployment" };
+    vec![exported(severity, &expr, wait, &format!("{{{{ $labels.{subject} }}}}: {problem}"))]
 }
 
 fn per_tool(metric: &str, within: Interval) -> String {

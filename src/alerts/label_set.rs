@@ -37,6 +37,15 @@ impl LabelSet {
         }
     }
 
+    /// Adds the labels of `other` that this set lacks.
+    pub fn add_missing(&mut self, other: &LabelSet) {
+        for (name, value) in &other.0 {
+            if self.get(name).is_empty() {
+                self.set(name.clone(), value.clone());
+            }
+        }
+    }
+
     /// Copies the labels whose names `keep` accepts.
     pub fn filter(&self, keep: impl Fn(&str) -> bool) -> LabelSet {
         LabelSet(self.0.iter().filter(|(name, _)| keep(name)).cloned().collect())

@@ -52,7 +52,17 @@ impl Query {
 
     /// Evaluates the expression at `time`. The samples have distinct labels and are sorted by them.
     pub fn eval(&self, store: &SeriesStore, time: Nanos) -> Result<Vec<Sample>, EvalError> {
-        let mut vector = eval::evaluate(self, store, to_millis(time))?;
+        self.eval_with(store, time, &|_| Labels::new())
+    }
+
+    /// Like [`eval`](Self::eval). Each series with `deployment` also gets the labels that `describe` gives that name.
+    pub fn eval_with(
+        &self,
+        store: &SeriesStore,
+        time: Nanos,
+        describe: &dyn Fn(&str) -> Labels,
+    ) -> Result<Vec<Sample>, EvalError> {
+        let mut vector = eval::evaluate(self, store, to_millis(time), describe)?;
         vector.sort_by(|a, b| a.0.cmp(&b.0));
         Ok(vector.into_iter().map(|(labels, value)| Sample { labels: labels.into(), value }).collect())
     }
@@ -60,11 +70,6 @@ impl Query {
     /// The selectors, in the order of the text.
     pub fn selectors(&self) -> &[SelectorUse] {
         &self.selectors
-    }
-
-    /// The longest range, or zero without a range selector.
-    pub fn window(&self) -> Duration {
-        self.selectors.iter().filter_map(|selector| selector.range).max().unwrap_or_default()
     }
 
     /// Extends `retention` to cover every sample that the expression reads.
@@ -78,6 +83,13 @@ impl Query {
     /// The labels that a result can have; `None` if they depend on a name that `metrics` does not describe.
     pub fn result_labels(&self, metrics: &dyn Fn(&str) -> Option<MetricInfo>) -> Option<LabelNames> {
         analysis::Analyser { selectors: &self.selectors, metrics, step: Duration::ZERO }.labels(&self.root)
+    }
+
+    /// Checks that `by`, `on` and `group_left` name labels that exist. Where only one operand has the template or team
+    /// of a deployment, the operands match without it.
+    pub fn resolve_labels(&mut self, metrics: &dyn Fn(&str) -> Option<MetricInfo>) -> Result<(), QueryError> {
+        let analyser = analysis::Analyser { selectors: &self.selectors, metrics, step: Duration::ZERO };
+        analyser.resolve(&mut self.root, &self.text)
     }
 
     /// Explains why the result is always empty, if a simple analysis proves that. Samples are `step` apart.

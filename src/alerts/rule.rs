@@ -1,10 +1,11 @@
 //! A user's rule, compiled and checked.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::known_metrics;
+use super::known_metrics::{self, DEPLOYMENT_LABELS, KnownMetrics};
 use super::promql::{LabelNames, Query};
-use super::settings::RuleSettings;
+use super::settings::{RuleKind, RuleSettings};
 use super::template::AnnotationTemplate;
 use crate::config::{Diags, Settings, suggest};
 use crate::event::{Field, MINUTE, Nanos, Schema, nanos};
@@ -16,6 +17,15 @@ use crate::metrics::is_label_name;
 #[derive(Clone, Debug)]
 pub struct Rule {
     pub(super) name: String,
+    /// Identifies its alerts in the saved state: the name, with a number for further rules of that name.
+    pub(super) key: String,
+    /// Whether its result is stored under its name instead of becoming alerts.
+    pub(super) is_recording: bool,
+    /// The labels of its results that only describe their deployment, and so are no part of an alert's key.
+    pub(super) implied_labels: Vec<&'static str>,
+    /// The sampled series and the longest time window that it depends on, also through recording rules.
+    inputs: BTreeSet<String>,
+    window: Nanos,
     pub(super) condition: Condition,
     pub(super) pending_for: Duration,
     pub(super) keep_firing_for: Duration,
@@ -49,16 +59,17 @@ pub(super) struct GroupField {
 }
 
 impl Rule {
-    /// Compiles a rule for events with this schema and this evaluation interval.
+    /// Compiles a rule for events with this schema and this evaluation interval. A recording rule joins `metrics`.
     pub(super) fn build(
         given: &RuleSettings,
         settings: &Settings<'_>,
         schema: &Schema,
         step: Duration,
+        metrics: &mut KnownMetrics,
         diags: &mut Diags,
     ) -> Option<Rule> {
         let condition = match (&given.condition, &given.logs) {
-            (Some(text), None) => build_query(text, settings, step, diags),
+            (Some(text), None) => build_query(text, given.kind, settings, step, metrics, diags),
             (None, Some(text)) => build_event_condition(text, given, settings, schema, diags),
             _ => {
                 let help = "write `condition:` with PromQL, or `logs:` with a condition on events";
@@ -67,22 +78,68 @@ impl Rule {
                 None
             }
         };
-        let known = condition.as_ref().and_then(Condition::label_names);
+        if condition.is_none() && given.kind != RuleKind::Own {
+            return None;
+        }
+        let known = condition.as_ref().and_then(|condition| condition.label_names(metrics));
         let [labels, annotations] =
             [("labels", &given.labels), ("annotations", &given.annotations)].map(|(key, texts)| {
                 let built = texts.iter().filter_map(|(name, text)| {
-                    Some((name.clone(), build_template(text, [key, name], known.as_ref(), settings, diags)?))
+                    Some((
+                        name.clone(),
+                        build_template(text, [key, name], known.as_ref(), given.kind, settings, diags)?,
+                    ))
                 });
                 built.collect()
             });
-        Some(Rule {
+        let mut rule = Rule {
             name: given.name.clone(),
+            key: given.name.clone(),
+            is_recording: given.kind == RuleKind::Recording,
+            implied_labels: Vec::new(),
+            inputs: BTreeSet::new(),
+            window: 0,
             condition: condition?,
             pending_for: given.pending_for.map_or(Duration::ZERO, |time| time.0),
             keep_firing_for: given.keep_firing_for.map_or(Duration::ZERO, |time| time.0),
             labels,
             annotations,
-        })
+        };
+        rule.derive_inputs(metrics)?;
+        if rule.is_recording {
+            let on_log_clock =
+                |inputs: &BTreeSet<String>| inputs.iter().any(|name| known_metrics::uses_log_clock(name));
+            if metrics
+                .get(&rule.name)
+                .is_some_and(|other| on_log_clock(&other.inputs) != rule.uses_log_clock())
+            {
+                let (message, help) =
+                    ("rules about tool calls and other rules cannot record one name", "rename this one");
+                diags.error(settings.range_at(&["record"]), message, "this name", Some(help.into()));
+            }
+            let mut labels = rule.query()?.result_labels(&|name| metrics.describe(name))?;
+            labels.extend(given.labels.keys().cloned());
+            metrics.add_recorded(&rule.name, labels, &rule.inputs, rule.window);
+        }
+        Some(rule)
+    }
+
+    fn derive_inputs(&mut self, metrics: &KnownMetrics) -> Option<()> {
+        match &self.condition {
+            Condition::Logs(condition) => self.window = condition.within,
+            Condition::Metrics(query) => {
+                for selector in query.selectors() {
+                    let known = metrics.get(&selector.metric)?;
+                    self.inputs.extend(known.inputs.iter().cloned());
+                    self.window =
+                        self.window.max(known.window.saturating_add(selector.range.map_or(0, nanos)));
+                }
+                let stored = query.result_labels(&|name| Some(metrics.get(name)?.info.clone()))?;
+                let is_implied = |name: &&str| stored.contains("deployment") && !stored.contains(*name);
+                self.implied_labels = DEPLOYMENT_LABELS.into_iter().filter(is_implied).collect();
+            }
+        }
+        Some(())
     }
 
     pub(super) fn event_condition(&self) -> Option<&EventCondition> {
@@ -99,9 +156,9 @@ impl Rule {
         }
     }
 
-    /// The series names that the condition uses.
+    /// The names of the sampled series that the condition depends on.
     pub(super) fn metrics(&self) -> impl Iterator<Item = &str> {
-        self.query().into_iter().flat_map(Query::selectors).map(|selector| selector.metric.as_str())
+        self.inputs.iter().map(String::as_str)
     }
 
     /// Whether the rule is evaluated in the log's own time.
@@ -116,52 +173,76 @@ impl Rule {
 
     /// The longest time window of the condition.
     pub(super) fn window(&self) -> Nanos {
-        match &self.condition {
-            Condition::Metrics(query) => nanos(query.window()),
-            Condition::Logs(condition) => condition.within,
-        }
+        self.window
     }
 }
 
 impl Condition {
     /// The labels that templates can use; `None` if they cannot be known.
-    fn label_names(&self) -> Option<LabelNames> {
+    fn label_names(&self, metrics: &KnownMetrics) -> Option<LabelNames> {
         let mut names = match self {
-            Condition::Metrics(query) => query.result_labels(&known_metrics::describe)?,
+            Condition::Metrics(query) => query.result_labels(&|name| metrics.describe(name))?,
             Condition::Logs(condition) => condition.by.iter().map(|by| by.label.clone()).collect(),
         };
         if names.contains("deployment") {
-            names.extend(["template", "team"].map(str::to_owned));
+            names.extend(DEPLOYMENT_LABELS.map(str::to_owned));
         }
         names.insert("host".to_owned());
         Some(names)
     }
 }
 
-fn build_query(text: &str, settings: &Settings<'_>, step: Duration, diags: &mut Diags) -> Option<Condition> {
+fn build_query(
+    text: &str,
+    kind: RuleKind,
+    settings: &Settings<'_>,
+    step: Duration,
+    metrics: &KnownMetrics,
+    diags: &mut Diags,
+) -> Option<Condition> {
     for key in ["more_than", "within", "by"].into_iter().filter(|key| settings.node.get(key).is_some()) {
         let help = Some("express it in the PromQL condition".into());
         diags.error(settings.key_at(&[key]), format!("`{key}` applies only to `logs`"), "not used", help);
     }
-    let place = |span| settings.range_in(&["condition"], span);
-    let query = Query::parse(text)
+    let place = |span| settings.range_in(&[kind.keys()[1]], span);
+    let mut query = Query::parse(text)
         .map_err(|error| diags.error(place(error.span), error.message, "in this condition", None))
         .ok()?;
     let before = diags.findings.len();
-    for selector in query.selectors().iter().filter(|one| known_metrics::describe(&one.metric).is_none()) {
-        let names: Vec<String> = known_metrics::all().map(|(name, _)| name).collect();
-        let longer = names.iter().map(String::as_str).find(|name| name.starts_with(&selector.metric));
-        let help = match longer.or_else(|| suggest::near_miss(&selector.metric, names.iter().map(|n| &**n))) {
+    for selector in query.selectors().iter().filter(|one| metrics.get(&one.metric).is_none()) {
+        let longer = metrics.sampled_names().find(|name| name.starts_with(&selector.metric));
+        let near = longer.or_else(|| suggest::near_miss(&selector.metric, metrics.sampled_names()));
+        let (range, message) =
+            (place(selector.span.clone()), format!("unknown metric `{}`", selector.metric));
+        let help = match near.filter(|_| !selector.metric.contains(':')) {
             Some(near) => format!("did you mean `{near}`?"),
-            None => "docs/metrics.md lists the metrics; to count events, write a `logs:` rule".to_owned(),
+            // A file that is shared with Prometheus also has rules about other exporters.
+            None if kind != RuleKind::Own => {
+                let help = Some("leave this rule to Prometheus; docs/metrics.md lists mcpp's metrics".into());
+                diags.warning(range, format!("{message}, so the rule is skipped"), "not available to rules", help);
+                continue;
+            }
+            None => "docs/metrics.md lists the metrics; a pipeline's `alerts:` can also use those of its `metrics` stages; \
+                     to count events, write a `logs:` rule".to_owned(),
         };
-        let message = format!("unknown metric `{}`", selector.metric);
-        diags.error(place(selector.span.clone()), message, "not available to rules", Some(help));
+        diags.error(range, message, "not available to rules", Some(help));
     }
     if diags.findings.len() > before {
         return None;
     }
-    if let Some(reason) = query.never_fires(&known_metrics::describe, step) {
+    let describe = &|name: &str| metrics.describe(name);
+    for selector in query.selectors() {
+        let labels = describe(&selector.metric)?.labels;
+        for matcher in selector.matchers.iter().filter(|one| one.is_match("") && !labels.contains(&one.name))
+        {
+            let message = format!("`{}` has no label `{}`", selector.metric, matcher.name.escape_debug());
+            let help = suggest::help(&matcher.name, labels.iter().map(String::as_str));
+            diags.warning(place(selector.span.clone()), message, "the matcher excludes nothing", help);
+        }
+    }
+    if let Err(error) = query.resolve_labels(describe) {
+        diags.error(place(error.span), error.message, "unknown label", None);
+    } else if let Some(reason) = query.never_fires(describe, step) {
         diags.error(place(reason.span), "this rule can never fire", "because of this", Some(reason.message));
     }
     Some(Condition::Metrics(Box::new(query)))
@@ -203,6 +284,7 @@ fn build_template(
     text: &str,
     path: [&str; 2],
     known: Option<&LabelNames>,
+    kind: RuleKind,
     settings: &Settings<'_>,
     diags: &mut Diags,
 ) -> Option<AnnotationTemplate> {
@@ -217,12 +299,12 @@ fn build_template(
     let Some(known) = known else { return Some(template) };
     for (name, span) in template.label_uses().iter().filter(|(name, _)| !known.contains(name)) {
         let help = suggest::help(name, known.iter().map(String::as_str));
-        diags.error(
-            place(span.clone()),
-            format!("the condition has no label `{name}`"),
-            "always empty",
-            help,
-        );
+        let (range, message) = (place(span.clone()), format!("the condition has no label `{name}`"));
+        match kind {
+            RuleKind::Own => diags.error(range, message, "always empty", help),
+            // Prometheus accepts it, and adds labels such as `instance`.
+            RuleKind::Alerting | RuleKind::Recording => diags.warning(range, message, "always empty", help),
+        }
     }
     Some(template)
 }

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_with::{As, Same};
 
 use super::label_set::LabelSet;
+use super::promql::Sample;
 use crate::event::Nanos;
 use crate::metrics::text_format::format_bound;
 use crate::metrics::{MetricFamily, MetricType, MetricValue, MetricsSnapshot};
@@ -72,19 +73,13 @@ impl SeriesStore {
         }
     }
 
-    /// Records an empty scrape for each name that has no scrape at `time`.
-    pub fn mark_missing_stale(&mut self, time: Nanos) {
+    /// Adds the result of a recording rule to the scrape of `name` at `time`, which other rules may have begun.
+    pub fn record(&mut self, time: Nanos, name: &str, samples: Vec<Sample>) {
         let time = to_millis(time);
-        for metric in self.metrics.values_mut().filter(|metric| metric.scrapes.last() != Some(&time)) {
-            metric.append(time, BTreeMap::new(), false, 0);
-        }
-        self.shrink_to(MAX_ENTRIES);
-    }
-
-    /// The times of the oldest and the newest retained scrape of a name.
-    pub fn span(&self, name: &str) -> Option<(Nanos, Nanos)> {
-        let scrapes = &self.metrics.get(name)?.scrapes;
-        Some((scrapes.first()?.saturating_mul(1_000_000), scrapes.last()?.saturating_mul(1_000_000)))
+        let earlier =
+            self.series(name).filter_map(|one| Some((one.labels.clone(), one.latest(time - 1, time)?)));
+        let values = earlier.chain(samples.into_iter().map(|sample| (sample.labels.into(), sample.value)));
+        self.append_series(time, name, values.filter(|(_, value)| value.is_finite()).collect(), false);
     }
 
     /// The number of series, including stale ones that still have samples.
@@ -109,15 +104,20 @@ impl SeriesStore {
     }
 
     fn append_family(&mut self, time: Millis, family: &MetricFamily, from_zero: bool) {
-        let suffixes: &[&str] =
-            if family.kind == MetricType::Histogram { &["_bucket", "_sum", "_count"] } else { &[""] };
-        for suffix in suffixes {
-            let room = MAX_SERIES.saturating_sub(self.series_count());
-            let Some(metric) = self.metrics.get_mut(&format!("{}{suffix}", family.name)) else { continue };
-            metric.append(time, flatten(family, suffix), from_zero, room);
-            self.truncated |= metric.refused_series;
-            self.shrink_to(MAX_ENTRIES);
+        for suffix in family.kind.suffixes() {
+            let name = format!("{}{suffix}", family.name);
+            if self.metrics.contains_key(&name) {
+                self.append_series(time, &name, flatten(family, suffix), from_zero);
+            }
         }
+    }
+
+    fn append_series(&mut self, time: Millis, name: &str, values: BTreeMap<LabelSet, f64>, from_zero: bool) {
+        let room = MAX_SERIES.saturating_sub(self.series_count());
+        let Some(metric) = self.metrics.get_mut(name) else { return };
+        metric.append(time, values, from_zero, room);
+        self.truncated |= metric.refused_series;
+        self.shrink_to(MAX_ENTRIES);
     }
 
     /// Drops the oldest quarter of the largest history until at most `limit` entries remain.

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::notify::NotifySettings;
+use super::rule_groups::RuleGroup;
 use crate::config::Interval;
 use crate::health::thresholds::{
     Blind, CoverageLost, CrashLoop, Down, LogDisk, NotAnswering, Silent, Slower, ToolFailing,
@@ -18,6 +19,8 @@ use crate::health::thresholds::{
 pub struct AlertsSettings {
     /// Rules in addition to the default rules.
     pub alerts: Option<Vec<RuleSettings>>,
+    /// Rules in the format of Prometheus.
+    pub groups: Option<Vec<RuleGroup>>,
     /// Thresholds of the default rules; `false` disables all of them.
     pub defaults: Option<Toggle<DefaultRules>>,
     /// The container label that names a deployment's team.
@@ -71,7 +74,7 @@ impl<T: Default> Toggle<T> {
 }
 
 /// A rule with either `condition` or `logs`.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RuleSettings {
     /// The value of the label `alertname`.
@@ -97,6 +100,21 @@ pub struct RuleSettings {
     /// Texts for messages, as templates.
     #[serde(default)]
     pub annotations: BTreeMap<String, String>,
+    /// Where the rule is written.
+    #[serde(skip)]
+    pub kind: RuleKind,
+}
+
+/// The format and purpose of a rule.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RuleKind {
+    /// An entry of `alerts`.
+    #[default]
+    Own,
+    /// An `alert` in `groups`.
+    Alerting,
+    /// A `record` in `groups`.
+    Recording,
 }
 
 /// Reactions to a deployment's health.

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::alert::Labels;
 use super::event_groups::EventGroups;
 use super::instances::Violation;
-use super::promql::EvalError;
+use super::known_metrics::DEPLOYMENT_LABELS;
+use super::promql::{EvalError, Query, Sample};
 use super::rule::{Condition, Rule};
 use super::series_store::SeriesStore;
 use crate::event::{Nanos, nanos};
@@ -28,7 +29,7 @@ impl RuleInput<'_> {
     pub fn evaluate(&self, rule: &Rule) -> Result<Vec<Violation>, EvalError> {
         Ok(match &rule.condition {
             Condition::Metrics(query) => {
-                let samples = query.eval(self.store, self.store_time)?.into_iter();
+                let samples = self.samples(query)?.into_iter();
                 samples.map(|sample| self.render(rule, sample.labels, sample.value, "", "")).collect()
             }
             Condition::Logs(condition) => {
@@ -45,9 +46,30 @@ impl RuleInput<'_> {
         })
     }
 
+    /// The series of a recording rule.
+    pub fn record(&self, rule: &Rule) -> Result<Vec<Sample>, EvalError> {
+        let mut samples = rule.query().map_or(Ok(Vec::new()), |query| self.samples(query))?;
+        for Sample { labels, .. } in &mut samples {
+            labels.extend(rule.labels.iter().map(|(name, value)| (name.clone(), value.text().to_owned())));
+            labels.retain(|_, value| !value.is_empty());
+        }
+        Ok(samples)
+    }
+
+    fn samples(&self, query: &Query) -> Result<Vec<Sample>, EvalError> {
+        query.eval_with(self.store, self.store_time, &|deployment| {
+            let mut labels = (self.enrich)(&[("deployment".to_owned(), deployment.to_owned())].into());
+            labels.retain(|name, _| !deployment.is_empty() && DEPLOYMENT_LABELS.contains(&name.as_str()));
+            labels
+        })
+    }
+
     /// `detail` and `example` go into the default summary and description.
-    fn render(&self, rule: &Rule, labels: Labels, value: f64, detail: &str, example: &str) -> Violation {
+    fn render(&self, rule: &Rule, mut labels: Labels, value: f64, detail: &str, example: &str) -> Violation {
         let visible = (self.enrich)(&labels);
+        if labels.contains_key("deployment") {
+            labels.retain(|name, _| !rule.implied_labels.contains(&name.as_str()));
+        }
         let target = labels.get("deployment").or_else(|| labels.get("template"));
         let others = labels.iter().filter(|(name, _)| !matches!(name.as_str(), "deployment" | "template"));
         let subject: Vec<&str> =

@@ -195,6 +195,7 @@ impl EvaluationLoop {
                 Effects::Live(notifier, _) => notifier.failures(),
                 Effects::DryRun(..) => Vec::new(),
             },
+            derived: self.alerts.handoff.metrics(),
             sink_errors: sinks
                 .filter_map(|(name, health)| Some((name.clone(), health.failing()?.reason)))
                 .collect(),

@@ -46,11 +46,18 @@ pub struct HealthState {
 }
 
 impl HealthState {
-    /// Takes the latest state of each log out of `counts`.
+    /// Takes the latest state of each log out of `counts`, and learns the templates of new deployments.
     pub fn add_log_states(&mut self, counts: &mut LogCounts, now: Nanos) {
         for (deployment, log) in std::mem::take(&mut counts.states) {
             if let Some(own) = self.activity.touch(&deployment, now) {
                 own.log.merge(log);
+            }
+        }
+        for emitter in counts.traffic.keys().filter(|emitter| emitter.service.is_template) {
+            if let Some(own) =
+                self.activity.touch(&emitter.deployment, now).filter(|own| !own.service.is_template)
+            {
+                own.service = emitter.service.clone();
             }
         }
     }

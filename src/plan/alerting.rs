@@ -109,7 +109,9 @@ pub(super) fn read_section(
         .map_err(|error| reader.diags.error(node.range.clone(), error_chain(&error), "named here", help()))
         .ok()?;
     documents.extend(inline.map(|node| AlertsDocument::inline(node, dir)));
-    let config = reader.build(documents, schema);
+    let aggregators = plan.branches.iter().filter_map(Branch::aggregator);
+    let derived: Vec<_> = aggregators.flat_map(|aggregator| aggregator.custom_metrics()).collect();
+    let config = reader.build_with(documents, schema, &derived);
     if config.needs_containers() && plan.sources.iter().all(|planned| planned.source.containers().is_none()) {
         let message = "actions and rules about `mcp_deployment_` metrics can never apply";
         reader.diags.warning(

@@ -1,5 +1,6 @@
 //! `mcpp alerts check`, `test` and `export`, and `alerts:` in a pipeline file.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
@@ -194,4 +195,97 @@ fn a_backtest_reports_damaged_lines() {
     let export = write_file(dir.path(), "export.ndjson", format!("{line}{}\n{line}", &line[..20]));
     let out = mcpp(["alerts", "test", "--on", &export]).output();
     out.assert_code(0).assert_stderr_contains("damaged lines of an export: 1;");
+}
+
+#[test]
+fn rules_read_the_metrics_that_the_pipeline_derives() {
+    let dir = test_dir();
+    let pipeline = "
+sources: { in: { file: { paths: [in.log] } } }
+stages: [parse: auto, extract: tools]
+sinks:
+  out:
+    stages:
+      - metrics:
+          own:
+            - { counter: tokens_total, field: tokens, labels: [deployment] }
+            - { gauge: depth, field: tokens }
+            - { histogram: size, field: tokens, buckets: [10, 1000] }
+    blackhole: {}
+alerts:
+  evaluation_interval: 1s
+  alerts:
+    - { name: up, condition: 'absent(depth) and mcpp_start_time_seconds < time() - 3' }
+    - { name: tokens, condition: 'sum by (template) (increase(tokens_total[1m])) > 400' }
+    - { name: deep, condition: 'depth == 500 and histogram_quantile(0.5, size_bucket) > 10' }";
+    for (right, wrong, remedy) in
+        [("(depth)", "(dept)", "`depth`"), ("by (template)", "by (tool)", "deployment, team, template")]
+    {
+        write_file(dir.path(), "p.yaml", pipeline.replace(right, wrong));
+        mcpp(["check", "p.yaml"])
+            .current_dir(dir.path())
+            .output()
+            .assert_code(78)
+            .assert_stderr_contains(remedy);
+    }
+    write_file(dir.path(), "p.yaml", pipeline);
+    let log = write_file(dir.path(), "in.log", "");
+    let _process = mcpp(["run", "p.yaml", "--data-dir", "data"]).current_dir(dir.path()).start();
+    wait_until("the first samples", || firing(dir.path()) == ["up"]);
+    wait_until("both rules", || {
+        append(&log, call(unix_now(), "search", None).replace("}\n", ",\"tokens\":500}\n"));
+        BTreeSet::from_iter(firing(dir.path())) == ["deep", "github: tokens"].map(String::from).into()
+    });
+}
+
+#[test]
+fn a_prometheus_rule_file_is_read_as_it_is() {
+    let rules = r#"
+groups:
+  - name: alerts
+    interval: 5s
+    labels: { priority: 1 }
+    rules:
+      - { alert: Errors, expr: 'min_over_time(tool:errors:scaled[1m]) > 0', for: 0, labels: { severity: warning } }
+      - alert: Errors
+        expr: label_replace(tool:errors:scaled, "short", "${1}", "tool", "(.{1,3}).*") > 0
+        for: 3m
+        keep_firing_for: 1m
+        labels: { severity: critical }
+        annotations: { summary: "{{ $labels.short }} of {{ $labels.template }}" }
+      - { alert: NodeDown, expr: absent(up) }
+  - name: records
+    rules:
+      - { record: "tool:errors:scaled", expr: "tool:errors:rate1m * 60" }
+      - { record: "tool:errors:rate1m", expr: 'rate(mcp_tool_errors_total{tool="a"}[1m])' }
+      - { record: "tool:errors:rate1m", expr: 'rate(mcp_tool_errors_total{tool!="a"}[1m])' }
+      - { record: "unused:calls", expr: mcp_tool_calls_total }
+"#;
+    let dir = test_dir();
+    let export =
+        (0..60).flat_map(|at| ["a", "search"].map(|tool| call(START + 5 * at * SECOND, tool, Some("no"))));
+    let timeline = backtest(dir.path(), rules, export.collect::<String>());
+    let fired = timeline.iter().filter(|one| one["event"] == "firing" && one["labels"]["priority"] == "1");
+    assert_eq!(
+        Vec::from_iter(fired.map(|one| one["text"].as_str().unwrap())),
+        ["web/a: Errors", "web/search: Errors", "a of github", "sea of github"]
+    );
+    let run = |args: &[&str]| mcpp(["alerts"]).args(args).current_dir(dir.path()).output();
+    let out = run(&["export", "tested.yaml"]).assert_code(0);
+    out.assert_stderr_contains("`up`, so the rule is skipped")
+        .assert_stderr_contains("no rule reads this series");
+    run(&["check", "mcpp.rules.yml"])
+        .assert_code(0)
+        .assert_stderr_contains("replaces the built-in rule `down`");
+    for (right, wrong, place, remedy) in [
+        ("mcp_tool_calls_total", "mcp_tool_call_total", ":20:", "`mcp_tool_calls_total`"),
+        ("keep_firing_for", "keep_firing", ":11:", "`keep_firing_for`"),
+        ("alert: NodeDown, ", "", ":14:", "either alert or record"),
+    ] {
+        write_file(dir.path(), "bad.yml", rules.replace(right, wrong));
+        run(&["check", "bad.yml"])
+            .assert_code(78)
+            .assert_stderr_contains(place)
+            .assert_stderr_contains(remedy);
+    }
 }

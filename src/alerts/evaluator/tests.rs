@@ -535,3 +535,24 @@ fn a_server_that_crashes_at_uneven_intervals_pages_once() {
     assert_eq!((host.wait(1).as_str(), host.transitions.len()), ("crash_loop", 1));
     assert_eq!(host.wait(10), "");
 }
+
+#[test]
+fn template_and_team_join_all_series_without_a_burst_or_a_new_identity() {
+    let mut host = Host::new(
+        "{ defaults: false, alerts: [
+          { name: big, condition: mcp_deployment_memory_bytes > 1 },
+          { name: burst, condition: 'increase(mcp_tool_calls_total[2m]) > 50 or resets(mcp_tool_calls_total[2m]) > 0' },
+          { name: ratio, condition: 'sum by (deployment) (mcp_tool_calls_total) / mcp_deployment_memory_bytes' },
+          { name: team, condition: 'sum by (team) (mcp_deployment_memory_bytes{template=\"github\", team=\"red\"})' }] }",
+    );
+    host.seen.engines[0].metrics = gauge("mcp_deployment_memory_bytes", ("deployment", "web"), 2.0);
+    host.calls(100, 0);
+    assert_eq!(host.wait(5), "big ratio");
+    // The key that the released versions have saved.
+    let saved = serde_json::to_value(&host.evaluator.state.alerts["big"]).unwrap();
+    assert_eq!(saved[0][0], serde_json::json!({ "deployment": "web" }));
+    host.transitions.clear();
+    host.container().deployment.labels.push(("team".into(), "red".into()));
+    assert_eq!(host.wait(1), "big ratio team");
+    assert!(matches!(&host.transitions[..], [one] if one.alert.label("team") == Some("red")));
+}

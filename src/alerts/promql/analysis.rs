@@ -4,6 +4,7 @@
 //! comparison except `!=`.
 
 use std::fmt;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::functions::RangeFunction;
@@ -11,8 +12,9 @@ use super::statistics::Statistic;
 use super::tree::{
     Aggregator, BinaryNode, Comparator, Grouping, Matching, Operation, PairOperator, QueryNode,
 };
-use super::{LabelNames, MetricInfo, QueryError, SelectorUse};
+use super::{LabelNames, MetricInfo, QueryError, SelectorUse, syntax};
 use crate::alerts::alert::Labels;
+use crate::alerts::known_metrics::DEPLOYMENT_LABELS;
 use crate::config::suggest;
 
 pub struct Analyser<'a> {
@@ -60,6 +62,52 @@ impl Analyser<'_> {
         names: impl IntoIterator<Item = &'n String>,
     ) -> Option<LabelNames> {
         Some(self.labels(node)?.into_iter().chain(names.into_iter().cloned()).collect())
+    }
+
+    /// See [`Query::resolve_labels`](super::Query::resolve_labels).
+    pub fn resolve(&self, node: &mut QueryNode, text: &str) -> Result<(), QueryError> {
+        node.children_mut().into_iter().try_for_each(|child| self.resolve(child, text))?;
+        let require = |names: &[String], operand: &QueryNode, span: &Range<usize>| {
+            let Some(labels) = self.labels(operand) else { return Ok(()) };
+            // All series come from one host, which each alert names.
+            let Some(name) = names.iter().find(|name| !labels.contains(*name) && *name != "host") else {
+                return Ok(());
+            };
+            let help = suggest::help(name, labels.iter().map(String::as_str));
+            let message =
+                format!("no series here has the label `{name}`; {}", help.as_deref().unwrap_or("remove it"));
+            Err(QueryError::new(&syntax::find_after(text, span, name), message))
+        };
+        let BinaryNode { left, right, operation, grouping, span } = match node {
+            QueryNode::Aggregate { grouping: Grouping::By(names), input, span, .. } => {
+                return require(names, input, span);
+            }
+            QueryNode::Binary(node) => &mut **node,
+            _ => return Ok(()),
+        };
+        match (grouping, self.labels(left).zip(self.labels(right))) {
+            (Grouping::By(names), _) => {
+                require(names, left, span)?;
+                // `or on (…) vector(0)` supplies a default.
+                if !matches!(operation, Operation::Or) {
+                    require(names, right, span)?;
+                }
+            }
+            (Grouping::Without(ignored), Some((left, right))) => {
+                let shares = |name: &str| left.contains(name) && right.contains(name);
+                if shares("deployment") || shares("template") {
+                    ignored.extend(
+                        DEPLOYMENT_LABELS.into_iter().filter(|name| !shares(name)).map(str::to_owned),
+                    );
+                }
+            }
+            (Grouping::Without(_), None) => {}
+        }
+        match operation {
+            Operation::Pairwise(_, Matching::GroupLeft(copied)) => require(copied, right, span),
+            Operation::Pairwise(_, Matching::GroupRight(copied)) => require(copied, left, span),
+            _ => Ok(()),
+        }
     }
 
     /// The bounds of a result's values, or the reason why there never is a result.

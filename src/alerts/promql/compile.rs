@@ -148,7 +148,7 @@ impl QueryCompiler<'_> {
 
     fn aggregate(&mut self, aggregate: &AggregateExpr) -> Result<QueryNode, QueryError> {
         let name = aggregate.op.to_string();
-        self.seek(&name);
+        let span = self.seek(&name);
         let aggregator = match name.as_str() {
             "topk" => Aggregator::Top,
             "bottomk" => Aggregator::Bottom,
@@ -159,6 +159,7 @@ impl QueryCompiler<'_> {
             grouping: self.grouping(aggregate.modifier.as_ref(), Grouping::By(Vec::new()))?,
             parameter: self.child(aggregate.param.as_deref().unwrap_or(&Expr::from(0.0)))?,
             input: self.child(&aggregate.expr)?,
+            span,
         })
     }
 

@@ -9,6 +9,7 @@ use super::functions::{RangeFunction, SampleRange};
 use super::statistics::bucket_quantile;
 use super::tree::{Aggregator, BinaryNode, Grouping, Matching, Operation, QueryNode, Relabeling};
 use super::{EvalError, Query, SelectorUse};
+use crate::alerts::alert::Labels;
 use crate::alerts::label_set::LabelSet;
 use crate::alerts::series_store::{Millis, SeriesStore, StoredSeries, before};
 
@@ -20,13 +21,20 @@ pub const MAX_LABEL_BYTES: usize = 4096;
 
 type Vector = Vec<(LabelSet, f64)>;
 
-pub fn evaluate(query: &Query, store: &SeriesStore, now: Millis) -> Result<Vector, EvalError> {
-    QueryEvaluator { selectors: &query.selectors, store, now, budget: MAX_SAMPLES }.vector(&query.root)
+pub fn evaluate(
+    query: &Query,
+    store: &SeriesStore,
+    now: Millis,
+    describe: &dyn Fn(&str) -> Labels,
+) -> Result<Vector, EvalError> {
+    QueryEvaluator { selectors: &query.selectors, store, describe, now, budget: MAX_SAMPLES }
+        .vector(&query.root)
 }
 
 struct QueryEvaluator<'a> {
     selectors: &'a [SelectorUse],
     store: &'a SeriesStore,
+    describe: &'a dyn Fn(&str) -> Labels,
     now: Millis,
     budget: usize,
 }
@@ -40,9 +48,7 @@ impl<'a> QueryEvaluator<'a> {
             QueryNode::Scalar(input) => unlabelled(self.scalar(input)?),
             QueryNode::Select(selector) => {
                 let (selected, start, end) = self.select(*selector);
-                selected
-                    .filter_map(|series| Some((series.labels.clone(), series.latest(start, end)?)))
-                    .collect()
+                selected.filter_map(|(labels, series)| Some((labels, series.latest(start, end)?))).collect()
             }
             QueryNode::OverRange { function, selector, parameter } => {
                 self.over_range(*function, *selector, parameter)?
@@ -52,7 +58,7 @@ impl<'a> QueryEvaluator<'a> {
                     parameters.iter().map(|node| self.scalar(node)).collect::<Result<Vec<_>, _>>()?;
                 map_values(self.vector(input)?, |value| function(value, &parameters))
             }
-            QueryNode::Aggregate { aggregator, grouping, parameter, input } => {
+            QueryNode::Aggregate { aggregator, grouping, parameter, input, .. } => {
                 aggregate(*aggregator, grouping, self.scalar(parameter)?, self.vector(input)?)
             }
             QueryNode::HistogramQuantile { quantile, input, .. } => {
@@ -70,11 +76,18 @@ impl<'a> QueryEvaluator<'a> {
         Ok(only_value(&self.vector(node)?))
     }
 
-    /// The series that match a selector, and the start and end of the time that it reads.
-    fn select(&self, index: usize) -> (impl Iterator<Item = StoredSeries<'a>> + use<'a>, Millis, Millis) {
-        let selector = &self.selectors[index];
-        let selected = self.store.series(&selector.metric).filter(move |series| {
-            selector.matchers.iter().all(|matcher| matcher.is_match(series.labels.get(&matcher.name)))
+    /// The series that match a selector with all their labels, and the start and end of the time that it reads.
+    fn select(
+        &self,
+        index: usize,
+    ) -> (impl Iterator<Item = (LabelSet, StoredSeries<'a>)> + use<'a>, Millis, Millis) {
+        let (selector, describe, mut described) = (&self.selectors[index], self.describe, HashMap::new());
+        let selected = self.store.series(&selector.metric).filter_map(move |series| {
+            let (mut labels, deployment) = (series.labels.clone(), series.labels.get("deployment"));
+            labels.add_missing(described.entry(deployment).or_insert_with(|| describe(deployment).into()));
+            let is_match =
+                selector.matchers.iter().all(|matcher| matcher.is_match(labels.get(&matcher.name)));
+            is_match.then_some((labels, series))
         });
         (selected, before(self.now, selector.look_back()), before(self.now, selector.offset))
     }
@@ -88,12 +101,10 @@ impl<'a> QueryEvaluator<'a> {
         let parameter = self.scalar(parameter)?;
         let (selected, start, end) = self.select(selector);
         let mut result = Vec::new();
-        for series in selected {
+        for (labels, series) in selected {
             let range = SampleRange { runs: series.runs(start, end), start, end };
             self.budget = self.budget.checked_sub(function.cost(&range)).ok_or(EvalError::TooManySamples)?;
-            result.extend(
-                function.apply(&range, parameter, self.now).map(|value| (series.labels.clone(), value)),
-            );
+            result.extend(function.apply(&range, parameter, self.now).map(|value| (labels, value)));
         }
         Ok(result)
     }

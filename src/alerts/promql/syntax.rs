@@ -74,6 +74,12 @@ pub fn parse(text: &str) -> Result<(Expr, Vec<QueryToken<'_>>), QueryError> {
     }
 }
 
+/// The place of the first `word` after `start`, or else `start`.
+pub fn find_after(text: &str, start: &Range<usize>, word: &str) -> Range<usize> {
+    let found = TOKEN.find_iter(text).find(|token| token.start() >= start.end && token.as_str() == word);
+    found.map_or(start.clone(), |token| token.range())
+}
+
 fn check_tokens(tokens: &[QueryToken<'_>]) -> Result<(), QueryError> {
     let (mut in_braces, mut expects_duration) = (false, false);
     for token in tokens {

@@ -121,7 +121,6 @@ fn retention_covers_ranges_and_offsets() {
     let mut retention = Retention::new();
     query.extend_retention(&mut retention);
     assert_eq!(retention, [("x".into(), Duration::from_secs(3660)), ("up".into(), LOOK_BACK)].into());
-    assert_eq!(query.window(), Duration::from_secs(120));
 }
 
 #[test]
@@ -167,6 +166,21 @@ fn explains_conditions_that_never_fire() {
     ] {
         assert!(check(text).is_none(), "{text}");
     }
+}
+
+#[test]
+fn grouping_or_matching_by_a_missing_label_is_an_error() {
+    let check = |text: &str| Query::parse(text).unwrap().resolve_labels(&describe).err();
+    for (marked, message) in [
+        ("sum by (id, «tol») (x)", "did you mean `tool`?"),
+        ("sum by (tool) (x) > scalar(sum(up) by («tool»))", "one of: id, team"),
+        ("max by («id») (sum(x))", "remove it"),
+        ("x / on («tool») up", "no series here has the label `tool`"),
+        ("x * on (id) group_left («tool») up", "`tool`"),
+    ] {
+        assert_error(marked, message, check);
+    }
+    assert!(check("sum by (host, id) (x) or on (id) vector(0)").is_none());
 }
 
 #[test]

@@ -16,14 +16,57 @@ pub enum QueryNode {
     Number(f64),
     Time,
     Select(usize),
-    OverRange { function: RangeFunction, selector: usize, parameter: Box<QueryNode> },
-    MapValues { function: ValueFunction, input: Box<QueryNode>, parameters: Vec<QueryNode> },
-    Aggregate { aggregator: Aggregator, grouping: Grouping, parameter: Box<QueryNode>, input: Box<QueryNode> },
-    HistogramQuantile { quantile: Box<QueryNode>, input: Box<QueryNode>, span: Range<usize> },
-    Absent { input: Box<QueryNode>, labels: LabelSet },
+    OverRange {
+        function: RangeFunction,
+        selector: usize,
+        parameter: Box<QueryNode>,
+    },
+    MapValues {
+        function: ValueFunction,
+        input: Box<QueryNode>,
+        parameters: Vec<QueryNode>,
+    },
+    Aggregate {
+        aggregator: Aggregator,
+        grouping: Grouping,
+        parameter: Box<QueryNode>,
+        input: Box<QueryNode>,
+        span: Range<usize>,
+    },
+    HistogramQuantile {
+        quantile: Box<QueryNode>,
+        input: Box<QueryNode>,
+        span: Range<usize>,
+    },
+    Absent {
+        input: Box<QueryNode>,
+        labels: LabelSet,
+    },
     Scalar(Box<QueryNode>),
-    Relabel { input: Box<QueryNode>, target: String, rule: Relabeling },
+    Relabel {
+        input: Box<QueryNode>,
+        target: String,
+        rule: Relabeling,
+    },
     Binary(Box<BinaryNode>),
+}
+
+impl QueryNode {
+    pub fn children_mut(&mut self) -> Vec<&mut QueryNode> {
+        match self {
+            QueryNode::Number(_) | QueryNode::Time | QueryNode::Select(_) => Vec::new(),
+            QueryNode::OverRange { parameter: input, .. }
+            | QueryNode::Absent { input, .. }
+            | QueryNode::Scalar(input)
+            | QueryNode::Relabel { input, .. } => vec![input],
+            QueryNode::MapValues { input, parameters, .. } => {
+                parameters.iter_mut().chain([&mut **input]).collect()
+            }
+            QueryNode::Aggregate { parameter, input, .. }
+            | QueryNode::HistogramQuantile { quantile: parameter, input, .. } => vec![parameter, input],
+            QueryNode::Binary(node) => vec![&mut node.left, &mut node.right],
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -50,12 +50,12 @@ fn idle_series_do_not_grow_and_stale_ones_expire() {
     let mut store = store(60);
     for time in 0..100 {
         store.append(time * SECOND, &snapshot(&[1.0; 10]));
-        store.mark_missing_stale(time * SECOND);
+        store.record(time * SECOND, "x", Vec::new());
     }
-    assert_eq!((store.metrics["x"].entries, store.span("x")), (61 + 10, Some((39 * SECOND, 99 * SECOND))));
-    store.mark_missing_stale(159 * SECOND);
+    assert_eq!((store.metrics["x"].entries, store.metrics["x"].scrapes[0]), (61 + 10, 39_000));
+    store.record(159 * SECOND, "x", Vec::new());
     assert_eq!(store.series_count(), 10);
-    store.mark_missing_stale(160 * SECOND);
+    store.record(160 * SECOND, "x", Vec::new());
     assert_eq!(store.series_count(), 0);
 }
 

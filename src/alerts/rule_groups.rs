@@ -1,0 +1,131 @@
+//! The `groups` of a Prometheus rule file, and their translation to mcpp's rules.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::settings::{RuleKind, RuleSettings};
+use crate::config::document::{Node, NodeValue};
+use crate::config::source_files::SourceFiles;
+use crate::config::{Diags, Interval, Settings};
+
+/// A group of rules.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RuleGroup {
+    /// The group's name.
+    pub name: String,
+    /// Longest time between evaluations.
+    pub interval: Option<Interval>,
+    /// Labels for all of its rules.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// The rules.
+    pub rules: Option<Vec<GroupRule>>,
+    /// Ignored with a warning.
+    pub limit: Option<u64>,
+    /// Ignored with a warning.
+    pub query_offset: Option<Interval>,
+}
+
+/// A rule with either `alert` or `record`.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GroupRule {
+    /// The value of the label `alertname`.
+    pub alert: Option<String>,
+    /// The name under which other rules read the result.
+    pub record: Option<String>,
+    /// A PromQL expression.
+    pub expr: String,
+    /// How long the condition must hold before the alert fires.
+    #[serde(rename = "for")]
+    pub pending_for: Option<Interval>,
+    /// How long the alert keeps firing after the condition has ended.
+    pub keep_firing_for: Option<Interval>,
+    /// Additional labels.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// Texts for messages, as templates.
+    #[serde(default)]
+    pub annotations: BTreeMap<String, String>,
+}
+
+/// Reads numbers and booleans as the text that Prometheus takes them for: `priority: 1`, `expr: 1`, `for: 0`.
+pub(super) fn quote_scalars(node: &mut Node, key: &str, files: &SourceFiles) {
+    match &mut node.value {
+        NodeValue::List(items) => items.iter_mut().for_each(|item| quote_scalars(item, key, files)),
+        NodeValue::Map(entries) => {
+            for (name, _, child) in entries {
+                quote_scalars(child, if matches!(key, "labels" | "annotations") { "" } else { name }, files);
+            }
+        }
+        NodeValue::Bool(_) | NodeValue::Int(_) | NodeValue::Float(_) if key != "limit" => {
+            let is_zero_time = node.value == NodeValue::Int(0) && !matches!(key, "" | "expr");
+            let text = if is_zero_time { "0s" } else { files.source(&node.range) }.to_owned();
+            node.value = NodeValue::Text { offsets: vec![node.range.start; text.len() + 1], text };
+        }
+        _ => {}
+    }
+}
+
+impl RuleGroup {
+    /// Translates the rules, each with its place. `settings` is the group's place.
+    pub(super) fn into_rules<'a>(
+        self,
+        settings: Settings<'a>,
+        diags: &mut Diags,
+    ) -> Vec<(RuleSettings, Settings<'a>)> {
+        for key in ["limit", "query_offset"].into_iter().filter(|key| settings.node.get(key).is_some()) {
+            let help = Some("remove it, unless Prometheus reads this file too".into());
+            diags.warning(settings.key_at(&[key]), format!("`{key}` has no effect in mcpp"), "ignored", help);
+        }
+        let mut rules = Vec::new();
+        for (rule, settings) in self.rules.into_iter().flatten().zip(items(settings, "rules")) {
+            let is_plain = rule.pending_for.or(rule.keep_firing_for).is_none() && rule.annotations.is_empty();
+            let (name, kind) = match (rule.alert, rule.record) {
+                (Some(name), None) => (name, RuleKind::Alerting),
+                (None, Some(name)) if is_plain => (name, RuleKind::Recording),
+                _ => {
+                    let help =
+                        Some("write `alert: NAME`, or `record: NAME` with only `expr` and `labels`".into());
+                    diags.error(settings.range(), "a rule must either alert or record", "this rule", help);
+                    continue;
+                }
+            };
+            let given = RuleSettings {
+                name,
+                kind,
+                condition: Some(rule.expr),
+                pending_for: rule.pending_for,
+                keep_firing_for: rule.keep_firing_for,
+                labels: self.labels.clone().into_iter().chain(rule.labels).collect(),
+                annotations: rule.annotations,
+                ..RuleSettings::default()
+            };
+            rules.push((given, settings));
+        }
+        rules
+    }
+}
+
+/// The places of the items of the list under `key`.
+pub(super) fn items<'a>(settings: Settings<'a>, key: &str) -> impl Iterator<Item = Settings<'a>> + use<'a> {
+    let nodes = match settings.node.get(key).map(|node| &node.value) {
+        Some(NodeValue::List(nodes)) => nodes.as_slice(),
+        _ => &[],
+    };
+    nodes.iter().map(move |node| Settings { node, ..settings })
+}
+
+impl RuleKind {
+    /// The keys of a rule's name and of its PromQL.
+    pub(super) fn keys(self) -> [&'static str; 2] {
+        match self {
+            RuleKind::Own => ["name", "condition"],
+            RuleKind::Alerting => ["alert", "expr"],
+            RuleKind::Recording => ["record", "expr"],
+        }
+    }
+}
