@@ -3,9 +3,9 @@
 pub mod command_flags;
 pub mod data_dirs;
 pub mod exporter;
+pub mod health_tracker;
 pub mod log_reader;
 pub mod monitor;
-pub mod recent_calls;
 pub mod tool_counts;
 pub mod tool_metrics;
 pub mod trends;

@@ -8,6 +8,7 @@ pub mod container_metrics;
 mod container_rules;
 pub mod containers;
 pub mod coverage;
+mod deployment_health;
 pub mod disk_rules;
 mod engine_poll;
 mod finding;
@@ -20,6 +21,7 @@ pub mod thresholds;
 pub mod tool_rules;
 pub mod wording;
 
+pub use deployment_health::{DeploymentHealth, listed_level};
 pub use engine_poll::EnginePoll;
 pub use finding::{Finding, Health, HealthLevel, Rule, Severity, Subject};
 pub use state::{Facts, HealthSettings, HealthState};

@@ -32,6 +32,7 @@ const ERROR_LINE_SPACING: Nanos = SECOND / 20;
 pub struct ActivityCounter {
     step: Nanos,
     horizon: Option<Nanos>,
+    end: Nanos,
     team_field: String,
     post: Finder<'static>,
 }
@@ -62,9 +63,15 @@ impl ActivityCounter {
         ActivityCounter {
             step,
             horizon,
+            end: Nanos::MAX,
             team_field: format!("labels.{team_label}"),
             post: Finder::new(b"POST /"),
         }
+    }
+
+    /// Omits the records that the container engine has received from `end` on.
+    pub fn until(self, end: Option<Nanos>) -> ActivityCounter {
+        ActivityCounter { end: end.unwrap_or(Nanos::MAX), ..self }
     }
 
     /// Whether it counts a recording.
@@ -99,7 +106,7 @@ impl ActivityCounter {
     /// Assigns rows to windows. A row without a time has that of the preceding row in a recording, else the read time.
     fn timed_rows(&self, batch: &Batch, untimed: &mut u64) -> Vec<TimedRow> {
         let (mut rows, mut previous) = (Vec::with_capacity(batch.rows.len()), batch.previous_time);
-        for index in batch.alive() {
+        for index in batch.alive().filter(|index| batch.rows[*index].engine_time < self.end) {
             let own = event_time(&batch.rows[index]);
             let (time, step) = match self.horizon {
                 None => (own.unwrap_or(previous), self.step),

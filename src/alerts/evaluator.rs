@@ -6,7 +6,7 @@
 //! * While the log clock catches up, no alert starts to fire, so a problem that is over stays unreported.
 //! * Missing data resolves nothing.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,10 +30,9 @@ use super::user_rules::RuleInput;
 use crate::activity::counter::MAX_LIVE_ENTRIES;
 use crate::activity::counts::{LogCounts, Pairs};
 use crate::event::{MINUTE, Nanos, SECOND, nanos};
-use crate::health::{EnginePoll, Facts, HealthSettings, HealthState};
+use crate::health::{EnginePoll, Facts, HealthSettings, HealthState, container_metrics};
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
-use crate::platform::health::ToolCalls;
 use crate::platform::status_collector::DeploymentStatus;
 use crate::telemetry::read_counters::GapCause;
 
@@ -233,13 +232,6 @@ impl Evaluator {
         self.problems.values().map(|(_, text)| text)
     }
 
-    /// The calls that count for a deployment's health, by its name.
-    pub fn recent_calls(&self) -> HashMap<String, ToolCalls> {
-        let all = self.state.health.activity.deployments.iter();
-        let sums = all.map(|(name, own)| (name.clone(), own.calls_after(0).counts));
-        sums.map(|(name, sum)| (name, ToolCalls::new(sum.calls, sum.errors()))).collect()
-    }
-
     /// Evaluates all rules, with the new log counts if there are any.
     pub fn step(&mut self, seen: &Observations, parcel: Option<Parcel>) -> Decisions {
         self.advance_wall_clock(seen.now);
@@ -340,7 +332,7 @@ impl Evaluator {
         }
         let mut all = tool_series::gauges(&self.state.health.activity);
         all.merge(seen.internal.clone());
-        seen.engines.iter().for_each(|poll| all.merge(poll.metrics.clone()));
+        all.merge(container_metrics::snapshot(&self.facts(seen.now, seen).deployments()));
         if !seen.engines.is_empty() && seen.engines.iter().all(|poll| poll.began.is_some()) {
             let value = MetricValue::Number(f64::from(!self.unobserved.any_engine));
             let series = vec![Series { labels: Vec::new(), value, exemplar: None }];

@@ -147,7 +147,7 @@ async fn start_feeds(args: &DashboardArgs, config: &AlertsConfig) -> Result<Vec<
     let selection = deployments::resolve(&selection, &all_containers(&engines))?;
     let targets = selection.to_targets();
     let settings = WatchSettings {
-        limits: config.thresholds(),
+        limits: config.health_settings().limits,
         probes: (!args.no_probe).then(ProbeSettings::default),
         layer_sizes: Some(LAYER_SIZE_INTERVAL),
         is_live: true,

@@ -10,12 +10,12 @@ use super::deployments::{self, DeploymentFormat, humanize, json_output};
 use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandResult, print, status};
-use crate::fleet::recent_calls::CallPipeline;
+use crate::fleet::health_tracker::HealthTracker;
+use crate::health::{HealthLevel, Thresholds, listed_level};
 use crate::output::human::table::{Colour, TableCell, framed};
 use crate::output::json_yaml::to_json;
 use crate::platform::Client;
 use crate::platform::deployment::{ContainerState, Deployment};
-use crate::platform::health::{HealthLevel, Thresholds};
 use crate::platform::select::ResolvedSelection;
 use crate::platform::status_collector::StatusCollector;
 
@@ -111,9 +111,8 @@ async fn render_statuses(args: &ListArgs, engines: &[ListedEngine], choice: &Res
     let collected = join_all(engines.iter().map(|engine| async move {
         let (client, chosen) = (engine.client()?.clone(), engine.selected(choice));
         let collector = StatusCollector::start(&client).await;
-        let calls = CallPipeline::read(&engine.choice, &chosen, limits.tool_window);
-        let statuses = collector.collect(chosen, &limits, None, false, calls.finish()).await;
-        Some(EngineStatuses { client, machine: collector.machine, statuses })
+        let mut tracker = HealthTracker::read(&engine.choice, &chosen, limits, None);
+        Some(EngineStatuses { client, statuses: tracker.assess_once(&collector, chosen, None, false).await })
     }));
     let collected: Vec<EngineStatuses> = collected.await.into_iter().flatten().collect();
     if args.format == DeploymentFormat::Json {
@@ -152,7 +151,7 @@ fn to_table(all: &[(Deployment, &Client)], colours: bool) -> String {
     let rows: Vec<Vec<TableCell>> = all
         .iter()
         .map(|(one, _)| {
-            let colour = match json_output::listed_health(one).level {
+            let colour = match listed_level(one) {
                 HealthLevel::Critical => Colour::Red,
                 HealthLevel::Warning => Colour::Yellow,
                 HealthLevel::Healthy => Colour::Green,

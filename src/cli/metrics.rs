@@ -18,12 +18,12 @@ use super::{CommandError, CommandResult, FAILED, deployments, print, print_notic
 use crate::config::units;
 use crate::event::{Nanos, unix_now};
 use crate::fleet::exporter::Exporter;
+use crate::fleet::health_tracker::HealthTracker;
 use crate::fleet::log_reader::docker_source;
 use crate::fleet::tool_metrics::ToolsByDeployment;
 use crate::fleet::watch::ProbeSettings;
-use crate::health::container_metrics;
+use crate::health::{Thresholds, container_metrics};
 use crate::metrics::ExpositionFormat;
-use crate::platform::health::Thresholds;
 use crate::platform::select::{LabelFilter, Selection};
 use crate::platform::status_collector::StatusCollector;
 use render::MetricsView;
@@ -141,7 +141,7 @@ async fn serve(args: &MetricsArgs, listen: SocketAddr) -> CommandResult {
     let settings = json!({ "targets": selection.to_targets(), "all": wanted.all, "labels": args.label, "projects": args.project });
     let (source, probes) =
         (docker_source(&engine, Some(since), settings), args.probe.then(ProbeSettings::default));
-    let exporter = Exporter { listen, engine, selection, source, probes, notify: print_notice };
+    let exporter = Exporter { listen, engine, selection, source, since, probes, notify: print_notice };
     Ok(report(&exporter.serve(&existing).await?).min(FAILED))
 }
 
@@ -149,23 +149,19 @@ async fn show(args: &MetricsArgs) -> CommandResult {
     let since = args.start_time()?;
     let client = args.engine.connect().await?;
     let (_, chosen) = deployments::select_by(&client, &args.to_selection()).await?;
-    let limits = Thresholds::default();
+    let mut tracker = HealthTracker::read(&args.engine.to_choice()?, &chosen, Thresholds::default(), None);
     let collector = StatusCollector::start(&client).await;
     let prober = deployments::prober(&client, args.probe.then_some(ProbeSettings::default().timeout))?;
-    let calls = counting::count(args, since, &chosen, limits.tool_window).await?;
-    let statuses = collector.collect(chosen, &limits, prober.as_ref(), true, async { calls.recent }).await;
+    let calls = counting::count(args, since, &chosen).await?;
+    let statuses = tracker.assess_once(&collector, chosen, prober.as_ref(), true).await;
     let tools = calls.counted;
     let terminal = std::io::stdout().is_terminal();
     let format =
         args.format.unwrap_or(if terminal { MetricsOutput::Table } else { MetricsOutput::Prometheus });
-    let view = MetricsView {
-        statuses: &statuses,
-        machine: collector.machine,
-        tools: ToolsByDeployment::from_snapshot(&tools),
-    };
+    let view = MetricsView { statuses: &statuses, tools: ToolsByDeployment::from_snapshot(&tools) };
     let text = match format {
         MetricsOutput::Prometheus => {
-            let mut all = container_metrics::snapshot(&statuses, collector.machine);
+            let mut all = container_metrics::snapshot(&statuses);
             all.merge(tools);
             String::from_utf8_lossy(&ExpositionFormat::Text.encode(&all)).into_owned()
         }

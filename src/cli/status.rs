@@ -1,11 +1,12 @@
 //! `mcpp status`: shows the health and resource usage of deployments, once or continuously.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use futures_util::future::{join_all, try_join_all};
+use serde_json::json;
 use tokio::time::Instant;
 use unicode_width::UnicodeWidthStr;
 
@@ -13,21 +14,21 @@ use super::deployments::engines::{EngineSetFlags, ListedEngine, all_containers, 
 use super::deployments::json_output::{self, DetailLevel, EngineStatuses, each_status};
 use super::deployments::{self, humanize};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
-use super::{CommandError, CommandResult, engine_flags, print_notice};
-use super::{DONE, fail};
+use super::{CommandError, CommandResult, DONE, engine_flags, fail, print_notice};
 use crate::config::units::Interval;
-use crate::event::Nanos;
-use crate::fleet::recent_calls::{CallPipeline, CallVisibility, CallWatcher};
+use crate::event::{Nanos, nanos};
+use crate::fleet::health_tracker::{CallVisibility, HealthTracker};
 use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
+use crate::health::thresholds::{CrashLoop, NotAnswering};
+use crate::health::{DeploymentHealth, HealthLevel, Thresholds};
 use crate::output::human;
 use crate::output::human::table::{Colour, TableCell, framed, pairs, wrap};
 use crate::output::json_yaml::{to_json, to_json_line, to_yaml};
 use crate::platform::deployment::ContainerState;
-use crate::platform::health::{HealthLevel, Thresholds, ToolCalls};
 use crate::platform::probe::Probe;
-use crate::platform::resource_usage::{Machine, memory_limit};
+use crate::platform::resource_usage::memory_limit;
 use crate::platform::select::ResolvedSelection;
-use crate::platform::status_collector::{DeploymentStatus, StatusCollector};
+use crate::platform::status_collector::StatusCollector;
 use live_screen::LiveScreen;
 use quit_key::QuitKey;
 
@@ -43,13 +44,11 @@ Examples:
   mcpp status --probe
   mcpp status --format json | jq '.deployments[] | select(.status.health == \"critical\")'
 
-The worst signal determines health. critical: exited with an error or under the restart policy always or unless-stopped,
-out of memory, dead, restarted 3 times in 10 minutes, 3 unanswered probes in 2 minutes (with --probe),
-or its health check reports unhealthy. warning: over 60 % of its CPU limit or 80 % of its memory limit for a
-minute, restarted in the last 10 minutes, over 10 % of its logged tool calls failed in 5 minutes,
-or its health check is still starting. healthy: running, and none of the above.
-unknown: paused, never started, finished with exit code 0, or not reported by the container engine. CPU and memory are measured
-over a second; with --watch over the last minute.";
+The worst finding determines health:
+  critical  down, in a crash loop, failing its health check, or not answering (with --probe)
+  warning   serving, but with failing tool calls, high usage, or a recent restart or OOM kill
+  healthy   running, and none of the above
+  unknown   paused, never started, finished, or not reported by the container engine";
 
 /// Arguments of `mcpp status`.
 #[derive(Clone, Debug, Args)]
@@ -101,7 +100,7 @@ struct HealthLimits {
     /// Warn only if usage stays above its threshold for this long.
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_interval)]
     sustained: Duration,
-    /// Treat N or more restarts as critical, and fewer as a warning.
+    /// Treat N or more crashes as critical until the server runs again, and any restart as a warning.
     #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u32).range(1..))]
     restarts_critical: u32,
     /// Time window for counting restarts.
@@ -123,17 +122,20 @@ struct HealthLimits {
 
 impl HealthLimits {
     fn to_thresholds(&self) -> Thresholds {
-        let nanos = |time: Duration| i64::try_from(time.as_nanos()).unwrap_or(i64::MAX);
+        let (restarts, probes) = (self.restarts_critical, self.probes_critical);
         Thresholds {
             cpu: self.cpu_warning,
             memory: self.memory_warning,
             sustained: nanos(self.sustained),
-            restarts: self.restarts_critical,
-            restart_window: nanos(self.restart_window),
             tool_errors: self.tool_errors_warning,
             tool_window: nanos(self.tool_window),
-            probes: self.probes_critical,
-            probe_window: nanos(self.probe_window),
+            crash_loop: CrashLoop { restarts, within: Interval(self.restart_window) },
+            not_answering: NotAnswering {
+                probes,
+                within: Interval(self.probe_window),
+                ..NotAnswering::default()
+            },
+            ..Thresholds::default()
         }
     }
 }
@@ -201,11 +203,13 @@ async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
         let polls =
             engines.iter().zip(&mut calls).zip(&watches).map(async |((engine, calls), (watch, _))| {
                 let client = engine.client()?.clone();
-                let recent = calls.count(args, engine, &choice).await.unwrap_or_default();
-                let mut statuses = watch.to_poll(|one| recent.get(&one.id).copied()).statuses;
+                let tracker = calls.tracker(args, engine, &choice);
+                tracker.catch_up().await;
+                let mut statuses = tracker.assess(&watch.to_poll());
+                calls.check_visibility(args, engine, &choice).await;
                 statuses.retain(|one| choice.matches(&one.deployment));
-                statuses.iter_mut().for_each(|one| one.deployment.host.clone_from(&engine.name));
-                Some(EngineStatuses { client, machine: watch.state().machine, statuses })
+                statuses.iter_mut().for_each(|one| one.status.deployment.host.clone_from(&engine.name));
+                Some(EngineStatuses { client, statuses })
             });
         let view = StatusView::new(args, &engines, join_all(polls).await, &calls);
         let mut text = view.render(false);
@@ -262,39 +266,51 @@ async fn collect(
     choice: &ResolvedSelection,
 ) -> Result<Option<EngineStatuses>, CommandError> {
     let Some(client) = engine.client() else { return Ok(None) };
-    let (collector, limits) = (StatusCollector::start(client).await, args.limits.to_thresholds());
     let prober = deployments::prober(client, args.probe.then_some(args.probe_timeout))?;
-    let recent = calls.count(args, engine, choice);
+    let (tracker, collector) = (calls.tracker(args, engine, choice), StatusCollector::start(client).await);
     let statuses =
-        collector.collect(engine.selected(choice), &limits, prober.as_ref(), args.detailed, recent).await;
-    Ok(Some(EngineStatuses { client: client.clone(), machine: collector.machine, statuses }))
+        tracker.assess_once(&collector, engine.selected(choice), prober.as_ref(), args.detailed).await;
+    calls.check_visibility(args, engine, choice).await;
+    Ok(Some(EngineStatuses { client: client.clone(), statuses }))
 }
 
 /// The tool calls in the logs of one container engine.
 #[derive(Default)]
 struct EngineCalls {
-    watcher: Option<CallWatcher>,
+    tracker: Option<HealthTracker>,
     visibility: CallVisibility,
 }
 
 impl EngineCalls {
-    async fn count(
+    /// Starts reading the logs at the first call.
+    fn tracker(
         &mut self,
         args: &StatusArgs,
         engine: &ListedEngine,
         choice: &ResolvedSelection,
-    ) -> Option<HashMap<String, ToolCalls>> {
-        let (chosen, window) = (engine.selected(choice), args.limits.to_thresholds().tool_window);
-        let recent = if args.watch {
-            let start = || CallWatcher::start(&engine.choice, &chosen, &args.names, window);
-            self.watcher.get_or_insert_with(start).in_window().await
-        } else {
-            CallPipeline::read(&engine.choice, &chosen, window).finish().await
-        };
-        if args.format == StatusFormat::Table && !args.health_only {
-            self.visibility.update(&engine.choice, &chosen, recent.as_ref()).await;
+    ) -> &mut HealthTracker {
+        self.tracker.get_or_insert_with(|| {
+            let (chosen, limits) = (engine.selected(choice), args.limits.to_thresholds());
+            if !args.watch {
+                return HealthTracker::read(&engine.choice, &chosen, limits, None);
+            }
+            let targets = [choice.to_targets(), args.names.clone()].concat();
+            let selection = json!({ "all": args.names.is_empty(), "targets": targets });
+            HealthTracker::follow(&engine.choice, &chosen, limits, selection)
+        })
+    }
+
+    async fn check_visibility(
+        &mut self,
+        args: &StatusArgs,
+        engine: &ListedEngine,
+        choice: &ResolvedSelection,
+    ) {
+        if let Some(tracker) =
+            self.tracker.as_ref().filter(|_| args.format == StatusFormat::Table && !args.health_only)
+        {
+            self.visibility.update(&engine.choice, &engine.selected(choice), tracker).await;
         }
-        recent
     }
 }
 
@@ -319,7 +335,7 @@ impl<'a> StatusView<'a> {
     }
 
     /// Renders the hint for deployments whose logs show no tool calls, if there are any.
-    fn visibility_hint(&self, statuses: &[DeploymentStatus]) -> String {
+    fn visibility_hint(&self, statuses: &[DeploymentHealth]) -> String {
         let servers = statuses.iter().map(|one| &one.deployment).filter(|one| one.proxy_for.is_none());
         let invisible = servers.filter(|one| self.invisible.contains(&one.id));
         let subject = match invisible.collect::<Vec<_>>()[..] {
@@ -342,7 +358,7 @@ impl<'a> StatusView<'a> {
         let detail = DetailLevel { health_only: args.health_only, detailed: args.detailed };
         let mut statuses: Vec<_> = each_status(&self.collected).map(|(one, _)| one.clone()).collect();
         if worst_first {
-            statuses.sort_by_key(|one| std::cmp::Reverse(one.health.level));
+            statuses.sort_by_key(|one| std::cmp::Reverse(one.health.level()));
         }
         let one =
             each_status(&self.collected).next().filter(|_| statuses.len() == 1 && args.names.len() == 1);
@@ -350,7 +366,7 @@ impl<'a> StatusView<'a> {
             let (hint, width, colours) =
                 (self.visibility_hint(&statuses), terminal_width(), has_colour(args.color));
             let text = match one {
-                Some((one, engine)) => to_page(one, engine.machine, detail, colours) + &hint,
+                Some((one, _)) => to_page(one, detail, colours) + &hint,
                 None => {
                     to_table(&statuses, &args.limits.to_thresholds(), detail, width, colours)
                         + &hint
@@ -385,7 +401,7 @@ fn colour_of(level: HealthLevel) -> Colour {
 }
 
 /// Formats resource usage, or the container's state if there is none.
-fn resources(status: &DeploymentStatus, limits: &Thresholds) -> String {
+fn resources(status: &DeploymentHealth, limits: &Thresholds) -> String {
     let mut parts = Vec::new();
     if let Some(usage) = &status.usage {
         parts.extend(usage.cpu_percent.map(|share| format!("{} CPU", human::percent(share))));
@@ -409,20 +425,19 @@ fn traffic(first: Option<u64>, second: Option<u64>) -> String {
 }
 
 /// Formats the probe's tool count and latency.
-fn tools(status: &DeploymentStatus) -> Option<String> {
+fn tools(status: &DeploymentHealth) -> Option<String> {
     let Some(Ok(Probe { tools, took, .. })) = &status.probe else { return None };
     Some(format!("{tools} in {} ms", took.as_millis()))
 }
 
 /// Formats the calls in the window, as far as the log shows them: `12, 7 failed, mean 211 ms, max 713 ms`.
-fn recent_calls(status: &DeploymentStatus) -> Option<String> {
-    let calls = status.tool_calls?;
-    let mut parts = vec![human::grouped(calls.calls)];
-    parts.extend(calls.known_errors().map(|errors| format!("{} failed", human::grouped(errors))));
+fn recent_calls(status: &DeploymentHealth) -> Option<String> {
+    let calls = status.logged_calls()?;
+    let mut parts = Vec::from_iter(calls.calls().map(human::grouped));
+    parts.extend(calls.errors().map(|errors| format!("{} failed", human::grouped(errors))));
+    let durations = calls.counts.durations.mean_and_max();
     parts.extend(
-        calls
-            .durations()
-            .map(|(mean, max)| format!("mean {}, max {}", human::duration(mean), human::duration(max))),
+        durations.map(|(mean, max)| format!("mean {}, max {}", human::duration(mean), human::duration(max))),
     );
     let age = |since: Nanos| human::time_span(status.at.saturating_sub(since).max(0));
     parts.extend(calls.running.map(|(count, since)| format!("{count} running for {}", age(since))));
@@ -431,7 +446,7 @@ fn recent_calls(status: &DeploymentStatus) -> Option<String> {
 
 /// Renders one row per deployment, followed by any problems.
 pub(super) fn to_table(
-    all: &[DeploymentStatus],
+    all: &[DeploymentHealth],
     limits: &Thresholds,
     detail: DetailLevel,
     width: Option<usize>,
@@ -441,7 +456,7 @@ pub(super) fn to_table(
     if !detail.health_only {
         header.push("Resource Usage");
     }
-    let has_calls = !detail.health_only && all.iter().any(|seen| seen.tool_calls.is_some());
+    let has_calls = !detail.health_only && all.iter().any(|seen| seen.logged_calls().is_some());
     if has_calls {
         header.push("Recent Calls");
     }
@@ -459,7 +474,7 @@ pub(super) fn to_table(
             let mut row = vec![
                 TableCell::new(&one.qualified_name()),
                 TableCell::new(one.template.as_deref().unwrap_or_default()),
-                TableCell::coloured(humanize::level(seen.health.level), colour_of(seen.health.level)),
+                TableCell::coloured(humanize::level(seen.health.level()), colour_of(seen.health.level())),
             ];
             if !detail.health_only {
                 row.push(TableCell::new(&resources(seen, limits)));
@@ -483,14 +498,15 @@ pub(super) fn to_table(
         })
         .collect();
     let mut text = framed(&header, &rows, &[0, 1], width, colours);
-    for seen in
-        all.iter().filter(|seen| seen.health.level != HealthLevel::Healthy && !seen.health.reasons.is_empty())
+    for seen in all
+        .iter()
+        .filter(|seen| seen.health.level() != HealthLevel::Healthy && !seen.health.reasons().is_empty())
     {
-        let (sign, _) = humanize::level(seen.health.level).split_once(' ').unwrap_or_default();
-        let reasons = human::blank_controls(&seen.health.reasons.join("; "));
+        let (sign, _) = humanize::level(seen.health.level()).split_once(' ').unwrap_or_default();
+        let reasons = human::blank_controls(&seen.health.reasons().join("; "));
         let name = human::blank_controls(&seen.deployment.qualified_name());
         for line in wrap(&format!("{sign} {name}: {reasons}"), width).lines() {
-            text += &(colour_of(seen.health.level).paint(line, colours) + "\n");
+            text += &(colour_of(seen.health.level()).paint(line, colours) + "\n");
         }
     }
     for seen in all {
@@ -505,8 +521,8 @@ pub(super) fn to_table(
 }
 
 /// Renders the summary line, without the names of the health levels if they do not fit.
-fn to_summary(all: &[DeploymentStatus], width: Option<usize>) -> String {
-    let count = |level: HealthLevel| all.iter().filter(|seen| seen.health.level == level).count();
+fn to_summary(all: &[DeploymentHealth], width: Option<usize>) -> String {
+    let count = |level: HealthLevel| all.iter().filter(|seen| seen.health.level() == level).count();
     let memory: u64 = all.iter().filter_map(|seen| seen.usage.as_ref()?.memory).fold(0, u64::saturating_add);
     let [healthy, warning, critical, unknown] =
         [HealthLevel::Healthy, HealthLevel::Warning, HealthLevel::Critical, HealthLevel::Unknown].map(count);
@@ -523,29 +539,25 @@ fn to_summary(all: &[DeploymentStatus], width: Option<usize>) -> String {
 }
 
 /// Renders the detail view of one deployment.
-fn to_page(status: &DeploymentStatus, machine: Machine, detail: DetailLevel, colours: bool) -> String {
+fn to_page(status: &DeploymentHealth, detail: DetailLevel, colours: bool) -> String {
     let one = &status.deployment;
-    let level = status.health.level;
+    let level = status.health.level();
     let mut text = format!(
         "{}  {}\n",
         colour_of(level).paint(humanize::level(level), colours),
         human::blank_controls(&one.qualified_name())
     );
-    for reason in &status.health.reasons {
+    for reason in status.health.reasons() {
         text += &format!("  {}\n", colour_of(level).paint(&human::blank_controls(reason), colours));
     }
     if detail.health_only {
         return text;
     }
-    text + &pairs(to_facts(status, machine, detail.detailed), "  ")
+    text + &pairs(to_facts(status, detail.detailed), "  ")
 }
 
 /// Lists a deployment's properties as names and unsanitised values.
-pub(super) fn to_facts(
-    status: &DeploymentStatus,
-    machine: Machine,
-    detailed: bool,
-) -> Vec<(&'static str, String)> {
+pub(super) fn to_facts(status: &DeploymentHealth, detailed: bool) -> Vec<(&'static str, String)> {
     let one = &status.deployment;
     let details = one.details.as_deref();
     let usage = status.usage.clone().unwrap_or_default();
@@ -564,7 +576,7 @@ pub(super) fn to_facts(
     };
     let (cpu, memory) = status.sample.map_or((None, None), |sample| (sample.cpu, sample.memory));
     add("CPU", usage.cpu_percent.map(|share| format!("{share:.2}% of one CPU{}", of_limit(cpu))));
-    let limit = memory_limit(one, Some(&usage), machine);
+    let limit = memory_limit(one, Some(&usage), status.machine);
     add(
         "Memory",
         usage.memory.map(|used| match limit {

@@ -15,11 +15,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::health_tracker::HealthTracker;
 use super::log_reader::{LogReadError, LogRequest};
-use super::recent_calls::{CallPipeline, CallWatcher, RecentCalls};
 use super::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::engine::RunOutcome;
-use crate::event::BoxFuture;
+use crate::event::{BoxFuture, Nanos};
+use crate::health::container_metrics;
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
 use crate::output::SendError;
@@ -42,6 +43,8 @@ pub struct Exporter {
     pub selection: ResolvedSelection,
     /// The source that follows their logs.
     pub source: Value,
+    /// The time from which it reads them.
+    pub since: Nanos,
     /// `None` disables probes.
     pub probes: Option<ProbeSettings>,
     /// Receives messages for the user.
@@ -51,31 +54,31 @@ pub struct Exporter {
 impl Exporter {
     /// Serves until the pipeline fails. `existing` are the selected containers at the start.
     pub async fn serve(self, existing: &[Deployment]) -> Result<RunOutcome, LogReadError> {
-        let Exporter { listen, engine, selection, source, probes, notify } = self;
+        let Exporter { listen, engine, selection, source, since, probes, notify } = self;
         let settings =
             WatchSettings { probes, ..WatchSettings::new(POLL_INTERVAL, move |one| selection.matches(one)) };
-        let window = settings.limits.tool_window;
+        let tracker = HealthTracker::read(&engine, existing, settings.limits, Some(since));
         let page = Arc::new(ExporterPage { sink: OnceLock::new(), listen, notify, state: Mutex::default() });
-        let (recent_calls, own) = (RecentCalls::new(window), page.clone());
-        let request = LogRequest::new("metrics", source).reduce(recent_calls.sink());
+        let own = page.clone();
+        let request = LogRequest::new("metrics", source).reduce(tracker.sink());
         let mut reader = request
             .serve_tools(listen, |server| {
                 own.sink.get_or_init(|| server);
                 Box::new(own)
             })
             .follow()?;
-        let calls = CallWatcher::new(CallPipeline::read(&engine, existing, window), recent_calls);
+
         let earlier = EarlierLogs::read(&engine, existing)?;
         tokio::select! {
             ended = reader.wait() => ended,
-            never = publish_polls(EngineWatch::start(engine, settings), calls, earlier, &page) => match never {},
+            never = publish_polls(EngineWatch::start(engine, settings), tracker, earlier, &page) => match never {},
         }
     }
 }
 
 async fn publish_polls(
     watch: EngineWatch,
-    mut calls: CallWatcher,
+    mut tracker: HealthTracker,
     mut earlier: EarlierLogs,
     page: &ExporterPage,
 ) -> Infallible {
@@ -83,8 +86,9 @@ async fn publish_polls(
     let (mut after, mut is_unreachable) = (None, false);
     loop {
         after = watch.wait_for_poll(after).await;
-        let recent = calls.in_window().await.unwrap_or_default();
-        let poll = watch.to_poll(|one| recent.get(&one.id).copied());
+        tracker.catch_up().await;
+        let poll = watch.to_poll();
+        let metrics = container_metrics::snapshot(&tracker.assess(&poll));
         if let Some(error) = poll.error.as_ref().filter(|_| !is_unreachable) {
             (page.notify)(&format!("{error}; waiting for it"));
         }
@@ -93,7 +97,7 @@ async fn publish_polls(
             if !is_unreachable {
                 shown.known = earlier.known_tools(&poll.statuses);
             }
-            shown.containers = Some(with_engine_up((!is_unreachable).then_some(poll.metrics)));
+            shown.containers = Some(with_engine_up((!is_unreachable).then_some(metrics)));
         });
     }
 }

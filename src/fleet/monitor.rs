@@ -232,9 +232,6 @@ impl EvaluationLoop {
                 .into_iter()
                 .for_each(|restart| pollers[restart.engine].request_restart(restart));
         }
-        for poller in pollers {
-            poller.calls.replace(self.evaluator.recent_calls());
-        }
     }
 
     fn save_and_notify(&mut self, now: Nanos, alerts: &[Alert]) {

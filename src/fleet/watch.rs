@@ -20,10 +20,10 @@ use tokio::sync::{RwLock, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::event::{BoxFuture, Nanos, unix_now};
-use crate::health::{EnginePoll, container_metrics};
+use crate::event::{BoxFuture, Nanos, nanos, unix_now};
+use crate::health::{EnginePoll, Thresholds};
 use crate::platform::discovery::EngineChoice;
-use crate::platform::health::{HealthInputs, Thresholds, ToolCalls};
+use crate::platform::health::HealthInputs;
 use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::{DeploymentStatus, RunMeasurements, StatusCollector};
@@ -151,11 +151,11 @@ impl WatchedContainer {
     }
 
     /// Converts to a status at the engine's time `now`.
-    pub fn to_status(&self, tools: Option<ToolCalls>, limits: &Thresholds, now: Nanos) -> DeploymentStatus {
+    pub fn to_status(&self, now: Nanos) -> DeploymentStatus {
         let deployment = Deployment { written: self.written, ..Deployment::clone(&self.deployment) };
         let mut events = self.events.clone();
         events.stop_requested = self.is_stop_requested();
-        DeploymentStatus::new(deployment, self.run.clone(), events, tools, limits, now)
+        DeploymentStatus::new(deployment, self.run.clone(), events, now)
     }
 }
 
@@ -221,9 +221,9 @@ impl EngineWatch {
         found
     }
 
-    /// Returns the latest state. `tools` gives a deployment's recent calls, an input of its health.
-    pub fn to_poll(&self, tools: impl Fn(&Deployment) -> Option<ToolCalls>) -> EnginePoll {
-        let WatchContext { engine, settings, .. } = &*self.shared;
+    /// Returns the latest state.
+    pub fn to_poll(&self) -> EnginePoll {
+        let engine = &self.shared.engine;
         let (now, state) = (self.shared.now(), self.state());
         let poll = EnginePoll {
             engine: engine
@@ -238,16 +238,13 @@ impl EngineWatch {
         if !poll.has_succeeded() {
             return poll;
         }
-        let statuses: Vec<_> = state
-            .current()
-            .map(|known| known.to_status(tools(&known.deployment), &settings.limits, now))
-            .collect();
+        let statuses: Vec<_> = state.current().map(|known| known.to_status(now)).collect();
         EnginePoll {
             omits_stops: state
                 .client
                 .as_ref()
                 .is_some_and(|client| client.product() == EngineProduct::Podman),
-            metrics: container_metrics::snapshot(&statuses, state.machine),
+            machine: state.machine,
             statuses,
             removed: state.removed.clone(),
             log_bytes: state.log_bytes.clone(),
@@ -275,7 +272,7 @@ impl EngineWatch {
     ) -> Result<bool, ClientError> {
         let mut events = RecentEvents::default();
         let (engine, window) =
-            (StatusCollector::start(client).await, self.shared.settings.limits.restart_window);
+            (StatusCollector::start(client).await, nanos(self.shared.settings.limits.crash_loop.within.0));
         engine
             .read_events(window, |event| {
                 if event.id == polled.id {

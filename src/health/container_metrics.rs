@@ -1,17 +1,16 @@
 //! Container metrics from the container engine. All output formats take their columns from here.
 
+use super::DeploymentHealth;
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricLabel, MetricValue, MetricsSnapshot, Series};
-use crate::platform::health::HealthLevel;
 use crate::platform::probe::Probe;
-use crate::platform::resource_usage::{Machine, memory_limit};
-use crate::platform::status_collector::DeploymentStatus;
+use crate::platform::resource_usage::memory_limit;
 
 /// A per-deployment metric.
 pub struct ContainerMetric {
     metric: &'static MetricInfo,
     /// Extracts the value; `None` if unknown.
-    pub value: fn(&DeploymentStatus, Machine) -> Option<f64>,
+    pub value: fn(&DeploymentHealth) -> Option<f64>,
 }
 
 impl ContainerMetric {
@@ -23,63 +22,50 @@ impl ContainerMetric {
     }
 }
 
-const fn column(name: &str, value: fn(&DeploymentStatus, Machine) -> Option<f64>) -> ContainerMetric {
+const fn column(name: &str, value: fn(&DeploymentHealth) -> Option<f64>) -> ContainerMetric {
     ContainerMetric { metric: lookup(name), value }
 }
 
 /// The container metrics that are CSV columns, in output order.
 pub const COLUMNS: &[ContainerMetric] = &[
-    column("mcp_deployment_status", |seen, _| {
-        Some(match seen.health.level {
-            HealthLevel::Healthy => 1.0,
-            HealthLevel::Warning => 0.5,
-            HealthLevel::Critical => 0.0,
-            HealthLevel::Unknown => -1.0,
-        })
+    column("mcp_deployment_status", |seen| Some(seen.health.level().as_number())),
+    column("mcp_deployment_uptime_seconds", |seen| seen.uptime().map(|ns| (ns / 1_000_000_000) as f64)),
+    column("mcp_deployment_memory_bytes", |seen| Some(seen.usage.as_ref()?.memory? as f64)),
+    column("mcp_deployment_memory_limit_bytes", |seen| {
+        memory_limit(&seen.deployment, seen.usage.as_ref(), seen.machine).map(|bytes| bytes as f64)
     }),
-    column("mcp_deployment_uptime_seconds", |seen, _| seen.uptime().map(|ns| (ns / 1_000_000_000) as f64)),
-    column("mcp_deployment_memory_bytes", |seen, _| Some(seen.usage.as_ref()?.memory? as f64)),
-    column("mcp_deployment_memory_limit_bytes", |seen, machine| {
-        memory_limit(&seen.deployment, seen.usage.as_ref(), machine).map(|bytes| bytes as f64)
-    }),
-    column("mcp_deployment_cpu_percent", |seen, _| seen.usage.as_ref()?.cpu_percent),
-    column("mcp_deployment_restarts_total", |seen, _| {
-        Some(seen.deployment.details.as_ref()?.restarts? as f64)
-    }),
-    column("mcp_deployment_out_of_memory", |seen, _| {
+    column("mcp_deployment_cpu_percent", |seen| seen.usage.as_ref()?.cpu_percent),
+    column("mcp_deployment_restarts_total", |seen| Some(seen.deployment.details.as_ref()?.restarts? as f64)),
+    column("mcp_deployment_out_of_memory", |seen| {
         Some(f64::from(u8::from(seen.deployment.details.as_ref()?.out_of_memory)))
     }),
-    column("mcp_deployment_network_receive_bytes_total", |seen, _| {
-        Some(seen.usage.as_ref()?.received? as f64)
-    }),
-    column("mcp_deployment_network_transmit_bytes_total", |seen, _| Some(seen.usage.as_ref()?.sent? as f64)),
-    column("mcp_deployment_disk_read_bytes_total", |seen, _| Some(seen.usage.as_ref()?.disk_read? as f64)),
-    column("mcp_deployment_disk_written_bytes_total", |seen, _| {
-        Some(seen.usage.as_ref()?.disk_write? as f64)
-    }),
-    column("mcp_deployment_disk_bytes", |seen, _| seen.deployment.written.map(|bytes| bytes as f64)),
-    column("mcp_deployment_tools", |seen, _| Some(probe(seen)?.tools as f64)),
-    column("mcp_deployment_probe_seconds", |seen, _| Some(seen.probe_time?.as_secs_f64())),
+    column("mcp_deployment_network_receive_bytes_total", |seen| Some(seen.usage.as_ref()?.received? as f64)),
+    column("mcp_deployment_network_transmit_bytes_total", |seen| Some(seen.usage.as_ref()?.sent? as f64)),
+    column("mcp_deployment_disk_read_bytes_total", |seen| Some(seen.usage.as_ref()?.disk_read? as f64)),
+    column("mcp_deployment_disk_written_bytes_total", |seen| Some(seen.usage.as_ref()?.disk_write? as f64)),
+    column("mcp_deployment_disk_bytes", |seen| seen.deployment.written.map(|bytes| bytes as f64)),
+    column("mcp_deployment_tools", |seen| Some(probe(seen)?.tools as f64)),
+    column("mcp_deployment_probe_seconds", |seen| Some(seen.probe_time?.as_secs_f64())),
 ];
 
 /// Not a CSV column, because scripts rely on the positions of the columns.
 const PROBE_SUCCESS: ContainerMetric =
-    column("mcp_deployment_probe_success", |seen, _| Some(f64::from(u8::from(seen.probe.as_ref()?.is_ok()))));
+    column("mcp_deployment_probe_success", |seen| Some(f64::from(u8::from(seen.probe.as_ref()?.is_ok()))));
 
 /// All container metrics, in output order.
 pub fn container_metrics() -> impl Iterator<Item = &'static ContainerMetric> {
     COLUMNS.iter().chain([&PROBE_SUCCESS])
 }
 
-fn probe(status: &DeploymentStatus) -> Option<&Probe> {
+fn probe(status: &DeploymentHealth) -> Option<&Probe> {
     status.probe.as_ref()?.as_ref().ok()
 }
 
 /// Builds a metrics snapshot from deployment statuses.
-pub fn snapshot(all: &[DeploymentStatus], machine: Machine) -> MetricsSnapshot {
+pub fn snapshot(all: &[DeploymentHealth]) -> MetricsSnapshot {
     let families = container_metrics().map(|column| {
         let series = all.iter().filter_map(|seen| {
-            let value = MetricValue::Number((column.value)(seen, machine)?);
+            let value = MetricValue::Number((column.value)(seen)?);
             let mut labels = vec![MetricLabel::new("deployment", &seen.deployment.name)];
             if column.key() == "status" {
                 labels

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::restarts::RestartBudget;
 use super::{EnginePoll, Facts, Finding, HealthSettings, Rule, Severity, Subject};
 use crate::activity::causes::top_causes;
-use crate::activity::counts::{ErrorLine, Service};
-use crate::activity::deployments::{DeploymentActivity, ERROR_LINE_RETENTION};
+use crate::activity::counts::{ErrorLine, Merge as _, Service};
+use crate::activity::deployments::{DeploymentActivity, ERROR_LINE_RETENTION, RecentCalls};
 use crate::event::{DAY, MINUTE, Nanos, SECOND, nanos};
 use crate::platform::deployment::{ContainerState, Details, HealthCheck};
 use crate::platform::mcp::McpError;
@@ -347,6 +347,15 @@ impl<'a> Container<'a> {
     pub(super) fn has_stopped_serving(&self) -> bool {
         self.record.has_served
             && if self.status.events.ended { !self.poll.omits_stops } else { self.record.last_active > 0 }
+    }
+
+    /// Its calls in the windows that end after `time`. Durations are known as long as a view retains their windows.
+    pub fn calls_after(&self, time: Nanos) -> RecentCalls {
+        let Some(activity) = self.activity else { return RecentCalls::default() };
+        let mut calls = activity.calls_after(time);
+        activity.tools_after(time).for_each(|(_, counts)| calls.counts.durations.merge(counts.durations));
+        // The log of a killed container has no end for its open calls.
+        RecentCalls { running: calls.running.filter(|_| self.is_running()), ..calls }
     }
 
     /// The size of its log file, if that is accessible.

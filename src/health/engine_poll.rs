@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use crate::event::Nanos;
-use crate::metrics::MetricsSnapshot;
 use crate::platform::recent_events::RecentEvents;
+use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::DeploymentStatus;
 
 /// The latest poll of one container engine.
@@ -22,8 +22,8 @@ pub struct EnginePoll {
     pub statuses: Vec<DeploymentStatus>,
     /// The events of the monitored containers that were removed in the last 10 minutes, by id.
     pub removed: HashMap<String, RecentEvents>,
-    /// Their metrics.
-    pub metrics: MetricsSnapshot,
+    /// The capacity of the host.
+    pub machine: Machine,
     /// Log file sizes by container id, where the file is accessible.
     pub log_bytes: HashMap<String, u64>,
     /// Usage in percent of the file systems with logs, by mount point.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::containers::{Container, ContainerRecord, serves_one_client};
-use super::{EnginePoll, Finding, Health, Rule, Thresholds, outages, tool_rules};
+use super::{DeploymentHealth, EnginePoll, Finding, Health, Rule, Thresholds, outages, tool_rules};
 use crate::activity::counts::{LogCounts, Merge as _, Service};
 use crate::activity::deployments::{Deployments, WindowRetention};
 use crate::activity::history::{History, Release};
@@ -90,16 +90,14 @@ impl HealthState {
         self.activity.expire(now, WindowRetention { sums: shown.sums.max(limits.tool_window), ..shown });
     }
 
-    /// Applies new counts and polls at once, for a view that shows calls as they arrive.
-    pub fn update(
-        &mut self,
-        mut counts: LogCounts,
-        polls: &[EnginePoll],
-        now: Nanos,
-        settings: &HealthSettings,
-    ) {
+    /// Adds all windows at once, for a view that shows calls as they arrive.
+    pub fn add_counts(&mut self, mut counts: LogCounts, now: Nanos) {
         self.add_log_states(&mut counts, now);
         self.add_windows(&mut counts, Nanos::MAX, Nanos::MIN);
+    }
+
+    /// Prepares a view's evaluation at `now`: applies the latest poll of each engine and the added counts.
+    pub fn update(&mut self, polls: &[EnginePoll], now: Nanos, settings: &HealthSettings) {
         self.observe(polls, now, settings);
         self.advance(now, settings);
     }
@@ -211,6 +209,19 @@ impl<'a> Facts<'a> {
             (container, Health(findings))
         };
         self.containers().map(assess).collect()
+    }
+
+    /// The same as values of their own, with the calls of the deployment's window.
+    pub fn deployments(&self) -> Vec<DeploymentHealth> {
+        let start = self.now - self.settings.limits.tool_window;
+        let describe = |(container, health): (Container<'_>, Health)| DeploymentHealth {
+            status: container.status.clone(),
+            machine: container.poll.machine,
+            health,
+            recent_restarts: container.recent_restarts(),
+            calls: container.calls_after(start),
+        };
+        self.health().into_iter().map(describe).collect()
     }
 
     /// The servers that have crashed and were removed by the engine.

@@ -4,7 +4,6 @@ use crate::event::{DAY, Nanos};
 use crate::platform::Deployment;
 use crate::platform::deployment::{ContainerState, Details};
 use crate::platform::events::{ContainerAction, ContainerEvent};
-use crate::platform::health::{Health, HealthLevel};
 use crate::platform::status_collector::DeploymentStatus;
 
 pub(crate) const NOW: Nanos = 20_000 * DAY;
@@ -21,20 +20,7 @@ pub(crate) fn running(name: &str, image: &str, created: Nanos) -> DeploymentStat
         details: Some(Box::new(Details { started: Some(created), ..Details::default() })),
         ..Deployment::default()
     };
-    DeploymentStatus {
-        tool_calls: None,
-        deployment,
-        usage: None,
-        sample: None,
-        health: Health { level: HealthLevel::Healthy, reasons: Vec::new() },
-        probe: None,
-        probe_time: None,
-        recent_restarts: 0,
-        events: Default::default(),
-        unresponsive_since: None,
-        samples: Vec::new(),
-        at: created,
-    }
+    DeploymentStatus { deployment, at: created, ..DeploymentStatus::default() }
 }
 
 /// Applies an event, such as `start`, `kill:SIGNAL` or `die:CODE`, as a container engine would report it.

@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use crate::config::{Interval, Size};
 use crate::event::{MINUTE, Nanos, nanos};
+use crate::platform::liveness::ProbeLimits;
 
 /// The thresholds of all rules.
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +58,11 @@ impl Default for Thresholds {
 }
 
 impl Thresholds {
+    /// When probes count as unanswered.
+    pub fn probe_limits(&self) -> ProbeLimits {
+        ProbeLimits { count: self.not_answering.probes, window: self.not_answering.within.0 }
+    }
+
     /// The longest window in which a rule examines a single tool.
     pub fn tool_rule_window(&self) -> Nanos {
         nanos(self.tool_failing.within.0.max(self.slower.within.0))

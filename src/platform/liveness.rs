@@ -11,12 +11,21 @@ use tokio::time::{Instant, sleep_until};
 use crate::event::Nanos;
 
 use super::deployment::Deployment;
-use super::health::Thresholds;
+
 use super::mcp::McpError;
 use super::probe::{LABEL, Probe, ProbeError, Prober};
 
 /// Minimum time between the starts of two unanswered probes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The threshold of unanswered probes.
+#[derive(Clone, Copy, Debug)]
+pub struct ProbeLimits {
+    /// Their number in a row.
+    pub count: u32,
+    /// The time in which they count.
+    pub window: Duration,
+}
 
 /// The recent probes of one container.
 #[derive(Clone, Debug, Default)]
@@ -31,7 +40,6 @@ pub struct Liveness {
     pub has_answered: bool,
     /// Start times of the unanswered probes since the last answer.
     unanswered: Vec<Instant>,
-
     /// Whether a connection has ever succeeded.
     has_connected: bool,
 }
@@ -43,9 +51,8 @@ impl Liveness {
     }
 
     /// Probes the deployment. `now` is the time on the container engine's clock.
-    pub async fn check(&mut self, prober: &Prober, deployment: &Deployment, limits: &Thresholds, now: Nanos) {
-        let window = Duration::from_nanos(limits.probe_window.unsigned_abs());
-        self.unanswered.retain(|time| time.elapsed() <= window);
+    pub async fn check(&mut self, prober: &Prober, deployment: &Deployment, limits: ProbeLimits, now: Nanos) {
+        self.unanswered.retain(|time| time.elapsed() <= limits.window);
         let is_published =
             deployment.label(LABEL).is_some() || deployment.ports.iter().any(|port| port.published.is_some());
         loop {
@@ -59,7 +66,7 @@ impl Liveness {
                 return;
             }
             self.unanswered.push(begun);
-            if self.unanswered.len() >= limits.probes as usize {
+            if self.unanswered.len() >= limits.count as usize {
                 self.unresponsive_since.get_or_insert(now);
                 return;
             }

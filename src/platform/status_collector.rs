@@ -1,4 +1,4 @@
-//! Collects the status of deployments once: details, resource usage, events and health.
+//! Collects the status of deployments once: details, resource usage and events.
 //!
 //! A container removed during collection is omitted. One that cannot be inspected keeps its list data.
 
@@ -10,10 +10,9 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use crate::event::{DAY, Nanos, SECOND, time, unix_now};
 
 use super::client::{Client, ClientError, Timeouts};
-use super::deployment::{ContainerState, Deployment};
+use super::deployment::Deployment;
 use super::events::ContainerEvent;
-use super::health::{Health, HealthInputs, Thresholds, ToolCalls, evaluate, restarts_since};
-use super::liveness::Liveness;
+use super::liveness::{Liveness, ProbeLimits};
 use super::probe::{Probe, ProbeError, Prober};
 use super::recent_events::RecentEvents;
 use super::resource_usage::{Machine, Usage, UsageSample};
@@ -45,7 +44,7 @@ pub struct RunMeasurements {
 }
 
 /// The collected status of a deployment.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct DeploymentStatus {
     /// The deployment.
     pub deployment: Deployment,
@@ -55,16 +54,10 @@ pub struct DeploymentStatus {
     pub sample: Option<UsageSample>,
     /// The samples of the sustained-usage window, oldest first. The latest one is included at any age.
     pub samples: Vec<UsageSample>,
-    /// Evaluated health.
-    pub health: Health,
-    /// Its calls in the tool call window, if its log shows any.
-    pub tool_calls: Option<ToolCalls>,
     /// Tool probe result, if probing is enabled and it has a port.
     pub probe: Option<Result<Probe, ProbeError>>,
     /// Duration of the probe, including a failed one.
     pub probe_time: Option<Duration>,
-    /// Restarts in the window of [`Thresholds`].
-    pub recent_restarts: u32,
     /// Its events of the last [`EVENT_HISTORY`], as far as the engine retains them.
     pub events: RecentEvents,
     /// Start of the first unanswered probe, once their number has reached the threshold.
@@ -74,32 +67,15 @@ pub struct DeploymentStatus {
 }
 
 impl DeploymentStatus {
-    /// Combines the facts about a deployment at the time `at`, and evaluates its health.
+    /// Combines the facts about a deployment at the time `at`.
     pub fn new(
         deployment: Deployment,
         RunMeasurements { usage, samples, liveness }: RunMeasurements,
         events: RecentEvents,
-        tools: Option<ToolCalls>,
-        limits: &Thresholds,
+
         at: Nanos,
     ) -> DeploymentStatus {
-        // The log of a killed container has no end for its open calls.
-        let is_running = deployment.state == ContainerState::Running;
-        let tools = tools.map(|tools| ToolCalls { running: tools.running.filter(|_| is_running), ..tools });
-        let unresponsive = liveness.unresponsive_since.is_some();
-        let inputs = HealthInputs {
-            deployment: &deployment,
-            samples: &samples,
-            recent: Some(&events),
-            tools,
-            unresponsive,
-            now: at,
-        };
         DeploymentStatus {
-            // The samples are already limited to their window.
-            health: evaluate(&inputs, &Thresholds { sustained: Nanos::MAX, ..*limits }),
-            recent_restarts: restarts_since(&inputs, at.saturating_sub(limits.restart_window)),
-            tool_calls: tools.filter(|tools| tools.calls > 0 || tools.running.is_some()),
             sample: samples.last().copied().filter(|_| usage.is_some()),
             probe_time: liveness.result.is_some().then_some(liveness.took),
             probe: liveness.result,
@@ -154,26 +130,21 @@ impl StatusCollector {
         unix_now().saturating_add(self.clock_offset)
     }
 
-    /// Collects the status of the listed deployments; `sizes` includes writable layer sizes. `tools` resolves to tool
-    /// calls by container id.
+    /// Collects the status of the listed deployments; `sizes` includes writable layer sizes.
     pub async fn collect(
         &self,
         listed: Vec<Deployment>,
-        limits: &Thresholds,
-        prober: Option<&Prober>,
+        probes: Option<(&Prober, ProbeLimits)>,
         sizes: bool,
-        tools: impl Future<Output = Option<HashMap<String, ToolCalls>>>,
     ) -> Vec<DeploymentStatus> {
         let mut events: HashMap<String, RecentEvents> = HashMap::new();
         let history =
             self.read_events(EVENT_HISTORY, |event| events.entry(event.id.clone()).or_default().add(event));
-        let measured = stream::iter(listed).map(|one| self.measure(one, limits, prober, sizes));
-        let ((), measured, tools) =
-            tokio::join!(history, measured.buffered(MAX_CONCURRENCY).collect::<Vec<_>>(), tools);
-        let (tools, at) = (tools.unwrap_or_default(), self.now());
+        let measured = stream::iter(listed).map(|one| self.measure(one, probes, sizes));
+        let ((), measured) = tokio::join!(history, measured.buffered(MAX_CONCURRENCY).collect::<Vec<_>>());
         let to_status = |(one, run): (Deployment, RunMeasurements)| {
-            let (events, tools) = (events.remove(&one.id).unwrap_or_default(), tools.get(&one.id).copied());
-            DeploymentStatus::new(one, run, events, tools, limits, at)
+            let events = events.remove(&one.id).unwrap_or_default();
+            DeploymentStatus::new(one, run, events, self.now())
         };
         measured.into_iter().flatten().map(to_status).collect()
     }
@@ -181,8 +152,7 @@ impl StatusCollector {
     async fn measure(
         &self,
         listed: Deployment,
-        limits: &Thresholds,
-        prober: Option<&Prober>,
+        probes: Option<(&Prober, ProbeLimits)>,
         sizes: bool,
     ) -> Option<(Deployment, RunMeasurements)> {
         let (one, mut run) = (self.inspect(listed, sizes).await?, RunMeasurements::default());
@@ -190,7 +160,7 @@ impl StatusCollector {
             return Some((one, run));
         }
         let probe = async {
-            if let Some(prober) = prober {
+            if let Some((prober, limits)) = probes {
                 run.liveness.check(prober, &one, limits, self.now()).await;
             }
         };

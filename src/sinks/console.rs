@@ -18,7 +18,6 @@ use crate::config::{Diags, Settings};
 use crate::event::time::to_rfc3339;
 use crate::event::unix_now;
 use crate::event::{BoxFuture, Event, FieldDemand, NO_TIME, Schema};
-
 use crate::output::human::{CallLine, DisplayZone, Human, Printer, clean_bytes};
 use crate::output::line_format::{LineFormat, has_no_line};
 use crate::output::time_merge::{FrameQueue, LastFrames, MergeError, TimeMerge};

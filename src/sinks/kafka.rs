@@ -31,7 +31,6 @@ use crate::config::kafka::{ClusterSettings, Sasl, TlsChoice};
 use crate::config::units::Size;
 use crate::config::{Diags, Settings, secret_masking};
 use crate::event::{BoxFuture, Event, EventId, EventKey, NO_TIME, Schema};
-
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::RequestBody;
 use crate::output::line_format::LineFormat;

@@ -26,19 +26,16 @@ pub struct ReadCounters {
     pub backlog_logs: Counter,
     /// Compressed files in the backlog, whose text size is unknown.
     pub backlog_unknown: Counter,
-
     /// Files that could not be read, or not to their end.
     pub failed: Counter,
     /// Renamed files that were drained before their successor.
     pub rotations: Counter,
-
     /// Times that data was deleted before it could be read.
     pub gaps: Counter,
     /// Bytes that are known to be lost in gaps.
     pub gap_bytes: Counter,
     /// Lines truncated by the reader at the maximum record size.
     pub truncated_lines: Counter,
-
     /// The number and the log of the latest gap of each cause.
     latest_gaps: Mutex<BTreeMap<GapCause, (u64, String)>>,
 }

@@ -27,6 +27,7 @@ mod filebeat;
 mod flood;
 mod generated_docs;
 mod growing;
+mod health;
 mod hosts;
 mod http;
 mod http_source;

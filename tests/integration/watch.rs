@@ -23,7 +23,7 @@ fn watch(host: &str, name: &str) -> EngineWatch {
 async fn poll(watch: &EngineWatch) -> EnginePoll {
     watch.refresh();
     watch.wait_for_poll(Some(Instant::now())).await;
-    watch.to_poll(|_| None)
+    watch.to_poll()
 }
 
 fn events(actions: &[&str], time: i64) -> Vec<u8> {

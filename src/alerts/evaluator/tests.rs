@@ -11,10 +11,10 @@ use crate::alerts::config::AlertsReader;
 use crate::config::Diags;
 use crate::event::{DAY, Field, Presence, Schema};
 use crate::health::testing::{event, running};
-use crate::metrics::MetricLabel;
 use crate::platform::deployment::{ContainerState, Details, HealthCheck};
 use crate::platform::mcp::McpError;
 use crate::platform::probe::{FailedAddress, ProbeError};
+use crate::platform::resource_usage::Usage;
 
 const STEP: Nanos = 15 * SECOND;
 const START: Nanos = 20_000 * DAY + LATENESS;
@@ -29,12 +29,6 @@ struct Host {
     lag: Nanos,
     transitions: Vec<Transition>,
     restarts: Vec<Nanos>,
-}
-
-fn gauge(name: &str, label: (&str, &str), value: f64) -> MetricsSnapshot {
-    let labels = vec![MetricLabel::new(label.0, label.1)];
-    let series = vec![Series { labels, value: MetricValue::Number(value), exemplar: None }];
-    MetricsSnapshot { families: vec![lookup(name).with_series(series)] }
 }
 
 impl Host {
@@ -190,8 +184,8 @@ fn harmless_errors_and_finished_incidents_during_an_absence_fire_nothing() {
 fn restoring_the_state_before_every_step_changes_no_transition() {
     let [steady, killed] = [false, true].map(|kills| {
         let mut host = Host::new(DOCUMENTED);
-        for (failures, status) in [(4, 0.0), (0, 1.0)] {
-            host.seen.engines[0].metrics = gauge("mcp_deployment_status", ("deployment", "web"), status);
+        for (failures, check) in [(4, HealthCheck::Unhealthy), (0, HealthCheck::Healthy)] {
+            host.container().deployment.health = Some(check);
             host.run(16, |host| {
                 host.calls(4, failures);
                 kills.then(|| host.absence(0, |_| {}));
@@ -199,7 +193,7 @@ fn restoring_the_state_before_every_step_changes_no_transition() {
         }
         host.transitions
     });
-    assert_eq!(steady.len(), 6);
+    assert_eq!(steady.len(), 8);
     assert_eq!(steady, killed);
 }
 
@@ -250,10 +244,10 @@ fn a_clock_that_is_set_back_keeps_windows_and_timers() {
 fn a_gauge_rule_waits_for_a_full_window_after_an_absence() {
     let mut host =
         Host::new("alerts: [{ name: busy, condition: 'max_over_time(mcp_deployment_cpu_percent[5m]) > 9' }]");
-    host.seen.engines[0].metrics = gauge("mcp_deployment_cpu_percent", ("deployment", "web"), 50.0);
+    host.container().usage = Some(Usage { cpu_percent: Some(50.0), ..Usage::default() });
     assert_eq!(host.wait(1), "busy");
     host.absence(10, |_| {});
-    host.seen.engines[0].metrics = gauge("mcp_deployment_cpu_percent", ("deployment", "web"), 1.0);
+    host.container().usage = Some(Usage { cpu_percent: Some(1.0), ..Usage::default() });
     assert_eq!([host.wait(5), host.wait(1)], ["busy", ""]);
 }
 

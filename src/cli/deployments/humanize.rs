@@ -1,7 +1,7 @@
 //! Human-readable formatting of health levels and ports.
 
+use crate::health::{HealthLevel, Thresholds};
 use crate::platform::deployment::Port;
-use crate::platform::health::{HealthLevel, Thresholds};
 use crate::platform::resource_usage::UsageSample;
 
 /// Returns the icon and name of a health level.

@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::activity::deployments::RecentCalls;
 use crate::event::{Nanos, SECOND, time};
+use crate::health::{DeploymentHealth, HealthLevel, listed_level};
 use crate::output::json_yaml::{Quoted, decimal, non_empty, object};
 use crate::platform::Client;
 use crate::platform::deployment::{ContainerState, Deployment, HealthCheck};
-use crate::platform::health::{Health, HealthInputs, HealthLevel, Thresholds, ToolCalls, evaluate};
 use crate::platform::probe::{Probe, ProbeError};
-use crate::platform::resource_usage::{Machine, memory_limit};
-use crate::platform::status_collector::DeploymentStatus;
+use crate::platform::resource_usage::memory_limit;
 
 use super::engines::ListedEngine;
 use super::humanize;
@@ -35,14 +35,13 @@ pub(in crate::cli) struct DetailLevel {
 /// The deployment statuses of one container engine.
 pub(in crate::cli) struct EngineStatuses {
     pub(in crate::cli) client: Client,
-    pub(in crate::cli) machine: Machine,
-    pub(in crate::cli) statuses: Vec<DeploymentStatus>,
+    pub(in crate::cli) statuses: Vec<DeploymentHealth>,
 }
 
 /// Iterates over the statuses of all engines.
 pub(in crate::cli) fn each_status(
     all: &[EngineStatuses],
-) -> impl Iterator<Item = (&DeploymentStatus, &EngineStatuses)> {
+) -> impl Iterator<Item = (&DeploymentHealth, &EngineStatuses)> {
     all.iter().flat_map(|engine| engine.statuses.iter().map(move |status| (status, engine)))
 }
 
@@ -51,7 +50,7 @@ fn template(deployment: &Deployment) -> &str {
     deployment.template.as_deref().unwrap_or("unknown")
 }
 
-fn uptime_seconds(observed: &DeploymentStatus) -> Option<i64> {
+fn uptime_seconds(observed: &DeploymentHealth) -> Option<i64> {
     Some(observed.uptime()? / SECOND)
 }
 
@@ -61,7 +60,7 @@ fn rfc3339(time: Option<Nanos>) -> Option<Quoted<String>> {
 
 /// Builds the `status` output for one deployment.
 pub(in crate::cli) fn nested(
-    observed: &DeploymentStatus,
+    observed: &DeploymentHealth,
     engine: &EngineStatuses,
     detail: DetailLevel,
 ) -> impl Serialize {
@@ -79,8 +78,8 @@ pub(in crate::cli) fn nested(
         finished: rfc3339(details.and_then(|details| details.finished)),
     };
     let figures = object! {
-        container: container(observed, engine.machine, detail.detailed),
-        tool_calls: observed.tool_calls.map(tool_calls),
+        container: container(observed, detail.detailed),
+        tool_calls: observed.logged_calls().map(tool_calls),
         backend_type: engine.client.product().as_str(),
     };
     object! {
@@ -88,10 +87,10 @@ pub(in crate::cli) fn nested(
         host: one.host.as_ref().map(Quoted),
         template: object! { name: Quoted(template(one)) },
         status: object! {
-            health: observed.health.level.as_str(),
+            health: observed.health.level().as_str(),
             state: Quoted(one.state_name()),
             uptime_seconds: uptime_seconds(observed),
-            reasons: non_empty(observed.health.reasons.iter().map(Quoted)),
+            reasons: non_empty(observed.health.reasons().into_iter().map(Quoted)),
             #[serde(flatten)] runs: (!detail.health_only).then_some(runs),
             #[serde(flatten)] times: detail.detailed.then_some(times),
         },
@@ -100,8 +99,8 @@ pub(in crate::cli) fn nested(
     }
 }
 
-fn container(observed: &DeploymentStatus, machine: Machine, is_detailed: bool) -> impl Serialize {
-    let (one, usage) = (&observed.deployment, observed.usage.as_ref());
+fn container(observed: &DeploymentHealth, is_detailed: bool) -> impl Serialize {
+    let (one, usage, machine) = (&observed.deployment, observed.usage.as_ref(), observed.machine);
     let details = one.details.as_deref();
     let cpus = details.and_then(|details| details.nano_cpus).map(|nano| nano as f64 / 1e9);
     let more = object! {
@@ -126,12 +125,13 @@ fn container(observed: &DeploymentStatus, machine: Machine, is_detailed: bool) -
     }
 }
 
-fn tool_calls(calls: ToolCalls) -> impl Serialize {
+fn tool_calls(calls: &RecentCalls) -> impl Serialize {
+    let durations = calls.counts.durations.mean_and_max();
     object! {
-        calls: calls.calls,
-        errors: calls.known_errors(),
-        mean_duration_ms: calls.durations().map(|(mean, _)| decimal(mean as f64 / 1e6)),
-        max_duration_ms: calls.durations().map(|(_, max)| decimal(max as f64 / 1e6)),
+        calls: calls.calls(),
+        errors: calls.errors(),
+        mean_duration_ms: durations.map(|(mean, _)| decimal(mean as f64 / 1e6)),
+        max_duration_ms: durations.map(|(_, max)| decimal(max as f64 / 1e6)),
         running: calls.running.map(|(count, _)| count),
         running_since: rfc3339(calls.running.map(|(_, since)| since)),
     }
@@ -153,7 +153,7 @@ pub(in crate::cli) fn status(
     detail: DetailLevel,
 ) -> impl Serialize {
     let all = || each_status(collected).map(|(seen, _)| seen);
-    let count = |level: HealthLevel| all().filter(|seen| seen.health.level == level).count();
+    let count = |level: HealthLevel| all().filter(|seen| seen.health.level() == level).count();
     let mut backends = BTreeMap::new();
     for engine in collected {
         let backend = backends.entry(engine.client.product().as_str());
@@ -175,13 +175,6 @@ pub(in crate::cli) fn status(
             unknown: count(HealthLevel::Unknown),
         },
     }
-}
-
-/// Evaluates health from the container list alone, without usage samples or history.
-pub(in crate::cli) fn listed_health(deployment: &Deployment) -> Health {
-    let signs =
-        HealthInputs { deployment, samples: &[], recent: None, tools: None, unresponsive: false, now: 0 };
-    evaluate(&signs, &Thresholds::default())
 }
 
 fn flat(one: &Deployment, id: &str, health: HealthLevel, client: &Client) -> impl Serialize {
@@ -217,7 +210,7 @@ fn format_created(one: &Deployment) -> Option<String> {
 
 /// `list --format json`.
 pub(in crate::cli) fn list(all: &[(Deployment, &Client)]) -> impl Serialize {
-    Vec::from_iter(all.iter().map(|(one, client)| flat(one, &one.name, listed_health(one).level, client)))
+    Vec::from_iter(all.iter().map(|(one, client)| flat(one, &one.name, listed_level(one), client)))
 }
 
 /// `list --status --format json`: the `list` fields plus health and usage.
@@ -225,17 +218,17 @@ pub(in crate::cli) fn list_status(all: &[EngineStatuses]) -> impl Serialize {
     Vec::from_iter(each_status(all).map(|(seen, engine)| {
         let (one, usage) = (&seen.deployment, seen.usage.as_ref());
         object! {
-            #[serde(flatten)] listed: flat(one, &one.name, seen.health.level, &engine.client),
-            reasons: non_empty(&seen.health.reasons),
+            #[serde(flatten)] listed: flat(one, &one.name, seen.health.level(), &engine.client),
+            reasons: non_empty(seen.health.reasons()),
             uptime_seconds: uptime_seconds(seen),
             cpu_percent: usage.and_then(|usage| usage.cpu_percent).map(decimal),
             memory_usage: usage.and_then(|usage| usage.memory),
-            memory_limit: memory_limit(one, usage, engine.machine),
+            memory_limit: memory_limit(one, usage, seen.machine),
         }
     }))
 }
 
 /// `list-deployments --format json`.
 pub(in crate::cli) fn list_deployments(all: &[Deployment], client: &Client) -> impl Serialize {
-    Vec::from_iter(all.iter().map(|one| flat(one, one.short_id(), listed_health(one).level, client)))
+    Vec::from_iter(all.iter().map(|one| flat(one, one.short_id(), listed_level(one), client)))
 }

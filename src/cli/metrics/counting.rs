@@ -2,7 +2,7 @@
 //!
 //! Running pipelines are preferred to the logs, except with `--since`.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
 use super::MetricsArgs;
 use crate::cli::run_report::report;
@@ -10,18 +10,14 @@ use crate::cli::{CommandError, DONE, FAILED, existing_data_dir};
 use crate::event::{Nanos, time};
 use crate::fleet::data_dirs::{data_dir, pipeline_dirs};
 use crate::fleet::log_reader::LastMetrics;
-use crate::fleet::recent_calls::{CallPipeline, RecentCalls};
 use crate::fleet::tool_counts::{SavedCounts, request_logs};
 use crate::metrics::MetricsSnapshot;
 use crate::platform::Deployment;
-use crate::platform::health::ToolCalls;
 
 /// Tool call counts for a set of deployments.
 pub(super) struct CountedCalls {
     /// The output of the `metrics` stage.
     pub(super) counted: MetricsSnapshot,
-    /// Recent calls by container; `None` if incomplete.
-    pub(super) recent: Option<HashMap<String, ToolCalls>>,
     /// Exit code; non-zero if reading the logs failed.
     pub(super) code: u8,
 }
@@ -31,7 +27,6 @@ pub(super) async fn count(
     args: &MetricsArgs,
     since: Option<Nanos>,
     chosen: &[Deployment],
-    window: Nanos,
 ) -> Result<CountedCalls, CommandError> {
     let dir = match &args.data_dir {
         Some(dir) => Some(existing_data_dir(Some(dir))?),
@@ -43,7 +38,7 @@ pub(super) async fn count(
     };
     let (covered, uncovered): (Vec<_>, Vec<_>) =
         chosen.iter().cloned().partition(|one| running.pipeline_by_deployment.contains_key(&one.name));
-    let mut all = CountedCalls { counted: running.counted, recent: Some(HashMap::new()), code: DONE };
+    let mut all = CountedCalls { counted: running.counted, code: DONE };
     if !covered.is_empty() {
         let pipelines: BTreeSet<&str> = running.pipeline_by_deployment.values().map(String::as_str).collect();
         eprintln!(
@@ -52,18 +47,15 @@ pub(super) async fn count(
             chosen.len(),
             pipelines.into_iter().collect::<Vec<_>>().join(", ")
         );
-        // Health depends on the recent error rate, which the saved totals do not provide.
-        all.recent = CallPipeline::read(&args.engine.to_choice()?, &covered, window).finish().await;
     }
     if !uncovered.is_empty() {
-        let mut read = count_in_logs(args, since, &uncovered, window, !covered.is_empty()).await?;
+        let mut read = count_in_logs(args, since, &uncovered, !covered.is_empty()).await?;
         // A proxy's log counts for its target, which a pipeline may cover.
         let is_covered = |name: &str| running.pipeline_by_deployment.contains_key(name);
         for family in &mut read.counted.families {
             family.series.retain(|one| !one.label("deployment").is_some_and(is_covered));
         }
         all.counted.merge(read.counted);
-        all.recent = all.recent.zip(read.recent).map(|(kept, read)| read.into_iter().chain(kept).collect());
         all.code = read.code;
     }
     Ok(all)
@@ -74,13 +66,11 @@ async fn count_in_logs(
     args: &MetricsArgs,
     since: Option<Nanos>,
     deployments: &[Deployment],
-    window: Nanos,
     others: bool,
 ) -> Result<CountedCalls, CommandError> {
-    let (last, recent_calls) = (LastMetrics::default(), RecentCalls::new(window));
+    let last = LastMetrics::default();
     let request = request_logs(&args.engine.to_choice()?, deployments, since, &last);
-
-    let outcome = request.reduce(recent_calls.sink()).read()?.wait().await?;
+    let outcome = request.read()?.wait().await?;
     let (all, unreadable) = (deployments.len() as u64, outcome.unreadable);
     // An unreadable log makes its counts unknown; that is not a failure.
     let code = if unreadable >= all { DONE } else { report(&outcome).min(FAILED) };
@@ -92,7 +82,7 @@ async fn count_in_logs(
         eprintln!("mcpp: {}", unreadable_message(deployments, unreadable));
     }
     let counted = last.snapshot();
-    Ok(CountedCalls { counted, recent: Some(recent_calls.in_window()), code })
+    Ok(CountedCalls { counted, code })
 }
 
 /// Builds the message for counts that are unknown because logs are unreadable.

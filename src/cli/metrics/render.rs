@@ -1,10 +1,9 @@
 //! Metrics as JSON, CSV and tables.
 
+use crate::health::DeploymentHealth;
 use crate::output::human::table::{TableCell, framed, wrap};
 use crate::output::human::{self, UNKNOWN, duration};
 use crate::output::json_yaml::{Members, decimal, exact, non_empty, object, to_json};
-use crate::platform::resource_usage::Machine;
-use crate::platform::status_collector::DeploymentStatus;
 
 use super::super::deployments::humanize;
 use super::super::terminal::terminal_width;
@@ -14,14 +13,13 @@ use crate::health::container_metrics::container_metrics;
 
 /// The container and tool metrics to render.
 pub(super) struct MetricsView<'a> {
-    pub(super) statuses: &'a [DeploymentStatus],
-    pub(super) machine: Machine,
+    pub(super) statuses: &'a [DeploymentHealth],
     pub(super) tools: ToolsByDeployment<'a>,
 }
 
 impl MetricsView<'_> {
     /// A proxy's row has the calls of its target, unless that has a row of its own.
-    fn tools_for(&self, status: &DeploymentStatus) -> Option<&DeploymentToolMetrics<'_>> {
+    fn tools_for(&self, status: &DeploymentHealth) -> Option<&DeploymentToolMetrics<'_>> {
         let has_no_row = |name: &&String| self.statuses.iter().all(|other| other.deployment.name != **name);
         let target = status.deployment.proxy_for.as_ref().filter(has_no_row);
         self.tools.get(&status.deployment.name).or_else(|| self.tools.get(target?))
@@ -31,8 +29,8 @@ impl MetricsView<'_> {
     pub(super) fn to_json(&self) -> String {
         let each = self.statuses.iter().map(|seen| {
             let own = self.tools_for(seen);
-            let values = container_metrics()
-                .map(|column| (column.key(), (column.value)(seen, self.machine).and_then(exact)));
+            let values =
+                container_metrics().map(|column| (column.key(), (column.value)(seen).and_then(exact)));
             let tools = own.into_iter().flat_map(|own| &own.tools);
             object! {
                 deployment: &seen.deployment.name,
@@ -49,10 +47,7 @@ impl MetricsView<'_> {
     /// Renders one CSV line per deployment; unknown values are empty.
     pub(super) fn to_csv(&self) -> String {
         let now = now();
-        let rows = self
-            .statuses
-            .iter()
-            .map(|seen| TrendSample::from_status(now, seen, self.machine, self.tools_for(seen)));
+        let rows = self.statuses.iter().map(|seen| TrendSample::from_status(now, seen, self.tools_for(seen)));
         csv_header() + &rows.map(|row| to_csv(now, Some(&row))).collect::<String>()
     }
 
@@ -67,7 +62,7 @@ impl MetricsView<'_> {
             let cells = [
                 Some(one.name.clone()),
                 one.template.clone(),
-                Some(humanize::level(status.health.level).to_owned()),
+                Some(humanize::level(status.health.level()).to_owned()),
                 status.uptime().map(human::time_span),
                 usage.and_then(|usage| usage.cpu_percent).map(human::percent),
                 usage.and_then(|usage| usage.memory).map(human::bytes),

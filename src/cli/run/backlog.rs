@@ -27,7 +27,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The inputs of the backlog report.
 pub(super) struct BacklogReport {
     all: Vec<Arc<Progress>>,
-
     /// The noun used for an input: "container" or "log".
     input_noun: &'static str,
     /// Whether there is no saved position and reading starts at the beginning.

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::event::{Nanos, unix_now};
+use crate::fleet::health_tracker::{LOOKBACK, READ_TIMEOUT};
 use crate::fleet::log_reader::{LastMetrics, LogReadError, LogReader};
-use crate::fleet::recent_calls::{LOOKBACK, READ_TIMEOUT};
 use crate::fleet::tool_counts::request_logs;
 use crate::metrics::{MetricLabel, MetricValue, MetricsSnapshot, Series};
 use crate::platform::Deployment;

@@ -3,7 +3,6 @@
 //! Polling is independent of evaluation, so a hanging engine delays no alert.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::convert::Infallible;
 
 use futures_util::future::join_all;
@@ -18,15 +17,12 @@ use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::health::EnginePoll;
 use crate::platform::Deployment;
 use crate::platform::discovery::EngineChoice;
-use crate::platform::health::ToolCalls;
 use crate::platform::select::{ResolvedSelection, Selection};
 
 /// The poller of one container engine.
 pub(super) struct Poller {
     /// The latest poll whose measurements are complete.
     pub latest: RefCell<EnginePoll>,
-    /// Recent tool calls by deployment name, an input of health.
-    pub calls: RefCell<HashMap<String, ToolCalls>>,
     watch: EngineWatch,
     restarts: RefCell<Vec<Restart>>,
     wake: Notify,
@@ -46,13 +42,13 @@ impl Poller {
         };
         let (refresh, mut probes) = (config.poll_interval.unwrap_or(config.step), ProbeSettings::default());
         probes.interval = probes.interval.min(refresh * 3 / 2);
-        let (limits, probes) = (config.thresholds(), config.needs_probes().then_some(probes));
+        let (limits, probes) = (config.health_settings().limits, config.needs_probes().then_some(probes));
         let watch = EngineWatch::start(
             engine,
             WatchSettings { limits, probes, ..WatchSettings::new(refresh, selects) },
         );
-        let (calls, restarts, wake) = Default::default();
-        Poller { latest: RefCell::new(watch.to_poll(|_| None)), calls, watch, restarts, wake }
+        let (restarts, wake) = Default::default();
+        Poller { latest: RefCell::new(watch.to_poll()), watch, restarts, wake }
     }
 
     /// Queues a restart.
@@ -67,7 +63,7 @@ impl Poller {
             tokio::select! {
                 began = self.watch.wait_for_poll(after) => {
                     after = began;
-                    self.latest.replace(self.watch.to_poll(|one| self.calls.borrow().get(&one.name).copied()));
+                    self.latest.replace(self.watch.to_poll());
                 }
                 () = self.wake.notified() => {
                     join_all(self.restarts.take().iter().map(|restart| self.restart(restart, &report))).await;

@@ -3,7 +3,7 @@
 //! * The recorder runs on its own thread, outside the pipeline. Any failure is retried a minute later.
 //! * Containers are sampled as in `mcpp status`; tool call counts come from the pipeline's checkpoint.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
@@ -13,14 +13,14 @@ use tokio::time::Instant;
 
 use super::sample::{TrendSample, now};
 use super::store::{self, STEP};
-use crate::event::SECOND;
+use crate::activity::counts::{Emitter, ToolCounts};
+use crate::event::unix_now;
 use crate::fleet::tool_counts;
 use crate::fleet::tool_metrics::ToolsByDeployment;
 use crate::fleet::watch::{EngineWatch, WatchSettings};
 use crate::fleet::worker::Worker;
-use crate::platform::Deployment;
+use crate::health::{Facts, HealthSettings, HealthState};
 use crate::platform::discovery::EngineChoice;
-use crate::platform::health::{Thresholds, ToolCalls};
 use crate::platform::select::Selection;
 
 /// Delay before the first sample, so that containers are discovered and counting has started.
@@ -69,8 +69,9 @@ impl TrendRecorder {
 /// The selected containers of one container engine.
 struct RecordedContainers {
     watch: EngineWatch,
-    /// Per-container call totals of recent polls, oldest first. Health depends on the recent error rate.
-    history: VecDeque<HashMap<String, ToolCalls>>,
+    health: HealthState,
+    /// The calls and errors of each deployment at the previous sample.
+    totals: HashMap<String, [u64; 2]>,
 }
 
 impl RecordedContainers {
@@ -78,42 +79,39 @@ impl RecordedContainers {
         let selection = selection.to_matcher();
         // The watch polls only on request, at each full minute.
         let settings = WatchSettings::new(Duration::MAX, move |one| selection.matches(one));
-        RecordedContainers { watch: EngineWatch::start(wanted.clone(), settings), history: VecDeque::new() }
+        let watch = EngineWatch::start(wanted.clone(), settings);
+        RecordedContainers { watch, health: HealthState::default(), totals: HashMap::new() }
     }
 
     /// Samples the containers. Returns `None` if the container engine is unreachable, which the source already reports.
     async fn sample(&mut self, state: &TrendRecorder, time: i64) -> Option<Vec<TrendSample>> {
-        let limits = Thresholds::default();
         self.watch.refresh();
         self.watch.wait_for_poll(Some(Instant::now())).await;
         let chosen = self.watch.state().deployments();
         let counted =
             tool_counts::load_saved(&state.home, &state.pipeline, &chosen.iter().collect::<Vec<_>>());
         let tools = ToolsByDeployment::from_snapshot(&counted);
-        let count = |one: &Deployment| {
+        let (now, polls, settings) = (unix_now(), [self.watch.to_poll()], HealthSettings::default());
+        let totals = chosen.iter().filter_map(|one| {
             let own = tools.get(&one.name)?;
-            let whole = |number: Option<f64>| number.unwrap_or(0.0) as u64;
-            Some((one.id.clone(), ToolCalls::new(whole(own.calls()), whole(own.errors()))))
-        };
-        self.history.push_back(chosen.iter().filter_map(count).collect());
-        while self.history.len() as i64 > limits.tool_window / (STEP * SECOND) + 1 {
-            self.history.pop_front();
+            Some((one.name.clone(), [own.calls(), own.errors()].map(|number| number.unwrap_or(0.0) as u64)))
+        });
+        let before = std::mem::replace(&mut self.totals, totals.collect());
+        for (name, total) in &self.totals {
+            let [calls, errors] =
+                [0, 1].map(|at| total[at].saturating_sub(before.get(name).unwrap_or(total)[at]));
+            // The totals do not say whose mistake an error was, so no tool counts as failing.
+            let counts = ToolCounts { calls, rejected: errors, ..ToolCounts::default() };
+            self.health.activity.add(
+                now,
+                &Emitter { deployment: name.clone(), ..Emitter::default() },
+                "",
+                &counts,
+            );
         }
-        let recent = recent_increase(&self.history);
-        let (poll, machine) =
-            (self.watch.to_poll(|one| recent.get(&one.id).copied()), self.watch.state().machine);
-        let row = |one| TrendSample::from_status(time, one, machine, tools.get(&one.deployment.name));
-        poll.has_succeeded().then(|| poll.statuses.iter().map(row).collect())
+        self.health.update(&polls, now, &settings);
+        let all = Facts { now, settings: &settings, state: &self.health, engines: &polls }.deployments();
+        let row = |one| TrendSample::from_status(time, one, tools.get(&one.deployment.name));
+        polls[0].has_succeeded().then(|| all.iter().map(row).collect())
     }
-}
-
-/// Returns each container's increase from its oldest poll to the latest one.
-fn recent_increase(history: &VecDeque<HashMap<String, ToolCalls>>) -> HashMap<String, ToolCalls> {
-    let last = history.back().into_iter().flatten();
-    let since = last.map(|(id, now)| {
-        let then = history.iter().find_map(|then| then.get(id)).copied().unwrap_or_default();
-        let calls = now.calls.saturating_sub(then.calls);
-        (id.clone(), ToolCalls::new(calls, now.errors.saturating_sub(then.errors)))
-    });
-    since.collect()
 }

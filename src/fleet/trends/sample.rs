@@ -4,8 +4,8 @@ use chrono::{DateTime, SecondsFormat};
 use serde_json::Value;
 
 use crate::output::json_yaml::{Members, exact, object, to_json_line};
-use crate::platform::resource_usage::Machine;
-use crate::platform::status_collector::DeploymentStatus;
+
+use crate::health::DeploymentHealth;
 
 use crate::fleet::tool_metrics::DeploymentToolMetrics;
 use crate::health::container_metrics::COLUMNS;
@@ -32,14 +32,13 @@ impl TrendSample {
     /// Builds a sample from a deployment's status and tool metrics.
     pub fn from_status(
         time: i64,
-        status: &DeploymentStatus,
-        machine: Machine,
+        status: &DeploymentHealth,
         tools: Option<&DeploymentToolMetrics<'_>>,
     ) -> TrendSample {
-        let values = COLUMNS.iter().map(|column| (column.value)(status, machine));
+        let values = COLUMNS.iter().map(|column| (column.value)(status));
         let tools =
             [tools.and_then(DeploymentToolMetrics::calls), tools.and_then(DeploymentToolMetrics::errors)];
-        let DeploymentStatus { deployment, .. } = status;
+        let deployment = &status.deployment;
         TrendSample {
             time,
             deployment: deployment.name.clone(),

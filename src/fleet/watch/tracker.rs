@@ -320,7 +320,7 @@ impl ContainerTracker {
             poll,
             if has_answer { probes.interval } else { settings.refresh },
             async move {
-                liveness.check(&prober, &one, &shared.settings.limits, engine.now()).await;
+                liveness.check(&prober, &one, shared.settings.limits.probe_limits(), engine.now()).await;
                 shared.update(&one.id, |known| known.run.liveness = liveness);
             },
         );

@@ -23,7 +23,8 @@ fn details(status: &mut DeploymentStatus) -> &mut Details {
 /// The words of status and the dashboard, and the reasons.
 fn judge(poll: EnginePoll, counts: LogCounts) -> String {
     let (mut state, settings, engines) = (HealthState::default(), HealthSettings::default(), [poll]);
-    state.update(counts, &engines, NOW, &settings);
+    state.add_counts(counts, NOW);
+    state.update(&engines, NOW, &settings);
     let (_, health) =
         Facts { now: NOW, settings: &settings, state: &state, engines: &engines }.health().remove(0);
     let label = health.0.first().map_or("ok", |worst| worst.severity.label());

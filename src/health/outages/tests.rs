@@ -33,6 +33,11 @@ fn to_counts(calls: impl Iterator<Item = (Nanos, ToolCounts)>) -> LogCounts {
     all
 }
 
+fn add(state: &mut HealthState, counts: LogCounts, now: Nanos) {
+    state.add_counts(counts, now);
+    state.update(&[], now, &HealthSettings::default());
+}
+
 fn finding(state: &HealthState, now: Nanos) -> Option<Finding> {
     tool_rules::failing(&Facts { now, settings: &HealthSettings::default(), state, engines: &[] }).pop()
 }
@@ -116,12 +121,12 @@ fn an_outage_ends_when_the_calls_end() {
 #[test]
 fn an_outage_dates_from_its_start_however_the_log_is_read() {
     let error = |time| (time >= HOUR || time % (5 * MINUTE) == 2 * MINUTE).then_some("down");
-    let (now, settings) = (START + 2 * HOUR, HealthSettings::default());
+    let now = START + 2 * HOUR;
     for part_length in [7, 500, usize::MAX] {
         let (mut all, mut state) = (calls(2 * SECOND, 2 * HOUR, error).peekable(), HealthState::default());
         while let Some(&(time, _)) = all.peek() {
             let part = to_counts(all.by_ref().take(part_length));
-            state.update(part, &[], if part_length == 7 { time } else { now }, &settings);
+            add(&mut state, part, if part_length == 7 { time } else { now });
         }
         let found = finding(&state, now).unwrap();
         assert_eq!(found.since, Some(START + HOUR + 1));
@@ -153,11 +158,11 @@ fn occasional_failures_end_an_outage_in_a_log_without_calls() {
 
 #[test]
 fn older_successes_that_arrive_late_end_no_outage() {
-    let (now, settings, mut state) = (START + 20 * MINUTE, HealthSettings::default(), HealthState::default());
+    let (now, mut state) = (START + 20 * MINUTE, HealthState::default());
     let failures = || calls(2 * SECOND, 25 * MINUTE, |_| Some("down")).skip(450);
-    state.update(to_counts(failures().take(150)), &[], now, &settings);
-    state.update(to_counts(calls(SECOND / 10, 14 * MINUTE, |_| None)), &[], now, &settings);
-    state.update(to_counts(failures().skip(150)), &[], now + 5 * MINUTE, &settings);
+    add(&mut state, to_counts(failures().take(150)), now);
+    add(&mut state, to_counts(calls(SECOND / 10, 14 * MINUTE, |_| None)), now);
+    add(&mut state, to_counts(failures().skip(150)), now + 5 * MINUTE);
     let found = finding(&state, now + 5 * MINUTE).unwrap();
     assert!(found.why.starts_with("push fails, 300 of 300 since "), "{}", found.why);
 }

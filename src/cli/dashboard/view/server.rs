@@ -153,11 +153,10 @@ pub(super) fn draw_details(
 ) {
     let (fleet, Some(server)) = (scene.fleet, &entry.server) else { return };
     pane.title(format!("Details of {}", fleet.full_name(entry)).bold(), &entry.team);
-    let facts = to_facts(
-        &server.container.to_status(None, &fleet.config.thresholds(), fleet.now),
-        server.machine,
-        true,
-    );
+    let (status, machine) = (server.container.to_status(fleet.now), server.machine);
+    let (health, recent_restarts, calls) = Default::default();
+    let facts =
+        to_facts(&crate::health::DeploymentHealth { status, machine, health, recent_restarts, calls }, true);
     let name_width = facts.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let mut lines = reasons(entry, fleet, pane.width());
     lines.push(Line::default());

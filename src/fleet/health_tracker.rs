@@ -1,0 +1,237 @@
+//! Feeds the health rules for a command that keeps no state: it reads the recent logs, and applies each poll.
+//!
+//! * One pipeline reads the logs up to the start, and another may follow them from there.
+//! * The first assessment waits a few seconds for the first pipeline. Calls are unknown until it has finished.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::log_reader::{LogReader, LogRequest, docker_source};
+use crate::activity::counter::ActivityCounter;
+use crate::activity::counts::LogCounts;
+use crate::activity::deployments::WindowRetention;
+use crate::config::{Diags, Settings};
+use crate::event::reducer::{AnyAggregate, Reducer};
+use crate::event::{Batch, HOUR, Nanos, SECOND, Schema, unix_now};
+use crate::health::{DeploymentHealth, EnginePoll, Facts, HealthSettings, HealthState, Thresholds};
+use crate::output::{EventInterest, SendError, SummarySink};
+use crate::platform::deployment::ContainerState;
+use crate::platform::discovery::EngineChoice;
+use crate::platform::probe::Prober;
+use crate::platform::status_collector::StatusCollector;
+use crate::platform::{Deployment, EngineProduct};
+
+/// How long a command waits for the logs to be read.
+pub const READ_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How far back the logs are searched for any tool call, as in `mcpp doctor`.
+pub const LOOKBACK: Nanos = 6 * HOUR;
+
+/// How long `status` waits for that search.
+const LOOKBACK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The length of windows. It is the monitor's default, so that both give the same figures.
+const STEP: Nanos = 15 * SECOND;
+
+/// A sink whose counts can be taken while its pipeline runs.
+#[derive(Clone)]
+pub struct SharedCounts {
+    counter: Arc<ActivityCounter>,
+    counts: Arc<Mutex<LogCounts>>,
+}
+
+impl SharedCounts {
+    /// Creates a sink that counts the events of the last `period` in short windows. With `end`, it omits the records
+    /// that the container engine has received from then on.
+    pub fn new(settings: &HealthSettings, period: Nanos, end: Option<Nanos>) -> SharedCounts {
+        let step = (settings.limits.tool_window / 20).clamp(SECOND, STEP);
+        let counter = ActivityCounter::new(step, Some(period), &settings.team_label).until(end);
+        SharedCounts { counter: Arc::new(counter), counts: Arc::default() }
+    }
+
+    /// Takes the counts since the last call.
+    pub fn take(&self) -> LogCounts {
+        std::mem::take(&mut self.counts.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl Reducer for SharedCounts {
+    type Delta = LogCounts;
+
+    fn absorb(&self, delta: &mut LogCounts, batch: &Batch) {
+        self.counter.absorb(delta, batch);
+    }
+
+    fn merge(&self, _: &mut LogCounts, from: &mut LogCounts) {
+        self.counter.merge(&mut self.counts.lock().unwrap_or_else(PoisonError::into_inner), from);
+    }
+}
+
+impl SummarySink for SharedCounts {
+    fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
+
+    fn wants(&self) -> EventInterest {
+        EventInterest::ToolEvents
+    }
+
+    fn finish(&self, _: &AnyAggregate) -> Result<(), SendError> {
+        Ok(())
+    }
+}
+
+/// Tracks the health of one container engine's deployments.
+pub struct HealthTracker {
+    settings: HealthSettings,
+    state: HealthState,
+    /// The pipeline that reads the existing logs, until it has ended.
+    reader: Option<(LogReader, SharedCounts)>,
+    /// How long the next assessment waits for `reader`.
+    patience: Duration,
+    following: SharedCounts,
+    _follower: Option<LogReader>,
+    /// Whether the existing logs were read to their end.
+    has_read: bool,
+}
+
+impl HealthTracker {
+    /// Starts reading the recent logs of `chosen`, up to the engine's time `end` if given.
+    pub fn read(
+        engine: &EngineChoice,
+        chosen: &[Deployment],
+        limits: Thresholds,
+        end: Option<Nanos>,
+    ) -> Self {
+        // A slowdown shows only beside the window before it.
+        let period = limits.tool_window.max(2 * limits.tool_rule_window());
+        HealthTracker::read_period(engine, chosen, limits, period, end)
+    }
+
+    fn read_period(
+        engine: &EngineChoice,
+        chosen: &[Deployment],
+        mut limits: Thresholds,
+        period: Nanos,
+        end: Option<Nanos>,
+    ) -> HealthTracker {
+        // The user has asked for these probes, and gets their result even for a server that has just started.
+        limits.not_answering.start_period.0 = Duration::ZERO;
+        let shown = WindowRetention { tools: limits.tool_window, ..WindowRetention::default() };
+        let settings = HealthSettings { limits, shown, ..HealthSettings::default() };
+        // Calls also tell whether a container that has exited with 0 was a server.
+        let is_relevant = |one: &&Deployment| match one.state {
+            ContainerState::Exited => !one.has_failed(),
+            ref state => *state == ContainerState::Running,
+        };
+        let targets: Vec<_> = chosen.iter().filter(is_relevant).map(|one| format!("id:{}", one.id)).collect();
+        let source = docker_source(engine, Some(unix_now() - period), json!({ "targets": targets }));
+        let counts = SharedCounts::new(&settings, period, end);
+        let reader =
+            (!targets.is_empty()).then(|| LogRequest::new("status", source).reduce(counts.clone()).read());
+        HealthTracker {
+            reader: reader.and_then(Result::ok).map(|reader| (reader, counts)),
+            following: SharedCounts::new(&settings, period, None),
+            settings,
+            state: HealthState::default(),
+            patience: READ_TIMEOUT,
+            _follower: None,
+            has_read: false,
+        }
+    }
+
+    /// Reads the recent logs of `chosen`, and follows the logs that the settings `selection` of a `docker` source choose.
+    pub fn follow(
+        engine: &EngineChoice,
+        chosen: &[Deployment],
+        limits: Thresholds,
+        selection: Value,
+    ) -> Self {
+        let now = Some(unix_now());
+        let tracker = HealthTracker::read(engine, chosen, limits, now);
+        let request = LogRequest::new("status", docker_source(engine, now, selection)).reduce(tracker.sink());
+        HealthTracker { _follower: request.follow().ok(), ..tracker }
+    }
+
+    /// The sink for a pipeline that follows the logs from the end of those that the tracker reads.
+    pub fn sink(&self) -> SharedCounts {
+        self.following.clone()
+    }
+
+    /// Applies the counts that have arrived. Only the first call waits.
+    pub async fn catch_up(&mut self) {
+        if let Some((reader, counts)) = &mut self.reader {
+            let Ok(ended) = tokio::time::timeout(std::mem::take(&mut self.patience), reader.wait()).await
+            else {
+                return tracing::info!("counting tool calls timed out: the logs are too long");
+            };
+            if ended.is_ok() {
+                self.state.add_counts(counts.take(), unix_now());
+            }
+            (self.reader, self.has_read) = (None, ended.is_ok());
+        }
+        self.state.add_counts(self.following.take(), unix_now());
+    }
+
+    /// Applies a poll, and returns the health of its containers.
+    pub fn assess(&mut self, poll: &EnginePoll) -> Vec<DeploymentHealth> {
+        let (now, engines) = (unix_now(), std::slice::from_ref(poll));
+        self.state.update(engines, now, &self.settings);
+        Facts { now, settings: &self.settings, state: &self.state, engines }.deployments()
+    }
+
+    /// Polls `chosen` once, and returns their health. `sizes` includes the sizes of writable layers.
+    pub async fn assess_once(
+        &mut self,
+        collector: &StatusCollector,
+        chosen: Vec<Deployment>,
+        prober: Option<&Prober>,
+        sizes: bool,
+    ) -> Vec<DeploymentHealth> {
+        let probes = prober.map(|prober| (prober, self.settings.limits.probe_limits()));
+        let (statuses, ()) = tokio::join!(collector.collect(chosen, probes, sizes), self.catch_up());
+        let (machine, omits_stops) = (collector.machine, collector.client.product() == EngineProduct::Podman);
+        self.assess(&EnginePoll {
+            began: Some(unix_now()),
+            machine,
+            omits_stops,
+            statuses,
+            ..EnginePoll::default()
+        })
+    }
+
+    fn lacks_calls(&self, name: &str) -> bool {
+        let own = self.state.activity.deployments.get(name);
+        own.is_none_or(|own| own.totals.values().all(|tool| tool.calls == 0))
+    }
+}
+
+/// Finds the running deployments whose logs show no tool calls.
+#[derive(Default)]
+pub struct CallVisibility {
+    /// Ids of the containers that were running at the last update.
+    checked: HashSet<String>,
+    /// Ids of those without a logged call.
+    pub invisible: HashSet<String>,
+}
+
+impl CallVisibility {
+    /// Applies the `recent` counts. Searches the older log of a container without calls once, because it may be idle.
+    pub async fn update(&mut self, engine: &EngineChoice, chosen: &[Deployment], recent: &HealthTracker) {
+        if recent.reader.is_some() {
+            return;
+        }
+        let running = chosen.iter().filter(|one| one.state == ContainerState::Running);
+        let idle: Vec<_> = running.clone().filter(|one| recent.lacks_calls(&one.name)).collect();
+        let new: Vec<_> =
+            idle.iter().copied().filter(|one| !self.checked.contains(&one.id)).cloned().collect();
+        self.checked = running.map(|one| one.id.clone()).collect();
+        self.invisible = idle.iter().filter_map(|one| self.invisible.take(&one.id)).collect();
+        let mut search = HealthTracker::read_period(engine, &new, recent.settings.limits, LOOKBACK, None);
+        search.patience = LOOKBACK_TIMEOUT;
+        search.catch_up().await;
+        let silent = new.into_iter().filter(|one| search.has_read && search.lacks_calls(&one.name));
+        self.invisible.extend(silent.map(|one| one.id));
+    }
+}

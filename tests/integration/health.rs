@@ -1,0 +1,206 @@
+//! The same troubled servers through `status`, `metrics`, the dashboard and `monitor`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::TcpListener;
+
+use serde_json::Value;
+
+use crate::harness::containers::PrivateDaemon;
+use crate::harness::services::{Container, ContainerBuilder, unique};
+use crate::harness::tmux::Tmux;
+use crate::harness::{mcpp, test_dir, wait_for, wait_until, write_file};
+
+const IDLE: &str = "trap 'exit 0' TERM; while :; do sleep 1 & wait $!; done";
+const SETTINGS: &str = "
+evaluation_interval: 1s
+actions: { on_warning: alert }
+defaults: { down: { for: 0s }, not_answering: { probes: 1, for: 0s, start_period: 0s }, log_disk: false }";
+
+/// A server, and the story that every view is to tell about it.
+struct Troubled {
+    name: &'static str,
+    script: &'static str,
+    options: &'static [&'static str],
+    /// The words of `status`, `metrics` and the dashboard.
+    words: &'static str,
+    /// The name and severity of its alert, which may be pending.
+    alert: &'static str,
+    reason: &'static str,
+}
+
+const SERVERS: [Troubled; 10] = [
+    Troubled {
+        name: "crashed",
+        script: "echo 'ERROR no database'; exit 3",
+        options: &[],
+        words: "critical 0 DOWN",
+        alert: "down critical",
+        reason: "ended with exit code 3",
+    },
+    Troubled {
+        name: "ended",
+        script: "echo 'tool_call: search'; exit 0",
+        options: &[],
+        words: "critical 0 DOWN",
+        alert: "down critical",
+        reason: "ended with exit code 0 without a stop request",
+    },
+    Troubled {
+        name: "looping",
+        script: "exit 1",
+        options: &["--restart=always"],
+        words: "critical 0 DOWN",
+        alert: "crash_loop critical",
+        reason: "crash loop, restarted",
+    },
+    Troubled {
+        name: "unhealthy",
+        script: "",
+        options: &[
+            "--health-cmd=echo token=hunter2hunter2; false",
+            "--health-interval=10s",
+            "--health-retries=1",
+        ],
+        words: "critical 0 DOWN",
+        alert: "health_critical critical",
+        reason: "its health check fails: token=***",
+    },
+    Troubled {
+        name: "hung",
+        script: "",
+        options: &[],
+        words: "critical 0 HANG",
+        alert: "not_answering critical",
+        reason: "runs but does not answer",
+    },
+    Troubled {
+        name: "one-tool",
+        script: r#"for i in $(seq 200); do echo "Tool 'read' completed in 1ms"; done
+            for i in $(seq 8); do echo "Tool 'push' failed after 6ms: API 403"; done"#,
+        options: &[],
+        words: "warning 0.5 WARN",
+        alert: "tool_failing critical",
+        reason: "push fails, 8 of 8 since",
+    },
+    Troubled {
+        name: "errors-only",
+        script: r#"for i in $(seq 6); do echo "ERROR:fastmcp:Error calling tool 'create'"; done"#,
+        options: &[],
+        words: "warning 0.5 WARN",
+        alert: "tool_failing critical",
+        reason: "create fails, 6 times since",
+    },
+    Troubled {
+        name: "misused",
+        script: r#"for i in $(seq 18); do echo "Tool 'read' completed in 1ms"; done
+            for i in $(seq 12); do echo "Tool 'read' failed after 1ms: 1 validation error"; done"#,
+        options: &[],
+        words: "warning 0.5 WARN",
+        alert: "health_warning warning",
+        reason: "12 of 30 tool calls failed",
+    },
+    Troubled {
+        name: "recovered",
+        script: "echo >>/tmp/runs; [ $(wc -l </tmp/runs) -gt 3 ] || exit 1",
+        options: &["--restart=always"],
+        words: "warning 0.5 WARN",
+        alert: "health_warning warning",
+        reason: "restarted 3 times in the last 10 minutes",
+    },
+    Troubled {
+        name: "by-hand",
+        script: "",
+        options: &[],
+        words: "warning 0.5 WARN",
+        alert: "health_warning warning",
+        reason: "in the last 10 minutes",
+    },
+];
+
+#[test]
+fn every_view_tells_the_same_story_about_ten_troubled_servers() {
+    // Other tests would displace the events of a shared engine.
+    let mut daemon = PrivateDaemon::new();
+    daemon.start(false);
+    daemon.load_image();
+    let (dir, group, engine) = (test_dir(), unique("g"), daemon.engine.clone());
+    let never_answers = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/mcp", never_answers.local_addr().unwrap());
+    let containers: Vec<Container> = SERVERS
+        .iter()
+        .map(|server| {
+            let name = format!("{}-{group}", server.name);
+            let builder =
+                engine.shell(name, &format!("{}\n{IDLE}", server.script)).option("--stop-timeout=0");
+            let builder = if server.name == "hung" { builder.label("mcpp.url", &url) } else { builder };
+            server.options.iter().copied().fold(builder, ContainerBuilder::option).start()
+        })
+        .collect();
+    (0..3).for_each(|_| containers[9].restart());
+    let names: Vec<&str> = containers.iter().map(Container::name).collect();
+    write_file(dir.path(), "alerts.yaml", SETTINGS);
+    let command =
+        |args: &[&str]| mcpp(args).args(&names).args(["--host", engine.host()]).current_dir(dir.path());
+    let _monitor = command(&["monitor", "--alerts=alerts.yaml", "--data-dir=data"]).start();
+    // Its own data directory has no alerts, so the screen shows only the dashboard's findings.
+    let script =
+        format!("$MCPP dashboard --alerts alerts.yaml --data-dir own --host {} '*-{group}'", engine.host());
+    let tmux = Tmux::start(dir.path(), &script);
+    tmux.resize(129, 50);
+
+    let mut stories = BTreeMap::new();
+    wait_until("the agreement of all views", || {
+        let status = command(&["status", "--probe", "--format=json"]).output().assert_code(0).json_document();
+        let metrics =
+            command(&["metrics", "--probe", "--format=json"]).output().assert_code(0).json_document();
+        let alerts = wait_for("the alerts", || {
+            let listed =
+                mcpp(["alerts", "--data-dir=data", "--format=json"]).current_dir(dir.path()).output();
+            serde_json::from_slice::<Value>(&listed.stdout).ok()
+        });
+        let screen = tmux.screen();
+        for (server, name) in SERVERS.iter().zip(&names) {
+            stories.insert(server.name, story(server, name, [&status, &metrics, &alerts], &screen));
+        }
+        let expected =
+            SERVERS.iter().map(|one| (one.name, format!("{}, {}, [true, true, true]", one.words, one.alert)));
+        let wrong: Vec<_> = expected
+            .filter(|(name, story)| stories[name] != *story)
+            .map(|(name, _)| (name, &stories[name]))
+            .collect();
+        println!("{wrong:#?}");
+        wrong.is_empty()
+    });
+}
+
+/// The words of each view about a server, and whether `status`, the dashboard and the alert give its reason.
+fn story(server: &Troubled, name: &str, [status, metrics, alerts]: [&Value; 3], screen: &str) -> String {
+    let find = |list: &Value, key: &str| {
+        list["deployments"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .find(|one| one[key] == name)
+            .cloned()
+            .unwrap_or_default()
+    };
+    let (status, metric) = (&find(status, "deployment_id")["status"], &find(metrics, "deployment")["status"]);
+    let row = screen.lines().find(|line| line.contains(&format!(" {}-", server.name))).unwrap_or_default();
+    let word = row.trim_start_matches('>').split_whitespace().next().unwrap_or_default();
+    let own =
+        alerts["alerts"].as_array().into_iter().flatten().filter(|one| one["labels"]["deployment"] == name);
+    // A general rule may add a warning, or sustain an alert from the first seconds.
+    let is_specific =
+        |alert: &&Value| server.alert.starts_with(alert["labels"]["alertname"].as_str().unwrap());
+    let alert = own.clone().find(is_specific).cloned().unwrap_or_default();
+    let severities: BTreeSet<_> = own.filter_map(|one| one["labels"]["severity"].as_str()).collect();
+    let reasons =
+        [status["reasons"].to_string(), row.to_owned(), alert["annotations"]["summary"].to_string()];
+    format!(
+        "{} {metric} {word}, {} {}, {:?}",
+        status["health"].as_str().unwrap_or_default(),
+        alert["labels"]["alertname"].as_str().unwrap_or_default(),
+        severities.first().unwrap_or(&""),
+        reasons.map(|text| text.contains(server.reason)),
+    )
+}
