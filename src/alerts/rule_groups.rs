@@ -64,7 +64,7 @@ pub(super) fn quote_scalars(node: &mut Node, key: &str, files: &SourceFiles) {
         NodeValue::Bool(_) | NodeValue::Int(_) | NodeValue::Float(_) if key != "limit" => {
             let is_zero_time = node.value == NodeValue::Int(0) && !matches!(key, "" | "expr");
             let text = if is_zero_time { "0s" } else { files.source(&node.range) }.to_owned();
-            node.value = NodeValue::Text { offsets: vec![node.range.start; text.len() + 1], text };
+            node.value = NodeValue::text(&text, vec![node.range.start; text.len() + 1]);
         }
         _ => {}
     }
