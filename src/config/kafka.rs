@@ -74,28 +74,35 @@ pub enum Mechanism {
 }
 
 /// Connection settings of a cluster.
-#[derive(Clone, Copy, Debug)]
-pub struct ClusterSettings<'a> {
-    /// Bootstrap servers, as `HOST:PORT`.
-    pub brokers: &'a [String],
-    /// Name of the client in the brokers' logs.
-    pub client_id: &'a str,
-    /// TLS.
-    pub tls: Option<&'a TlsChoice>,
-    /// Authentication.
-    pub sasl: Option<&'a Sasl>,
-    /// Raw librdkafka options.
-    pub librdkafka: &'a BTreeMap<String, Value>,
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+pub struct ClusterSettings {
+    /// Bootstrap brokers, such as `["kafka-1:9092", "kafka-2:9092"]`.
+    #[schemars(length(min = 1))]
+    pub brokers: Vec<String>,
+    /// Name of this client in the brokers' logs.
+    #[serde(default = "client_id")]
+    pub client_id: String,
+    /// TLS: `true`, or certificates.
+    pub tls: Option<TlsChoice>,
+    /// SASL user name and password.
+    pub sasl: Option<Sasl>,
+    /// Additional librdkafka options, named as in its documentation.
+    #[serde(default)]
+    pub librdkafka: BTreeMap<String, Value>,
 }
 
-impl ClusterSettings<'_> {
+fn client_id() -> String {
+    "mcpp".to_owned()
+}
+
+impl ClusterSettings {
     /// The librdkafka options derived from the settings, without the raw overrides. `resolve_path` resolves a
     /// configured path.
     pub fn options(&self, resolve_path: impl Fn(&str) -> String) -> Vec<(String, String)> {
         let mut options: Vec<(String, String)> = Vec::new();
         let mut set = |key: &str, value: &str| options.push((key.to_owned(), value.to_owned()));
         set("bootstrap.servers", &self.brokers.join(","));
-        set("client.id", self.client_id);
+        set("client.id", &self.client_id);
         set("log.connection.close", "false");
         set("reconnect.backoff.max.ms", "5000");
         let tls = !matches!(self.tls, None | Some(TlsChoice::Given(false)));
@@ -106,7 +113,7 @@ impl ClusterSettings<'_> {
             (true, true) => "sasl_ssl",
         };
         set("security.protocol", protocol);
-        if let Some(TlsChoice::Settings(tls)) = self.tls {
+        if let Some(TlsChoice::Settings(tls)) = &self.tls {
             let paths = [
                 ("ssl.ca.location", &tls.ca),
                 ("ssl.certificate.location", &tls.cert),
@@ -124,7 +131,7 @@ impl ClusterSettings<'_> {
                 set("enable.ssl.certificate.verification", "false");
             }
         }
-        if let Some(sasl) = self.sasl {
+        if let Some(sasl) = &self.sasl {
             let mechanism = match sasl.mechanism {
                 Mechanism::Plain => "PLAIN",
                 Mechanism::ScramSha256 => "SCRAM-SHA-256",
@@ -151,15 +158,17 @@ impl ClusterSettings<'_> {
 mod tests {
     use super::*;
 
+    fn plain() -> ClusterSettings {
+        serde_json::from_str(r#"{"brokers": ["a:1", "b:2"]}"#).unwrap()
+    }
+
     #[test]
     fn tls_and_sasl_select_the_protocol() {
-        let none = BTreeMap::new();
         let settings: KafkaTls =
             serde_json::from_value(serde_json::json!({ "ca": "ca.pem", "verify": false })).unwrap();
         let (yes, no, own) = (TlsChoice::Given(true), TlsChoice::Given(false), TlsChoice::Settings(settings));
         let sasl =
             Sasl { mechanism: Mechanism::default(), user: "u".into(), password: MaskedText("p".into()) };
-        let brokers = ["a:1".to_owned(), "b:2".to_owned()];
         for (tls, sasl, protocol) in [
             (None, None, "plaintext"),
             (Some(&no), None, "plaintext"),
@@ -167,8 +176,7 @@ mod tests {
             (None, Some(&sasl), "sasl_plaintext"),
             (Some(&own), Some(&sasl), "sasl_ssl"),
         ] {
-            let cluster =
-                ClusterSettings { brokers: &brokers, client_id: "mcpp", tls, sasl, librdkafka: &none };
+            let cluster = ClusterSettings { tls: tls.cloned(), sasl: sasl.cloned(), ..plain() };
             let options: BTreeMap<_, _> = cluster.options(|path| format!("/in/{path}")).into_iter().collect();
             assert_eq!(options["security.protocol"], protocol);
             assert_eq!(options["bootstrap.servers"], "a:1,b:2");
@@ -184,9 +192,7 @@ mod tests {
     fn overrides_are_converted_to_strings() {
         let own =
             [("a".to_owned(), Value::from(5)), ("b".to_owned(), true.into()), ("c".to_owned(), "x".into())];
-        let librdkafka = own.into_iter().collect();
-        let cluster =
-            ClusterSettings { brokers: &[], client_id: "", tls: None, sasl: None, librdkafka: &librdkafka };
+        let cluster = ClusterSettings { librdkafka: own.into(), ..plain() };
         let options: Vec<String> = cluster.overrides().into_iter().map(|(_, value)| value).collect();
         assert_eq!(options, ["5", "true", "x"]);
     }

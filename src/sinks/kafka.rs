@@ -27,7 +27,7 @@ use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::checkpoint::machine_id::machine_id;
-use crate::config::kafka::{ClusterSettings, Sasl, TlsChoice};
+use crate::config::kafka::ClusterSettings;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings, secret_masking};
 use crate::event::{BoxFuture, Event, EventId, EventKey, NO_TIME, Schema};
@@ -72,9 +72,9 @@ pub const KIND: SinkKind = SinkKind {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct KafkaSettings {
-    /// Bootstrap brokers, such as `["kafka-1:9092", "kafka-2:9092"]`.
-    #[schemars(length(min = 1))]
-    pub brokers: Vec<String>,
+    /// How to connect.
+    #[serde(flatten)]
+    pub cluster: ClusterSettings,
     /// Topic name, with optional fields in braces: `mcp-{deployment}`. Invalid characters become `_`.
     pub topic: String,
     /// Record key, with optional fields in braces. Events with the same key stay in order; an empty key lets Kafka
@@ -101,16 +101,6 @@ pub struct KafkaSettings {
     /// Send each request in a transaction with this id, which must be unique among running sinks. `read_committed`
     /// consumers then see all of a request's records for a topic or none. Slows delivery.
     pub transactional_id: Option<String>,
-    /// Name of this client in the brokers' logs.
-    #[serde(default = "client_id")]
-    pub client_id: String,
-    /// TLS: `true`, or certificates.
-    pub tls: Option<TlsChoice>,
-    /// SASL user name and password.
-    pub sasl: Option<Sasl>,
-    /// Additional librdkafka options, named as in its documentation.
-    #[serde(default)]
-    pub librdkafka: BTreeMap<String, serde_json::Value>,
 }
 
 /// How the partition of a record is computed from its key. Records without a key are spread over all partitions.
@@ -143,10 +133,6 @@ pub enum KafkaCompression {
 
 fn deployment() -> String {
     "{deployment}".to_owned()
-}
-
-fn client_id() -> String {
-    "mcpp".to_owned()
 }
 
 fn largest() -> Size {
@@ -195,7 +181,9 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         diags.error(given.range_at(&["topic"]), "the topic name is empty", "no name", None);
         return None;
     }
-    if settings.brokers.iter().any(|broker| broker.trim().is_empty()) || settings.brokers.is_empty() {
+    if settings.cluster.brokers.iter().any(|broker| broker.trim().is_empty())
+        || settings.cluster.brokers.is_empty()
+    {
         diags.error(given.range_at(&["brokers"]), "a broker address is missing", "no address", None);
         return None;
     }
@@ -213,7 +201,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         headers: headers?,
         config,
         transactional: settings.transactional_id.is_some(),
-        address: settings.brokers.join(","),
+        address: settings.cluster.brokers.join(","),
         sink_id: xxh3_128(id.as_bytes()),
         session: Mutex::default(),
         batch_bytes: AtomicUsize::new(batch),
@@ -222,15 +210,8 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
 
 /// Builds and validates the librdkafka configuration.
 fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<ClientConfig> {
-    let cluster = ClusterSettings {
-        brokers: &settings.brokers,
-        client_id: &settings.client_id,
-        tls: settings.tls.as_ref(),
-        sasl: settings.sasl.as_ref(),
-        librdkafka: &settings.librdkafka,
-    };
     let mut config = ClientConfig::new();
-    for (key, value) in cluster.options(|path| given.dir.join(path).display().to_string()) {
+    for (key, value) in settings.cluster.options(|path| given.dir.join(path).display().to_string()) {
         config.set(key, value);
     }
     let compression = match settings.compression {
@@ -255,7 +236,7 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
         // No timeout: a message that timed out and was resent could be duplicated or reordered.
         None => config.set("message.timeout.ms", "0"),
     };
-    for (key, value) in cluster.overrides() {
+    for (key, value) in settings.cluster.overrides() {
         let validated = ClientConfig::new().set(&key, &value).create_native_config().map(drop);
         let reason = match validated {
             Ok(())

@@ -6,7 +6,7 @@
 //!
 //! [`consumer`] reads and handles rebalances; [`record_codec`] turns records into rows.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use rdkafka::config::ClientConfig;
@@ -15,7 +15,7 @@ use rdkafka::error::KafkaError;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::config::kafka::{ClusterSettings, Sasl, TlsChoice};
+use crate::config::kafka::ClusterSettings;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Origin, Schema, SharedOrigin};
@@ -49,9 +49,9 @@ pub const KIND: SourceKind = SourceKind {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct KafkaSettings {
-    /// Bootstrap brokers, such as `["kafka-1:9092", "kafka-2:9092"]`.
-    #[schemars(length(min = 1))]
-    pub brokers: Vec<String>,
+    /// How to connect.
+    #[serde(flatten)]
+    pub cluster: ClusterSettings,
     /// Topics to read. A name starting with `^` is a regular expression, such as `"^mcp-.*"`.
     #[schemars(length(min = 1))]
     pub topics: Vec<String>,
@@ -65,20 +65,6 @@ pub struct KafkaSettings {
     /// Maximum record size, from `128KiB` to `64MiB`. Longer records are truncated, marked and counted.
     #[serde(default = "longest")]
     pub longest_record: Size,
-    /// Name of this client in the brokers' logs.
-    #[serde(default = "client_id")]
-    pub client_id: String,
-    /// TLS: `true`, or certificates.
-    pub tls: Option<TlsChoice>,
-    /// User name and password.
-    pub sasl: Option<Sasl>,
-    /// Additional librdkafka options, named as in its documentation.
-    #[serde(default)]
-    pub librdkafka: BTreeMap<String, serde_json::Value>,
-}
-
-fn client_id() -> String {
-    "mcpp".to_owned()
 }
 
 /// librdkafka options that users may not override.
@@ -94,7 +80,7 @@ const RESERVED_OPTIONS: [&str; 6] = [
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     let settings: KafkaSettings = given.read(diags)?;
     let longest = validate_line_limit(given, diags, "longest_record", settings.longest_record)?;
-    for (key, list) in [("brokers", &settings.brokers), ("topics", &settings.topics)] {
+    for (key, list) in [("brokers", &settings.cluster.brokers), ("topics", &settings.topics)] {
         if list.is_empty() || list.iter().any(|name| name.trim().is_empty()) {
             diags.error(given.range_at(&[key]), format!("{key}: a name is missing"), "no name", None);
             return None;
@@ -109,15 +95,8 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
 }
 
 fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<ClientConfig> {
-    let cluster = ClusterSettings {
-        brokers: &settings.brokers,
-        client_id: &settings.client_id,
-        tls: settings.tls.as_ref(),
-        sasl: settings.sasl.as_ref(),
-        librdkafka: &settings.librdkafka,
-    };
     let mut config = ClientConfig::new();
-    for (key, value) in cluster.options(|path| given.dir.join(path).display().to_string()) {
+    for (key, value) in settings.cluster.options(|path| given.dir.join(path).display().to_string()) {
         config.set(key, value);
     }
     config.set("group.id", &settings.group);
@@ -132,7 +111,7 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
     config.set("topic.metadata.refresh.interval.ms", "30000");
     // Limit prefetching, which is outside the memory budget.
     config.set("queued.max.messages.kbytes", "8192").set("fetch.queue.backoff.ms", "20");
-    for (key, value) in cluster.overrides() {
+    for (key, value) in settings.cluster.overrides() {
         let checked = ClientConfig::new().set(&key, &value).create_native_config().map(drop);
         let reason = match checked {
             Ok(()) if RESERVED_OPTIONS.contains(&key.as_str()) => "changing it could lose events".to_owned(),
@@ -209,7 +188,7 @@ impl Kafka {
             std::iter::from_fn(|| consumer.poll(Duration::from_millis(20))).take(100).for_each(drop);
             let failure = failure.get_or_insert_with(|| {
                 let why = consumer.context().take_broker_error().unwrap_or_else(|| "no response".to_owned());
-                let failure = format!("cannot reach {}: {why}", self.settings.brokers.join(","));
+                let failure = format!("cannot reach {}: {why}", self.settings.cluster.brokers.join(","));
                 tracing::warn!(source = "kafka", "{failure}");
                 failure
             });
