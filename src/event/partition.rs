@@ -15,8 +15,9 @@ pub fn template_of(name: &str) -> Option<&str> {
     (hex && digits(clock, 6) && digits(day, 4) && !template.is_empty()).then_some(template)
 }
 
-/// Metadata of the container, file or service that produced a line. Rendered once, not per event.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+/// Metadata of the container, file or service that produced a line. Rendered once, not per event. Stage
+/// state saves it under these field names.
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Origin {
     /// Name of the deployment (= of the container), if known.
     pub deployment: Option<String>,

@@ -297,14 +297,10 @@ impl StageState for ExtractState {
             .containers
             .iter()
             .map(|c| {
-                let origin = &c.origin.origin;
                 let tools: FxHashMap<_, _> = c.tools.iter().map(|(name, ranks)| (name, saved_ranks(*ranks))).collect();
                 json!({
                     "key": &*c.key,
-                    "origin": {
-                        "deployment": origin.deployment, "template": origin.template,
-                        "container": origin.container, "image": origin.image, "labels": origin.labels,
-                    },
+                    "origin": c.origin.origin,
                     "used": c.last_used, "authority": saved_ranks(c.best_rank), "nameless": saved_ranks(c.nameless),
                     "tools": tools, "call_lines": c.has_call_lines,
                     "last_failure": c.last_failure, "unclaimed": c.unclaimed, "responses": c.responses,
@@ -322,17 +318,9 @@ impl StageState for ExtractState {
 
     fn restore(saved: &Value) -> Result<Self, String> {
         #[derive(serde::Deserialize)]
-        struct SavedOrigin {
-            deployment: Option<String>,
-            template: Option<String>,
-            container: Option<String>,
-            image: Option<String>,
-            labels: Vec<(String, String)>,
-        }
-        #[derive(serde::Deserialize)]
         struct SavedContainer {
             key: String,
-            origin: SavedOrigin,
+            origin: Origin,
             used: u64,
             authority: Signals<u8>,
             #[serde(default)]
@@ -383,11 +371,9 @@ impl StageState for ExtractState {
             ToolNames::intern(&mut state.names, name.as_bytes());
         }
         for c in saved.containers {
-            let SavedOrigin { deployment, template, container, image, labels } = c.origin;
-            let origin = SharedOrigin::new(Origin { deployment, template, container, image, labels });
             state.containers.push(ContainerCalls {
                 key: c.key.into(),
-                origin,
+                origin: SharedOrigin::new(c.origin),
                 last_used: c.used,
                 best_rank: restored_ranks(c.authority),
                 nameless: restored_ranks(c.nameless.unwrap_or(c.authority)),

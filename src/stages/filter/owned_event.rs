@@ -30,7 +30,7 @@ pub struct OwnedEvent {
     stream: OutputStream,
     level: Option<Level>,
     seed: (u64, u64),
-    origin: Option<SavedOrigin>,
+    origin: Option<Origin>,
     pairs: Vec<(OwnedCell, OwnedCell)>,
     columns: Vec<(String, OwnedCell)>,
 }
@@ -49,16 +49,6 @@ enum OwnedCell {
     Time(Nanos),
     Duration(i64),
     Bytes(u64),
-}
-
-/// The serializable origin of a line.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct SavedOrigin {
-    deployment: Option<String>,
-    template: Option<String>,
-    container: Option<String>,
-    image: Option<String>,
-    labels: Vec<(String, String)>,
 }
 
 mod text {
@@ -145,7 +135,7 @@ impl OwnedEvent {
             stream: row.stream,
             level: row.level,
             seed: ((seed >> 64) as u64, seed as u64),
-            origin: (row.origin > 0).then(|| SavedOrigin::from_origin(&batch.origin(row).origin)),
+            origin: (row.origin > 0).then(|| batch.origin(row).origin.clone()),
             pairs,
             columns,
         }
@@ -154,7 +144,7 @@ impl OwnedEvent {
     /// Like [`OwnedEvent::from_row`], but always stores the origin, for use in another partition.
     pub fn from_row_with_origin(batch: &Batch, at: usize) -> OwnedEvent {
         let origin = &batch.origin(&batch.rows[at]).origin;
-        let origin = (*origin != Origin::default()).then(|| SavedOrigin::from_origin(origin));
+        let origin = (*origin != Origin::default()).then(|| origin.clone());
         OwnedEvent { origin, ..OwnedEvent::from_row(batch, at) }
     }
 
@@ -245,26 +235,13 @@ impl OwnedEvent {
     }
 
     fn origin_in(&self, batch: &mut Batch) -> u16 {
-        let Some(saved) = &self.origin else { return 0 };
-        let origin = saved.to_origin();
-        if let Some(at) = batch.origins.iter().position(|o| o.origin == origin) {
+        let Some(origin) = &self.origin else { return 0 };
+        if let Some(at) = batch.origins.iter().position(|o| o.origin == *origin) {
             return at as u16;
         }
         let Ok(at) = u16::try_from(batch.origins.len()) else { return 0 };
-        batch.origins.push(SharedOrigin::new(origin));
+        batch.origins.push(SharedOrigin::new(origin.clone()));
         at
-    }
-}
-
-impl SavedOrigin {
-    fn from_origin(origin: &Origin) -> SavedOrigin {
-        let Origin { deployment, template, container, image, labels } = origin.clone();
-        SavedOrigin { deployment, template, container, image, labels }
-    }
-
-    fn to_origin(&self) -> Origin {
-        let SavedOrigin { deployment, template, container, image, labels } = self.clone();
-        Origin { deployment, template, container, image, labels }
     }
 }
 
