@@ -152,7 +152,8 @@ impl WatchedContainer {
 
     /// Converts to a status at the engine's time `now`.
     pub fn to_status(&self, now: Nanos) -> DeploymentStatus {
-        let deployment = Deployment { written: self.written, ..Deployment::clone(&self.deployment) };
+        let written = self.written.or(self.deployment.written);
+        let deployment = Deployment { written, ..Deployment::clone(&self.deployment) };
         let mut events = self.events.clone();
         events.stop_requested = self.is_stop_requested();
         DeploymentStatus::new(deployment, self.run.clone(), events, now)

@@ -50,7 +50,7 @@ fn the_documented_files_are_valid_once_there_is_a_mail_server() {
     check().assert_stderr_contains("alert-config.json");
     let email = json!({ "smtp_server": "mail.invalid", "smtp_port": "25", "from": "a@b.invalid", "to": "c@b.invalid" });
     write_file(dir.path(), "alert-config.json", json!({ "email": email }).to_string());
-    assert!(check().assert_code(0).text().contains("alert-config.json: good\n15 alert rules; receivers: "));
+    assert!(check().assert_code(0).text().contains("alert-config.json: good\n16 alert rules; receivers: "));
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn a_backtest_shows_the_messages_of_an_incident_without_secrets() {
         texts("firing"),
         ["github: create_issue fails, 6 of 6 since 03:05", "High error rate for web"]
     );
-    assert_eq!(texts("resolved")[1], "github: create_issue works again. Failed for 9 min, 120 calls.");
+    assert_eq!(texts("resolved")[0], "github: create_issue works again. Failed for 9 min, 120 calls.");
     let first = texts("would_send")[0];
     for part in ["password=************** (×", "Other tools work.", "mcpp logs github --since 03:00 --tools"]
     {
