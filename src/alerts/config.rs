@@ -252,7 +252,9 @@ impl AlertsReader<'_> {
         let (built_in, mut metrics) = (KnownMetrics::new(&[]), KnownMetrics::new(derived));
         sort_by_dependency(&mut rules);
         for (given, settings) in &rules {
-            self.check_name(given, settings.range_at(&[given.kind.keys()[0]]), &config, &metrics);
+            if !self.check_name(given, settings.range_at(&[given.kind.keys()[0]]), &config, &metrics) {
+                continue;
+            }
             self.check_interval(settings.node.get("within"), config.step, DAY);
             let Some(mut rule) = Rule::build(given, settings, schema, config.step, &mut metrics, self.diags)
             else {
@@ -276,7 +278,7 @@ impl AlertsReader<'_> {
             .map(|one| &one.metric)
             .collect();
         for (given, settings) in rules.iter().filter(|(given, _)| given.kind == RuleKind::Recording) {
-            if !read.contains(&given.name) && metrics.get(&given.name).is_some() {
+            if !read.contains(&given.name) && config.rules.iter().any(|rule| rule.name == given.name) {
                 let help =
                     Some("mcpp does not publish recorded series; leave this rule to Prometheus".into());
                 self.diags.warning(
@@ -351,20 +353,21 @@ impl AlertsReader<'_> {
         (self.diags.findings.len() == before).then_some(())
     }
 
+    /// Returns whether the name is usable.
     fn check_name(
         &mut self,
         given: &RuleSettings,
         range: Range<usize>,
         config: &AlertsConfig,
         metrics: &KnownMetrics,
-    ) {
+    ) -> bool {
         let name = given.name.as_str();
         let is_built_in = config.default_rules().iter().any(|rule| rule.name() == name);
         let help = if name.trim().is_empty() || name.len() > 200 || name.contains(char::is_control) {
             "use one line of 1 to 200 characters"
         } else if given.kind == RuleKind::Recording {
             if is_metric_name(name) && !metrics.sampled_names().any(|known| known == name) {
-                return;
+                return true;
             }
             "use letters, digits, `_` and `:`, and a name that no metric has"
         } else if given.kind == RuleKind::Alerting {
@@ -377,15 +380,16 @@ impl AlertsReader<'_> {
                     help,
                 );
             }
-            return;
+            return true;
         } else if config.rules.iter().any(|rule| rule.name == name && !rule.is_recording) {
             "another rule has this name; rename one of them"
         } else if is_built_in {
             "a built-in rule has this name; rename this rule, or turn that one off"
         } else {
-            return;
+            return true;
         };
         self.diags.error(range, "this rule needs another name", "this name", Some(help.into()));
+        false
     }
 
     fn check_interval(&mut self, node: Option<&Node>, min: Duration, max: Nanos) {

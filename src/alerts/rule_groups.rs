@@ -52,7 +52,7 @@ pub struct GroupRule {
     pub annotations: BTreeMap<String, String>,
 }
 
-/// Reads numbers and booleans as the text that Prometheus takes them for: `priority: 1`, `expr: 1`, `for: 0`.
+/// Reads other scalars as the text that Prometheus takes them for: `priority: 1`, `expr: 1`, `for: 0`.
 pub(super) fn quote_scalars(node: &mut Node, key: &str, files: &SourceFiles) {
     match &mut node.value {
         NodeValue::List(items) => items.iter_mut().for_each(|item| quote_scalars(item, key, files)),
@@ -61,7 +61,8 @@ pub(super) fn quote_scalars(node: &mut Node, key: &str, files: &SourceFiles) {
                 quote_scalars(child, if matches!(key, "labels" | "annotations") { "" } else { name }, files);
             }
         }
-        NodeValue::Bool(_) | NodeValue::Int(_) | NodeValue::Float(_) if key != "limit" => {
+        NodeValue::Null if !key.is_empty() => {}
+        NodeValue::Null | NodeValue::Bool(_) | NodeValue::Int(_) | NodeValue::Float(_) if key != "limit" => {
             let is_zero_time = node.value == NodeValue::Int(0) && !matches!(key, "" | "expr");
             let text = if is_zero_time { "0s" } else { files.source(&node.range) }.to_owned();
             node.value = NodeValue::text(&text, vec![node.range.start; text.len() + 1]);
@@ -94,10 +95,12 @@ impl RuleGroup {
                     continue;
                 }
             };
+            // Prometheus records a number as a series without labels.
+            let is_number = rule.expr.trim().parse::<f64>().is_ok();
             let given = RuleSettings {
                 name,
                 kind,
-                condition: Some(rule.expr),
+                condition: Some(if is_number { format!("vector({})", rule.expr) } else { rule.expr }),
                 pending_for: rule.pending_for,
                 keep_firing_for: rule.keep_firing_for,
                 labels: self.labels.clone().into_iter().chain(rule.labels).collect(),

@@ -256,7 +256,8 @@ groups:
       - { alert: NodeDown, expr: absent(up) }
   - name: records
     rules:
-      - { record: "tool:errors:scaled", expr: "tool:errors:rate1m * 60" }
+      - { record: "tool:errors:scaled", expr: "tool:errors:rate1m * scalar(seconds:minute)" }
+      - { record: "seconds:minute", expr: 60, labels: { unit: } }
       - { record: "tool:errors:rate1m", expr: 'rate(mcp_tool_errors_total{tool="a"}[1m])' }
       - { record: "tool:errors:rate1m", expr: 'rate(mcp_tool_errors_total{tool!="a"}[1m])' }
       - { record: "unused:calls", expr: mcp_tool_calls_total }
@@ -278,7 +279,7 @@ groups:
         .assert_code(0)
         .assert_stderr_contains("replaces the built-in rule `down`");
     for (right, wrong, place, remedy) in [
-        ("mcp_tool_calls_total", "mcp_tool_call_total", ":20:", "`mcp_tool_calls_total`"),
+        ("mcp_tool_calls_total", "mcp_tool_call_total", ":21:", "`mcp_tool_calls_total`"),
         ("keep_firing_for", "keep_firing", ":11:", "`keep_firing_for`"),
         ("alert: NodeDown, ", "", ":14:", "either alert or record"),
     ] {
