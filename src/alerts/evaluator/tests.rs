@@ -539,7 +539,7 @@ fn template_and_team_join_all_series_without_a_burst_or_a_new_identity() {
           { name: ratio, condition: 'sum by (deployment) (mcp_tool_calls_total) / mcp_deployment_memory_bytes' },
           { name: team, condition: 'sum by (team) (mcp_deployment_memory_bytes{template=\"github\", team=\"red\"})' }] }",
     );
-    host.seen.engines[0].metrics = gauge("mcp_deployment_memory_bytes", ("deployment", "web"), 2.0);
+    host.container().usage = Some(Usage { memory: Some(2), ..Usage::default() });
     host.calls(100, 0);
     assert_eq!(host.wait(5), "big ratio");
     // The key that the released versions have saved.
