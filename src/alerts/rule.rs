@@ -107,8 +107,9 @@ impl Rule {
         };
         rule.derive_inputs(metrics)?;
         if rule.is_recording {
-            let on_log_clock =
-                |inputs: &BTreeSet<String>| inputs.iter().any(|name| known_metrics::uses_log_clock(name));
+            let on_log_clock = |inputs: &BTreeSet<String>| {
+                inputs.is_empty() || inputs.iter().any(|name| known_metrics::uses_log_clock(name))
+            };
             if metrics
                 .get(&rule.name)
                 .is_some_and(|other| on_log_clock(&other.inputs) != rule.uses_log_clock())
@@ -163,7 +164,9 @@ impl Rule {
 
     /// Whether the rule is evaluated in the log's own time.
     pub(super) fn uses_log_clock(&self) -> bool {
-        self.query().is_none() || self.metrics().any(known_metrics::uses_log_clock)
+        // A backtest has only that clock, and needs the recorded constants too.
+        let is_constant = self.is_recording && self.inputs.is_empty();
+        self.query().is_none() || is_constant || self.metrics().any(known_metrics::uses_log_clock)
     }
 
     /// Whether missing samples can make the condition hold.
