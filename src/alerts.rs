@@ -15,7 +15,7 @@ pub mod log_counter;
 pub mod notify;
 pub mod promql;
 pub mod rule;
-pub mod rule_groups;
+mod rule_groups;
 pub mod series_store;
 pub mod settings;
 pub mod status;

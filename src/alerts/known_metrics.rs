@@ -2,13 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::promql::{LabelNames, MetricInfo};
+use super::promql::{DEPLOYMENT_LABELS, LabelNames, MetricInfo};
 use crate::event::Nanos;
 use crate::metrics::{CustomMetric, MetricType, catalog};
-
-/// The labels that describe a deployment. A query adds them to each series with `deployment` as it reads the series, so
-/// that stored counters keep their identity when these labels appear or change.
-pub(super) const DEPLOYMENT_LABELS: [&str; 2] = ["template", "team"];
 
 /// Catalogue entries that only `mcpp metrics` or the `metrics` stage produces.
 const UNAVAILABLE: [&str; 3] =

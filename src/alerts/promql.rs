@@ -28,6 +28,10 @@ use crate::event::Nanos;
 /// How far an instant selector looks for a sample: the default of Prometheus.
 const LOOK_BACK: Duration = Duration::from_secs(300);
 
+/// The labels that describe a deployment. A query adds them to each series with `deployment` as it reads the series, so
+/// that stored counters keep their identity when these labels appear or change.
+pub(super) const DEPLOYMENT_LABELS: [&str; 2] = ["template", "team"];
+
 /// A set of label names.
 pub type LabelNames = BTreeSet<String>;
 

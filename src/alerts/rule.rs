@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::known_metrics::{self, DEPLOYMENT_LABELS, KnownMetrics};
-use super::promql::{LabelNames, Query};
+use super::known_metrics::{self, KnownMetrics};
+use super::promql::{DEPLOYMENT_LABELS, LabelNames, Query};
 use super::settings::{RuleKind, RuleSettings};
 use super::template::AnnotationTemplate;
 use crate::config::{Diags, Settings, suggest};

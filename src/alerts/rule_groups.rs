@@ -1,56 +1,9 @@
-//! The `groups` of a Prometheus rule file, and their translation to mcpp's rules.
+//! Translates the `groups` of a Prometheus rule file to mcpp's rules.
 
-use std::collections::BTreeMap;
-
-use schemars::JsonSchema;
-use serde::Deserialize;
-
-use super::settings::{RuleKind, RuleSettings};
+use super::settings::{RuleGroup, RuleKind, RuleSettings};
 use crate::config::document::{Node, NodeValue};
 use crate::config::source_files::SourceFiles;
-use crate::config::{Diags, Interval, Settings};
-
-/// A group of rules.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct RuleGroup {
-    /// The group's name.
-    pub name: String,
-    /// Longest time between evaluations.
-    pub interval: Option<Interval>,
-    /// Labels for all of its rules.
-    #[serde(default)]
-    pub labels: BTreeMap<String, String>,
-    /// The rules.
-    pub rules: Option<Vec<GroupRule>>,
-    /// Ignored with a warning.
-    pub limit: Option<u64>,
-    /// Ignored with a warning.
-    pub query_offset: Option<Interval>,
-}
-
-/// A rule with either `alert` or `record`.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct GroupRule {
-    /// The value of the label `alertname`.
-    pub alert: Option<String>,
-    /// The name under which other rules read the result.
-    pub record: Option<String>,
-    /// A PromQL expression.
-    pub expr: String,
-    /// How long the condition must hold before the alert fires.
-    #[serde(rename = "for")]
-    pub pending_for: Option<Interval>,
-    /// How long the alert keeps firing after the condition has ended.
-    pub keep_firing_for: Option<Interval>,
-    /// Additional labels.
-    #[serde(default)]
-    pub labels: BTreeMap<String, String>,
-    /// Texts for messages, as templates.
-    #[serde(default)]
-    pub annotations: BTreeMap<String, String>,
-}
+use crate::config::{Diags, Settings};
 
 /// Reads other scalars as the text that Prometheus takes them for: `priority: 1`, `expr: 1`, `for: 0`.
 pub(super) fn quote_scalars(node: &mut Node, key: &str, files: &SourceFiles) {

@@ -13,8 +13,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_with::{As, Same};
 
+use super::alert::Labels;
 use super::label_set::LabelSet;
-use super::promql::Sample;
 use crate::event::Nanos;
 use crate::metrics::text_format::format_bound;
 use crate::metrics::{MetricFamily, MetricType, MetricValue, MetricsSnapshot};
@@ -74,11 +74,11 @@ impl SeriesStore {
     }
 
     /// Adds the result of a recording rule to the scrape of `name` at `time`, which other rules may have begun.
-    pub fn record(&mut self, time: Nanos, name: &str, samples: Vec<Sample>) {
+    pub fn record(&mut self, time: Nanos, name: &str, samples: Vec<(Labels, f64)>) {
         let time = to_millis(time);
         let earlier =
             self.series(name).filter_map(|one| Some((one.labels.clone(), one.latest(time - 1, time)?)));
-        let values = earlier.chain(samples.into_iter().map(|sample| (sample.labels.into(), sample.value)));
+        let values = earlier.chain(samples.into_iter().map(|(labels, value)| (labels.into(), value)));
         self.append_series(time, name, values.filter(|(_, value)| value.is_finite()).collect(), false);
     }
 

@@ -7,7 +7,6 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::notify::NotifySettings;
-use super::rule_groups::RuleGroup;
 use crate::config::Interval;
 use crate::health::thresholds::{
     Blind, CoverageLost, CrashLoop, Down, LogDisk, NotAnswering, Silent, Slower, ToolFailing,
@@ -103,6 +102,48 @@ pub struct RuleSettings {
     /// Where the rule is written.
     #[serde(skip)]
     pub kind: RuleKind,
+}
+
+/// A group of rules in the format of Prometheus.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RuleGroup {
+    /// The group's name.
+    pub name: String,
+    /// Longest time between evaluations.
+    pub interval: Option<Interval>,
+    /// Labels for all of its rules.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// The rules.
+    pub rules: Option<Vec<GroupRule>>,
+    /// Ignored with a warning.
+    pub limit: Option<u64>,
+    /// Ignored with a warning.
+    pub query_offset: Option<Interval>,
+}
+
+/// A rule with either `alert` or `record`.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GroupRule {
+    /// The value of the label `alertname`.
+    pub alert: Option<String>,
+    /// The name under which other rules read the result.
+    pub record: Option<String>,
+    /// A PromQL expression.
+    pub expr: String,
+    /// How long the condition must hold before the alert fires.
+    #[serde(rename = "for")]
+    pub pending_for: Option<Interval>,
+    /// How long the alert keeps firing after the condition has ended.
+    pub keep_firing_for: Option<Interval>,
+    /// Additional labels.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// Texts for messages, as templates.
+    #[serde(default)]
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// The format and purpose of a rule.

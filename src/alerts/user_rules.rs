@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use super::alert::Labels;
 use super::event_groups::EventGroups;
 use super::instances::Violation;
-use super::known_metrics::DEPLOYMENT_LABELS;
-use super::promql::{EvalError, Query, Sample};
+use super::promql::{DEPLOYMENT_LABELS, EvalError, Query, Sample};
 use super::rule::{Condition, Rule};
 use super::series_store::SeriesStore;
 use crate::event::{Nanos, nanos};
@@ -47,13 +46,13 @@ impl RuleInput<'_> {
     }
 
     /// The series of a recording rule.
-    pub fn record(&self, rule: &Rule) -> Result<Vec<Sample>, EvalError> {
+    pub fn record(&self, rule: &Rule) -> Result<Vec<(Labels, f64)>, EvalError> {
         let mut samples = rule.query().map_or(Ok(Vec::new()), |query| self.samples(query))?;
         for Sample { labels, .. } in &mut samples {
             labels.extend(rule.labels.iter().map(|(name, value)| (name.clone(), value.text().to_owned())));
             labels.retain(|_, value| !value.is_empty());
         }
-        Ok(samples)
+        Ok(samples.into_iter().map(|sample| (sample.labels, sample.value)).collect())
     }
 
     fn samples(&self, query: &Query) -> Result<Vec<Sample>, EvalError> {

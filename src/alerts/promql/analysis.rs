@@ -12,9 +12,8 @@ use super::statistics::Statistic;
 use super::tree::{
     Aggregator, BinaryNode, Comparator, Grouping, Matching, Operation, PairOperator, QueryNode,
 };
-use super::{LabelNames, MetricInfo, QueryError, SelectorUse, syntax};
+use super::{DEPLOYMENT_LABELS, LabelNames, MetricInfo, QueryError, SelectorUse, syntax};
 use crate::alerts::alert::Labels;
-use crate::alerts::known_metrics::DEPLOYMENT_LABELS;
 use crate::config::suggest;
 
 pub struct Analyser<'a> {
