@@ -429,7 +429,7 @@ proptest! {
     #[test]
     fn no_damaged_value_breaks_the_evaluator(text in any_value(), cut in 0..60usize) {
         let damaged: String = text.chars().take(cut).chain(text.chars().skip(cut + 1)).collect();
-        for expr in [text, damaged].iter().flat_map(|text| Expr::parse(text)).map(ValueExpr::from) {
+        for expr in [text, damaged].iter().flat_map(Expr::parse).map(ValueExpr::from) {
             expr.check(&schema(true));
             if let Some(Value::Json(json)) = expr.eval(&batch(), 0, &mut EvalScratch::default()) {
                 prop_assert!(crate::event::json::is_value(json));
