@@ -9,7 +9,8 @@
 //! 3. [`sinks`] encode them; [`output`] batches, retries and spools the requests.
 //! 4. [`checkpoint`] tracks acknowledgements and saves the positions to resume from.
 //!
-//! [`alerts`] evaluates rules over those events and the containers, and sends notifications. [`relay`] runs
+//! [`activity`] counts the tool calls among those events, [`fleet`] watches the containers, and [`health`] judges
+//! both. [`alerts`] evaluates rules over them, and sends notifications. [`relay`] runs
 //! between a client and its server, and logs the calls of a server that does not.
 //!
 //! The modules are public only for the project's tests and benchmarks. They are not a library interface and may change

@@ -122,11 +122,6 @@ impl Schema {
         self.labels.clone_from(&from.labels);
     }
 
-    /// Whether events may have labels of containers.
-    pub fn has_labels(&self) -> bool {
-        self.labels.is_some()
-    }
-
     /// The kind of the stage that removed this field or its parent object.
     pub fn removed_by(&self, name: &str) -> Option<&'static str> {
         let covers = |field: &Field| {

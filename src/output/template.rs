@@ -176,21 +176,6 @@ impl Template {
             }
         }
     }
-
-    /// Like [`Template::write`], but passes field values through `escape`. Literals are not escaped.
-    pub fn write_escaped(&self, event: &Event<'_>, out: &mut Vec<u8>, escape: impl Fn(&[u8], &mut Vec<u8>)) {
-        let mut value = Vec::new();
-        for part in &self.parts {
-            match part {
-                TemplatePart::Text(text) => out.extend_from_slice(text.as_bytes()),
-                TemplatePart::Field(field, _) => {
-                    value.clear();
-                    write_field(event, *field, &mut value);
-                    escape(&value, out);
-                }
-            }
-        }
-    }
 }
 
 /// Appends a field as text. The id is computed on demand, and the timestamp falls back to engine time.

@@ -126,6 +126,29 @@ fn a_backtest_shows_the_messages_of_an_incident_without_secrets() {
 }
 
 #[test]
+fn a_day_at_a_steady_share_of_failures_pages_at_most_twice() {
+    for percent in [15, 20, 25] {
+        let fails = |at: i64| xxhash_rust::xxh3::xxh3_64(&at.to_le_bytes()) % 100 < percent;
+        let export =
+            (0..8_640).map(|at| call(START + at * 10 * SECOND, "search", fails(at).then_some("timeout")));
+        let rules = "notifications: { webhook: 'http://127.0.0.1:9/unused' }";
+        let timeline = backtest(test_dir().path(), rules, export.collect::<String>());
+        let sent = |kind: &'static str| timeline.iter().filter(move |one| one["kind"] == kind);
+        assert!((1..=2).contains(&sent("firing").count()), "{percent}: {timeline:?}");
+        let since =
+            |one: &Value| one["text"].as_str().unwrap().split(" since ").nth(1).unwrap()[..5].to_owned();
+        assert_eq!(sent("reminder").next_back().map(since), sent("firing").next_back().map(since));
+    }
+}
+
+#[test]
+fn a_rule_of_the_user_may_be_named_out_of_memory() {
+    let rules = "alerts: [{ name: out_of_memory, logs: 'message contains \"OOM\"' }]";
+    let timeline = backtest(test_dir().path(), rules, record(START, "web", "ERROR", "OOM"));
+    assert_eq!(timeline[0]["rule"], "out_of_memory");
+}
+
+#[test]
 fn ten_thousand_alerts_are_one_message() {
     let export = (0..10_000).map(|at| record(START, &format!("d{at}"), "ERROR", "over quota"));
     let rules = "alerts: [{ name: quota, logs: level >= ERROR, by: [deployment] }]";

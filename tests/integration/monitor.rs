@@ -46,10 +46,14 @@ impl Fleet {
     }
 
     fn wait_until_polled(&self, container: &Container) {
+        self.wait_until_saved(|state| state.contains(container.id()));
+    }
+
+    fn wait_until_saved(&self, holds: impl Fn(&str) -> bool) {
         let state = self.dir.path().join("data/monitor/alerts/state.json.zst");
         wait_until("a poll", || {
             let json = std::fs::File::open(&state).and_then(zstd::decode_all).unwrap_or_default();
-            String::from_utf8_lossy(&json).contains(container.id())
+            holds(&String::from_utf8_lossy(&json))
         });
     }
 }
@@ -200,7 +204,7 @@ alerts:
 }
 
 #[test]
-fn an_engine_restart_is_reported_and_resolves_no_other_alert() {
+fn an_engine_restart_is_reported_with_the_servers_that_it_leaves_down() {
     let mut daemon = PrivateDaemon::new();
     daemon.start(false);
     daemon.load_image();
@@ -208,12 +212,17 @@ fn an_engine_restart_is_reported_and_resolves_no_other_alert() {
         "defaults: { down: { for: 0s }, mcpp_blind: { engine_for: 1s, gaps: false }, log_disk: false }";
     let fleet = Fleet::new(daemon.engine.clone(), settings);
     let server = fleet.shell("[ -e /tmp/ran ] && sleep 900; touch /tmp/ran; exit 1").start();
+    let serving = "trap 'exit 0' TERM; while :; do echo 'tool_call: search'; sleep 1 & wait $!; done";
+    let (polite, removed) = (fleet.shell(serving).start(), fleet.shell(serving).option("--rm").start());
     let monitor = fleet.monitor(&[]);
-    wait_for_entry(&monitor, "firing", &["down since"]);
+    wait_for_entry(&monitor, "firing", &[server.name(), "down since"]);
+    fleet.wait_until_saved(|state| state.matches(r#""has_served":true"#).count() == 2);
     daemon.stop();
     wait_for_entry(&monitor, "firing", &["cannot reach the container engine"]);
     daemon.start(false);
     wait_for_entry(&monitor, "resolved", &["reaches the container engine again"]);
+    wait_for_entry(&monitor, "firing", &[polite.name(), "exit code 0 without a stop request"]);
+    wait_for_entry(&monitor, "firing", &[removed.name(), "was removed"]);
     assert!(entries(&monitor, "resolved", &["down since"]).is_empty());
     server.start();
     wait_for_entry(&monitor, "resolved", &["runs again"]);

@@ -12,9 +12,6 @@ const REMOVED_RETENTION: Nanos = 10 * MINUTE;
 /// Removed containers retained. A stdio server may have a container per call.
 const MAX_REMOVED: usize = 1024;
 
-/// Restart and exit times retained per container.
-const MAX_RESTARTS: usize = 256;
-
 /// The events of one subscription by container id.
 #[derive(Default)]
 pub(super) struct EventLog(HashMap<String, LoggedContainer>);
@@ -37,9 +34,6 @@ impl EventLog {
         let own = self.0.entry(event.id.clone()).or_default();
         own.seen_at = time;
         own.events.add(event);
-        for times in [&mut own.events.restarts, &mut own.events.exits] {
-            times.drain(..times.len().saturating_sub(MAX_RESTARTS));
-        }
     }
 
     pub(super) fn get(&self, id: &str) -> Option<&RecentEvents> {

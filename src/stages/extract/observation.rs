@@ -117,11 +117,6 @@ impl CallFormat {
     pub fn always_ends(self) -> bool {
         matches!(self, CallFormat::Structured | CallFormat::KeyValue | CallFormat::Library)
     }
-
-    /// Whether an end counts as a call even if its start was not logged or was lost.
-    pub fn ends_alone(self) -> bool {
-        !matches!(self, CallFormat::Rpc)
-    }
 }
 
 /// The component that wrote a line of [`CallFormat::Error`]. Each component logs a failure once, so two lines describe
