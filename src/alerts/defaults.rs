@@ -62,8 +62,9 @@ impl DefaultRule {
             [
                 all.crash_loop.get().map(Self::CrashLoop),
                 all.down.get().map(Self::Down),
-                all.out_of_memory.unwrap_or(true).then_some(Self::OutOfMemory),
-                actions.is_none().then_some(Self::HealthCheck),
+                // A file that turns off the rules about failed containers gets no others in their place.
+                all.out_of_memory.unwrap_or(all.crash_loop.get().is_some()).then_some(Self::OutOfMemory),
+                all.down.get().filter(|_| actions.is_none()).map(|_| Self::HealthCheck),
                 all.not_answering.get().map(Self::NotAnswering),
                 all.tool_failing.get().map(Self::ToolFailing),
                 all.slower.get().map(Self::Slower),

@@ -212,7 +212,7 @@ pub enum WarningAction {
 pub struct DefaultRules {
     pub(super) crash_loop: Toggle<CrashLoop>,
     pub(super) down: Toggle<Down>,
-    /// A running server was recently killed for lack of memory.
+    /// A running server was recently killed for lack of memory. By default it is on if `crash_loop` is.
     pub(super) out_of_memory: Option<bool>,
     pub(super) not_answering: Toggle<NotAnswering>,
     pub(super) tool_failing: Toggle<ToolFailing>,

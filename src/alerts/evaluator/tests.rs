@@ -436,6 +436,7 @@ fn a_server_that_stops_serving_without_a_request_pages() {
         ("{}", "kill:15 die:0 start kill:15 die:0 start kill:15 die:0 start", ""),
         ("{}", "unhealthy", "health_critical"),
         ("actions: { on_failure: ignore }", "unhealthy", ""),
+        ("defaults: { down: false }", "unhealthy", ""),
         ("{}", "paused", ""),
         ("deployments: [github]", "paused", "down"),
     ];
