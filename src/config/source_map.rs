@@ -21,7 +21,10 @@ pub enum Style {
 pub fn map(source: &str, text: &str, style: Style, base: usize) -> Vec<usize> {
     let quoted = matches!(style, Style::Single | Style::Double);
     let inner = if quoted { source.get(1..source.len().saturating_sub(1)).unwrap_or("") } else { source };
-    let base = base + usize::from(quoted);
+    // The text of a block begins after its header line, such as `|-`.
+    let has_header = style == Style::Block && source.starts_with(['|', '>']);
+    let header = inner.find('\n').filter(|_| has_header).unwrap_or(0);
+    let (inner, base) = (&inner[header..], base + header + usize::from(quoted));
     let mut aligner = Aligner { source: inner, at: 0, base, out: Vec::with_capacity(text.len() + 1) };
     let mut rest = text;
     while !rest.is_empty() {
@@ -135,6 +138,7 @@ mod tests {
             ("\"one\\\n   two\"", "onetwo", Style::Double, "two", "two"),
             ("\"one \\\n   two\"", "one two", Style::Double, "two", "two"),
             ("\"one\n\n   two\"", "one\ntwo", Style::Double, "two", "two"),
+            ("|- # note\n  a\n  b", "a\nb", Style::Block, "b", "b"),
             ("a\n  b\n\n", "a\nb\n", Style::Block, "b", "b"),
             ("a\n    b\n  c\n", "a\n  b\nc\n", Style::Block, "c", "c"),
             ("f1\n  f2\n\n  f3\n", "f1 f2\nf3", Style::Block, "f3", "f3"),
