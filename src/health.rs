@@ -11,9 +11,11 @@ pub mod coverage;
 mod deployment_health;
 pub mod disk_rules;
 mod engine_poll;
+mod facts;
 mod finding;
 mod outages;
 mod restarts;
+mod settings;
 mod state;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -23,6 +25,8 @@ pub mod wording;
 
 pub use deployment_health::{DeploymentHealth, listed_level};
 pub use engine_poll::EnginePoll;
+pub use facts::Facts;
 pub use finding::{Finding, Health, HealthLevel, Rule, Severity, Subject};
-pub use state::{Facts, HealthSettings, HealthState};
+pub use settings::HealthSettings;
+pub use state::HealthState;
 pub use thresholds::Thresholds;

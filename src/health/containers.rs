@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use serde::{Deserialize, Serialize};
 
 use super::restarts::RestartBudget;
-use super::{EnginePoll, Facts, Finding, HealthSettings, Rule, Severity, Subject};
+use super::{EnginePoll, Finding, HealthSettings, Rule, Severity, Subject};
 use crate::activity::causes::top_causes;
 use crate::activity::counts::{ErrorLine, Merge as _, Service};
 use crate::activity::deployments::{DeploymentActivity, ERROR_LINE_RETENTION, RecentCalls};
@@ -253,6 +253,12 @@ impl ContainerRecord {
     }
 }
 
+/// The result of a container's inspection; empty if that has failed.
+pub(super) fn details_of(status: &DeploymentStatus) -> &Details {
+    static UNKNOWN: LazyLock<Details> = LazyLock::new(Details::default);
+    status.deployment.details.as_deref().unwrap_or(&UNKNOWN)
+}
+
 /// Whether a container is a stdio server that exists only for the client that started it.
 pub(super) fn serves_one_client(details: &Details) -> bool {
     details.auto_remove && details.open_stdin && !details.publishes_ports
@@ -298,20 +304,7 @@ pub struct Container<'a> {
     pub(super) now: Nanos,
 }
 
-impl<'a> Container<'a> {
-    pub(super) fn new(facts: &Facts<'a>, poll: &'a EnginePoll, status: &'a DeploymentStatus) -> Option<Self> {
-        static UNKNOWN: LazyLock<Details> = LazyLock::new(Details::default);
-        Some(Container {
-            status,
-            details: status.deployment.details.as_deref().unwrap_or(&UNKNOWN),
-            record: facts.state.containers.get(&status.deployment.id)?,
-            activity: facts.state.activity.deployments.get(&status.deployment.name),
-            poll,
-            settings: facts.settings,
-            now: facts.now,
-        })
-    }
-
+impl Container<'_> {
     /// Whether it runs, and is neither paused nor restarting.
     pub fn is_running(&self) -> bool {
         self.status.deployment.state == ContainerState::Running

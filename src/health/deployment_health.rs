@@ -1,6 +1,10 @@
-//! One deployment as the views show it.
+//! Collects the findings about each deployment, as the views show them.
 
-use super::{EnginePoll, Facts, Health, HealthLevel, HealthSettings, HealthState};
+use std::collections::BTreeMap;
+
+use super::containers::Container;
+use super::{EnginePoll, Facts, Finding, Health, HealthLevel, HealthSettings, HealthState, Rule, tool_rules};
+use crate::activity::counts::Service;
 use crate::activity::deployments::RecentCalls;
 use crate::platform::Deployment;
 use crate::platform::resource_usage::Machine;
@@ -34,6 +38,45 @@ impl DeploymentHealth {
     pub fn logged_calls(&self) -> Option<&RecentCalls> {
         Some(&self.calls)
             .filter(|calls| calls.counts.calls + calls.counts.errors() > 0 || calls.running.is_some())
+    }
+}
+
+impl<'a> Facts<'a> {
+    /// The health of each polled container. A finding about a tool applies to the deployments that contribute to it.
+    pub fn health(&self) -> Vec<(Container<'a>, Health)> {
+        let mut tools: BTreeMap<Service, Vec<Finding>> = BTreeMap::new();
+        for finding in tool_rules::failing(self).into_iter().chain(tool_rules::slower(self)) {
+            tools.entry(finding.service.clone()).or_default().push(finding);
+        }
+        let assess = |container: Container<'a>| {
+            let contributes = |finding: &&Finding| {
+                let totals =
+                    container.activity.zip(finding.tool()).and_then(|(own, tool)| own.totals.get(tool));
+                let last = totals
+                    .map(|one| if finding.rule == Rule::Slower { one.last_seen } else { one.last_failure });
+                container.is_running() && last >= finding.since
+            };
+            let mut findings = container.findings();
+            findings.extend(
+                tools.get(&container.record.service).into_iter().flatten().filter(contributes).cloned(),
+            );
+            findings.sort_by_key(|finding| finding.severity);
+            (container, Health(findings))
+        };
+        self.containers().map(assess).collect()
+    }
+
+    /// The same as values of their own, with the calls of the deployment's window.
+    pub fn deployments(&self) -> Vec<DeploymentHealth> {
+        let start = self.now - self.settings.limits.tool_window;
+        let describe = |(container, health): (Container<'_>, Health)| DeploymentHealth {
+            status: container.status.clone(),
+            machine: container.poll.machine,
+            health,
+            recent_restarts: container.recent_restarts(),
+            calls: container.calls_after(start),
+        };
+        self.health().into_iter().map(describe).collect()
     }
 }
 

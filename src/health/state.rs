@@ -5,32 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::containers::{Container, ContainerRecord, serves_one_client};
-use super::{DeploymentHealth, EnginePoll, Finding, Health, Rule, Thresholds, outages, tool_rules};
+use super::containers::{ContainerRecord, details_of, serves_one_client};
+use super::{EnginePoll, HealthSettings, outages};
 use crate::activity::counts::{LogCounts, Merge as _, Service};
 use crate::activity::deployments::{Deployments, WindowRetention};
 use crate::activity::history::{History, Release};
 use crate::event::{Nanos, nanos};
-
-/// The settings of the rules.
-#[derive(Clone, Debug)]
-pub struct HealthSettings {
-    /// The thresholds.
-    pub limits: Thresholds,
-    /// Names, globs, ids or templates of the deployments that are expected to run.
-    pub targets: Vec<String>,
-    /// The container label that names a deployment's team.
-    pub team_label: String,
-    /// The windows that a view shows, beyond those that the rules need.
-    pub shown: WindowRetention,
-}
-
-impl Default for HealthSettings {
-    fn default() -> Self {
-        let (limits, shown) = (Thresholds::default(), WindowRetention::default());
-        HealthSettings { limits, targets: Vec::new(), team_label: "team".to_owned(), shown }
-    }
-}
 
 /// The remembered facts about all deployments.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -140,17 +120,18 @@ impl HealthState {
             None => false,
         });
         self.containers.append(&mut before);
-        self.observe_releases(polls, now, settings);
+        self.observe_releases(polls, now);
         unobserved
     }
 
-    fn observe_releases(&mut self, polls: &[EnginePoll], now: Nanos, settings: &HealthSettings) {
-        let facts = Facts { now, settings, state: self, engines: polls };
+    fn observe_releases(&mut self, polls: &[EnginePoll], now: Nanos) {
         // A stdio tool has a new container for each call.
-        let mut all: Vec<_> = facts.containers().filter(|one| !serves_one_client(one.details)).collect();
-        all.sort_by_key(|one| one.status.deployment.created);
-        let newest: BTreeMap<_, _> = all.iter().map(|one| (one.record.service.clone(), one.status)).collect();
-        let releases = newest.into_iter().map(|(service, status)| {
+        let all =
+            polls.iter().flat_map(|poll| &poll.statuses).filter(|one| !serves_one_client(details_of(one)));
+        let mut all: Vec<_> =
+            all.filter_map(|one| Some((&self.containers.get(&one.deployment.id)?.service, one))).collect();
+        all.sort_by_key(|(_, one)| one.deployment.created);
+        for (service, status) in BTreeMap::from_iter(all) {
             let release = Release {
                 deployment: status.deployment.name.clone(),
                 created: status.deployment.created.unwrap_or(0),
@@ -158,74 +139,7 @@ impl HealthState {
                 is_probed: status.probe.is_some() || status.deployment.health.is_some(),
                 ..Release::default()
             };
-            (service, release)
-        });
-        for (service, release) in releases.collect::<Vec<_>>() {
-            self.history.observe_release(service, release, now);
+            self.history.observe_release(service.clone(), release, now);
         }
-    }
-}
-
-/// The input of the rules.
-#[derive(Clone, Copy)]
-pub struct Facts<'a> {
-    /// The time of the evaluation. Rules about containers use the time of their poll, on the engine's clock.
-    pub now: Nanos,
-    /// The settings.
-    pub settings: &'a HealthSettings,
-    /// The state, which has observed `engines`.
-    pub state: &'a HealthState,
-    /// The latest poll of each container engine.
-    pub engines: &'a [EnginePoll],
-}
-
-impl<'a> Facts<'a> {
-    /// The polled containers, in the order of the polls.
-    pub fn containers(&self) -> impl Iterator<Item = Container<'a>> + use<'a> {
-        let facts = *self;
-        let statuses = self.engines.iter().flat_map(|poll| poll.statuses.iter().map(move |one| (poll, one)));
-        statuses.filter_map(move |(poll, status)| Container::new(&facts, poll, status))
-    }
-
-    /// The health of each polled container. A finding about a tool applies to the deployments that contribute to it.
-    pub fn health(&self) -> Vec<(Container<'a>, Health)> {
-        let mut tools: BTreeMap<Service, Vec<Finding>> = BTreeMap::new();
-        for finding in tool_rules::failing(self).into_iter().chain(tool_rules::slower(self)) {
-            tools.entry(finding.service.clone()).or_default().push(finding);
-        }
-        let assess = |container: Container<'a>| {
-            let contributes = |finding: &&Finding| {
-                let totals =
-                    container.activity.zip(finding.tool()).and_then(|(own, tool)| own.totals.get(tool));
-                let last = totals
-                    .map(|one| if finding.rule == Rule::Slower { one.last_seen } else { one.last_failure });
-                container.is_running() && last >= finding.since
-            };
-            let mut findings = container.findings();
-            findings.extend(
-                tools.get(&container.record.service).into_iter().flatten().filter(contributes).cloned(),
-            );
-            findings.sort_by_key(|finding| finding.severity);
-            (container, Health(findings))
-        };
-        self.containers().map(assess).collect()
-    }
-
-    /// The same as values of their own, with the calls of the deployment's window.
-    pub fn deployments(&self) -> Vec<DeploymentHealth> {
-        let start = self.now - self.settings.limits.tool_window;
-        let describe = |(container, health): (Container<'_>, Health)| DeploymentHealth {
-            status: container.status.clone(),
-            machine: container.poll.machine,
-            health,
-            recent_restarts: container.recent_restarts(),
-            calls: container.calls_after(start),
-        };
-        self.health().into_iter().map(describe).collect()
-    }
-
-    /// The servers that have crashed and were removed by the engine.
-    pub fn removed_servers(&self) -> impl Iterator<Item = Finding> + use<'a> {
-        self.state.containers.values().filter_map(ContainerRecord::removal_finding)
     }
 }

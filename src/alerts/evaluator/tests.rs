@@ -236,8 +236,8 @@ fn a_clock_that_is_set_back_keeps_windows_and_timers() {
     assert_eq!(host.run(1, |host| host.calls(40, 40)), "tool_failing");
     host.seen.now -= 60 * MINUTE + 7 * SECOND;
     assert_eq!(host.run(2, |host| host.calls(4, 4)), "down tool_failing");
-    assert_eq!(host.run(3, |host| host.calls(4, 4)), "down high_error_rate tool_failing");
-    assert_eq!((host.wait(16).as_str(), host.transitions.len()), ("down", 5));
+    assert_eq!(host.run(3, |host| host.calls(4, 4)), "deployment_down down high_error_rate tool_failing");
+    assert_eq!((host.wait(16).as_str(), host.transitions.len()), ("deployment_down down", 6));
 }
 
 #[test]

@@ -71,7 +71,11 @@ pub fn send(
             endpoint.post(&json!({ "content": content, "allowed_mentions": { "parse": [] }, "flags": NO_LINK_PREVIEWS }), None)
         }
         WebhookFormat::Teams => {
-            let mut response = endpoint.send(endpoint.json_request(&adaptive_card(&text)))?;
+            // An Azure Logic App has the same kind of URL as a workflow, and may read Alertmanager's members.
+            let is_logic_app = endpoint.url.host_str().is_some_and(|host| host.ends_with(".logic.azure.com"));
+            let mut body = if is_logic_app { webhook::body(notification) } else { json!({}) };
+            (body["type"], body["attachments"]) = (json!("message"), adaptive_card(&text));
+            let mut response = endpoint.send(endpoint.json_request(&body))?;
             if let Some((_, rest)) = String::from_utf8_lossy(&response.body).split_once(TEAMS_FAILURE) {
                 response.status =
                     rest.get(..3).and_then(|code| code.parse().ok()).unwrap_or(StatusCode::BAD_GATEWAY);
@@ -90,7 +94,7 @@ pub fn send(
     }
 }
 
-/// The format that both workflows and connectors of Teams accept. Unlike a `TextBlock`, a `TextRun` has no Markdown.
+/// The attachments that both workflows and connectors of Teams accept. Unlike a `TextBlock`, a `TextRun` has no Markdown.
 fn adaptive_card(text: &str) -> Value {
     let lines = text.lines().filter(|line| !line.is_empty()).enumerate().map(|(index, line)| {
         let run = json!({ "type": "TextRun", "text": line, "weight": if index == 0 { "Bolder" } else { "Default" } });
@@ -103,5 +107,5 @@ fn adaptive_card(text: &str) -> Value {
         "msteams": { "width": "Full" },
         "body": lines.collect::<Value>(),
     });
-    json!({ "type": "message", "attachments": [{ "contentType": "application/vnd.microsoft.card.adaptive", "content": card }] })
+    json!([{ "contentType": "application/vnd.microsoft.card.adaptive", "content": card }])
 }
