@@ -1,4 +1,4 @@
-//! Container engine access: discovery, deployments and their health.
+//! Container engine access: discovery, deployments and their status.
 //!
 //! * [`discovery::find`] returns a [`Client`], which makes all requests to the engine.
 //! * [`deployment`] is the shared container model. Decoding tolerates missing and unknown fields.
@@ -11,7 +11,6 @@ pub mod deployment;
 pub mod discovery;
 pub mod docker_context;
 pub mod events;
-pub mod health;
 mod lenient;
 pub mod liveness;
 pub mod mcp;

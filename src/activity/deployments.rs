@@ -51,6 +51,9 @@ pub struct ToolTotals {
     /// The end of the latest window with a failure.
     #[serde(default)]
     pub last_failure: Nanos,
+    /// The time and text of the latest failure, for display.
+    #[serde(skip)]
+    pub last_error: Option<(Nanos, String)>,
     /// The recent windows, for display.
     #[serde(skip)]
     windows: BTreeMap<Nanos, ToolCounts>,
@@ -85,6 +88,11 @@ impl RecentCalls {
     /// The number of errors including the caller's mistakes, if it is known.
     pub fn errors(&self) -> Option<u64> {
         (self.shows.errors || self.counts.errors() > 0).then_some(self.counts.errors())
+    }
+
+    /// The number of errors without the caller's mistakes, if it is known.
+    pub fn failures(&self) -> Option<u64> {
+        self.errors().map(|_| self.counts.failures)
     }
 }
 
@@ -123,6 +131,8 @@ impl Deployments {
         totals.durations.merge(counts.durations.clone());
         totals.last_seen = totals.last_seen.max(end);
         totals.last_failure = totals.last_failure.max(if failures > 0 { end } else { 0 });
+        let latest = counts.causes.values().map(|cause| &cause.latest).max();
+        totals.last_error = totals.last_error.take().max(latest.cloned());
         totals.windows.entry(end).or_default().merge(counts.clone());
         self.series_count += usize::from(is_new);
         true

@@ -26,7 +26,6 @@ use crate::health::HealthSettings;
 use crate::health::thresholds::NotAnswering;
 use crate::health::wording::count;
 use crate::metrics::{CustomMetric, is_metric_name};
-use crate::platform::health::Thresholds;
 
 const MAX_RULES: usize = 1_000;
 
@@ -115,19 +114,6 @@ impl AlertsConfig {
         let mut metrics = self.rules.iter().flat_map(Rule::metrics);
         self.defaults.get().map_or(self.actions.is_some(), |_| self.not_answering().is_some())
             || metrics.any(|name| name.starts_with("mcp_deployment_probe") || name == "mcp_deployment_tools")
-    }
-
-    /// The health thresholds that agree with the default rules.
-    pub fn thresholds(&self) -> Thresholds {
-        let crash_loop = self.defaults.get().and_then(|all| all.crash_loop.get()).unwrap_or_default();
-        let probes = self.not_answering().unwrap_or_default();
-        Thresholds {
-            restarts: crash_loop.restarts,
-            restart_window: nanos(crash_loop.within.0),
-            probes: probes.probes,
-            probe_window: nanos(probes.within.0),
-            ..Thresholds::default()
-        }
     }
 
     /// The settings of the health rules. A rule that is turned off has its default thresholds.

@@ -1,23 +1,21 @@
 //! `mcpp dashboard`: a full-screen view of all deployments, worst first.
 //!
-//! An [`EngineWatch`] and an [`ActivityReader`] per container engine collect in the background. At each tick,
-//! [`findings`] judges their data, [`monitors`] adds the firing alerts and [`fleet`] sorts the result. [`controls`]
-//! applies the user's input, and [`view`] draws. Input never waits for a container engine.
+//! [`EngineReaders`] collect in the background. Each tick takes a snapshot of their data with the health rules' findings
+//! and the firing alerts. [`controls`] applies the user's input, and [`view`] draws. Input never waits for a container
+//! engine.
 
-mod activity;
+mod calls;
 mod controls;
-mod findings;
+mod feed;
 mod fleet;
 mod log_excerpt;
 mod log_line;
 mod monitors;
 mod screen;
-mod tool_stats;
 mod view;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
@@ -30,16 +28,14 @@ use super::status::{parse_interval, parse_refresh};
 use super::terminal::{ColorFlag, has_colour};
 use super::{CommandError, CommandResult, data_dirs, deployments, engine_flags, fail, usage};
 use crate::alerts::alert::Alert;
-use crate::alerts::config::AlertsConfig;
 use crate::alerts::notify::{Silence, SilenceStore, SilenceTarget};
-use crate::event::{BoxFuture, Nanos, unix_now};
-use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
+use crate::event::{BoxFuture, Nanos, nanos, unix_now};
+use crate::fleet::watch::{ProbeSettings, WatchSettings};
+use crate::health::HealthSettings;
 use crate::platform::select::{LabelFilter, Selection};
 use crate::stages::redact::mask_text;
-use activity::{ActivityReader, EngineActivity};
 use controls::{ContainerRequest, Controls, Effect, Notice, Operation, SortOrder};
-use findings::nanos;
-use fleet::{EngineFeeds, Fleet};
+use fleet::{EngineReaders, Fleet, FleetScope};
 use log_excerpt::ExcerptReader;
 use screen::{Screen, ScreenEvent};
 
@@ -130,7 +126,7 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
     }
     let runtime = engine_flags::runtime()?;
     let ended = runtime.block_on(async {
-        let shown = Dashboard::start(args, config).await?.show().await;
+        let shown = Dashboard::start(args, config.health_settings()).await?.show().await;
         shown.map_err(|error| fail(&format!("cannot use the terminal: {error}")))
     });
     // A pending name lookup must not delay the exit.
@@ -139,36 +135,33 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
 }
 
 /// Resolves the targets and starts collecting from every engine.
-async fn start_feeds(args: &DashboardArgs, config: &AlertsConfig) -> Result<Vec<EngineFeeds>, CommandError> {
+async fn start_readers(
+    args: &DashboardArgs,
+    settings: &HealthSettings,
+) -> Result<Vec<EngineReaders>, CommandError> {
     let engines = args.engine.list().await?;
     let (targets, labels) = (args.targets.clone(), LabelFilter::parse_all(&args.label));
     let mut selection = Selection { targets, labels, allow_unmatched_globs: true, ..Selection::default() };
     selection.all = selection.is_empty();
     let selection = deployments::resolve(&selection, &all_containers(&engines))?;
     let targets = selection.to_targets();
-    let settings = WatchSettings {
-        limits: config.health_settings().limits,
+    let watch = WatchSettings {
+        limits: settings.limits,
         probes: (!args.no_probe).then(ProbeSettings::default),
         layer_sizes: Some(LAYER_SIZE_INTERVAL),
         is_live: true,
         ..WatchSettings::new(args.refresh, move |one| selection.matches(one))
     };
     let since = unix_now().saturating_sub(nanos(args.history)).max(0);
-
-    let mut feeds = Vec::new();
-    for engine in engines {
-        let activity =
-            ActivityReader::start(EngineActivity::default(), &engine.choice, &targets, &args.label, since)?;
-        let watch = EngineWatch::start(engine.choice.clone(), settings.clone());
-        feeds.push(EngineFeeds { name: engine.name, choice: engine.choice, watch, activity });
-    }
-    Ok(feeds)
+    let scope = FleetScope { watch, targets: &targets, labels: &args.label, since };
+    let started = engines.into_iter().map(|one| EngineReaders::start(one.name, one.choice, &scope, settings));
+    Ok(started.collect::<Result<_, _>>()?)
 }
 
 /// A running dashboard.
 struct Dashboard<'a> {
     args: &'a DashboardArgs,
-    engines: Vec<EngineFeeds>,
+    engines: Vec<EngineReaders>,
     data_dir: Option<PathBuf>,
     fleet: Fleet,
     controls: Controls,
@@ -179,12 +172,12 @@ struct Dashboard<'a> {
 }
 
 impl<'a> Dashboard<'a> {
-    async fn start(args: &'a DashboardArgs, config: AlertsConfig) -> Result<Dashboard<'a>, CommandError> {
+    async fn start(args: &'a DashboardArgs, settings: HealthSettings) -> Result<Dashboard<'a>, CommandError> {
         Ok(Dashboard {
             args,
-            engines: start_feeds(args, &config).await?,
+            engines: start_readers(args, &settings).await?,
             data_dir: data_dirs::data_dir(args.data_dir.as_deref()),
-            fleet: Fleet { config: Arc::new(config), ..Fleet::default() },
+            fleet: Fleet::new(settings),
             controls: Controls::new(args.read_only, args.sort),
             excerpt: None,
             requests: JoinSet::new(),
@@ -221,10 +214,10 @@ impl<'a> Dashboard<'a> {
 
     fn update(&mut self) {
         let (now, dir) = (unix_now(), self.data_dir.as_deref());
-        let mut fleet = self.fleet.next(&self.engines, now);
+        let mut fleet = self.fleet.next(&mut self.engines, now);
         let (alerts, notes) = dir.map(|dir| monitors::read(dir, now)).unwrap_or_default();
         for one in alerts {
-            let is_selected = self.args.selects(&one.alert, &fleet.config.team_label);
+            let is_selected = self.args.selects(&one.alert, &fleet.settings.team_label);
             fleet.add_alert(one, is_selected);
         }
         // Changing a silence reports an unreadable store; the list is useful without it.
@@ -243,9 +236,7 @@ impl<'a> Dashboard<'a> {
     fn draw(&mut self, screen: &mut Screen) -> io::Result<()> {
         let entry = self.controls.entry(&self.fleet);
         let id = entry.and_then(|entry| entry.id());
-        let tools = entry
-            .zip(id)
-            .map(|(entry, id)| self.engines[entry.engine].activity.lock().report(id, self.fleet.now));
+        let tools = entry.zip(id).map(|(entry, id)| self.engines[entry.engine].report(id, self.fleet.now));
         screen.draw(|buffer| {
             let log = self.excerpt.as_ref().zip(id).and_then(|(reader, id)| reader.lock_for(id));
             let scene = view::Scene {

@@ -23,7 +23,6 @@ use tokio::time::Instant;
 use crate::event::{BoxFuture, Nanos, nanos, unix_now};
 use crate::health::{EnginePoll, Thresholds};
 use crate::platform::discovery::EngineChoice;
-use crate::platform::health::HealthInputs;
 use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::{DeploymentStatus, RunMeasurements, StatusCollector};
@@ -131,31 +130,13 @@ pub struct WatchedContainer {
 }
 
 impl WatchedContainer {
-    /// Whether the latest run is known to have ended by request.
-    pub fn is_stop_requested(&self) -> bool {
-        let started = self.deployment.details.as_ref().and_then(|details| details.started);
-        self.events.stop_requested || self.stopped_at > started
-    }
-
-    /// The inputs of a health evaluation, without probes and tool calls.
-    pub fn health_inputs(&self, now: Nanos) -> HealthInputs<'_> {
-        let (deployment, samples) = (&self.deployment, &self.run.samples);
-        HealthInputs {
-            deployment,
-            samples,
-            recent: Some(&self.events),
-            tools: None,
-            unresponsive: false,
-            now,
-        }
-    }
-
     /// Converts to a status at the engine's time `now`.
-    pub fn to_status(&self, now: Nanos) -> DeploymentStatus {
+    fn to_status(&self, now: Nanos) -> DeploymentStatus {
         let written = self.written.or(self.deployment.written);
         let deployment = Deployment { written, ..Deployment::clone(&self.deployment) };
         let mut events = self.events.clone();
-        events.stop_requested = self.is_stop_requested();
+        events.stop_requested |=
+            self.stopped_at > deployment.details.as_ref().and_then(|details| details.started);
         DeploymentStatus::new(deployment, self.run.clone(), events, now)
     }
 }

@@ -342,13 +342,19 @@ impl Container<'_> {
             && if self.status.events.ended { !self.poll.omits_stops } else { self.record.last_active > 0 }
     }
 
-    /// Its calls in the windows that end after `time`. Durations are known as long as a view retains their windows.
-    pub fn calls_after(&self, time: Nanos) -> RecentCalls {
-        let Some(activity) = self.activity else { return RecentCalls::default() };
-        let mut calls = activity.calls_after(time);
-        activity.tools_after(time).for_each(|(_, counts)| calls.counts.durations.merge(counts.durations));
+    /// Its calls in the windows that end after `time`, without their durations, which are costly to merge.
+    pub fn counts_after(&self, time: Nanos) -> RecentCalls {
+        let calls = self.activity.map(|own| own.calls_after(time)).unwrap_or_default();
         // The log of a killed container has no end for its open calls.
         RecentCalls { running: calls.running.filter(|_| self.is_running()), ..calls }
+    }
+
+    /// The same with durations, as far as a view retains their windows.
+    pub fn calls_after(&self, time: Nanos) -> RecentCalls {
+        let mut calls = self.counts_after(time);
+        let tools = self.activity.into_iter().flat_map(|own| own.tools_after(time));
+        tools.for_each(|(_, counts)| calls.counts.durations.merge(counts.durations));
+        calls
     }
 
     /// The size of its log file, if that is accessible.

@@ -36,8 +36,6 @@ pub struct Liveness {
     pub took: Duration,
     /// Start of the first unanswered probe, once their number has reached the threshold.
     pub unresponsive_since: Option<Nanos>,
-    /// Whether this run of the container has listed its tools.
-    pub has_answered: bool,
     /// Start times of the unanswered probes since the last answer.
     unanswered: Vec<Instant>,
     /// Whether a connection has ever succeeded.
@@ -62,7 +60,6 @@ impl Liveness {
             if !self.lacks_answer(is_published) {
                 self.unanswered.clear();
                 self.unresponsive_since = None;
-                self.has_answered |= matches!(self.result, Some(Ok(_)));
                 return;
             }
             self.unanswered.push(begun);

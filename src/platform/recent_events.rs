@@ -75,3 +75,18 @@ fn push_bounded<T>(list: &mut Vec<T>, item: T) {
     list.drain(..list.len().saturating_sub(MAX_TIMES - 1));
     list.push(item);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_start_after_an_exit_is_a_restart() {
+        let mut events = RecentEvents::default();
+        for (action, time) in "create start oom die start die die start start".split(' ').zip(1..) {
+            let (id, action) = ("ab".to_owned(), ContainerAction::parse(action));
+            events.add(&ContainerEvent { id, name: None, action, time: Some(time), attributes: Vec::new() });
+        }
+        assert_eq!((events.restarts, events.out_of_memory), (vec![5, 8], Some(3)));
+    }
+}

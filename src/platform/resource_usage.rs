@@ -230,6 +230,24 @@ impl Client {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::platform::deployment::Details;
+
+    #[test]
+    fn usage_is_relative_to_container_limits() {
+        let machine = Machine { cpus: Some(4), memory: Some(1000) };
+        let usage = Usage { cpu_percent: Some(50.0), cpus: Some(2), memory: Some(100), ..Usage::default() };
+        let with = |details| Deployment { details: Some(Box::new(details)), ..Deployment::default() };
+        let free = with(Details::default());
+        let sample = UsageSample::new(&free, &usage, machine, 0);
+        assert_eq!((sample.cpu, sample.memory), (Some(25.0), Some(10.0)));
+        let bound =
+            with(Details { nano_cpus: Some(500_000_000), memory_limit: Some(200), ..Details::default() });
+        let sample = UsageSample::new(&bound, &usage, machine, 0);
+        assert_eq!((sample.cpu, sample.memory), (Some(100.0), Some(50.0)));
+        let endless = Usage { memory_limit: Some(u64::MAX / 2), ..usage };
+        assert_eq!(memory_limit(&free, Some(&endless), machine), Some(1000));
+        assert_eq!(memory_limit(&free, None, Machine::default()), None);
+    }
 
     fn sample(json: &str) -> ContainerStatsResponse {
         serde_json::from_str(json).unwrap()

@@ -38,18 +38,20 @@ fn the_few_troubled_servers_lead_sixty_healthy_ones() {
         .option("--restart=always")
         .label("team", "data")
         .start();
-    let git = server("git", FAILING).start();
+    let git = server("git", FAILING).label("team", "code").start();
     let old = server("old", IDLE).option("--restart=unless-stopped").start();
     engine.cli(["stop", old.id()]);
 
     let tmux = dashboard(dir.path(), &group, &format!("--host {}", engine.host()));
     tmux.expect(concat!(
-        r"^>DOWN +db-\S+ +data +\d\d:\d\d +crash loop, \d+×: URL is not set\n",
-        r" HANG +web-.* runs, but 3 probes got no answer\n",
-        r" WARN +git-.* push fails, 6 of 6: API 403\n(.*disk of the logs.*\n)?",
-        r" stop +old-.* stopped by hand\n",
+        r"^>DOWN +db-\S+ +data +\d\d:\d\d +crash loop, restarted \d+ times.*\n",
+        r" HANG +web-.* runs but does not answer\n",
+        r" WARN +git-.* push fails, 6 of 6 since .*\n(.*log disk.*\n)?",
+        r" stop +old-.* stopped by request\n",
         r" ok +60 servers; 14 of them do not show tool calls +\[o\] open",
     ));
+    tmux.resize(129, 24);
+    tmux.expect(r"crash loop, .*: URL is not set \(×\d+\)(.*\n)+.*push fails, .*: API 403 \(×6\)");
     tmux.expect(r"64 servers: 2 down, 1 warning, 60 ok, 1 stopped.*\n Active 63  Healthy 60  Warning 1  Failed 2  Memory \d\S+  Disk \d");
     for line in ["db-.* ERROR URL is not set ×", "db-.* exited with code 1", "git-.* ✗ push  API 403 ×6"]
     {
@@ -143,8 +145,10 @@ fn actions_reach_only_the_selected_server_of_two_engines() {
         tmux.press(&format!("/ {host} Enter S"), &format!(r"Really stop \S+{host}\?"));
         tmux.press("n R", "Really restart");
         assert_eq!(container.inspect("{{.State.Status}}"), "running");
-        tmux.press("y", r"^>WARN.*12 of 12: API 403 \(\+1\)");
-        tmux.press("S y", "^>stop.*stopped by hand");
+        tmux.press("y", r"^>WARN.*12 of 12 since");
+        tmux.press("Enter", r"(?s)API 403 \(×12\).*WARN +restarted");
+        tmux.press("Escape", "Filter: @");
+        tmux.press("S y", "^>stop.*stopped by request");
         assert_eq!(container.inspect("{{.State.Running}}"), "false");
         tmux.press("Escape", "^\n STATE");
     }
@@ -181,10 +185,11 @@ fn secrets_are_masked_on_every_page() {
         .option("--health-interval=1s")
         .option("--health-retries=1")
         .start();
+    let _crashed = server(&engine, &group, "zip", "echo 'ERROR bad api_key=hunter2hunter2'; exit 1").start();
     let tmux = dashboard(dir.path(), &group, &format!("--host {}", engine.host()));
     tmux.resize(125, 40);
     for (keys, pattern) in [
-        ("g", r"(?s)secret=\*.*password=\*.*token=\*"),
+        ("g", r"(?s)secret=\*.*exit code 1: bad api_key=\*.*password=\*.*token=\*"),
         ("Enter", r"(?s)secret=\*.*push fails.*token=\*.*password=\*"),
         ("l", r"(?s)Log of git.*password=\*"),
         ("t", r"(?s)Tools of git.*token=\*"),
@@ -262,11 +267,13 @@ fn the_alerts_file_gives_thresholds_and_teams_without_its_secrets() {
         "team_label: owner\ndefaults: { crash_loop: { restarts: 1 } }\nnotifications: { webhook: '${HOOK}' }";
     write_file(dir.path(), "alerts.yaml", text);
     write_file(dir.path(), "alert-config.json", r#"{ "pagerduty_key": "${KEY}" }"#);
+    // Its second run has yet to pass a health check, so it does not serve again.
     let script = "[ -e /ran ] && exec sleep 3600; touch /ran; exit 1";
     let once = server(&engine, &group, "once", script).option("--restart=always");
+    let once = once.option("--health-cmd=true").option("--health-interval=1h");
     let _once = once.label("owner", "ann").label("team", "data").start();
     let flags = format!("--host {} --alerts alerts.yaml", engine.host());
-    dashboard(dir.path(), &group, &flags).expect(r"once-\S+ +ann .*crash loop, 1×");
+    dashboard(dir.path(), &group, &flags).expect(r"once-\S+ +ann .*crash loop, restarted");
     let other = test_dir();
     write_file(other.path(), "alerts.yaml", text);
     dashboard(other.path(), &group, &format!("{flags} --team-label team")).expect(r"once-\S+ +data ");

@@ -12,13 +12,12 @@ use ratatui::crossterm::event::{
 };
 use ratatui::layout::{Position, Rect};
 
-use super::findings::{Severity, nanos};
-use super::fleet::{EntryKey, Fleet, FleetEntry, ServerSummary};
+use super::fleet::{EntryKey, EntryState, Fleet, FleetEntry, ServerSummary};
 use super::log_excerpt::LineKey;
 use crate::alerts::notify::SilenceTarget;
 use crate::cli::status::parse_interval;
 use crate::cli::{DONE, INTERRUPTED};
-use crate::event::Nanos;
+use crate::event::{Nanos, nanos};
 
 const NOTICE_TIME: Duration = Duration::from_secs(5);
 const MAX_INPUT_CHARS: usize = 100;
@@ -56,13 +55,12 @@ impl SortOrder {
 
     /// The server's figure in this order, if it is known.
     fn figure(self, server: &ServerSummary) -> Option<f64> {
-        let count = |count: u64| (count > 0 || server.shows_calls).then_some(count as f64);
         match self {
             SortOrder::Worst => None,
-            SortOrder::Cpu => server.container.run.usage.as_ref()?.cpu_percent,
+            SortOrder::Cpu => server.cpu(),
             SortOrder::Memory => server.memory().map(|bytes| bytes as f64),
-            SortOrder::Calls => count(server.counts.calls),
-            SortOrder::Failures => count(server.counts.failures),
+            SortOrder::Calls => server.status.calls.calls().map(|count| count as f64),
+            SortOrder::Failures => server.status.calls.failures().map(|count| count as f64),
         }
     }
 }
@@ -207,9 +205,9 @@ impl Controls {
         if !self.filter.is_empty() || self.order != SortOrder::Worst {
             let matches = |entry: &&FleetEntry| {
                 let name = fleet.full_name(entry);
-                let mut words = vec![entry.severity().label(), &entry.name, &name, &entry.team];
-                words.extend(entry.deployment().and_then(|one| one.template.as_deref()));
-                words.extend(entry.findings.iter().map(|finding| finding.why.as_str()));
+                let mut words =
+                    vec![entry.state().label(), &entry.name, &name, &entry.service.name, &entry.service.team];
+                words.extend(entry.findings.iter().flat_map(|one| [one.why.as_str(), one.cause.as_str()]));
                 words.extend(entry.alerts.iter().flat_map(|one| ["alert", one.text.as_str()]));
                 matches_filter(&words.join(" "), &self.filter)
             };
@@ -219,7 +217,7 @@ impl Controls {
             return rows;
         }
         let (others, healthy) =
-            fleet.entries.split_at(fleet.entries.partition_point(|one| one.urgency() != Severity::Ok));
+            fleet.entries.split_at(fleet.entries.partition_point(|one| one.urgency() != EntryState::Ok));
         let shown = healthy.iter().filter(|entry| self.is_unfolded || self.selected == Some(entry.key()));
         others.iter().map(Some).chain((!healthy.is_empty()).then_some(None)).chain(shown.map(Some)).collect()
     }
@@ -387,7 +385,7 @@ impl Controls {
 
     fn toggle_fold(&mut self, fleet: &Fleet) {
         self.is_unfolded = !self.is_unfolded;
-        if !self.is_unfolded && self.entry(fleet).is_some_and(|entry| entry.urgency() == Severity::Ok) {
+        if !self.is_unfolded && self.entry(fleet).is_some_and(|entry| entry.urgency() == EntryState::Ok) {
             self.selected = None;
         }
     }

@@ -3,42 +3,95 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::activity::{ActivityReader, CallChart, DISPLAY_WINDOW, EngineActivity, service_of};
-use super::findings::{Finding, ServerFacts, Severity, full_disk};
+use super::calls::{CallChart, DISPLAY_WINDOW, SHOWN, ToolReport};
+use super::feed::EngineFeed;
 use super::log_excerpt::ExcerptRange;
-use super::log_line::{LineKind, LogLine};
+use super::log_line::{LineKind, LogFollower, LogLine};
 use super::monitors::FiringAlert;
-use super::tool_stats::{CallCounts, MINUTE};
+use crate::activity::counts::Service;
 use crate::alerts::alert::{Alert, Labels};
-use crate::alerts::config::AlertsConfig;
 use crate::alerts::notify::{Silence, SilenceTarget};
-use crate::event::{Level, Nanos, template_of};
-use crate::fleet::watch::{EngineState, EngineWatch, WatchedContainer};
+use crate::event::{Level, MINUTE, Nanos, template_of};
+use crate::fleet::health_tracker::SharedCounts;
+use crate::fleet::log_reader::LogReadError;
+use crate::fleet::watch::{EngineState, EngineWatch, WatchSettings};
+use crate::health::{
+    DeploymentHealth, EnginePoll, Facts, Finding, HealthSettings, HealthState, Rule, Severity, Subject,
+    disk_rules,
+};
+use crate::platform::Deployment;
 use crate::platform::discovery::EngineChoice;
-use crate::platform::resource_usage::Machine;
-use crate::platform::{Client, Deployment};
 use crate::stages::redact::mask_text;
 
-/// The background readers of one container engine.
-pub(super) struct EngineFeeds {
+/// The servers and the data that the snapshots cover.
+pub(super) struct FleetScope<'a> {
+    pub(super) watch: WatchSettings,
+    /// The targets and labels of a `docker` source that select the same servers.
+    pub(super) targets: &'a [String],
+    pub(super) labels: &'a [String],
+    /// The start of the logs.
+    pub(super) since: Nanos,
+}
+
+/// The background readers of one container engine, and the memory of the health rules.
+pub(super) struct EngineReaders {
     /// Its name, if it is one of several.
-    pub(super) name: Option<String>,
+    name: Option<String>,
     pub(super) choice: EngineChoice,
     pub(super) watch: EngineWatch,
-    pub(super) activity: ActivityReader,
+    feed: LogFollower<EngineFeed>,
+    counts: SharedCounts,
+    health: HealthState,
+}
+
+impl EngineReaders {
+    /// Starts watching the engine and following its logs.
+    pub(super) fn start(
+        name: Option<String>,
+        choice: EngineChoice,
+        scope: &FleetScope<'_>,
+        settings: &HealthSettings,
+    ) -> Result<EngineReaders, LogReadError> {
+        let counts = SharedCounts::new(settings, SHOWN.sums.max(settings.limits.tool_rule_window()), None);
+        let (store, sink) = (EngineFeed::default(), Some(counts.clone()));
+        let feed = LogFollower::start(store, sink, &choice, scope.targets, scope.labels, scope.since)?;
+        let watch = EngineWatch::start(choice.clone(), scope.watch.clone());
+        Ok(EngineReaders { name, choice, watch, feed, counts, health: HealthState::default() })
+    }
+
+    /// Reports the calls of a container.
+    pub(super) fn report(&self, id: &str, now: Nanos) -> ToolReport {
+        ToolReport::new(&self.feed.lock().lineage(id), &self.health.activity, now)
+    }
+}
+
+/// The state of an entry, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum EntryState {
+    Found(Severity),
+    Ok,
+}
+
+impl EntryState {
+    /// The word on display.
+    pub(super) fn label(self) -> &'static str {
+        if let EntryState::Found(severity) = self { severity.label() } else { "ok" }
+    }
 }
 
 /// Identifies an entry: the engine's index and the container's name, which is empty for the engine itself.
 pub(super) type EntryKey = (usize, String);
 
-/// A server, a problem of a whole engine, or alerts without a listed server.
+/// A server, the problems of a whole engine, or alerts without a listed server.
 #[derive(Default)]
 pub(super) struct FleetEntry {
     /// Index of the container engine.
     pub(super) engine: usize,
     /// The short name on display.
     pub(super) name: String,
-    pub(super) team: String,
+    /// The container's name, if the entry is a server.
+    pub(super) container: Option<String>,
+    pub(super) service: Service,
     /// Worst first.
     pub(super) findings: Vec<Finding>,
     /// Most urgent first.
@@ -47,29 +100,43 @@ pub(super) struct FleetEntry {
     pub(super) since: Option<Nanos>,
     /// The silence that covers the worst finding, or else the first alert.
     pub(super) silence: Option<Silence>,
+    /// The figures of a server that has not been removed.
     pub(super) server: Option<ServerSummary>,
 }
 
 /// The figures of one server.
 pub(super) struct ServerSummary {
-    pub(super) container: WatchedContainer,
-    pub(super) machine: Machine,
-    pub(super) counts: CallCounts,
-    pub(super) shows_calls: bool,
+    /// Its calls are those of the window on display.
+    pub(super) status: DeploymentHealth,
     /// Size of the writable layer and the log file.
     pub(super) disk: Option<u64>,
     last_logged: Option<Nanos>,
 }
 
 impl ServerSummary {
+    pub(super) fn cpu(&self) -> Option<f64> {
+        self.status.usage.as_ref()?.cpu_percent
+    }
+
     pub(super) fn memory(&self) -> Option<u64> {
-        self.container.run.usage.as_ref()?.memory
+        self.status.usage.as_ref()?.memory
     }
 }
 
 impl FleetEntry {
+    fn for_server(engine: usize, name: &str, service: &Service, findings: Vec<Finding>) -> FleetEntry {
+        FleetEntry {
+            engine,
+            name: if template_of(name).is_some() { &service.name } else { name }.to_owned(),
+            container: Some(name.to_owned()),
+            service: service.clone(),
+            findings,
+            ..FleetEntry::default()
+        }
+    }
+
     pub(super) fn deployment(&self) -> Option<&Deployment> {
-        Some(&self.server.as_ref()?.container.deployment)
+        Some(&self.server.as_ref()?.status.deployment)
     }
 
     /// The container's id.
@@ -78,8 +145,8 @@ impl FleetEntry {
     }
 
     pub(super) fn key(&self) -> EntryKey {
-        let name = match self.deployment() {
-            Some(one) => one.name.clone(),
+        let name = match &self.container {
+            Some(name) => name.clone(),
             // No container's name has a space.
             None if self.findings.is_empty() => format!("alert {}", self.name),
             None => String::new(),
@@ -87,13 +154,13 @@ impl FleetEntry {
         (self.engine, name)
     }
 
-    pub(super) fn severity(&self) -> Severity {
-        self.findings.first().map_or(Severity::Ok, |finding| finding.severity)
+    pub(super) fn state(&self) -> EntryState {
+        self.findings.first().map_or(EntryState::Ok, |finding| EntryState::Found(finding.severity))
     }
 
-    /// The severity, or that of the first alert if it is worse. It decides the entry's place in the list.
-    pub(super) fn urgency(&self) -> Severity {
-        self.severity().min(self.alerts.first().map_or(Severity::Ok, FiringAlert::urgency))
+    /// The state, or that of the first alert if it is worse. It decides the entry's place in the list.
+    pub(super) fn urgency(&self) -> EntryState {
+        self.state().min(self.alerts.first().map_or(EntryState::Ok, |one| EntryState::Found(one.urgency())))
     }
 
     /// The alert that stands in for the worst finding if there is none.
@@ -101,17 +168,14 @@ impl FleetEntry {
         self.alerts.first().filter(|_| self.findings.is_empty()).map(|one| &one.alert)
     }
 
-    fn rule(&self) -> Option<&'static str> {
-        Some(self.findings.first()?.rule)
-    }
-
-    fn tool(&self) -> Option<&str> {
-        self.findings.first()?.tool.as_deref()
+    /// Identifies the worst finding.
+    fn problem(&self) -> Option<(Rule, &Subject)> {
+        self.findings.first().map(|finding| (finding.rule, &finding.subject))
     }
 
     /// The log from a minute before the trouble. For a server that fell silent earlier, it includes the last lines.
     pub(super) fn excerpt_range(&self, now: Nanos) -> Option<ExcerptRange> {
-        let trouble = self.since.filter(|_| self.urgency() != Severity::Ok);
+        let trouble = self.since.filter(|_| self.urgency() != EntryState::Ok);
         let last = self.server.as_ref()?.last_logged.unwrap_or(now);
         let since = trouble.map_or(last - DISPLAY_WINDOW, |trouble| trouble.min(last) - MINUTE);
         Some(ExcerptRange { id: self.id()?.to_owned(), since, trouble })
@@ -122,30 +186,28 @@ impl FleetEntry {
         if let Some(alert) = self.leading_alert() {
             return SilenceTarget::for_alert(&alert.labels);
         }
-        let rule = self.rule().unwrap_or_default();
-        match (self.deployment(), self.tool()) {
-            (Some(one), Some(tool)) => SilenceTarget::Part(
-                service_of(one).to_owned(),
+        let worst = self.findings.first();
+        let rule = worst.map_or("", |finding| finding.rule.alert_name());
+        match worst.and_then(Finding::tool) {
+            Some(tool) => SilenceTarget::Part(
+                self.service.name.clone(),
                 if tool.is_empty() { rule } else { tool }.to_owned(),
             ),
-            (Some(one), None) => SilenceTarget::Name(one.name.clone()),
-            (None, _) => SilenceTarget::Name(rule.to_owned()),
+            None => SilenceTarget::Name(self.container.as_deref().unwrap_or(rule).to_owned()),
         }
     }
 
     /// The labels of the alert that corresponds to the worst finding.
     fn alert_labels(&self) -> Labels {
-        let template = self.deployment().and_then(|one| one.template.as_deref());
-        let name =
-            self.deployment().filter(|_| template.is_none() || self.tool().is_none()).map(|one| &*one.name);
-        let all = [
-            ("alertname", self.rule()),
-            ("deployment", name),
-            ("template", template),
-            ("tool", self.tool()),
-            ("team", Some(&*self.team)),
+        let worst = self.findings.first();
+        let tool = worst.and_then(Finding::tool);
+        let own = [
+            ("alertname", worst.map(|finding| finding.rule.alert_name())),
+            ("deployment", self.container.as_deref().filter(|_| tool.is_none())),
+            ("tool", tool),
         ];
-        all.into_iter().filter_map(|(label, value)| Some((label.to_owned(), value?.to_owned()))).collect()
+        let own = own.into_iter().filter_map(|(label, value)| Some((label.to_owned(), value?.to_owned())));
+        self.service.to_labels().into_iter().chain(own).collect()
     }
 }
 
@@ -161,8 +223,7 @@ pub(super) struct FeedLine {
 /// The data on display.
 #[derive(Default)]
 pub(super) struct Fleet {
-    /// The thresholds, and the label of teams.
-    pub(super) config: Arc<AlertsConfig>,
+    pub(super) settings: Arc<HealthSettings>,
     pub(super) entries: Vec<FleetEntry>,
     /// Errors, failed calls and exits, oldest first.
     pub(super) feed: Vec<FeedLine>,
@@ -180,104 +241,138 @@ pub(super) struct Fleet {
 }
 
 impl Fleet {
+    /// Creates the snapshot that precedes all data.
+    pub(super) fn new(settings: HealthSettings) -> Fleet {
+        Fleet { settings: Arc::new(HealthSettings { shown: SHOWN, ..settings }), ..Fleet::default() }
+    }
+
     /// Starts the snapshot that follows this one. [`Fleet::finish`] completes it.
-    pub(super) fn next(&self, engines: &[EngineFeeds], now: Nanos) -> Fleet {
-        let mut next = Fleet { now, config: self.config.clone(), ..Fleet::default() };
-        for engine in engines {
-            next.add_engine(engine.name.as_deref(), &engine.watch.state(), &mut engine.activity.lock());
+    pub(super) fn next(&self, engines: &mut [EngineReaders], now: Nanos) -> Fleet {
+        let mut next = Fleet { now, settings: self.settings.clone(), ..Fleet::default() };
+        for EngineReaders { name, watch, feed, counts, health, .. } in engines {
+            health.add_counts(counts.take(), now);
+            let poll = watch.to_poll();
+            next.add_engine(name.as_deref(), &watch.state(), poll, health, &mut feed.lock());
         }
         next
     }
 
+    /// Applies an engine's poll to `health` and `feed`, and adds the engine's entries.
     pub(super) fn add_engine(
         &mut self,
         name: Option<&str>,
         state: &EngineState,
-        activity: &mut EngineActivity,
+        poll: EnginePoll,
+        health: &mut HealthState,
+        feed: &mut EngineFeed,
     ) {
         let (engine, host) = (self.hosts.len(), name.or(state.hostname.as_deref()).unwrap_or("engine"));
         self.hosts.push(host.to_owned());
         self.updated = self.updated.max(state.listed_at);
-        if let Some(finding) = engine_finding(state) {
+        let (now, engines) = (self.now, std::slice::from_ref(&poll));
+        health.update(engines, now, &self.settings);
+        let facts = Facts { now, settings: &self.settings, state: health, engines };
+        let findings = host_findings(state, &facts);
+        if !findings.is_empty() {
             self.entries.push(FleetEntry {
                 engine,
                 name: host.to_owned(),
-                findings: vec![finding],
+                findings,
                 ..FleetEntry::default()
             });
         }
-        if state.outage.is_some() || state.listed_at.is_none() {
+        if !poll.has_succeeded() {
             return;
         }
-        activity.sync(&state.containers);
-        for (id, own) in &activity.containers {
-            let entry = state.containers.get(id).map(|container| {
-                let facts = ServerFacts {
-                    container,
-                    config: &self.config,
-                    activity: own,
-                    engine: activity,
-                    product: state.client.as_ref().map(Client::product),
-                    log_bytes: state.log_bytes.get(id).copied(),
-                    now: self.now.saturating_add(state.clock_offset),
-                };
-                FleetEntry { engine, ..to_entry(&facts, state.machine) }
-            });
-            own.add_to_chart(&mut self.chart, self.now);
-            // A stdio server has a container per call, whose clean exits would fill the feed.
-            for (line, repeats) in
-                own.problems.iter().filter(|(line, _)| entry.is_some() || !is_clean_exit(line))
-            {
-                let key = entry.as_ref().map(FleetEntry::key);
-                self.feed.push(FeedLine {
-                    key,
-                    name: own.service.clone(),
-                    line: line.clone(),
-                    repeats: *repeats,
-                });
+        feed.sync(&poll.statuses);
+        health.activity.deployments.values().for_each(|own| self.chart.add(own, now));
+        for finding in facts.removed_servers() {
+            let Subject::Deployment(name) = &finding.subject else { continue };
+            let entry = FleetEntry::for_server(engine, name, &finding.service, vec![finding.clone()]);
+            // Keys must be unique.
+            let is_listed = poll.statuses.iter().any(|one| one.deployment.name == *name);
+            if !is_listed && self.entries.iter().all(|other| other.key() != entry.key()) {
+                self.entries.push(entry);
             }
-            self.entries.extend(entry);
+        }
+        // The statuses are moved, because copying them would be the largest cost of a snapshot.
+        let assessed = Vec::from_iter(facts.health().into_iter().map(|(one, health)| {
+            let entry =
+                FleetEntry::for_server(engine, &one.record.name, &one.record.service, health.0.clone());
+            (entry, health, one.recent_restarts(), one.counts_after(now - DISPLAY_WINDOW), one.log_bytes())
+        }));
+        let mut keys = HashMap::new();
+        for (status, (entry, health, recent_restarts, calls, log_bytes)) in
+            poll.statuses.into_iter().zip(assessed)
+        {
+            let (one, machine) = (&status.deployment, poll.machine);
+            keys.insert(one.id.clone(), entry.key());
+            let since = one.running_since();
+            let server = ServerSummary {
+                disk: one.written.into_iter().chain(log_bytes).reduce(u64::saturating_add),
+                last_logged: feed.containers.get(&one.id).and_then(|own| own.last_logged),
+                status: DeploymentHealth { status, machine, health, recent_restarts, calls },
+            };
+            self.entries.push(FleetEntry { since, server: Some(server), ..entry });
+        }
+        self.add_feed(feed, &keys);
+    }
+
+    /// Adds an engine's problem lines. `keys` has the listed containers by id.
+    fn add_feed(&mut self, feed: &EngineFeed, keys: &HashMap<String, EntryKey>) {
+        for (id, own) in &feed.containers {
+            let key = keys.get(id);
+            // A stdio server has a container per call, whose clean exits would fill the feed.
+            let problems = own.problems.iter().filter(|(line, _)| key.is_some() || !is_clean_exit(line));
+            self.feed.extend(problems.map(|(line, repeats)| FeedLine {
+                key: key.cloned(),
+                name: own.service.clone(),
+                line: line.clone(),
+                repeats: *repeats,
+            }));
         }
     }
 
-    /// Adds an alert to the servers that it names; of a template, to the active ones if there are any. Otherwise the
-    /// alert gets a row of its own, unless it is about a server that the user has not selected.
+    /// Adds an alert to the entries whose findings it repeats, or else to the servers that it names; of a template, to
+    /// the active ones if there are any. Otherwise the alert gets a row of its own, unless it is about a server that the
+    /// user has not selected.
     pub(super) fn add_alert(&mut self, firing: FiringAlert, is_selected: bool) {
-        let is_named = |one: &Deployment| match firing.alert.label("deployment") {
-            Some(name) => one.name == name,
-            None => firing.subject() == Some(service_of(one)),
+        let rank = |entry: &FleetEntry| {
+            let is_repeated = entry.findings.iter().any(|finding| firing.repeats(finding));
+            let is_named = match firing.alert.label("deployment") {
+                Some(name) => entry.container.as_deref() == Some(name),
+                None => firing.subject() == Some(&entry.service.name),
+            };
+            let is_active = entry.deployment().is_some_and(|one| one.state.is_active());
+            (is_repeated || is_named).then_some((is_repeated, is_active))
         };
-        let activity =
-            |entry: &FleetEntry| Some(entry.deployment().filter(|one| is_named(one))?.state.is_active());
         let name = firing.subject().unwrap_or(firing.alert.name());
         let is_own_row =
             |entry: &FleetEntry| entry.server.is_none() && entry.findings.is_empty() && entry.name == name;
-        let best = self.entries.iter().filter_map(activity).max();
+        let best = self.entries.iter().filter_map(rank).max();
         if best.is_none() && !is_selected && firing.subject().is_some() {
             return;
         }
         if best.is_none() && !self.entries.iter().any(is_own_row) {
-            let team = firing.alert.label("team").unwrap_or_default().to_owned();
-            self.entries.push(FleetEntry { name: name.to_owned(), team, ..FleetEntry::default() });
+            let service = Service::new("", "", firing.alert.label("team").unwrap_or_default());
+            self.entries.push(FleetEntry { name: name.to_owned(), service, ..FleetEntry::default() });
         }
         for entry in &mut self.entries {
-            let is_shown_here = if best.is_some() { activity(entry) == best } else { is_own_row(entry) };
+            let is_shown_here = if best.is_some() { rank(entry) == best } else { is_own_row(entry) };
             entry.alerts.extend(is_shown_here.then(|| firing.clone()));
         }
         self.alerts += 1;
     }
 
-    /// Masks, dates, names and sorts the entries. A problem that continues from `previous` keeps its start.
+    /// Dates, names and sorts the entries. A problem that continues from `previous` keeps its start.
     pub(super) fn finish(&mut self, previous: &Fleet, silences: &[Silence]) {
         let before: HashMap<EntryKey, &FleetEntry> =
             previous.entries.iter().map(|one| (one.key(), one)).collect();
         for entry in &mut self.entries {
-            // Reasons quote the container engine, such as the output of a health check.
-            entry.findings.iter_mut().for_each(|finding| finding.why = mask_text(&finding.why));
             if let Some(finding) = entry.findings.first() {
-                let same = before.get(&entry.key()).filter(|old| {
-                    (old.id(), old.rule(), old.tool()) == (entry.id(), entry.rule(), entry.tool())
-                });
+                let same = before
+                    .get(&entry.key())
+                    .filter(|old| (old.id(), old.problem()) == (entry.id(), entry.problem()));
                 let since = finding.since.unwrap_or(self.now);
                 entry.since = Some(same.and_then(|old| old.since).map_or(since, |old| old.min(since)));
             }
@@ -289,9 +384,7 @@ impl Fleet {
             entry.alerts.iter_mut().for_each(|one| one.is_silenced = silence(&one.alert.labels).is_some());
         }
         self.disambiguate_names();
-        self.entries.sort_by_cached_key(|one| {
-            (one.urgency(), one.severity(), one.rule() != Some("tool_failing"), one.name.clone(), one.key())
-        });
+        self.entries.sort_by_cached_key(|one| (one.urgency(), one.state(), one.name.clone(), one.key()));
         let names: HashMap<EntryKey, &String> =
             self.entries.iter().map(|one| (one.key(), &one.name)).collect();
         for line in &mut self.feed {
@@ -318,13 +411,14 @@ impl Fleet {
 
     /// The container's full name, with its host if there are several.
     pub(super) fn full_name(&self, entry: &FleetEntry) -> String {
-        match entry.deployment() {
-            Some(one) if self.hosts.len() > 1 => format!("{}@{}", one.name, self.hosts[entry.engine]),
-            Some(one) => one.name.clone(),
+        match &entry.container {
+            Some(name) if self.hosts.len() > 1 => format!("{name}@{}", self.hosts[entry.engine]),
+            Some(name) => name.clone(),
             None => entry.name.clone(),
         }
     }
 
+    /// The servers that have not been removed.
     pub(super) fn servers(&self) -> impl Iterator<Item = (&FleetEntry, &ServerSummary)> {
         self.entries.iter().filter_map(|entry| Some((entry, entry.server.as_ref()?)))
     }
@@ -334,33 +428,22 @@ fn is_clean_exit(line: &LogLine) -> bool {
     line.kind == LineKind::Lifecycle && line.level == Some(Level::Info)
 }
 
-fn to_entry(facts: &ServerFacts<'_>, machine: Machine) -> FleetEntry {
-    let one = &facts.container.deployment;
-    let server = ServerSummary {
-        container: facts.container.clone(),
-        machine,
-        counts: facts.activity.counts(facts.now),
-        shows_calls: facts.activity.shows_calls,
-        disk: facts.container.written.into_iter().chain(facts.log_bytes).reduce(u64::saturating_add),
-        last_logged: facts.activity.last_line.as_ref().map(|line| line.time),
-    };
-    FleetEntry {
-        name: if template_of(&one.name).is_some() { service_of(one) } else { &one.name }.to_owned(),
-        team: one.label(&facts.config.team_label).unwrap_or_default().to_owned(),
-        findings: facts.findings(),
-        since: one.running_since(),
-        server: Some(server),
-        ..FleetEntry::default()
-    }
-}
-
-fn engine_finding(state: &EngineState) -> Option<Finding> {
-    if let Some(why) = &state.outage {
+/// The findings that change no deployment's health, worst first: an outage, full disks and large logs.
+fn host_findings(state: &EngineState, facts: &Facts<'_>) -> Vec<Finding> {
+    if let Some(why) = state.outage.as_deref().map(mask_text) {
         let why = match state.containers.len() {
             0 => format!("engine unreachable: {why}"),
             hidden => format!("engine unreachable, {hidden} not shown: {why}"),
         };
-        return Some(Finding::new(Severity::Lost, "mcpp_blind", None, why));
+        return vec![Finding::new(Rule::Blind, Severity::Lost, &Service::default(), Subject::Engine, why)];
     }
-    full_disk(state.disks.values().copied().reduce(f64::max)?)
+    let mut all = disk_rules::log_disk(facts);
+    all.retain(|finding| !finding.is_marginal);
+    for finding in &mut all {
+        if let Subject::Deployment(name) = &finding.subject {
+            finding.why = format!("{name}: {}", finding.why);
+        }
+    }
+    all.sort_by_key(|finding| finding.severity);
+    all
 }

@@ -106,7 +106,7 @@ impl ExcerptReader {
     pub(super) fn start(engine: &EngineChoice, range: ExcerptRange) -> Option<ExcerptReader> {
         let store = LogExcerpt { id: range.id.clone(), ..LogExcerpt::new(range.trouble) };
         let targets = [format!("id:{}", range.id)];
-        let follower = LogFollower::start(store, engine, &targets, &[], range.since).ok()?;
+        let follower = LogFollower::start(store, None, engine, &targets, &[], range.since).ok()?;
         Some(ExcerptReader { range, follower })
     }
 

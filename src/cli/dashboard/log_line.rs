@@ -4,9 +4,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde_json::json;
 
+use crate::activity::counts::LogCounts;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::{Batch, Event, Field, Level, NO_TIME, Nanos, Schema, Value};
+use crate::fleet::health_tracker::SharedCounts;
 use crate::fleet::log_reader::{LogReadError, LogReader, LogRequest, docker_source};
 use crate::output::human::Human;
 use crate::output::{SendError, SummarySink};
@@ -96,9 +98,10 @@ pub(super) struct LogFollower<S> {
 }
 
 impl<S: LogStore> LogFollower<S> {
-    /// Follows the logs of the `targets` that have `labels`, with secrets masked.
+    /// Follows the logs of the `targets` that have `labels`, with secrets masked. They also feed `counts`.
     pub(super) fn start(
         store: S,
+        counts: Option<SharedCounts>,
         engine: &EngineChoice,
         targets: &[String],
         labels: &[String],
@@ -113,7 +116,7 @@ impl<S: LogStore> LogFollower<S> {
         Ok(LogFollower {
             _pipeline: LogRequest::new("dashboard", source)
                 .redact()
-                .reduce(StoreSink(store.clone()))
+                .reduce(StoreSink { store: store.clone(), counts })
                 .follow()?,
             store,
         })
@@ -125,20 +128,25 @@ impl<S: LogStore> LogFollower<S> {
     }
 }
 
-struct StoreSink<S>(Arc<Mutex<S>>);
+struct StoreSink<S> {
+    store: Arc<Mutex<S>>,
+    counts: Option<SharedCounts>,
+}
 
 impl<S: LogStore> Reducer for StoreSink<S> {
-    type Delta = Vec<S::Update>;
+    type Delta = (Vec<S::Update>, LogCounts);
 
-    fn absorb(&self, delta: &mut Self::Delta, batch: &Batch) {
-        delta.extend((!batch.rows.is_empty()).then(|| S::extract(batch)));
+    fn absorb(&self, (updates, counts): &mut Self::Delta, batch: &Batch) {
+        updates.extend((!batch.rows.is_empty()).then(|| S::extract(batch)));
+        self.counts.iter().for_each(|shared| shared.absorb(counts, batch));
     }
 
     /// Adds to the shared store, because it is read while the pipeline runs.
-    fn merge(&self, _: &mut Self::Delta, from: &mut Self::Delta) {
-        for update in from.drain(..) {
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).add(update);
+    fn merge(&self, into: &mut Self::Delta, (updates, counts): &mut Self::Delta) {
+        for update in updates.drain(..) {
+            self.store.lock().unwrap_or_else(PoisonError::into_inner).add(update);
         }
+        self.counts.iter().for_each(|shared| shared.merge(&mut into.1, counts));
     }
 }
 

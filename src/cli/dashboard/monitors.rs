@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use super::findings::Severity;
 use crate::alerts::alert::Alert;
 use crate::alerts::status::read_all;
 use crate::event::{MINUTE, Nanos};
+use crate::health::{Finding, Severity, Subject};
 use crate::output::human::time_span;
 
 /// A monitor evaluates at least once a minute. One that has not for this long is suspended or stuck.
@@ -29,6 +29,23 @@ impl FiringAlert {
     /// The deployment that it names, or else the template.
     pub(super) fn subject(&self) -> Option<&str> {
         self.alert.label("deployment").or(self.alert.label("template"))
+    }
+
+    /// Whether it is the default alert that reports `finding`.
+    pub(super) fn repeats(&self, finding: &Finding) -> bool {
+        let (name, label) = (self.alert.name(), |name| self.alert.label(name));
+        let has_subject = match &finding.subject {
+            Subject::Deployment(name) => label("deployment") == Some(name),
+            Subject::Tool(tool) => {
+                self.subject() == Some(&finding.service.name) && label("tool").unwrap_or_default() == tool
+            }
+            Subject::Service => self.subject() == Some(&finding.service.name),
+            Subject::Disk(mount) => label("mountpoint") == Some(mount),
+            Subject::Engine => label("cause") == Some("engine"),
+        };
+        // These alerts may also quote the findings of other rules.
+        let may_quote = matches!(name, "health_critical" | "health_warning" | "crash_loop");
+        has_subject && (name == finding.rule.alert_name() || may_quote && self.text.contains(&finding.why))
     }
 }
 

@@ -1,62 +1,83 @@
-use std::sync::Arc;
-
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::{Event, KeyCode};
 use ratatui::layout::Rect;
 
-use super::activity::{ActivityUpdate, CallRecord, EngineActivity, MAX_TOOLS};
+use super::calls::{MAX_TOOL_ROWS, ToolReport};
+use super::feed::{EngineFeed, FeedUpdate, MAX_REMOVED_CONTAINERS};
 use super::log_excerpt::{LogExcerpt, PART_LINES};
 use super::log_line::{LineKind, LogLine, LogStore as _};
-use super::tool_stats::{CallCounts, MINUTE};
 use super::*;
+use crate::activity::counts::{Emitter, LogCounts, MAX_TRACKED, Occurrences, Service, ToolCounts};
 use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
-use crate::fleet::watch::{EngineState, WatchedContainer};
-use crate::platform::Deployment;
-use crate::platform::deployment::{ContainerState, Details};
+use crate::event::{DAY, MINUTE, SECOND};
+use crate::fleet::watch::EngineState;
+use crate::health::testing::{self, NOW};
+use crate::health::{EnginePoll, HealthState};
+use crate::platform::deployment::ContainerState;
 use crate::platform::resource_usage::Usage;
+use crate::platform::status_collector::DeploymentStatus;
 
-const NOW: Nanos = 30_000_000 * MINUTE;
 const HOSTILE: &str = "漢字\x1b]0;title\x07\u{202e}\n e\u{301}";
 
-/// An engine whose containers all have one template.
+/// An engine whose containers all have the template `github`.
 #[derive(Default)]
 struct TestEngine {
-    state: EngineState,
-    activity: EngineActivity,
+    poll: EnginePoll,
+    health: HealthState,
+    feed: EngineFeed,
     /// Each with whether the user has selected its server.
     alerts: Vec<(Alert, bool)>,
 }
 
 impl TestEngine {
-    fn deploy(&mut self, name: &str, state: ContainerState, minutes_ago: i64) {
-        let (template, created) = (Some("git".to_owned()), Some(NOW - minutes_ago * MINUTE));
-        let one = Deployment {
-            id: name.into(),
-            name: name.into(),
-            template,
-            state,
-            created,
-            ..Deployment::default()
-        };
-        self.state.containers.insert(
-            name.into(),
-            WatchedContainer { deployment: Arc::new(one), ..WatchedContainer::default() },
-        );
-        self.state.listed_at = Some(NOW);
+    fn deploy(&mut self, name: &str, state: ContainerState, minutes_ago: i64) -> &mut DeploymentStatus {
+        let mut status = testing::running(name, "image", NOW - minutes_ago * MINUTE);
+        (status.deployment.state, status.at) = (state, NOW);
+        self.poll.statuses.retain(|one| one.deployment.name != name);
+        self.poll.statuses.insert(0, status);
+        &mut self.poll.statuses[0]
     }
 
-    fn log(&mut self, name: &str, calls: Vec<CallRecord>) {
-        self.activity.add(ActivityUpdate { id: name.into(), calls, ..ActivityUpdate::default() });
+    /// Logs the calls of a tool, whose failures have the text `reason`.
+    fn log_tool(
+        &mut self,
+        name: &str,
+        (tool, reason): (&str, &str),
+        minutes_ago: i64,
+        [calls, failures]: [u64; 2],
+    ) {
+        let (time, mut all) = (NOW - minutes_ago * MINUTE + SECOND, LogCounts::default());
+        let mut counts = ToolCounts { calls, failures, ..ToolCounts::default() };
+        if failures > 0 {
+            counts.add_cause(String::new(), Occurrences { count: failures, latest: (time, reason.into()) });
+        }
+        let emitter = Emitter { deployment: name.into(), service: Service::new(name, "github", "") };
+        all.tools.add(time, (emitter, tool.into()), counts);
+        self.health.add_counts(all, NOW);
     }
 
-    fn fleet(&mut self) -> Fleet {
-        let mut fleet = Fleet { now: NOW, ..Fleet::default() };
-        fleet.add_engine(None, &self.state, &mut self.activity);
+    fn log(&mut self, name: &str, minutes_ago: i64, counts: [u64; 2]) {
+        self.log_tool(name, ("push", "403"), minutes_ago, counts);
+    }
+
+    fn fleet_at(&mut self, now: Nanos) -> Fleet {
+        let mut fleet = Fleet { now, ..Fleet::new(HealthSettings::default()) };
+        let state = EngineState { listed_at: Some(now), ..EngineState::default() };
+        let poll = EnginePoll { began: Some(now), ..self.poll.clone() };
+        fleet.add_engine(None, &state, poll, &mut self.health, &mut self.feed);
         self.alerts
             .iter()
             .for_each(|(alert, is_selected)| fleet.add_alert(alert.clone().into(), *is_selected));
         fleet.finish(&Fleet::default(), &[]);
         fleet
+    }
+
+    fn fleet(&mut self) -> Fleet {
+        self.fleet_at(NOW)
+    }
+
+    fn report(&self) -> ToolReport {
+        ToolReport::new(&self.feed.lineage("a"), &self.health.activity, NOW)
     }
 
     fn fire(&mut self, rule: &str, labels: &[(&str, &str)], is_selected: bool) {
@@ -66,9 +87,12 @@ impl TestEngine {
             .push((Alert { labels, annotations: [].into(), starts_at: NOW, ends_at: None }, is_selected));
     }
 
-    fn warning(&mut self) -> String {
-        let findings = self.fleet().entries.remove(0).findings;
-        findings.into_iter().filter(|finding| finding.tool.is_some()).map(|finding| finding.why).collect()
+    /// Asserts that the screen after `keys` matches `pattern`, and returns it.
+    #[track_caller]
+    fn expect(&mut self, keys: &str, width: u16, pattern: &str) -> String {
+        let screen = frame(self, &LogExcerpt::default(), keys, (width, 30)).join("\n");
+        assert!(regex::Regex::new(pattern).unwrap().is_match(&screen), "{pattern}\n{screen}");
+        screen
     }
 }
 
@@ -76,11 +100,6 @@ fn running(name: &str) -> TestEngine {
     let mut engine = TestEngine::default();
     engine.deploy(name, ContainerState::Running, 10);
     engine
-}
-
-fn record(minutes_ago: i64, [calls, failures, rejected]: [u64; 3]) -> CallRecord {
-    let (time, counts) = (NOW - minutes_ago * MINUTE, CallCounts { calls, failures, rejected });
-    CallRecord { tool: "push".into(), time, counts, duration: None, reason: "403".into() }
 }
 
 fn excerpt(lines: i64, trouble: Nanos, text: &str) -> LogExcerpt {
@@ -99,8 +118,7 @@ fn press(controls: &mut Controls, fleet: &Fleet, keys: &str) -> Vec<Effect> {
 /// Presses the keys, drawing after each, and returns the last frame's lines.
 fn frame(engine: &mut TestEngine, log: &LogExcerpt, keys: &str, (width, height): (u16, u16)) -> Vec<String> {
     let (fleet, mut controls) = (engine.fleet(), Controls::default());
-    let scene =
-        view::Scene { fleet: &fleet, tools: engine.activity.report("a", NOW), log: Some(log), refresh: TICK };
+    let scene = view::Scene { fleet: &fleet, tools: engine.report(), log: Some(log), refresh: TICK };
     let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
     for key in keys.chars() {
         press(&mut controls, &fleet, &key.to_string());
@@ -111,64 +129,71 @@ fn frame(engine: &mut TestEngine, log: &LogExcerpt, keys: &str, (width, height):
 }
 
 #[test]
-fn a_tool_fails_at_the_thresholds_of_the_alert_rule() {
-    for (minutes_ago, counts, expected) in [
-        (1, [4, 4, 0], ""),
-        (1, [25, 5, 0], ""),
-        (1, [9, 0, 9], ""),
-        (16, [6, 6, 0], ""),
-        (14, [24, 5, 0], "push fails, 5 of 24: 403"),
-        (1, [99, 5, 90], "push fails, 5 of 9: 403"),
-        (1, [0, 5, 0], "push fails, 5× (calls not logged): 403"),
+fn calls_and_failures_are_each_unknown_unless_the_log_shows_them() {
+    let mut engine = TestEngine::default();
+    for (name, counts, shows) in [
+        ("a", [3, 0], [true, false, false]),
+        ("both", [2, 0], [true, true, false]),
+        ("failures", [0, 1], [false, true, false]),
     ] {
-        let mut engine = running("a");
-        engine.log("a", vec![record(minutes_ago, counts)]);
-        assert_eq!(engine.warning(), expected, "{counts:?}");
+        engine.deploy(name, ContainerState::Running, 10);
+        engine.log(name, 1, counts);
+        engine.health.activity.touch(name, NOW).unwrap().log.coverage = Some(shows.into());
     }
+    engine.expect("sss", 80, r"ok +a .* 3 +– *\n.* both .* 2 +0 *\n.* failures .* – +1 ");
+    engine.expect("ssss", 80, r"ok +failures .*\n.* both .*\n ok +a ");
+    engine.expect("g", 160, r"(?s)Busiest servers.* a +3 +– .* both +2 +0 .* failures +– +1 ");
+    engine.expect("ojt", 80, "push +3 +– ");
 }
 
 #[test]
-fn an_old_crash_loop_is_found_without_events() {
-    for (lasted, expected) in [(1, "crash loop, 90×"), (60 * MINUTE, "is restarting")] {
-        let mut engine = TestEngine::default();
-        engine.deploy("a", ContainerState::Restarting, 300);
-        let run = Details {
-            restarts: Some(90),
-            started: Some(NOW - lasted),
-            finished: Some(NOW),
-            ..Details::default()
-        };
-        Arc::make_mut(&mut engine.state.containers.get_mut("a").unwrap().deployment).details =
-            Some(Box::new(run));
-        assert_eq!(engine.fleet().entries[0].findings[0].why, expected);
-    }
-}
-
-#[test]
-fn failures_date_from_the_incident_and_not_from_background_errors() {
+fn open_calls_and_old_errors_are_on_the_page_of_their_server() {
     let mut engine = running("a");
-    engine.log("a", (0..50).rev().map(|age| record(age, [50, if age <= 30 { 40 } else { 1 }, 0])).collect());
-    assert_eq!(engine.fleet().entries[0].since, Some(NOW - 30 * MINUTE));
+    engine.log("a", 40, [1, 1]);
+    let open = [("push".to_owned(), (2, NOW - 3 * MINUTE))];
+    engine.health.activity.touch("a", NOW).unwrap().log.in_flight = Some(open.into());
+    engine.expect("oj\n", 100, r"2 calls running, the oldest for 3 ?m.*\n.*\n push .* 403");
 }
 
 #[test]
-fn slowness_is_measured_against_the_previous_deployment() {
-    let timed =
-        |age, millis: i64| CallRecord { duration: Some(millis * 1_000_000), ..record(age, [1, 0, 0]) };
-    for (usual, current, calls, expected) in [
-        (400, 2_480, 20, "push p95 2.5 s, usually 400 ms"),
-        (400, 2_500, 19, ""),
-        (100, 900, 20, ""),
-        (1_300, 2_500, 20, ""),
-    ] {
-        let mut engine = running("a");
-        engine.deploy("old", ContainerState::Exited, 300);
-        engine.log(
-            "old",
-            (20..200).rev().map(|age| timed(age, if age < 50 { current } else { usual })).collect(),
-        );
-        engine.log("a", vec![timed(2, current); calls]);
-        assert_eq!(engine.warning(), expected);
+fn a_crashed_server_keeps_a_row_after_its_removal() {
+    let mut engine = running("a");
+    engine.poll.statuses[0].deployment.details.as_mut().unwrap().auto_remove = true;
+    engine.fleet();
+    let mut status = engine.poll.statuses.remove(0);
+    testing::event(&mut status, NOW, "die:3");
+    engine.poll.removed.insert("a".into(), status.events);
+    engine.fire("down", &[("deployment", "a")], true);
+    let row = r"(?s)1 server: 1 down.*>DOWN +a .*\[firing\] ended with exit code 3 and was removed";
+    assert!(!engine.expect("g", 100, row).contains("ALERT"));
+}
+
+#[test]
+fn disks_and_large_logs_belong_to_the_row_of_the_host() {
+    let mut engine = running("a");
+    engine.poll.disks = [("/almost".into(), 84.5), ("/full".into(), 96.0)].into();
+    engine.poll.log_bytes.insert("a".into(), 2 << 30);
+    engine.fire("log_disk", &[("mountpoint", "/full")], true);
+    engine.fire("log_disk", &[("deployment", "a")], true);
+    engine.expect(
+        "g",
+        120,
+        r">WARN +engine .*\[firing\] log disk /full is 96 % full: Largest log: a.*\(\+1\)",
+    );
+    let page = engine.expect("\n", 120, r"(?s)1 server: 1 ok.*\[firing\] a: its log has grown to");
+    assert!(!page.contains("almost") && !page.contains("ALERT"), "{page}");
+}
+
+#[test]
+fn an_alert_that_repeats_a_finding_only_marks_it() {
+    let mut engine = running("a");
+    engine.log("a", 1, [6, 6]);
+    engine.fire("tool_failing", &[("template", "github"), ("tool", "push")], true);
+    engine.fire("tool_failing", &[("template", "github"), ("tool", "pull")], true);
+    for keys in ["g", "\n"] {
+        let screen =
+            engine.expect(keys, 120, r"(?s)\[firing\] push fails, 6 of 6 since \S+ 403.*pull: tool_failing");
+        assert!(!screen.contains("push: tool_failing"), "{screen}");
     }
 }
 
@@ -176,8 +201,8 @@ fn slowness_is_measured_against_the_previous_deployment() {
 fn the_chart_spans_a_redeployment_and_marks_it() {
     let mut engine = running("a");
     engine.deploy("old", ContainerState::Exited, 300);
-    engine.log("old", vec![record(11, [4, 0, 0])]);
-    engine.log("a", vec![record(10, [8, 8, 0])]);
+    engine.log("old", 11, [4, 0]);
+    engine.log("a", 10, [8, 8]);
     let lines = frame(&mut engine, &LogExcerpt::default(), "\n", (80, 24));
     let chart: Vec<_> = lines.iter().skip_while(|line| !line.starts_with(" calls")).take(3).collect();
     let mark = chart[2].chars().position(|c| c == '▲').unwrap();
@@ -207,7 +232,7 @@ fn a_noisy_server_leaves_room_in_the_feed() {
     let mut engine = running("a");
     for (id, lines) in [("a", 500), ("quiet", 1)] {
         let problems = excerpt(lines, 0, id).lines().into_iter().map(|(_, line)| line.clone()).collect();
-        engine.activity.add(ActivityUpdate { id: id.into(), problems, ..ActivityUpdate::default() });
+        engine.feed.add(FeedUpdate { id: id.into(), problems, ..FeedUpdate::default() });
     }
     let text = frame(&mut engine, &LogExcerpt::default(), "g", (80, 24)).join("\n");
     assert!(text.contains("quiet 0.") && text.contains("a 499."), "{text}");
@@ -215,10 +240,23 @@ fn a_noisy_server_leaves_room_in_the_feed() {
 
 #[test]
 fn invented_tool_names_are_counted_in_bounded_memory() {
-    let mut engine = running("a");
-    engine.log("a", (0..2_000).map(|n| CallRecord { tool: n.to_string(), ..record(1, [1, 0, 0]) }).collect());
-    let own = &engine.activity.containers["a"];
-    assert_eq!((own.tools.len(), own.counts(NOW).calls), (MAX_TOOLS + 1, 2_000));
+    let (mut engine, names) = (running("a"), MAX_TRACKED + 1_000);
+    (0..names).for_each(|n| engine.log_tool("a", (&n.to_string(), ""), 1, [1, 0]));
+    let calls = engine.fleet().entries[0].server.as_ref().unwrap().status.calls.calls();
+    assert_eq!((calls, engine.report().rows.len()), (Some(names as u64), MAX_TOOL_ROWS + 1));
+    assert_eq!(engine.health.activity.deployments["a"].totals.len(), MAX_TRACKED);
+}
+
+#[test]
+fn containers_that_come_and_go_are_forgotten() {
+    let mut engine = TestEngine::default();
+    for day in 0..2 * MAX_REMOVED_CONTAINERS as Nanos {
+        engine.poll.statuses.clear();
+        engine.deploy(&day.to_string(), ContainerState::Running, 1);
+        engine.fleet_at(NOW + day * DAY);
+    }
+    assert_eq!((engine.health.containers.len(), engine.health.activity.deployments.len()), (1, 1));
+    assert_eq!(engine.feed.containers.len(), MAX_REMOVED_CONTAINERS + 1);
 }
 
 #[test]
@@ -231,7 +269,7 @@ fn the_selection_and_a_question_stay_with_their_server() {
     let fleet = engine.fleet();
     controls.keep_selection(&fleet);
     assert_eq!(controls.rows(&fleet)[controls.cursor].unwrap().name, "b");
-    engine.state.containers.remove("b");
+    engine.poll.statuses.retain(|one| one.deployment.name != "b");
     let effects = press(&mut controls, &engine.fleet(), "y");
     assert!(matches!(&effects[..], [Effect::Container(request)] if request.id == "b"), "{effects:?}");
 }
@@ -240,16 +278,13 @@ fn the_selection_and_a_question_stay_with_their_server() {
 fn each_figure_sorts_all_servers_with_unknown_values_last() {
     let mut engine = TestEngine::default();
     engine.deploy("dead", ContainerState::Dead, 1);
-    for (name, cpu, memory, counts) in
-        [("x", 9.0, 0, [7, 0, 0]), ("y", 0.0, 2, [3, 1, 0]), ("z", 5.0, 1, [9, 2, 0])]
-    {
-        engine.deploy(name, ContainerState::Running, 10);
-        engine.log(name, vec![record(1, counts)]);
+    for (name, cpu, memory, counts) in [("x", 9.0, 0, [7, 0]), ("y", 0.0, 2, [3, 1]), ("z", 5.0, 1, [9, 2])] {
+        engine.log(name, 9, counts);
         let usage = Usage { cpu_percent: Some(cpu), memory: Some(memory), ..Usage::default() };
-        engine.state.containers.get_mut(name).unwrap().run.usage = Some(usage);
+        engine.deploy(name, ContainerState::Running, 10).usage = Some(usage);
     }
     let (fleet, mut controls) = (engine.fleet(), Controls::default());
-    for expected in ["x z y dead", "y z x dead", "z x y dead", "z y x dead", "dead (fold)"] {
+    for expected in ["x z y dead", "y z x dead", "z x y dead", "z y dead x", "dead (fold)"] {
         press(&mut controls, &fleet, "Gs");
         let names = controls.rows(&fleet).into_iter().map(|row| row.map_or("(fold)", |entry| &entry.name));
         assert_eq!((&*Vec::from_iter(names).join(" "), controls.cursor), (expected, 0));
@@ -261,10 +296,10 @@ fn an_alert_is_shown_on_the_server_that_it_names_or_in_its_own_row() {
     let mut engine = running("a");
     engine.deploy("b", ContainerState::Running, 10);
     engine.deploy("old", ContainerState::Created, 300);
-    engine.fire("one", &[("deployment", "b"), ("template", "git"), ("severity", "critical")], false);
-    engine.fire("all", &[("template", "git")], false);
-    engine.fire("down", &[("deployment", "removed"), ("template", "git")], true);
-    engine.fire("down", &[("deployment", "unselected"), ("template", "git")], false);
+    engine.fire("one", &[("deployment", "b"), ("template", "github"), ("severity", "critical")], false);
+    engine.fire("all", &[("template", "github")], false);
+    engine.fire("down", &[("deployment", "removed"), ("template", "github")], true);
+    engine.fire("down", &[("deployment", "unselected"), ("template", "github")], false);
     engine.fire("quota", &[("user", "ann")], false);
     engine.fire("quota", &[("user", "bob")], false);
     let fleet = engine.fleet();
@@ -340,17 +375,6 @@ fn a_long_name_leaves_room_for_the_answer() {
     }
 }
 
-#[test]
-fn an_error_of_the_next_run_does_not_explain_an_exit() {
-    let line = |time, text: &str| LogLine { time, level: None, kind: LineKind::Record, text: text.into() };
-    for later in ["unrelated", "fatal"] {
-        let (mut activity, problems) =
-            (EngineActivity::default(), vec![line(NOW, "fatal"), line(NOW + MINUTE, later)]);
-        activity.add(ActivityUpdate { id: "a".into(), problems, ..ActivityUpdate::default() });
-        assert_eq!(activity.containers["a"].exit_cause(NOW), Some("fatal"));
-    }
-}
-
 proptest::proptest! {
     #![proptest_config(proptest::test_runner::Config { cases: 400, ..crate::lexer::seeded() })]
 
@@ -359,7 +383,7 @@ proptest::proptest! {
         let mut engine = running("a");
         engine.deploy(HOSTILE, ContainerState::Dead, 1);
         engine.fire(HOSTILE, &[], true);
-        engine.log("a", vec![CallRecord { tool: HOSTILE.into(), reason: HOSTILE.repeat(9), ..record(1, [6, 6, 0]) }]);
+        engine.log_tool("a", (HOSTILE, &HOSTILE.repeat(9)), 1, [6, 6]);
         let text = frame(&mut engine, &excerpt(30, 9, HOSTILE), &keys, (width, height)).concat();
         assert!(!text.contains(|c: char| c.is_control() || c == '\u{202e}'));
     }

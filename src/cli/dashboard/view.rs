@@ -18,7 +18,7 @@ use ratatui::layout::Rect;
 use ratatui::style::Stylize as _;
 use ratatui::widgets::{Block, Borders, Widget as _};
 
-use super::activity::ToolReport;
+use super::calls::ToolReport;
 use super::controls::{Controls, FrameLayout, Page};
 use super::fleet::Fleet;
 use super::log_excerpt::LogExcerpt;

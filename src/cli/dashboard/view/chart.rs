@@ -4,9 +4,8 @@ use ratatui::style::{Color, Stylize as _};
 use ratatui::text::{Line, Span};
 
 use super::pane::{Pane, short_count, short_time};
-use crate::cli::dashboard::activity::CallChart;
-use crate::cli::dashboard::tool_stats::{CHART_MINUTES, MINUTE};
-use crate::event::Nanos;
+use crate::cli::dashboard::calls::{CHART_MINUTES, CallChart};
+use crate::event::{MINUTE, Nanos};
 
 const BARS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
 const LABEL_COLUMNS: usize = 7;
@@ -27,8 +26,7 @@ pub(super) fn draw(
     pane: &mut Pane<'_>,
 ) {
     let age_of = |time: &Nanos| (now / MINUTE - time / MINUTE).max(0) as usize;
-    let oldest_call = chart.0.iter().rposition(|counts| counts.calls + counts.failures > 0);
-    let oldest = deployments.iter().map(age_of).chain(oldest_call).max().unwrap_or(0);
+    let oldest = deployments.iter().map(age_of).chain(chart.oldest()).max().unwrap_or(0);
     let room = pane.width().saturating_sub(LABEL_COLUMNS + PEAK_COLUMNS);
     let bar_width = (room / (oldest + 1).clamp(MIN_MINUTES, CHART_MINUTES)).max(1);
     let minutes = (room / bar_width).min(CHART_MINUTES);
@@ -38,8 +36,7 @@ pub(super) fn draw(
     let legend = if deployments.is_empty() { "" } else { "▲ deployed  ↻ restarted" };
     pane.title("Calls per minute".bold(), legend);
     let heights = if pane.height() >= TALL_PANE_LINES { [3, 2] } else { [1, 1] };
-    let (calls, failures): (Vec<_>, Vec<_>) =
-        ages().map(|age| (chart.0[age].calls, chart.0[age].failures)).unzip();
+    let (calls, failures): (Vec<_>, Vec<_>) = ages().map(|age| chart.0[age]).unzip();
     pane.lines(sparkline("calls", &calls, heights[0], Color::Blue));
     pane.lines(sparkline("failed", &failures, heights[1], Color::Red));
 

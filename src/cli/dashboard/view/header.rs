@@ -5,20 +5,21 @@ use ratatui::style::Stylize as _;
 use ratatui::text::{Line, Span};
 
 use super::Scene;
-use super::pane::{Pane, clock, counted, justify, style_of};
+use super::pane::{Pane, clock, justify, style_of};
 use crate::cli::dashboard::controls::SortOrder;
-use crate::cli::dashboard::findings::Severity;
-use crate::cli::dashboard::fleet::{Fleet, ServerSummary};
+use crate::cli::dashboard::fleet::{EntryState, Fleet, ServerSummary};
+use crate::health::Severity;
+use crate::health::wording::count;
 use crate::output::human::{self, UNKNOWN};
 
 pub(super) fn draw(scene: &Scene<'_>, order: SortOrder, pane: &mut Pane<'_>) {
     let fleet = scene.fleet;
     let (hosts, time) = (fleet.hosts.join(" "), fleet.updated.map(clock).unwrap_or_default());
-    let count = counted(fleet.hosts.len(), "host");
+    let number = count(fleet.hosts.len() as u64, "host");
     let notes: [&str; 4] = [
         &format!("{hosts}  updated {time}"),
         &format!("{hosts}  {time}"),
-        &format!("{count}  {time}"),
+        &format!("{number}  {time}"),
         &time,
     ];
     pane.line(justify(summary(fleet), " ", &notes, pane.width()));
@@ -32,38 +33,43 @@ pub(super) fn draw(scene: &Scene<'_>, order: SortOrder, pane: &mut Pane<'_>) {
     let sorted = order.to_possible_value().filter(|_| order != SortOrder::Worst);
     let mut line = Line::from_iter(sorted.map(|order| format!("sorted by {}  ", order.get_name()).bold()));
     line.extend(
-        (fleet.alerts > 0).then(|| format!("{} firing  ", counted(fleet.alerts, "alert")).red().bold()),
+        (fleet.alerts > 0).then(|| format!("{} firing  ", count(fleet.alerts as u64, "alert")).red().bold()),
     );
     line.push_span(fleet.notes.join("; ").yellow());
     pane.line(line);
 }
 
-/// Counts the servers in a state. Hung servers count as down.
-fn count(fleet: &Fleet, severity: Severity) -> usize {
-    let states = fleet.servers().map(|(entry, _)| entry.severity());
-    states.filter(|own| *own == severity || (*own, severity) == (Severity::Hung, Severity::Down)).count()
+/// Counts the servers that are down or hung, have a warning, are healthy, and are stopped.
+fn count_servers(fleet: &Fleet) -> [u64; 4] {
+    let mut counts = [0; 4];
+    for entry in fleet.entries.iter().filter(|entry| entry.container.is_some()) {
+        counts[match entry.state() {
+            EntryState::Found(Severity::Lost | Severity::Down | Severity::Hung) => 0,
+            EntryState::Found(Severity::Failing | Severity::Warning) => 1,
+            EntryState::Ok => 2,
+            EntryState::Found(Severity::Halted | Severity::Idle) => 3,
+        }] += 1;
+    }
+    counts
 }
 
 fn summary(fleet: &Fleet) -> Line<'static> {
-    let mut line =
-        Line::from(vec!["mcpp  ".cyan().bold(), counted(fleet.servers().count(), "server").bold()]);
+    let counts = count_servers(fleet);
+    let mut line = Line::from(vec!["mcpp  ".cyan().bold(), count(counts.iter().sum(), "server").bold()]);
     let states = [
-        (Severity::Down, "down"),
-        (Severity::Warning, "warning"),
-        (Severity::Ok, "ok"),
-        (Severity::Stopped, "stopped"),
+        (EntryState::Found(Severity::Down), "down"),
+        (EntryState::Found(Severity::Warning), "warning"),
+        (EntryState::Ok, "ok"),
+        (EntryState::Found(Severity::Idle), "stopped"),
     ];
-    for (at, (severity, word)) in states.into_iter().filter(|(state, _)| count(fleet, *state) > 0).enumerate()
-    {
+    for (at, ((state, word), number)) in states.into_iter().zip(counts).filter(|(_, n)| *n > 0).enumerate() {
         line.push_span(if at == 0 { ": " } else { ", " });
-        line.push_span(Span::styled(format!("{} {word}", count(fleet, severity)), style_of(severity)));
+        line.push_span(Span::styled(format!("{number} {word}"), style_of(state)));
     }
-    let lost = fleet.entries.iter().filter(|entry| entry.severity() == Severity::Lost).count();
-    if lost > 0 {
-        line.extend([
-            "; ".into(),
-            Span::styled(format!("{} lost", counted(lost, "host")), style_of(Severity::Lost)),
-        ]);
+    let lost = EntryState::Found(Severity::Lost);
+    let hosts = fleet.entries.iter().filter(|entry| entry.state() == lost).count() as u64;
+    if hosts > 0 {
+        line.extend(["; ".into(), Span::styled(format!("{} lost", count(hosts, "host")), style_of(lost))]);
     }
     line
 }
@@ -73,12 +79,13 @@ fn figures(fleet: &Fleet) -> Line<'static> {
         let sum = fleet.servers().filter_map(|(_, server)| bytes(server)).reduce(u64::saturating_add);
         sum.map_or_else(|| UNKNOWN.to_owned(), human::bytes)
     };
-    let active = fleet.servers().filter(|(_, server)| server.container.deployment.state.is_active());
+    let active = fleet.servers().filter(|(_, server)| server.status.deployment.state.is_active());
+    let [down, warning, ok, _] = count_servers(fleet);
     let figures = [
         ("Active ", active.count().to_string()),
-        ("  Healthy ", count(fleet, Severity::Ok).to_string()),
-        ("  Warning ", count(fleet, Severity::Warning).to_string()),
-        ("  Failed ", count(fleet, Severity::Down).to_string()),
+        ("  Healthy ", ok.to_string()),
+        ("  Warning ", warning.to_string()),
+        ("  Failed ", down.to_string()),
         ("  Memory ", total(ServerSummary::memory)),
         ("  Disk ", total(|server| server.disk)),
     ];

@@ -9,11 +9,11 @@ use ratatui::text::{Line, Span};
 
 use super::log;
 use super::pane::{
-    Pane, alert_state, call_columns, clock, column, counted, justify, short_time, state, widest,
+    Pane, alert_mark, alert_state, call_columns, clock, column, justify, short_time, state, widest,
 };
 use crate::cli::dashboard::controls::{ClickTarget, Controls, ListRow, SortOrder};
-use crate::cli::dashboard::findings::Severity;
-use crate::cli::dashboard::fleet::{FeedLine, Fleet, FleetEntry, ServerSummary};
+use crate::cli::dashboard::fleet::{EntryState, FeedLine, Fleet, FleetEntry, ServerSummary};
+use crate::health::wording::count;
 use crate::output::human::{self, UNKNOWN};
 
 /// The figures' columns, each with its title and width.
@@ -45,7 +45,7 @@ struct ListColumns {
 impl ListColumns {
     fn new(fleet: &Fleet, rows: &[ListRow<'_>], has_figures: bool, width: usize) -> ListColumns {
         let optional = |widest: usize| if widest == 0 { 0 } else { widest.clamp(4, 10) };
-        let team = optional(widest(rows.iter().flatten().map(|entry| &entry.team)));
+        let team = optional(widest(rows.iter().flatten().map(|entry| &entry.service.team)));
         let last = if has_figures { FIGURES.iter().map(|(.., width)| width).sum() } else { MIN_WHY_COLUMNS };
         let room = width.saturating_sub(FIXED_COLUMNS + last + team + 4);
         let name = widest(rows.iter().flatten().map(|entry| &entry.name)).clamp(8, room.max(8));
@@ -78,9 +78,9 @@ impl ListColumns {
         let is_alert = entry.leading_alert().is_some();
         let host = if is_alert && entry.server.is_none() { "" } else { &fleet.hosts[entry.engine] };
         let mut line = Line::from(vec![
-            if is_alert { alert_state(entry.urgency()) } else { state(entry.severity()) },
+            if is_alert { alert_state(entry.urgency()) } else { state(entry.state()) },
             column(&entry.name, self.name).bold(),
-            column(&entry.team, self.team).into(),
+            column(&entry.service.team, self.team).into(),
             column(host, self.host).into(),
             column(&entry.since.map(|since| short_time(since, fleet.now)).unwrap_or_default(), 5).into(),
         ]);
@@ -97,23 +97,22 @@ impl ListColumns {
 
 /// The worst finding, and the first alerts of other rules.
 fn reasons(entry: &FleetEntry) -> Vec<Vec<Span<'static>>> {
-    let reason = |is_silenced: bool, is_firing: bool, text: &String, more: usize| {
-        let mark =
-            if is_silenced { Some("[silenced] ".magenta()) } else { is_firing.then(|| "[firing] ".red()) };
+    let reason = |is_silenced: bool, is_firing: bool, text: String, more: usize| {
         let more = (more > 0).then(|| format!(" (+{more})").dim());
-        [mark, Some(text.clone().into()), more].into_iter().flatten().collect()
+        [alert_mark(is_silenced, is_firing), Some(text.into()), more].into_iter().flatten().collect()
     };
     let worst = entry.findings.first();
     let (same, others): (Vec<_>, Vec<_>) =
-        entry.alerts.iter().partition(|one| worst.is_some_and(|finding| finding.rule == one.alert.name()));
+        entry.alerts.iter().partition(|one| worst.is_some_and(|finding| one.repeats(finding)));
     let worst = worst.map(|finding| {
-        reason(entry.silence.is_some(), !same.is_empty(), &finding.why, entry.findings.len() - 1)
+        let text = [finding.why.as_str()].into_iter().chain(finding.cause.lines().next()).collect::<Vec<_>>();
+        reason(entry.silence.is_some(), !same.is_empty(), text.join(": "), entry.findings.len() - 1)
     });
     let alerts = others.iter().zip(1..=MAX_ALERT_LINES).map(|(one, number)| {
         reason(
             one.is_silenced,
             true,
-            &one.text,
+            one.text.clone(),
             if number == MAX_ALERT_LINES { others.len() - number } else { 0 },
         )
     });
@@ -121,37 +120,36 @@ fn reasons(entry: &FleetEntry) -> Vec<Vec<Span<'static>>> {
 }
 
 fn cpu_and_memory(server: &ServerSummary) -> [String; 2] {
-    let cpu = server.container.run.usage.as_ref().and_then(|usage| usage.cpu_percent);
-    [cpu.map(human::percent), server.memory().map(human::bytes)]
+    [server.cpu().map(human::percent), server.memory().map(human::bytes)]
         .map(|text| text.unwrap_or_else(|| UNKNOWN.to_owned()))
 }
 
 fn figures(server: &ServerSummary) -> [Span<'static>; 3] {
-    let ([cpu, memory], [calls, failures]) =
-        (cpu_and_memory(server), call_columns(server.counts, server.shows_calls));
+    let ([cpu, memory], [calls, failures]) = (cpu_and_memory(server), call_columns(&server.status.calls));
     [format!("{cpu:>4} {memory:>8}").into(), calls, failures]
 }
 
 fn usage_text(server: &ServerSummary) -> Span<'static> {
     let [cpu, memory] = cpu_and_memory(server);
-    let calls = if server.shows_calls {
-        counted(server.counts.calls as usize, "call")
-    } else {
-        "no calls logged".to_owned()
-    };
+    let calls = server
+        .status
+        .calls
+        .calls()
+        .map_or_else(|| "no calls logged".to_owned(), |calls| count(calls, "call"));
     format!("{cpu} CPU, {memory}, {calls}").dim()
 }
 
 fn fold_line(fleet: &Fleet, is_unfolded: bool, width: usize) -> Line<'static> {
-    let healthy = || fleet.servers().filter(|(entry, _)| entry.urgency() == Severity::Ok);
-    let hides_calls =
-        |server: &ServerSummary| !server.shows_calls && server.container.deployment.proxy_for.is_none();
+    let healthy = || fleet.servers().filter(|(entry, _)| entry.urgency() == EntryState::Ok);
+    let hides_calls = |server: &ServerSummary| {
+        server.status.calls.calls().is_none() && server.status.deployment.proxy_for.is_none()
+    };
     let remark = match healthy().filter(|(_, server)| hides_calls(server)).count() {
         0 => String::new(),
         1 => "; 1 does not show tool calls".to_owned(),
         several => format!("; {several} of them do not show tool calls"),
     };
-    let line = vec![state(Severity::Ok), counted(healthy().count(), "server").into(), remark.dim()];
+    let line = vec![state(EntryState::Ok), count(healthy().count() as u64, "server").into(), remark.dim()];
     justify(line.into(), " ", &[if is_unfolded { "[o] fold" } else { "[o] open" }], width)
 }
 

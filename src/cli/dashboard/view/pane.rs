@@ -7,10 +7,11 @@ use ratatui::style::{Style, Stylize as _};
 use ratatui::text::{Line, Span};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
+use crate::activity::deployments::RecentCalls;
 use crate::cli::dashboard::controls::Controls;
-use crate::cli::dashboard::findings::Severity;
-use crate::cli::dashboard::tool_stats::CallCounts;
+use crate::cli::dashboard::fleet::EntryState;
 use crate::event::{Nanos, SECOND};
+use crate::health::Severity;
 use crate::output::human::table::truncate_middle;
 use crate::output::human::{UNKNOWN, clean};
 
@@ -179,23 +180,28 @@ pub(super) fn hanging(prefix: Vec<Span<'static>>, text: Span<'_>, width: usize) 
     parts.collect()
 }
 
-pub(super) fn style_of(severity: Severity) -> Style {
-    match severity {
-        Severity::Lost | Severity::Down | Severity::Hung => Style::new().red().bold(),
-        Severity::Warning => Style::new().yellow().bold(),
-        Severity::Stopped => Style::new().dim(),
-        Severity::Ok => Style::new().green(),
+pub(super) fn style_of(state: EntryState) -> Style {
+    match state {
+        EntryState::Found(Severity::Lost | Severity::Down | Severity::Hung) => Style::new().red().bold(),
+        EntryState::Found(Severity::Failing | Severity::Warning) => Style::new().yellow().bold(),
+        EntryState::Found(Severity::Halted | Severity::Idle) => Style::new().dim(),
+        EntryState::Ok => Style::new().green(),
     }
 }
 
 /// The state's word, as a column.
-pub(super) fn state(severity: Severity) -> Span<'static> {
-    Span::styled(format!("{:7}", severity.label()), style_of(severity))
+pub(super) fn state(state: EntryState) -> Span<'static> {
+    Span::styled(format!("{:7}", state.label()), style_of(state))
 }
 
 /// The word for an alert, in the column of states.
-pub(super) fn alert_state(urgency: Severity) -> Span<'static> {
+pub(super) fn alert_state(urgency: EntryState) -> Span<'static> {
     Span::styled("ALERT  ", style_of(urgency))
+}
+
+/// The mark of a reason that is silenced or has a firing alert.
+pub(super) fn alert_mark(is_silenced: bool, is_firing: bool) -> Option<Span<'static>> {
+    if is_silenced { Some("[silenced] ".magenta()) } else { is_firing.then(|| "[firing] ".red()) }
 }
 
 /// Formats the local time of day with seconds.
@@ -223,16 +229,9 @@ pub(super) fn short_count(count: u64) -> String {
     }
 }
 
-/// The columns of calls and failures. Zero is unknown if the log does not show calls.
-pub(super) fn call_columns(counts: CallCounts, shows_calls: bool) -> [Span<'static>; 2] {
-    let cell = |count: u64| {
-        format!("{:>6}", if count > 0 || shows_calls { short_count(count) } else { UNKNOWN.to_owned() })
-    };
-    let failures = cell(counts.failures);
-    [cell(counts.calls).into(), if counts.failures > 0 { failures.red() } else { failures.dim() }]
-}
-
-/// Formats a count with its noun: `1 server`, `2 servers`.
-pub(super) fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+/// The columns of calls and failures. Each is unknown if the log does not show it.
+pub(super) fn call_columns(calls: &RecentCalls) -> [Span<'static>; 2] {
+    let cell = |count: Option<u64>| format!("{:>6}", count.map_or_else(|| UNKNOWN.to_owned(), short_count));
+    let failures = cell(calls.failures());
+    [cell(calls.calls()).into(), if calls.counts.failures > 0 { failures.red() } else { failures.dim() }]
 }

@@ -3,13 +3,14 @@
 use ratatui::style::Stylize as _;
 use ratatui::text::{Line, Span};
 
-use super::pane::{Pane, alert_state, call_columns, column, hanging, short_time, state, widest};
+use super::pane::{Pane, alert_mark, alert_state, call_columns, column, hanging, short_time, state, widest};
 use super::{Scene, chart, log};
-use crate::cli::dashboard::activity::ToolRow;
+use crate::cli::dashboard::calls::ToolRow;
 use crate::cli::dashboard::controls::Controls;
-use crate::cli::dashboard::findings::Severity;
-use crate::cli::dashboard::fleet::{Fleet, FleetEntry};
+use crate::cli::dashboard::fleet::{EntryState, Fleet, FleetEntry, ServerSummary};
 use crate::cli::status::to_facts;
+use crate::event::{Nanos, SECOND};
+use crate::health::wording::count;
 use crate::output::human::{self, UNKNOWN, duration};
 use crate::stages::redact::mask_text;
 
@@ -24,19 +25,26 @@ const MIN_ERROR_COLUMNS: usize = 34;
 fn reasons(entry: &FleetEntry, fleet: &Fleet, width: usize) -> Vec<Line<'static>> {
     let mut lines = Vec::new();
     for finding in &entry.findings {
-        lines.extend(hanging(vec![state(finding.severity)], finding.why.as_str().into(), width));
+        let alert = entry.alerts.iter().find(|one| one.repeats(finding));
+        let mut prefix = vec![state(EntryState::Found(finding.severity))];
+        prefix.extend(alert.and_then(|one| alert_mark(one.is_silenced, true)));
+        let text = match finding.cause.replace('\n', "; ") {
+            cause if cause.is_empty() => finding.why.clone(),
+            cause => format!("{}: {cause}", finding.why),
+        };
+        lines.extend(hanging(prefix, text.into(), width));
     }
-    for one in &entry.alerts {
+    for one in entry.alerts.iter().filter(|one| !entry.findings.iter().any(|finding| one.repeats(finding))) {
         let cause = one.alert.annotation("description").map(|text| format!(" – {text}")).unwrap_or_default();
         let silenced = if one.is_silenced { "[silenced] " } else { "" };
         lines.extend(hanging(
-            vec![alert_state(one.urgency())],
+            vec![alert_state(EntryState::Found(one.urgency()))],
             format!("{silenced}{}{cause}", one.text).into(),
             width,
         ));
     }
     if lines.is_empty() {
-        lines.push(vec![state(Severity::Ok), "no problem found".into()].into());
+        lines.push(vec![state(EntryState::Ok), "no problem found".into()].into());
     }
     if let Some(silence) = &entry.silence {
         let text =
@@ -61,23 +69,28 @@ fn history(entry: &FleetEntry, fleet: &Fleet) -> Span<'static> {
 pub(super) fn draw_why(scene: &Scene<'_>, entry: &FleetEntry, controls: &mut Controls, pane: &mut Pane<'_>) {
     let (fleet, height) = (scene.fleet, pane.height());
     let gap = || (height >= SPACIOUS_LINES).then(Line::default);
-    pane.title(fleet.full_name(entry).cyan().bold(), &entry.team);
+    pane.title(fleet.full_name(entry).cyan().bold(), &entry.service.team);
     let reasons = reasons(entry, fleet, pane.width());
     pane.lines(if entry.server.is_some() { abridged(reasons, height / 3, 'd') } else { reasons });
     pane.line(history(entry, fleet));
     pane.lines(gap());
     let Some(server) = &entry.server else { return };
-    if scene.tools.chart.0.iter().any(|counts| counts.calls + counts.failures > 0) {
+    if scene.tools.chart.oldest().is_some() {
         chart::draw(
             &scene.tools.chart,
             &scene.tools.deployments,
-            &server.container.events.restarts,
+            &server.status.events.restarts,
             fleet.now,
             pane,
         );
         pane.lines(gap());
     }
     pane.title("Tools".bold(), WINDOW_NOTE);
+    pane.lines(server.status.calls.running.map(|(open, since)| {
+        let age = human::time_span(server.status.at.saturating_sub(since).max(0));
+        let oldest = if open > 1 { ", the oldest" } else { "" };
+        Line::from(format!("{} running{oldest} for {age}", count(open, "call")).yellow())
+    }));
     pane.lines(abridged(tool_table(scene, entry, pane.width(), false), pane.height() / 3 + 1, 't'));
     pane.lines(gap());
     log::draw_section(scene, entry, controls, pane);
@@ -95,12 +108,15 @@ fn abridged(mut lines: Vec<Line<'static>>, height: usize, key: char) -> Vec<Line
 fn tool_figures(tool: &ToolRow, name_width: usize) -> Line<'static> {
     let mut line =
         Line::from(column(if tool.name.is_empty() { "(unnamed)" } else { &tool.name }, name_width));
-    line.extend(call_columns(tool.counts, tool.counts.calls > 0 || tool.counts.failures == 0));
-    for percent in [50, 95] {
-        line.push_span(format!(
-            "{:>8}",
-            tool.durations.percentile(percent).map_or_else(|| UNKNOWN.to_owned(), duration)
-        ));
+    line.extend(call_columns(&tool.calls));
+    for share in [0.5, 0.95] {
+        let time = tool
+            .calls
+            .counts
+            .durations
+            .quantile(share)
+            .map(|seconds| (seconds * SECOND as f64).round() as Nanos);
+        line.push_span(format!("{:>8}", time.map_or_else(|| UNKNOWN.to_owned(), duration)));
     }
     line
 }
@@ -152,11 +168,8 @@ pub(super) fn draw_details(
     pane: &mut Pane<'_>,
 ) {
     let (fleet, Some(server)) = (scene.fleet, &entry.server) else { return };
-    pane.title(format!("Details of {}", fleet.full_name(entry)).bold(), &entry.team);
-    let (status, machine) = (server.container.to_status(fleet.now), server.machine);
-    let (health, recent_restarts, calls) = Default::default();
-    let facts =
-        to_facts(&crate::health::DeploymentHealth { status, machine, health, recent_restarts, calls }, true);
+    pane.title(format!("Details of {}", fleet.full_name(entry)).bold(), &entry.service.team);
+    let facts = to_facts(&server.status, true);
     let name_width = facts.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let mut lines = reasons(entry, fleet, pane.width());
     lines.push(Line::default());
@@ -171,14 +184,16 @@ pub(super) fn draw_all(fleet: &Fleet, pane: &mut Pane<'_>) {
     chart::draw(&fleet.chart, &[], &[], fleet.now, pane);
     pane.line("");
     pane.title("Busiest servers".bold(), WINDOW_NOTE);
-    let mut busy: Vec<_> = fleet.servers().filter(|(_, server)| server.counts.calls > 0).collect();
-    busy.sort_by_key(|(_, server)| std::cmp::Reverse(server.counts.calls));
+    let load =
+        |server: &ServerSummary| (server.status.calls.counts.calls, server.status.calls.counts.failures);
+    let mut busy: Vec<_> = fleet.servers().filter(|(_, server)| load(server) > (0, 0)).collect();
+    busy.sort_by_key(|(_, server)| std::cmp::Reverse(load(server)));
     let width = widest(busy.iter().map(|(entry, _)| &entry.name)).clamp(8, 40);
     pane.line(format!("{} CALLS  FAIL", column("SERVER", width)).dim());
     pane.lines(busy.into_iter().map(|(entry, server)| {
         [Span::from(column(&entry.name, width))]
             .into_iter()
-            .chain(call_columns(server.counts, true))
+            .chain(call_columns(&server.status.calls))
             .collect()
     }));
 }

@@ -1,0 +1,134 @@
+//! The recent errors, failed calls and exits in the logs of one container engine.
+//!
+//! Memory is bounded per container, and only a fixed number of removed containers is retained.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use super::log_line::{LineKind, LogLine, LogStore, field_text, kind_of, text_of, time_of};
+use crate::event::{Batch, Event, Field, Level, Nanos, RowFlags};
+use crate::output::human::{CallLine, headline};
+use crate::platform::status_collector::DeploymentStatus;
+
+/// Distinct problem lines per container.
+const MAX_PROBLEMS: usize = 40;
+
+pub(super) const MAX_REMOVED_CONTAINERS: usize = 200;
+
+/// Summarises an error, a failed call or an exit in one line.
+fn to_problem(event: &Event<'_>) -> Option<LogLine> {
+    let level = event.row().level;
+    let is_problem = match kind_of(event) {
+        LineKind::FailedCall => {
+            let call = CallLine::from_event(event);
+            return Some(LogLine::new(event, &format!("✗ {}  {}", call.name, call.reason)));
+        }
+        LineKind::Lifecycle => {
+            level >= Some(Level::Warn)
+                || matches!(field_text(event, Field::EVENT_KIND), Some(b"container_exit"))
+        }
+        LineKind::Record | LineKind::Continuation => level >= Some(Level::Error),
+    };
+    is_problem.then(|| LogLine::new(event, headline(&text_of(event))))
+}
+
+/// The contribution of one batch.
+#[derive(Default)]
+pub(super) struct FeedUpdate {
+    pub(super) id: String,
+    pub(super) name: String,
+    /// The container's template, or else its name.
+    pub(super) service: String,
+    pub(super) problems: Vec<LogLine>,
+    pub(super) last_logged: Option<Nanos>,
+}
+
+/// A container that is listed or was removed recently.
+#[derive(Default)]
+pub(super) struct ContainerFeed {
+    pub(super) name: String,
+    /// The container's template, or else its name.
+    pub(super) service: String,
+    /// The latest occurrence of each problem and the number of occurrences, oldest first.
+    pub(super) problems: Vec<(Arc<LogLine>, u64)>,
+    /// The time of its latest line.
+    pub(super) last_logged: Option<Nanos>,
+    pub(super) created: Option<Nanos>,
+    has_ended: bool,
+}
+
+impl ContainerFeed {
+    fn add_problem(&mut self, line: LogLine) {
+        let same = self.problems.iter().position(|(known, _)| known.text == line.text);
+        let count = same.map_or(0, |at| self.problems.remove(at).1) + 1;
+        let at = self.problems.partition_point(|(known, _)| known.time <= line.time);
+        self.problems.insert(at, (Arc::new(line), count));
+        self.problems.drain(..self.problems.len().saturating_sub(MAX_PROBLEMS));
+    }
+}
+
+/// The feed of an engine's containers.
+#[derive(Default)]
+pub(super) struct EngineFeed {
+    /// By container id.
+    pub(super) containers: HashMap<String, ContainerFeed>,
+}
+
+impl EngineFeed {
+    /// Applies the current container list, and drops the oldest removed containers.
+    pub(super) fn sync(&mut self, listed: &[DeploymentStatus]) {
+        for DeploymentStatus { deployment: one, .. } in listed {
+            let own = self.containers.entry(one.id.clone()).or_default();
+            own.name.clone_from(&one.name);
+            own.service.clone_from(one.template.as_ref().unwrap_or(&one.name));
+            (own.created, own.has_ended) = (one.created, !one.state.is_active());
+        }
+        let listed: HashSet<_> = listed.iter().map(|status| &status.deployment.id).collect();
+        let mut removed = Vec::new();
+        for (id, own) in self.containers.iter_mut().filter(|(id, _)| !listed.contains(id)) {
+            own.has_ended = true;
+            removed.push((own.last_logged, id.clone()));
+        }
+        removed.sort_unstable();
+        for (_, id) in removed.iter().rev().skip(MAX_REMOVED_CONTAINERS) {
+            self.containers.remove(id);
+        }
+    }
+
+    /// A container and its predecessors: the older containers of its template that have ended.
+    pub(super) fn lineage(&self, id: &str) -> Vec<&ContainerFeed> {
+        let Some(own) = self.containers.get(id) else { return Vec::new() };
+        let precedes = |other: &&ContainerFeed| {
+            other.has_ended && other.created < own.created && other.service == own.service
+        };
+        self.containers.values().filter(precedes).chain([own]).collect()
+    }
+}
+
+impl LogStore for EngineFeed {
+    type Update = FeedUpdate;
+
+    fn extract(batch: &Batch) -> FeedUpdate {
+        let events = || batch.alive().map(|index| Event { batch, index });
+        let origin = &batch.partition.origin.origin;
+        let (id, name) =
+            (origin.container.clone().unwrap_or_default(), origin.deployment.clone().unwrap_or_default());
+        // A proxy's line must not hide that the server has fallen silent.
+        let is_own_log = batch.partition.key.contains(&id);
+        let last = events().filter(|event| is_own_log && !event.row().flags.has(RowFlags::EMITTED)).last();
+        FeedUpdate {
+            id,
+            service: origin.template.as_ref().unwrap_or(&name).clone(),
+            name,
+            problems: events().filter_map(|event| to_problem(&event)).collect(),
+            last_logged: last.as_ref().map(time_of),
+        }
+    }
+
+    fn add(&mut self, update: FeedUpdate) {
+        let own = self.containers.entry(update.id).or_default();
+        (own.name, own.service) = (update.name, update.service);
+        own.last_logged = update.last_logged.or(own.last_logged);
+        update.problems.into_iter().for_each(|line| own.add_problem(line));
+    }
+}
