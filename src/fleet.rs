@@ -6,6 +6,7 @@ pub mod exporter;
 pub mod health_tracker;
 pub mod log_reader;
 pub mod monitor;
+pub(crate) mod snapshot;
 pub mod tool_counts;
 pub mod tool_metrics;
 pub mod trends;

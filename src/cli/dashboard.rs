@@ -4,13 +4,7 @@
 //! and the firing alerts. [`controls`] applies the user's input, and [`view`] draws. Input never waits for a container
 //! engine.
 
-mod calls;
 mod controls;
-mod feed;
-mod fleet;
-mod log_excerpt;
-mod log_line;
-mod monitors;
 mod screen;
 mod view;
 
@@ -30,13 +24,13 @@ use super::{CommandError, CommandResult, data_dirs, deployments, engine_flags, f
 use crate::alerts::alert::Alert;
 use crate::alerts::notify::{Silence, SilenceStore, SilenceTarget};
 use crate::event::{BoxFuture, Nanos, nanos, unix_now};
+use crate::fleet::snapshot::log_excerpt::ExcerptReader;
+use crate::fleet::snapshot::{EngineReaders, Fleet, FleetScope, monitors};
 use crate::fleet::watch::{ProbeSettings, WatchSettings};
 use crate::health::HealthSettings;
 use crate::platform::select::{LabelFilter, Selection};
 use crate::stages::redact::mask_text;
 use controls::{ContainerRequest, Controls, Effect, Notice, Operation, SortOrder};
-use fleet::{EngineReaders, Fleet, FleetScope};
-use log_excerpt::ExcerptReader;
 use screen::{Screen, ScreenEvent};
 
 /// Time between two updates of the screen.

@@ -12,12 +12,12 @@ use ratatui::crossterm::event::{
 };
 use ratatui::layout::{Position, Rect};
 
-use super::fleet::{EntryKey, EntryState, Fleet, FleetEntry, ServerSummary};
-use super::log_excerpt::LineKey;
 use crate::alerts::notify::SilenceTarget;
 use crate::cli::status::parse_interval;
 use crate::cli::{DONE, INTERRUPTED};
 use crate::event::{Nanos, nanos};
+use crate::fleet::snapshot::log_excerpt::LineKey;
+use crate::fleet::snapshot::{EntryKey, EntryState, Fleet, FleetEntry, ServerSummary};
 
 const NOTICE_TIME: Duration = Duration::from_secs(5);
 const MAX_INPUT_CHARS: usize = 100;

@@ -2,14 +2,14 @@ use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::{Event, KeyCode};
 use ratatui::layout::Rect;
 
-use super::calls::{MAX_TOOL_ROWS, ToolReport};
-use super::feed::{EngineFeed, FeedUpdate, MAX_REMOVED_CONTAINERS};
-use super::log_excerpt::{LogExcerpt, PART_LINES};
-use super::log_line::{LineKind, LogLine, LogStore as _};
 use super::*;
 use crate::activity::counts::{Emitter, LogCounts, MAX_TRACKED, Occurrences, Service, ToolCounts};
 use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
 use crate::event::{DAY, MINUTE, SECOND};
+use crate::fleet::snapshot::calls::{MAX_TOOL_ROWS, ToolReport};
+use crate::fleet::snapshot::feed::{EngineFeed, FeedUpdate, MAX_REMOVED_CONTAINERS};
+use crate::fleet::snapshot::log_excerpt::{LogExcerpt, PART_LINES};
+use crate::fleet::snapshot::log_line::{LineKind, LogLine, LogStore as _};
 use crate::fleet::watch::EngineState;
 use crate::health::testing::{self, NOW};
 use crate::health::{EnginePoll, HealthState};

@@ -18,10 +18,10 @@ use ratatui::layout::Rect;
 use ratatui::style::Stylize as _;
 use ratatui::widgets::{Block, Borders, Widget as _};
 
-use super::calls::ToolReport;
 use super::controls::{Controls, FrameLayout, Page};
-use super::fleet::Fleet;
-use super::log_excerpt::LogExcerpt;
+use crate::fleet::snapshot::Fleet;
+use crate::fleet::snapshot::calls::ToolReport;
+use crate::fleet::snapshot::log_excerpt::LogExcerpt;
 use pane::Pane;
 
 /// From this width on, the selected server opens beside the list.

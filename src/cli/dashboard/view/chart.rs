@@ -4,8 +4,8 @@ use ratatui::style::{Color, Stylize as _};
 use ratatui::text::{Line, Span};
 
 use super::pane::{Pane, short_count, short_time};
-use crate::cli::dashboard::calls::{CHART_MINUTES, CallChart};
 use crate::event::{MINUTE, Nanos};
+use crate::fleet::snapshot::calls::{CHART_MINUTES, CallChart};
 
 const BARS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
 const LABEL_COLUMNS: usize = 7;

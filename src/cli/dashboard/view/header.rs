@@ -7,7 +7,7 @@ use ratatui::text::{Line, Span};
 use super::Scene;
 use super::pane::{Pane, clock, justify, style_of};
 use crate::cli::dashboard::controls::SortOrder;
-use crate::cli::dashboard::fleet::{EntryState, Fleet, ServerSummary};
+use crate::fleet::snapshot::{EntryState, Fleet, ServerSummary};
 use crate::health::Severity;
 use crate::health::wording::count;
 use crate::output::human::{self, UNKNOWN};

@@ -12,7 +12,7 @@ use super::pane::{
     Pane, alert_mark, alert_state, call_columns, clock, column, justify, short_time, state, widest,
 };
 use crate::cli::dashboard::controls::{ClickTarget, Controls, ListRow, SortOrder};
-use crate::cli::dashboard::fleet::{EntryState, FeedLine, Fleet, FleetEntry, ServerSummary};
+use crate::fleet::snapshot::{EntryState, FeedLine, Fleet, FleetEntry, ServerSummary};
 use crate::health::wording::count;
 use crate::output::human::{self, UNKNOWN};
 

@@ -9,8 +9,8 @@ use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 use crate::activity::deployments::RecentCalls;
 use crate::cli::dashboard::controls::Controls;
-use crate::cli::dashboard::fleet::EntryState;
 use crate::event::{Nanos, SECOND};
+use crate::fleet::snapshot::EntryState;
 use crate::health::Severity;
 use crate::output::human::table::truncate_middle;
 use crate::output::human::{UNKNOWN, clean};

@@ -5,11 +5,11 @@ use ratatui::text::{Line, Span};
 
 use super::pane::{Pane, alert_mark, alert_state, call_columns, column, hanging, short_time, state, widest};
 use super::{Scene, chart, log};
-use crate::cli::dashboard::calls::ToolRow;
 use crate::cli::dashboard::controls::Controls;
-use crate::cli::dashboard::fleet::{EntryState, Fleet, FleetEntry, ServerSummary};
 use crate::cli::status::to_facts;
 use crate::event::{Nanos, SECOND};
+use crate::fleet::snapshot::calls::ToolRow;
+use crate::fleet::snapshot::{EntryState, Fleet, FleetEntry, ServerSummary};
 use crate::health::wording::count;
 use crate::output::human::{self, UNKNOWN, duration};
 use crate::stages::redact::mask_text;

@@ -10,27 +10,27 @@ use crate::event::{Batch, Event, Nanos};
 use crate::platform::discovery::EngineChoice;
 
 /// Lines retained before the trouble, after its start, and at the end of the log.
-pub(super) const PART_LINES: usize = 2_000;
+pub(crate) const PART_LINES: usize = 2_000;
 
 /// The part of a log to read.
 #[derive(Clone, Debug)]
-pub(super) struct ExcerptRange {
+pub(crate) struct ExcerptRange {
     /// Id of the container.
-    pub(super) id: String,
-    pub(super) since: Nanos,
+    pub(crate) id: String,
+    pub(crate) since: Nanos,
     /// Start of the trouble, if there is any.
-    pub(super) trouble: Option<Nanos>,
+    pub(crate) trouble: Option<Nanos>,
 }
 
 /// Identifies and orders lines: their time, then their arrival.
-pub(super) type LineKey = (Nanos, u64);
+pub(crate) type LineKey = (Nanos, u64);
 
 /// A bounded part of a log, in time order.
 #[derive(Default)]
-pub(super) struct LogExcerpt {
+pub(crate) struct LogExcerpt {
     /// Id of the container.
     id: String,
-    pub(super) trouble: Option<Nanos>,
+    pub(crate) trouble: Option<Nanos>,
     /// The lines that have left `latest` and precede the trouble.
     before: VecDeque<(LineKey, LogLine)>,
     /// The first lines of the trouble that have left `latest`, then a note about the omitted ones.
@@ -41,12 +41,12 @@ pub(super) struct LogExcerpt {
 }
 
 impl LogExcerpt {
-    pub(super) fn new(trouble: Option<Nanos>) -> LogExcerpt {
+    pub(crate) fn new(trouble: Option<Nanos>) -> LogExcerpt {
         LogExcerpt { trouble, ..LogExcerpt::default() }
     }
 
     /// The retained lines, oldest first.
-    pub(super) fn lines(&self) -> Vec<&(LineKey, LogLine)> {
+    pub(crate) fn lines(&self) -> Vec<&(LineKey, LogLine)> {
         self.before.iter().chain(&self.after).chain(&self.latest).collect()
     }
 
@@ -97,13 +97,13 @@ impl LogStore for LogExcerpt {
 }
 
 /// Follows one container's log until dropped.
-pub(super) struct ExcerptReader {
+pub(crate) struct ExcerptReader {
     range: ExcerptRange,
     follower: LogFollower<LogExcerpt>,
 }
 
 impl ExcerptReader {
-    pub(super) fn start(engine: &EngineChoice, range: ExcerptRange) -> Option<ExcerptReader> {
+    pub(crate) fn start(engine: &EngineChoice, range: ExcerptRange) -> Option<ExcerptReader> {
         let store = LogExcerpt { id: range.id.clone(), ..LogExcerpt::new(range.trouble) };
         let targets = [format!("id:{}", range.id)];
         let follower = LogFollower::start(store, None, engine, &targets, &[], range.since).ok()?;
@@ -111,14 +111,14 @@ impl ExcerptReader {
     }
 
     /// Whether this reader has the lines of `range`. It outlasts the trouble, so that a recovery keeps the view.
-    pub(super) fn serves(&self, range: &ExcerptRange) -> bool {
+    pub(crate) fn serves(&self, range: &ExcerptRange) -> bool {
         let own = &self.range;
         let has_recovered = own.trouble.is_some() && range.trouble.is_none();
         own.id == range.id && (has_recovered || own.trouble == range.trouble && own.since <= range.since)
     }
 
     /// Locks the excerpt, unless it belongs to another container.
-    pub(super) fn lock_for(&self, id: &str) -> Option<MutexGuard<'_, LogExcerpt>> {
+    pub(crate) fn lock_for(&self, id: &str) -> Option<MutexGuard<'_, LogExcerpt>> {
         (self.range.id == id).then(|| self.follower.lock())
     }
 }

@@ -13,7 +13,7 @@ use crate::platform::status_collector::DeploymentStatus;
 /// Distinct problem lines per container.
 const MAX_PROBLEMS: usize = 40;
 
-pub(super) const MAX_REMOVED_CONTAINERS: usize = 200;
+pub(crate) const MAX_REMOVED_CONTAINERS: usize = 200;
 
 /// Summarises an error, a failed call or an exit in one line.
 fn to_problem(event: &Event<'_>) -> Option<LogLine> {
@@ -34,26 +34,26 @@ fn to_problem(event: &Event<'_>) -> Option<LogLine> {
 
 /// The contribution of one batch.
 #[derive(Default)]
-pub(super) struct FeedUpdate {
-    pub(super) id: String,
-    pub(super) name: String,
+pub(crate) struct FeedUpdate {
+    pub(crate) id: String,
+    pub(crate) name: String,
     /// The container's template, or else its name.
-    pub(super) service: String,
-    pub(super) problems: Vec<LogLine>,
-    pub(super) last_logged: Option<Nanos>,
+    pub(crate) service: String,
+    pub(crate) problems: Vec<LogLine>,
+    pub(crate) last_logged: Option<Nanos>,
 }
 
 /// A container that is listed or was removed recently.
 #[derive(Default)]
-pub(super) struct ContainerFeed {
-    pub(super) name: String,
+pub(crate) struct ContainerFeed {
+    pub(crate) name: String,
     /// The container's template, or else its name.
-    pub(super) service: String,
+    pub(crate) service: String,
     /// The latest occurrence of each problem and the number of occurrences, oldest first.
-    pub(super) problems: Vec<(Arc<LogLine>, u64)>,
+    pub(crate) problems: Vec<(Arc<LogLine>, u64)>,
     /// The time of its latest line.
-    pub(super) last_logged: Option<Nanos>,
-    pub(super) created: Option<Nanos>,
+    pub(crate) last_logged: Option<Nanos>,
+    pub(crate) created: Option<Nanos>,
     has_ended: bool,
 }
 
@@ -69,14 +69,14 @@ impl ContainerFeed {
 
 /// The feed of an engine's containers.
 #[derive(Default)]
-pub(super) struct EngineFeed {
+pub(crate) struct EngineFeed {
     /// By container id.
-    pub(super) containers: HashMap<String, ContainerFeed>,
+    pub(crate) containers: HashMap<String, ContainerFeed>,
 }
 
 impl EngineFeed {
     /// Applies the current container list, and drops the oldest removed containers.
-    pub(super) fn sync(&mut self, listed: &[DeploymentStatus]) {
+    pub(crate) fn sync(&mut self, listed: &[DeploymentStatus]) {
         for DeploymentStatus { deployment: one, .. } in listed {
             let own = self.containers.entry(one.id.clone()).or_default();
             own.name.clone_from(&one.name);
@@ -96,7 +96,7 @@ impl EngineFeed {
     }
 
     /// A container and its predecessors: the older containers of its template that have ended.
-    pub(super) fn lineage(&self, id: &str) -> Vec<&ContainerFeed> {
+    pub(crate) fn lineage(&self, id: &str) -> Vec<&ContainerFeed> {
         let Some(own) = self.containers.get(id) else { return Vec::new() };
         let precedes = |other: &&ContainerFeed| {
             other.has_ended && other.created < own.created && other.service == own.service

@@ -9,20 +9,20 @@ use crate::activity::deployments::{DeploymentActivity, Deployments, RecentCalls,
 use crate::event::{MINUTE, Nanos};
 
 /// The window of the counts and percentiles on display.
-pub(super) const DISPLAY_WINDOW: Nanos = 15 * MINUTE;
+pub(crate) const DISPLAY_WINDOW: Nanos = 15 * MINUTE;
 
 /// The span of a chart.
-pub(super) const CHART_MINUTES: usize = 60;
+pub(crate) const CHART_MINUTES: usize = 60;
 
 /// The windows that the chart and the table need.
-pub(super) const SHOWN: WindowRetention =
+pub(crate) const SHOWN: WindowRetention =
     WindowRetention { sums: CHART_MINUTES as Nanos * MINUTE, tools: DISPLAY_WINDOW };
 
 /// Tools with a row of their own, because callers can invent any number of names.
-pub(super) const MAX_TOOL_ROWS: usize = 200;
+pub(crate) const MAX_TOOL_ROWS: usize = 200;
 
 /// Calls and failures by their age in minutes.
-pub(super) struct CallChart(pub(super) [(u64, u64); CHART_MINUTES]);
+pub(crate) struct CallChart(pub(crate) [(u64, u64); CHART_MINUTES]);
 
 impl Default for CallChart {
     fn default() -> CallChart {
@@ -32,7 +32,7 @@ impl Default for CallChart {
 
 impl CallChart {
     /// Adds a deployment's calls to a chart that ends at `now`.
-    pub(super) fn add(&mut self, activity: &DeploymentActivity, now: Nanos) {
+    pub(crate) fn add(&mut self, activity: &DeploymentActivity, now: Nanos) {
         for (end, counts) in &activity.recent {
             let age = (now / MINUTE - (end - 1) / MINUTE).max(0);
             if let Some((calls, failures)) = self.0.get_mut(age as usize) {
@@ -43,33 +43,33 @@ impl CallChart {
     }
 
     /// The age in minutes of the oldest call or failure.
-    pub(super) fn oldest(&self) -> Option<usize> {
+    pub(crate) fn oldest(&self) -> Option<usize> {
         self.0.iter().rposition(|counts| *counts != (0, 0))
     }
 }
 
 /// One tool in the window on display.
-pub(super) struct ToolRow {
-    pub(super) name: String,
-    pub(super) calls: RecentCalls,
+pub(crate) struct ToolRow {
+    pub(crate) name: String,
+    pub(crate) calls: RecentCalls,
     /// The time and text of its latest failure, at any age.
-    pub(super) last_error: Option<(Nanos, String)>,
+    pub(crate) last_error: Option<(Nanos, String)>,
 }
 
 /// The tool calls of one container.
 #[derive(Default)]
-pub(super) struct ToolReport {
+pub(crate) struct ToolReport {
     /// Most failures first, then most calls.
-    pub(super) rows: Vec<ToolRow>,
+    pub(crate) rows: Vec<ToolRow>,
     /// Includes the predecessors.
-    pub(super) chart: CallChart,
+    pub(crate) chart: CallChart,
     /// Creation times of the container and its predecessors.
-    pub(super) deployments: Vec<Nanos>,
+    pub(crate) deployments: Vec<Nanos>,
 }
 
 impl ToolReport {
     /// Reports on the last container of `lineage`.
-    pub(super) fn new(lineage: &[&ContainerFeed], all: &Deployments, now: Nanos) -> ToolReport {
+    pub(crate) fn new(lineage: &[&ContainerFeed], all: &Deployments, now: Nanos) -> ToolReport {
         // A recreated container continues the counts of its name.
         let names: BTreeSet<_> = lineage.iter().map(|one| &one.name).collect();
         let mut chart = CallChart::default();

@@ -1,20 +1,21 @@
-//! A snapshot of all servers of all container engines, worst first.
+//! The data of the dashboard: a snapshot of all servers of all container engines, worst first.
+
+pub(crate) mod calls;
+pub(crate) mod feed;
+pub(crate) mod log_excerpt;
+pub(crate) mod log_line;
+pub(crate) mod monitors;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::calls::{CallChart, DISPLAY_WINDOW, SHOWN, ToolReport};
-use super::feed::EngineFeed;
-use super::log_excerpt::ExcerptRange;
-use super::log_line::{LineKind, LogFollower, LogLine};
-use super::monitors::FiringAlert;
+use super::health_tracker::SharedCounts;
+use super::log_reader::LogReadError;
+use super::watch::{EngineState, EngineWatch, WatchSettings};
 use crate::activity::counts::Service;
 use crate::alerts::alert::{Alert, Labels};
 use crate::alerts::notify::{Silence, SilenceTarget};
 use crate::event::{Level, MINUTE, Nanos, template_of};
-use crate::fleet::health_tracker::SharedCounts;
-use crate::fleet::log_reader::LogReadError;
-use crate::fleet::watch::{EngineState, EngineWatch, WatchSettings};
 use crate::health::{
     DeploymentHealth, EnginePoll, Facts, Finding, HealthSettings, HealthState, Rule, Severity, Subject,
     disk_rules,
@@ -22,23 +23,28 @@ use crate::health::{
 use crate::platform::Deployment;
 use crate::platform::discovery::EngineChoice;
 use crate::stages::redact::mask_text;
+use calls::{CallChart, DISPLAY_WINDOW, SHOWN, ToolReport};
+use feed::EngineFeed;
+use log_excerpt::ExcerptRange;
+use log_line::{LineKind, LogFollower, LogLine};
+use monitors::FiringAlert;
 
 /// The servers and the data that the snapshots cover.
-pub(super) struct FleetScope<'a> {
-    pub(super) watch: WatchSettings,
+pub(crate) struct FleetScope<'a> {
+    pub(crate) watch: WatchSettings,
     /// The targets and labels of a `docker` source that select the same servers.
-    pub(super) targets: &'a [String],
-    pub(super) labels: &'a [String],
+    pub(crate) targets: &'a [String],
+    pub(crate) labels: &'a [String],
     /// The start of the logs.
-    pub(super) since: Nanos,
+    pub(crate) since: Nanos,
 }
 
 /// The background readers of one container engine, and the memory of the health rules.
-pub(super) struct EngineReaders {
+pub(crate) struct EngineReaders {
     /// Its name, if it is one of several.
     name: Option<String>,
-    pub(super) choice: EngineChoice,
-    pub(super) watch: EngineWatch,
+    pub(crate) choice: EngineChoice,
+    pub(crate) watch: EngineWatch,
     feed: LogFollower<EngineFeed>,
     counts: SharedCounts,
     health: HealthState,
@@ -46,7 +52,7 @@ pub(super) struct EngineReaders {
 
 impl EngineReaders {
     /// Starts watching the engine and following its logs.
-    pub(super) fn start(
+    pub(crate) fn start(
         name: Option<String>,
         choice: EngineChoice,
         scope: &FleetScope<'_>,
@@ -60,65 +66,65 @@ impl EngineReaders {
     }
 
     /// Reports the calls of a container.
-    pub(super) fn report(&self, id: &str, now: Nanos) -> ToolReport {
+    pub(crate) fn report(&self, id: &str, now: Nanos) -> ToolReport {
         ToolReport::new(&self.feed.lock().lineage(id), &self.health.activity, now)
     }
 }
 
 /// The state of an entry, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum EntryState {
+pub(crate) enum EntryState {
     Found(Severity),
     Ok,
 }
 
 impl EntryState {
     /// The word on display.
-    pub(super) fn label(self) -> &'static str {
+    pub(crate) fn label(self) -> &'static str {
         if let EntryState::Found(severity) = self { severity.label() } else { "ok" }
     }
 }
 
 /// Identifies an entry: the engine's index and the container's name, which is empty for the engine itself.
-pub(super) type EntryKey = (usize, String);
+pub(crate) type EntryKey = (usize, String);
 
 /// A server, the problems of a whole engine, or alerts without a listed server.
 #[derive(Default)]
-pub(super) struct FleetEntry {
+pub(crate) struct FleetEntry {
     /// Index of the container engine.
-    pub(super) engine: usize,
+    pub(crate) engine: usize,
     /// The short name on display.
-    pub(super) name: String,
+    pub(crate) name: String,
     /// The container's name, if the entry is a server.
-    pub(super) container: Option<String>,
-    pub(super) service: Service,
+    pub(crate) container: Option<String>,
+    pub(crate) service: Service,
     /// Worst first.
-    pub(super) findings: Vec<Finding>,
+    pub(crate) findings: Vec<Finding>,
     /// Most urgent first.
-    pub(super) alerts: Vec<FiringAlert>,
+    pub(crate) alerts: Vec<FiringAlert>,
     /// Start of the current state.
-    pub(super) since: Option<Nanos>,
+    pub(crate) since: Option<Nanos>,
     /// The silence that covers the worst finding, or else the first alert.
-    pub(super) silence: Option<Silence>,
+    pub(crate) silence: Option<Silence>,
     /// The figures of a server that has not been removed.
-    pub(super) server: Option<ServerSummary>,
+    pub(crate) server: Option<ServerSummary>,
 }
 
 /// The figures of one server.
-pub(super) struct ServerSummary {
+pub(crate) struct ServerSummary {
     /// Its calls are those of the window on display.
-    pub(super) status: DeploymentHealth,
+    pub(crate) status: DeploymentHealth,
     /// Size of the writable layer and the log file.
-    pub(super) disk: Option<u64>,
+    pub(crate) disk: Option<u64>,
     last_logged: Option<Nanos>,
 }
 
 impl ServerSummary {
-    pub(super) fn cpu(&self) -> Option<f64> {
+    pub(crate) fn cpu(&self) -> Option<f64> {
         self.status.usage.as_ref()?.cpu_percent
     }
 
-    pub(super) fn memory(&self) -> Option<u64> {
+    pub(crate) fn memory(&self) -> Option<u64> {
         self.status.usage.as_ref()?.memory
     }
 }
@@ -135,16 +141,16 @@ impl FleetEntry {
         }
     }
 
-    pub(super) fn deployment(&self) -> Option<&Deployment> {
+    pub(crate) fn deployment(&self) -> Option<&Deployment> {
         Some(&self.server.as_ref()?.status.deployment)
     }
 
     /// The container's id.
-    pub(super) fn id(&self) -> Option<&str> {
+    pub(crate) fn id(&self) -> Option<&str> {
         Some(&self.deployment()?.id)
     }
 
-    pub(super) fn key(&self) -> EntryKey {
+    pub(crate) fn key(&self) -> EntryKey {
         let name = match &self.container {
             Some(name) => name.clone(),
             // No container's name has a space.
@@ -154,17 +160,17 @@ impl FleetEntry {
         (self.engine, name)
     }
 
-    pub(super) fn state(&self) -> EntryState {
+    pub(crate) fn state(&self) -> EntryState {
         self.findings.first().map_or(EntryState::Ok, |finding| EntryState::Found(finding.severity))
     }
 
     /// The state, or that of the first alert if it is worse. It decides the entry's place in the list.
-    pub(super) fn urgency(&self) -> EntryState {
+    pub(crate) fn urgency(&self) -> EntryState {
         self.state().min(self.alerts.first().map_or(EntryState::Ok, |one| EntryState::Found(one.urgency())))
     }
 
     /// The alert that stands in for the worst finding if there is none.
-    pub(super) fn leading_alert(&self) -> Option<&Alert> {
+    pub(crate) fn leading_alert(&self) -> Option<&Alert> {
         self.alerts.first().filter(|_| self.findings.is_empty()).map(|one| &one.alert)
     }
 
@@ -174,7 +180,7 @@ impl FleetEntry {
     }
 
     /// The log from a minute before the trouble. For a server that fell silent earlier, it includes the last lines.
-    pub(super) fn excerpt_range(&self, now: Nanos) -> Option<ExcerptRange> {
+    pub(crate) fn excerpt_range(&self, now: Nanos) -> Option<ExcerptRange> {
         let trouble = self.since.filter(|_| self.urgency() != EntryState::Ok);
         let last = self.server.as_ref()?.last_logged.unwrap_or(now);
         let since = trouble.map_or(last - DISPLAY_WINDOW, |trouble| trouble.min(last) - MINUTE);
@@ -182,7 +188,7 @@ impl FleetEntry {
     }
 
     /// The target that silences the worst finding. Alerts about tools name the template, not the deployment.
-    pub(super) fn silence_target(&self) -> SilenceTarget {
+    pub(crate) fn silence_target(&self) -> SilenceTarget {
         if let Some(alert) = self.leading_alert() {
             return SilenceTarget::for_alert(&alert.labels);
         }
@@ -212,42 +218,42 @@ impl FleetEntry {
 }
 
 /// A line of the live feed.
-pub(super) struct FeedLine {
+pub(crate) struct FeedLine {
     /// The container's entry, unless it has been removed.
-    pub(super) key: Option<EntryKey>,
-    pub(super) name: String,
-    pub(super) line: Arc<LogLine>,
-    pub(super) repeats: u64,
+    pub(crate) key: Option<EntryKey>,
+    pub(crate) name: String,
+    pub(crate) line: Arc<LogLine>,
+    pub(crate) repeats: u64,
 }
 
 /// The data on display.
 #[derive(Default)]
-pub(super) struct Fleet {
-    pub(super) settings: Arc<HealthSettings>,
-    pub(super) entries: Vec<FleetEntry>,
+pub(crate) struct Fleet {
+    pub(crate) settings: Arc<HealthSettings>,
+    pub(crate) entries: Vec<FleetEntry>,
     /// Errors, failed calls and exits, oldest first.
-    pub(super) feed: Vec<FeedLine>,
+    pub(crate) feed: Vec<FeedLine>,
     /// The calls of all servers.
-    pub(super) chart: CallChart,
+    pub(crate) chart: CallChart,
     /// The engines' names.
-    pub(super) hosts: Vec<String>,
+    pub(crate) hosts: Vec<String>,
     /// The number of alerts on display.
-    pub(super) alerts: usize,
+    pub(crate) alerts: usize,
     /// Notes about monitors whose alerts are unknown.
-    pub(super) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
     /// Time of the latest container list.
-    pub(super) updated: Option<Nanos>,
-    pub(super) now: Nanos,
+    pub(crate) updated: Option<Nanos>,
+    pub(crate) now: Nanos,
 }
 
 impl Fleet {
     /// Creates the snapshot that precedes all data.
-    pub(super) fn new(settings: HealthSettings) -> Fleet {
+    pub(crate) fn new(settings: HealthSettings) -> Fleet {
         Fleet { settings: Arc::new(HealthSettings { shown: SHOWN, ..settings }), ..Fleet::default() }
     }
 
     /// Starts the snapshot that follows this one. [`Fleet::finish`] completes it.
-    pub(super) fn next(&self, engines: &mut [EngineReaders], now: Nanos) -> Fleet {
+    pub(crate) fn next(&self, engines: &mut [EngineReaders], now: Nanos) -> Fleet {
         let mut next = Fleet { now, settings: self.settings.clone(), ..Fleet::default() };
         for EngineReaders { name, watch, feed, counts, health, .. } in engines {
             health.add_counts(counts.take(), now);
@@ -258,7 +264,7 @@ impl Fleet {
     }
 
     /// Applies an engine's poll to `health` and `feed`, and adds the engine's entries.
-    pub(super) fn add_engine(
+    pub(crate) fn add_engine(
         &mut self,
         name: Option<&str>,
         state: &EngineState,
@@ -336,7 +342,7 @@ impl Fleet {
     /// Adds an alert to the entries whose findings it repeats, or else to the servers that it names; of a template, to
     /// the active ones if there are any. Otherwise the alert gets a row of its own, unless it is about a server that the
     /// user has not selected.
-    pub(super) fn add_alert(&mut self, firing: FiringAlert, is_selected: bool) {
+    pub(crate) fn add_alert(&mut self, firing: FiringAlert, is_selected: bool) {
         let rank = |entry: &FleetEntry| {
             let is_repeated = entry.findings.iter().any(|finding| firing.repeats(finding));
             let is_named = match firing.alert.label("deployment") {
@@ -365,7 +371,7 @@ impl Fleet {
     }
 
     /// Dates, names and sorts the entries. A problem that continues from `previous` keeps its start.
-    pub(super) fn finish(&mut self, previous: &Fleet, silences: &[Silence]) {
+    pub(crate) fn finish(&mut self, previous: &Fleet, silences: &[Silence]) {
         let before: HashMap<EntryKey, &FleetEntry> =
             previous.entries.iter().map(|one| (one.key(), one)).collect();
         for entry in &mut self.entries {
@@ -410,7 +416,7 @@ impl Fleet {
     }
 
     /// The container's full name, with its host if there are several.
-    pub(super) fn full_name(&self, entry: &FleetEntry) -> String {
+    pub(crate) fn full_name(&self, entry: &FleetEntry) -> String {
         match &entry.container {
             Some(name) if self.hosts.len() > 1 => format!("{name}@{}", self.hosts[entry.engine]),
             Some(name) => name.clone(),
@@ -419,7 +425,7 @@ impl Fleet {
     }
 
     /// The servers that have not been removed.
-    pub(super) fn servers(&self) -> impl Iterator<Item = (&FleetEntry, &ServerSummary)> {
+    pub(crate) fn servers(&self) -> impl Iterator<Item = (&FleetEntry, &ServerSummary)> {
         self.entries.iter().filter_map(|entry| Some((entry, entry.server.as_ref()?)))
     }
 }

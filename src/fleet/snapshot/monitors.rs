@@ -13,26 +13,26 @@ const MAX_AGE: Nanos = 5 * MINUTE;
 
 /// A firing alert on display.
 #[derive(Clone)]
-pub(super) struct FiringAlert {
-    pub(super) alert: Alert,
+pub(crate) struct FiringAlert {
+    pub(crate) alert: Alert,
     /// The rule's name and the summary.
-    pub(super) text: String,
-    pub(super) is_silenced: bool,
+    pub(crate) text: String,
+    pub(crate) is_silenced: bool,
 }
 
 impl FiringAlert {
     /// The state that the alert ranks with.
-    pub(super) fn urgency(&self) -> Severity {
+    pub(crate) fn urgency(&self) -> Severity {
         if self.alert.is_critical() { Severity::Down } else { Severity::Warning }
     }
 
     /// The deployment that it names, or else the template.
-    pub(super) fn subject(&self) -> Option<&str> {
+    pub(crate) fn subject(&self) -> Option<&str> {
         self.alert.label("deployment").or(self.alert.label("template"))
     }
 
     /// Whether it is the default alert that reports `finding`.
-    pub(super) fn repeats(&self, finding: &Finding) -> bool {
+    pub(crate) fn repeats(&self, finding: &Finding) -> bool {
         let (name, label) = (self.alert.name(), |name| self.alert.label(name));
         let has_subject = match &finding.subject {
             Subject::Deployment(name) => label("deployment") == Some(name),
@@ -58,7 +58,7 @@ impl From<Alert> for FiringAlert {
 }
 
 /// Returns the current alerts, most urgent first, and a note about each monitor whose alerts are unknown.
-pub(super) fn read(data_dir: &Path, now: Nanos) -> (Vec<FiringAlert>, Vec<String>) {
+pub(crate) fn read(data_dir: &Path, now: Nanos) -> (Vec<FiringAlert>, Vec<String>) {
     let (mut alerts, mut notes) = (Vec::new(), Vec::new());
     for status in read_all(data_dir) {
         match status {

@@ -19,7 +19,7 @@ const MAX_LINE_BYTES: usize = 2_000;
 
 /// The origin of a line's text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LineKind {
+pub(crate) enum LineKind {
     /// The first line of a record.
     Record,
     /// A further line of a record.
@@ -31,16 +31,16 @@ pub(super) enum LineKind {
 
 /// One sanitised line of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct LogLine {
-    pub(super) time: Nanos,
-    pub(super) level: Option<Level>,
-    pub(super) kind: LineKind,
-    pub(super) text: String,
+pub(crate) struct LogLine {
+    pub(crate) time: Nanos,
+    pub(crate) level: Option<Level>,
+    pub(crate) kind: LineKind,
+    pub(crate) text: String,
 }
 
 impl LogLine {
     /// Creates a line of `event` with the given text.
-    pub(super) fn new(event: &Event<'_>, text: &str) -> LogLine {
+    pub(crate) fn new(event: &Event<'_>, text: &str) -> LogLine {
         let end = text.floor_char_boundary(MAX_LINE_BYTES);
         let text = if end < text.len() { format!("{}…", &text[..end]) } else { text.to_owned() };
         LogLine { time: time_of(event), level: event.row().level, kind: kind_of(event), text }
@@ -48,7 +48,7 @@ impl LogLine {
 }
 
 /// Classifies an event.
-pub(super) fn kind_of(event: &Event<'_>) -> LineKind {
+pub(crate) fn kind_of(event: &Event<'_>) -> LineKind {
     match (field_text(event, Field::TOOL_ERROR), field_text(event, Field::EVENT_KIND)) {
         (Some(_), _) => LineKind::FailedCall,
         (None, None | Some(b"tool_call")) => LineKind::Record,
@@ -57,7 +57,7 @@ pub(super) fn kind_of(event: &Event<'_>) -> LineKind {
 }
 
 /// The text that a stage has assigned to a field.
-pub(super) fn field_text<'a>(event: &Event<'a>, field: Field) -> Option<&'a [u8]> {
+pub(crate) fn field_text<'a>(event: &Event<'a>, field: Field) -> Option<&'a [u8]> {
     match event.batch.assigned_value(event.index, field) {
         Value::Text(text) | Value::Escaped(text) => Some(text),
         _ => None,
@@ -65,12 +65,12 @@ pub(super) fn field_text<'a>(event: &Event<'a>, field: Field) -> Option<&'a [u8]
 }
 
 /// The container engine's time of an event.
-pub(super) fn time_of(event: &Event<'_>) -> Nanos {
+pub(crate) fn time_of(event: &Event<'_>) -> Nanos {
     Some(event.row().engine_time).filter(|time| *time != NO_TIME).unwrap_or(event.batch.read_at)
 }
 
 /// An event's text as `mcpp logs` shows it, but without the container's name at the start of a lifecycle event.
-pub(super) fn text_of(event: &Event<'_>) -> String {
+pub(crate) fn text_of(event: &Event<'_>) -> String {
     let text = Human { terminal: true, ..Human::default() }.to_text(event);
     let name = event.batch.origin(event.row()).origin.deployment.as_deref();
     match name.filter(|_| kind_of(event) == LineKind::Lifecycle).and_then(|name| text.strip_prefix(name)) {
@@ -80,7 +80,7 @@ pub(super) fn text_of(event: &Event<'_>) -> String {
 }
 
 /// Data that a followed log updates while the dashboard reads it.
-pub(super) trait LogStore: Send + 'static {
+pub(crate) trait LogStore: Send + 'static {
     /// The contribution of one batch.
     type Update: Send + 'static;
 
@@ -92,14 +92,14 @@ pub(super) trait LogStore: Send + 'static {
 }
 
 /// Follows logs into a store until dropped.
-pub(super) struct LogFollower<S> {
+pub(crate) struct LogFollower<S> {
     store: Arc<Mutex<S>>,
     _pipeline: LogReader,
 }
 
 impl<S: LogStore> LogFollower<S> {
     /// Follows the logs of the `targets` that have `labels`, with secrets masked. They also feed `counts`.
-    pub(super) fn start(
+    pub(crate) fn start(
         store: S,
         counts: Option<SharedCounts>,
         engine: &EngineChoice,
@@ -123,7 +123,7 @@ impl<S: LogStore> LogFollower<S> {
     }
 
     /// Locks the store, which pauses the pipeline.
-    pub(super) fn lock(&self) -> MutexGuard<'_, S> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, S> {
         self.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
