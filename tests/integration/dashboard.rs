@@ -188,6 +188,7 @@ fn secrets_are_masked_on_every_page() {
     let _crashed = server(&engine, &group, "zip", "echo 'ERROR bad api_key=hunter2hunter2'; exit 1").start();
     let tmux = dashboard(dir.path(), &group, &format!("--host {}", engine.host()));
     tmux.resize(125, 40);
+    tmux.expect("^>DOWN +git");
     for (keys, pattern) in [
         ("g", r"(?s)secret=\*.*exit code 1: bad api_key=\*.*password=\*.*token=\*"),
         ("Enter", r"(?s)secret=\*.*push fails.*token=\*.*password=\*"),

@@ -10,6 +10,7 @@ use crate::event::Level;
 use crate::fleet::snapshot::FleetEntry;
 use crate::fleet::snapshot::log_excerpt::{LineKey, LogExcerpt};
 use crate::fleet::snapshot::log_line::{LineKind, LogLine};
+use crate::health::Rule;
 
 /// The level of a record, or the symbol of a container event.
 pub(super) fn label(line: &LogLine) -> Option<Span<'static>> {
@@ -42,15 +43,22 @@ struct VisibleLog<'a> {
 }
 
 impl<'a> VisibleLog<'a> {
-    fn new(log: Option<&'a LogExcerpt>, filter: &str) -> VisibleLog<'a> {
+    fn new(log: Option<&'a LogExcerpt>, entry: &FleetEntry, filter: &str) -> VisibleLog<'a> {
         let mut lines = log.map(LogExcerpt::lines).unwrap_or_default();
         if !filter.is_empty() {
             lines.retain(|(_, line)| {
                 matches_filter(&format!("{}{}", label(line).unwrap_or_default(), line.text), filter)
             });
         }
-        let trouble =
-            log.and_then(|log| log.trouble).map(|time| lines.partition_point(|(_, line)| line.time < time));
+        // An outage dates from the start of its first call, which is logged at its end.
+        let is_outage = entry.findings.first().is_some_and(|finding| finding.rule == Rule::ToolFailing);
+        let trouble = log.and_then(|log| log.trouble).map(|time| {
+            let at = lines.partition_point(|(_, line)| line.time < time);
+            at + lines[at..]
+                .iter()
+                .position(|(_, line)| !is_outage || line.kind == LineKind::FailedCall)
+                .unwrap_or(0)
+        });
         VisibleLog { lines, trouble }
     }
 
@@ -99,7 +107,7 @@ pub(super) fn draw_section(
     pane: &mut Pane<'_>,
 ) {
     controls.layout.shows_log = true;
-    let log = VisibleLog::new(scene.log, "");
+    let log = VisibleLog::new(scene.log, entry, "");
     pane.title("Log".bold(), if log.trouble.is_some() { "live; ▸ start of the trouble" } else { "live" });
     let (total, upper) = (log.lines.len(), pane.height() / 2);
     if total == 0 {
@@ -115,7 +123,7 @@ pub(super) fn draw_section(
 
 /// Draws the scrollable log. It follows new lines while it is scrolled to the end.
 pub(super) fn draw_page(scene: &Scene<'_>, entry: &FleetEntry, controls: &mut Controls, pane: &mut Pane<'_>) {
-    let log = VisibleLog::new(scene.log, &controls.log_filter);
+    let log = VisibleLog::new(scene.log, entry, &controls.log_filter);
     let (total, width, height) = (log.lines.len(), pane.width(), pane.height().saturating_sub(1));
     let top_for = |end: usize, height| end.saturating_sub(log.fitting((0..end).rev(), width, height));
     let last_top = top_for(total, height);
