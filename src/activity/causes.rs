@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
-/// Returns a text without its numbers and exception type, so that errors that differ only in these are one cause.
+/// Returns a text without its numbers, paths, addresses and exception type, so that errors that differ only in these are one cause.
 pub fn cause_key(text: &str) -> String {
     let is_type =
         |word: &str| !word.contains(' ') && (word.ends_with("Error") || word.ends_with("Exception"));
     let text = text.split_once(": ").filter(|(word, _)| is_type(word)).map_or(text, |(_, rest)| rest);
     let is_status_code = |word: &str| word.len() == 3 && word.starts_with(['4', '5']);
-    let words = text.split(|c: char| !c.is_alphanumeric());
+    let words = text
+        .split_whitespace()
+        .filter(|word| !word.contains(['/', '@']))
+        .flat_map(|word| word.split(|c: char| !c.is_alphanumeric()));
     words.filter(|word| is_status_code(word) || !word.contains(|c: char| c.is_ascii_digit())).collect()
 }
 
@@ -32,8 +35,12 @@ mod tests {
 
     #[test]
     fn causes_differ_by_status_but_not_by_numbers_or_exception_type() {
-        let texts =
-            [("RuntimeError: API 403: wait 9 s", 1), ("API 403: wait 8 s", 5), ("API 500: wait 8 s", 1)];
+        let texts = [
+            ("RuntimeError: API 403: wait 9 s", 1),
+            ("API 403: a/b wait 8 s", 1),
+            ("API 403: wait 8 s", 4),
+            ("API 500: wait 8 s", 1),
+        ];
         assert_eq!(top_causes(texts.into_iter()), "API 403: wait 8 s (×6)\nAPI 500: wait 8 s");
     }
 }

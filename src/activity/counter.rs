@@ -7,8 +7,8 @@ use rustc_hash::FxHashMap;
 
 use super::causes::cause_key;
 use super::counts::{
-    Emitter, ErrorLine, LogCounts, LogState, MAX_ERROR_LINES, Merge as _, Occurrences, Service, ToolCounts,
-    Traffic,
+    DurationSummary as _, Emitter, ErrorLine, LogCounts, LogState, MAX_ERROR_LINES, Merge as _, Occurrences,
+    Service, ToolCounts, Traffic,
 };
 use super::periods::{COARSE_STEP, WEEK, window_end};
 use super::tool_events::for_each_tool_event;
@@ -156,9 +156,10 @@ fn count_tools(batch: &Batch, rows: &[TimedRow]) -> BatchTools {
         let TimedRow { index, time, end } = rows[at];
         let tools = all.entry((batch.rows[index].origin, end)).or_default();
         let counts = tools.entry(event.tool(batch, &mut scratch).to_vec()).or_default();
-        counts.add(&event);
-        if event.error.is_some_and(|class| !class.is_callers_fault()) {
-            counts.first_failure = Some(counts.first_failure.unwrap_or(time).min(time));
+        let own = ToolCounts::of_event(&event, time);
+        counts.append(&own);
+        event.duration.into_iter().for_each(|duration| counts.durations.add(duration));
+        if own.failures > 0 {
             let reason = CallLine::from_event(&Event { batch, index }).reason;
             if !reason.is_empty() {
                 counts.add_cause(cause_key(&reason), Occurrences { count: 1, latest: (time, reason) });

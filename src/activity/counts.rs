@@ -165,6 +165,26 @@ impl DurationSummary for Percentiles {
     }
 }
 
+/// The order of a window's failures, which its totals do not show. A *surplus* is the number of failures less that of
+/// successes in consecutive calls. Unlike the counts, it is exact only if the parts of a log merge in their order.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct FailureRuns {
+    /// The calls before the first failure.
+    pub calls_before: i64,
+    /// The greatest surplus.
+    pub best: i64,
+    /// The greatest surplus of the first calls.
+    leading: i64,
+    /// The greatest surplus of the last calls.
+    trailing: i64,
+}
+
+impl FailureRuns {
+    fn is_empty(&self) -> bool {
+        self.calls_before == 0 && self.best == 0
+    }
+}
+
 /// The calls of one tool. A list `[calls, failures]` also deserialises, which saved state relies on.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -177,6 +197,9 @@ pub struct ToolCounts<D: Default = Durations> {
     pub rejected: u64,
     /// The time of the first failure.
     pub first_failure: Option<Nanos>,
+    /// How the failures are spread among the calls.
+    #[serde(skip_serializing_if = "FailureRuns::is_empty")]
+    pub runs: FailureRuns,
     /// The durations.
     pub durations: D,
     /// The failures' texts, by [`cause_key`](super::causes::cause_key).
@@ -205,6 +228,43 @@ impl<D: DurationSummary> ToolCounts<D> {
 }
 
 impl ToolCounts {
+    /// The logged calls, less the rejected ones.
+    pub fn accepted(&self) -> i64 {
+        self.calls.cast_signed() - self.rejected.cast_signed()
+    }
+
+    fn surplus(&self) -> i64 {
+        2 * self.failures.cast_signed() - self.accepted()
+    }
+
+    /// The counts of one event.
+    pub fn of_event(event: &ToolEvent, time: Nanos) -> ToolCounts {
+        let mut own = ToolCounts::default();
+        own.add(&ToolEvent { duration: None, ..*event });
+        let best = own.surplus().clamp(0, own.failures.cast_signed() * 2);
+        let runs = FailureRuns { calls_before: 0, best, leading: best, trailing: best };
+        ToolCounts { first_failure: (own.failures > 0).then_some(time), runs, ..own }
+    }
+
+    /// Adds later calls, without their durations and causes.
+    pub fn append(&mut self, later: &ToolCounts) {
+        let (own, next) = (self.runs, later.runs);
+        self.runs = FailureRuns {
+            calls_before: if self.failures == 0 && later.failures > 0 {
+                self.accepted() + next.calls_before
+            } else {
+                own.calls_before
+            },
+            best: own.best.max(next.best).max(own.trailing + next.leading),
+            leading: own.leading.max(self.surplus() + next.leading),
+            trailing: next.trailing.max(own.trailing + later.surplus()),
+        };
+        self.calls += later.calls;
+        self.rejected += later.rejected;
+        self.failures += later.failures;
+        self.first_failure = self.first_failure.into_iter().chain(later.first_failure).min();
+    }
+
     /// Adds up the values of a map.
     pub fn sum<'a, K>(entries: impl Iterator<Item = (K, &'a ToolCounts)>) -> ToolCounts {
         let mut sum = ToolCounts::default();
@@ -226,10 +286,7 @@ impl ToolCounts {
 
 impl Merge for ToolCounts {
     fn merge(&mut self, other: ToolCounts) {
-        self.calls += other.calls;
-        self.rejected += other.rejected;
-        self.failures += other.failures;
-        self.first_failure = self.first_failure.into_iter().chain(other.first_failure).min();
+        self.append(&other);
         self.durations.merge(other.durations);
         other.causes.into_iter().for_each(|(key, cause)| self.add_cause(key, cause));
     }

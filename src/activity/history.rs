@@ -87,8 +87,7 @@ impl Tally {
 
 impl From<&ToolCounts> for Tally {
     fn from(counts: &ToolCounts) -> Tally {
-        let accepted = counts.calls.cast_signed() - counts.rejected.cast_signed();
-        Tally { accepted, failures: counts.failures.cast_signed() }
+        Tally { accepted: counts.accepted(), failures: counts.failures.cast_signed() }
     }
 }
 
@@ -129,6 +128,8 @@ pub struct Outage {
     pub new_cause_since: Option<Nanos>,
     /// The share of failures in the milder outage that it has replaced.
     pub milder_share: Option<f64>,
+    /// Whether it follows an outage that had only paused, because the calls had.
+    pub is_relapse: bool,
 }
 
 /// The newest container of a service.

@@ -162,9 +162,14 @@ impl HealthTracker {
     /// Applies the counts that have arrived. Only the first call waits.
     pub async fn catch_up(&mut self) {
         if let Some((reader, counts)) = &mut self.reader {
-            let Ok(ended) = tokio::time::timeout(std::mem::take(&mut self.patience), reader.wait()).await
-            else {
-                return tracing::info!("counting tool calls timed out: the logs are too long");
+            let patience = std::mem::take(&mut self.patience);
+            let Ok(ended) = tokio::time::timeout(patience, reader.wait()).await else {
+                if patience == READ_TIMEOUT {
+                    tracing::warn!(
+                        "health omits tool calls: the logs take too long to read; name fewer deployments"
+                    );
+                }
+                return;
             };
             if ended.is_ok() {
                 self.state.add_counts(counts.take(), unix_now());

@@ -1,14 +1,24 @@
 //! The rules about one container.
 
 use super::containers::{Container, ExitCause, describe_exit};
+use super::wording::count;
 use super::{Finding, Rule, Severity};
-use crate::event::{MINUTE, SECOND, nanos};
+use crate::event::{MINUTE, Nanos, SECOND, nanos};
 use crate::platform::deployment::{ContainerState, HealthCheck};
 use crate::platform::resource_usage::UsageSample;
 use crate::stages::redact::mask_text;
 
 /// A shorter run has failed to start. Docker has the same limit.
-const SHORT_RUN: i64 = 10 * SECOND;
+const SHORT_RUN: Nanos = 10 * SECOND;
+
+/// Formats a window: `10 minutes`, `90 seconds`.
+fn minutes(window: Nanos) -> String {
+    if window % MINUTE == 0 {
+        count((window / MINUTE).unsigned_abs(), "minute")
+    } else {
+        count((window / SECOND).unsigned_abs(), "second")
+    }
+}
 
 impl Container<'_> {
     /// Applies all rules. The engine's texts, such as a health check's output, are masked.
@@ -61,26 +71,24 @@ impl Container<'_> {
             return self.finding(Rule::Stopped, severity, "stopped by request");
         }
         let why = match one.exit_code {
-            Some(code) if code != 0 || self.details.out_of_memory => {
-                describe_exit(code, self.details.out_of_memory)
+            _ if let Some(error) = self.details.error.as_ref().filter(|_| !self.poll.omits_stops) => {
+                mask_text(&format!("could not be started: {error}"))
             }
+            Some(code) if code != 0 => describe_exit(code, self.details.out_of_memory),
             Some(_) if one.should_run => {
                 "ended with exit code 0, but its restart policy expects it to run".into()
             }
             Some(_) if self.has_stopped_serving() || self.is_named() => {
-                "ended with exit code 0 without a stop request".into()
+                "ended with exit code 0, and no stop request is known".into()
             }
             Some(_) => return self.finding(Rule::Stopped, Severity::Idle, "finished without an error"),
             None if one.should_run || self.is_named() => "ended; exit code unknown".into(),
             None => return self.finding(Rule::Stopped, Severity::Idle, "ended; exit code unknown"),
         };
-        let cause = match (&self.details.error, record.exit_causes(1)) {
-            (Some(error), _) => mask_text(error),
-            (None, cause) if cause.is_empty() && record.exit_cause == ExitCause::Unknown => {
-                "The engine's events do not show whether it was stopped by request.".to_owned()
-            }
-            (None, cause) => cause,
-        };
+        let mut cause = record.exit_causes(1);
+        if cause.is_empty() && record.exit_cause == ExitCause::Unknown && self.details.error.is_none() {
+            "The engine's events do not show whether it was stopped by request.".clone_into(&mut cause);
+        }
         Finding { cause, ..self.finding(Rule::Down, Severity::Down, why) }
     }
 
@@ -89,7 +97,7 @@ impl Container<'_> {
         let (limits, crashes) = (self.settings.limits.crash_loop, self.recent_crashes());
         let recent = |restarts: u32| {
             let times = if restarts == 1 { String::new() } else { format!(" {restarts} times") };
-            format!("restarted{times} in the last {} minutes", nanos(limits.within.0) / MINUTE)
+            format!("restarted{times} in the last {}", minutes(nanos(limits.within.0)))
         };
         let total = self.details.restarts.unwrap_or(0);
         let (rule, severity, mut why) = if crashes >= limits.restarts && !self.serves_again() {
@@ -116,6 +124,12 @@ impl Container<'_> {
     /// Whether the current run has lasted twice as long as those of the crash loop.
     fn serves_again(&self) -> bool {
         let Some(started) = self.details.started.filter(|_| self.is_running()) else { return false };
+        if self.status.events.restarts.last() > self.crashes().next_back().map(|crash| &crash.restarted)
+            && self.crashes().next().is_some()
+        {
+            // The latest restart was by request.
+            return true;
+        }
         // The run before the first crash may have been a long and healthy one.
         let runs = self.crashes().rev().take((self.settings.limits.crash_loop.restarts as usize - 1).max(1));
         let longest = runs.filter_map(|crash| crash.ran).max().unwrap_or_else(|| {
@@ -173,10 +187,10 @@ impl Container<'_> {
     fn tool_errors(&self) -> Option<Finding> {
         let limits = &self.settings.limits;
         let counts = self.activity?.calls_after(self.now - limits.tool_window).counts;
-        let (calls, errors, minutes) =
-            (counts.calls, counts.errors(), limits.tool_window as f64 / MINUTE as f64);
+        let (calls, errors) = (counts.calls, counts.errors());
         (calls > 0 && errors as f64 * 100.0 > limits.tool_errors * calls as f64).then(|| {
-            let why = format!("{errors} of {calls} tool calls failed in the last {minutes:.0} minutes");
+            let why =
+                format!("{errors} of {calls} tool calls failed in the last {}", minutes(limits.tool_window));
             self.finding(Rule::ToolErrors, Severity::Warning, why)
         })
     }

@@ -17,7 +17,7 @@ use crate::event::{DAY, MINUTE, Nanos, SECOND, nanos};
 use crate::platform::deployment::{ContainerState, Details, HealthCheck};
 use crate::platform::mcp::McpError;
 use crate::platform::probe::ProbeError;
-use crate::platform::recent_events::Crash;
+use crate::platform::recent_events::{Crash, fits_a_stop};
 use crate::platform::select::Selection;
 use crate::platform::status_collector::DeploymentStatus;
 
@@ -28,7 +28,7 @@ const MAX_STDERR_AGE: Nanos = 10 * SECOND;
 /// An older exit was not witnessed: the container is a leftover, and is not restarted.
 const MAX_EXIT_AGE: Nanos = 10 * MINUTE;
 /// An engine that shuts down stops its containers within this time, and reports each stop as a request.
-const SHUTDOWN_TIME: Nanos = 2 * MINUTE;
+const SHUTDOWN_TIME: Nanos = 20 * SECOND;
 
 /// Why a container's latest run ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +68,8 @@ pub struct ContainerRecord {
     last_active: Nanos,
     /// Whether its engine has been unreachable since its latest poll.
     has_missed_polls: bool,
+    /// Whether its latest poll was during its stop or within [`SHUTDOWN_TIME`] of it.
+    has_just_ended: bool,
     /// Whether it has published a port, or has logged a call without being a stdio server.
     pub(super) has_served: bool,
     has_answered: bool,
@@ -94,11 +96,13 @@ impl ContainerRecord {
         window: Nanos,
     ) {
         self.classify_exit(status, details, poll.omits_stops);
-        if status.deployment.state.is_active() {
+        let is_failed_start =
+            details.error.is_some() && status.deployment.created > Some(status.at - MAX_EXIT_AGE);
+        if status.deployment.state.is_active() || is_failed_start {
             (self.has_run, self.last_active) = (true, poll.began.unwrap_or(status.at));
         }
         let has_calls = activity.is_some_and(|own| !own.totals.is_empty());
-        self.has_served |= details.publishes_ports || has_calls && !details.open_stdin;
+        self.has_served |= details.publishes_ports || has_calls && !uses_stdio(details);
         self.is_removed_on_exit = details.auto_remove && !serves_one_client(details);
         if matches!(status.probe, Some(Ok(_))) {
             (self.has_answered, self.answered_run) = (true, details.started);
@@ -111,6 +115,8 @@ impl ContainerRecord {
             self.out_of_memory = self.out_of_memory.max(details.started).max(details.finished);
         }
         self.has_missed_polls = false;
+        self.has_just_ended =
+            status.deployment.state.is_active() || details.finished > Some(status.at - SHUTDOWN_TIME);
         self.count_restarts(details.restarts.unwrap_or(0), status.at, window);
         // The engine may have forgotten the event of an exit. A recent one may still arrive.
         let is_forgotten = |end: &Nanos| {
@@ -134,9 +140,12 @@ impl ContainerRecord {
         let defies_policy = one.should_run && one.state == ContainerState::Exited && details.error.is_none();
         let is_recent = events.exits.last().is_none_or(|end| status.at - end < MAX_EXIT_AGE);
         self.exit_cause = match (self.exit_cause, events.ended) {
-            // The monitor's own restart has stopped the container and failed to start it.
+            // A restart has stopped the container and failed to start it. The monitor repeats only its own.
             _ if self.budget.used > 0 && !one.state.is_active() && details.error.is_some() => {
                 ExitCause::Spontaneous
+            }
+            _ if !omits_stops && one.state == ContainerState::Exited && details.error.is_some() => {
+                ExitCause::Unknown
             }
             _ if events.stop_requested => ExitCause::Requested,
             (ExitCause::Unknown, true) if omits_stops && may_be_stop => {
@@ -195,8 +204,7 @@ impl ContainerRecord {
     /// Doubts a stop request just before the engine became unreachable. If it was one, the events show it again.
     pub(super) fn note_outage(&mut self, poll: &EnginePoll) {
         self.has_missed_polls |= poll.error.is_some();
-        let is_just_before = poll.began.is_some_and(|time| time - self.last_active < SHUTDOWN_TIME);
-        if is_just_before && self.exit_cause == ExitCause::Requested {
+        if self.has_missed_polls && self.has_just_ended && self.exit_cause == ExitCause::Requested {
             self.exit_cause = ExitCause::Unknown;
         }
     }
@@ -261,12 +269,12 @@ pub(super) fn details_of(status: &DeploymentStatus) -> &Details {
 
 /// Whether a container is a stdio server that exists only for the client that started it.
 pub(super) fn serves_one_client(details: &Details) -> bool {
-    details.auto_remove && details.open_stdin && !details.publishes_ports
+    details.auto_remove && uses_stdio(details) && !details.publishes_ports
 }
 
-/// Whether a stop request would cause this exit code.
-fn fits_a_stop(code: Option<i64>) -> bool {
-    matches!(code, Some(0 | 130 | 137 | 143))
+/// A terminal would corrupt the protocol, so a container with one serves in another way.
+fn uses_stdio(details: &Details) -> bool {
+    details.open_stdin && !details.tty
 }
 
 /// Formats an exit, with the signal that its code stands for.
@@ -283,7 +291,7 @@ pub(super) fn describe_exit(code: i64, is_out_of_memory: bool) -> String {
         143 => " (SIGTERM)",
         _ => "",
     };
-    let memory = if is_out_of_memory { "ran out of memory and " } else { "" };
+    let memory = if is_out_of_memory && code != 0 { "ran out of memory and " } else { "" };
     format!("{memory}ended with exit code {code}{signal}")
 }
 
@@ -328,18 +336,19 @@ impl Container<'_> {
 
     /// Whether it is a server in use, as opposed to a one-off container or a leftover.
     pub fn is_in_use(&self) -> bool {
-        let is_recent = self.record.has_run || self.record.exit_cause == ExitCause::Spontaneous;
+        // A saved record without `last_active` may be that of a job that has finished long ago.
+        let is_known =
+            self.record.last_active > 0 || self.status.events.ended || self.status.deployment.has_failed();
+        let is_recent = is_known && (self.record.has_run || self.record.exit_cause == ExitCause::Spontaneous);
         self.is_named()
             || self.status.deployment.should_run
             || self.is_running()
             || is_recent && !serves_one_client(self.details)
     }
 
-    /// Whether it has served, and has exited without a sign of a request. Podman omits half of those signs, and without
-    /// events or an earlier poll, a stop long ago is the likely explanation.
+    /// Whether it has served, so that an exit without a request is a failure. Podman omits half of its stop events.
     pub(super) fn has_stopped_serving(&self) -> bool {
-        self.record.has_served
-            && if self.status.events.ended { !self.poll.omits_stops } else { self.record.last_active > 0 }
+        self.record.has_served && !(self.poll.omits_stops && self.status.events.ended)
     }
 
     /// Its calls in the windows that end after `time`, without their durations, which are costly to merge.
@@ -434,9 +443,9 @@ impl Container<'_> {
             }
             (ContainerState::Exited, ExitCause::Spontaneous) => {
                 // A stdio server is useless without the client that started it.
-                (deployment.has_failed() || self.has_stopped_serving())
+                (deployment.has_failed() || self.has_stopped_serving() && self.is_in_use())
                     && !self.details.auto_remove
-                    && !self.details.open_stdin
+                    && !uses_stdio(self.details)
             }
             _ => false,
         }

@@ -5,6 +5,7 @@
 //! * It ends when the calls since some moment fail at most half as often as is tolerated, and chance cannot explain the
 //!   improvement. A steady share near the threshold is therefore one outage, and a repair shows after a few calls.
 //! * It also ends when failures pause for much longer than they did during it, because a log may show no successes.
+//!   If it then returns, the calls come in sessions, and only a much longer pause ends it.
 //! * When the share of failures doubles, a new outage replaces the old one, so that a lasting problem hides no worse one.
 
 use std::collections::BTreeSet;
@@ -33,8 +34,9 @@ fn is_unlike(seen: Tally, expected: f64) -> bool {
 pub(super) fn lasts(outage: &Outage, limits: ToolFailing, now: Nanos) -> bool {
     let (within, failures) = (nanos(limits.within.0), (outage.calm - outage.start).failures.max(1));
     let pause = ((outage.last_failure - outage.since) / failures).saturating_mul(CONVINCING as i64);
+    let longest = within.saturating_mul(MAX_PAUSE_WINDOWS);
     !outage.is_over
-        && now - outage.last_failure < pause.clamp(within, within.saturating_mul(MAX_PAUSE_WINDOWS))
+        && now - outage.last_failure < if outage.is_relapse { longest } else { pause.clamp(within, longest) }
 }
 
 /// Applies the windows that were added since the last call.
@@ -54,9 +56,7 @@ pub(super) fn track(tool: &mut ToolHistory, limits: ToolFailing) {
             Some(outage) if end < outage.calm_since => {}
             Some(outage) => window.follow(outage),
             None if counts.failures > 0 => {
-                outage = window
-                    .begin(outage.as_ref().map_or(0, |previous| previous.last_failure), streak)
-                    .or(outage);
+                outage = window.begin(outage.as_ref(), streak).or(outage);
             }
             None => {}
         }
@@ -86,17 +86,30 @@ impl TrackedWindow<'_> {
         sum.failures >= self.limits.failures.cast_signed() && sum.share() > share
     }
 
-    /// Starts an outage if the calls after `after` show one. A rare tool needs its `streak` for that.
-    fn begin(&self, after: Nanos, streak: Option<(Nanos, Tally)>) -> Option<Outage> {
-        let tolerated = self.limits.percent / 100.0;
-        let (onset, sum, is_sudden) = self.find_onset(after, tolerated, tolerated / 2.0);
+    /// Whether chance cannot explain a run of failures, even one that is much shorter than a window.
+    fn has_long_run(&self, counts: &ToolCounts) -> bool {
+        let odds = (100.0 - self.limits.percent) / self.limits.percent;
+        counts.failures >= self.limits.failures && counts.runs.best as f64 * odds.ln() > CONVINCING
+    }
+
+    /// Starts an outage if the calls after the `previous` one show it. A rare tool needs its `streak` for that.
+    fn begin(&self, previous: Option<&Outage>, streak: Option<(Nanos, Tally)>) -> Option<Outage> {
+        let (tolerated, after) = (self.limits.percent / 100.0, previous.map_or(0, |one| one.last_failure));
+        let mut recent = ToolCounts::default();
+        self.recent(after).for_each(|(_, counts)| recent.append(counts));
+        let (onset, _, is_sudden) = self.find_onset(after, tolerated, (tolerated + 1.0) / 3.0);
         let streak =
             streak.filter(|(since, _)| *since > after).map(|(since, start)| (since, self.total - start));
-        let streak = streak.filter(|(_, own)| self.exceeds(*own, tolerated) && is_unlike(*own, tolerated));
-        onset
-            .filter(|_| is_sudden || self.exceeds(sum, tolerated))
-            .or(streak)
-            .map(|onset| self.new_outage(onset))
+        let onset = if is_sudden || self.has_long_run(&recent) {
+            onset
+        } else if self.exceeds(Tally::from(&recent), tolerated) {
+            self.find_onset(after, tolerated, tolerated / 2.0).0
+        } else {
+            streak.filter(|(_, own)| self.exceeds(*own, tolerated) && is_unlike(*own, tolerated))
+        };
+        let is_near = self.end - after < nanos(self.limits.within.0).saturating_mul(MAX_PAUSE_WINDOWS);
+        let is_relapse = is_near && recent.calls > 0 && previous.is_some_and(|one| !one.is_over);
+        Some(Outage { is_relapse, ..self.new_outage(onset?) })
     }
 
     /// Returns the time and the calls since more than `share` began to fail, all recent calls, and whether chance cannot
@@ -107,8 +120,9 @@ impl TrackedWindow<'_> {
         for (&time, counts) in self.recent(after).rev() {
             sum = sum + Tally::from(counts);
             is_sudden |= self.exceeds(sum, share) && is_unlike(sum, share);
-            if counts.failures > 0 && onset.is_none_or(|(_, later)| excess(sum) >= excess(later)) {
-                onset = Some((counts.first_failure.unwrap_or(time), sum));
+            let own = Tally { accepted: sum.accepted - counts.runs.calls_before, ..sum };
+            if counts.failures > 0 && onset.is_none_or(|(_, later)| excess(own) >= excess(later)) {
+                onset = Some((counts.first_failure.unwrap_or(time), own));
             }
         }
         (onset, sum, is_sudden)
@@ -139,17 +153,19 @@ impl TrackedWindow<'_> {
         if self.counts.failures > 0 {
             let (onset, recent, is_worse) = self.find_onset(0, 2.0 * usual, 2.0 * usual);
             if let Some(onset) = onset.filter(|_| is_worse && self.end - outage.since > within) {
-                *outage =
-                    Outage { milder_share: outage.milder_share.or(Some(usual)), ..self.new_outage(onset) };
+                // A new cause has already announced it.
+                let new_cause_since = outage.new_cause_since.filter(|since| self.end - since < within);
+                let (milder_share, is_relapse) = (outage.milder_share.or(Some(usual)), outage.is_relapse);
+                *outage = Outage { new_cause_since, milder_share, is_relapse, ..self.new_outage(onset) };
                 return;
             }
             // Without calls in the log, only the number of failures can fall below a lower threshold.
             if before.accepted > 0 || recent.failures * 2 > limits.failures.cast_signed() {
                 outage.last_failure = outage.last_failure.max(self.end);
             }
-            self.note_causes(outage);
+            self.note_causes(outage, usual);
         }
-        if after.share() > limits.percent / 200.0 {
+        if after.share() > limits.percent / 200.0 || self.has_long_run(self.counts) {
             (outage.calm, outage.calm_since) = (self.total, self.end);
             return;
         }
@@ -161,24 +177,24 @@ impl TrackedWindow<'_> {
             && is_unlike(after, usual);
     }
 
-    /// Records the causes that have become frequent. One that has displaced the others is new.
-    fn note_causes(&self, outage: &mut Outage) {
+    /// Records the causes that have become frequent. One is new if it has displaced the others, and is more than the
+    /// background errors that return after a repair. `usual` is the outage's share of failures.
+    fn note_causes(&self, outage: &mut Outage, usual: f64) {
         for key in self.counts.causes.keys() {
             if outage.causes.contains(key) || outage.causes.len() >= MAX_KNOWN_CAUSES {
                 continue;
             }
-            let windows =
-                self.recent(outage.since - 1).map(|(_, counts)| (counts.causes.get(key), counts.failures));
+            let windows = self.recent(outage.since - 1).map(|(_, counts)| (counts.causes.get(key), counts));
             let mut windows = windows.skip_while(|(cause, _)| cause.is_none());
             // The first window may still have failures of the old cause.
             let Some((Some(first), _)) = windows.next() else { continue };
-            let (own, all) = windows.fold((0, 0), |(own, all), (cause, failures)| {
-                (own + cause.map_or(0, |one| one.count), all + failures)
+            let (own, all) = windows.fold((0, Tally::default()), |(own, all), (cause, counts)| {
+                (own + cause.map_or(0, |one| one.count), all + Tally::from(counts))
             });
             if own >= self.limits.failures {
                 outage.causes.insert(key.clone());
-                outage.new_cause_since =
-                    (own * 10 >= all * 9).then_some(first.latest.0).or(outage.new_cause_since);
+                let is_new = own * 10 >= all.failures.unsigned_abs() * 9 && all.share() >= usual * 0.75;
+                outage.new_cause_since = is_new.then_some(first.latest.0).or(outage.new_cause_since);
             }
         }
     }

@@ -21,6 +21,9 @@ pub struct RestartBudget {
     pub used: u32,
     /// Whether the container failed again after its last permitted restart.
     pub is_exhausted: bool,
+    /// When that was decided.
+    #[serde(default)]
+    pub exhausted_at: Option<Nanos>,
     due: Option<Nanos>,
     last_failure: Nanos,
 }
@@ -50,6 +53,7 @@ impl RestartBudget {
             return false;
         }
         self.due = None;
+        self.exhausted_at = self.exhausted_at.or(Some(now)).filter(|_| !has_more);
         self.is_exhausted = !has_more;
         self.used += u32::from(has_more);
         has_more

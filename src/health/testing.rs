@@ -40,7 +40,11 @@ pub(crate) fn event(status: &mut DeploymentStatus, time: Nanos, text: &str) {
         ContainerAction::OutOfMemory => details.out_of_memory = true,
         _ => {}
     }
-    let attributes = ["signal", "exitCode"].map(|key| (key.to_owned(), value.to_owned())).into();
+    let attributes = ["signal", "exitCode"]
+        .iter()
+        .filter(|_| !value.is_empty())
+        .map(|key| (key.to_string(), value.to_owned()))
+        .collect();
     status.events.add(&ContainerEvent {
         id: one.id.clone(),
         name: None,

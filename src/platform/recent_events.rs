@@ -36,6 +36,8 @@ pub struct RecentEvents {
     pub crashes: Vec<Crash>,
     /// Time of the latest start.
     pub started: Option<Nanos>,
+    /// The current run has got a signal that the engine does not name, as in Podman.
+    pub has_unknown_signal: bool,
 }
 
 impl RecentEvents {
@@ -45,6 +47,8 @@ impl RecentEvents {
         match event.action {
             ContainerAction::Die => {
                 (self.ended, self.exit_code) = (true, event.exit_code());
+                self.stop_requested |=
+                    std::mem::take(&mut self.has_unknown_signal) && fits_a_stop(self.exit_code);
                 push_bounded(&mut self.exits, time);
             }
             ContainerAction::Start => {
@@ -61,14 +65,21 @@ impl RecentEvents {
                 (self.ended, self.stop_requested) = (false, false);
             }
             ContainerAction::Stop => self.stop_requested = true,
-            // Other signals, such as SIGHUP, ask for a reload. Podman does not report the signal.
-            ContainerAction::Kill => {
-                self.stop_requested |= matches!(event.get("signal"), None | Some("2" | "3" | "9" | "15"));
-            }
+            // Other signals, such as SIGHUP, ask for a reload.
+            ContainerAction::Kill => match event.get("signal") {
+                Some(signal) => self.stop_requested |= matches!(signal, "2" | "3" | "9" | "15"),
+                None if self.ended => self.stop_requested = true,
+                None => self.has_unknown_signal = true,
+            },
             ContainerAction::OutOfMemory => self.out_of_memory = Some(time),
             _ => {}
         }
     }
+}
+
+/// Whether a stop request would cause this exit code.
+pub fn fits_a_stop(code: Option<i64>) -> bool {
+    matches!(code, Some(0 | 130 | 137 | 143))
 }
 
 fn push_bounded<T>(list: &mut Vec<T>, item: T) {

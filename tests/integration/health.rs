@@ -43,7 +43,7 @@ const SERVERS: [Troubled; 10] = [
         options: &[],
         words: "critical 0 DOWN",
         alert: "down critical",
-        reason: "ended with exit code 0 without a stop request",
+        reason: "ended with exit code 0, and no stop request is known",
     },
     Troubled {
         name: "looping",

@@ -221,7 +221,7 @@ fn an_engine_restart_is_reported_with_the_servers_that_it_leaves_down() {
     wait_for_entry(&monitor, "firing", &["cannot reach the container engine"]);
     daemon.start(false);
     wait_for_entry(&monitor, "resolved", &["reaches the container engine again"]);
-    wait_for_entry(&monitor, "firing", &[polite.name(), "exit code 0 without a stop request"]);
+    wait_for_entry(&monitor, "firing", &[polite.name(), "exit code 0, and no stop request is known"]);
     wait_for_entry(&monitor, "firing", &[removed.name(), "was removed"]);
     assert!(entries(&monitor, "resolved", &["down since"]).is_empty());
     server.start();

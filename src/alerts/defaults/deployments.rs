@@ -21,8 +21,16 @@ pub(super) fn evaluate(rule: DefaultRule, facts: &RuleFacts<'_>) -> Vec<Violatio
                 ..down(&finding, facts)
             }))
         }
-        DefaultRule::HealthCritical => {
-            all.extend(facts.health.settings.targets.iter().filter_map(|target| missing(target, facts)));
+        DefaultRule::HealthCritical | DefaultRule::HealthCheck => {
+            // A template or a pattern may stand for stdio tools, which have containers only during a call.
+            let is_name = |target: &&String| facts.health.state.activity.deployments.contains_key(*target);
+            let targets = facts
+                .health
+                .settings
+                .targets
+                .iter()
+                .filter(|target| matches!(rule, DefaultRule::HealthCritical) || is_name(target));
+            all.extend(targets.filter_map(|target| missing(target, facts)));
         }
         _ => {}
     }
@@ -87,7 +95,11 @@ impl ContainerCheck<'_> {
             DefaultRule::HealthWarning => self.health_warning()?,
             _ => return None,
         };
-        let has_given_up = self.restarts_exhausted().is_some_and(|found| !found.only_sustains);
+        // `restarts_exhausted` covers the failure that it has announced, but not a later exit.
+        let has_exited_since =
+            container.record.budget.exhausted_at.is_some_and(|time| container.details.finished > Some(time));
+        let has_given_up =
+            !has_exited_since && self.restarts_exhausted().is_some_and(|found| !found.only_sustains);
         Some(Violation { only_sustains: only_sustains || has_given_up, ..found })
     }
 

@@ -455,7 +455,7 @@ fn a_server_that_stops_serving_without_a_request_pages() {
 
 #[test]
 fn a_stop_by_an_engine_that_shuts_down_is_no_request() {
-    for (minutes_before, rule) in [(0, "down"), (5, "")] {
+    for (minutes_before, rule) in [(0, "down"), (1, "")] {
         let mut host = Host::new("{}");
         host.details().publishes_ports = true;
         host.events("kill:15 die:0 stop");
@@ -498,6 +498,25 @@ fn giving_up_restarts_does_not_mute_a_later_problem() {
     host.events("start");
     assert_eq!(host.wait(1), "");
     host.container().deployment.state = ContainerState::Paused;
+    assert_eq!(host.wait(3), "down");
+    host.events("start");
+    host.container().deployment.health = Some(HealthCheck::Unhealthy);
+    host.wait(1);
+    host.events("die:3");
+    assert!(host.wait(3).starts_with("down"));
+}
+
+#[test]
+fn a_named_server_that_is_removed_or_cannot_start_pages_without_actions() {
+    for (settings, rule) in [("deployments: [web]", "health_critical"), ("deployments: [github]", "")] {
+        let mut host = Host::new(settings);
+        host.seen.engines[0].statuses.clear();
+        assert_eq!(host.wait(3), rule);
+    }
+    let mut host = Host::new("{}");
+    *host.container() = running("new", "github:2", host.seen.now);
+    (host.container().deployment.state, host.details().error) =
+        (ContainerState::Created, Some("no such file".into()));
     assert_eq!(host.wait(3), "down");
 }
 

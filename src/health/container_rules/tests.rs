@@ -73,8 +73,11 @@ fn a_health_check_counts_while_the_container_runs_and_hides_lesser_reasons() {
 fn an_exit_is_judged_by_its_events_restart_policy_and_ports() {
     for (events, setup, expected) in [
         ("9 die:0", "", "unknown stop finished without an error"),
-        ("9 die:0", "port", "critical DOWN ended with exit code 0 without a stop request"),
-        ("9 die:0", "port forgotten", "unknown stop finished without an error"),
+        ("9 die:0", "port", "critical DOWN ended with exit code 0, and no stop request is known"),
+        ("9 die:0", "port forgotten", "critical DOWN ended with exit code 0, and no stop request is known"),
+        ("30 kill, 9 die:1", "podman", "critical DOWN ended with exit code 1"),
+        ("9 kill, 9 die:137", "podman", "critical stop stopped by request"),
+        ("9 kill:15, 9 die:0, 9 stop", "unstartable", "critical DOWN could not be started: no mount"),
         ("9 die:0", "port podman", "unknown stop finished without an error"),
         ("9 kill:1, 9 die:129", "always", "critical DOWN ended with exit code 129 (SIGHUP)"),
         ("9 die:139", "", "critical DOWN ended with exit code 139 (SIGSEGV)"),
@@ -94,6 +97,7 @@ fn an_exit_is_judged_by_its_events_restart_policy_and_ports() {
         let mut status = container(events);
         status.deployment.should_run = setup.contains("always");
         details(&mut status).publishes_ports = setup.contains("port");
+        details(&mut status).error = setup.contains("unstartable").then(|| "no mount".into());
         if setup.contains("forgotten") {
             status.events = Default::default();
         }

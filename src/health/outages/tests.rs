@@ -1,7 +1,8 @@
 use crate::activity::causes::cause_key;
 use crate::activity::counts::{Emitter, LogCounts, Occurrences, Service, ToolCounts};
 use crate::activity::periods::window_end;
-use crate::event::{DAY, HOUR, MINUTE, Nanos, SECOND};
+use crate::activity::tool_events::ToolEvent;
+use crate::event::{Cell, DAY, ErrorClass, HOUR, MINUTE, Nanos, SECOND};
 use crate::health::{Facts, Finding, HealthSettings, HealthState, tool_rules};
 
 const START: Nanos = 20_000 * DAY;
@@ -14,10 +15,11 @@ fn calls(
     mut error: impl FnMut(Nanos) -> Option<&'static str>,
 ) -> impl Iterator<Item = (Nanos, ToolCounts)> {
     (0..length / interval).map(move |number| {
-        let (time, mut counts) =
-            (START + number * interval + 1, ToolCounts { calls: 1, ..Default::default() });
-        if let Some(text) = error(number * interval) {
-            (counts.failures, counts.first_failure) = (1, Some(time));
+        let (time, text) = (START + number * interval + 1, error(number * interval));
+        let error = text.map(|_| ErrorClass::Tool);
+        let event = ToolEvent { index: 0, name: Cell::Missing, is_call: true, error, duration: None };
+        let mut counts = ToolCounts::of_event(&event, time);
+        if let Some(text) = text {
             counts.add_cause(cause_key(text), Occurrences { count: 1, latest: (time, text.into()) });
         }
         (time, counts)
@@ -94,9 +96,33 @@ fn a_repair_shows_within_two_minutes_and_a_second_outage_is_its_own() {
 }
 
 #[test]
-fn a_short_total_outage_of_a_busy_tool_is_found() {
-    let error = |time| (30 * MINUTE..30 * MINUTE + 35 * SECOND).contains(&time).then_some("down");
-    assert_eq!(timeline(calls(SECOND / 5, 33 * MINUTE, error), 33 * MINUTE), [(30, "starts"), (31, "ends")]);
+fn a_short_total_outage_of_a_busy_tool_is_found_wherever_the_windows_end() {
+    for (per_second, run, offset) in [(5, 174, 0), (40, 174, 13), (200, 174, 4), (5, 12, 14)] {
+        let (interval, start) = (SECOND / per_second, 5 * MINUTE + offset * SECOND);
+        let error = |time| (start..start + run * interval).contains(&time).then_some("down");
+        let changes = timeline(calls(interval, 8 * MINUTE, error), 8 * MINUTE);
+        assert_eq!(changes, [(5, "starts"), (6, "ends")], "{per_second} {run} {offset}");
+    }
+}
+
+#[test]
+fn calls_that_come_in_sessions_page_at_most_twice() {
+    for share in [0.25, 1.0] {
+        let mut draw = dice(3);
+        let all = calls(5 * SECOND, DAY, |_| (draw() < share).then_some("timeout"));
+        let changes = timeline(all.filter(|(time, _)| time % (40 * MINUTE) < 5 * MINUTE), DAY);
+        assert!((1..=3).contains(&changes.len()), "{share}: {changes:?}");
+    }
+}
+
+#[test]
+fn background_errors_after_a_repair_are_no_new_cause() {
+    let error = |time| match time / MINUTE {
+        10..20 => Some("down"),
+        _ => (time % (25 * SECOND) == 0).then_some("reset"),
+    };
+    let changes = timeline(calls(SECOND, HOUR, error), HOUR);
+    assert!(matches!(changes[..], [(10, "starts"), (21..25, "ends")]), "{changes:?}");
 }
 
 #[test]
@@ -120,7 +146,7 @@ fn an_outage_ends_when_the_calls_end() {
 
 #[test]
 fn an_outage_dates_from_its_start_however_the_log_is_read() {
-    let error = |time| (time >= HOUR || time % (5 * MINUTE) == 2 * MINUTE).then_some("down");
+    let error = |time| (time >= HOUR + 6 * SECOND || time % (5 * MINUTE) == 2 * MINUTE).then_some("down");
     let now = START + 2 * HOUR;
     for part_length in [7, 500, usize::MAX] {
         let (mut all, mut state) = (calls(2 * SECOND, 2 * HOUR, error).peekable(), HealthState::default());
@@ -129,8 +155,8 @@ fn an_outage_dates_from_its_start_however_the_log_is_read() {
             add(&mut state, part, if part_length == 7 { time } else { now });
         }
         let found = finding(&state, now).unwrap();
-        assert_eq!(found.since, Some(START + HOUR + 1));
-        assert!(found.why.starts_with("push fails, 1800 of 1800 since "), "{}", found.why);
+        assert_eq!(found.since, Some(START + HOUR + 6 * SECOND + 1));
+        assert!(found.why.starts_with("push fails, 1797 of 1797 since "), "{}", found.why);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Finds the one line of a record that explains why a tool call failed.
 
-use crate::event::{Event, Value};
+use crate::event::{Event, Level, Value};
 use crate::output::template::write_value;
 
 use super::{ERROR_KEYS, ToolSummary, clean, is_relayed_call};
@@ -26,8 +26,10 @@ pub(super) fn find(event: &Event<'_>, tool: &ToolSummary<'_>) -> String {
         None => batch.text.plain(row.message, &mut scratch),
     };
     let text = clean(text, true);
-    // A relay's message, or one of a single word such as `close`, names the event and not its cause.
-    if field.is_none() && (!text.contains(' ') || is_relayed_call(batch, row)) {
+    // A relay's message, or a single word such as `close`, names the event and not its cause. In an error record, a plain
+    // word such as `Unauthorized` is the cause.
+    let is_cause = row.level >= Some(Level::Error) && text.chars().all(char::is_alphabetic);
+    if field.is_none() && (!text.contains(' ') && !is_cause || is_relayed_call(batch, row)) {
         return String::new();
     }
     shorten(&text, tool).chars().take(MAX_LEN).collect()
