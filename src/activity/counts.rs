@@ -20,6 +20,8 @@ const MAX_CAUSES: usize = 8;
 pub const MAX_ERROR_LINES: usize = 64;
 /// Deployments, templates or tools tracked in one collection.
 pub const MAX_TRACKED: usize = 20_000;
+/// Tools tracked per service or deployment, so that invented names in one log cannot displace the tools of others.
+pub const MAX_TOOLS: usize = MAX_TRACKED / 2;
 
 /// Label names and values. No value is empty.
 pub type Labels = BTreeMap<String, String>;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::counts::{Durations, Emitter, LogState, MAX_TRACKED, Merge as _, Service, ToolCounts};
+use super::counts::{Durations, Emitter, LogState, MAX_TOOLS, MAX_TRACKED, Merge as _, Service, ToolCounts};
 use super::periods::{expire, rewind};
 use crate::event::{DAY, MINUTE, NO_TIME, Nanos, Signals};
 
@@ -119,7 +119,7 @@ impl Deployments {
             ..Default::default()
         });
         let is_new = !own.totals.contains_key(tool);
-        if is_new && is_full {
+        if is_new && (is_full || own.totals.len() >= MAX_TOOLS) {
             return false;
         }
         let totals = own.totals.entry(tool.to_owned()).or_default();

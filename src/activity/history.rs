@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::counts::{Durations, Emitter, MAX_TRACKED, Merge as _, Pairs, Service, ToolCounts, Traffic};
+use super::counts::{
+    Durations, Emitter, MAX_TOOLS, MAX_TRACKED, Merge as _, Pairs, Service, ToolCounts, Traffic,
+};
 use super::periods::{COARSE_STEP, WEEK, expire, rewind, window_end};
 use crate::event::{DAY, MINUTE, Nanos};
-
-/// Tools tracked per service, so that invented names in one log cannot displace the tools of others.
-const MAX_TOOLS: usize = MAX_TRACKED / 2;
 
 /// Durations that stand in for the usual ones until there is a previous day.
 const EARLIEST_DURATIONS: u64 = 100;

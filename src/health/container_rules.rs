@@ -139,6 +139,13 @@ impl Container<'_> {
         self.status.at - started >= longest.saturating_mul(2).max(SHORT_RUN) && !self.is_unconfirmed()
     }
 
+    /// Whether the current run has outlasted all runs between the recent crashes by so much that another is unlikely.
+    pub fn has_outlasted_crashes(&self) -> bool {
+        let longest = self.crashes().skip(1).filter_map(|crash| crash.ran).max();
+        let needed = longest.map(|longest| longest.saturating_mul(4).max(3 * SHORT_RUN));
+        needed.is_some_and(|needed| self.status.uptime() >= Some(needed))
+    }
+
     fn out_of_memory(&self) -> Option<Finding> {
         let since = Some(self.record.out_of_memory.filter(|time| *time >= self.restart_window_start())?);
         Some(Finding { since, ..self.finding(Rule::OutOfMemory, Severity::Warning, "ran out of memory") })

@@ -59,8 +59,9 @@ impl ContainerCheck<'_> {
                 let by_monitor = container.record.budget.used;
                 let is_own = by_monitor > 0 && container.recent_crashes() < by_monitor + limits.restarts;
                 // One longer run must not end the alert about a server that crashes at random.
-                let over =
-                    self.health.of(Rule::Restarted).filter(|_| container.recent_crashes() >= limits.restarts);
+                let may_return =
+                    container.recent_crashes() >= limits.restarts && !container.has_outlasted_crashes();
+                let over = self.health.of(Rule::Restarted).filter(|_| may_return);
                 let finding =
                     Finding { severity: Severity::Down, ..self.health.of(Rule::CrashLoop).or(over)?.clone() };
                 (facts.to_violation(&finding), is_own || over.is_some())

@@ -541,13 +541,16 @@ fn a_tool_that_fails_during_an_upgrade_keeps_its_alert() {
 #[test]
 fn a_server_that_crashes_at_uneven_intervals_pages_once() {
     let mut host = Host::new("{}");
-    for minutes in [0, 0, 0, 3, 0, 0, 5, 1, 0, 2] {
+    for minutes in [0, 1, 0, 3, 0, 0, 5, 1, 0, 2] {
         host.wait(minutes);
         host.events("die:1 start");
         host.step();
     }
     assert_eq!((host.wait(1).as_str(), host.transitions.len()), ("crash_loop", 1));
     assert_eq!(host.wait(10), "");
+    let soon = host.seen.now + 10 * SECOND;
+    ["die:1", "start"].repeat(3).into_iter().for_each(|action| event(host.container(), soon, action));
+    assert_eq!((host.wait(1).as_str(), host.transitions.len()), ("", 4));
 }
 
 #[test]
