@@ -109,9 +109,9 @@ impl DefaultRule {
     /// The time window that must be observed before an alert can resolve.
     pub fn window(self) -> Nanos {
         match self {
-            Self::CrashLoop(CrashLoop { within, .. })
-            | Self::ToolFailing(ToolFailing { within, .. })
-            | Self::Slower(Slower { within, .. }) => nanos(within.0),
+            Self::ToolFailing(ToolFailing { within, .. }) | Self::Slower(Slower { within, .. }) => {
+                nanos(within.0)
+            }
             _ => 0,
         }
     }

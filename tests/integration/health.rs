@@ -1,6 +1,5 @@
 //! The same troubled servers through `status`, `metrics`, the dashboard and `monitor`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 
 use serde_json::Value;
@@ -8,7 +7,7 @@ use serde_json::Value;
 use crate::harness::containers::PrivateDaemon;
 use crate::harness::services::{Container, ContainerBuilder, unique};
 use crate::harness::tmux::Tmux;
-use crate::harness::{mcpp, test_dir, wait_for, wait_until, write_file};
+use crate::harness::{mcpp, test_dir, wait_until, write_file};
 
 const IDLE: &str = "trap 'exit 0' TERM; while :; do sleep 1 & wait $!; done";
 const SETTINGS: &str = "
@@ -21,10 +20,8 @@ struct Troubled {
     name: &'static str,
     script: &'static str,
     options: &'static [&'static str],
-    /// The words of `status`, `metrics` and the dashboard.
+    /// The words of `status`, `metrics` and the dashboard, then its worst alert, which may be pending.
     words: &'static str,
-    /// The name and severity of its alert, which may be pending.
-    alert: &'static str,
     reason: &'static str,
 }
 
@@ -33,24 +30,21 @@ const SERVERS: [Troubled; 10] = [
         name: "crashed",
         script: "echo 'ERROR no database'; exit 3",
         options: &[],
-        words: "critical 0 DOWN",
-        alert: "down critical",
+        words: "critical 0 DOWN down:critical",
         reason: "ended with exit code 3",
     },
     Troubled {
         name: "ended",
         script: "echo 'tool_call: search'; exit 0",
         options: &[],
-        words: "critical 0 DOWN",
-        alert: "down critical",
+        words: "critical 0 DOWN down:critical",
         reason: "ended with exit code 0, and no stop request is known",
     },
     Troubled {
         name: "looping",
         script: "exit 1",
         options: &["--restart=always"],
-        words: "critical 0 DOWN",
-        alert: "crash_loop critical",
+        words: "critical 0 DOWN crash_loop:critical",
         reason: "crash loop, restarted",
     },
     Troubled {
@@ -61,16 +55,14 @@ const SERVERS: [Troubled; 10] = [
             "--health-interval=10s",
             "--health-retries=1",
         ],
-        words: "critical 0 DOWN",
-        alert: "health_critical critical",
+        words: "critical 0 DOWN health_critical:critical",
         reason: "its health check fails: token=***",
     },
     Troubled {
         name: "hung",
         script: "",
         options: &[],
-        words: "critical 0 HANG",
-        alert: "not_answering critical",
+        words: "critical 0 HANG not_answering:critical",
         reason: "runs but does not answer",
     },
     Troubled {
@@ -78,16 +70,14 @@ const SERVERS: [Troubled; 10] = [
         script: r#"for i in $(seq 200); do echo "Tool 'read' completed in 1ms"; done
             for i in $(seq 8); do echo "Tool 'push' failed after 6ms: API 403"; done"#,
         options: &[],
-        words: "warning 0.5 WARN",
-        alert: "tool_failing critical",
+        words: "warning 0.5 WARN tool_failing:critical",
         reason: "push fails, 8 of 8 since",
     },
     Troubled {
         name: "errors-only",
         script: r#"for i in $(seq 6); do echo "ERROR:fastmcp:Error calling tool 'create'"; done"#,
         options: &[],
-        words: "warning 0.5 WARN",
-        alert: "tool_failing critical",
+        words: "warning 0.5 WARN tool_failing:critical",
         reason: "create fails, 6 times since",
     },
     Troubled {
@@ -95,24 +85,21 @@ const SERVERS: [Troubled; 10] = [
         script: r#"for i in $(seq 18); do echo "Tool 'read' completed in 1ms"; done
             for i in $(seq 12); do echo "Tool 'read' failed after 1ms: 1 validation error"; done"#,
         options: &[],
-        words: "warning 0.5 WARN",
-        alert: "health_warning warning",
+        words: "warning 0.5 WARN health_warning:warning",
         reason: "12 of 30 tool calls failed",
     },
     Troubled {
         name: "recovered",
         script: "echo >>/tmp/runs; [ $(wc -l </tmp/runs) -gt 3 ] || exit 1",
         options: &["--restart=always"],
-        words: "warning 0.5 WARN",
-        alert: "health_warning warning",
+        words: "warning 0.5 WARN health_warning:warning",
         reason: "restarted 3 times in the last 10 minutes",
     },
     Troubled {
         name: "by-hand",
         script: "",
         options: &[],
-        words: "warning 0.5 WARN",
-        alert: "health_warning warning",
+        words: "warning 0.5 WARN health_warning:warning",
         reason: "in the last 10 minutes",
     },
 ];
@@ -148,59 +135,67 @@ fn every_view_tells_the_same_story_about_ten_troubled_servers() {
     let tmux = Tmux::start(dir.path(), &script);
     tmux.resize(129, 50);
 
-    let mut stories = BTreeMap::new();
-    wait_until("the agreement of all views", || {
-        let status = command(&["status", "--probe", "--format=json"]).output().assert_code(0).json_document();
-        let metrics =
-            command(&["metrics", "--probe", "--format=json"]).output().assert_code(0).json_document();
-        let alerts = wait_for("the alerts", || {
-            let listed =
-                mcpp(["alerts", "--data-dir=data", "--format=json"]).current_dir(dir.path()).output();
-            serde_json::from_slice::<Value>(&listed.stdout).ok()
-        });
+    // These two follow the servers, so they settle first. The others take a while to probe.
+    wait_for_story(&names, 2, || {
         let screen = tmux.screen();
-        for (server, name) in SERVERS.iter().zip(&names) {
-            stories.insert(server.name, story(server, name, [&status, &metrics, &alerts], &screen));
+        move |name| {
+            let row = screen.lines().find(|line| line.contains(name)).unwrap_or_default();
+            (
+                row.trim_start_matches('>').split_whitespace().next().unwrap_or_default().to_owned(),
+                row.to_owned(),
+            )
         }
-        let expected =
-            SERVERS.iter().map(|one| (one.name, format!("{}, {}, [true, true, true]", one.words, one.alert)));
-        let wrong: Vec<_> = expected
-            .filter(|(name, story)| stories[name] != *story)
-            .map(|(name, _)| (name, &stories[name]))
-            .collect();
-        println!("{wrong:#?}");
-        wrong.is_empty()
     });
+    wait_for_story(&names, 3, || {
+        let listed = mcpp(["alerts", "--data-dir=data", "--format=json"]).current_dir(dir.path()).output();
+        let listed: Value = serde_json::from_slice(&listed.stdout).unwrap_or_default();
+        move |name| {
+            let own = listed["alerts"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter(|one| one["labels"]["deployment"] == name);
+            // A general warning may accompany the alert that pages.
+            let worst = own.min_by_key(|one| one["labels"]["severity"].to_string()).unwrap_or(&Value::Null);
+            let [rule, severity] =
+                ["alertname", "severity"].map(|key| worst["labels"][key].as_str().unwrap_or_default());
+            (format!("{rule}:{severity}"), worst["annotations"]["summary"].to_string())
+        }
+    });
+    let (status, metrics) = std::thread::scope(|scope| {
+        let json =
+            |name| command(&[name, "--probe", "--format=json"]).output().assert_code(0).json_document();
+        let status = scope.spawn(move || json("status"));
+        let metrics = json("metrics");
+        (status.join().unwrap(), metrics)
+    });
+    for (server, name) in SERVERS.iter().zip(names) {
+        let find = |list: &Value, key| {
+            list["deployments"].as_array().unwrap().iter().find(|one| one[key] == name).unwrap()["status"]
+                .clone()
+        };
+        let (status, metric) = (find(&status, "deployment_id"), find(&metrics, "deployment"));
+        let words = format!("{} {metric} ", status["health"].as_str().unwrap());
+        assert!(server.words.starts_with(&words), "{name}: {words}");
+        assert!(status["reasons"].to_string().contains(server.reason), "{status}");
+    }
 }
 
-/// The words of each view about a server, and whether `status`, the dashboard and the alert give its reason.
-fn story(server: &Troubled, name: &str, [status, metrics, alerts]: [&Value; 3], screen: &str) -> String {
-    let find = |list: &Value, key: &str| {
-        list["deployments"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .find(|one| one[key] == name)
-            .cloned()
-            .unwrap_or_default()
-    };
-    let (status, metric) = (&find(status, "deployment_id")["status"], &find(metrics, "deployment")["status"]);
-    let row = screen.lines().find(|line| line.contains(&format!(" {}-", server.name))).unwrap_or_default();
-    let word = row.trim_start_matches('>').split_whitespace().next().unwrap_or_default();
-    let own =
-        alerts["alerts"].as_array().into_iter().flatten().filter(|one| one["labels"]["deployment"] == name);
-    // A general rule may add a warning, or sustain an alert from the first seconds.
-    let is_specific =
-        |alert: &&Value| server.alert.starts_with(alert["labels"]["alertname"].as_str().unwrap());
-    let alert = own.clone().find(is_specific).cloned().unwrap_or_default();
-    let severities: BTreeSet<_> = own.filter_map(|one| one["labels"]["severity"].as_str()).collect();
-    let reasons =
-        [status["reasons"].to_string(), row.to_owned(), alert["annotations"]["summary"].to_string()];
-    format!(
-        "{} {metric} {word}, {} {}, {:?}",
-        status["health"].as_str().unwrap_or_default(),
-        alert["labels"]["alertname"].as_str().unwrap_or_default(),
-        severities.first().unwrap_or(&""),
-        reasons.map(|text| text.contains(server.reason)),
-    )
+/// Waits until a view gives each server its word with the index `at`, and its reason. `look` returns the word and the
+/// text by name.
+fn wait_for_story<F: Fn(&str) -> (String, String)>(names: &[&str], at: usize, look: impl Fn() -> F) {
+    let mut reported = Vec::new();
+    wait_until("the view's agreement", || {
+        let view = look();
+        let told = SERVERS.iter().zip(names).map(|(server, name)| (server, view(name)));
+        let wrong = told.filter(|(one, (word, text))| {
+            one.words.split(' ').nth(at) != Some(word) || !text.contains(one.reason)
+        });
+        let wrong: Vec<_> = wrong.map(|(server, story)| (server.name, story)).collect();
+        if reported != wrong {
+            println!("{wrong:?}");
+        }
+        reported = wrong;
+        reported.is_empty()
+    });
 }
