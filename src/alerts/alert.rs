@@ -53,6 +53,11 @@ impl Alert {
         self.label("severity") == Some("critical")
     }
 
+    /// The receiver whose failure the alert reports.
+    pub fn failing_receiver(&self) -> Option<&str> {
+        self.label("receiver").filter(|_| self.name() == "mcpp_blind")
+    }
+
     /// One line that is safe for a terminal: the `summary` annotation, or else the rule and its subject.
     pub fn summary(&self) -> String {
         if let Some(summary) = self.annotation("summary") {

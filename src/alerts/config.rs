@@ -193,7 +193,13 @@ impl AlertsReader<'_> {
     /// Parses a file's text.
     pub fn parse(&mut self, name: &str, dir: &Path, text: &str) -> Option<AlertsDocument> {
         let index = self.files.add(name, dir, text.to_owned());
-        let node = document::parse(text, self.files.all()[index].start, self.diags)?;
+        let start = self.files.all()[index].start;
+        let is_empty =
+            text.lines().map(str::trim).all(|line| matches!(line, "" | "---") || line.starts_with('#'));
+        if is_empty {
+            self.diags.warning(start..start, "the file is empty", "nothing here", None);
+        }
+        let node = document::parse(if is_empty { "{}" } else { text }, start, self.diags)?;
         Some(AlertsDocument { node, dir: dir.to_owned(), is_expanded: false })
     }
 
@@ -285,6 +291,12 @@ impl AlertsReader<'_> {
 
     /// Validates a document and applies all but its rules, which depend on the other documents.
     fn apply(&mut self, document: &mut AlertsDocument, config: &mut AlertsConfig) -> Option<AlertsSettings> {
+        if document.node.get("sources").is_some() {
+            let range = document.settings(&document.node).key_at(&["sources"]);
+            let help = Some("check it with `mcpp check`, and run it with `mcpp run`".into());
+            self.diags.error(range, "this is a pipeline file, not an alerts file", "a pipeline's key", help);
+            return None;
+        }
         if document.is_notify_settings() {
             self.validate(document, schemars::schema_for!(NotifySettings))?;
             config.notify.add(&document.settings(&document.node), self.diags);

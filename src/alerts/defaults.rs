@@ -34,6 +34,8 @@ pub(super) enum DefaultRule {
     LogDisk,
     CoverageLost(CoverageLost),
     Blind(Blind),
+    /// The part of `Blind` that applies with `defaults: false`.
+    ReceiverFailing,
     OutOfMemory,
     /// The part of `HealthCritical` that applies without `actions`.
     HealthCheck,
@@ -94,7 +96,7 @@ impl DefaultRule {
             Self::Silent(_) => "silent",
             Self::LogDisk => "log_disk",
             Self::CoverageLost(_) => "coverage_lost",
-            Self::Blind(_) => "mcpp_blind",
+            Self::Blind(_) | Self::ReceiverFailing => "mcpp_blind",
             Self::OutOfMemory => "out_of_memory",
             Self::HealthCheck | Self::HealthCritical => "health_critical",
             Self::HealthWarning => "health_warning",
@@ -127,6 +129,7 @@ impl DefaultRule {
             Self::CoverageLost(_) => tool_rules::coverage_lost(&facts.health),
             Self::LogDisk => disk_rules::log_disk(&facts.health),
             Self::Blind(limits) => return blind::evaluate(limits, facts),
+            Self::ReceiverFailing => return blind::receivers(facts),
             _ => return deployments::evaluate(self, facts),
         };
         findings.iter().map(|finding| facts.to_violation(finding)).collect()
@@ -137,7 +140,11 @@ impl DefaultRule {
         match self {
             Self::ToolFailing(_) => tools::failing_resolution(instance, facts),
             Self::Silent(_) => tools::silent_resolution(instance, facts),
-            Self::Slower(_) | Self::CoverageLost(_) | Self::LogDisk | Self::Blind(_) => None,
+            Self::Slower(_)
+            | Self::CoverageLost(_)
+            | Self::LogDisk
+            | Self::Blind(_)
+            | Self::ReceiverFailing => None,
             _ => deployments::resolution(self, instance, facts),
         }
     }

@@ -138,8 +138,8 @@ impl<'de> Deserialize<'de> for EvaluatorState {
 #[derive(Debug, Default)]
 struct Unobserved {
     names: BTreeSet<String>,
-    /// Whether a container engine has no successful poll.
-    any_engine: bool,
+    /// The number of container engines without a successful poll.
+    engines: usize,
     every_engine: bool,
     /// Whether a poll has failed, as opposed to the first one not having finished.
     is_outage: bool,
@@ -149,7 +149,7 @@ impl Unobserved {
     /// Whether an alert with these labels may depend on an unobserved container.
     fn affects(&self, labels: &Labels) -> bool {
         let name = labels.get("deployment").or_else(|| labels.get("template"));
-        name.map_or(self.any_engine, |name| self.names.contains(name))
+        name.map_or(self.engines > 0, |name| self.names.contains(name))
     }
 }
 
@@ -173,6 +173,8 @@ pub struct Evaluator {
     read_until: Option<Nanos>,
     lagging_since: Option<Nanos>,
     unobserved: Unobserved,
+    /// When an engine last began to answer. Earlier samples, which the log clock has yet to read, lack its containers.
+    observed_since: Nanos,
     /// The latest time and the text of each problem.
     problems: BTreeMap<String, (Nanos, String)>,
 }
@@ -186,14 +188,17 @@ impl Evaluator {
         let margin = Duration::from_nanos((MAX_LAG + MAX_WAIT).unsigned_abs());
         retention.values_mut().for_each(|time| *time += margin);
         state.store.set_retention(retention);
-        let names = config.rule_names();
+        let (mut names, mut defaults) = (config.rule_names(), config.default_rules());
+        if config.defaults.get().is_none() && names.insert(DefaultRule::ReceiverFailing.name()) {
+            defaults.push(DefaultRule::ReceiverFailing);
+        }
         state.alerts.retain(|name, _| {
             names.contains(name.as_str()) || config.rules.iter().any(|rule| rule.key == *name)
         });
         let keys = config.rules.iter().filter_map(Rule::event_condition).map(|one| one.fingerprint);
         state.events = keys.map(|key| (key, state.events.remove(&key).unwrap_or_default())).collect();
         Evaluator {
-            defaults: config.default_rules(),
+            defaults,
             settings: config.health_settings(),
             config,
             host,
@@ -202,6 +207,7 @@ impl Evaluator {
             read_until: None,
             lagging_since: None,
             unobserved: Unobserved::default(),
+            observed_since: 0,
             problems: BTreeMap::new(),
         }
     }
@@ -290,9 +296,12 @@ impl Evaluator {
 
     fn observe_containers(&mut self, seen: &Observations) {
         let failed: Vec<_> = seen.engines.iter().filter(|poll| !poll.has_succeeded()).collect();
+        if failed.len() < self.unobserved.engines || seen.now < self.observed_since {
+            self.observed_since = seen.now;
+        }
         self.unobserved = Unobserved {
             names: self.state.health.observe(&seen.engines, seen.now, &self.settings),
-            any_engine: !failed.is_empty(),
+            engines: failed.len(),
             every_engine: failed.len() == seen.engines.len(),
             is_outage: failed.iter().any(|poll| poll.error.is_some()),
         };
@@ -334,7 +343,7 @@ impl Evaluator {
         all.merge(seen.internal.clone());
         all.merge(container_metrics::snapshot(&self.facts(seen.now, seen).deployments()));
         if !seen.engines.is_empty() && seen.engines.iter().all(|poll| poll.began.is_some()) {
-            let value = MetricValue::Number(f64::from(!self.unobserved.any_engine));
+            let value = MetricValue::Number(f64::from(self.unobserved.engines == 0));
             let series = vec![Series { labels: Vec::new(), value, exemplar: None }];
             all.families.push(const { lookup("mcpp_engine_up") }.with_series(series));
         }
@@ -484,7 +493,8 @@ impl Evaluator {
         out: &mut Vec<Transition>,
     ) -> Result<(), String> {
         let needs_polls = rule.metrics().any(is_polled);
-        if needs_polls && (self.unobserved.every_engine || time < self.state.polled_since) {
+        let since = self.state.polled_since.max(self.observed_since);
+        if needs_polls && (self.unobserved.every_engine || time < since) {
             return Ok(());
         }
         let store_time = time + self.state.store_offset;
@@ -500,7 +510,7 @@ impl Evaluator {
         let found = input.evaluate(rule).map_err(failed)?;
         let has_polled_window = !needs_polls || self.is_window_full(Pass::Wall, time, rule.window());
         let is_absence_unproven =
-            rule.tests_absence() && (!has_polled_window || needs_polls && self.unobserved.any_engine);
+            rule.tests_absence() && (!has_polled_window || needs_polls && self.unobserved.engines > 0);
         let round = Round {
             rule: &rule.name,
             time,

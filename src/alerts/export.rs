@@ -60,6 +60,9 @@ pub fn to_prometheus(config: &AlertsConfig, watchdog: bool) -> RuleExport {
             notes.push(format!("{}: omitted; count its events with a `metrics` stage", rule.name));
             continue;
         };
+        for label in &rule.unpublished_labels {
+            notes.push(format!("{}: behaves differently; the scraped series lack `{label}`", rule.name));
+        }
         let name = |is_used: bool| if is_used { rule.name.clone() } else { String::new() };
         rules.push(ExportedRule {
             alert: name(!rule.is_recording),
@@ -157,7 +160,9 @@ fn translate(rule: DefaultRule) -> Vec<ExportedRule> {
             ("warning", "mcp_deployment_status == 0.5".to_owned(), Duration::from_secs(60), "health warning")
         }
         DefaultRule::Blind(limits) => return blind(limits),
-        DefaultRule::LogDisk | DefaultRule::RestartsExhausted => return Vec::new(),
+        DefaultRule::LogDisk | DefaultRule::RestartsExhausted | DefaultRule::ReceiverFailing => {
+            return Vec::new();
+        }
     };
     let subject = if expr.contains(" by (template") { "template" } else { "deployment" };
     vec![exported(severity, &expr, wait, &format!("{{{{ $labels.{subject} }}}}: {problem}"))]

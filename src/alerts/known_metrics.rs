@@ -82,9 +82,14 @@ impl KnownMetrics {
         self.0.iter().filter(|(name, known)| known.inputs.contains(*name)).map(|(name, _)| name.as_str())
     }
 
+    /// Describes a series name as it is stored and published.
+    pub fn stored(&self, name: &str) -> Option<MetricInfo> {
+        Some(self.get(name)?.info.clone())
+    }
+
     /// Describes a series name as a query sees it.
     pub fn describe(&self, name: &str) -> Option<MetricInfo> {
-        let mut info = self.get(name)?.info.clone();
+        let mut info = self.stored(name)?;
         if info.labels.contains("deployment") {
             info.labels.extend(DEPLOYMENT_LABELS.map(str::to_owned));
         }

@@ -12,7 +12,7 @@ use crate::activity::counter::{ActivityCounter, TimedRow, headline, label_text};
 use crate::activity::counts::{LogCounts, Occurrences};
 use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
-use crate::event::{Batch, NO_TIME, Nanos, Schema, nanos};
+use crate::event::{Batch, NO_TIME, Nanos, Schema, Value, nanos};
 use crate::expr::EvalScratch;
 use crate::stages::aggregator::{Aggregator, EmittedEvent, Watermark};
 
@@ -22,6 +22,7 @@ const VERSION: u32 = 1;
 pub struct LogCounter {
     activity: ActivityCounter,
     conditions: Vec<EventCondition>,
+    team_field: String,
     handoff: Arc<Handoff>,
 }
 
@@ -40,18 +41,31 @@ impl LogCounter {
         LogCounter {
             activity: ActivityCounter::new(nanos(config.step), horizon, &config.team_label),
             conditions: config.rules.iter().filter_map(Rule::event_condition).cloned().collect(),
+            team_field: format!("labels.{}", config.team_label),
             handoff,
         }
     }
 }
 
-/// Counts the matches among the rows of one window.
-fn count_matches(delta: &mut LogCounts, condition: &EventCondition, batch: &Batch, rows: &[TimedRow]) {
+/// Counts the matches among the rows of one window. A record without `team` has that of its deployment.
+fn count_matches(
+    delta: &mut LogCounts,
+    condition: &EventCondition,
+    team_field: &str,
+    batch: &Batch,
+    rows: &[TimedRow],
+) {
+    // An alert about a deployment gets the team anyway.
+    let needs_team = condition.by.iter().all(|by| by.label != "deployment");
     let mut scratch = EvalScratch::default();
     let mut groups: FxHashMap<Vec<String>, (u64, TimedRow)> = FxHashMap::default();
     for row in rows.iter().filter(|row| condition.filter.eval(batch, row.index, &mut scratch)) {
-        let values =
-            condition.by.iter().map(|by| label_text(batch.value_named(row.index, by.field, &by.name)));
+        let values = condition.by.iter().map(|by| match batch.value_named(row.index, by.field, &by.name) {
+            Value::Missing if by.name == "team" && needs_team => {
+                label_text(batch.label(row.index, team_field))
+            }
+            value => label_text(value),
+        });
         let group = groups.entry(values.collect()).or_insert((0, *row));
         *group = (group.0 + 1, *row);
     }
@@ -85,7 +99,9 @@ impl Reducer for LogCounter {
 
     fn absorb(&self, delta: &mut LogCounts, batch: &Batch) {
         for window in self.activity.count(delta, batch).chunk_by(|a, b| a.end == b.end) {
-            self.conditions.iter().for_each(|condition| count_matches(delta, condition, batch, window));
+            self.conditions
+                .iter()
+                .for_each(|condition| count_matches(delta, condition, &self.team_field, batch, window));
         }
     }
 

@@ -20,6 +20,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 pub use promql_parser::label::Matcher;
+pub(super) use syntax::words;
 
 use super::alert::Labels;
 use super::series_store::{Retention, SeriesStore, to_millis};
@@ -89,11 +90,22 @@ impl Query {
         analysis::Analyser { selectors: &self.selectors, metrics, step: Duration::ZERO }.labels(&self.root)
     }
 
-    /// Checks that `by`, `on` and `group_left` name labels that exist. Where only one operand has the template or team
-    /// of a deployment, the operands match without it.
-    pub fn resolve_labels(&mut self, metrics: &dyn Fn(&str) -> Option<MetricInfo>) -> Result<(), QueryError> {
+    /// Lists the labels in `by`, `on` and `group_left` that do not exist. `stored` describes series without the labels
+    /// that a query adds. These go wherever `deployment` is dropped, and operands match without them if one lacks them.
+    pub fn resolve_labels(
+        &mut self,
+        metrics: &dyn Fn(&str) -> Option<MetricInfo>,
+        stored: &dyn Fn(&str) -> Option<MetricInfo>,
+    ) -> Vec<MissingLabel> {
         let analyser = analysis::Analyser { selectors: &self.selectors, metrics, step: Duration::ZERO };
-        analyser.resolve(&mut self.root, &self.text)
+        analyser.resolve(&mut self.root, &self.text, &analysis::Analyser { metrics: stored, ..analyser })
+    }
+
+    /// Keeps the matchers that `keep` accepts, given their metric.
+    pub fn retain_matchers(&mut self, keep: impl Fn(&str, &Matcher) -> bool) {
+        for SelectorUse { metric, matchers, .. } in &mut self.selectors {
+            matchers.retain(|matcher| keep(metric, matcher));
+        }
     }
 
     /// Explains why the result is always empty, if a simple analysis proves that. Samples are `step` apart.
@@ -104,6 +116,17 @@ impl Query {
     ) -> Option<QueryError> {
         analysis::Analyser { selectors: &self.selectors, metrics, step }.bounds(&self.root).err()
     }
+}
+
+/// A label in a grouping that no series has.
+#[derive(Clone, Debug)]
+pub struct MissingLabel {
+    /// Its name.
+    pub name: String,
+    /// Whether no label of the grouping exists, so that all series form one group.
+    pub merges_all: bool,
+    /// Its place and the remedy.
+    pub error: QueryError,
 }
 
 /// One element of a result.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::known_metrics::{self, KnownMetrics};
-use super::promql::{DEPLOYMENT_LABELS, LabelNames, Query};
+use super::promql::{DEPLOYMENT_LABELS, LabelNames, MissingLabel, Query, words};
 use super::settings::{RuleKind, RuleSettings};
 use super::template::AnnotationTemplate;
 use crate::config::{Diags, Settings, suggest};
@@ -12,6 +12,10 @@ use crate::event::{Field, MINUTE, Nanos, Schema, nanos};
 use crate::expr::field_refs::check_field;
 use crate::expr::{self, Expr};
 use crate::metrics::is_label_name;
+
+/// The labels that Prometheus gives the series of a scrape target.
+const TARGET_LABELS: [&str; 2] = ["job", "instance"];
+const FOREIGN_HELP: &str = "leave this rule to Prometheus; docs/metrics.md lists mcpp's metrics";
 
 /// A rule from an alerts file.
 #[derive(Clone, Debug)]
@@ -23,6 +27,8 @@ pub struct Rule {
     pub(super) is_recording: bool,
     /// The labels of its results that only describe their deployment, and so are no part of an alert's key.
     pub(super) implied_labels: Vec<&'static str>,
+    /// The labels that it names although a series has them only within mcpp.
+    pub(super) unpublished_labels: Vec<&'static str>,
     /// The sampled series and the longest time window that it depends on, also through recording rules.
     inputs: BTreeSet<String>,
     window: Nanos,
@@ -97,6 +103,7 @@ impl Rule {
             key: given.name.clone(),
             is_recording: given.kind == RuleKind::Recording,
             implied_labels: Vec::new(),
+            unpublished_labels: Vec::new(),
             inputs: BTreeSet::new(),
             window: 0,
             condition: condition?,
@@ -135,9 +142,18 @@ impl Rule {
                     self.window =
                         self.window.max(known.window.saturating_add(selector.range.map_or(0, nanos)));
                 }
-                let stored = query.result_labels(&|name| Some(metrics.get(name)?.info.clone()))?;
+                let stored = query.result_labels(&|name| metrics.stored(name))?;
                 let is_implied = |name: &&str| stored.contains("deployment") && !stored.contains(*name);
                 self.implied_labels = DEPLOYMENT_LABELS.into_iter().filter(is_implied).collect();
+                let uses =
+                    self.labels.iter().chain(&self.annotations).flat_map(|(_, text)| text.label_uses());
+                let named: Vec<_> = words(query.text()).chain(uses.map(|(name, _)| name.as_str())).collect();
+                let is_unpublished = |name: &&str| {
+                    let mut read = query.selectors().iter().filter_map(|one| metrics.stored(&one.metric));
+                    named.contains(name)
+                        && read.any(|one| one.labels.contains("deployment") && !one.labels.contains(*name))
+                };
+                self.unpublished_labels = DEPLOYMENT_LABELS.into_iter().filter(is_unpublished).collect();
             }
         }
         Some(())
@@ -208,8 +224,17 @@ fn build_query(
         diags.error(settings.key_at(&[key]), format!("`{key}` applies only to `logs`"), "not used", help);
     }
     let place = |span| settings.range_in(&[kind.keys()[1]], span);
+    // A file that is shared with Prometheus also has rules about other exporters.
+    let is_foreign =
+        |name: &str| kind != RuleKind::Own && !name.starts_with("mcp") && metrics.get(name).is_none();
     let mut query = Query::parse(text)
-        .map_err(|error| diags.error(place(error.span), error.message, "in this condition", None))
+        .map_err(|error| match words(text).all(is_foreign) && kind != RuleKind::Own {
+            true => {
+                let message = "the rule reads no metric of mcpp, so it is skipped";
+                diags.warning(place(error.span), message, error.message, Some(FOREIGN_HELP.into()));
+            }
+            false => diags.error(place(error.span), error.message, "in this condition", None),
+        })
         .ok()?;
     let before = diags.findings.len();
     for selector in query.selectors().iter().filter(|one| metrics.get(&one.metric).is_none()) {
@@ -217,11 +242,10 @@ fn build_query(
         let near = longer.or_else(|| suggest::near_miss(&selector.metric, metrics.sampled_names()));
         let (range, message) =
             (place(selector.span.clone()), format!("unknown metric `{}`", selector.metric));
-        let help = match near.filter(|_| !selector.metric.contains(':')) {
+        let help = match near.filter(|_| !selector.metric.contains(':') && !is_foreign(&selector.metric)) {
             Some(near) => format!("did you mean `{near}`?"),
-            // A file that is shared with Prometheus also has rules about other exporters.
             None if kind != RuleKind::Own => {
-                let help = Some("leave this rule to Prometheus; docs/metrics.md lists mcpp's metrics".into());
+                let help = Some(FOREIGN_HELP.into());
                 diags.warning(range, format!("{message}, so the rule is skipped"), "not available to rules", help);
                 continue;
             }
@@ -234,18 +258,41 @@ fn build_query(
         return None;
     }
     let describe = &|name: &str| metrics.describe(name);
+    let is_target = |name: &str| kind != RuleKind::Own && TARGET_LABELS.contains(&name);
+    let warn_of_target = |span, diags: &mut Diags| {
+        let message = "mcpp ignores `job` and `instance`, because this host is its only target";
+        if !diags.findings.iter().any(|finding| finding.message == message) {
+            diags.warning(place(span), message, "here and in later rules", None);
+        }
+    };
     for selector in query.selectors() {
         let labels = describe(&selector.metric)?.labels;
-        for matcher in selector.matchers.iter().filter(|one| one.is_match("") && !labels.contains(&one.name))
-        {
-            let message = format!("`{}` has no label `{}`", selector.metric, matcher.name.escape_debug());
-            let help = suggest::help(&matcher.name, labels.iter().map(String::as_str));
-            diags.warning(place(selector.span.clone()), message, "the matcher excludes nothing", help);
+        for matcher in selector.matchers.iter().filter(|one| !labels.contains(&one.name)) {
+            if is_target(&matcher.name) {
+                warn_of_target(selector.span.clone(), diags);
+            } else if matcher.is_match("") {
+                let message = format!("`{}` has no label `{}`", selector.metric, matcher.name.escape_debug());
+                let help = suggest::help(&matcher.name, labels.iter().map(String::as_str));
+                diags.warning(place(selector.span.clone()), message, "the matcher excludes nothing", help);
+            }
         }
     }
-    if let Err(error) = query.resolve_labels(describe) {
-        diags.error(place(error.span), error.message, "unknown label", None);
-    } else if let Some(reason) = query.never_fires(describe, step) {
+    query.retain_matchers(|metric, matcher| {
+        !is_target(&matcher.name) || describe(metric).is_some_and(|info| info.labels.contains(&matcher.name))
+    });
+    for MissingLabel { name, merges_all, error } in
+        query.resolve_labels(describe, &|name| metrics.stored(name))
+    {
+        if is_target(&name) {
+            warn_of_target(error.span, diags);
+        } else if merges_all {
+            diags.error(place(error.span), error.message, "unknown label", None);
+            return Some(Condition::Metrics(Box::new(query)));
+        } else {
+            diags.warning(place(error.span), error.message, "unknown label", None);
+        }
+    }
+    if let Some(reason) = query.never_fires(describe, step) {
         diags.error(place(reason.span), "this rule can never fire", "because of this", Some(reason.message));
     }
     Some(Condition::Metrics(Box::new(query)))
@@ -262,7 +309,9 @@ fn build_event_condition(
     for (at, name) in given.by.iter().flatten().enumerate() {
         let range = settings.range_at(&["by", &at.to_string()]);
         let name = if name == "tool" { "tool.name" } else { name };
-        check_field(name, range.clone(), schema, diags);
+        if name != "team" {
+            check_field(name, range.clone(), schema, diags);
+        }
         let short = if name == "tool.name" { "tool" } else { name.strip_prefix("labels.").unwrap_or(name) };
         let label = short.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         if !is_label_name(&label) || by.iter().any(|other| other.label == label) {
@@ -291,18 +340,29 @@ fn build_template(
     settings: &Settings<'_>,
     diags: &mut Diags,
 ) -> Option<AnnotationTemplate> {
-    if !is_label_name(path[1]) {
+    if !is_label_name(path[1]) && (kind == RuleKind::Own || path[0] == "labels") {
         let help = Some("use letters, digits and `_`".into());
         diags.error(settings.key_at(&path), format!("`{}` is not a valid name", path[1]), "this name", help);
     }
     let place = |span| settings.range_in(&path, span);
     let template = AnnotationTemplate::parse(text)
-        .map_err(|error| diags.error(place(error.span), error.message, "in this template", None))
+        .map_err(|error| match kind != RuleKind::Own && error.is_unsupported() {
+            true => {
+                diags.warning(place(error.span), error.message, format!("mcpp omits `{}`", path[1]), None)
+            }
+            false => diags.error(place(error.span), error.message, "in this template", None),
+        })
         .ok()?;
     let Some(known) = known else { return Some(template) };
     for (name, span) in template.label_uses().iter().filter(|(name, _)| !known.contains(name)) {
-        let help = suggest::help(name, known.iter().map(String::as_str));
-        let (range, message) = (place(span.clone()), format!("the condition has no label `{name}`"));
+        let range = place(span.clone());
+        let (message, help) = match name.starts_with('$') {
+            true => (format!("only Prometheus sets `{name}`"), None),
+            false => (
+                format!("the condition has no label `{name}`"),
+                suggest::help(name, known.iter().map(String::as_str)),
+            ),
+        };
         match kind {
             RuleKind::Own => diags.error(range, message, "always empty", help),
             // Prometheus accepts it, and adds labels such as `instance`.

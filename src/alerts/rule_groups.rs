@@ -7,6 +7,7 @@ use crate::config::{Diags, Settings};
 
 /// Reads other scalars as the text that Prometheus takes them for: `priority: 1`, `expr: 1`, `for: 0`.
 pub(super) fn quote_scalars(node: &mut Node, key: &str, files: &SourceFiles) {
+    let is_time = matches!(key, "for" | "keep_firing_for" | "interval" | "query_offset");
     match &mut node.value {
         NodeValue::List(items) => items.iter_mut().for_each(|item| quote_scalars(item, key, files)),
         NodeValue::Map(entries) => {
@@ -15,10 +16,14 @@ pub(super) fn quote_scalars(node: &mut Node, key: &str, files: &SourceFiles) {
             }
         }
         NodeValue::Null if !key.is_empty() => {}
-        NodeValue::Null | NodeValue::Bool(_) | NodeValue::Int(_) | NodeValue::Float(_) if key != "limit" => {
-            let is_zero_time = node.value == NodeValue::Int(0) && !matches!(key, "" | "expr");
-            let text = if is_zero_time { "0s" } else { files.source(&node.range) }.to_owned();
-            node.value = NodeValue::text(&text, vec![node.range.start; text.len() + 1]);
+        NodeValue::Text { text, .. } if text != "0" || !is_time => {}
+        _ if key != "limit" => {
+            let text = match files.source(&node.range) {
+                _ if node.value == NodeValue::Null => "",
+                text if is_time && text.trim_matches(['"', '\'']) == "0" => "0s",
+                text => text,
+            };
+            node.value = NodeValue::text(text, vec![node.range.start; text.len() + 1]);
         }
         _ => {}
     }

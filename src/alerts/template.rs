@@ -40,6 +40,13 @@ pub struct TemplateError {
     pub span: Range<usize>,
 }
 
+impl TemplateError {
+    /// Whether the template may be valid for Prometheus, which has more functions and named templates.
+    pub fn is_unsupported(&self) -> bool {
+        self.message.starts_with("unknown function") || self.message == checker::NAMED_TEMPLATES
+    }
+}
+
 impl AnnotationTemplate {
     /// Parses and checks a template.
     pub fn parse(text: &str) -> Result<AnnotationTemplate, TemplateError> {
@@ -52,7 +59,9 @@ impl AnnotationTemplate {
         let (mut body, definitions) = parse_tree(text)?;
         check_balance(text)?;
         let label_uses = checker::check(text, &mut body, &definitions)?;
-        let (mut tree, _) = parse_tree("{{$labels := .Labels}}{{$value := .Value}}")?;
+        let (mut tree, _) = parse_tree(
+            "{{$labels := .Labels}}{{$value := .Value}}{{$externalLabels := .ExternalLabels}}{{$externalURL := .ExternalURL}}",
+        )?;
         tree.nodes.append(&mut body.nodes);
         let template = functions::register(Template::new(""))
             .max_range_iters(MAX_ITERATIONS)
@@ -67,7 +76,8 @@ impl AnnotationTemplate {
         &self.text
     }
 
-    /// The labels that the template names, each with the byte range of its name.
+    /// The labels that the template names, each with the byte range of its name, and Prometheus' empty variables
+    /// `$externalLabels` and `$externalURL`.
     pub fn label_uses(&self) -> &[(String, Range<usize>)] {
         &self.label_uses
     }
@@ -88,7 +98,12 @@ impl AnnotationTemplate {
     fn execute(&self, labels: &Labels, value: f64, out: &mut BoundedText) -> Result<(), GoError> {
         let bounded = |text: &str| Value::String(text[..text.floor_char_boundary(MAX_BYTES)].into());
         let labels = labels.iter().map(|(name, text)| (name.as_str().into(), bounded(text))).collect();
-        let data = tmap! { "Labels" => Value::Map(Arc::new(labels)), "Value" => value };
+        let data = tmap! {
+            "Labels" => Value::Map(Arc::new(labels)),
+            "Value" => value,
+            "ExternalLabels" => Value::Map(Arc::default()),
+            "ExternalURL" => ""
+        };
         self.template.execute_template_fmt(out, "main", &data)
     }
 

@@ -313,3 +313,50 @@ groups:
             .assert_stderr_contains(remedy);
     }
 }
+
+#[test]
+fn what_only_prometheus_has_keeps_no_rule_from_firing() {
+    let rules = r#"
+groups:
+  - name: shared
+    rules:
+      - { alert: Subquery, expr: 'max_over_time(rate(node_cpu{job="mcpp"}[5m])[1h:]) > 1' }
+      - { alert: Similar, expr: tcp_tool_calls_total > 1 }
+      - alert: Calls
+        expr: sum by (instance) (mcp_tool_calls_total{job="mcpp"}) > 0
+        for: '0'
+        labels:
+          empty:
+        annotations:
+          __panelId__: 2
+          summary: 'calls{{ $externalLabels.cluster }}{{ $externalURL }}'
+          description: '{{ query "up" }}'
+      - { alert: Fast, expr: 'mcp_tool_duration_seconds_bucket{le="1", instance=~".+"} > 0' }
+"#;
+    let dir = test_dir();
+    let line = call(START, "search", None).replace("}\n", ",\"tool_duration_ms\":5}\n");
+    let timeline = backtest(dir.path(), rules, line);
+    assert_eq!((&timeline[0]["text"], &timeline[1]["rule"]), (&json!("calls"), &json!("Fast")));
+    write_file(dir.path(), "empty.yml", "# No rules yet.\n");
+    let out = mcpp(["alerts", "check", "tested.yaml", "empty.yml", "--format", "json"])
+        .current_dir(dir.path())
+        .output();
+    assert_eq!(out.assert_code(0).text().matches("its only target").count(), 1);
+}
+
+#[test]
+fn export_names_the_rules_that_need_added_labels_and_check_recognises_a_pipeline() {
+    let dir = test_dir();
+    let run = |command, text: &str| {
+        write_file(dir.path(), "a.yaml", text);
+        mcpp(["alerts", command, "a.yaml"]).current_dir(dir.path()).output()
+    };
+    let out = run(
+        "export",
+        "alerts: [{ name: big, condition: 'sum by (team, job) (mcp_deployment_memory_bytes)' }]",
+    );
+    out.assert_code(0)
+        .assert_stderr_contains("big: behaves differently")
+        .assert_stderr_contains("label `job`");
+    run("check", "sources: { in: { stdin: {} } }").assert_code(78).assert_stderr_contains("`mcpp check`");
+}

@@ -266,3 +266,14 @@ fn log_rules_fire_while_the_data_disk_is_full() {
         entries(&monitor, "firing", &["search fails"]).pop()
     });
 }
+
+#[test]
+fn a_logs_rule_groups_by_the_team_of_the_deployment() {
+    let rules = "team_label: owner\nalerts: [{ name: errors, logs: level >= ERROR, by: [team] }]";
+    let fleet = Fleet::new(docker(), rules);
+    let errors = r#"while sleep 0.2; do echo 'ERROR no'; echo '{"level":"error","team":"red"}'; done"#;
+    let _server = fleet.shell(errors).option("--label=owner=blue").start();
+    let monitor = fleet.monitor(&[]);
+    wait_for_entry(&monitor, "firing", &["blue: errors"]);
+    wait_for_entry(&monitor, "firing", &["red: errors"]);
+}

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -75,7 +75,7 @@ fn mail_is_sent_with_starttls_tls_or_neither() {
 #[test]
 fn the_greeting_is_a_full_name_or_an_address_and_can_be_set() {
     let server = SmtpServer::start("none");
-    for hello in [json!(null), json!("mcpp.example.com"), json!("::1")] {
+    for hello in [json!(null), json!("mcpp.example.com."), json!("::1")] {
         let settings = merged(server.settings(), json!({ "username": "", "hello": hello }));
         send_test("email", &json!({ "email": settings })).assert_code(0);
     }
@@ -173,6 +173,8 @@ fn discord_teams_and_ntfy_get_text_within_their_limits() {
         "own": { "webhook": { "url": format!("{discord}/own"), "body": r#"{"content": "{{ .Message }}"}"# } },
         "teams": { "webhook": { "url": format!("{}/webhookb2/a/IncomingWebhook/b/teams", server.url()) } },
         "phone": { "webhook": { "url": format!("{}/ntfy", server.url()), "format": "ntfy" } },
+        "quiet": { "webhook": { "url": format!("{}/topic?p=low", server.url()), "format": "ntfy" } },
+        "emulated": { "slack": { "url": format!("{}/api/webhooks/1/x/slack", server.url()) } },
     } });
     let dir = test_dir();
     let _process = run(dir.path(), &rules, &config).start();
@@ -186,6 +188,10 @@ fn discord_teams_and_ntfy_get_text_within_their_limits() {
     assert_eq!(body("plain", 0)["allowed_mentions"], json!({ "parse": [] }));
     let first = &body("teams", 1)["attachments"][0]["content"]["body"][0]["inlines"][0];
     assert!(first["type"] == "TextRun" && text(first).contains(summary), "{first}");
+    let emulated = body("slack", 0)["text"].as_str().unwrap().to_owned();
+    assert!(emulated.chars().count() <= 2000 && !emulated.contains("@everyone"));
+    let quiet = wait_for("ntfy", || server.requests().into_iter().find(|one| one.path.starts_with("/topic")));
+    assert_eq!((quiet.header("priority"), quiet.header("title")), (None, Some("mcpp")));
     let push = request("ntfy", 0);
     assert!(push.body.len() < 4096 && push.header("priority") == Some("5"));
     assert!(str::from_utf8(&push.body).unwrap().contains(summary));
@@ -214,7 +220,7 @@ fn failures_are_retried_without_delaying_others_or_revealing_secrets() {
     let process = run(dir.path(), &[rule("github")], &config).start();
     for inbox in [&slack, &pagerduty] {
         inbox.message(0);
-        let [first, second, third] = &inbox.requests()[..] else { panic!("{:?}", inbox.requests()) };
+        let [first, second, third, ..] = &inbox.requests()[..] else { panic!("{:?}", inbox.requests()) };
         assert!(second.at - first.at >= Duration::from_secs(3) && first.body == third.body);
     }
     wait_until("`mcpp alerts` to report the receiver", || {
@@ -234,10 +240,10 @@ fn failures_are_retried_without_delaying_others_or_revealing_secrets() {
 
 #[test]
 fn a_dead_receiver_is_reported_despite_routes_and_stops_the_heartbeat() {
-    let is_archived = Arc::new(AtomicBool::new(true));
-    let archived = is_archived.clone();
+    let status = Arc::new(AtomicU16::new(410));
+    let reply = status.clone();
     let team = MockServer::start(move |request| {
-        HttpReply::json(if archived.load(Ordering::Relaxed) { 410 } else { 200 }, &json!(request.path))
+        HttpReply::json(reply.load(Ordering::Relaxed), &json!(request.path))
     });
     let (dir, other, heartbeat) =
         (test_dir(), Inbox::webhook(), MockServer::start(|_| HttpReply::status(200)));
@@ -248,10 +254,7 @@ fn a_dead_receiver_is_reported_despite_routes_and_stops_the_heartbeat() {
         "heartbeat_interval": "1s",
         "routes": [{ "match": { "severity": "critical" }, "to": "slack" }, { "to": "webhook" }],
     });
-    let command = run(dir.path(), &[rule("github")], &config);
-    let pipeline = std::fs::read_to_string(dir.path().join("app.yaml")).unwrap();
-    write_file(dir.path(), "app.yaml", pipeline.replace(r#""defaults": false"#, r#""defaults": true"#));
-    let _process = command.start();
+    let process = run(dir.path(), &[rule("github")], &config).start();
     let report = other.message(0);
     assert_eq!(report["commonLabels"]["receiver"], "slack");
     assert!(report["message"].as_str().unwrap().contains("410 Gone"), "{report}");
@@ -259,9 +262,28 @@ fn a_dead_receiver_is_reported_despite_routes_and_stops_the_heartbeat() {
     let (beats, attempts) = (heartbeat.requests().len(), team.requests().len());
     wait_until("two retries", || team.requests().len() >= attempts + 2);
     assert!(heartbeat.requests().len() <= beats + 1);
-    is_archived.store(false, Ordering::Relaxed);
+    // A restart is no recovery, although the failure then looks new and temporary.
+    process.stop().assert_code(0);
+    status.store(503, Ordering::Relaxed);
+    let (beats, attempts) = (heartbeat.requests().len(), team.requests().len());
+    let _process = run(dir.path(), &[rule("github")], &config).start();
+    wait_until("two more attempts", || team.requests().len() >= attempts + 2);
+    assert_eq!(heartbeat.requests().len(), beats);
+    status.store(200, Ordering::Relaxed);
     wait_until("heartbeats", || heartbeat.requests().len() > beats + 1);
     assert_eq!(other.message(1)["status"], "resolved");
+    assert!(team.requests().iter().all(|one| !String::from_utf8_lossy(&one.body).contains("the receiver")));
+}
+
+#[test]
+fn a_permanent_smtp_reply_is_reported_at_once() {
+    let (dir, server, other) = (test_dir(), SmtpServer::start("starttls"), Inbox::webhook());
+    let config =
+        json!({ "email": merged(server.settings(), json!({ "password": "wrong" })), "webhook": other.url() });
+    let _process = run(dir.path(), &[rule("github")], &config).start();
+    wait_until("the report", || {
+        other.requests().iter().any(|one| String::from_utf8_lossy(&one.body).contains("535"))
+    });
 }
 
 #[test]

@@ -15,14 +15,25 @@ use crate::telemetry::read_counters::GapCause;
 /// How long a gap keeps its alert firing.
 const GAP_DURATION: Nanos = 15 * MINUTE;
 
+fn violation(cause: &str, pending_for: Nanos, problem: &str, recovery: &str) -> Violation {
+    let found =
+        Violation::new(Labels::new(), Severity::Lost, format!("mcpp: {problem}")).label("cause", cause);
+    Violation { pending_for, ..found.annotate("resolved", format!("mcpp: {recovery}.")) }
+}
+
+pub(super) fn receivers(facts: &RuleFacts<'_>) -> Vec<Violation> {
+    let all = facts.receivers.iter().map(|ReceiverFailure { receiver, error, is_lasting, .. }| {
+        let problem = format!("cannot notify the receiver {receiver}");
+        let recovery = format!("reaches the receiver {receiver} again");
+        let found = violation("receiver", 0, &problem, &recovery).label("receiver", receiver);
+        Violation { only_sustains: !is_lasting, ..found.annotate("description", mask_text(error)) }
+    });
+    all.collect()
+}
+
 pub(super) fn evaluate(limits: Blind, facts: &RuleFacts<'_>) -> Vec<Violation> {
-    let violation = |cause: &str, pending_for: Nanos, problem: &str, recovery: &str| {
-        let found =
-            Violation::new(Labels::new(), Severity::Lost, format!("mcpp: {problem}")).label("cause", cause);
-        Violation { pending_for, ..found.annotate("resolved", format!("mcpp: {recovery}.")) }
-    };
     let (engine_for, sink_for) = (nanos(limits.engine_for.0), nanos(limits.sink_for.0));
-    let mut all = Vec::new();
+    let mut all = receivers(facts);
     for poll in facts.health.engines.iter().filter(|poll| !poll.has_succeeded()) {
         let problem = "cannot reach the container engine, so its deployments are not monitored";
         let wait = if poll.began.is_some() { engine_for } else { Nanos::MAX };
@@ -38,14 +49,6 @@ pub(super) fn evaluate(limits: Blind, facts: &RuleFacts<'_>) -> Vec<Violation> {
             (format!("sink {sink} cannot deliver"), format!("sink {sink} delivers again"));
         let found = violation("sink", sink_for, &problem, &recovery).label("sink", sink);
         all.push(found.annotate("description", mask_text(error)));
-    }
-    for ReceiverFailure { receiver, error, is_lasting, .. } in facts.receivers {
-        let (problem, recovery) = (
-            format!("cannot notify the receiver {receiver}"),
-            format!("reaches the receiver {receiver} again"),
-        );
-        let found = violation("receiver", 0, &problem, &recovery).label("receiver", receiver);
-        all.push(Violation { only_sustains: !is_lasting, ..found.annotate("description", mask_text(error)) });
     }
     if facts.is_lagging {
         let problem = "reading the logs lags, so rules miss recent events";

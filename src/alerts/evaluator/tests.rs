@@ -573,3 +573,37 @@ fn template_and_team_join_all_series_without_a_burst_or_a_new_identity() {
     assert_eq!(host.wait(1), "big ratio team");
     assert!(matches!(&host.transitions[..], [one] if one.alert.label("team") == Some("red")));
 }
+
+#[test]
+fn a_rule_on_both_clocks_keeps_firing_while_the_first_poll_is_missing() {
+    let mut host = Host::new(
+        "alerts: [{ name: mix, condition: 'sum by (deployment) (mcp_tool_calls_total) / mcp_deployment_memory_bytes' }]",
+    );
+    host.container().usage = Some(Usage { memory: Some(2), ..Usage::default() });
+    host.calls(1, 0);
+    assert_eq!(host.wait(1), "mix");
+    host.absence(0, |_| {});
+    let unpolled = Observations {
+        now: host.seen.now + SECOND,
+        engines: vec![EnginePoll::default()],
+        ..Observations::default()
+    };
+    host.evaluator.step(&unpolled, None);
+    assert_eq!((host.wait(1).as_str(), host.transitions.len()), ("mix", 1));
+}
+
+#[test]
+fn dropping_the_deployment_drops_the_labels_that_describe_it() {
+    let mut host = Host::new(
+        "alerts: [
+          { name: all, condition: 'sum without (deployment) (mcp_deployment_memory_bytes) / sum(mcp_deployment_memory_bytes)' },
+          { name: share, condition: 'mcp_deployment_memory_bytes / ignoring (deployment) group_left sum(mcp_deployment_memory_bytes)' },
+          { name: tool, condition: 'sum without (deployment) (mcp_tool_calls_total)' }]",
+    );
+    host.container().usage = Some(Usage { memory: Some(2), ..Usage::default() });
+    host.container().deployment.labels.push(("team".into(), "red".into()));
+    host.calls(1, 0);
+    assert_eq!(host.wait(1), "all share tool");
+    let tool = host.evaluator.alerts(true).last().unwrap();
+    assert_eq!((tool.label("template"), tool.label("team")), (Some("github"), None));
+}

@@ -7,6 +7,7 @@
 //!
 //! The dispatcher has no clock and performs no I/O.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -76,8 +77,12 @@ impl Grouping {
         }
     }
 
-    /// The labels that identify an alert's group.
-    fn key(&self, labels: &Labels) -> Labels {
+    /// The labels that identify an alert's group. An alert about a template joins those of its `sole` deployment.
+    fn key(&self, labels: &Labels, sole: Option<&str>) -> Labels {
+        let mut labels = Cow::Borrowed(labels);
+        if let Some(name) = sole {
+            labels.to_mut().insert("deployment".to_owned(), name.to_owned());
+        }
         let server =
             ["deployment", "template", "alertname"].into_iter().find(|name| labels.contains_key(*name));
         let server = server.into_iter().chain(["team"]).filter(|_| self.pages);
@@ -279,10 +284,18 @@ impl Dispatcher {
 
     /// The alerts that a message may mention, by group. A silence does not hide the end of an announced alert.
     fn groups(&self) -> BTreeMap<Labels, Vec<&TrackedAlert>> {
+        let mut deployments = BTreeMap::new();
+        for TrackedAlert { alert, .. } in self.alerts.values().filter(|_| self.grouping.pages) {
+            if let (Some(template), name @ Some(_)) = (alert.label("template"), alert.label("deployment")) {
+                let sole = deployments.entry((Some(template), alert.label("team"))).or_insert(name);
+                *sole = sole.filter(|_| *sole == name);
+            }
+        }
         let mut groups: BTreeMap<Labels, Vec<_>> = BTreeMap::new();
         for (labels, tracked) in &self.alerts {
             if self.is_current && (!tracked.is_silenced || tracked.kind() == NotificationKind::Resolved) {
-                groups.entry(self.grouping.key(labels)).or_default().push(tracked);
+                let sole = deployments.get(&(tracked.alert.label("template"), tracked.alert.label("team")));
+                groups.entry(self.grouping.key(labels, sole.copied().flatten())).or_default().push(tracked);
             }
         }
         groups
@@ -330,6 +343,12 @@ impl Dispatcher {
             .values()
             .filter(|one| one.alert.ends_at.is_none() && !told.contains(&one.alert.labels));
         let open = alerts.iter().filter(|entry| entry.is_firing()).map(|entry| &entry.incident);
+        // The title of an incident with a key of the first format, without `-`, may name any of its alerts.
+        let has_ended = |key: &str| alerts.iter().any(|entry| !entry.is_firing() && entry.incident == key);
+        let others = others.filter(|one| match one.incident.as_deref().filter(|_| self.grouping.pages) {
+            Some(key) if key.contains('-') => one.to_notified().names_incident(),
+            key => !key.is_some_and(has_ended),
+        });
         for key in open.chain(others.filter_map(|tracked| tracked.incident.as_ref())) {
             closed.remove(key);
         }
@@ -339,6 +358,15 @@ impl Dispatcher {
 
     /// Records that the receiver accepted the notification.
     pub fn delivered(&mut self, now: Nanos) {
+        // The alerts of other groups that were in a closed incident need new ones.
+        let closed = self.intent.as_ref().map_or(&[][..], |sent| &sent.closed_incidents);
+        for tracked in
+            self.alerts.values_mut().filter(|one| self.grouping.pages && one.alert.ends_at.is_none())
+        {
+            if tracked.incident.take_if(|key| closed.contains(key)).is_some() {
+                tracked.sent_at = None;
+            }
+        }
         for NotifiedAlert { alert, kind, incident } in self.end_intent() {
             let tracked = self.alerts.entry(alert.labels.clone()).or_insert_with(|| {
                 // It ended and was pruned during the request.

@@ -143,6 +143,8 @@ impl ReceiverExport<'_> {
 
     fn formatted(&mut self, endpoint: &HttpEndpoint, format: WebhookFormat) -> (&'static str, Value) {
         const RECENT: &str = "the webhook URL (for Alertmanager 0.28 or later)";
+        let is_slack = format == WebhookFormat::Discord && endpoint.emulates_slack();
+        let format = if is_slack { WebhookFormat::Slack } else { format };
         let (key, setting, contents) = match format {
             WebhookFormat::Alertmanager => return ("webhook_configs", self.webhook(endpoint)),
             WebhookFormat::Slack => ("slack_configs", "api_url_file", "the webhook URL"),

@@ -136,7 +136,9 @@ impl Notifier {
         for receiver in &self.receivers {
             lock(&receiver.dispatcher).update(unix_now(), self.routes.select(&receiver.name, &alerts));
         }
-        let sends_heartbeat = !self.failures().iter().any(|failure| failure.is_lasting);
+        // The alert outlasts a restart, unlike the age of the failure.
+        let is_reported = alerts.iter().any(|one| one.ends_at.is_none() && one.failing_receiver().is_some());
+        let sends_heartbeat = !is_reported && !self.failures().iter().any(|failure| failure.is_lasting);
         for waker in self.wakers.iter().take(self.receivers.len() + usize::from(sends_heartbeat)) {
             // A full channel already holds a wake-up.
             let _ = waker.try_send(());

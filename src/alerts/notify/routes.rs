@@ -24,19 +24,20 @@ impl Routes {
 
     /// The alerts that go to `receiver`.
     ///
-    /// An alert about a failing receiver also goes to that receiver, where its delivery proves the recovery. It goes to
-    /// all receivers if its routes lead to no working one.
+    /// An alert about a failing receiver never goes to that receiver, whose refusal would keep it alive. It goes to all
+    /// others if its routes lead to no working one.
     pub fn select<'a>(&self, receiver: &str, alerts: &'a [Alert]) -> impl Iterator<Item = &'a Alert> {
-        let subject = |alert: &'a Alert| alert.label("receiver").filter(|_| alert.name() == "mcpp_blind");
-        let failing: Vec<_> =
-            alerts.iter().filter(|alert| alert.ends_at.is_none()).filter_map(subject).collect();
+        let failing: Vec<_> = alerts
+            .iter()
+            .filter(|alert| alert.ends_at.is_none())
+            .filter_map(Alert::failing_receiver)
+            .collect();
         alerts.iter().filter(move |alert| {
-            let is_needed = |subject: &str| {
-                let named = self.0.iter().flat_map(|route| route.to.as_slice()).map(String::as_str);
-                let mut working = named.filter(|name| *name != subject && !failing.contains(name));
-                subject == receiver || !working.any(|name| self.reaches(name, &alert.labels))
-            };
-            self.reaches(receiver, &alert.labels) || subject(alert).is_some_and(is_needed)
+            let reaches = |name: &str| self.reaches(name, &alert.labels);
+            let Some(subject) = alert.failing_receiver() else { return reaches(receiver) };
+            let named = self.0.iter().flat_map(|route| route.to.as_slice()).map(String::as_str);
+            let mut working = named.filter(|name| *name != subject && !failing.contains(name));
+            subject != receiver && (reaches(receiver) || !working.any(reaches))
         })
     }
 

@@ -12,7 +12,7 @@ use super::statistics::Statistic;
 use super::tree::{
     Aggregator, BinaryNode, Comparator, Grouping, Matching, Operation, PairOperator, QueryNode,
 };
-use super::{DEPLOYMENT_LABELS, LabelNames, MetricInfo, QueryError, SelectorUse, syntax};
+use super::{DEPLOYMENT_LABELS, LabelNames, MetricInfo, MissingLabel, QueryError, SelectorUse, syntax};
 use crate::alerts::alert::Labels;
 use crate::config::suggest;
 
@@ -64,49 +64,75 @@ impl Analyser<'_> {
     }
 
     /// See [`Query::resolve_labels`](super::Query::resolve_labels).
-    pub fn resolve(&self, node: &mut QueryNode, text: &str) -> Result<(), QueryError> {
-        node.children_mut().into_iter().try_for_each(|child| self.resolve(child, text))?;
-        let require = |names: &[String], operand: &QueryNode, span: &Range<usize>| {
-            let Some(labels) = self.labels(operand) else { return Ok(()) };
+    pub fn resolve(&self, node: &mut QueryNode, text: &str, stored: &Analyser<'_>) -> Vec<MissingLabel> {
+        let children = node.children_mut().into_iter();
+        let mut missing: Vec<_> = children.flat_map(|child| self.resolve(child, text, stored)).collect();
+        let mut require = |names: &[String], operand: &QueryNode, span: &Range<usize>, groups: bool| {
+            let Some(labels) = self.labels(operand) else { return };
+            let merges_all = groups && !names.iter().any(|name| labels.contains(name));
             // All series come from one host, which each alert names.
-            let Some(name) = names.iter().find(|name| !labels.contains(*name) && *name != "host") else {
-                return Ok(());
+            for name in names.iter().filter(|name| !labels.contains(*name) && *name != "host") {
+                let help = suggest::help(name, labels.iter().map(String::as_str));
+                let help = help.as_deref().unwrap_or("remove it");
+                let message = format!("no series here has the label `{name}`; {help}");
+                let error = QueryError::new(&syntax::find_after(text, span, name), message);
+                missing.push(MissingLabel { name: name.clone(), merges_all, error });
+            }
+        };
+        let drop_added = |dropped: &mut Vec<String>, operand: &QueryNode| {
+            let own = stored.labels(operand).filter(|_| dropped.iter().any(|name| name == "deployment"));
+            let is_added = |name: &&str| {
+                own.as_ref().is_some_and(|own| own.contains("deployment") && !own.contains(*name))
             };
-            let help = suggest::help(name, labels.iter().map(String::as_str));
-            let message =
-                format!("no series here has the label `{name}`; {}", help.as_deref().unwrap_or("remove it"));
-            Err(QueryError::new(&syntax::find_after(text, span, name), message))
+            dropped.extend(DEPLOYMENT_LABELS.into_iter().filter(is_added).map(str::to_owned));
         };
-        let BinaryNode { left, right, operation, grouping, span } = match node {
+        match node {
             QueryNode::Aggregate { grouping: Grouping::By(names), input, span, .. } => {
-                return require(names, input, span);
+                require(names, input, span, true)
             }
-            QueryNode::Binary(node) => &mut **node,
-            _ => return Ok(()),
-        };
-        match (grouping, self.labels(left).zip(self.labels(right))) {
-            (Grouping::By(names), _) => {
-                require(names, left, span)?;
-                // `or on (…) vector(0)` supplies a default.
-                if !matches!(operation, Operation::Or) {
-                    require(names, right, span)?;
+            QueryNode::Aggregate { grouping: Grouping::Without(names), input, .. } => {
+                drop_added(names, input)
+            }
+            QueryNode::Binary(node) => {
+                let BinaryNode { left, right, operation, grouping, span } = &mut **node;
+                match (grouping, self.labels(left).zip(self.labels(right))) {
+                    (Grouping::By(names), _) => {
+                        require(names, left, span, true);
+                        // `or on (…) vector(0)` supplies a default.
+                        if !matches!(operation, Operation::Or) {
+                            require(names, right, span, true);
+                        }
+                    }
+                    (Grouping::Without(ignored), Some((a, b))) => {
+                        let shares = |name: &str| a.contains(name) && b.contains(name);
+                        if shares("deployment") {
+                            drop_added(ignored, left);
+                        }
+                        if shares("deployment")
+                            || shares("template")
+                            || ignored.iter().any(|name| name == "deployment")
+                        {
+                            ignored.extend(
+                                DEPLOYMENT_LABELS.into_iter().filter(|name| !shares(name)).map(str::to_owned),
+                            );
+                        }
+                    }
+                    (Grouping::Without(_), None) => {}
+                }
+                match operation {
+                    Operation::Pairwise(_, Matching::GroupLeft(copied)) => {
+                        require(copied, right, span, false)
+                    }
+                    Operation::Pairwise(_, Matching::GroupRight(copied)) => {
+                        require(copied, left, span, false)
+                    }
+                    _ => {}
                 }
             }
-            (Grouping::Without(ignored), Some((left, right))) => {
-                let shares = |name: &str| left.contains(name) && right.contains(name);
-                if shares("deployment") || shares("template") {
-                    ignored.extend(
-                        DEPLOYMENT_LABELS.into_iter().filter(|name| !shares(name)).map(str::to_owned),
-                    );
-                }
-            }
-            (Grouping::Without(_), None) => {}
+            _ => {}
         }
-        match operation {
-            Operation::Pairwise(_, Matching::GroupLeft(copied)) => require(copied, right, span),
-            Operation::Pairwise(_, Matching::GroupRight(copied)) => require(copied, left, span),
-            _ => Ok(()),
-        }
+        missing.dedup_by(|a, b| a.error.span == b.error.span && a.merges_all == b.merges_all);
+        missing
     }
 
     /// The bounds of a result's values, or the reason why there never is a result.

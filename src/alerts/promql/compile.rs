@@ -23,6 +23,7 @@ use super::tree::{
 use super::{Matcher, Query, QueryError, SelectorUse};
 use crate::alerts::label_set::LabelSet;
 use crate::metrics::is_label_name;
+use crate::metrics::text_format::format_bound;
 
 /// Enough to compare a day with the same day of the week before.
 const MAX_LOOK_BACK_DAYS: u64 = 8;
@@ -102,6 +103,8 @@ impl QueryCompiler<'_> {
         for matcher in &mut matchers {
             if let MatchOp::Re(pattern) | MatchOp::NotRe(pattern) = &mut matcher.op {
                 *pattern = self.regex(pattern.as_str())?;
+            } else if matcher.name == "le" && metric.contains("bucket") {
+                matcher.value = matcher.value.parse().map_or(matcher.value.clone(), format_bound);
             }
         }
         let offset = match selector.offset {

@@ -74,6 +74,11 @@ pub fn parse(text: &str) -> Result<(Expr, Vec<QueryToken<'_>>), QueryError> {
     }
 }
 
+/// The tokens of a text, which may be invalid. Strings keep their quotes.
+pub fn words(text: &str) -> impl Iterator<Item = &str> {
+    TOKEN.find_iter(text).map(|token| token.as_str())
+}
+
 /// The place of the first `word` after `start`, or else `start`.
 pub fn find_after(text: &str, start: &Range<usize>, word: &str) -> Range<usize> {
     let found = TOKEN.find_iter(text).find(|token| token.start() >= start.end && token.as_str() == word);

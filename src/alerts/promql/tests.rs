@@ -169,8 +169,11 @@ fn explains_conditions_that_never_fire() {
 }
 
 #[test]
-fn grouping_or_matching_by_a_missing_label_is_an_error() {
-    let check = |text: &str| Query::parse(text).unwrap().resolve_labels(&describe).err();
+fn grouping_or_matching_by_a_missing_label_is_reported() {
+    let missing = |text: &str| Query::parse(text).unwrap().resolve_labels(&describe, &describe).pop();
+    let check = |text: &str| missing(text).map(|one| one.error);
+    let texts = ["sum by (host, tol) (x)", "sum by (id, tol) (x)", "x * on (id) group_left (tool) up"];
+    assert_eq!(texts.map(|text| missing(text).unwrap().merges_all), [true, false, false]);
     for (marked, message) in [
         ("sum by (id, «tol») (x)", "did you mean `tool`?"),
         ("sum by (tool) (x) > scalar(sum(up) by («tool»))", "one of: id, team"),

@@ -10,7 +10,7 @@ use crate::config::suggest;
 /// Each `else if` is one more level.
 const MAX_NESTING: usize = 32;
 
-const NAMED_TEMPLATES: &str = "named templates are not supported; write the text in place";
+pub const NAMED_TEMPLATES: &str = "named templates are not supported; write the text in place";
 
 /// Returns the labels that the template names, with their places.
 pub fn check(
@@ -18,7 +18,7 @@ pub fn check(
     body: &mut ListNode,
     definitions: &[DefineNode],
 ) -> Result<Vec<(String, Range<usize>)>, TemplateError> {
-    let variables = ["$labels", "$value", "$"].map(SmolStr::from).to_vec();
+    let variables = ["$labels", "$value", "$", "$externalLabels", "$externalURL"].map(SmolStr::from).to_vec();
     let mut checker = TemplateChecker { text, variables, dot_is_root: true, depth: 0, labels: Vec::new() };
     if let Some(definition) = definitions.first() {
         return Err(checker.error(definition.pos, &definition.name, NAMED_TEMPLATES));
@@ -144,6 +144,9 @@ impl TemplateChecker<'_> {
         };
         match self.path(expr)[..] {
             [] => {}
+            [field @ ("ExternalLabels" | "ExternalURL"), ..] => {
+                self.labels.push((field.replace("Ex", "$ex"), self.span(pos.offset, &field[1..])));
+            }
             ["Labels", label] => {
                 let span = self.span(pos.offset, &format!(".{label}"));
                 self.labels.push((label.to_owned(), self.span(span.start, label)));
@@ -167,6 +170,8 @@ impl TemplateChecker<'_> {
         let (first, rest) = match expr {
             Expr::Variable(_, name, fields) if name == "$labels" => (Some("Labels"), fields),
             Expr::Variable(_, name, fields) if name == "$value" => (Some("Value"), fields),
+            Expr::Variable(_, name, fields) if name == "$externalLabels" => (Some("ExternalLabels"), fields),
+            Expr::Variable(_, name, fields) if name == "$externalURL" => (Some("ExternalURL"), fields),
             Expr::Variable(_, name, fields) if name == "$" => (None, fields),
             Expr::Field(_, fields) if self.dot_is_root => (None, fields),
             _ => return Vec::new(),

@@ -33,7 +33,9 @@ impl WebhookFormat {
             (_, ["", "services", team, bot, _]) if team.starts_with('T') && bot.starts_with('B') => {
                 WebhookFormat::Slack
             }
-            (_, ["", "api", .., "webhooks", id, _]) if id.len() >= 17 && id.parse::<u64>().is_ok() => {
+            (_, ["", "api", .., "webhooks", id, _] | ["", "api", .., "webhooks", id, _, "slack"])
+                if id.parse::<u128>().is_ok() =>
+            {
                 WebhookFormat::Discord
             }
             (_, ["", "webhookb2" | "webhook", _, "IncomingWebhook", ..])
@@ -68,7 +70,15 @@ pub fn send(
         }
         WebhookFormat::Discord => {
             let content = format!("```\n{}\n```", text.replace("```", "'''"));
-            endpoint.post(&json!({ "content": content, "allowed_mentions": { "parse": [] }, "flags": NO_LINK_PREVIEWS }), None)
+            // In Slack's format, `<` starts a link or a mention.
+            let (key, content) = match endpoint.emulates_slack() {
+                true => ("text", content.replace('<', "‹").replace('@', "＠")),
+                false => ("content", content),
+            };
+            endpoint.post(
+                &json!({ key: content, "allowed_mentions": { "parse": [] }, "flags": NO_LINK_PREVIEWS }),
+                None,
+            )
         }
         WebhookFormat::Teams => {
             // An Azure Logic App has the same kind of URL as a workflow, and may read Alertmanager's members.
@@ -86,9 +96,17 @@ pub fn send(
             let mut news = notification.alerts.iter().filter(|entry| entry.kind == notification.kind);
             let is_urgent = notification.kind != NotificationKind::Resolved
                 && news.any(|entry| entry.alert.is_critical());
-            let request = endpoint.post_request().header(CONTENT_TYPE, "text/plain; charset=utf-8");
-            let request =
-                request.header("title", "mcpp").header("priority", if is_urgent { "5" } else { "3" });
+            let mut request = endpoint.post_request().header(CONTENT_TYPE, "text/plain; charset=utf-8");
+            let priority = if is_urgent { "5" } else { "3" };
+            // ntfy prefers a header to the URL's parameter, under any of its names.
+            for (names, value) in [
+                (&["title", "x-title", "t"][..], "mcpp"),
+                (&["priority", "x-priority", "prio", "p"], priority),
+            ] {
+                if !endpoint.url.query_pairs().any(|(name, _)| names.contains(&&*name)) {
+                    request = request.header(names[0], value);
+                }
+            }
             endpoint.send(request.body(text))?.check(&endpoint.origin())
         }
     }

@@ -113,6 +113,7 @@ impl MailServer {
         Err(match cause.status().map(u16::from) {
             // A mailbox or the content was refused (RFC 5321, 4.2.2).
             status @ Some(550..=554) => RequestError::Rejected { status, reason },
+            Some(500..) => RequestError::Denied { reason },
             _ => RequestError::Retryable { reason, after: None },
         })
     }
@@ -120,6 +121,7 @@ impl MailServer {
 
 /// Parses a domain name, or an IP address with or without brackets.
 fn client_id(text: &str) -> Option<ClientId> {
+    let text = text.strip_suffix('.').unwrap_or(text);
     let is_label =
         |label: &str| !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
     match text.trim_matches(['[', ']']).trim_start_matches("IPv6:").parse() {

@@ -73,6 +73,11 @@ impl HttpEndpoint {
         (!has_token && secret_masking::mask(text) == text).then_some(text)
     }
 
+    /// Whether a URL of Discord is the one that takes Slack's format.
+    pub fn emulates_slack(&self) -> bool {
+        self.url.path().trim_end_matches('/').ends_with("/slack")
+    }
+
     /// Sends a GET request.
     pub fn get(&self) -> Result<(), RequestError> {
         self.send(self.client.request(Method::GET, self.url.clone()))?.check(&self.origin())

@@ -104,7 +104,9 @@ fn a_plain_url_selects_the_format_and_its_export() {
         ),
         ("ntfy.sh/topic", "with `?template=alertmanager`"),
         ("ntfy.sh/topic?template=alertmanager", "write the URL (for"),
-        ("h/api/webhooks/1/x", "url: https://h/api/webhooks/1/x"),
+        ("h/api/webhooks/1/x", "discord_configs"),
+        ("h/api/webhooks/1/x/slack", "slack_configs"),
+        ("h/api/webhooks/a/x", "url: https://h/api/webhooks/a/x"),
     ] {
         let export = format!("{:?}", load(&[&format!("webhook: https://{url}")]).0.to_alertmanager());
         assert!(export.contains(exported), "{export}");

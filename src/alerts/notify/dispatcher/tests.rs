@@ -181,18 +181,24 @@ fn each_server_has_one_incident_that_is_named_after_a_firing_alert() {
     let mut open = BTreeMap::from([("0123456789abcdef".to_owned(), "released".to_owned())]);
     for (firing, expected) in [
         ("a/down b/down", "released"),
-        ("b/down c/slow d/down", "c: slow, d: down, released"),
+        ("b/down c/slow d/down", "b: down, c: slow, d: down"),
         ("c/slow c/down", "c: down"),
         ("c/slow c/down c/crash", "c: down"),
         ("c/slow c/crash", "c: crash"),
+        // `t` is the template of `x` and `y`.
+        ("t/fails", "t: fails"),
+        ("t/fails x/down", "t: fails"),
+        ("t/fails x/down y/down", "t: fails, y: down"),
+        ("x/down y/down", "x: down, y: down"),
         ("", ""),
     ] {
         let alerts = Vec::from_iter(firing.split_whitespace().map(|text| {
             let (name, severity) = (&text[2..], if text.ends_with("slow") { "warning" } else { "critical" });
-            Alert {
-                labels: pairs(&[("deployment", &text[..1]), ("alertname", name), ("severity", severity)]),
-                ..down("")
-            }
+            let mut labels =
+                pairs(&[("deployment", &text[..1]), ("alertname", name), ("severity", severity)]);
+            labels.extend((text > "t").then(|| ("template".to_owned(), "t".to_owned())));
+            labels.retain(|name, value| name != "deployment" || value != "t");
+            Alert { labels, ..down("") }
         }));
         dispatcher.update(0, alerts.iter());
         while let Some(sent) = dispatcher.poll(0) {
