@@ -8,7 +8,6 @@
 //!   clear.
 
 use std::borrow::Cow;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -131,7 +130,7 @@ pub struct Elasticsearch {
     path: String,
     cluster: Cluster,
     /// Set once the server version is checked and the template installed, or if no template is needed.
-    is_ready: AtomicBool,
+    ready: tokio::sync::OnceCell<()>,
     reduced: Mutex<ReducedReport>,
 }
 
@@ -206,19 +205,19 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         compression: settings.compression,
         path,
         cluster: Cluster::new(client, endpoints, settings.sniff),
-        is_ready: AtomicBool::new(!settings.template),
+        ready: tokio::sync::OnceCell::new_with((!settings.template).then_some(())),
         reduced: Mutex::default(),
     })))
 }
 
 impl Elasticsearch {
     async fn send_once(&self, request: &Request) -> Result<SinkResponse, RequestError> {
-        if !self.is_ready.load(Ordering::Relaxed) {
+        let prepare = || async {
             let (product, _) = self.cluster.product().await?;
             let (pattern, data_stream) = (self.index.pattern(), self.data_stream);
-            template::install(&self.cluster, &product, &pattern, self.format, data_stream).await?;
-            self.is_ready.store(true, Ordering::Relaxed);
-        }
+            template::install(&self.cluster, &product, &pattern, self.format, data_stream).await
+        };
+        self.ready.get_or_try_init(prepare).await?;
         self.cluster.sniff_if_due().await;
         let bulk = self.bulk(request.body(), request.len(), request.size()).await?;
         let ChunkResult::Each(mut results) = bulk.results else { return Ok(SinkResponse::AllStored) };
