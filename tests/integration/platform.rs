@@ -351,7 +351,7 @@ fn status_is_nested_and_has_no_nulls() {
     assert_eq!(a["container"]["memory_usage"], 600_000);
     assert_eq!(a["container"]["memory_limit"], 8_000_000_000u64);
     assert_eq!((&b["status"]["health"], &b["status"]["state"]), (&json!("critical"), &json!("failed")));
-    assert_eq!(b["status"]["reasons"], json!(["ended with exit code 137 (SIGKILL)", "ran out of memory"]));
+    assert_eq!(b["status"]["reasons"], json!(["ran out of memory and ended with exit code 137 (SIGKILL)"]));
     assert_eq!((b["status"].get("uptime_seconds"), b["container"].get("memory_usage")), (None, None));
     assert_eq!((&c["template"]["name"], c["status"].get("uptime_seconds")), (&json!("unknown"), None));
     assert_eq!(c["container"].get("cpu_percent"), None);
@@ -415,7 +415,7 @@ fn tables_match_the_platform_docs() {
         "│ Deployment │ Template │ Status      │ Resource Usage            │",
         "│ mcp-a      │ a        │ ⚠️ Warning  │ 🟡 40% CPU, 585.9KiB      │",
         "│ mcp-b      │ b        │ ❌ Critical │ Exited (137) 5 minutes ago │",
-        "❌ mcp-b: ended with exit code 137 (SIGKILL); ran out of memory",
+        "❌ mcp-b: ran out of memory and ended with exit code 137 (SIGKILL)",
     ] {
         // The frame is as wide as the widest cell.
         let squeezed = |text: &str| text.replace(['─', ' '], "");

@@ -250,7 +250,7 @@ fn status_dashboard_and_monitor_show_the_failures_for_the_server() {
     log_call(&server, "ship");
 
     let status = shop.mcpp(&["status", &template, "--format=json"]).output().json_document().to_string();
-    assert_eq!(status.matches("12 of 12").count(), 1, "{status}");
+    assert_eq!(status.matches("ship fails, 12 of 12").count(), 1, "{status}");
     assert!(!shop.mcpp(&["status", &template]).output().text().contains("not visible"));
 
     let command = format!("$MCPP dashboard --data-dir data --host {} {template}", shop.engine.host());

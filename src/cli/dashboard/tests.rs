@@ -3,7 +3,7 @@ use ratatui::crossterm::event::{Event, KeyCode};
 use ratatui::layout::Rect;
 
 use super::*;
-use crate::activity::counts::{Emitter, LogCounts, MAX_TRACKED, Occurrences, Service, ToolCounts};
+use crate::activity::counts::{Emitter, LogCounts, MAX_TOOLS, Occurrences, Service, ToolCounts};
 use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
 use crate::event::{DAY, MINUTE, SECOND};
 use crate::fleet::snapshot::calls::{MAX_TOOL_ROWS, ToolReport};
@@ -240,11 +240,11 @@ fn a_noisy_server_leaves_room_in_the_feed() {
 
 #[test]
 fn invented_tool_names_are_counted_in_bounded_memory() {
-    let (mut engine, names) = (running("a"), MAX_TRACKED + 1_000);
+    let (mut engine, names) = (running("a"), MAX_TOOLS + 1_000);
     (0..names).for_each(|n| engine.log_tool("a", (&n.to_string(), ""), 1, [1, 0]));
     let calls = engine.fleet().entries[0].server.as_ref().unwrap().status.calls.calls();
     assert_eq!((calls, engine.report().rows.len()), (Some(names as u64), MAX_TOOL_ROWS + 1));
-    assert_eq!(engine.health.activity.deployments["a"].totals.len(), MAX_TRACKED);
+    assert_eq!(engine.health.activity.deployments["a"].totals.len(), MAX_TOOLS);
 }
 
 #[test]
