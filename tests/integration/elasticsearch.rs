@@ -248,8 +248,9 @@ fn every_record_is_stored_whatever_its_fields_are() {
             indices.name
         );
         let other = dir.path().join("other");
+        // Without a template, each new field is a mapping update. On a busy machine, one request takes minutes.
         let more = format!(
-            "    delivery: {{ events: 500 }}\n  other: {{ file: {{ path: '{}' }} }}\n",
+            "    delivery: {{ events: 500, timeout: 10m }}\n  other: {{ file: {{ path: '{}' }} }}\n",
             other.display()
         );
         let done =
