@@ -1,87 +1,26 @@
 """Lists and follows many idle containers of a mock engine. See quiet.sh."""
 
 import argparse
-import asyncio
 import json
 import os
 import subprocess
 import sys
 import tempfile
-import threading
 import time
+from pathlib import Path
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(HERE, "..", "target"))
-MCPP = os.path.join(TARGET, "release", "mcpp")
+from measure import MCPP
+from mock_engine import Container, Engine
 
 # Warm-up time in seconds.
 SETTLED = 45
 
 
-class Engine:
-    """A mock container engine, optionally with log files. Each container has printed one line."""
-
-    def __init__(self, folder: str, count: int, files: bool) -> None:
-        self.socket = os.path.join(folder, f"engine-{count}-{files}.sock")
-        self.logs = os.path.join(folder, "logs") if files else ""
-        self.count = count
-        listed = [{
-            "Id": f"{number:064x}", "Names": [f"/mcp-quiet-{number:05}"], "Image": "demo:latest", "Created": 1700000000,
-            "State": "running", "Status": "Up 5 minutes", "Command": "python -m server --with --many --options" * 3,
-            "Labels": {"managed-by": "mcp-template", "template": "quiet"}, "Ports": [],
-            "NetworkSettings": {"Networks": {"bridge": {"NetworkID": "f" * 64, "Gateway": ""}}},
-        } for number in range(count)]
-        self.list = json.dumps(listed).encode()
-        if files:
-            for number in range(count):
-                os.makedirs(os.path.join(self.logs, f"{number:064x}"))
-                with open(self.path(f"{number:064x}"), "w") as file:
-                    file.write('{"log":"ready\\n","stream":"stdout","time":"2026-01-27T16:47:30.1Z"}\n')
-        ready = threading.Event()
-        threading.Thread(target=lambda: asyncio.run(self.serve(ready)), daemon=True).start()
-        ready.wait()
-
-    def path(self, container: str) -> str:
-        return os.path.join(self.logs, container, f"{container}-json.log")
-
-    async def serve(self, ready: threading.Event) -> None:
-        server = await asyncio.start_unix_server(self.answer, self.socket, backlog=2048)
-        ready.set()
-        await server.serve_forever()
-
-    async def answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        try:
-            head = (await reader.readuntil(b"\r\n\r\n")).decode()
-            path = head.split(" ")[1].split("?")[0].split("/", 2)[-1] if head.split(" ")[1].startswith("/v") else ""
-            if head.split(" ")[1] == "/version":
-                path = "version"
-            body = b"{}"
-            if path == "version":
-                body = json.dumps({"Version": "20.10.24", "ApiVersion": "1.41", "MinAPIVersion": "1.12"}).encode()
-            elif path == "containers/json":
-                body = self.list
-            elif path == "events" or path.endswith("/logs"):
-                writer.write(b"HTTP/1.1 200 OK\r\nContent-Type: application/octet-stream\r\nTransfer-Encoding: chunked\r\n\r\n")
-                if path.endswith("/logs"):
-                    record = b"2026-01-27T16:47:30.100000000Z ready\n"
-                    frame = b"\1\0\0\0" + len(record).to_bytes(4, "big") + record
-                    writer.write(b"%x\r\n%s\r\n" % (len(frame), frame))
-                await writer.drain()
-                await reader.read()
-                return
-            elif path.startswith("containers/"):
-                container = path.split("/")[1]
-                body = json.dumps({
-                    "Id": container, "Name": f"/mcp-quiet-{int(container, 16):05}", "State": {"Status": "running"},
-                    "Config": {"Labels": {"managed-by": "mcp-template"}, "Tty": False},
-                    "LogPath": self.path(container) if self.logs else "",
-                }).encode()
-            writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\nConnection: close\r\n\r\n" % len(body) + body)
-            await writer.drain()
-        except (OSError, asyncio.IncompleteReadError):
-            pass
-        finally:
-            writer.close()
+def engine_with(folder: Path, count: int, files: bool) -> Engine:
+    engine = Engine(folder, files)
+    labels = {"managed-by": "mcp-template", "template": "quiet"}
+    engine.call(engine.start([Container(f"{n:064x}", f"mcp-quiet-{n:05}", labels, "ready") for n in range(count)]))
+    return engine
 
 
 def main() -> None:
@@ -92,15 +31,15 @@ def main() -> None:
     args = parser.parse_args()
     missed = []
     with tempfile.TemporaryDirectory() as folder:
-        many = Engine(folder, args.containers * 10, False)
+        many = engine_with(Path(folder, "many"), args.containers * 10, False)
         began = time.monotonic()
-        done = subprocess.run([MCPP, "list", "--format", "json", "--host", f"unix://{many.socket}"], capture_output=True, check=True)
+        done = subprocess.run([MCPP, "list", "--format", "json", "--host", many.host], capture_output=True, check=True)
         took = time.monotonic() - began
         assert len(json.loads(done.stdout)) == args.containers * 10
         print(f"{args.containers * 10} containers listed in {took:.2f} s", flush=True)
         missed += ["listing"] * (took > 1)
         for read in ["api", "file"]:
-            engine = Engine(folder, args.containers, read == "file")
+            engine = engine_with(Path(folder, read), args.containers, read == "file")
             share, memory = follow(engine, read, args)
             print(f"{args.containers} quiet containers followed, {read}: {share:.2f} % of a core, {memory:.0f} MiB", flush=True)
             missed += [read] * (share > 1 or memory > 100)
@@ -111,7 +50,7 @@ def main() -> None:
 def follow(engine: Engine, read: str, args: argparse.Namespace) -> tuple[float, float]:
     """Returns CPU usage in percent of a core, and memory in MiB."""
     with tempfile.TemporaryFile() as out:
-        command = [MCPP, "logs", "--all", "--follow", "--quiet", "--read", read, "--format", "raw", "--host", f"unix://{engine.socket}"]
+        command = [MCPP, "logs", "--all", "--follow", "--quiet", "--read", read, "--format", "raw", "--host", engine.host]
         process = subprocess.Popen(command, stdout=out)
         try:
             time.sleep(SETTLED)
@@ -125,8 +64,8 @@ def follow(engine: Engine, read: str, args: argparse.Namespace) -> tuple[float, 
             process.wait()
         out.seek(0)
         lines = out.read().count(b"ready\n")
-        if lines != engine.count:
-            sys.exit(f"read {lines} of {engine.count} lines")
+        if lines != args.containers:
+            sys.exit(f"read {lines} of {args.containers} lines")
     return share, peak / 1024
 
 
