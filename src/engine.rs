@@ -18,6 +18,7 @@ mod partition_state;
 mod record_filter;
 mod replay_filter;
 mod run;
+mod save_failure;
 mod sink_worker;
 mod stage_runner;
 mod state_dir;
@@ -53,11 +54,15 @@ pub use trial::TrialPlan;
 use external_commits::ExternalCommits;
 
 use aggregate_state::{AggregateStore, PartitionDelta};
-use checkpointer::Checkpointer;
+use checkpointer::{CheckpointError, Checkpointer};
+use save_failure::SaveFailure;
 use sink_worker::{GivingUp, SinkHandle};
 
 /// Interval between resume points, and between checkpoints.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum number of distinct sync errors in the outcome.
+const MAX_ERRORS: usize = 100;
 
 /// Options for a run.
 #[derive(Clone, Debug, Default)]
@@ -185,7 +190,9 @@ struct EngineState {
     giving_up: GivingUp,
     /// Shutdown was requested.
     stopping: AtomicBool,
-    errors: Mutex<Vec<String>>,
+    save_failure: SaveFailure,
+    /// Failed syncs of acked events.
+    sync_errors: Mutex<Vec<String>>,
 }
 
 impl EngineState {
@@ -244,13 +251,13 @@ impl EngineState {
         if let Some(checkpointer) = &self.checkpointer
             && let Err(error) = checkpointer.journal_flushes(key, flushes)
         {
-            self.report_error(format!("data directory: {}", error_chain(&error)));
+            self.save_failure.report(format!("data directory: {}", error_chain(&error)));
         }
     }
 
     fn sync_journal(&self) {
         if let Some(Err(error)) = self.checkpointer.as_ref().map(Checkpointer::sync_journal) {
-            self.report_error(format!("data directory: {}", error_chain(&error)));
+            self.save_failure.report(format!("data directory: {}", error_chain(&error)));
         }
     }
 
@@ -290,18 +297,9 @@ impl EngineState {
             counters.dead_lettered.add(records);
         }
         if let Err(error) = self.write_poison_records() {
-            self.report_error(format!("cannot write the dead letters: {error}"));
+            self.save_failure.report(format!("cannot write the dead letters: {error}"));
         }
         tracing::error!(partition = %partition.name, size = line.len(), "a stage panicked on this record; moving it to the dead letters");
-    }
-
-    fn report_error(&self, text: String) {
-        let mut errors = self.errors.lock().unwrap_or_else(|e| e.into_inner());
-        if errors.last() != Some(&text) {
-            tracing::error!("{text}");
-            errors.push(text);
-            errors.truncate(100);
-        }
     }
 
     fn save(&self) {
@@ -310,9 +308,11 @@ impl EngineState {
             return;
         }
         // Dead letters are already acked, so they must be durable before any later position.
-        if let Err(error) = self.write_poison_records().and_then(|()| self.dead_letters.sync()) {
-            self.report_error(format!("cannot write the dead letters: {error}"));
-            return;
+        if let Err(error) = self.write_poison_records() {
+            return self.save_failure.report(format!("cannot write the dead letters: {error}"));
+        }
+        if let Err(error) = self.dead_letters.sync() {
+            return self.report_failed_sync(format!("cannot write the dead letters: {error}"));
         }
         let saved = match &self.checkpointer {
             Some(checkpointer) => checkpointer.save(&self.branches, &self.aggregates),
@@ -321,11 +321,24 @@ impl EngineState {
                 checkpointer::sync(&self.branches).map_err(Into::into)
             }
         };
-        match saved {
-            Ok(()) => commits.publish(),
-            Err(error) => {
-                self.report_error(format!("cannot write the checkpoint: {}", error_chain(&error)));
-            }
+        let Err(error) = saved else {
+            self.save_failure.clear();
+            return commits.publish();
+        };
+        let text = format!("cannot write the checkpoint: {}", error_chain(&error));
+        match error {
+            CheckpointError::Store(_) => self.save_failure.report(text),
+            CheckpointError::Sink(_) => self.report_failed_sync(text),
         }
+    }
+
+    /// Reports that acked events could not be made durable. This fails the run even if a later sync succeeds, because
+    /// the kernel may have discarded them.
+    fn report_failed_sync(&self, text: String) {
+        let mut errors = self.sync_errors.lock().unwrap_or_else(|e| e.into_inner());
+        if errors.len() < MAX_ERRORS && !errors.contains(&text) {
+            errors.push(text.clone());
+        }
+        self.save_failure.report(text);
     }
 }

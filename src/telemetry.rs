@@ -42,12 +42,23 @@ pub struct Progress {
     pub panics: Counter,
     /// What the file and container readers count.
     pub read: read_counters::ReadCounters,
+    /// Failures to save the state.
+    pub checkpoints: Arc<CheckpointCounters>,
     /// The followed containers.
     pub follow: follow_status::FollowStatus,
     /// Sink health by branch name; set once the run has started.
     pub sinks: OnceLock<Vec<(String, Arc<health::SinkHealth>)>>,
     /// Event counters by branch name; set once the run has started.
     pub branches: OnceLock<Vec<(String, Arc<BranchCounters>)>>,
+}
+
+/// Failures to save a pipeline's state.
+#[derive(Debug, Default)]
+pub struct CheckpointCounters {
+    /// The pipeline's checkpoint files whose last write failed.
+    pub failing: Counter,
+    /// Failed writes.
+    pub failures: Counter,
 }
 
 impl Progress {

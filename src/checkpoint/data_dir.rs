@@ -95,8 +95,10 @@ pub struct DataDir {
     journal: File,
     /// Journal entries that are still needed.
     entries: Vec<JournalEntry>,
-    /// Number of obsolete journal entries.
+    /// Number of journal entries that are no longer needed.
     stale: usize,
+    /// The journal may have entries of removed partitions. They would bring those back at the next start.
+    obsolete: bool,
     /// The journal has entries that are not durable yet.
     unsynced: bool,
     lock: File,
@@ -139,8 +141,16 @@ impl DataDir {
         if !entries.is_empty() {
             journal.sync_data().map_err(|cause| io_error(&journal_path, cause))?;
         }
-        let store =
-            DataDir { checkpoint, journal_path, journal, entries, stale: stale.len(), unsynced: false, lock };
+        let store = DataDir {
+            checkpoint,
+            journal_path,
+            journal,
+            entries,
+            stale: stale.len(),
+            obsolete: false,
+            unsynced: false,
+            lock,
+        };
         Ok((store, saved))
     }
 
@@ -155,6 +165,7 @@ impl DataDir {
     pub fn write(&mut self, saved: &Checkpoint) -> Result<(), DataDirError> {
         // An aggregating branch may already be past an unsynced flush.
         self.sync_journal()?;
+        self.remove_obsolete()?;
         let document = CheckpointFile { format: CHECKPOINT_FORMAT.to_owned(), version: VERSION, saved };
         replace_with(&self.checkpoint, |file| Ok(serde_json::to_writer(file, &document)?))
             .map_err(|cause| io_error(&self.checkpoint, cause))?;
@@ -193,14 +204,21 @@ impl DataDir {
         Ok(())
     }
 
-    /// Removes a partition's flush records immediately, because their numbers will be reused.
-    pub fn remove_flushes(&mut self, partition: &str) -> Result<(), DataDirError> {
+    /// Removes the flush records of the selected partitions immediately, because their numbers may be reused.
+    pub fn remove_flushes(&mut self, is_selected: impl Fn(&str) -> bool) -> Result<(), DataDirError> {
         let before = self.entries.len();
-        self.entries.retain(|entry| entry.partition != partition);
-        if self.entries.len() == before && self.stale == 0 {
-            return Ok(());
+        self.entries.retain(|entry| !is_selected(&entry.partition));
+        self.stale += before - self.entries.len();
+        self.obsolete |= self.stale > 0;
+        self.remove_obsolete()
+    }
+
+    /// Rewrites the journal if it may have entries of removed partitions.
+    fn remove_obsolete(&mut self) -> Result<(), DataDirError> {
+        if self.obsolete {
+            self.compact_journal().map_err(|cause| io_error(&self.journal_path, cause))?;
         }
-        self.compact_journal().map_err(|cause| io_error(&self.journal_path, cause))
+        Ok(())
     }
 
     /// Rewrites the journal without its stale entries.
@@ -212,7 +230,7 @@ impl DataDir {
         }
         replace(&self.journal_path, &bytes)?;
         self.journal = File::options().append(true).open(&self.journal_path)?;
-        self.stale = 0;
+        (self.stale, self.obsolete) = (0, false);
         Ok(())
     }
 }

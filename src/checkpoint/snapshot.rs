@@ -40,6 +40,11 @@ impl SavedPartition {
     pub fn is_beginning(&self) -> bool {
         self.seq == 0 && self.memory == RawJson::default()
     }
+
+    /// Whether it has buffered records, which are flushed only if the partition is opened.
+    pub fn has_pending(&self) -> bool {
+        !self.cuts.is_empty() || self.branches.values().any(|branch| !branch.owed.is_empty())
+    }
 }
 
 /// A branch's position in a partition. The branch skips keys up to `seq` unless they are pending.
@@ -67,6 +72,9 @@ pub struct Checkpoint {
     /// The last start of each source that skips its backlog. A file created since then is not backlog.
     #[serde(default, skip_serializing_if = "HashMap::is_empty")]
     pub started: HashMap<String, crate::event::Nanos>,
+    /// The latest time that each source has read up to in partitions that it has since retired.
+    #[serde(default, skip_serializing_if = "HashMap::is_empty")]
+    pub retired_until: HashMap<String, crate::event::Nanos>,
 }
 
 /// Events queued for a sink.

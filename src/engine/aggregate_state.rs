@@ -64,6 +64,11 @@ impl PartitionDelta {
 }
 
 impl PendingDelta {
+    /// Whether the source has closed the partition, so that the newest resume point is the last.
+    pub(super) fn is_closed(&self) -> bool {
+        matches!(self.progress, Some((_, None)))
+    }
+
     /// Merges in the deltas since the last resume point.
     pub(super) fn merge(
         &mut self,

@@ -7,6 +7,8 @@
 //! * Stage state comes from the slowest branch's resume point. Each branch also saves its own seq and pending keys.
 //! * A branch never moves backwards: during a replay it keeps its old position until a resume point passes it.
 //! * Partitions not opened in this run keep their saved state.
+//! * A retired partition leaves the checkpoint once it is closed and every branch has acked it. Its last deltas are
+//!   committed in that same checkpoint.
 //! * Aggregator deltas are committed as their branches' saved positions advance; see
 //!   [`aggregate_state`](super::aggregate_state).
 
@@ -72,9 +74,14 @@ struct CheckpointState {
     superseded: Vec<Arc<PartitionDelta>>,
     /// Deltas of partitions that another consumer has taken over, kept until they are closed here.
     forgotten: Vec<Arc<PartitionDelta>>,
+    /// Partitions whose input is gone, by key, until they are delivered.
+    retired: HashMap<String, Option<SourceTime>>,
     /// Per branch: sink states by poll number, starting with the one that the previous run saved.
     sinks: Vec<VecDeque<(u64, Value)>>,
 }
+
+/// A source's name, and the time that it has read up to in a partition.
+type SourceTime = (String, Nanos);
 
 struct OpenPartition {
     tracker: Arc<AckTracker>,
@@ -98,6 +105,7 @@ impl Checkpointer {
             checkpoint: Checkpoint {
                 partitions: saved.partitions.clone(),
                 started: saved.started.clone(),
+                retired_until: saved.retired_until.clone(),
                 ..Checkpoint::default()
             },
             changed: true,
@@ -107,6 +115,7 @@ impl Checkpointer {
             open: HashMap::new(),
             superseded: Vec::new(),
             forgotten: Vec::new(),
+            retired: HashMap::new(),
             sinks: branches.iter().map(initial_states).collect(),
         };
         let branches = branches.iter().map(|b| b.name.clone()).collect();
@@ -132,6 +141,7 @@ impl Checkpointer {
     /// `start`.
     pub(super) fn opening(&self, key: &str, start: &Value) {
         let mut state = self.lock();
+        state.retired.remove(key);
         let is_new = !state.checkpoint.partitions.contains_key(key);
         if state.open.contains_key(key) || is_new && start.is_null() {
             return;
@@ -215,7 +225,19 @@ impl Checkpointer {
         if let Some(last) = state.open.remove(key) {
             state.forgotten.push(last.delta);
         }
-        state.store.remove_flushes(key)
+        state.store.remove_flushes(|other| other == key)
+    }
+
+    /// Discards a partition's saved state once it is closed and delivered. `read_until` then remains of it.
+    pub(super) fn retire(&self, key: &str, read_until: Option<SourceTime>) {
+        let mut state = self.lock();
+        let known = state.retired.entry(key.to_owned()).or_default();
+        *known = known.take().max(read_until);
+    }
+
+    /// The latest time that a source has read up to in the partitions that have left the checkpoint.
+    pub(super) fn retired_until(&self, source: &str) -> Option<Nanos> {
+        self.lock().checkpoint.retired_until.get(source).copied()
     }
 
     /// Records the current state of every sink.
@@ -253,6 +275,8 @@ impl Checkpointer {
             aggregates.commit(branches, &mut delta.lock(), |_| true);
         }
         state.forgotten.retain(|delta| !aggregates.forget(&delta.lock()) && Arc::strong_count(delta) > 1);
+        // Before the loop, so that it commits their last deltas.
+        let delivered = state.take_delivered();
         for (key, open) in &mut state.open {
             let settled = open.tracker.settled_serial();
             if std::mem::replace(&mut open.settled, settled) == settled && settled.is_some() {
@@ -282,6 +306,7 @@ impl Checkpointer {
                 state.checkpoint.partitions.insert(key.clone(), saved);
             }
         }
+        state.remove_partitions(delivered)?;
         let mut sinks = HashMap::new();
         for ((name, states), oldest) in self.branches.iter().zip(&mut state.sinks).zip(oldest_poll) {
             while states.len() > 1 && states[1].0 <= oldest {
@@ -291,8 +316,9 @@ impl Checkpointer {
                 sinks.insert(name.clone(), sink_state.clone());
             }
         }
-        let mut next =
-            Checkpoint { sinks, started: state.checkpoint.started.clone(), ..Checkpoint::default() };
+        let (started, retired_until) =
+            (state.checkpoint.started.clone(), state.checkpoint.retired_until.clone());
+        let mut next = Checkpoint { sinks, started, retired_until, ..Checkpoint::default() };
         let unpublished = aggregates.snapshot(branches, Some(&mut next));
         // Compare everything but the partitions, whose changes are known.
         let partitions = std::mem::take(&mut state.checkpoint.partitions);
@@ -309,6 +335,37 @@ impl Checkpointer {
         state.changed = false;
         unpublished.publish(branches);
         Ok(())
+    }
+}
+
+impl CheckpointState {
+    /// Takes the retired partitions that have no events in flight and will send none.
+    fn take_delivered(&mut self) -> HashMap<String, Option<SourceTime>> {
+        let is_delivered = |key: &String| match self.open.get(key) {
+            Some(open) => open.delta.lock().is_closed() && open.tracker.is_fully_acked(),
+            None => !self.opening.contains(key),
+        };
+        self.retired.extract_if(|key, _| is_delivered(key)).collect()
+    }
+
+    /// Removes retired partitions from the next checkpoint, and from the journal.
+    fn remove_partitions(
+        &mut self,
+        retired: HashMap<String, Option<SourceTime>>,
+    ) -> Result<(), DataDirError> {
+        let mut has_removed = false;
+        for (key, read_until) in &retired {
+            self.open.remove(key);
+            if self.checkpoint.partitions.remove(key).is_none() {
+                continue;
+            }
+            (has_removed, self.changed) = (true, true);
+            if let Some((source, time)) = read_until {
+                let latest = self.checkpoint.retired_until.entry(source.clone()).or_insert(*time);
+                *latest = (*latest).max(*time);
+            }
+        }
+        if has_removed { self.store.remove_flushes(|key| retired.contains_key(key)) } else { Ok(()) }
     }
 }
 

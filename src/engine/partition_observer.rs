@@ -47,8 +47,16 @@ impl PartitionObserver for StartupBarrier {
         if let Some(checkpointer) = &self.shared.checkpointer
             && let Err(error) = checkpointer.forget(key)
         {
-            self.shared.report_error(format!("data directory: {}", error_chain(&error)));
+            self.shared.save_failure.report(format!("data directory: {}", error_chain(&error)));
         }
+    }
+    fn retire(&self, key: &str, read_until: Option<(&str, Nanos)>) {
+        if let Some(checkpointer) = &self.shared.checkpointer {
+            checkpointer.retire(key, read_until.map(|(source, time)| (source.to_owned(), time)));
+        }
+    }
+    fn retired_until(&self, source: &str) -> Option<Nanos> {
+        self.shared.checkpointer.as_ref()?.retired_until(source)
     }
     fn record_start(&self, source: &str) -> Option<Nanos> {
         self.shared.checkpointer.as_ref().filter(|_| self.shared.saves_positions)?.record_start(source)

@@ -25,6 +25,7 @@ use super::external_commits::ExternalCommits;
 use super::lane::LaneRunner;
 use super::open_sinks::{self, SinkStart};
 use super::partition_observer::StartupBarrier;
+use super::save_failure::SaveFailure;
 use super::sink_worker::{self, GivingUp, SinkEnd};
 use super::tap::TapServer;
 use super::{EngineOptions, EngineState, RunOutcome, StartError, dry_run, threads};
@@ -134,7 +135,8 @@ fn start(
         fail_fast: options.fail_fast,
         giving_up: GivingUp::new(options.fail_fast),
         stopping: AtomicBool::new(false),
-        errors: Mutex::default(),
+        save_failure: SaveFailure::new(options.progress.checkpoints.clone()),
+        sync_errors: Mutex::default(),
     });
     let tap_dir = options.data_dir.as_ref().filter(|_| !is_downstream);
     let tap_server = tap_dir.and_then(|dir| TapServer::start(&options.tap, dir, &handle));

@@ -117,6 +117,12 @@ pub trait PartitionObserver: Send + Sync {
     fn ready(&self);
     /// Called when a partition's saved state is obsolete.
     fn forget(&self, _key: &str) {}
+    /// Called when a partition's input is gone; see [`SourceSender::retire`]. `read_until` includes the source's name.
+    fn retire(&self, _key: &str, _read_until: Option<(&str, Nanos)>) {}
+    /// See [`SourceSender::retired_until`].
+    fn retired_until(&self, _source: &str) -> Option<Nanos> {
+        None
+    }
     /// Saves that a source has started, and returns when it last did.
     fn record_start(&self, _source: &str) -> Option<Nanos> {
         None
@@ -282,7 +288,11 @@ impl SourceSender {
 
     /// Saves that the source has started, and returns when it last did.
     pub fn record_start(&self) -> Option<Nanos> {
-        self.shared.observer.record_start(self.prefix.trim_end_matches('/'))
+        self.shared.observer.record_start(self.source_name())
+    }
+
+    fn source_name(&self) -> &str {
+        self.prefix.trim_end_matches('/')
     }
 
     /// Whether an unopened partition has saved state.
@@ -294,9 +304,7 @@ impl SourceSender {
     /// Whether an unopened partition's saved state has buffered records, which are flushed only if it is opened.
     pub fn has_pending(&self, key: &str) -> bool {
         let saved = self.shared.saved.lock().unwrap_or_else(|e| e.into_inner());
-        saved.get(&format!("{}{key}", self.prefix)).is_some_and(|partition| {
-            !partition.cuts.is_empty() || partition.branches.values().any(|branch| !branch.owed.is_empty())
-        })
+        saved.get(&format!("{}{key}", self.prefix)).is_some_and(SavedPartition::has_pending)
     }
 
     /// The saved position of an unopened partition.
@@ -311,9 +319,18 @@ impl SourceSender {
         self.shared.origins.rename(format!("{}{key}", self.prefix), name, origin);
     }
 
-    /// Allows forgetting the name and origin of a partition that may never open. `key` excludes the source prefix.
-    pub fn retire(&self, key: &str) {
-        self.shared.origins.retire(format!("{}{key}", self.prefix));
+    /// Declares that a partition's input is gone and that it will not be opened again. Its saved state is discarded once
+    /// its events are delivered, except for `read_until`. `key` excludes the source prefix.
+    pub fn retire(&self, key: &str, read_until: Option<Nanos>) {
+        self.resume(key);
+        let key = format!("{}{key}", self.prefix);
+        self.shared.origins.close(&key);
+        self.shared.observer.retire(&key, read_until.map(|time| (self.source_name(), time)));
+    }
+
+    /// The latest `read_until` of the partitions that were retired and delivered, also in earlier runs.
+    pub fn retired_until(&self) -> Option<Nanos> {
+        self.shared.observer.retired_until(self.source_name())
     }
 
     /// The origins of the container logs that the pipeline reads, through any source.

@@ -193,6 +193,10 @@ pub const INTERNAL: &[MetricInfo] = &[
         "Batches reprocessed after a panic in mcpp; the record that caused it becomes a dead letter.",
     )
     .alert("above 0: report a bug"),
+    gauge("mcpp_checkpoint_failing", PIPELINE, "1 while the checkpoint cannot be written.").alert(
+        "1 for a few minutes: totals stand still, and a restart resends all events since the last checkpoint",
+    ),
+    counter("mcpp_checkpoint_failures_total", PIPELINE, "Failed writes of the checkpoint or its journal."),
     counter(
         "mcpp_source_gaps_total",
         &[],

@@ -65,6 +65,14 @@ const READERS: &[(&MetricInfo, CounterReader)] = &[
         CounterReader::Pipeline(|progress| progress.evicted.get()),
     ),
     (lookup("mcpp_pipeline_panics_total"), CounterReader::Pipeline(|progress| progress.panics.get())),
+    (
+        lookup("mcpp_checkpoint_failing"),
+        CounterReader::Pipeline(|progress| progress.checkpoints.failing.get().min(1)),
+    ),
+    (
+        lookup("mcpp_checkpoint_failures_total"),
+        CounterReader::Pipeline(|progress| progress.checkpoints.failures.get()),
+    ),
     (lookup("mcpp_source_gaps_total"), CounterReader::Total(|progress| progress.read.gaps.get())),
     (lookup("mcpp_source_gap_bytes_total"), CounterReader::Total(|progress| progress.read.gap_bytes.get())),
     (lookup("mcpp_source_rotations_total"), CounterReader::Total(|progress| progress.read.rotations.get())),

@@ -170,6 +170,11 @@ impl ProxyLinks {
         })
     }
 
+    /// Whether a container was listed or created, and has not been removed since.
+    pub fn exists(&self, id: &str) -> bool {
+        self.containers.contains_key(id)
+    }
+
     /// The origin of a container's log, if the container is a selected proxy.
     pub fn origin_of(&self, id: &str) -> Option<&Origin> {
         self.links.get(id).map(|link| &link.origin)

@@ -39,6 +39,7 @@ mod kill;
 mod logs;
 mod logstash;
 mod loki;
+mod long_run;
 mod many_files;
 mod mcp;
 mod metrics;

@@ -43,7 +43,7 @@ fn flush_records_of_a_partition_can_be_removed() {
     let (mut store, _) = DataDir::open(dir.path(), "x").unwrap();
     store.append_flushes("p", &[flush_record(1), flush_record(2)]).unwrap();
     store.append_flushes("q", &[flush_record(1)]).unwrap();
-    store.remove_flushes("p").unwrap();
+    store.remove_flushes(|key| key == "p").unwrap();
     store.append_flushes("p", &[flush_record(1)]).unwrap();
     drop(store);
     let (_, found) = DataDir::open(dir.path(), "x").unwrap();

@@ -16,9 +16,8 @@ use crate::output::delivery::{DeliverySettings, SpoolChoice};
 use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError};
 use crate::plan::{Branch, Plan, PlannedSource, RunSettings};
-use crate::telemetry::BranchCounters;
-use crate::telemetry::error_chain;
 use crate::telemetry::health::SinkHealth;
+use crate::telemetry::{BranchCounters, Progress, error_chain};
 
 /// In-flight byte budget of a downstream run.
 const MEMORY_BUDGET: usize = 8 << 20;
@@ -88,8 +87,9 @@ pub(super) fn split_downstream(
             run: RunSettings { memory: MEMORY_BUDGET, lanes: Some(1), ..settings.clone() },
             alerts: None,
         };
-        // The upstream run reports progress.
-        let options = EngineOptions { progress: Arc::default(), ..options.clone() };
+        // The upstream run reports progress, including the failed checkpoints of this run.
+        let progress = Progress { checkpoints: options.progress.checkpoints.clone(), ..Progress::default() };
+        let options = EngineOptions { progress: Arc::new(progress), ..options.clone() };
         let run = PendingRun {
             plan,
             options,

@@ -104,7 +104,7 @@ impl Supervisor<'_> {
         for (thread, runner) in self.lanes.drain(..) {
             let ended = if self.sources == 0 { thread.join().ok() } else { runner.close() };
             totals.push(ended.unwrap_or_else(|| {
-                self.shared.report_error("a lane panicked".to_owned());
+                self.outcome.failed.push("a lane panicked".to_owned());
                 self.shared.branches.iter().map(|_| None).collect()
             }));
         }
@@ -137,7 +137,9 @@ impl Supervisor<'_> {
             shared.save();
             outcome.merge(downstream);
         }
-        outcome.failed.append(&mut shared.errors.lock().unwrap_or_else(PoisonError::into_inner));
+        outcome.failed.append(&mut shared.sync_errors.lock().unwrap_or_else(PoisonError::into_inner));
+        let unsaved = shared.save_failure.take().filter(|error| !outcome.failed.contains(error));
+        outcome.failed.extend(unsaved);
         outcome.dead_letters += shared.dead_letter_count.load(Ordering::Relaxed);
         outcome.spooled += shared.spooled.load(Ordering::Relaxed);
         outcome.dead_letters_lost = outcome.dead_letters > 0 && shared.checkpointer.is_none();

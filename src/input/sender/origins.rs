@@ -4,14 +4,11 @@
 //! * All sources of a pipeline share them, so that spans can find the log of their container.
 //! * Only partitions have entries, whatever a client sends.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::event::{Identity, Nanos, Origin, PartitionId, SharedOrigin};
-
-/// Entries kept after their container's removal, because a reader may still open the partition.
-const MAX_RETIRED: usize = 1024;
 
 /// Number of digits of the id that a container has as its default host name.
 const SHORT_ID_LEN: usize = 12;
@@ -27,8 +24,6 @@ pub struct PartitionOrigins {
 #[derive(Debug, Default)]
 struct OriginEntries {
     by_key: HashMap<String, OriginEntry>,
-    /// Keys, oldest first.
-    retired: VecDeque<String>,
     /// The keys that each of the [`aliases`] belongs to, oldest first.
     keys_by_alias: HashMap<String, Vec<String>>,
 }
@@ -97,16 +92,6 @@ impl PartitionOrigins {
     pub(super) fn rename(&self, key: String, name: &str, origin: Arc<SharedOrigin>) {
         self.lock().insert(key, name, origin);
         self.version.fetch_add(1, Ordering::Release);
-    }
-
-    pub(super) fn retire(&self, key: String) {
-        let mut entries = self.lock();
-        entries.retired.push_back(key);
-        if entries.retired.len() > MAX_RETIRED
-            && let Some(oldest) = entries.retired.pop_front()
-        {
-            entries.remove(&oldest);
-        }
     }
 
     /// The partition with its current name and origin, if any entry has changed since the version `seen`.
@@ -215,13 +200,11 @@ mod tests {
     }
 
     #[test]
-    fn entries_of_partitions_that_never_open_are_bounded() {
+    fn closed_entry_leaves_no_alias() {
         let origins = PartitionOrigins::default();
-        for key in 0..2 * MAX_RETIRED {
-            origins.rename(key.to_string(), "silent", container("a", &key.to_string()).origin);
-            origins.retire(key.to_string());
-        }
+        origins.rename("a".into(), "silent", container("a", "silent").origin);
+        origins.close("a");
         let entries = origins.lock();
-        assert_eq!((entries.by_key.len(), entries.keys_by_alias.len()), (MAX_RETIRED, MAX_RETIRED + 1));
+        assert_eq!((entries.by_key.len(), entries.keys_by_alias.len()), (0, 0));
     }
 }

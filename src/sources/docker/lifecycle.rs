@@ -1,6 +1,8 @@
 //! Emits container lifecycle changes as events.
 //!
 //! * Each container has a separate partition for them, `ID/life`, opened on first use.
+//! * The partition is retired with its container. The time of its last event remains in the checkpoint, so that a restart
+//!   does not request that event again.
 //! * Event ids derive from the container, the engine time and the action, so they are stable across replays.
 
 use std::collections::HashMap;
@@ -27,14 +29,45 @@ struct LifecycleRecord {
     /// Events with their times, in order.
     lines: Vec<(Nanos, Value)>,
     origin: Option<Origin>,
+    /// Closes the partition afterwards.
     last: bool,
     /// Dropped once the events are sent.
     _done: Option<oneshot::Sender<()>>,
 }
 
+/// A request to the task that owns the partitions.
+enum LifecycleRequest {
+    Send(Box<LifecycleRecord>),
+    /// Retires the partition of the container with this id.
+    Retire(String),
+}
+
+/// The open partitions by container id, each with the time of its last event.
+type OpenPartitions = HashMap<String, (PartitionSender, Nanos)>;
+
 /// Key of a container's lifecycle partition.
 pub(super) fn lifecycle_key(id: &str) -> String {
     format!("{id}/life")
+}
+
+/// The id of the container that a lifecycle partition belongs to.
+pub(super) fn lifecycle_container(key: &str) -> Option<&str> {
+    key.strip_suffix("/life")
+}
+
+/// The time from which the container engine's events are not delivered yet, according to the saved state.
+pub(super) fn saved_event_time(source: &SourceSender) -> Option<Nanos> {
+    let keys = source.unclaimed();
+    let saved = keys
+        .iter()
+        .filter(|key| lifecycle_container(key).is_some())
+        .filter_map(|key| saved_time(source, key));
+    saved.chain(source.retired_until()).max().map(|time| time.saturating_add(1))
+}
+
+/// The time of the last event in an unopened partition.
+fn saved_time(source: &SourceSender, key: &str) -> Option<Nanos> {
+    source.peek(key)?["life"].as_i64().filter(|time| *time > 0)
 }
 
 /// Display name of a container's lifecycle partition.
@@ -45,7 +78,7 @@ pub(super) fn lifecycle_name(container: &str) -> String {
 /// Sends lifecycle events to the pipeline.
 #[derive(Clone)]
 pub(super) struct LifecycleSender {
-    sender: mpsc::UnboundedSender<LifecycleRecord>,
+    sender: mpsc::UnboundedSender<LifecycleRequest>,
 }
 
 /// An event's kind, level and message; `None` if the action is not reported.
@@ -79,30 +112,50 @@ fn to_line(event: &ContainerEvent, name: &str) -> Option<(Nanos, Value)> {
 impl LifecycleSender {
     /// Spawns a task that forwards events to `source`. It ends when the last clone is dropped.
     pub(super) fn new(source: Arc<SourceSender>) -> LifecycleSender {
-        let (sender, mut receiver) = mpsc::unbounded_channel::<LifecycleRecord>();
+        let (sender, mut receiver) = mpsc::unbounded_channel();
         tokio::spawn(async move {
-            let mut open: HashMap<String, (PartitionSender, Nanos)> = HashMap::new();
-            while let Some(record) = receiver.recv().await {
-                let id = record.id.clone();
-                let last = record.last;
-                if !forward(&source, &mut open, record).await {
-                    return;
-                }
-                if last {
-                    open.remove(&id);
+            let mut open = OpenPartitions::new();
+            while let Some(request) = receiver.recv().await {
+                match request {
+                    LifecycleRequest::Send(record) => {
+                        if !forward(&source, &mut open, *record).await {
+                            return;
+                        }
+                    }
+                    LifecycleRequest::Retire(id) => {
+                        let key = lifecycle_key(&id);
+                        let last =
+                            open.remove(&id).map(|(_, last)| last).or_else(|| saved_time(&source, &key));
+                        source.retire(&key, last.filter(|time| *time > 0));
+                    }
                 }
             }
         });
         LifecycleSender { sender }
     }
 
+    fn queue(&self, record: LifecycleRecord) {
+        // Sending fails only if the pipeline has closed.
+        drop(self.sender.send(LifecycleRequest::Send(Box::new(record))));
+    }
+
+    /// Retires a removed container's partition after its queued events.
+    pub(super) fn retire(&self, id: &str) {
+        drop(self.sender.send(LifecycleRequest::Retire(id.to_owned())));
+    }
+
     /// Queues a container event.
     pub(super) fn send(&self, event: &ContainerEvent, name: &str, origin: Origin) {
         let Some(line) = to_line(event, name) else { return };
         let (id, name) = (event.id.clone(), name.to_owned());
-        let (lines, last) = (vec![line], event.action == ContainerAction::Destroy);
-        // Sending fails only if the pipeline has closed.
-        drop(self.sender.send(LifecycleRecord { id, name, lines, origin: Some(origin), last, _done: None }));
+        self.queue(LifecycleRecord {
+            id,
+            name,
+            lines: vec![line],
+            origin: Some(origin),
+            last: false,
+            _done: None,
+        });
     }
 
     /// Sends a container's past events and waits until they are in flight. `last` closes the partition afterwards.
@@ -113,7 +166,7 @@ impl LifecycleSender {
         }
         let (id, name, origin) = (container.id.clone(), container.name.clone(), Some(container.to_origin()));
         let (done, sent) = oneshot::channel();
-        drop(self.sender.send(LifecycleRecord { id, name, lines, origin, last, _done: Some(done) }));
+        self.queue(LifecycleRecord { id, name, lines, origin, last, _done: Some(done) });
         drop(sent.await);
     }
 
@@ -122,7 +175,7 @@ impl LifecycleSender {
         let time = unix_now();
         let line = json!({ "time": time, "kind": "gap", "level": "WARN", "text": text });
         let (id, name, lines) = (id.to_owned(), name.to_owned(), vec![(time, line)]);
-        drop(self.sender.send(LifecycleRecord { id, name, lines, origin, last: false, _done: None }));
+        self.queue(LifecycleRecord { id, name, lines, origin, last: false, _done: None });
     }
 }
 
@@ -143,11 +196,7 @@ pub(super) fn report_gap(
     }
 }
 
-async fn forward(
-    source: &SourceSender,
-    open: &mut HashMap<String, (PartitionSender, Nanos)>,
-    record: LifecycleRecord,
-) -> bool {
+async fn forward(source: &SourceSender, open: &mut OpenPartitions, record: LifecycleRecord) -> bool {
     let (sender, last) = match open.remove(&record.id) {
         Some(open) => open,
         None => {
@@ -202,6 +251,8 @@ async fn forward(
     if !sender.send_marker(unix_now(), json!({ "life": last }), crate::event::FlushReason::ContainerExit) {
         return false;
     }
-    open.insert(record.id, (sender, last));
+    if !record.last {
+        open.insert(record.id, (sender, last));
+    }
     true
 }

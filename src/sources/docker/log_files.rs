@@ -5,7 +5,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use serde_json::Value;
 use tokio::sync::mpsc::UnboundedSender;
@@ -99,12 +99,17 @@ impl LogFiles {
         }
     }
 
-    /// Removes a container. Its log is still read to the end.
-    pub(super) fn remove(&self, id: &str) {
-        self.paths().retain(|_, entry| {
-            entry.removed |= entry.id == id;
-            !entry.removed || !entry.described
+    /// Removes a container. Its log is still read to the end; the result has strong references until then.
+    pub(super) fn remove(&self, id: &str) -> Weak<RunBoundaries> {
+        let mut reading = Weak::new();
+        self.paths().retain(|path, entry| {
+            if entry.id != id {
+                return true;
+            }
+            (entry.removed, reading) = (true, Arc::downgrade(&entry.run_boundaries));
+            !entry.described && (entry.held.is_some() || path.exists())
         });
+        reading
     }
 
     /// Whether there are no files.

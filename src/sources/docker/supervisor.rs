@@ -5,6 +5,8 @@
 //! * It retries an unreachable engine, except with `once`, where that is an error.
 //! * A new container's log file is opened as soon as it appears, even before the container is inspected.
 //! * A container that ran but was removed before its log could be opened is reported as a gap.
+//! * A removed container is forgotten once its reader has ended: its partitions are retired, and leave the checkpoint when
+//!   they are delivered.
 //! * A proxy is read with the container behind it. Both partitions get their origins from [`ProxyLinks`] before their
 //!   first batch, and again whenever a link changes.
 
@@ -12,7 +14,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::Value;
@@ -23,7 +26,9 @@ use tokio_stream::StreamExt as _;
 
 use super::api_reader::{ApiReader, ContainerLifecycle, ReadOutcome};
 use super::early_open::EarlyFiles;
-use super::lifecycle::{LifecycleSender, lifecycle_key, lifecycle_name, report_gap};
+use super::lifecycle::{
+    LifecycleSender, lifecycle_container, lifecycle_key, lifecycle_name, report_gap, saved_event_time,
+};
 use super::log_files::{LogFiles, is_log, open_log};
 use super::position::SavedPosition;
 use super::reader_context::{MAX_CONCURRENT_READS, MAX_STANDBY_CONTAINERS, ReaderContext};
@@ -33,7 +38,7 @@ use crate::event::{
     FlushReason, Identity, NO_TIME, Nanos, Origin, PartitionId, SECOND, SharedOrigin, unix_now,
 };
 use crate::input::decode::DockerStream;
-use crate::input::file_reader::{self, FilePosition, GapReport, RunBoundary};
+use crate::input::file_reader::{self, FilePosition, GapReport, RunBoundaries, RunBoundary};
 use crate::input::{DynDecoder, PartitionStart, RunMode, Shutdown, SourceError, SourceSender};
 use crate::net::backoff::Backoff;
 use crate::platform::deployment::ContainerState;
@@ -47,6 +52,9 @@ use crate::telemetry::follow_status::{FollowNotice, FollowStatus};
 use crate::telemetry::read_counters::GapCause;
 
 const MAX_CONCURRENT_INSPECTS: usize = 16;
+
+/// How often the readers of removed containers are checked for their end.
+const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Reads until shutdown, or (`once`) to the end of all logs.
 pub(super) async fn run(
@@ -104,9 +112,10 @@ pub(super) async fn run(
         proxies: ProxyLinks::new(source.selection.to_matcher()),
         files: LogFiles::new(source.since, Some(gaps)),
         known: HashMap::new(),
+        draining: Vec::new(),
         readers: JoinSet::new(),
         file_reader: None,
-        last_event_time: lifecycle.as_ref().and_then(|_| last_saved_event_time(&sender)),
+        last_event_time: lifecycle.as_ref().and_then(|_| saved_event_time(&sender)),
         chosen: 0,
         read: 0,
         unreadable: Vec::new(),
@@ -129,13 +138,6 @@ fn report_reconnect(follow: &FollowStatus) {
     tracing::info!("the container engine is reachable again");
     follow.reconnects.add(1);
     follow.push_notice(FollowNotice::EngineBack);
-}
-
-/// Time of the latest lifecycle event in the saved positions.
-fn last_saved_event_time(sender: &SourceSender) -> Option<Nanos> {
-    let keys = sender.unclaimed();
-    let lifecycle_keys = keys.iter().filter(|key| key.ends_with("/life"));
-    lifecycle_keys.filter_map(|key| sender.peek(key)?["life"].as_i64()).filter(|time| *time > 0).max()
 }
 
 /// State of a selected or possibly selected container.
@@ -206,6 +208,25 @@ enum ReaderKind {
     Api,
 }
 
+/// A removed container whose log may still be read.
+struct DrainingContainer {
+    id: String,
+    /// Closed once the API reader has ended.
+    api_reader: Option<watch::Sender<ContainerLifecycle>>,
+    /// Dangling once the file reader has ended.
+    file_reader: Weak<RunBoundaries>,
+}
+
+impl DrainingContainer {
+    fn without_reader(id: &str) -> DrainingContainer {
+        DrainingContainer { id: id.to_owned(), api_reader: None, file_reader: Weak::new() }
+    }
+
+    fn is_drained(&self) -> bool {
+        self.api_reader.as_ref().is_none_or(watch::Sender::is_closed) && self.file_reader.strong_count() == 0
+    }
+}
+
 /// Details from a container's removal event.
 struct RemovedContainer {
     name: Option<String>,
@@ -220,6 +241,7 @@ struct Supervisor {
     mode: RunMode,
     files: LogFiles,
     known: HashMap<String, KnownContainer>,
+    draining: Vec<DrainingContainer>,
     readers: JoinSet<ReadOutcome>,
     file_reader: Option<JoinHandle<Result<(), SourceError>>>,
     lifecycle: Option<LifecycleSender>,
@@ -245,7 +267,6 @@ impl Supervisor {
     async fn once(mut self) -> Result<(), SourceError> {
         let nothing = |error: ClientError| SourceError::Nothing(error.to_string());
         self.sync_containers(true).await.map_err(nothing)?;
-        self.emit_past_events().await;
         if !self.files.is_empty() {
             self.start_file_reader();
         } else {
@@ -309,12 +330,14 @@ impl Supervisor {
         self.sync_containers(*first).await?;
         backoff.reset();
         if std::mem::take(first) {
-            self.emit_past_events().await;
             self.start_file_reader();
             failpoint::point("docker-listed");
         }
+        let mut drain_check = tokio::time::interval(DRAIN_CHECK_INTERVAL);
+        drain_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
+                _ = drain_check.tick(), if !self.draining.is_empty() => self.retire_drained(),
                 event = events.try_next() => match event? {
                     Some(event) => self.on_event(event),
                     None => return Ok(()),
@@ -419,7 +442,8 @@ impl Supervisor {
             self.remove(&id);
         }
         if at_start {
-            self.report_removed(&ids).await;
+            let removed = self.report_removed(&ids).await;
+            self.draining.extend(removed.iter().map(|id| DrainingContainer::without_reader(id)));
         }
         let mut new = Vec::new();
         for one in all {
@@ -468,6 +492,14 @@ impl Supervisor {
                     Err(_) => {}
                 }
             }
+        }
+        if at_start {
+            let past = self.emit_past_events().await;
+            let saved = self.shared.sender.unclaimed();
+            let saved = saved.iter().filter_map(|key| lifecycle_container(key));
+            let removed = saved.chain(past.iter().map(String::as_str)).filter(|id| !self.proxies.exists(id));
+            self.draining.extend(removed.map(DrainingContainer::without_reader));
+            self.retire_drained();
         }
         Ok(())
     }
@@ -736,6 +768,10 @@ impl Supervisor {
     }
 
     fn on_inspected(&mut self, id: &str, result: Result<Deployment, ClientError>) -> Result<(), ClientError> {
+        // Its removal event has overtaken the response.
+        if !self.proxies.exists(id) {
+            return Ok(());
+        }
         if let Ok(container) = &result {
             self.proxies.on_inspected(container);
             self.relink();
@@ -784,36 +820,63 @@ impl Supervisor {
         self.take_early_file(id);
         let Some(mut known) = self.known.remove(id) else { return };
         known.set_followed(false, &self.shared.sender.progress().follow);
-        self.files.remove(id);
-        self.shared.sender.retire(id);
-        self.shared.sender.retire(&lifecycle_key(id));
         if let Some(process) = &known.lifecycle {
             process.send_modify(|process| process.removed = true);
         }
+        let (api_reader, file_reader) = (known.lifecycle, self.files.remove(id));
+        self.draining.push(DrainingContainer { id: id.to_owned(), api_reader, file_reader });
         if known.attached {
             self.shared.sender.progress().follow.push_notice(FollowNotice::Removed(known.deployment.name));
+        }
+    }
+
+    /// Retires the removed containers whose readers have ended.
+    fn retire_drained(&mut self) {
+        let drained: Vec<_> = self.draining.extract_if(.., |one| one.is_drained()).collect();
+        // A reader that the shutdown has ended leaves unread text, which the next run reports.
+        if *self.shared.shutdown.borrow() {
+            return;
+        }
+        // A gap is the last event of its container.
+        while let Ok(lost) = self.gap_receiver.try_recv() {
+            self.report_file_gap(lost);
+        }
+        drained.iter().for_each(|one| self.retire(&one.id));
+    }
+
+    /// Retires both partitions of a removed container.
+    fn retire(&self, id: &str) {
+        let sender = &self.shared.sender;
+        // A log that was unreadable in this run keeps its buffered records, which the next run flushes.
+        if !sender.has_pending(id) {
+            sender.retire(id, None);
+        }
+        match &self.lifecycle {
+            Some(lifecycle) => lifecycle.retire(id),
+            None => sender.retire(&lifecycle_key(id), None),
         }
     }
 
     // Events from before startup, as far as the container engine retains them.
 
     /// Emits events since the start of the time range being read, including those of removed containers. Runs before
-    /// the source is ready, so that a time-ordered merge waits for them.
-    async fn emit_past_events(&self) {
+    /// the source is ready, so that a time-ordered merge waits for them. Returns the ids of their containers.
+    async fn emit_past_events(&self) -> Vec<String> {
         let since = match (self.last_event_time, self.source.since) {
             // When following, the event stream itself resumes after the last event. Without `since`, only new events
             // are wanted.
-            (Some(_), _) | (None, None) if !self.mode.once => return,
-            (None, _) if self.mode.from_now => return,
+            (Some(_), _) | (None, None) if !self.mode.once => return Vec::new(),
+            (None, _) if self.mode.from_now => return Vec::new(),
             (last_event, since) => last_event.max(since).unwrap_or(0),
         };
-        if let Err(error) = self.emit_events_since(since).await {
+        self.emit_events_since(since).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot get past events from the container engine");
-        }
+            Vec::new()
+        })
     }
 
-    async fn emit_events_since(&self, since: Nanos) -> Result<(), ClientError> {
-        let Some(lifecycle) = &self.lifecycle else { return Ok(()) };
+    async fn emit_events_since(&self, since: Nanos) -> Result<Vec<String>, ClientError> {
+        let Some(lifecycle) = &self.lifecycle else { return Ok(Vec::new()) };
         let mut events = self.shared.client().events(Some(since), Some(unix_now())).await?;
         let mut past: BTreeMap<String, Vec<ContainerEvent>> = BTreeMap::new();
         while let Some(event) = events.try_next().await? {
@@ -829,14 +892,13 @@ impl Supervisor {
                 lifecycle.send_past(container, history, self.mode.once).await;
             }
         }
-        Ok(())
+        Ok(past.into_keys().collect())
     }
 
     // Containers removed while mcpp was not running.
 
-    /// Reports previously read containers that were removed and may have had unread output. Drops the positions of
-    /// those that were fully read.
-    async fn report_removed(&self, existing: &HashSet<&str>) {
+    /// Returns the previously read containers that were removed, and reports those that may have had unread output.
+    async fn report_removed(&self, existing: &HashSet<&str>) -> Vec<String> {
         let sender = &self.shared.sender;
         let is_container = |key: &str| key.len() == 64 && key.bytes().all(|b| b.is_ascii_hexdigit());
         let (ended, unfinished): (Vec<_>, Vec<_>) = sender
@@ -845,25 +907,29 @@ impl Supervisor {
             .filter(|key| is_container(key) && !existing.contains(key.as_str()))
             .filter_map(|key| sender.peek(&key).map(|position| (key, position)))
             .partition(|(_, position)| SavedPosition::parse(position).ended);
-        for (id, _) in ended {
-            if !sender.has_pending(&id) {
-                sender.forget(&id);
+        let ids = ended.iter().chain(&unfinished).map(|(id, _)| id.clone()).collect();
+        for (id, position) in ended {
+            if sender.has_pending(&id) {
+                self.flush_removed(&id, &position, None);
             }
         }
-        let Some(first) = unfinished.iter().map(|(_, position)| read_at(position)).min() else { return };
+        let Some(first) = unfinished.iter().map(|(_, position)| read_at(position)).min() else { return ids };
         let removals = fetch_removals(&self.shared.client(), first).await;
         for (id, position) in unfinished {
-            self.flush_and_report(&id, &position, removals.get(&id));
+            let removed = removals.get(&id);
+            let origin = self.flush_removed(&id, &position, removed);
+            self.report_unread(&id, origin, &position, removed);
         }
+        ids
     }
 
-    fn flush_and_report(&self, id: &str, position: &Value, removed: Option<&RemovedContainer>) {
+    /// Flushes the buffered records of a removed container, and returns its origin as far as it is known.
+    fn flush_removed(&self, id: &str, position: &Value, removed: Option<&RemovedContainer>) -> Origin {
         let sender = &self.shared.sender;
         let short = || id.get(..12).unwrap_or(id).to_owned();
         let name = removed.and_then(|removed| removed.name.clone()).unwrap_or_else(short);
         let origin =
             Origin { deployment: Some(name.clone()), container: Some(id.to_owned()), ..Origin::default() };
-        // Flush buffered records: no more input will arrive.
         let saved = sender.resume(id);
         let streams = SavedPosition::parse(position).streams.unwrap_or_default();
         let longest = self.shared.max_line_bytes;
@@ -871,7 +937,7 @@ impl Supervisor {
             .unwrap_or_else(|| Arc::new(DockerStream::new(longest, false, streams)));
         let partition = PartitionId {
             key: id.to_owned(),
-            name: name.clone(),
+            name,
             identity: Identity::Container,
             origin: SharedOrigin::new(origin.clone()),
         };
@@ -882,6 +948,11 @@ impl Supervisor {
         ended["ended"] = true.into();
         partition_sender.send_marker(unix_now(), ended.clone(), FlushReason::ContainerExit);
         partition_sender.send_marker(unix_now(), ended, FlushReason::EndOfInput);
+        origin
+    }
+
+    fn report_unread(&self, id: &str, origin: Origin, position: &Value, removed: Option<&RemovedContainer>) {
+        let name = origin.deployment.clone().unwrap_or_default();
         let when = removed.and_then(|removed| removed.time).map(|time| format!(" at {}", to_rfc3339(time)));
         let size = match FilePosition::unread(position) {
             0 => String::new(),
