@@ -13,7 +13,9 @@ use super::counts::{
 use super::periods::{COARSE_STEP, WEEK, window_end};
 use super::tool_events::for_each_tool_event;
 use crate::event::reducer::Reducer;
-use crate::event::{Batch, DAY, Event, Field, Level, MINUTE, NO_TIME, Nanos, Row, RowFlags, SECOND, Value};
+use crate::event::{
+    Batch, DAY, Event, Field, Level, MINUTE, NO_TIME, Nanos, Row, RowFlags, SECOND, Signals, Value,
+};
 use crate::output::human::{self, CallLine, clean};
 use crate::output::template::write_value;
 
@@ -127,7 +129,7 @@ impl ActivityCounter {
     }
 
     fn emitter(&self, batch: &Batch, row: usize) -> Emitter {
-        let deployment = label_text(batch.value(row, Field::DEPLOYMENT));
+        let deployment = counted_deployment(batch, row);
         let template = label_text(batch.value(row, Field::TEMPLATE));
         let team = label_text(batch.label(row, &self.team_field));
         Emitter { service: Service::new(&deployment, &template, &team), deployment }
@@ -193,6 +195,13 @@ fn error_lines(batch: &Batch, rows: &[TimedRow]) -> Vec<ErrorLine> {
     lines
 }
 
+/// The deployment under which a row counts.
+pub fn counted_deployment(batch: &Batch, row: usize) -> String {
+    let origin = &batch.origin(&batch.rows[row]).origin;
+    let template = origin.counted_as().filter(|_| origin.is_one_call);
+    label_text(template.map_or(batch.value(row, Field::DEPLOYMENT), |name| Value::Text(name.as_bytes())))
+}
+
 /// The most informative line of a row's message.
 pub fn headline(batch: &Batch, row: usize) -> String {
     let mut scratch = Vec::new();
@@ -210,9 +219,13 @@ pub fn label_text(value: Value<'_>) -> String {
 
 fn record_coverage(delta: &mut LogCounts, batch: &Batch) {
     for calls in &batch.calls {
-        let origin = batch.origins.get(usize::from(calls.origin));
-        let Some(deployment) = origin.and_then(|shared| shared.origin.deployment.as_ref()) else { continue };
-        let in_flight = calls.running.as_ref().map(|running| {
+        let Some(origin) = batch.origins.get(usize::from(calls.origin)).map(|shared| &shared.origin) else {
+            continue;
+        };
+        // A one-call container knows neither the open calls of its template, nor the signals before its own call.
+        let is_informative = !origin.is_one_call || calls.shows != Signals::all(false);
+        let Some(deployment) = origin.counted_as().filter(|_| is_informative) else { continue };
+        let in_flight = calls.running.as_ref().filter(|_| !origin.is_one_call).map(|running| {
             let mut tools = BTreeMap::new();
             for call in running {
                 let tool = label_text(Value::Text(call.tool.as_deref().unwrap_or_default().as_bytes()));

@@ -26,6 +26,9 @@ pub struct Deployments {
 pub struct DeploymentActivity {
     /// Its template and team.
     pub service: Service,
+    /// Whether it stands for the one-call containers of its template.
+    #[serde(default)]
+    pub is_stand_in: bool,
     /// The latest state of its log.
     pub log: LogState,
     /// By tool.
@@ -138,8 +141,7 @@ impl Deployments {
         true
     }
 
-    /// Drops old windows, and idle series: after a day, or sooner near the limit, which one container per call reaches
-    /// quickly.
+    /// Drops old windows, and idle series: after a day, or sooner near the limit.
     pub fn expire(&mut self, now: Nanos, retention: WindowRetention) {
         let is_crowded = self.series_count.max(self.deployments.len()) > MAX_TRACKED * 3 / 4;
         let oldest = now - if is_crowded { 15 * MINUTE } else { DAY };

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::config::AlertsConfig;
 use super::handoff::{Handoff, Parcel};
 use super::rule::{EventCondition, Rule};
-use crate::activity::counter::{ActivityCounter, TimedRow, headline, label_text};
+use crate::activity::counter::{ActivityCounter, TimedRow, counted_deployment, headline, label_text};
 use crate::activity::counts::{LogCounts, Occurrences};
 use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
-use crate::event::{Batch, NO_TIME, Nanos, Schema, Value, nanos};
+use crate::event::{Batch, Field, NO_TIME, Nanos, Schema, Value, nanos};
 use crate::expr::EvalScratch;
 use crate::stages::aggregator::{Aggregator, EmittedEvent, Watermark};
 
@@ -64,6 +64,7 @@ fn count_matches(
             Value::Missing if by.name == "team" && needs_team => {
                 label_text(batch.label(row.index, team_field))
             }
+            Value::Text(_) if by.field == Field::DEPLOYMENT => counted_deployment(batch, row.index),
             value => label_text(value),
         });
         let group = groups.entry(values.collect()).or_insert((0, *row));

@@ -207,7 +207,7 @@ async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
                 tracker.catch_up().await;
                 let mut statuses = tracker.assess(&watch.to_poll());
                 calls.check_visibility(args, engine, &choice).await;
-                statuses.retain(|one| choice.matches(&one.deployment));
+                statuses.retain(|one| choice.matches(&one.deployment) || one.deployment.is_stand_in());
                 statuses.iter_mut().for_each(|one| one.status.deployment.host.clone_from(&engine.name));
                 Some(EngineStatuses { client, statuses })
             });

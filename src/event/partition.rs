@@ -29,9 +29,18 @@ pub struct Origin {
     pub image: Option<String>,
     /// Container labels, in the container engine's order.
     pub labels: Vec<(String, String)>,
+    /// Whether the container exists only for one call of its template.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_one_call: bool,
 }
 
 impl Origin {
+    /// The deployment under which metrics, alerts and health count its events. For a one-call container that is the
+    /// template, because a series per call would never increase.
+    pub fn counted_as(&self) -> Option<&str> {
+        self.template.as_deref().filter(|_| self.is_one_call).or(self.deployment.as_deref())
+    }
+
     /// Renders the known members of `,"deployment":"…","template":"…","container":"…"` for copying into NDJSON.
     pub fn to_json_members(&self) -> Vec<u8> {
         let mut out = Vec::new();

@@ -125,7 +125,8 @@ impl HealthTracker {
             ContainerState::Exited => !one.has_failed(),
             ref state => *state == ContainerState::Running,
         };
-        let targets: Vec<_> = chosen.iter().filter(is_relevant).map(|one| format!("id:{}", one.id)).collect();
+        let containers = chosen.iter().filter(|one| !one.is_stand_in());
+        let targets: Vec<_> = containers.filter(is_relevant).map(|one| format!("id:{}", one.id)).collect();
         let source = docker_source(engine, Some(unix_now() - period), json!({ "targets": targets }));
         let counts = SharedCounts::new(&settings, period, end);
         let reader =
@@ -227,7 +228,9 @@ impl CallVisibility {
         if recent.reader.is_some() {
             return;
         }
-        let running = chosen.iter().filter(|one| one.state == ContainerState::Running);
+        // The logs of a template's earlier calls were removed with their containers.
+        let servers = chosen.iter().filter(|one| !one.is_stand_in() && !one.is_one_call());
+        let running = servers.filter(|one| one.state == ContainerState::Running);
         let idle: Vec<_> = running.clone().filter(|one| recent.lacks_calls(&one.name)).collect();
         let new: Vec<_> =
             idle.iter().copied().filter(|one| !self.checked.contains(&one.id)).cloned().collect();

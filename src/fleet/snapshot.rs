@@ -328,8 +328,9 @@ impl Fleet {
     fn add_feed(&mut self, feed: &EngineFeed, keys: &HashMap<String, EntryKey>) {
         for (id, own) in &feed.containers {
             let key = keys.get(id);
-            // A stdio server has a container per call, whose clean exits would fill the feed.
-            let problems = own.problems.iter().filter(|(line, _)| key.is_some() || !is_clean_exit(line));
+            // The clean exits of short-lived containers would fill the feed.
+            let is_listed = key.is_some() && !own.is_stand_in;
+            let problems = own.problems.iter().filter(|(line, _)| is_listed || !is_clean_exit(line));
             self.feed.extend(problems.map(|(line, repeats)| FeedLine {
                 key: key.cloned(),
                 name: own.service.clone(),

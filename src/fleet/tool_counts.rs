@@ -2,7 +2,7 @@
 //!
 //! * A running pipeline's counts survive log rotation. Those of a stopped pipeline are stale and ignored.
 //! * A pipeline's counts apply only to containers whose position it has saved, not to namesakes on another container
-//!   engine.
+//!   engine. Those of a template's one-call containers apply to its stand-in.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
@@ -13,7 +13,8 @@ use crate::checkpoint::data_dir;
 use crate::event::Nanos;
 use crate::metrics::MetricsSnapshot;
 use crate::platform::Deployment;
-use crate::stages::metrics::saved_tools;
+use crate::platform::deployment::TEMPLATE;
+use crate::stages::metrics::{saved_templates, saved_tools};
 use crate::telemetry::error_chain;
 
 use super::log_reader::{LastMetrics, LogRequest, docker_source};
@@ -43,10 +44,7 @@ impl SavedCounts {
     /// Loads the counts of `deployments` from those of the pipeline directories `homes` that are in use.
     pub fn load(homes: &[(Option<String>, PathBuf)], deployments: &[Deployment]) -> SavedCounts {
         let mut all = SavedCounts::default();
-        for (name, home) in homes.iter().filter_map(|(name, home)| Some((name.as_ref()?, home))) {
-            if !data_dir::is_running(home, name) {
-                continue;
-            }
+        for (name, home) in running(homes) {
             let left: Vec<&Deployment> = deployments
                 .iter()
                 .filter(|one| !all.pipeline_by_deployment.contains_key(&one.name))
@@ -60,6 +58,22 @@ impl SavedCounts {
     }
 }
 
+fn running(homes: &[(Option<String>, PathBuf)]) -> impl Iterator<Item = (&String, &PathBuf)> {
+    let named = homes.iter().filter_map(|(name, home)| Some((name.as_ref()?, home)));
+    named.filter(|(name, home)| data_dir::is_running(home, name))
+}
+
+/// The stand-ins of the templates whose one-call containers a running pipeline has counted. The container engine shows
+/// them only during a call.
+pub fn counted_stand_ins(homes: &[(Option<String>, PathBuf)]) -> Vec<Deployment> {
+    let mut templates = BTreeSet::new();
+    for saved in running(homes).filter_map(|(name, home)| data_dir::peek(home, name).ok()?) {
+        saved.folds.values().for_each(|totals| templates.extend(saved_templates(&totals.get()).cloned()));
+    }
+    let stand_in = |name: &String| Deployment::stand_in(name, vec![(TEMPLATE.to_owned(), name.clone())]);
+    templates.iter().map(stand_in).collect()
+}
+
 /// Loads a pipeline's checkpointed tool metrics for those of `deployments` that it reads.
 pub fn load_saved(home: &Path, pipeline: &str, deployments: &[&Deployment]) -> MetricsSnapshot {
     let saved = data_dir::peek(home, pipeline).unwrap_or_else(|error| {
@@ -68,8 +82,8 @@ pub fn load_saved(home: &Path, pipeline: &str, deployments: &[&Deployment]) -> M
     });
     let saved = saved.unwrap_or_default();
     let read: HashSet<&str> = saved.partitions.keys().filter_map(|key| key.rsplit('/').next()).collect();
-    let mut left: HashSet<&str> =
-        deployments.iter().filter(|one| read.contains(&*one.id)).map(|one| &*one.name).collect();
+    let counted = deployments.iter().filter(|one| read.contains(&*one.id) || one.is_stand_in());
+    let mut left: HashSet<&str> = counted.map(|one| &*one.name).collect();
     let mut all = MetricsSnapshot::default();
     // Two sinks may count the same deployment; use the first.
     for aggregator in saved.folds.into_iter().collect::<BTreeMap<_, _>>().values() {

@@ -102,8 +102,8 @@ impl ContainerRecord {
             (self.has_run, self.last_active) = (true, poll.began.unwrap_or(status.at));
         }
         let has_calls = activity.is_some_and(|own| !own.totals.is_empty());
-        self.has_served |= details.publishes_ports || has_calls && !uses_stdio(details);
-        self.is_removed_on_exit = details.auto_remove && !serves_one_client(details);
+        self.has_served |= details.publishes_ports || has_calls && !details.uses_stdio();
+        self.is_removed_on_exit = details.auto_remove && !details.serves_one_client();
         if matches!(status.probe, Some(Ok(_))) {
             (self.has_answered, self.answered_run) = (true, details.started);
         }
@@ -267,16 +267,6 @@ pub(super) fn details_of(status: &DeploymentStatus) -> &Details {
     status.deployment.details.as_deref().unwrap_or(&UNKNOWN)
 }
 
-/// Whether a container is a stdio server that exists only for the client that started it.
-pub(super) fn serves_one_client(details: &Details) -> bool {
-    details.auto_remove && uses_stdio(details) && !details.publishes_ports
-}
-
-/// A terminal would corrupt the protocol, so a container with one serves in another way.
-fn uses_stdio(details: &Details) -> bool {
-    details.open_stdin && !details.tty
-}
-
 /// Formats an exit, with the signal that its code stands for.
 pub(super) fn describe_exit(code: i64, is_out_of_memory: bool) -> String {
     let signal = match code {
@@ -343,7 +333,7 @@ impl Container<'_> {
         self.is_named()
             || self.status.deployment.should_run
             || self.is_running()
-            || is_recent && !serves_one_client(self.details)
+            || is_recent && !self.details.serves_one_client()
     }
 
     /// Whether it has served, so that an exit without a request is a failure. Podman omits half of its stop events.
@@ -445,7 +435,7 @@ impl Container<'_> {
                 // A stdio server is useless without the client that started it.
                 (deployment.has_failed() || self.has_stopped_serving() && self.is_in_use())
                     && !self.details.auto_remove
-                    && !uses_stdio(self.details)
+                    && !self.details.uses_stdio()
             }
             _ => false,
         }

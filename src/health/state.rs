@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::containers::{ContainerRecord, details_of, serves_one_client};
+use super::containers::{ContainerRecord, details_of};
 use super::{EnginePoll, HealthSettings, outages};
 use crate::activity::counts::{LogCounts, Merge as _, Service};
 use crate::activity::deployments::{Deployments, WindowRetention};
@@ -98,7 +98,7 @@ impl HealthState {
             record.service = Service::new(&one.name, one.template.as_deref().unwrap_or_default(), team);
             (record.engine, record.name) = (poll.engine.clone(), one.name.clone());
             let activity = self.activity.touch(&one.name, now).map(|own| {
-                own.service = record.service.clone();
+                (own.service, own.is_stand_in) = (record.service.clone(), one.is_stand_in());
                 &*own
             });
             match &one.details {
@@ -126,8 +126,8 @@ impl HealthState {
 
     fn observe_releases(&mut self, polls: &[EnginePoll], now: Nanos) {
         // A stdio tool has a new container for each call.
-        let all =
-            polls.iter().flat_map(|poll| &poll.statuses).filter(|one| !serves_one_client(details_of(one)));
+        let all = polls.iter().flat_map(|poll| &poll.statuses);
+        let all = all.filter(|one| !one.deployment.is_stand_in() && !details_of(one).serves_one_client());
         let mut all: Vec<_> =
             all.filter_map(|one| Some((&self.containers.get(&one.deployment.id)?.service, one))).collect();
         all.sort_by_key(|(_, one)| one.deployment.created);

@@ -1,6 +1,7 @@
 //! Deployments: containers, normalised from the container engine's list and inspect responses.
 //!
-//! * A deployment is a container and has the container's name.
+//! * A deployment is a container and has the container's name. The one-call containers of a template together are one
+//!   deployment, with the template's name.
 //! * A missing or malformed field is `None` and does not affect other fields.
 //! * Listing fills the basic fields; [`Client::inspect`] adds the details.
 
@@ -42,6 +43,9 @@ const AS_LABEL: &str = "mcpp.as";
 
 /// Label that holds the template.
 pub const TEMPLATE: &str = "template";
+
+/// Starts the id of a [stand-in](Deployment::stand_in), which is also the target that selects its logs.
+const STAND_IN_PREFIX: &str = "template:";
 
 /// A container and its metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -153,6 +157,16 @@ impl Details {
     /// The entry point, followed by its arguments.
     pub fn command(&self) -> impl Iterator<Item = &str> {
         self.entry_point.0.iter().chain(&self.arguments.0).map(String::as_str)
+    }
+
+    /// Whether it is a stdio server. A terminal would corrupt the protocol, so a container with one serves in another way.
+    pub fn uses_stdio(&self) -> bool {
+        self.open_stdin && !self.tty
+    }
+
+    /// Whether it is a stdio server that exists only for the client that started it.
+    pub fn serves_one_client(&self) -> bool {
+        self.auto_remove && self.uses_stdio() && !self.publishes_ports
     }
 
     /// The midpoint between the previous run and the latest one, if the container was restarted. The engine timestamps
@@ -313,9 +327,40 @@ impl Port {
 }
 
 impl Deployment {
+    /// The deployment that represents all one-call containers of a template. It always runs, and has no measurements.
+    pub fn stand_in(template: &str, labels: Vec<(String, String)>) -> Deployment {
+        Deployment {
+            id: format!("{STAND_IN_PREFIX}{template}"),
+            name: template.to_owned(),
+            template: Some(template.to_owned()),
+            labels,
+            state: ContainerState::Running,
+            status: Some("a container per call".to_owned()),
+            details: Some(Box::default()),
+            ..Deployment::default()
+        }
+    }
+
+    /// Returns its template's stand-in, if it is a one-call container.
+    pub fn to_stand_in(&self) -> Option<Deployment> {
+        let template = self.template.as_ref().filter(|_| self.is_one_call())?;
+        let (host, image) = (self.host.clone(), self.image.clone());
+        Some(Deployment { host, image, ..Deployment::stand_in(template, self.labels.clone()) })
+    }
+
+    /// Whether it is a [stand-in](Deployment::stand_in), which the container engine does not know.
+    pub fn is_stand_in(&self) -> bool {
+        self.id.starts_with(STAND_IN_PREFIX)
+    }
+
+    /// See [`is_one_call`].
+    pub fn is_one_call(&self) -> bool {
+        is_one_call(&self.name, &self.labels, self.details.as_deref())
+    }
+
     /// The first twelve digits of the id.
     pub fn short_id(&self) -> &str {
-        self.id.get(..12).unwrap_or(&self.id)
+        self.id.get(..12).filter(|_| !self.is_stand_in()).unwrap_or(&self.id)
     }
 
     /// The name, as `NAME@HOST` if a command combines several container engines.
@@ -357,6 +402,7 @@ impl Deployment {
             container: Some(self.id.clone()),
             image: self.image.clone(),
             labels: self.labels.clone(),
+            is_one_call: self.is_one_call(),
         }
     }
 
@@ -523,6 +569,26 @@ impl Deployment {
         }));
         self.proxy_for = self.find_proxy_for();
     }
+}
+
+/// Whether a container serves one call: the platform runs `docker run -i --rm --label template=…` for each call of a
+/// stdio tool, and labels its servers `managed-by` too.
+///
+/// Such a container is often removed before it can be inspected. Without `details`, a name in the style that container
+/// engines generate decides: `quirky_darwin`.
+pub fn is_one_call(name: &str, labels: &[(String, String)], details: Option<&Details>) -> bool {
+    let has_label = |wanted: &str| labels.iter().any(|(key, value)| key == wanted && !value.is_empty());
+    let is_word =
+        |word: &str| !word.is_empty() && word.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
+    let is_generated = || name.split_once('_').is_some_and(|(first, last)| is_word(first) && is_word(last));
+    has_label(TEMPLATE)
+        && !has_label("managed-by")
+        && details.map_or_else(is_generated, Details::serves_one_client)
+}
+
+/// The target that selects the logs of the deployment with this id.
+pub fn log_target(id: &str) -> String {
+    if id.starts_with(STAND_IN_PREFIX) { id.to_owned() } else { format!("id:{id}") }
 }
 
 fn primary_name(names: &[String], id: &str) -> String {

@@ -1,8 +1,9 @@
 //! Collects the status of deployments once: details, resource usage and events.
 //!
-//! A container removed during collection is omitted. One that cannot be inspected keeps its list data.
+//! A container removed during collection is omitted. One that cannot be inspected keeps its list data. The one-call
+//! containers of a template become its stand-in.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -146,7 +147,13 @@ impl StatusCollector {
             let events = events.remove(&one.id).unwrap_or_default();
             DeploymentStatus::new(one, run, events, self.now())
         };
-        measured.into_iter().flatten().map(to_status).collect()
+        let mut all: Vec<_> = measured.into_iter().flatten().map(to_status).collect();
+        // Only stand-ins can repeat a name, and a container keeps its own.
+        let containers = all.iter().map(|one| &one.deployment).filter(|one| !one.is_stand_in());
+        let mut names: HashSet<String> = containers.map(|one| one.name.clone()).collect();
+        all.retain(|one| !one.deployment.is_stand_in() || names.insert(one.deployment.name.clone()));
+        all.sort_by(|a, b| a.deployment.name.cmp(&b.deployment.name));
+        all
     }
 
     async fn measure(
@@ -156,7 +163,7 @@ impl StatusCollector {
         sizes: bool,
     ) -> Option<(Deployment, RunMeasurements)> {
         let (one, mut run) = (self.inspect(listed, sizes).await?, RunMeasurements::default());
-        if !one.has_processes() {
+        if !one.has_processes() || one.is_stand_in() {
             return Some((one, run));
         }
         let probe = async {
@@ -173,14 +180,18 @@ impl StatusCollector {
         Some((one, run))
     }
 
-    /// Adds the details to a listed container, if possible. Returns `None` if it has been removed.
+    /// Adds the details to a listed container, if possible. Returns `None` if it has been removed, and for a one-call
+    /// container its stand-in.
     pub async fn inspect(&self, mut listed: Deployment, size: bool) -> Option<Deployment> {
+        if listed.is_stand_in() {
+            return Some(listed);
+        }
         match self.client.inspect_into(&mut listed, size).await {
             Ok(()) => {}
-            Err(ClientError::NotFound { .. }) => return None,
+            Err(ClientError::NotFound { .. }) => return listed.to_stand_in(),
             Err(cause) => tracing::warn!(deployment = listed.name, %cause, "cannot inspect the container"),
         }
-        Some(listed)
+        Some(listed.to_stand_in().unwrap_or(listed))
     }
 
     /// Passes the engine's events of the last `period` to `add`, oldest first. A failure is logged.

@@ -147,7 +147,7 @@ impl SummaryCounts {
     fn deployment_for_origin(&mut self, batch: &Batch, origin: usize) -> usize {
         let origin = &batch.origins[origin].origin;
         let template = origin.template.as_deref().unwrap_or("");
-        match &origin.deployment {
+        match origin.counted_as() {
             Some(name) => self.deployment_index(name, template, false),
             None => self.deployment_index(&batch.partition.name, template, true),
         }

@@ -197,6 +197,12 @@ pub fn saved_tools(saved: &Json) -> Option<MetricsSnapshot> {
     Some(tools.snapshot(&tools.restore(Some(saved))))
 }
 
+/// Returns the templates whose one-call containers this stage's saved state has counted.
+pub fn saved_templates(saved: &Json) -> impl Iterator<Item = &String> {
+    let all = saved["deployments"].as_object().into_iter().flatten();
+    all.filter(|(name, one)| DeploymentTools::from_json(name, one).is_one_call).map(|(name, _)| name)
+}
+
 impl Reducer for Metrics {
     type Delta = SeriesCounts;
 

@@ -81,6 +81,50 @@ fn wait_for_entry(monitor: &Process, event: &str, parts: &[&str]) -> Value {
     wait_for(&format!("{event} {parts:?}"), || entries(monitor, event, parts).pop())
 }
 
+#[test]
+fn one_call_containers_count_page_and_show_as_their_template() {
+    let fleet = Fleet::new(docker(), "defaults: { down: { for: 0s }, log_disk: false, mcpp_blind: false }");
+    let (template, host) = (&fleet.template, fleet.engine.host());
+    let pipeline = format!(
+        "{{ name: monitor, sources: {{ all: {{ docker: {{ targets: [{template}], host: '{host}' }} }} }},
+        stages: [parse: auto, extract: tools], alerts: alerts.yaml, sinks: {{ out: {{ file: {{ path: out }} }},
+        counts: {{ stages: [metrics: tools], prometheus: {{ listen: '127.0.0.1:0' }} }} }} }}"
+    );
+    write_file(fleet.dir.path(), "pipeline.yaml", pipeline);
+    let command = |args: &[&str]| mcpp(args.iter().copied()).current_dir(fleet.dir.path());
+    let json = |args: &[&str]| -> Value {
+        let output = command(args).args(["--format=json", "--host", host]).output();
+        serde_json::from_slice(&output.stdout).unwrap_or_default()
+    };
+    let run = command(&["run", "--data-dir=data", "pipeline.yaml"]).start();
+    let script = format!("echo \"Tool 'search' failed after 2ms: no token\"; {AWAIT_TRIGGER}");
+    let call = |_| fleet.shell(&script).option("--interactive").option("--rm").start();
+    let calls: Vec<_> = (0..5).map(call).collect();
+
+    let status = json(&["status", template]);
+    assert_eq!(
+        (&status["deployment_id"], &status["tool_calls"]["errors"]),
+        (&(**template).into(), &5.into())
+    );
+    let read = |file: &str| std::fs::read_to_string(fleet.dir.path().join(file)).unwrap_or_default();
+    let alerts = || read("data/monitor/alerts/status.json");
+    wait_until("the alert", || alerts().contains(&format!("{template}: search fails, 5 of 5")));
+    fleet.wait_until_saved(|state| state.contains(&format!("template:{template}")));
+    calls.iter().for_each(trigger);
+    wait_until("the removal", || {
+        fleet.engine.cli(["ps", "-aq", &format!("-f=label=template={template}")]).is_empty()
+    });
+    let metrics = json(&["metrics", template, "--data-dir=data"]);
+    let row = &metrics["deployments"][0];
+    assert_eq!((&row["deployment"], &row["tool_calls"]), (&(**template).into(), &5.into()), "{metrics}");
+    for one in &calls {
+        assert!(read("out").contains(&format!(r#""deployment":"{}""#, one.name())));
+        fleet.wait_until_saved(|state| !state.contains(one.name()) && !state.contains(one.id()));
+    }
+    assert!(!alerts().contains(r#""alertname":"down""#), "{}", alerts());
+    run.stop().assert_code(0);
+}
+
 fn restarts_a_crash_but_not_a_stop(engine: Engine) {
     let fleet = Fleet::new(engine, RESTARTING);
     let script = format!(

@@ -23,13 +23,11 @@ pub(super) fn evaluate(rule: DefaultRule, facts: &RuleFacts<'_>) -> Vec<Violatio
         }
         DefaultRule::HealthCritical | DefaultRule::HealthCheck => {
             // A template or a pattern may stand for stdio tools, which have containers only during a call.
-            let is_name = |target: &&String| facts.health.state.activity.deployments.contains_key(*target);
-            let targets = facts
-                .health
-                .settings
-                .targets
-                .iter()
-                .filter(|target| matches!(rule, DefaultRule::HealthCritical) || is_name(target));
+            let is_expected = |target: &&String| match facts.health.state.activity.deployments.get(*target) {
+                Some(own) => !own.is_stand_in,
+                None => matches!(rule, DefaultRule::HealthCritical),
+            };
+            let targets = facts.health.settings.targets.iter().filter(is_expected);
             all.extend(targets.filter_map(|target| missing(target, facts)));
         }
         _ => {}

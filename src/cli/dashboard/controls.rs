@@ -18,6 +18,7 @@ use crate::cli::{DONE, INTERRUPTED};
 use crate::event::{Nanos, nanos};
 use crate::fleet::snapshot::log_excerpt::LineKey;
 use crate::fleet::snapshot::{EntryKey, EntryState, Fleet, FleetEntry, ServerSummary};
+use crate::platform::Deployment;
 
 const NOTICE_TIME: Duration = Duration::from_secs(5);
 const MAX_INPUT_CHARS: usize = 100;
@@ -410,6 +411,10 @@ impl Controls {
         let Some((entry, id)) = self.entry(fleet).and_then(|entry| Some((entry, entry.id()?))) else {
             return self.ask_for_selection();
         };
+        if entry.deployment().is_some_and(Deployment::is_stand_in) {
+            let text = format!("cannot {} {}: it has a container per call", operation.verb(), entry.name);
+            return self.notice = Some(Notice::error(text));
+        }
         let request = ContainerRequest {
             operation,
             engine: entry.engine,

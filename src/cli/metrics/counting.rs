@@ -3,6 +3,7 @@
 //! Running pipelines are preferred to the logs, except with `--since`.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use super::MetricsArgs;
 use crate::cli::run_report::report;
@@ -22,22 +23,28 @@ pub(super) struct CountedCalls {
     pub(super) code: u8,
 }
 
+/// The directories of the pipelines whose counts may be used.
+pub(super) fn pipelines(args: &MetricsArgs) -> Result<Vec<(Option<String>, PathBuf)>, CommandError> {
+    let dir = match &args.data_dir {
+        Some(dir) => Some(existing_data_dir(Some(dir))?),
+        None => data_dir(None),
+    };
+    Ok(dir.filter(|_| args.since.is_none()).map(|dir| pipeline_dirs(&dir)).unwrap_or_default())
+}
+
 /// Counts tool calls and prints the source of the counts to stderr.
 pub(super) async fn count(
     args: &MetricsArgs,
     since: Option<Nanos>,
     chosen: &[Deployment],
+    pipelines: &[(Option<String>, PathBuf)],
 ) -> Result<CountedCalls, CommandError> {
-    let dir = match &args.data_dir {
-        Some(dir) => Some(existing_data_dir(Some(dir))?),
-        None => data_dir(None),
-    };
-    let running = match (since, dir) {
-        (None, Some(dir)) => SavedCounts::load(&pipeline_dirs(&dir), chosen),
-        _ => SavedCounts::default(),
-    };
-    let (covered, uncovered): (Vec<_>, Vec<_>) =
-        chosen.iter().cloned().partition(|one| running.pipeline_by_deployment.contains_key(&one.name));
+    let rows: Vec<_> = chosen.iter().map(|one| one.to_stand_in().unwrap_or_else(|| one.clone())).collect();
+    let running = SavedCounts::load(pipelines, &rows);
+    let is_covered = |name: &str| running.pipeline_by_deployment.contains_key(name);
+    let (covered, mut uncovered): (Vec<_>, Vec<_>) =
+        chosen.iter().cloned().partition(|one| one.to_origin().counted_as().is_some_and(is_covered));
+    uncovered.retain(|one| !one.is_stand_in());
     let mut all = CountedCalls { counted: running.counted, code: DONE };
     if !covered.is_empty() {
         let pipelines: BTreeSet<&str> = running.pipeline_by_deployment.values().map(String::as_str).collect();
@@ -51,7 +58,6 @@ pub(super) async fn count(
     if !uncovered.is_empty() {
         let mut read = count_in_logs(args, since, &uncovered, !covered.is_empty()).await?;
         // A proxy's log counts for its target, which a pipeline may cover.
-        let is_covered = |name: &str| running.pipeline_by_deployment.contains_key(name);
         for family in &mut read.counted.families {
             family.series.retain(|one| !one.label("deployment").is_some_and(is_covered));
         }

@@ -194,12 +194,14 @@ fn line_limit(settings: &Value) -> usize {
 
 fn container_origin(block: &InputBlock) -> Origin {
     let name = block.deployment.as_deref().unwrap_or(DEFAULT_CONTAINER);
+    let labels = Vec::from_iter(block.labels.clone());
     Origin {
         deployment: Some(name.to_owned()),
         template: block.labels.get("template").map(String::as_str).or(template_of(name)).map(str::to_owned),
         container: Some(name.to_owned()),
         image: block.image.clone(),
-        labels: block.labels.clone().into_iter().collect(),
+        is_one_call: crate::platform::deployment::is_one_call(name, &labels, None),
+        labels,
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::log_line::{LineKind, LogLine, LogStore, field_text, kind_of, text_of, time_of};
 use crate::event::{Batch, Event, Field, Level, Nanos, RowFlags};
 use crate::output::human::{CallLine, headline};
+use crate::platform::Deployment;
 use crate::platform::status_collector::DeploymentStatus;
 
 /// Distinct problem lines per container.
@@ -54,6 +55,7 @@ pub(crate) struct ContainerFeed {
     /// The time of its latest line.
     pub(crate) last_logged: Option<Nanos>,
     pub(crate) created: Option<Nanos>,
+    pub(crate) is_stand_in: bool,
     has_ended: bool,
 }
 
@@ -82,6 +84,7 @@ impl EngineFeed {
             own.name.clone_from(&one.name);
             own.service.clone_from(one.template.as_ref().unwrap_or(&one.name));
             (own.created, own.has_ended) = (one.created, !one.state.is_active());
+            own.is_stand_in = one.is_stand_in();
         }
         let listed: HashSet<_> = listed.iter().map(|status| &status.deployment.id).collect();
         let mut removed = Vec::new();
@@ -111,13 +114,15 @@ impl LogStore for EngineFeed {
     fn extract(batch: &Batch) -> FeedUpdate {
         let events = || batch.alive().map(|index| Event { batch, index });
         let origin = &batch.partition.origin.origin;
-        let (id, name) =
-            (origin.container.clone().unwrap_or_default(), origin.deployment.clone().unwrap_or_default());
+        let (id, name) = (
+            origin.container.clone().unwrap_or_default(),
+            origin.counted_as().unwrap_or_default().to_owned(),
+        );
         // A proxy's line must not hide that the server has fallen silent.
         let is_own_log = batch.partition.key.contains(&id);
         let last = events().filter(|event| is_own_log && !event.row().flags.has(RowFlags::EMITTED)).last();
         FeedUpdate {
-            id,
+            id: if origin.is_one_call { Deployment::stand_in(&name, Vec::new()).id } else { id },
             service: origin.template.as_ref().unwrap_or(&name).clone(),
             name,
             problems: events().filter_map(|event| to_problem(&event)).collect(),

@@ -7,6 +7,7 @@ use std::sync::MutexGuard;
 
 use super::log_line::{LineKind, LogFollower, LogLine, LogStore, text_of};
 use crate::event::{Batch, Event, Nanos};
+use crate::platform::deployment::log_target;
 use crate::platform::discovery::EngineChoice;
 
 /// Lines retained before the trouble, after its start, and at the end of the log.
@@ -105,7 +106,7 @@ pub(crate) struct ExcerptReader {
 impl ExcerptReader {
     pub(crate) fn start(engine: &EngineChoice, range: ExcerptRange) -> Option<ExcerptReader> {
         let store = LogExcerpt { id: range.id.clone(), ..LogExcerpt::new(range.trouble) };
-        let targets = [format!("id:{}", range.id)];
+        let targets = [log_target(&range.id)];
         let follower = LogFollower::start(store, None, engine, &targets, &[], range.since).ok()?;
         Some(ExcerptReader { range, follower })
     }

@@ -9,7 +9,7 @@ use crate::platform::recent_events::RecentEvents;
 /// How long the events of a removed container are retained.
 const REMOVED_RETENTION: Nanos = 10 * MINUTE;
 
-/// Removed containers retained. A stdio server may have a container per call.
+/// Removed containers retained.
 const MAX_REMOVED: usize = 1024;
 
 /// The events of one subscription by container id.
@@ -34,6 +34,10 @@ impl EventLog {
         let own = self.0.entry(event.id.clone()).or_default();
         own.seen_at = time;
         own.events.add(event);
+    }
+
+    pub(super) fn forget(&mut self, id: &str) {
+        self.0.remove(id);
     }
 
     pub(super) fn get(&self, id: &str) -> Option<&RecentEvents> {

@@ -4,6 +4,7 @@
 //! * Events do not outlast their subscription. An engine that shuts down stops its containers with the same events as
 //!   a user would, and only its own history forgets them.
 //! * Without an event stream, each poll reads the history.
+//! * One-call containers are neither measured nor remembered. Their template's stand-in is listed for a day after a call.
 
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
@@ -18,7 +19,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::event_log::EventLog;
 use super::{WatchContext, WatchedContainer, log_disk};
-use crate::event::{Nanos, unix_now};
+use crate::event::{DAY, Nanos, unix_now};
 use crate::platform::address::Address;
 use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::{self, Environment};
@@ -68,6 +69,8 @@ struct ContainerTracker {
     /// Containers without an event since their last inspection.
     inspected: HashSet<String>,
     measurements: HashMap<String, Measurements>,
+    /// By template, with the time of its latest call.
+    stand_ins: HashMap<String, (Nanos, Deployment)>,
     sample_permits: Arc<Semaphore>,
     size_permits: Arc<Semaphore>,
 }
@@ -129,6 +132,7 @@ impl ContainerTracker {
             events: EventLog::default(),
             inspected: HashSet::new(),
             measurements: HashMap::new(),
+            stand_ins: HashMap::new(),
             sample_permits: Arc::new(Semaphore::new(MAX_CONCURRENCY)),
             size_permits: Arc::new(Semaphore::new(if settings.is_live {
                 1
@@ -187,14 +191,21 @@ impl ContainerTracker {
     }
 
     fn add_event(&mut self, event: &ContainerEvent) -> bool {
-        let is_selected = self.measurements.contains_key(&event.id)
-            || (self.shared.settings.selects)(&Deployment::from_event(event));
+        let unlisted = (!self.measurements.contains_key(&event.id)).then(|| Deployment::from_event(event));
+        let is_selected = unlisted.as_ref().is_none_or(|one| (self.shared.settings.selects)(one));
         if !is_selected || matches!(&event.action, ContainerAction::Other(action) if action != "update") {
             return false;
         }
         self.inspected.remove(&event.id);
-        self.events.add(event, self.engine.now());
-        true
+        let now = self.engine.now();
+        self.events.add(event, now);
+        let Some(stand_in) = unlisted.and_then(|one| one.to_stand_in()) else { return true };
+        // Until it is removed, an inspection may show that it is a server.
+        if event.action != ContainerAction::Destroy {
+            return false;
+        }
+        self.events.forget(&event.id);
+        self.stand_ins.insert(stand_in.name.clone(), (event.time.unwrap_or(now), stand_in)).is_none()
     }
 
     /// Lists the containers, inspects the changed ones, publishes the result and starts the measurements.
@@ -212,8 +223,11 @@ impl ContainerTracker {
         let inspections: Vec<_> = listed.into_iter().map(inspect).collect();
         let inspected: Vec<_> =
             stream::iter(inspections).buffer_unordered(MAX_CONCURRENT_INSPECTS).collect().await;
-        let changed: Vec<Deployment> = inspected.into_iter().flatten().collect();
-        let ids: HashSet<String> = changed.iter().chain(&unchanged).map(|one| one.id.clone()).collect();
+        let (stand_ins, mut changed): (Vec<_>, Vec<_>) =
+            inspected.into_iter().flatten().partition(Deployment::is_stand_in);
+        let now = self.engine.now();
+        self.stand_ins.extend(stand_ins.into_iter().map(|one| (one.name.clone(), (now, one))));
+        let mut ids: HashSet<String> = changed.iter().chain(&unchanged).map(|one| one.id.clone()).collect();
         self.inspected.retain(|id| ids.contains(id));
         // After a failure the list's data is shown, and the next poll tries again.
         self.inspected.extend(changed.iter().filter(|one| one.details.is_some()).map(|one| one.id.clone()));
@@ -221,6 +235,11 @@ impl ContainerTracker {
         if self.subscription.is_none() {
             self.subscribe().await;
         }
+        // A container keeps its name.
+        let is_taken = |name: &String| changed.iter().chain(&unchanged).any(|one| one.name == *name);
+        self.stand_ins.retain(|name, (last_call, _)| now - *last_call < DAY && !is_taken(name));
+        ids.extend(self.stand_ins.values().map(|(_, one)| one.id.clone()));
+        changed.extend(self.stand_ins.values().map(|(_, one)| one.clone()));
         self.measurements.retain(|id, _| ids.contains(id));
         shared.state.send_modify(|state| {
             state.containers.retain(|id, _| ids.contains(id));
@@ -243,7 +262,9 @@ impl ContainerTracker {
             (state.began, state.listed_at) = (Some((began, began_at)), Some(unix_now()));
             (state.outage, state.error) = (None, None);
             // Inside the update, so that a reader of this poll waits for its measurements.
-            state.containers.values().for_each(|known| self.measure(known, began, ids.len() as u32));
+            for known in state.containers.values().filter(|known| !known.deployment.is_stand_in()) {
+                self.measure(known, began, ids.len() as u32);
+            }
         });
         Ok(())
     }
@@ -265,7 +286,7 @@ impl ContainerTracker {
             let vanished = known
                 .values()
                 .map(|known| &*known.deployment)
-                .filter(|one| one.has_processes() && !ids.contains(&one.id));
+                .filter(|one| one.has_processes() && !one.is_stand_in() && !ids.contains(&one.id));
             exited.chain(vanished).map(|one| (one.id.clone(), run_of(one).1)).collect()
         };
         let deadline = Instant::now() + DIE_TIMEOUT;

@@ -123,3 +123,25 @@ fn counts_cpus_in_a_cpuset() {
         assert_eq!(count_cpus(set), count, "{set}");
     }
 }
+
+#[test]
+fn one_call_containers_count_under_their_template() {
+    let per_call = Details { auto_remove: true, open_stdin: true, ..Details::default() };
+    let (template, managed) = (("template", "github"), ("managed-by", "mcp-template"));
+    for (name, labels, details, counted_as) in [
+        ("quirky_darwin", &[template][..], None, "github"),
+        ("call-7", &[template], Some(per_call.clone()), "github"),
+        ("orders", &[template], None, "orders"),
+        ("quirky_darwin", &[], Some(per_call.clone()), "quirky_darwin"),
+        ("quirky_darwin", &[template, managed], Some(per_call.clone()), "quirky_darwin"),
+        ("my_server", &[template], Some(Details { open_stdin: false, ..per_call.clone() }), "my_server"),
+        ("my_server", &[template], Some(Details { auto_remove: false, ..per_call.clone() }), "my_server"),
+        ("my_server", &[template], Some(Details { publishes_ports: true, ..per_call.clone() }), "my_server"),
+    ] {
+        let mut one = Deployment { name: name.into(), details: details.map(Box::new), ..Default::default() };
+        one.set_labels(labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect());
+        let origin = one.to_origin();
+        assert_eq!((origin.deployment.as_deref(), origin.counted_as()), (Some(name), Some(counted_as)));
+        assert_eq!(one.to_stand_in().unwrap_or(one).name, counted_as);
+    }
+}

@@ -74,6 +74,7 @@ fn from_docker_config(path: &Path, id: &str) -> ContainerInfo {
         deployment: Some(name.unwrap_or(&id[..12]).to_owned()),
         container: Some(id.to_owned()),
         image: config["Config"]["Image"].as_str().map(str::to_owned),
+        is_one_call: crate::platform::deployment::is_one_call(name.unwrap_or_default(), &labels, None),
         labels,
     };
     ContainerInfo { key: id.to_owned(), origin }
@@ -101,6 +102,7 @@ fn from_pod_path(path: &Path) -> Option<ContainerInfo> {
         deployment: Some(owner.to_owned()),
         container: Some(format!("{pod}/{container}")),
         image: None,
+        is_one_call: false,
         labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec(),
     };
     Some(ContainerInfo { key: format!("{dir}/{container}/{restart}"), origin })

@@ -340,9 +340,9 @@ impl SeriesKeys<'_> {
     }
 }
 
-/// An origin's deployment, falling back to the partition name.
+/// The deployment under which an origin counts, falling back to the partition name.
 pub fn deployment_of(batch: &Batch, origin: usize) -> &str {
-    batch.origins[origin].origin.deployment.as_deref().unwrap_or(&batch.partition.name)
+    batch.origins[origin].origin.counted_as().unwrap_or(&batch.partition.name)
 }
 
 /// Truncates UTF-8 text to the value limit at a character boundary.

@@ -5,7 +5,8 @@
 //!   call with its outcome.
 //! * Calls in flight are known if both starts and ends are logged.
 //! * An uncovered signal is unknown and has no series. A covered one starts at 0.
-//! * Coverage describes a deployment's newest container, so a redeployment can lose it.
+//! * Coverage describes a deployment's newest container, so a redeployment can lose it. The one-call containers of a
+//!   template add up their coverage. Their calls in flight are unknown, because each reports only its own.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -54,6 +55,8 @@ pub struct DeploymentTools {
     pub running: Option<CallsInFlight>,
     /// The template and the selected container labels.
     pub labels: LabelValues,
+    /// Whether the deployment consists of one-call containers.
+    pub is_one_call: bool,
     /// The container's id and the engine time of its latest record, if the deployment is a single container.
     container: Option<(Box<str>, Nanos)>,
     /// Whether `extract` reported `covered` for the container's current run, which supersedes earlier runs.
@@ -84,13 +87,14 @@ impl DeploymentTools {
             (self.covered, self.is_reported) = (Signals::all(false), true);
         }
         self.covered |= later.covered;
+        self.is_one_call |= later.is_one_call;
         self.labels.extend(later.labels);
         self.running = later.running.or(self.running.take());
     }
 
     /// Serializes the state for the checkpoint.
     pub fn to_json(&self) -> Json {
-        json!([self.covered, self.running, self.container, self.labels])
+        json!([self.covered, self.running, self.container, self.labels, self.is_one_call])
     }
 
     /// Restores saved state with a new idle timer.
@@ -107,6 +111,7 @@ impl DeploymentTools {
             idle_since: NO_TIME,
             running,
             labels,
+            is_one_call: saved[4] == true,
             container,
             is_reported: false,
         }
@@ -122,7 +127,8 @@ pub fn for_each_deployment(
     let unseen = DeploymentTools { idle_since: NO_TIME, ..DeploymentTools::default() };
     let mut found = vec![unseen; batch.origins.len()];
     for (origin, found) in found.iter_mut().enumerate() {
-        found.container = sole_container(batch, origin);
+        found.is_one_call = batch.origins[origin].origin.is_one_call;
+        found.container = sole_container(batch, origin).filter(|_| !found.is_one_call);
         found.labels = labels.values(&batch.origins[origin].origin);
     }
     // A proxy or spans report every signal, also for a container that is newer than their last call.
@@ -131,7 +137,8 @@ pub fn for_each_deployment(
     for calls in &batch.calls {
         let Some(found) = found.get_mut(usize::from(calls.origin)) else { continue };
         has_coverage[usize::from(calls.origin)] = true;
-        let running = calls.running.as_ref().map(|running| group_by_tool(running));
+        let running =
+            calls.running.as_ref().filter(|_| !found.is_one_call).map(|running| group_by_tool(running));
         let is_reported = found.container.is_some() && calls.formats != Signals::all(NO_FORMAT);
         found.merge(DeploymentTools {
             covered: calls.shows,

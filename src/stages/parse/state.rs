@@ -323,6 +323,7 @@ impl SavedOpenRecord {
                     container: o.container,
                     image: o.image,
                     labels: o.labels,
+                    ..Origin::default()
                 })
             }),
             state: self.state,
