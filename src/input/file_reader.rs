@@ -11,6 +11,7 @@
 //! position, using [`rotated_files`] and, for other directories, [`known_paths`]. [`file_owners`] maps files to
 //! partitions, [`rotation`] detects replaced and removed files, and [`gaps`] reports gaps.
 
+mod clock;
 mod date_probes;
 mod descriptors;
 mod dir_index;

@@ -24,13 +24,13 @@ pub(crate) struct IdleTimer {
 
 impl IdleTimer {
     /// Creates a stopped timer. `live` enables pause markers, for interactive use.
-    pub(crate) fn new(live: bool) -> IdleTimer {
-        IdleTimer { live, last_data: Instant::now(), next_pause: None, next_idle: None }
+    pub(crate) fn new(live: bool, now: Instant) -> IdleTimer {
+        IdleTimer { live, last_data: now, next_pause: None, next_idle: None }
     }
 
     /// Restarts the timer because data arrived.
-    pub(crate) fn reset(&mut self) {
-        self.last_data = Instant::now();
+    pub(crate) fn reset(&mut self, now: Instant) {
+        self.last_data = now;
         self.next_idle = Some(self.last_data + INITIAL_DELAY);
         if self.live {
             self.next_pause.get_or_insert(self.last_data + PAUSE_DELAY);
@@ -72,9 +72,9 @@ mod tests {
 
     #[test]
     fn idle_markers_repeat_every_second_for_a_limited_time() {
-        let mut quiet = IdleTimer::new(false);
+        let mut quiet = IdleTimer::new(false, Instant::now());
         assert_eq!(quiet.due(), None);
-        quiet.reset();
+        quiet.reset(Instant::now());
         let mut output = Vec::new();
         while let Some(due) = quiet.due() {
             assert_eq!(quiet.poll(due - Duration::from_millis(1)), None);
@@ -86,12 +86,10 @@ mod tests {
 
     #[test]
     fn live_mode_sends_pause_markers_under_continuous_input() {
-        let mut quiet = IdleTimer::new(true);
-        quiet.reset();
-        let first = quiet.last_data;
-        while quiet.last_data == first {
-            quiet.reset();
-        }
+        let first = Instant::now();
+        let mut quiet = IdleTimer::new(true, first);
+        quiet.reset(first);
+        quiet.reset(first + Duration::from_millis(1));
         assert_eq!(quiet.due(), Some(first + PAUSE_DELAY), "what comes later does not put it off");
         assert_eq!(quiet.poll(first + PAUSE_DELAY), Some(FlushReason::LivePause));
         assert_eq!(quiet.due(), Some(quiet.last_data + PAUSE_DELAY), "for what came later");

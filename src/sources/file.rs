@@ -146,9 +146,10 @@ fn describe_missing(name: &str) -> String {
     }
 }
 
-struct GlobPaths {
-    paths: PathPatterns,
-    deployment: Option<String>,
+/// The files that the source's patterns match.
+pub(crate) struct GlobPaths {
+    pub(crate) paths: PathPatterns,
+    pub(crate) deployment: Option<String>,
 }
 
 impl PathsProvider for GlobPaths {

@@ -226,14 +226,14 @@ impl Stdin {
         let seed = self.seed();
         let mut partition = self.open(&sender, &input.pending);
         sender.ready();
-        let mut idle = IdleTimer::new(live);
+        let mut idle = IdleTimer::new(live, Instant::now());
         while !*shutdown.borrow() {
             let ready = input.ready(self.max_line_bytes);
             if ready > 0 {
                 if !self.send_batch(&mut input, &mut partition, ready, seed, shutdown, handle) {
                     return Ok(());
                 }
-                idle.reset();
+                idle.reset(Instant::now());
             } else if input.ended {
                 break;
             }

@@ -138,6 +138,29 @@ pub(crate) struct FilePosition {
 }
 
 impl FilePosition {
+    /// The start of an unidentified file of the log at `path`.
+    pub(super) fn new(path: PathBuf, format: Framing) -> FilePosition {
+        FilePosition {
+            path,
+            dev: 0,
+            inode: 0,
+            fingerprint: Fingerprint::default(),
+            offset: 0,
+            before: Fingerprint::default(),
+            size: 0,
+            seed: 0,
+            generation: 0,
+            format,
+            skipping: false,
+            ended: false,
+            at: 0,
+            begun: None,
+            successor: None,
+            until: None,
+            streams: None,
+        }
+    }
+
     /// The path of a saved position.
     pub(crate) fn path_of(position: &serde_json::Value) -> Option<PathBuf> {
         serde_json::from_value::<FilePosition>(position.clone()).ok().map(|place| place.path)

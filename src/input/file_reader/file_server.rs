@@ -5,20 +5,18 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use super::clock::SystemClock;
 use super::descriptors::DescriptorLimits;
 use super::file_events::{DirWatcher, WakeReason, Waker};
-use super::file_owners::FileOwners;
 use super::file_target::FileTarget;
 use super::tail::{ReadStep, Tail, TailContext};
 use super::{dir_index, rotated_files};
-use crate::checkpoint::machine_id::machine_id;
-use crate::event::{FlushReason, unix_now};
+use crate::event::FlushReason;
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
 use discovery::Discovery;
 use poll_schedule::PollSchedule;
@@ -102,18 +100,20 @@ pub(crate) fn run(
     shutdown: Shutdown,
     handle: &Handle,
 ) -> Result<(), SourceError> {
-    let owners = FileOwners::default();
-    let cx = TailContext {
-        sender,
-        once: mode.once,
-        live: mode.live,
-        max_len,
-        machine: machine_id(),
-        owners,
-        known_paths: Rc::default(),
-    };
-    let watcher = DirWatcher::new(mode.once, shutdown.clone(), handle);
-    let mut provider = provider;
+    let cx = TailContext::new(sender, &SystemClock, mode, max_len);
+    serve(provider, description, &cx, mode.from_now, shutdown, handle)
+}
+
+/// Like [`run`], with the clock of `cx`.
+pub(super) fn serve(
+    mut provider: Box<dyn PathsProvider>,
+    description: &str,
+    cx: &TailContext<'_>,
+    from_now: bool,
+    shutdown: Shutdown,
+    handle: &Handle,
+) -> Result<(), SourceError> {
+    let (sender, watcher) = (cx.sender, DirWatcher::new(cx.once, shutdown.clone(), handle));
     provider.set_waker(watcher.waker());
     let failed = sender.progress().read.failed.get();
     let mut server = FileServer {
@@ -133,18 +133,18 @@ pub(crate) fn run(
         next_to_park: 0,
         discovery: Discovery::default(),
     };
-    server.start(&cx, mode.from_now);
-    let saves_empty = !cx.once && (mode.from_now || server.tails.len() <= MAX_EMPTY_POSITIONS);
+    server.start(cx, from_now);
+    let saves_empty = !cx.once && (from_now || server.tails.len() <= MAX_EMPTY_POSITIONS);
     let mut empty = Vec::new();
     for (at, slot) in server.tails.iter_mut().enumerate() {
         if *shutdown.borrow() {
             break;
         }
-        slot.tail.prepare(&cx);
+        slot.tail.prepare(cx);
         if saves_empty {
-            empty.extend(slot.tail.save_start_position(&cx));
+            empty.extend(slot.tail.save_start_position(cx));
         }
-        slot.tail.count_backlog();
+        slot.tail.count_backlog(cx);
         if cx.once && at >= CONCURRENT_PARTITIONS || slot.should_park(&server.limits) {
             slot.tail.park();
         }
@@ -152,17 +152,17 @@ pub(crate) fn run(
     sender.ready();
     // `ready` has saved their start positions.
     for (mut partition, start) in empty {
-        server.wait_for_lanes(&cx);
-        partition.send_marker(unix_now(), start, FlushReason::Idle);
+        server.wait_for_lanes(cx);
+        partition.send_marker(cx.clock.unix_now(), start, FlushReason::Idle);
     }
-    if mode.once && server.tails.is_empty() && !server.is_stopping() {
+    if cx.once && server.tails.is_empty() && !server.is_stopping() {
         return Err(SourceError::Nothing(format!("no file matches {description}")));
     }
-    server.read_all(&cx, handle);
-    server.save_renamed(&cx);
+    server.read_all(cx, handle);
+    server.save_renamed(cx);
     dir_index::clear_cache();
     let read = server.tails.iter().any(|tail| tail.was_read);
-    if mode.once && !read && sender.progress().read.failed.get() > failed && !*shutdown.borrow() {
+    if cx.once && !read && sender.progress().read.failed.get() > failed && !*shutdown.borrow() {
         return Err(SourceError::Nothing(format!("none of the files can be read: {description}")));
     }
     Ok(())
@@ -281,7 +281,7 @@ impl FileServer {
     }
 
     fn read_all(&mut self, cx: &TailContext<'_>, handle: &Handle) {
-        let (mut last_poll, mut last_idle_service) = (Instant::now(), Instant::now());
+        let (mut last_poll, mut last_idle_service) = (cx.clock.now(), cx.clock.now());
         let at_once = if cx.once { CONCURRENT_PARTITIONS.min(self.limits.max_open) } else { usize::MAX };
         let (mut concurrency, mut stalled_since) = (at_once, None);
         let mut releases = cx.sender.releases();
@@ -289,24 +289,26 @@ impl FileServer {
             releases.mark_unchanged();
             let Some(progress) = self.read_round(cx, concurrency) else { return };
             let blocked = self.awake.iter().any(|at| self.tails[*at].state == SlotState::Blocked);
+            let now = cx.clock.now();
             // A full sink queue is not a stall: further partitions would block too.
             if progress || cx.sender.is_full() {
                 stalled_since = None;
-            } else if blocked && stalled_since.get_or_insert_with(Instant::now).elapsed() >= STALL_TIMEOUT {
+            } else if blocked && now - *stalled_since.get_or_insert(now) >= STALL_TIMEOUT {
                 (concurrency, stalled_since) = (concurrency.saturating_add(CONCURRENT_PARTITIONS), None);
             }
             match (progress, blocked) {
                 (true, _) => {}
                 (false, true) => self.wait_for_permit(handle, &mut releases),
                 (false, false) if cx.once && self.awake.is_empty() => return,
-                (false, false) => self.wait_for_work(last_poll),
+                (false, false) => self.wait_for_work(last_poll, cx),
             }
-            if !(progress || blocked) || last_idle_service.elapsed() >= IDLE_SERVICE_INTERVAL {
-                last_idle_service = Instant::now();
-                self.service_idle();
+            let now = cx.clock.now();
+            if !(progress || blocked) || now - last_idle_service >= IDLE_SERVICE_INTERVAL {
+                last_idle_service = now;
+                self.service_idle(now);
             }
-            if !cx.once && last_poll.elapsed() >= POLL_INTERVAL {
-                last_poll = Instant::now();
+            if !cx.once && now - last_poll >= POLL_INTERVAL {
+                last_poll = now;
                 self.poll(cx);
             }
             // Last, because the steps above discard the wakeup.
@@ -330,8 +332,15 @@ impl FileServer {
             }
             self.wait_for_lanes(cx);
             let step = if self.is_stopping() { ReadStep::Closed } else { self.step(at, cx) };
+            // An ended tail makes room for the next one.
+            progress |= !matches!(step, ReadStep::Idle | ReadStep::Blocked);
             self.tails[at].state = match step {
                 ReadStep::Progress => SlotState::Ready,
+                // Added at once, so that its file can be closed when descriptors run out.
+                ReadStep::Renamed(renamed) => {
+                    self.add_renamed(*renamed, cx);
+                    SlotState::Ready
+                }
                 ReadStep::Idle => SlotState::Idle,
                 ReadStep::Blocked => SlotState::Blocked,
                 ReadStep::Ended => SlotState::Ended,
@@ -340,12 +349,6 @@ impl FileServer {
                     break;
                 }
             };
-            // An ended tail makes room for the next one.
-            progress |= matches!(step, ReadStep::Progress | ReadStep::Ended);
-            // Added at once, so that its file can be closed when descriptors run out.
-            if let Some(renamed) = self.tails[at].tail.renamed_tail.take() {
-                self.add_renamed(*renamed, cx);
-            }
         }
         self.retire(cx);
         (!closed).then_some(progress)
@@ -366,7 +369,7 @@ impl FileServer {
     /// Steps one tail within the descriptor limits, and sends its idle marker if that is due.
     fn step(&mut self, at: usize, cx: &TailContext<'_>) -> ReadStep {
         if self.waits_for_original(at, cx) {
-            self.tails[at].tail.tick(Instant::now());
+            self.tails[at].tail.tick(cx);
             return ReadStep::Idle;
         }
         let needs_file = self.tails[at].tail.needs_file();
@@ -380,23 +383,23 @@ impl FileServer {
         let slot = &mut self.tails[at];
         let file = slot.tail.last_file();
         let mut step = slot.tail.step(cx);
-        if slot.state == SlotState::Polled && step == ReadStep::Progress {
+        if slot.state == SlotState::Polled && matches!(step, ReadStep::Progress | ReadStep::Renamed(_)) {
             self.poll_schedule.record_missed();
         }
         // Read some data, or reach EOF, before another partition takes the descriptor.
         for _ in 0..if opens { BURST_STEPS } else { 0 } {
-            // Create the renamed file's partition before reading its successor.
-            if step != ReadStep::Progress || slot.tail.renamed_tail.is_some() {
+            // Stop at a renamed file too: its partition is created before its successor is read.
+            if !matches!(step, ReadStep::Progress) {
                 break;
             }
             slot.was_read |= slot.tail.is_open();
             step = slot.tail.step(cx);
         }
-        slot.was_read |= step == ReadStep::Progress && slot.tail.is_open();
-        if step == ReadStep::Idle {
-            slot.tail.tick(Instant::now());
+        slot.was_read |= matches!(step, ReadStep::Progress | ReadStep::Renamed(_)) && slot.tail.is_open();
+        if matches!(step, ReadStep::Idle) {
+            slot.tail.tick(cx);
             if self.limits.is_near() {
-                slot.tail.close_idle();
+                slot.tail.close_idle(cx);
             }
         }
         // The next file may be in a new directory, or at a new symlink target.
@@ -444,9 +447,8 @@ impl FileServer {
     }
 
     /// Wakes the tails that were written to or whose idle marker is due.
-    fn service_idle(&mut self) {
+    fn service_idle(&mut self, now: Instant) {
         self.note_written(&self.watcher.drain());
-        let now = Instant::now();
         self.wake_where(|slot| {
             slot.state == SlotState::Idle && slot.tail.next_marker().is_some_and(|due| due <= now)
         });
@@ -465,8 +467,8 @@ impl FileServer {
     }
 
     /// Waits until a file is written to, or a marker or poll is due.
-    fn wait_for_work(&mut self, last_poll: Instant) {
-        let now = Instant::now();
+    fn wait_for_work(&mut self, last_poll: Instant, cx: &TailContext<'_>) {
+        let now = cx.clock.now();
         let mut until = last_poll + POLL_INTERVAL;
         for tail in self.awake.iter().map(|at| &self.tails[*at].tail) {
             until = tail.next_marker().map_or(until, |due| due.min(until));
@@ -474,7 +476,7 @@ impl FileServer {
                 until = until.min(now + FAST_POLL_INTERVAL);
             }
         }
-        match self.watcher.wait(until.saturating_duration_since(now).max(self.min_wait())) {
+        match cx.clock.wait(&self.watcher, until.saturating_duration_since(now).max(self.min_wait())) {
             WakeReason::Stop => return,
             WakeReason::Timeout => {}
             WakeReason::Written(first) => {
@@ -488,7 +490,7 @@ impl FileServer {
     /// Polls the known files and scans for new ones.
     fn poll(&mut self, cx: &TailContext<'_>) {
         if std::mem::take(&mut self.has_ended) {
-            self.remove_ended();
+            self.remove_ended(cx);
         }
         self.note_written(&self.watcher.drain());
         if self.watcher.take_lost() || !self.watcher.has_notifications() {
@@ -514,9 +516,9 @@ impl FileServer {
     }
 
     /// Drops the ended tails and renumbers the others.
-    fn remove_ended(&mut self) {
+    fn remove_ended(&mut self, cx: &TailContext<'_>) {
         let ended: Vec<usize> = (0..self.tails.len()).filter(|at| self.tails[*at].has_ended()).collect();
-        self.discovery.record_ended(ended.iter().map(|at| &*self.tails[*at].tail));
+        self.discovery.record_ended(ended.iter().map(|at| &*self.tails[*at].tail), cx);
         self.tails.retain(|slot| !slot.has_ended());
         let renumber = |at: &mut usize| match ended.binary_search(at) {
             Ok(_) => false,

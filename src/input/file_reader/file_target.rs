@@ -7,10 +7,12 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc::UnboundedSender;
 
+use super::file_position::{FilePosition, file_seed};
 use super::gaps::{Gap, GapReport};
 use super::resume::{self, PendingFile};
 use super::run_boundaries::RunBoundaries;
 use crate::event::{Nanos, SharedOrigin};
+use crate::input::decode::Framing;
 use crate::telemetry::Progress;
 
 /// A log to read: its path and metadata.
@@ -48,6 +50,17 @@ impl FileTarget {
     /// The files to read if the log was never read.
     pub(super) fn initial_files(&self, from_now: bool) -> VecDeque<PendingFile> {
         resume::initial_files(&self.path, self.backlog.as_deref(), from_now)
+    }
+
+    /// The container's id seed, if records in this framing are identified by engine time.
+    pub(super) fn engine_seed(&self, format: Framing) -> Option<u128> {
+        self.container_seed.filter(|_| format.has_engine_time())
+    }
+
+    /// The id seed of the file that has this position and starts with `head`, for the given generation.
+    pub(super) fn seed(&self, machine: &str, position: &FilePosition, generation: u32, head: &[u8]) -> u128 {
+        self.engine_seed(position.format)
+            .unwrap_or_else(|| file_seed(machine, &self.path, position.inode, generation, head))
     }
 
     /// Logs a gap at `offset` and sends it to the gap channel.

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-use memchr::memchr;
+use memchr::{memchr, memrchr};
 
 use super::descriptors::Descriptor;
 use super::file_position::{FileId, FilePosition, Fingerprint};
@@ -47,6 +47,72 @@ pub(super) fn change_times(metadata: &Metadata) -> [Nanos; 2] {
 }
 
 impl OpenFile {
+    /// Starts reading at `position`, which counts as identified if it has a fingerprint.
+    pub(super) fn new(file: TextFile, id: FileId, path: PathBuf, position: FilePosition) -> OpenFile {
+        OpenFile {
+            file,
+            id,
+            _descriptor: Descriptor::new(),
+            identified: !position.fingerprint.is_empty(),
+            position,
+            path,
+            partial_len: 0,
+            min_read: 0,
+            is_final: false,
+            verified_times: None,
+            unwritten: None,
+        }
+    }
+
+    /// Sets the position to just after the last complete line.
+    pub(super) fn seek_to_end(&mut self) -> io::Result<()> {
+        let OpenFile { file, position, .. } = self;
+        let (mut end, mut chunk) = (position.size, Vec::new());
+        let mut seek_in = |from: u64, chunk: &[u8]| {
+            let Some(at) = memrchr(b'\n', chunk) else { return false };
+            position.offset = from + at as u64 + 1;
+            position.before = Fingerprint::from_tail(&chunk[..=at]);
+            true
+        };
+        if file.needs_decoding() {
+            // An encoded file can only be read forwards.
+            let mut from = 0;
+            while file.read_at(from, SNIFF_BYTES, &mut chunk)? > 0 {
+                seek_in(from, &chunk);
+                from += chunk.len() as u64;
+            }
+        } else {
+            while end > 0 {
+                let from = end.saturating_sub(SNIFF_BYTES as u64);
+                file.read_at(from, (end - from) as usize, &mut chunk)?;
+                if seek_in(from, &chunk) {
+                    break;
+                }
+                end = from;
+            }
+        }
+        Ok(())
+    }
+
+    /// Skips the rest of a truncated line. Returns `false` if its end is not written yet.
+    pub(super) fn skip_rest(&mut self) -> io::Result<bool> {
+        let mut scratch = Vec::new();
+        while self.position.skipping {
+            scratch.clear();
+            let offset = self.position.offset;
+            let got = self.file.read_at(offset, 64 * 1024, &mut scratch)?;
+            let used = memchr(b'\n', &scratch).map_or(got, |at| at + 1);
+            self.file.unread(offset + used as u64, &scratch[used..]);
+            self.position.offset += used as u64;
+            self.position.before = Fingerprint::default();
+            if got == 0 {
+                return Ok(false);
+            }
+            self.position.skipping = scratch[used - 1] != b'\n';
+        }
+        Ok(true)
+    }
+
     /// Whether the file still has the content that was read, and was not truncated or rewritten.
     pub(super) fn is_intact(&mut self, now: Nanos) -> io::Result<bool> {
         if self.file.needs_decoding() {

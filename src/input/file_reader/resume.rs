@@ -29,6 +29,11 @@ impl PendingFile {
     pub(super) fn new(path: &Path, start: StartAt) -> PendingFile {
         PendingFile { path: path.to_owned(), start, id: None }
     }
+
+    /// Continues at a position in the file `id`, which was last seen at `path`.
+    pub(super) fn at(path: PathBuf, id: FileId, position: FilePosition) -> PendingFile {
+        PendingFile { path, start: StartAt::Position(Box::new(position)), id: Some(id) }
+    }
 }
 
 /// A path and the file found there.
@@ -203,8 +208,7 @@ pub(super) fn locate(position: &FilePosition, path: &Path, known_paths: &KnownPa
     if let Some(id) = FileId::from_path(path)
         && matches!(match_file(position, &(path.to_owned(), id)), Ok(Some(FileMatch::SameFile)))
     {
-        let start = StartAt::Position(Box::new(position.clone()));
-        let files = VecDeque::from([PendingFile { path: path.to_owned(), start, id: Some(id) }]);
+        let files = VecDeque::from([PendingFile::at(path.to_owned(), id, position.clone())]);
         return ResumedFiles { files, exact: true, lost_bytes: None };
     }
     let (mut files, best) = find(position, path, known_paths);

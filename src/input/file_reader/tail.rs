@@ -16,18 +16,16 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use memchr::{memchr, memrchr};
+use memchr::memrchr;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
+use super::clock::Clock;
 use super::date_probes::date_orders;
-use super::descriptors::Descriptor;
 use super::file_owners::{Claim, FileOwners, renamed_key};
-use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition, Fingerprint, file_seed, has_time};
+use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition, Fingerprint, has_time};
 use super::file_target::FileTarget;
 use super::gaps::Gap;
 use super::known_paths::KnownPaths;
@@ -38,13 +36,13 @@ use super::run_boundaries::RunBoundary;
 use super::seek_record::position_after;
 use super::text_file::TextFile;
 use super::{rotated_files, unwritten_zeros};
+use crate::checkpoint::machine_id::machine_id;
 use crate::checkpoint::snapshot::SavedPartition;
-use crate::event::{FlushReason, Identity, NO_TIME, Nanos, PartitionId, SECOND, nanos, unix_now};
+use crate::event::{FlushReason, Identity, NO_TIME, Nanos, PartitionId, SECOND, nanos};
 use crate::input::decode::{Framing, SinceFilter, StreamPositions, first_after, sniff};
 use crate::input::idle_timer::{self, IdleTimer};
 use crate::input::sender::{BufferPermit, Position};
-use crate::input::{PartitionSender, PartitionStart, SourceSender};
-use crate::telemetry::Progress;
+use crate::input::{PartitionSender, PartitionStart, RunMode, SourceSender};
 use crate::telemetry::failpoint;
 
 mod skip_backlog;
@@ -66,10 +64,11 @@ const REPLACED_GRACE: Duration = Duration::from_millis(500);
 const RENAMED_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Outcome of one read step.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ReadStep {
     /// Progress was made; there may be more to do.
     Progress,
+    /// A renamed file was drained. The file server takes over this tail, which reads any late writes to it.
+    Renamed(Box<Tail>),
     /// Nothing to read now.
     Idle,
     /// No buffer permit is available: see [`Tail::reserve`].
@@ -83,15 +82,22 @@ pub(super) enum ReadStep {
 /// State shared by all tails of a source.
 pub(super) struct TailContext<'a> {
     pub(super) sender: &'a SourceSender,
+    pub(super) clock: &'a dyn Clock,
     pub(super) once: bool,
-    pub(super) live: bool,
-    pub(super) max_len: usize,
-    pub(super) machine: String,
+    live: bool,
+    max_len: usize,
+    machine: String,
     pub(super) owners: FileOwners,
-    pub(super) known_paths: Rc<KnownPaths>,
+    pub(super) known_paths: KnownPaths,
 }
 
-impl TailContext<'_> {
+impl<'a> TailContext<'a> {
+    /// Creates the context of a source whose lines are cut at `max_len` bytes.
+    pub(super) fn new(sender: &'a SourceSender, clock: &'a dyn Clock, mode: RunMode, max_len: usize) -> Self {
+        let (RunMode { once, live, .. }, (owners, known_paths)) = (mode, Default::default());
+        TailContext { sender, clock, once, live, max_len, machine: machine_id(), owners, known_paths }
+    }
+
     /// Whether the patterns match a compressed copy of a removed file. If so, records the position so that the copy is
     /// read from there.
     pub(super) fn resume_in_compressed_copy(&self, position: &FilePosition) -> bool {
@@ -114,53 +120,114 @@ enum TailRole {
     Pinned,
 }
 
-/// The reader of one partition. Fields that an idle tail lacks are boxed, because there may be very many.
+/// The reader of one partition. Data that an idle tail lacks is boxed, because there may be very many.
 pub(super) struct Tail {
     pub(super) target: FileTarget,
     role: TailRole,
-    progress: Arc<Progress>,
-    /// Index of the source's paths.
-    known_paths: Rc<KnownPaths>,
+    state: FileState,
+    partition: PartitionState,
+    phase: ReadPhase,
     /// Files to be read, oldest first.
     files: VecDeque<PendingFile>,
-    open: Option<Box<OpenFile>>,
-    sender: Option<PartitionSender>,
-    /// State of an earlier run, until the sender is opened.
-    saved: Option<Box<PartitionOpening>>,
+    /// The position of the last batch or marker. An open file's own position may be ahead of it.
+    position: Option<FilePosition>,
     format: Option<Framing>,
+    /// The file that was open last.
+    last_file: Option<FileId>,
     /// The seed and generation of the last file.
     last_seed: (u128, u32),
-    permit: Option<BufferPermit>,
-    wanted_bytes: usize,
-    /// The partition's free window before the last request for a permit.
-    free_window: usize,
-    position: Option<FilePosition>,
-    idle_timer: IdleTimer,
-    /// Data was read since the last EOF.
-    read_since_eof: bool,
-    /// EOF was reached once, so further data is live.
-    caught_up: bool,
-    /// The partition is open, but its lane does not know about `caught_up` yet.
-    is_unannounced: bool,
-    /// Reference point for finding the next file, if there is one.
-    previous: Option<Box<Predecessor>>,
     rotation: RotationDetector,
-    /// A read error has been logged.
-    warned: bool,
-    /// Earliest time to retry an unreadable file.
-    retry_at: Option<Instant>,
     /// The file after the open one, as first observed.
     successor: Option<Box<Successor>>,
     /// The position before a truncation, in case the content is copied back.
-    overwritten: Option<TruncatedFile>,
-    /// Set while the file is at EOF and closed until it changes.
-    closed: Option<ClosedFile>,
+    overwritten: Option<Box<TruncatedFile>>,
+    /// A read error has been logged.
+    warned: bool,
     /// Number of run boundaries queued before the current read.
     pending_boundaries: usize,
-    /// The file that was open last.
-    file: Option<FileId>,
-    /// A new tail for the previous file, which may still receive writes. The file server takes it over.
-    pub(super) renamed_tail: Option<Box<Tail>>,
+}
+
+/// Which file a tail has, and how it gets the next one.
+enum FileState {
+    /// The next step opens the first pending file or, without one, checks the log's path.
+    Queued,
+    /// The next step lists the pending files again, starting from this point.
+    Relisting(Box<Predecessor>),
+    /// Like `Queued`, but a file was unreadable, so the log's path is not checked before this time.
+    Failed(Instant),
+    Open(Box<OpenFile>),
+    /// The file is at EOF and closed until it changes.
+    Closed(ClosedFile),
+}
+
+impl FileState {
+    fn open(&self) -> Option<&OpenFile> {
+        if let FileState::Open(open) = self { Some(open) } else { None }
+    }
+
+    fn open_mut(&mut self) -> Option<&mut OpenFile> {
+        if let FileState::Open(open) = self { Some(open) } else { None }
+    }
+
+    /// Removes the file if one is open, which leaves `Queued`.
+    fn take_open(&mut self) -> Option<Box<OpenFile>> {
+        match std::mem::replace(self, FileState::Queued) {
+            FileState::Open(open) => return Some(open),
+            other => *self = other,
+        }
+        None
+    }
+}
+
+/// The life of a tail's partition.
+enum PartitionState {
+    /// The partition opens once its framing is known, with this state if it does not start from scratch.
+    Unopened(Option<Box<PartitionOpening>>),
+    Open(OpenPartition),
+    Ended,
+}
+
+impl PartitionState {
+    fn open(&self) -> Option<&OpenPartition> {
+        if let PartitionState::Open(partition) = self { Some(partition) } else { None }
+    }
+
+    fn open_mut(&mut self) -> Option<&mut OpenPartition> {
+        if let PartitionState::Open(partition) = self { Some(partition) } else { None }
+    }
+
+    fn resuming(saved: Option<SavedPartition>, seq: u64, gap: bool) -> PartitionState {
+        PartitionState::Unopened(Some(Box::new(PartitionOpening { saved, seq, gap })))
+    }
+}
+
+struct OpenPartition {
+    sender: PartitionSender,
+    idle_timer: IdleTimer,
+    permit: NextPermit,
+    /// Data was read since the last EOF.
+    read_since_eof: bool,
+}
+
+/// The buffer permit for a partition's next read.
+enum NextPermit {
+    None,
+    /// A permit for `bytes` was refused, while `free_window` of the partition's window was unused.
+    Wanted {
+        bytes: usize,
+        free_window: usize,
+    },
+    Reserved(Box<BufferPermit>),
+}
+
+/// Whether a tail reads old or new data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadPhase {
+    /// Before the first EOF of a log that may have old data.
+    Backlog,
+    /// Live, but the lane of the open partition does not know that yet.
+    Unannounced,
+    Live,
 }
 
 #[derive(Default)]
@@ -173,7 +240,7 @@ struct PartitionOpening {
 
 /// The position in a file before it was truncated.
 struct TruncatedFile {
-    position: Box<FilePosition>,
+    position: FilePosition,
     /// When content that may be the same first appeared.
     since: Option<Instant>,
 }
@@ -194,36 +261,24 @@ struct ClosedFile {
 
 impl Tail {
     fn empty(target: FileTarget, cx: &TailContext<'_>) -> Tail {
+        // A container may have started long before its log is discovered.
+        let is_live = cx.sender.is_ready() && target.container_seed.is_none();
         Tail {
-            known_paths: cx.known_paths.clone(),
+            target,
+            role: TailRole::Active,
+            state: FileState::Queued,
+            partition: PartitionState::Unopened(None),
+            phase: if is_live { ReadPhase::Live } else { ReadPhase::Backlog },
             files: VecDeque::new(),
-            open: None,
-            sender: None,
-            saved: None,
-            format: None,
-            last_seed: (0, 0),
-            permit: None,
-            wanted_bytes: 0,
-            free_window: 0,
-            is_unannounced: false,
             position: None,
-            idle_timer: IdleTimer::new(cx.live),
-            read_since_eof: false,
-            // A container may have started long before its log is discovered.
-            caught_up: cx.sender.is_ready() && target.container_seed.is_none(),
-            previous: None,
+            format: None,
+            last_file: None,
+            last_seed: (0, 0),
             rotation: RotationDetector::UNCHANGED,
-            warned: false,
-            retry_at: None,
             successor: None,
             overwritten: None,
-            closed: None,
+            warned: false,
             pending_boundaries: 0,
-            role: TailRole::Active,
-            progress: cx.sender.progress().clone(),
-            file: None,
-            renamed_tail: None,
-            target,
         }
     }
 
@@ -235,7 +290,7 @@ impl Tail {
             tail.files = tail.target.initial_files(from_now);
             return tail;
         };
-        tail.convert_api_position(&mut saved);
+        tail.convert_api_position(&mut saved, cx);
         let max_seq = saved.branches.values().map(|branch| branch.seq).max().unwrap_or(0).max(saved.seq);
         let Ok(position) = serde_json::from_value::<FilePosition>(saved.position.get()) else {
             // No usable position was saved, so read from the start and number the records above all saved ones. The
@@ -243,8 +298,7 @@ impl Tail {
             tail.files = tail.target.initial_files(false);
             let beginning = saved.is_beginning();
             let seq = if beginning { 0 } else { max_seq };
-            tail.saved =
-                Some(Box::new(PartitionOpening { saved: beginning.then_some(saved), seq, gap: false }));
+            tail.partition = PartitionState::resuming(beginning.then_some(saved), seq, false);
             return tail;
         };
         // The framing of an empty file is unknown.
@@ -268,18 +322,15 @@ impl Tail {
                 // Newer rotated files imply that this one was rotated too, and so was full.
                 let full = tail.target.rotates_at.filter(|_| tail.files.len() > 1).unwrap_or(0);
                 let min_bytes = seen.max(full.saturating_sub(position.offset));
-                tail.target.report_gap(
-                    Gap::new(min_bytes, position.streams.as_ref(), &tail.files),
-                    position.offset,
-                    &tail.progress,
-                );
+                let gap = Gap::new(min_bytes, position.streams.as_ref(), &tail.files);
+                tail.target.report_gap(gap, position.offset, cx.sender.progress());
             }
-            None => tail.previous = Some(Box::new(Predecessor::At(position.clone()))),
+            None => tail.state = FileState::Relisting(Box::new(Predecessor::At(position.clone()))),
         }
         // Keep the saved state after a gap too: its buffered records must still be flushed.
         let resumes = located.exact || located.lost_bytes.is_some();
         let seq = if resumes { saved.seq } else { max_seq };
-        tail.saved = Some(Box::new(PartitionOpening { saved: resumes.then_some(saved), seq, gap }));
+        tail.partition = PartitionState::resuming(resumes.then_some(saved), seq, gap);
         tail.position = Some(position);
         tail
     }
@@ -287,46 +338,41 @@ impl Tail {
     /// Opens the partition if it has data, so that the engine knows it before reading starts.
     pub(super) fn prepare(&mut self, cx: &TailContext<'_>) {
         self.skip_backlog(cx);
-        while self.open.is_none() && self.open_next(cx) {
+        while self.state.open().is_none() && self.open_next(cx) {
             // Skip leading empty files, which do not reveal the framing.
             let empty =
                 |open: &OpenFile| open.position.offset == 0 && open.file.available(0).is_ok_and(|n| n == 0);
-            if !self.files.is_empty() && self.open.as_deref().is_some_and(empty) {
-                self.open = None;
+            if !self.files.is_empty() && self.state.open().is_some_and(empty) {
+                self.state = FileState::Queued;
             }
         }
-        self.open.iter_mut().for_each(|open| open.file.cache_head());
+        self.state.open_mut().into_iter().for_each(|open| open.file.cache_head());
         if self.position.is_some() && self.format.is_some()
-            || self.open.as_mut().is_some_and(|open| open.has_line(cx.once).unwrap_or(false))
+            || self.state.open_mut().is_some_and(|open| open.has_line(cx.once).unwrap_or(false))
         {
-            self.detect_framing();
-            if self.identify(cx).is_ok() {
-                self.ensure_sender(cx);
-            }
+            // The first read reports the error.
+            drop(self.identify(cx));
         }
-        self.open.iter_mut().for_each(|open| open.file.uncache_head());
+        self.state.open_mut().into_iter().for_each(|open| open.file.uncache_head());
     }
 
     /// Like [`Tail::prepare`], for a file that appeared later. Nothing reaches the lane before the first read.
     pub(super) fn prepare_late(&mut self, cx: &TailContext<'_>) {
-        let caught_up = std::mem::take(&mut self.caught_up);
+        let phase = std::mem::replace(&mut self.phase, ReadPhase::Backlog);
         self.prepare(cx);
-        (self.caught_up, self.is_unannounced) = (caught_up, self.is_open());
+        self.phase = if phase == ReadPhase::Live && self.is_open() { ReadPhase::Unannounced } else { phase };
     }
 
     /// Closes the file to free its descriptor. A later step reopens it.
     pub(super) fn park(&mut self) {
-        let Some(OpenFile { position, path, id, .. }) = self.open.take().map(|open| *open) else { return };
-        self.files.push_front(PendingFile {
-            path,
-            start: StartAt::Position(Box::new(position)),
-            id: Some(id),
-        });
+        if let Some(open) = self.state.take_open() {
+            self.files.push_front(PendingFile::at(open.path, open.id, open.position));
+        }
     }
 
     /// Whether the partition is open and has not ended.
     pub(super) fn is_open(&self) -> bool {
-        self.sender.is_some()
+        self.partition.open().is_some()
     }
 
     /// Reads one batch. Must not be called once the partition has ended.
@@ -335,74 +381,86 @@ impl Tail {
             self.pin(cx);
         }
         if self.stays_closed() {
-            self.send_run_boundaries();
+            self.send_run_boundaries(cx);
             return ReadStep::Idle;
         }
-        if self.open.is_none() {
+        if self.state.open().is_none() {
             return match self.open_next(cx) {
                 true => ReadStep::Progress,
                 false if self.is_renamed() => self.end(cx),
                 false => self.handle_no_file(cx),
             };
         }
-        if std::mem::take(&mut self.is_unannounced) {
-            self.announce_live();
+        if self.phase == ReadPhase::Unannounced {
+            self.announce_live(cx);
         }
-        match self.read(cx) {
-            Ok(step) => step,
-            Err(cause) => {
-                let open = self.open.take();
-                let path = open.map_or_else(|| self.target.path.clone(), |open| open.path);
-                self.report_error(&path, &cause);
-                ReadStep::Progress
-            }
-        }
+        self.read(cx).unwrap_or_else(|cause| {
+            let path = self.state.take_open().map_or_else(|| self.target.path.clone(), |open| open.path);
+            self.report_error(&path, &cause, cx);
+            ReadStep::Progress
+        })
     }
 
     /// Waits up to `timeout` for the buffer permit that the last step could not get.
     pub(super) fn reserve(&mut self, handle: &Handle, timeout: Duration) {
-        let Some(sender) = &self.sender else { return };
-        self.permit = handle.block_on(async {
-            sender.wait_to_coalesce(self.wanted_bytes).await;
-            tokio::time::timeout(timeout, sender.acquire(self.wanted_bytes)).await.ok()
+        let Some(OpenPartition { sender, permit, .. }) = self.partition.open_mut() else { return };
+        let NextPermit::Wanted { bytes, .. } = *permit else { return };
+        handle.block_on(async {
+            sender.wait_to_coalesce(bytes).await;
+            if let Ok(reserved) = tokio::time::timeout(timeout, sender.acquire(bytes)).await {
+                *permit = NextPermit::Reserved(Box::new(reserved));
+            }
         });
     }
 
     /// Whether one of the partition's batches was released since the last step was blocked.
     pub(super) fn has_released(&self) -> bool {
-        self.sender.as_ref().is_none_or(|sender| sender.free_window() > self.free_window)
+        self.partition.open().is_none_or(|partition| match partition.permit {
+            NextPermit::Wanted { free_window, .. } => partition.sender.free_window() > free_window,
+            NextPermit::None | NextPermit::Reserved(_) => true,
+        })
     }
 
     /// Deadline of the next idle marker. Markers end once the stages have nothing left to flush.
     pub(super) fn next_marker(&self) -> Option<Instant> {
-        self.idle_timer.due().filter(|_| !self.sender.as_ref().is_some_and(PartitionSender::is_drained))
+        self.partition.open().filter(|partition| !partition.sender.is_drained())?.idle_timer.due()
     }
 
     /// Sends an idle marker if one is due. It is valid only right after a step that found nothing to read.
-    pub(super) fn tick(&mut self, now: Instant) {
-        let is_needed = self.next_marker().is_some();
-        let (Some(sender), Some(position), true) = (&mut self.sender, &self.position, is_needed) else {
-            return self.idle_timer.stop();
+    pub(super) fn tick(&mut self, cx: &TailContext<'_>) {
+        let Some(OpenPartition { sender, idle_timer, .. }) = self.partition.open_mut() else { return };
+        let Some(position) = self.position.as_ref().filter(|_| !sender.is_drained()) else {
+            return idle_timer.stop();
         };
-        let Some(reason) = self.idle_timer.poll(now) else { return };
-        // With engine times, stages also expire state that holds no pending event.
-        if reason == FlushReason::Idle && !position.format.has_engine_time() {
-            sender.send_idle(unix_now(), position.to_lazy());
-        } else {
-            sender.send_marker(unix_now(), position.to_lazy(), reason);
+        match idle_timer.poll(cx.clock.now()) {
+            // With engine times, stages also expire state that holds no pending event.
+            Some(FlushReason::Idle) if !position.format.has_engine_time() => {
+                sender.send_idle(cx.clock.unix_now(), position.to_lazy());
+            }
+            Some(reason) => self.send_marker(reason, cx),
+            None => {}
+        }
+    }
+
+    /// Sends a marker with the last position, if the partition is open and has one.
+    fn send_marker(&mut self, reason: FlushReason, cx: &TailContext<'_>) {
+        if let (Some(partition), Some(position)) = (self.partition.open_mut(), &self.position) {
+            partition.sender.send_marker(cx.clock.unix_now(), position.to_lazy(), reason);
         }
     }
 
     fn read(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
         // Boundaries queued later may refer to data that this read does not see.
         self.pending_boundaries = self.target.runs.as_ref().map_or(0, |runs| runs.count());
-        if !self.skip_rest()? {
+        if let Some(open) = self.state.open_mut()
+            && !open.skip_rest()?
+        {
             return self.handle_eof(cx);
         }
         if self.waits_for_copy(cx)? {
             return Ok(ReadStep::Idle);
         }
-        let Some(open) = &mut self.open else { return Ok(ReadStep::Progress) };
+        let Some(open) = self.state.open_mut() else { return Ok(ReadStep::Progress) };
         let mut available = open.file.available(open.position.offset)?;
         if let Some(until) = open.position.until {
             available = available.min(until.saturating_sub(open.position.offset));
@@ -411,7 +469,7 @@ impl Tail {
         if !(is_new || open.is_final && available > 0) {
             return self.handle_eof(cx);
         }
-        if self.sender.is_none() && !open.has_line(cx.once)? {
+        if self.partition.open().is_none() && !open.has_line(cx.once)? {
             open.partial_len = usize::try_from(available).unwrap_or(usize::MAX);
             open.unwritten = Some(open.position.offset)
                 .filter(|_| open.file.head(SNIFF_BYTES).is_ok_and(|h| h.ends_with(&[0])));
@@ -421,24 +479,25 @@ impl Tail {
         if !open.file.needs_decoding() {
             open.position.size = open.position.offset + available;
         }
-        self.detect_framing();
         self.identify(cx)?;
-        self.ensure_sender(cx);
-        let (Some(sender), Some(open)) = (&mut self.sender, &mut self.open) else {
+        let (Some(partition), Some(open)) = (self.partition.open_mut(), self.state.open_mut()) else {
             return Ok(ReadStep::Idle);
         };
-        let want =
-            sender.batch_size().max(open.min_read).min(usize::try_from(available).unwrap_or(usize::MAX));
-        self.free_window = sender.free_window();
-        let permit = self.permit.take().or_else(|| sender.try_acquire(want));
+        let want = partition.sender.batch_size().max(open.min_read);
+        let want = want.min(usize::try_from(available).unwrap_or(usize::MAX));
+        let free_window = partition.sender.free_window();
+        let permit = match std::mem::replace(&mut partition.permit, NextPermit::None) {
+            NextPermit::Reserved(permit) => Some(*permit),
+            NextPermit::None | NextPermit::Wanted { .. } => partition.sender.try_acquire(want),
+        };
         let Some(mut permit) = permit else {
-            self.wanted_bytes = want;
+            partition.permit = NextPermit::Wanted { bytes: want, free_window };
             return Ok(ReadStep::Blocked);
         };
         let (offset, bytes) = (open.position.offset, &mut permit.buffer);
         let got = open.file.read_at(offset, want, bytes)?;
         // Check after reading: the data is valid only if the file has not been rewritten by then.
-        if !open.is_intact(unix_now())? {
+        if !open.is_intact(cx.clock.unix_now())? {
             // The new size belongs to the new content and must not count towards a gap.
             open.position.size = known_size;
             return Ok(self.handle_truncation(cx));
@@ -478,8 +537,8 @@ impl Tail {
             }
         };
         let format = open.position.format;
-        let (used, ends) = self.split_at_run_end(format, &permit.buffer[..used]);
-        let Some(open) = &mut self.open else { return Ok(ReadStep::Progress) };
+        let (used, ends) = self.split_at_run_end(format, &permit.buffer[..used], cx);
+        let Some(open) = self.state.open_mut() else { return Ok(ReadStep::Progress) };
         open.file.unread(offset + used as u64, &permit.buffer[used..]);
         permit.buffer.truncate(used);
         open.position.offset += used as u64;
@@ -487,20 +546,23 @@ impl Tail {
             open.position.before = Fingerprint::from_tail(&permit.buffer);
         }
         (open.partial_len, open.min_read) = (0, 0);
-        let step = self.send(permit, offset);
+        let step = self.send(permit, offset, cx);
         self.note_successor(cx);
         if ends {
-            self.send_run_end(false);
+            self.send_run_end(false, cx);
         }
         Ok(step)
     }
 
-    fn send(&mut self, permit: BufferPermit, offset: u64) -> ReadStep {
-        let (Some(sender), Some(open)) = (&mut self.sender, &mut self.open) else { return ReadStep::Idle };
-        (open.position.at, open.position.ended) = (unix_now(), false);
+    fn send(&mut self, permit: BufferPermit, offset: u64, cx: &TailContext<'_>) -> ReadStep {
+        let (Some(partition), Some(open)) = (self.partition.open_mut(), self.state.open_mut()) else {
+            return ReadStep::Idle;
+        };
+        let OpenPartition { sender, idle_timer, read_since_eof, .. } = partition;
+        (open.position.at, open.position.ended) = (cx.clock.unix_now(), false);
         if let Some(streams) = &mut open.position.streams {
             streams.advance_lines(open.position.format, &permit.buffer);
-            self.progress.follow.record_read(&sender.partition().name);
+            cx.sender.progress().follow.record_read(&sender.partition().name);
         }
         failpoint::point("source-before-deliver");
         // Arrival time: no later than the modification time, if known.
@@ -510,68 +572,44 @@ impl Tail {
         if !sender.send(permit, open.position.seed, offset, arrived_at, open.position.to_lazy(), None) {
             return ReadStep::Closed;
         }
-        self.idle_timer.reset();
-        self.read_since_eof = true;
+        idle_timer.reset(cx.clock.now());
+        *read_since_eof = true;
         self.rotation.replaced_since = None;
         self.warned = false;
         ReadStep::Progress
     }
 
-    /// Skips the rest of a truncated line. Returns `false` if its end is not written yet.
-    fn skip_rest(&mut self) -> io::Result<bool> {
-        let Some(open) = &mut self.open else { return Ok(true) };
-        let mut scratch = Vec::new();
-        while open.position.skipping {
-            scratch.clear();
-            let offset = open.position.offset;
-            let got = open.file.read_at(offset, 64 * 1024, &mut scratch)?;
-            let used = memchr(b'\n', &scratch).map_or(got, |at| at + 1);
-            open.file.unread(offset + used as u64, &scratch[used..]);
-            open.position.offset += used as u64;
-            open.position.before = Fingerprint::default();
-            if got == 0 {
-                return Ok(false);
-            }
-            open.position.skipping = scratch[used - 1] != b'\n';
-        }
-        Ok(true)
-    }
-
     /// Handles EOF: checks for rotation, truncation and removal.
     fn handle_eof(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
-        self.send_run_boundaries();
+        self.send_run_boundaries(cx);
         if self.is_renamed() {
             return self.handle_renamed_eof(cx);
         }
-        let Some(open) = &mut self.open else { return Ok(ReadStep::Progress) };
+        let Some(open) = self.state.open_mut() else { return Ok(ReadStep::Progress) };
         if open.is_final {
-            // The following files may have been renamed while this one was read.
-            self.previous = (!cx.once && !self.files.is_empty())
-                .then(|| Box::new(Predecessor::After(open.position.clone(), open.file.modified())));
-            if let Some(open) = self.open.take() {
-                self.finish_file(cx, open);
-            }
+            let step = self.finish_file(cx);
             failpoint::point("source-drained");
-            return Ok(ReadStep::Progress);
+            return Ok(step);
         }
         if cx.once || open.file.needs_decoding() || !self.files.is_empty() || open.position.until.is_some() {
             open.is_final = true;
             return Ok(ReadStep::Progress);
         }
-        if !open.is_intact(unix_now())? {
+        if !open.is_intact(cx.clock.unix_now())? {
             return Ok(self.handle_truncation(cx));
         }
-        let now = Instant::now();
-        if std::mem::take(&mut self.read_since_eof)
-            && unix_now() - open.file.modified() >= nanos(idle_timer::INITIAL_DELAY)
+        let now = cx.clock.now();
+        if let Some(partition) = self.partition.open_mut()
+            && std::mem::take(&mut partition.read_since_eof)
+            && cx.clock.unix_now() - open.file.modified() >= nanos(idle_timer::INITIAL_DELAY)
         {
             // The last write is old, so the idle timeout has already elapsed.
-            self.idle_timer.reschedule(Duration::ZERO);
+            partition.idle_timer.reschedule(Duration::ZERO);
         }
         match self.rotation.check(open, &self.target, &cx.owners, now)? {
             PathChange::None => {}
             PathChange::Replaced(size) => {
-                if self.check_replaced(size, now) {
+                if self.check_replaced(size, now, cx) {
                     return Ok(ReadStep::Progress);
                 }
             }
@@ -580,10 +618,10 @@ impl Tail {
                 return Ok(ReadStep::Progress);
             }
         }
-        if !std::mem::replace(&mut self.caught_up, true)
-            && let (Some(sender), Some(position)) = (&mut self.sender, &self.position)
+        if std::mem::replace(&mut self.phase, ReadPhase::Live) == ReadPhase::Backlog
+            && let (Some(partition), Some(position)) = (self.partition.open_mut(), &self.position)
         {
-            sender.catch_up(unix_now(), position.to_lazy());
+            partition.sender.catch_up(cx.clock.unix_now(), position.to_lazy());
         }
         Ok(ReadStep::Idle)
     }
@@ -591,7 +629,7 @@ impl Tail {
     // Container run boundaries: markers keep records of different runs from being joined.
 
     /// Returns how many of `bytes` belong to the current run, and whether the run ends after them.
-    fn split_at_run_end(&mut self, format: Framing, bytes: &[u8]) -> (usize, bool) {
+    fn split_at_run_end(&mut self, format: Framing, bytes: &[u8], cx: &TailContext<'_>) -> (usize, bool) {
         let Some(runs) = self.target.runs.clone() else { return (bytes.len(), false) };
         loop {
             match runs.first() {
@@ -601,7 +639,7 @@ impl Tail {
                     None => return (bytes.len(), false),
                     Some(0) => {
                         runs.pop();
-                        self.send_run_end(false);
+                        self.send_run_end(false, cx);
                     }
                     Some(at) => {
                         runs.pop();
@@ -613,40 +651,36 @@ impl Tail {
     }
 
     /// At EOF, sends markers for the boundaries queued before the last read.
-    fn send_run_boundaries(&mut self) {
+    fn send_run_boundaries(&mut self, cx: &TailContext<'_>) {
         let Some(runs) = self.target.runs.clone() else { return };
         for _ in 0..std::mem::take(&mut self.pending_boundaries) {
             match runs.pop() {
-                Some(RunBoundary::End(_)) => self.send_run_end(true),
-                Some(RunBoundary::Start) => self.send_run_start(),
+                Some(RunBoundary::End(_)) => self.send_run_end(true, cx),
+                Some(RunBoundary::Start) => {
+                    if self.position.as_mut().is_some_and(|position| std::mem::take(&mut position.ended)) {
+                        self.send_marker(FlushReason::Idle, cx);
+                    }
+                }
                 None => return,
             }
         }
     }
 
     /// Sends an end-of-run marker. `at_eof` means that no data of a later run follows.
-    fn send_run_end(&mut self, at_eof: bool) {
-        if let Some(open) = &mut self.open {
-            open.position.ended = at_eof;
-        }
-        if let (Some(sender), Some(position)) = (&mut self.sender, &mut self.position) {
-            position.ended = at_eof;
-            sender.send_marker(unix_now(), position.to_lazy(), FlushReason::ContainerExit);
-        }
+    fn send_run_end(&mut self, at_eof: bool, cx: &TailContext<'_>) {
+        self.update_positions(|position| position.ended = at_eof);
+        self.send_marker(FlushReason::ContainerExit, cx);
     }
 
-    fn send_run_start(&mut self) {
-        if let (Some(sender), Some(position)) = (&mut self.sender, &mut self.position)
-            && std::mem::take(&mut position.ended)
-        {
-            sender.send_marker(unix_now(), position.to_lazy(), FlushReason::Idle);
-        }
+    /// Changes the last position and that of the open file.
+    fn update_positions(&mut self, update: impl FnMut(&mut FilePosition)) {
+        self.position.iter_mut().chain(self.state.open_mut().map(|open| &mut open.position)).for_each(update);
     }
 
     // Opening the next file, and the partition once it has data.
 
     /// Converts a position saved by the API reader to a file position.
-    fn convert_api_position(&self, saved: &mut SavedPartition) {
+    fn convert_api_position(&self, saved: &mut SavedPartition, cx: &TailContext<'_>) {
         let old = saved.position.get();
         let Ok(streams) = serde_json::from_value::<StreamPositions>(old["streams"].clone()) else {
             return;
@@ -655,7 +689,7 @@ impl Tail {
             return;
         }
         let name = &self.target.name;
-        self.progress.follow.reader_changes.add(1);
+        cx.sender.progress().follow.reader_changes.add(1);
         match position_after(&streams, &self.target) {
             Some(position) => {
                 tracing::info!(container = name, "log file is readable again; resuming from the file");
@@ -666,16 +700,16 @@ impl Tail {
                 if gap.is_empty() {
                     tracing::info!(container = name, "log file is readable again; reading it from the start");
                 } else {
-                    self.target.report_gap(gap, 0, &self.progress);
+                    self.target.report_gap(gap, 0, cx.sender.progress());
                 }
             }
         }
     }
 
     /// Adds the unread bytes to the backlog counters.
-    pub(super) fn count_backlog(&self) {
+    pub(super) fn count_backlog(&self, cx: &TailContext<'_>) {
         let (mut known, mut unknown) = (0, 0);
-        if let Some(open) = &self.open {
+        if let Some(open) = self.state.open() {
             match open.file.metadata() {
                 Ok(metadata) if !open.file.needs_decoding() => {
                     known += metadata.size().saturating_sub(open.position.offset);
@@ -690,42 +724,48 @@ impl Tail {
                 _ => unknown += 1,
             }
         }
-        self.progress.read.backlog.add(known);
-        self.progress.read.backlog_unknown.add(unknown);
-        self.progress.read.backlog_logs.add(u64::from(known + unknown > 0));
+        let read = &cx.sender.progress().read;
+        read.backlog.add(known);
+        read.backlog_unknown.add(unknown);
+        read.backlog_logs.add(u64::from(known + unknown > 0));
     }
 
     /// Opens the next file. Returns `false` if there is none.
     fn open_next(&mut self, cx: &TailContext<'_>) -> bool {
-        let Some(before) = self.previous.take() else { return self.open_first(cx).is_some() };
+        let before = match std::mem::replace(&mut self.state, FileState::Queued) {
+            FileState::Relisting(before) => before,
+            other => {
+                self.state = other;
+                return self.open_first(cx).is_some();
+            }
+        };
         // A rotation between listing and opening changes the paths, so list again after opening.
         for attempt in 0..8 {
             let (files, follows) = before.files(&self.target.path, &cx.known_paths);
-            if attempt == 0 && self.has_unlisted_file(&files) {
+            if attempt == 0 && self.has_unlisted_file(&files, cx) {
                 return self.open_first(cx).is_some();
             }
             self.files = files;
-            self.report_missing_successor(follows || attempt > 0);
+            self.report_missing_successor(follows || attempt > 0, cx);
             let wanted = self.files.front().map(|pending| pending.path.clone());
             match self.open_first(cx) {
                 None => return false,
                 Some(true) if before.is_still_next(wanted.as_deref(), &self.target.path, &cx.known_paths) => {
                     return true;
                 }
-                Some(true) => {}
+                Some(true) => self.state = FileState::Queued,
                 // The active path is missing while the new file is being created.
                 Some(false) if wanted.as_deref() == Some(&*self.target.path) => return true,
                 // The file was compressed or removed.
                 Some(false) => {}
             }
-            self.open = None;
         }
         true
     }
 
     /// Whether the queue is still usable and has a file that `listed` lacks, because its new name has no rotation suffix.
-    fn has_unlisted_file(&self, listed: &VecDeque<PendingFile>) -> bool {
-        let exists = |id| resume::path_of(id, &self.target.path, &self.known_paths).is_some();
+    fn has_unlisted_file(&self, listed: &VecDeque<PendingFile>, cx: &TailContext<'_>) -> bool {
+        let exists = |id| resume::path_of(id, &self.target.path, &cx.known_paths).is_some();
         let listed: HashSet<FileId> = listed.iter().filter_map(|file| file.id).collect();
         self.files.iter().filter_map(|file| file.id).any(|id| !listed.contains(&id) && exists(id))
             && self.files[0].id.is_some_and(exists)
@@ -734,43 +774,36 @@ impl Tail {
     /// Opens the first pending file. Returns `None` if there is none, `Some(false)` if it cannot be opened.
     fn open_first(&mut self, cx: &TailContext<'_>) -> Option<bool> {
         let pending = self.files.pop_front()?;
-        match self.open_file(&pending, cx) {
-            Ok(mut open) => {
-                let is_new = matches!(pending.start, StartAt::Zero);
-                let is_shared = open.position.until.is_some();
-                let claim = if is_shared { Claim::Free } else { cx.owners.claim(open.id, &self.target.key) };
-                let read = match claim {
-                    // Another partition reads it, under another name.
-                    Claim::Taken => return Some(false),
-                    Claim::ResumeAt(position) => Some(*position),
-                    Claim::Free if is_new => cx.owners.position_in_copy(&mut open.file).ok().flatten(),
-                    Claim::Free => None,
-                };
-                let read = read.filter(|_| is_new);
-                let is_read = read.is_some();
-                if let Some(position) = read {
-                    self.resume_at(&mut open, position);
-                }
-                self.file = Some(open.id);
-                (self.open, self.target.preopened) = (Some(Box::new(open)), None);
-                if is_read {
-                    // Save the position even if no more data arrives.
-                    if let (Some(sender), Some(position)) = (&mut self.sender, &self.position) {
-                        sender.send_marker(unix_now(), position.to_lazy(), FlushReason::Idle);
-                    }
-                    self.ensure_sender(cx);
-                }
-            }
+        let mut open = match self.open_file(&pending, cx) {
+            Ok(open) => open,
             Err(cause) => {
                 let vanished = cause.kind() == io::ErrorKind::NotFound && !cx.once;
                 if !vanished {
-                    self.report_error(&pending.path, &cause);
+                    self.report_error(&pending.path, &cause, cx);
                 } else if let StartAt::Position(position) = &pending.start {
                     self.queue_copy(position, cx);
                 }
+                return Some(false);
             }
+        };
+        let is_shared = open.position.until.is_some();
+        let claim = if is_shared { Claim::Free } else { cx.owners.claim(open.id, &self.target.key) };
+        let read = match (claim, pending.start) {
+            // Another partition reads it, under another name.
+            (Claim::Taken, _) => return Some(false),
+            (Claim::ResumeAt(position), StartAt::Zero) => Some(*position),
+            (Claim::Free, StartAt::Zero) => cx.owners.position_in_copy(&mut open.file).ok().flatten(),
+            _ => None,
+        };
+        (self.last_file, self.target.preopened) = (Some(open.id), None);
+        self.state = FileState::Open(Box::new(open));
+        if let Some(position) = read {
+            self.resume_at(position);
+            // Save the position even if no more data arrives.
+            self.send_marker(FlushReason::Idle, cx);
+            self.open_partition(cx);
         }
-        Some(self.open.is_some())
+        Some(true)
     }
 
     /// Continues in the copy of a file that was compressed while it was closed.
@@ -789,7 +822,8 @@ impl Tail {
     }
 
     /// Continues at a position up to which the same content was already read, in this file or another.
-    fn resume_at(&mut self, open: &mut OpenFile, position: FilePosition) {
+    fn resume_at(&mut self, position: FilePosition) {
+        let Some(open) = self.state.open_mut() else { return };
         let FilePosition { path, dev, inode, size, .. } = open.position.clone();
         self.format = self.format.or(Some(position.format));
         self.last_seed = (position.seed, position.generation);
@@ -802,65 +836,37 @@ impl Tail {
     /// Whether to wait because the truncated content may still be being copied back. Once the copy reaches the old
     /// position, reading resumes there.
     fn waits_for_copy(&mut self, cx: &TailContext<'_>) -> io::Result<bool> {
-        let Some(old) = self.overwritten.take() else { return Ok(false) };
-        let Some(mut open) = self.open.take() else { return Ok(false) };
-        let waits = self.check_copy_in_progress(&old, &mut open, cx);
-        self.open = Some(open);
-        match waits? {
-            // A copy that was made before the truncation is read first.
-            None => self.overwritten = Some(old),
-            Some(true) => {
-                let since = old.since.or(Some(Instant::now()));
-                let waits = since.is_some_and(|since| since.elapsed() < COPY_BACK_TIMEOUT);
-                self.overwritten = waits.then_some(TruncatedFile { since, ..old });
-                return Ok(waits);
-            }
-            Some(false) => {}
-        }
-        Ok(false)
-    }
-
-    /// `Some(true)` if the file starts like the old content but is still shorter, `None` if this file is inconclusive.
-    /// Resumes at the old position if the copy is complete.
-    fn check_copy_in_progress(
-        &mut self,
-        old: &TruncatedFile,
-        open: &mut OpenFile,
-        cx: &TailContext<'_>,
-    ) -> io::Result<Option<bool>> {
+        let Some(mut old) = self.overwritten.take() else { return Ok(false) };
+        let Some(open) = self.state.open_mut() else { return Ok(false) };
         let head = unwritten_zeros::head(&mut open.file, FINGERPRINT_LEN)?;
         if open.path != self.target.path || head.is_empty() {
-            return Ok(None);
+            // This file is inconclusive. A copy that was made before the truncation is read first.
+            self.overwritten = Some(old);
+            return Ok(false);
         }
         let position = &old.position;
-        let may_be = match position.fingerprint.len() <= head.len() {
+        let starts_alike = match position.fingerprint.len() <= head.len() {
             true => position.fingerprint.is_prefix_of(&head),
-            false => {
-                (0..=position.generation).any(|g| self.seed_of(cx, &open.position, g, &head) == position.seed)
-            }
+            false => (0..=position.generation)
+                .any(|g| self.target.seed(&cx.machine, &open.position, g, &head) == position.seed),
         };
-        if open.position.offset > 0 || !may_be || open.is_final || cx.once {
-            return Ok(Some(false));
+        if open.position.offset > 0 || !starts_alike || open.is_final || cx.once {
+            return Ok(false);
         }
         if position.matches_content(&mut open.file)? && !position.is_ambiguous(&head) {
-            self.resume_at(open, (**position).clone());
-            return Ok(Some(false));
+            self.resume_at(old.position);
+            return Ok(false);
         }
-        Ok(Some(unix_now().saturating_sub(open.file.modified()) < SECOND))
+        let (now, age) = (cx.clock.now(), cx.clock.unix_now().saturating_sub(open.file.modified()));
+        let waits = age < SECOND && now - *old.since.get_or_insert(now) < COPY_BACK_TIMEOUT;
+        self.overwritten = waits.then_some(old);
+        Ok(waits)
     }
 
-    /// The id seed of a file for the given generation.
-    fn seed_of(&self, cx: &TailContext<'_>, position: &FilePosition, generation: u32, head: &[u8]) -> u128 {
-        match self.target.container_seed {
-            Some(seed) if position.format.has_engine_time() => seed,
-            _ => file_seed(&cx.machine, &self.target.path, position.inode, generation, head),
-        }
-    }
-
-    fn report_error(&mut self, path: &Path, cause: &io::Error) {
-        self.retry_at = Some(Instant::now() + RETRY_DELAY);
+    fn report_error(&mut self, path: &Path, cause: &io::Error, cx: &TailContext<'_>) {
+        self.state = FileState::Failed(cx.clock.now() + RETRY_DELAY);
         if !std::mem::replace(&mut self.warned, true) {
-            self.progress.read.failed.add(1);
+            cx.sender.progress().read.failed.add(1);
             tracing::warn!(partition = %self.target.name, path = %path.display(), %cause, "cannot read a file; continuing with the other files");
         }
     }
@@ -875,29 +881,14 @@ impl Tail {
                 }
                 (file, _) => file?,
             };
-        file.count_failures_in(&self.progress);
+        file.count_failures_in(cx.sender.progress());
         let metadata = file.metadata()?;
         let format = self.format.unwrap_or(Framing::Lines(Default::default()));
         let mut position = match &pending.start {
             StartAt::Position(position) => (**position).clone(),
             StartAt::Zero | StartAt::End => FilePosition {
-                path: self.target.path.clone(),
-                dev: 0,
-                inode: 0,
-                fingerprint: Fingerprint::default(),
-                offset: 0,
-                before: Fingerprint::default(),
-                size: 0,
-                seed: 0,
-                generation: 0,
-                format,
-                skipping: false,
-                ended: false,
-                at: 0,
-                begun: None,
-                successor: None,
-                until: None,
                 streams: self.target.tracks_streams.then(StreamPositions::default),
+                ..FilePosition::new(self.target.path.clone(), format)
             },
         };
         if self.target.tracks_streams {
@@ -905,140 +896,86 @@ impl Tail {
                 self.position.as_ref().and_then(|position| position.streams).or(position.streams);
         }
         (position.dev, position.inode, position.size) = (metadata.dev(), metadata.ino(), metadata.size());
+        let mut open = OpenFile::new(file, FileId::from_metadata(&metadata), pending.path.clone(), position);
         if matches!(pending.start, StartAt::End) {
-            self.seek_to_end(&mut file, &mut position, cx)?;
+            open.seek_to_end()?;
+            let head = unwritten_zeros::head(&mut open.file, SNIFF_BYTES)?;
+            let position = &mut open.position;
+            (position.fingerprint, position.at) = (Fingerprint::from_head(&head), cx.clock.unix_now());
+            if position.offset > 0 {
+                self.start_within(position, sniff(&head), &head, cx);
+                self.position = Some(position.clone());
+            }
         }
-        let identified =
-            matches!(&pending.start, StartAt::Position(position) if !position.fingerprint.is_empty());
-        let path = pending.path.clone();
-        Ok(OpenFile {
-            file,
-            id: FileId::from_metadata(&metadata),
-            _descriptor: Descriptor::new(),
-            position,
-            path,
-            partial_len: 0,
-            min_read: 0,
-            is_final: false,
-            identified,
-            verified_times: None,
-            unwritten: None,
-        })
+        Ok(open)
     }
 
-    /// Sets the position to just after the last complete line.
-    fn seek_to_end(
+    /// Sets the framing and id seed of a file, starting with `head`, whose first lines are skipped.
+    fn start_within(
         &mut self,
-        file: &mut TextFile,
         position: &mut FilePosition,
+        format: Framing,
+        head: &[u8],
         cx: &TailContext<'_>,
-    ) -> io::Result<()> {
-        let (mut end, mut chunk) = (position.size, Vec::new());
-        let mut seek_in = |from: u64, chunk: &[u8]| {
-            let Some(at) = memrchr(b'\n', chunk) else { return false };
-            position.offset = from + at as u64 + 1;
-            position.before = Fingerprint::from_tail(&chunk[..=at]);
-            true
-        };
-        if file.needs_decoding() {
-            // An encoded file can only be read forwards.
-            let mut from = 0;
-            while file.read_at(from, SNIFF_BYTES, &mut chunk)? > 0 {
-                seek_in(from, &chunk);
-                from += chunk.len() as u64;
-            }
-        } else {
-            while end > 0 {
-                let from = end.saturating_sub(SNIFF_BYTES as u64);
-                file.read_at(from, (end - from) as usize, &mut chunk)?;
-                if seek_in(from, &chunk) {
-                    break;
-                }
-                end = from;
-            }
-        }
-        let head = unwritten_zeros::head(file, SNIFF_BYTES)?;
-        position.fingerprint = Fingerprint::from_head(&head);
-        position.at = unix_now();
-        if position.offset > 0 {
-            position.format = sniff(&head);
-            self.format = Some(position.format);
-            position.seed = self
-                .target
-                .container_seed
-                .filter(|_| position.format.has_engine_time())
-                .unwrap_or_else(|| file_seed(&cx.machine, &self.target.path, position.inode, 0, &head));
-            self.last_seed = (position.seed, 0);
-            self.position = Some(position.clone());
-        }
-        Ok(())
+    ) {
+        position.format = format;
+        position.seed = self.target.seed(&cx.machine, position, 0, head);
+        (self.format, self.last_seed) = (Some(format), (position.seed, 0));
     }
 
     /// The files to read when the path reappears: the same file from its last position, or its successors.
-    fn restart(&self, metadata: &fs::Metadata) -> VecDeque<PendingFile> {
+    fn restart(&self, metadata: &fs::Metadata, cx: &TailContext<'_>) -> VecDeque<PendingFile> {
         let path = self.target.path.clone();
         match &self.position {
             Some(p) if p.is_same_file(metadata) && p.offset <= metadata.size() => {
                 let position = FilePosition { until: None, ..p.clone() };
                 VecDeque::from([PendingFile::new(&path, StartAt::Position(Box::new(position)))])
             }
-            Some(position) => resume::successors(position, position.at, &path, &self.known_paths).0,
+            Some(position) => resume::successors(position, position.at, &path, &cx.known_paths).0,
             None => VecDeque::from([PendingFile::new(&path, StartAt::Zero)]),
         }
     }
 
-    /// Detects the framing from the content, once.
-    fn detect_framing(&mut self) {
-        if self.sender.is_some() {
+    /// Opens the partition if it is unopened and its framing is known.
+    fn open_partition(&mut self, cx: &TailContext<'_>) {
+        let (PartitionState::Unopened(opening), Some(format)) = (&mut self.partition, self.format) else {
             return;
-        }
-        let format = match (self.format, &mut self.open) {
-            (Some(format), _) => format,
-            (None, Some(open)) => {
-                sniff(&unwritten_zeros::head(&mut open.file, SNIFF_BYTES).unwrap_or_default())
-            }
-            (None, None) => return,
         };
-        self.format = Some(format);
-        if let Some(open) = &mut self.open {
-            open.position.format = format;
-        }
-    }
-
-    fn ensure_sender(&mut self, cx: &TailContext<'_>) {
-        if self.sender.is_some() {
-            return;
-        }
-        let Some(format) = self.format else { return };
-        let engine = self.target.container_seed.is_some() && format.has_engine_time();
+        let PartitionOpening { saved, seq, gap } = *opening.take().unwrap_or_default();
+        let engine = self.target.engine_seed(format).is_some();
         let partition = PartitionId {
             key: self.target.key.clone(),
             name: self.target.name.clone(),
             identity: if engine { Identity::Container } else { Identity::File },
             origin: self.target.origin.clone(),
         };
-        let PartitionOpening { saved, seq, gap } = *self.saved.take().unwrap_or_default();
-        let start = self.open.as_ref().map_or(Value::Null, |open| open.position.to_json());
+        let start = self.state.open().map_or(Value::Null, |open| open.position.to_json());
         let decoder = format
-            .sampling_decoder(cx.max_len, || date_orders(self.open.as_mut().map(|open| &mut open.file)));
+            .sampling_decoder(cx.max_len, || date_orders(self.state.open_mut().map(|open| &mut open.file)));
         let decoder = match self.target.since {
             Some(since) => SinceFilter::wrap(decoder, since),
             None => decoder,
         };
         let opened = PartitionStart { decoder, saved, seq, start };
-        let sender = self.sender.insert(cx.sender.open(partition, opened).run_inline());
+        let mut sender = cx.sender.open(partition, opened).run_inline();
         if gap {
-            sender.skip_gap(unix_now());
+            sender.skip_gap(cx.clock.unix_now());
         }
-        self.announce_live();
-        self.idle_timer.reset();
+        let mut idle_timer = IdleTimer::new(cx.live, cx.clock.now());
+        idle_timer.reset(cx.clock.now());
+        let partition = OpenPartition { sender, idle_timer, permit: NextPermit::None, read_since_eof: false };
+        self.partition = PartitionState::Open(partition);
+        if self.phase == ReadPhase::Live {
+            self.announce_live(cx);
+        }
     }
 
-    /// Reports that a newly opened partition has no backlog, if so.
-    fn announce_live(&mut self) {
-        if let Some(sender) = self.sender.as_mut().filter(|_| self.caught_up) {
-            let start = self.open.as_ref().map_or_else(|| Value::Null.into(), |open| open.position.to_lazy());
-            sender.catch_up(unix_now(), start);
+    /// Reports that a newly opened partition has no backlog.
+    fn announce_live(&mut self, cx: &TailContext<'_>) {
+        self.phase = ReadPhase::Live;
+        if let Some(partition) = self.partition.open_mut() {
+            let start = self.state.open().map_or_else(Position::none, |open| open.position.to_lazy());
+            partition.sender.catch_up(cx.clock.unix_now(), start);
         }
     }
 
@@ -1048,51 +985,47 @@ impl Tail {
         &mut self,
         cx: &TailContext<'_>,
     ) -> Option<(PartitionSender, Position)> {
-        if self.sender.is_some() || self.saved.is_some() || self.target.tracks_streams {
+        if !matches!(self.partition, PartitionState::Unopened(None)) || self.target.tracks_streams {
             return None;
         }
-        let position = &mut self.open.as_mut()?.position;
-        (position.at, position.size) = (unix_now(), 0);
+        let position = &mut self.state.open_mut()?.position;
+        (position.at, position.size) = (cx.clock.unix_now(), 0);
         let start = position.to_lazy();
         self.format = Some(Framing::Lines(Default::default()));
-        self.ensure_sender(cx);
+        self.open_partition(cx);
         self.format = None;
         let saved = SavedPartition { position: start.to_json().into(), ..SavedPartition::default() };
-        self.saved = Some(Box::new(PartitionOpening { saved: Some(saved), ..PartitionOpening::default() }));
-        self.sender.take().map(|sender| (sender, start))
+        let opened = std::mem::replace(&mut self.partition, PartitionState::resuming(Some(saved), 0, false));
+        if let PartitionState::Open(partition) = opened { Some((partition.sender, start)) } else { None }
     }
 
-    /// Sets the fingerprint and id seed once the first line exists.
+    /// Once the first line exists: detects the framing, sets the fingerprint and id seed, and opens the partition.
     fn identify(&mut self, cx: &TailContext<'_>) -> io::Result<()> {
-        let Some(mut open) = self.open.take() else { return Ok(()) };
-        let identified = self.identify_file(cx, &mut open);
-        self.open = Some(open);
-        identified
-    }
-
-    fn identify_file(&mut self, cx: &TailContext<'_>, open: &mut OpenFile) -> io::Result<()> {
-        let position = &mut open.position;
-        if position.offset == 0 && !position.skipping && !std::mem::replace(&mut open.identified, true) {
-            let head = unwritten_zeros::head(&mut open.file, FINGERPRINT_LEN)?;
-            position.fingerprint = Fingerprint::from_head(&head);
-            position.generation = 0;
-            position.seed = self.seed_of(cx, position, 0, &head);
-            // Same inode and first line as the previous file: bump the generation to get distinct ids.
-            if self.target.container_seed.is_none() || !position.format.has_engine_time() {
+        if let Some(OpenFile { file, position, identified, .. }) = self.state.open_mut() {
+            if self.partition.open().is_none() {
+                let detect = || sniff(&unwritten_zeros::head(file, SNIFF_BYTES).unwrap_or_default());
+                position.format = *self.format.get_or_insert_with(detect);
+            }
+            if position.offset == 0 && !position.skipping && !std::mem::replace(identified, true) {
+                let head = unwritten_zeros::head(file, FINGERPRINT_LEN)?;
+                let seed = |generation| self.target.seed(&cx.machine, position, generation, &head);
+                // Same inode and first line as the previous file: bump the generation to get distinct ids.
                 let (last_seed, last_generation) = self.last_seed;
-                if (0..=last_generation).any(|g| self.seed_of(cx, position, g, &head) == last_seed) {
-                    position.generation = last_generation + 1;
-                    position.seed = self.seed_of(cx, position, position.generation, &head);
+                let repeats = self.target.engine_seed(position.format).is_none()
+                    && (0..=last_generation).any(|generation| seed(generation) == last_seed);
+                let generation = if repeats { last_generation + 1 } else { 0 };
+                self.last_seed = (seed(generation), generation);
+                (position.seed, position.generation) = self.last_seed;
+                position.fingerprint = Fingerprint::from_head(&head);
+            } else if position.fingerprint.may_grow() && !file.needs_decoding() {
+                let head = unwritten_zeros::head(file, FINGERPRINT_LEN)?;
+                // Different content means a different file, which the check after the read detects.
+                if position.fingerprint.is_prefix_of(&head) {
+                    position.fingerprint = Fingerprint::from_head(&head);
                 }
             }
-            self.last_seed = (position.seed, position.generation);
-        } else if position.fingerprint.may_grow() && !open.file.needs_decoding() {
-            let head = unwritten_zeros::head(&mut open.file, FINGERPRINT_LEN)?;
-            // Different content means a different file, which the check after the read detects.
-            if position.fingerprint.is_prefix_of(&head) {
-                position.fingerprint = Fingerprint::from_head(&head);
-            }
         }
+        self.open_partition(cx);
         Ok(())
     }
 
@@ -1100,7 +1033,7 @@ impl Tail {
 
     /// Records the successor of a renamed file, to detect its removal before it is opened.
     fn note_successor(&mut self, cx: &TailContext<'_>) {
-        let Some(open) = self.open.as_ref().filter(|open| !cx.once && !open.file.needs_decoding()) else {
+        let Some(open) = self.state.open().filter(|open| !cx.once && !open.file.needs_decoding()) else {
             return;
         };
         let id = open.id;
@@ -1110,14 +1043,14 @@ impl Tail {
         {
             return;
         }
-        self.successor = self.successors().1;
+        self.successor = self.successors(cx).1;
     }
 
     /// The files after the open one, and the first of them if it is known to follow directly.
-    fn successors(&self) -> (VecDeque<PendingFile>, Option<Box<Successor>>) {
-        let Some(open) = &self.open else { return Default::default() };
+    fn successors(&self, cx: &TailContext<'_>) -> (VecDeque<PendingFile>, Option<Box<Successor>>) {
+        let Some(open) = self.state.open() else { return Default::default() };
         let (files, follows) =
-            resume::successors(&open.position, open.file.modified(), &self.target.path, &self.known_paths);
+            resume::successors(&open.position, open.file.modified(), &self.target.path, &cx.known_paths);
         let first = files.front().filter(|_| follows);
         let size = |pending: &PendingFile| fs::metadata(&pending.path).map_or(0, |metadata| metadata.size());
         let successor = first.and_then(|first| Some(Successor { id: first.id?, size: size(first) }));
@@ -1125,8 +1058,8 @@ impl Tail {
     }
 
     /// Whether the drained file has been replaced for good. If so, queues its successors.
-    fn check_replaced(&mut self, size: u64, now: Instant) -> bool {
-        let (next, successor) = self.successors();
+    fn check_replaced(&mut self, size: u64, now: Instant, cx: &TailContext<'_>) -> bool {
+        let (next, successor) = self.successors(cx);
         // Until a successor has text the writer may still write here.
         let has_text = size > 0 || next.len() > 1;
         let grace = if self.closes_before_rename() { Duration::ZERO } else { REPLACED_GRACE };
@@ -1136,10 +1069,10 @@ impl Tail {
         self.rotation.replaced_since = None;
         self.files = next;
         self.successor = successor.or(self.successor.take());
-        if let Some(open) = &mut self.open {
+        if let Some(open) = self.state.open_mut() {
             open.is_final = true;
         }
-        self.progress.read.rotations.add(1);
+        cx.sender.progress().read.rotations.add(1);
         failpoint::point("source-rotation-seen");
         true
     }
@@ -1151,7 +1084,7 @@ impl Tail {
 
     /// Reports a gap if the previous file was removed and its successor may have been too. `follows` means that the
     /// previous file still exists.
-    fn report_missing_successor(&mut self, follows: bool) {
+    fn report_missing_successor(&mut self, follows: bool, cx: &TailContext<'_>) {
         if follows || !self.target.tracks_streams {
             return;
         }
@@ -1160,13 +1093,13 @@ impl Tail {
         if !known.as_deref().is_some_and(exists) {
             let min_bytes = known.map_or(0, |known| known.size);
             let read = self.position.as_ref().and_then(|position| position.streams.as_ref());
-            self.target.report_gap(Gap::new(min_bytes, read, &self.files), 0, &self.progress);
+            self.target.report_gap(Gap::new(min_bytes, read, &self.files), 0, cx.sender.progress());
         }
     }
 
     /// Handles a truncated or rewritten file. A copy made beforehand is read first.
     fn handle_truncation(&mut self, cx: &TailContext<'_>) -> ReadStep {
-        let Some(open) = self.open.take() else { return ReadStep::Progress };
+        let Some(open) = self.state.take_open() else { return ReadStep::Progress };
         if self.is_renamed() {
             return self.end(cx);
         }
@@ -1174,7 +1107,7 @@ impl Tail {
         match located.lost_bytes {
             Some(min_bytes) if min_bytes > 0 => {
                 let gap = Gap::new(min_bytes, open.position.streams.as_ref(), &located.files);
-                self.target.report_gap(gap, open.position.offset, &self.progress);
+                self.target.report_gap(gap, open.position.offset, cx.sender.progress());
             }
             Some(_) => {
                 let name = &self.target.name;
@@ -1186,9 +1119,9 @@ impl Tail {
         }
         self.files = located.files;
         if located.lost_bytes.is_none() {
-            self.previous = Some(Box::new(Predecessor::At(open.position)));
+            self.state = FileState::Relisting(Box::new(Predecessor::At(open.position)));
         } else if !cx.once {
-            self.overwritten = Some(TruncatedFile { position: Box::new(open.position), since: None });
+            self.overwritten = Some(Box::new(TruncatedFile { position: open.position, since: None }));
         }
         ReadStep::Progress
     }
@@ -1198,11 +1131,10 @@ impl Tail {
         if cx.once {
             return self.end(cx);
         }
-        let now = Instant::now();
-        if self.retry_at.is_some_and(|retry| now < retry) {
+        let now = cx.clock.now();
+        if matches!(self.state, FileState::Failed(retry) if now < retry) {
             return ReadStep::Idle;
         }
-        self.retry_at = None;
         if let Ok(metadata) = fs::metadata(&self.target.path)
             && metadata.is_file()
         {
@@ -1210,12 +1142,8 @@ impl Tail {
             if cx.owners.is_taken(FileId::from_metadata(&metadata), &self.target.key) {
                 return ReadStep::Idle;
             }
-            self.files = self.restart(&metadata);
-            return if self.open_next(cx) && self.open.is_some() {
-                ReadStep::Progress
-            } else {
-                ReadStep::Idle
-            };
+            self.files = self.restart(&metadata, cx);
+            return if self.open_first(cx) == Some(true) { ReadStep::Progress } else { ReadStep::Idle };
         }
         let missing = self.rotation.path.record_missing(now);
         if missing < MISSING_GRACE {
@@ -1226,29 +1154,26 @@ impl Tail {
         }
         let PathState::Missing(since) = self.rotation.path else { return ReadStep::Idle };
         self.rotation.path = PathState::RemovalReported(since);
-        if let (Some(sender), Some(position)) = (&mut self.sender, &self.position) {
-            sender.send_marker(unix_now(), position.to_lazy(), FlushReason::ContainerExit);
-            self.idle_timer.stop();
+        self.send_marker(FlushReason::ContainerExit, cx);
+        if let Some(partition) = self.partition.open_mut() {
+            partition.idle_timer.stop();
         }
         ReadStep::Idle
     }
 
     /// Ends the partition.
     pub(super) fn end(&mut self, cx: &TailContext<'_>) -> ReadStep {
-        self.idle_timer.stop();
-        let open = self.open.take().map(|open| (open.id, open.position));
-        if let Some((id, position)) = open.or_else(|| Some((self.file?, self.position.clone()?))) {
-            let exists = !self.is_removed();
+        let open = self.state.take_open().map(|open| (open.id, open.position));
+        if let Some((id, position)) = open.or_else(|| Some((self.last_file?, self.position.clone()?))) {
+            let exists = !self.is_removed(cx);
             cx.owners.finish(id, &self.target.key, &position, exists);
         }
-        if self.file.is_none() && self.position.is_none() && self.target.gaps.is_some() {
-            self.target.report_gap(Gap::new(0, None, &self.files), 0, &self.progress);
+        if self.last_file.is_none() && self.position.is_none() && self.target.gaps.is_some() {
+            self.target.report_gap(Gap::new(0, None, &self.files), 0, cx.sender.progress());
         }
-        if let (Some(sender), Some(position)) = (&mut self.sender, &self.position) {
-            sender.send_marker(unix_now(), position.to_lazy(), FlushReason::EndOfInput);
-        }
-        // Closes the partition.
-        self.sender = None;
+        self.send_marker(FlushReason::EndOfInput, cx);
+        // Dropping the sender closes the partition.
+        self.partition = PartitionState::Ended;
         ReadStep::Ended
     }
 
@@ -1274,7 +1199,7 @@ impl Tail {
         });
         if shares || self.files.len() < count {
             // The list is final, so skip the directory rescan.
-            self.previous = None;
+            self.state = FileState::Queued;
         }
     }
 
@@ -1290,12 +1215,14 @@ impl Tail {
 
     /// The file that was open last.
     pub(super) fn last_file(&self) -> Option<FileId> {
-        self.file
+        self.last_file
     }
 
     /// Whether the next step may move on to another file.
     pub(super) fn may_switch_files(&self) -> bool {
-        self.file.is_some() && !self.is_renamed() && (self.open.is_none() || !self.read_since_eof)
+        let is_reading = self.state.open().is_some()
+            && self.partition.open().is_some_and(|partition| partition.read_since_eof);
+        self.last_file.is_some() && !self.is_renamed() && !is_reading
     }
 
     /// The fingerprint of the file that was read last.
@@ -1331,54 +1258,64 @@ impl Tail {
     // Renamed files.
 
     /// Finishes a drained file, handing it to a new tail if it may still receive writes.
-    fn finish_file(&mut self, cx: &TailContext<'_>, mut open: Box<OpenFile>) {
+    fn finish_file(&mut self, cx: &TailContext<'_>) -> ReadStep {
+        let Some(mut open) = self.state.take_open() else { return ReadStep::Progress };
+        if !cx.once && self.has_files() {
+            // The following files may have been renamed while this one was read.
+            let after = Predecessor::After(open.position.clone(), open.file.modified());
+            self.state = FileState::Relisting(Box::new(after));
+        }
         // The renamed-file partition continues from here.
         if open.position.until.is_some() {
-            return;
+            return ReadStep::Progress;
         }
         let exists = open.file.metadata().is_ok_and(|metadata| metadata.nlink() > 0);
-        if cx.once && !self.is_listed_separately(open.id)
-            || self.is_renamed()
+        if cx.once && !self.is_listed_separately(open.id, cx)
             || self.closes_before_rename()
             || open.file.needs_decoding()
             || !exists
         {
             cx.owners.finish(open.id, &self.target.key, &open.position, exists);
-            return;
+            return ReadStep::Progress;
         }
         let target =
             FileTarget { key: renamed_key(&self.target.key, open.position.inode), ..self.target.clone() };
         open.position.begun = Some(open.position.offset);
         cx.owners.transfer(open.id, &target.key);
-        let mut renamed = Tail::empty(target, cx);
-        (renamed.format, renamed.last_seed, renamed.role) = (self.format, self.last_seed, TailRole::Renamed);
-        renamed.position = Some(open.position.clone());
-        renamed.file = Some(open.id);
-        renamed.open = Some(Box::new(OpenFile { is_final: false, partial_len: 0, min_read: 0, ..*open }));
-        self.renamed_tail = Some(Box::new(renamed));
+        ReadStep::Renamed(Box::new(Tail {
+            role: TailRole::Renamed,
+            format: self.format,
+            last_seed: self.last_seed,
+            last_file: Some(open.id),
+            position: Some(open.position.clone()),
+            state: FileState::Open(Box::new(OpenFile {
+                is_final: false,
+                partial_len: 0,
+                min_read: 0,
+                ..*open
+            })),
+            ..Tail::empty(target, cx)
+        }))
     }
 
     /// Whether a replaced file has a name that the next run would take for a new log, unless its position is saved.
-    fn is_listed_separately(&self, id: FileId) -> bool {
+    fn is_listed_separately(&self, id: FileId, cx: &TailContext<'_>) -> bool {
         let is_separate =
             |path: PathBuf| rotated_files::original_path(&path).as_ref() != Some(&self.target.path);
-        self.has_files() && self.known_paths.path_of(id).is_some_and(is_separate)
+        self.has_files() && cx.known_paths.path_of(id).is_some_and(is_separate)
     }
 
     /// The current path of a renamed file.
-    pub(super) fn new_path(&self) -> Option<PathBuf> {
-        let id = self.open.as_ref().map(|open| open.id).or(self.file)?;
-        resume::path_of(id, &self.target.path, &self.known_paths)
+    pub(super) fn new_path(&self, cx: &TailContext<'_>) -> Option<PathBuf> {
+        resume::path_of(self.last_file?, &self.target.path, &cx.known_paths)
     }
 
     /// Pins the renamed file: saves its position and follows it for as long as it exists.
     pub(super) fn pin(&mut self, cx: &TailContext<'_>) {
         if self.role == TailRole::Renamed {
             self.role = TailRole::Pinned;
-            self.ensure_sender(cx);
-            if let (Some(sender), Some(position)) = (&mut self.sender, &self.position) {
-                sender.send_marker(unix_now(), position.to_lazy(), FlushReason::Idle);
-            }
+            self.open_partition(cx);
+            self.send_marker(FlushReason::Idle, cx);
         }
     }
 
@@ -1393,14 +1330,12 @@ impl Tail {
     }
 
     /// Whether the file was removed.
-    pub(super) fn is_removed(&self) -> bool {
-        match &self.file {
-            Some(id) if self.is_renamed() => {
-                resume::path_of(*id, &self.target.path, &self.known_paths).is_none()
-            }
-            // Remaining rotated files would be re-read if the position were dropped.
-            _ => !self.target.path.exists() && rotated_files::list(&self.target.path).is_empty(),
+    pub(super) fn is_removed(&self, cx: &TailContext<'_>) -> bool {
+        if self.is_renamed() && self.last_file.is_some() {
+            return self.new_path(cx).is_none();
         }
+        // Remaining rotated files would be re-read if the position were dropped.
+        !self.target.path.exists() && rotated_files::list(&self.target.path).is_empty()
     }
 
     /// Resumes a renamed-file partition of an earlier run. Returns `None` if the file was removed.
@@ -1408,34 +1343,28 @@ impl Tail {
         let position: FilePosition = serde_json::from_value(cx.sender.peek(&target.key)?).ok()?;
         if let Some(min_bytes) = resume::locate(&position, &target.path, &cx.known_paths).lost_bytes {
             if !cx.resume_in_compressed_copy(&position) && min_bytes > 0 {
-                target.report_gap(
-                    Gap::new(min_bytes, None, &VecDeque::new()),
-                    position.offset,
-                    cx.sender.progress(),
-                );
+                let gap = Gap::new(min_bytes, None, &VecDeque::new());
+                target.report_gap(gap, position.offset, cx.sender.progress());
             }
             cx.sender.forget(&target.key);
             return None;
         }
         let mut renamed = Tail::new(target, cx, false);
         renamed.files.truncate(1);
-        (renamed.previous, renamed.role) = (None, TailRole::Renamed);
+        (renamed.state, renamed.role) = (FileState::Queued, TailRole::Renamed);
         Some(renamed)
     }
 
     /// Whether the file is back at its original path.
     fn is_at_original_path(&self) -> bool {
-        self.open.as_ref().is_some_and(|open| FileId::from_path(&self.target.path) == Some(open.id))
+        self.state.open().is_some_and(|open| FileId::from_path(&self.target.path) == Some(open.id))
     }
 
     /// Handles EOF of a renamed file: ends the partition once no more writes are expected.
     fn handle_renamed_eof(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
-        let Some(open) = &mut self.open else { return Ok(self.end(cx)) };
-        if open.is_final {
-            return Ok(self.end(cx));
-        }
+        let Some(open) = self.state.open_mut().filter(|open| !open.is_final) else { return Ok(self.end(cx)) };
         let [_, changed] = change_times(&*open.file.metadata()?);
-        let idle = unix_now().saturating_sub(changed);
+        let idle = cx.clock.unix_now().saturating_sub(changed);
         let is_removed = open.file.metadata()?.nlink() == 0;
         let timed_out = self.role == TailRole::Renamed && idle >= nanos(RENAMED_IDLE_TIMEOUT);
         open.is_final = cx.once || open.file.needs_decoding() || is_removed || timed_out;
@@ -1446,17 +1375,16 @@ impl Tail {
 
     /// Whether the file is open and can be closed and reopened.
     pub(super) fn can_park(&self) -> bool {
-        self.open.as_ref().is_some_and(|open| !open.file.needs_decoding())
+        self.state.open().is_some_and(|open| !open.file.needs_decoding())
     }
 
     /// Closes a file at EOF until it changes.
-    pub(super) fn close_idle(&mut self) {
+    pub(super) fn close_idle(&mut self, cx: &TailContext<'_>) {
         // A container's log is removed with the container, so its last lines are readable only through the open handle.
         if self.target.tracks_streams || !self.files.is_empty() || !self.can_park() {
             return;
         }
-        let Some(open) = self.open.as_deref().filter(|open| !open.is_final && open.unwritten.is_none())
-        else {
+        let Some(open) = self.state.open().filter(|open| !open.is_final && open.unwritten.is_none()) else {
             return;
         };
         let OpenFile { id, path, file, position, partial_len, .. } = open;
@@ -1464,8 +1392,7 @@ impl Tail {
         let is_at = |path: &PathBuf| FileId::from_path(path) == Some(*id);
         let mut current_path = Some(path.clone()).filter(is_at);
         if self.is_renamed() {
-            current_path =
-                current_path.or_else(|| resume::path_of(*id, &self.target.path, &self.known_paths));
+            current_path = current_path.or_else(|| self.new_path(cx));
         } else if current_path.as_ref() != Some(&self.target.path) {
             // The file was renamed; keep it open while waiting for its successor.
             return;
@@ -1473,53 +1400,45 @@ impl Tail {
         // The file may have grown since EOF was seen.
         let is_read = position.offset + *partial_len as u64 >= metadata.size();
         let Some(path) = current_path.filter(|_| is_read) else { return };
-        self.closed =
-            Some(ClosedFile { path, id: *id, size: metadata.size(), changed: change_times(&metadata) });
-        let is_known = self.position.as_ref() == Some(position);
-        self.park();
-        if is_known {
-            // `stays_closed` queues the file again.
+        let closed = ClosedFile { path, id: *id, size: metadata.size(), changed: change_times(&metadata) };
+        if self.position.as_ref() == Some(position) {
+            // Frees the queue's memory. `stays_closed` queues the file again.
             self.files = VecDeque::new();
+        } else {
+            self.park();
         }
+        self.state = FileState::Closed(closed);
     }
 
-    /// Whether the file is closed and unchanged. Clears the closed state otherwise.
+    /// Whether the file is closed and unchanged. A changed file is queued.
     fn stays_closed(&mut self) -> bool {
-        let is_same = |closed: &ClosedFile| {
-            fs::metadata(&closed.path).is_ok_and(|metadata| {
-                FileId::from_metadata(&metadata) == closed.id
-                    && metadata.size() == closed.size
-                    && change_times(&metadata) == closed.changed
-            })
+        let FileState::Closed(ClosedFile { path, id, size, changed }) = &self.state else { return false };
+        let is_same = |now: fs::Metadata| {
+            (FileId::from_metadata(&now), now.size(), change_times(&now)) == (*id, *size, *changed)
         };
-        if self.closed.as_ref().is_some_and(is_same) {
+        if fs::metadata(path).is_ok_and(is_same) {
             return true;
         }
-        if let Some(ClosedFile { path, id, .. }) = self.closed.take()
-            && let Some(position) = self.position.as_ref().filter(|_| self.files.is_empty())
-        {
-            self.files.push_back(PendingFile {
-                path,
-                start: StartAt::Position(Box::new(position.clone())),
-                id: Some(id),
-            });
+        if let Some(position) = self.position.as_ref().filter(|_| self.files.is_empty()) {
+            self.files.push_back(PendingFile::at(path.clone(), *id, position.clone()));
         }
+        self.state = FileState::Queued;
         false
     }
 
     /// Whether the file to reopen is neither in its directory nor at a known path.
-    pub(super) fn has_lost_file(&self) -> bool {
+    pub(super) fn has_lost_file(&self, cx: &TailContext<'_>) -> bool {
         let Some(PendingFile { path, start: StartAt::Position(_), id: Some(id) }) = self.files.front() else {
             return false;
         };
         !self.target.tracks_streams
             && FileId::from_path(path) != Some(*id)
-            && resume::path_of(*id, &self.target.path, &self.known_paths).is_none()
+            && resume::path_of(*id, &self.target.path, &cx.known_paths).is_none()
     }
 
     /// Whether the next step opens a file.
     pub(super) fn needs_file(&mut self) -> bool {
-        self.open.is_none() && !self.stays_closed()
+        self.state.open().is_none() && !self.stays_closed()
     }
 
     /// Whether the tail can be skipped until its file changes or a poll is due.
@@ -1529,7 +1448,7 @@ impl Tail {
 
     /// Whether the tail has a file and no idle marker is scheduled.
     pub(super) fn is_idle(&self) -> bool {
-        (self.open.is_some() || self.closed.is_some()) && self.next_marker().is_none()
+        matches!(self.state, FileState::Open(_) | FileState::Closed(_)) && self.next_marker().is_none()
     }
 
     /// Whether the tail must be polled soon even without a write.

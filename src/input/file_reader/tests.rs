@@ -55,7 +55,7 @@ pub(crate) struct Observed {
     pub(crate) records: Vec<ReceivedRecord>,
     /// State of each partition after its latest batch.
     pub(crate) saved: HashMap<String, SavedPartition>,
-    pub(crate) ends: Vec<(String, FlushReason, Instant)>,
+    pub(crate) ends: Vec<(String, FlushReason)>,
     pub(crate) largest: usize,
     pub(crate) gone: Vec<String>,
     /// Partitions whose saved state was dropped.
@@ -76,6 +76,7 @@ pub(crate) struct Observed {
 /// A running source.
 pub(crate) struct Running {
     pub(crate) seen: Arc<Mutex<Observed>>,
+    clock: Arc<clock::TestClock>,
     stop: watch::Sender<bool>,
     ended: std::thread::JoinHandle<Result<(), SourceError>>,
     consumer: std::thread::JoinHandle<()>,
@@ -132,7 +133,7 @@ fn consume(deliveries: Receiver<SourceBatch>, seen: &Mutex<Observed>) {
         }
         if let Some(end) = delivery.end {
             decoder.flush(state.as_mut(), &mut batch, delivery.read_at, end);
-            seen.ends.push((key.clone(), end, Instant::now()));
+            seen.ends.push((key.clone(), end));
         }
         delivery.ticket.report_drained(|| seen.reports_drained);
         let mut scratch = Vec::new();
@@ -190,7 +191,35 @@ pub(crate) fn start_with(
             .for_source("s");
         runtime.block_on(source.run(emit, mode, shutdown))
     });
-    Running { seen, stop, ended, consumer }
+    Running { seen, clock: Arc::default(), stop, ended, consumer }
+}
+
+/// A source that runs a blocking reader.
+struct Blocking<F>(F);
+
+impl<F> Source for Blocking<F>
+where
+    F: FnOnce(SourceSender, crate::input::Shutdown, tokio::runtime::Handle) -> Result<(), SourceError>
+        + Send
+        + 'static,
+{
+    fn schema(&self) -> crate::event::Schema {
+        crate::event::Schema::default()
+    }
+    fn resumes(&self) -> bool {
+        false
+    }
+    fn run(
+        self: Box<Self>,
+        sender: SourceSender,
+        _: RunMode,
+        shutdown: crate::input::Shutdown,
+    ) -> crate::event::BoxFuture<'static, Result<(), SourceError>> {
+        Box::pin(async move {
+            let handle = tokio::runtime::Handle::current();
+            tokio::task::spawn_blocking(move || (self.0)(sender, shutdown, handle)).await.unwrap()
+        })
+    }
 }
 
 /// Runs a blocking reader to completion.
@@ -199,31 +228,6 @@ pub(crate) fn run_with(
     + Send
     + 'static,
 ) -> Observed {
-    struct Blocking<F>(F);
-    impl<F> Source for Blocking<F>
-    where
-        F: FnOnce(SourceSender, crate::input::Shutdown, tokio::runtime::Handle) -> Result<(), SourceError>
-            + Send
-            + 'static,
-    {
-        fn schema(&self) -> crate::event::Schema {
-            crate::event::Schema::default()
-        }
-        fn resumes(&self) -> bool {
-            false
-        }
-        fn run(
-            self: Box<Self>,
-            sender: SourceSender,
-            _: RunMode,
-            shutdown: crate::input::Shutdown,
-        ) -> crate::event::BoxFuture<'static, Result<(), SourceError>> {
-            Box::pin(async move {
-                let handle = tokio::runtime::Handle::current();
-                tokio::task::spawn_blocking(move || (self.0)(sender, shutdown, handle)).await.unwrap()
-            })
-        }
-    }
     let (seen, result) = start(Box::new(Blocking(read)), RunMode::default(), HashMap::new()).join();
     result.unwrap();
     seen
@@ -288,6 +292,7 @@ fn paths(paths: &[&str]) -> serde_json::Value {
     serde_json::json!({ "paths": paths })
 }
 
+mod clock;
 mod follow;
 mod many;
 mod names;

@@ -34,7 +34,8 @@ pub(super) struct HeartbeatSender {
 impl HeartbeatSender {
     /// Wraps a partition sender. In `once` mode it sends no heartbeats.
     pub(super) fn new(inner: PartitionSender, seed: u128, shared: &ReaderContext) -> HeartbeatSender {
-        let (shutdown, idle) = (shared.shutdown.clone(), IdleTimer::new(shared.live));
+        let (shutdown, idle) =
+            (shared.shutdown.clone(), IdleTimer::new(shared.live, Instant::now().into_std()));
         let mut sender = HeartbeatSender {
             inner,
             seed,
@@ -45,7 +46,7 @@ impl HeartbeatSender {
             has_response: false,
         };
         if !sender.once {
-            sender.idle.reset();
+            sender.idle.reset(Instant::now().into_std());
             sender.idle.reschedule(FIRST_RESPONSE_GRACE);
         }
         sender
@@ -63,7 +64,7 @@ impl HeartbeatSender {
         if self.once {
             return;
         }
-        self.idle.reset();
+        self.idle.reset(Instant::now().into_std());
         if fresh {
             self.idle.reschedule(FIRST_HEARTBEAT_DELAY);
         }

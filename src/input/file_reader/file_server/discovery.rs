@@ -17,7 +17,7 @@ use super::super::tail::{self, Tail};
 use super::super::text_file::TextFile;
 use super::super::{dir_index, resume, rotated_files, unwritten_zeros};
 use super::{FileServer, FileTarget, MAX_RENAMED_FILES, SlotState, TailContext, TailSlot};
-use crate::event::{Nanos, SECOND, unix_now};
+use crate::event::{Nanos, SECOND};
 
 /// How long the position of a removed file is kept after its partition ends, because sinks may still be delivering its
 /// events.
@@ -80,9 +80,9 @@ impl Discovery {
     }
 
     /// Records ended partitions whose files were removed.
-    pub(super) fn record_ended<'a>(&mut self, tails: impl Iterator<Item = &'a Tail>) {
-        let removed = tails.filter(|tail| !tail.target.tracks_streams && tail.is_removed());
-        self.removed.extend(removed.map(|tail| (tail.target.key.clone(), Instant::now())));
+    pub(super) fn record_ended<'a>(&mut self, tails: impl Iterator<Item = &'a Tail>, cx: &TailContext<'_>) {
+        let removed = tails.filter(|tail| !tail.target.tracks_streams && tail.is_removed(cx));
+        self.removed.extend(removed.map(|tail| (tail.target.key.clone(), cx.clock.now())));
     }
 }
 
@@ -204,7 +204,7 @@ impl FileServer {
     /// Scans for new paths, rate-limited by the cost of a scan.
     pub(super) fn discover(&mut self, cx: &TailContext<'_>) {
         let noted = std::mem::take(&mut self.discovery.changed);
-        let begun = Instant::now();
+        let begun = cx.clock.now();
         let is_due = self.discovery.next_scan.is_none_or(|due| begun >= due);
         let is_notified = noted.iter().any(|path| self.provider.matches_path(path));
         if !is_due && !is_notified {
@@ -215,13 +215,13 @@ impl FileServer {
             && self.tails.len() > MANY_FILES
             && self.discovery.forced_scan.is_some_and(|due| begun < due);
         if may_skip && self.provider.is_unchanged() {
-            self.discovery.next_scan = Some(begun + begun.elapsed() * STAMP_INTERVAL_FACTOR);
+            self.discovery.next_scan = Some(begun + (cx.clock.now() - begun) * STAMP_INTERVAL_FACTOR);
             return;
         }
         let known = self.tails.len();
         self.scan(cx, false);
-        self.discovery.next_scan = Some(begun + begun.elapsed() * SCAN_INTERVAL_FACTOR);
-        self.discovery.forced_scan = Some(begun + begun.elapsed() * FORCED_SCAN_FACTOR);
+        self.discovery.next_scan = Some(begun + (cx.clock.now() - begun) * SCAN_INTERVAL_FACTOR);
+        self.discovery.forced_scan = Some(begun + (cx.clock.now() - begun) * FORCED_SCAN_FACTOR);
         self.prepare_new(known, cx);
     }
 
@@ -371,7 +371,7 @@ impl FileServer {
         if head.is_empty() {
             // The compressor has created the file, but not written its first block.
             return self.discovery.started
-                && unix_now().saturating_sub(file.modified()) < FIRST_BLOCK_TIMEOUT;
+                && cx.clock.unix_now().saturating_sub(file.modified()) < FIRST_BLOCK_TIMEOUT;
         }
         fingerprints.has_original(&self.tails, &head)
     }
@@ -465,7 +465,7 @@ impl FileServer {
 
     /// Keeps a renamed file open alongside its successor, if the patterns match it or the limit allows.
     pub(super) fn add_renamed(&mut self, mut renamed: Tail, cx: &TailContext<'_>) {
-        let path = renamed.new_path();
+        let path = renamed.new_path(cx);
         if path.as_ref().is_some_and(|path| self.is_followed(path, &renamed, cx)) {
             if let Some(&parent) = self.paths.get(&renamed.target.path) {
                 let parent = &mut self.tails[parent].tail;
@@ -516,10 +516,10 @@ impl FileServer {
 
     /// Indexes all paths if the closed file of tail `at` may have moved to another directory.
     pub(super) fn locate_closed(&mut self, at: usize, cx: &TailContext<'_>) {
-        let begun = Instant::now();
-        if self.discovery.next_index.is_none_or(|due| begun >= due) && self.tails[at].tail.has_lost_file() {
+        let begun = cx.clock.now();
+        if self.discovery.next_index.is_none_or(|due| begun >= due) && self.tails[at].tail.has_lost_file(cx) {
             cx.known_paths.refresh(&self.provider.paths());
-            self.discovery.next_index = Some(begun + begun.elapsed() * SCAN_INTERVAL_FACTOR);
+            self.discovery.next_index = Some(begun + (cx.clock.now() - begun) * SCAN_INTERVAL_FACTOR);
         }
     }
 
@@ -531,7 +531,7 @@ impl FileServer {
         cx.known_paths.refresh(all);
         for at in self.unpinned.clone() {
             let tail = &self.tails[at].tail;
-            let path = tail.new_path();
+            let path = tail.new_path(cx);
             if path.is_some_and(|path| self.is_followed(&path, tail, cx)) {
                 self.pin(at, cx);
             } else if self.discovery.listings == 0 && self.count_unpinned() > MAX_RENAMED_FILES {
@@ -545,7 +545,7 @@ impl FileServer {
     /// Drops the positions of removed files after the retention period.
     pub(super) fn expire_positions(&mut self, cx: &TailContext<'_>) {
         self.discovery.removed.retain(|key, since| {
-            let is_expired = since.elapsed() >= POSITION_RETENTION;
+            let is_expired = cx.clock.now() - *since >= POSITION_RETENTION;
             if is_expired {
                 cx.sender.forget(key);
             }

@@ -11,12 +11,12 @@ use super::{Tail, TailContext, handover_offset, renamed_position};
 impl Tail {
     /// Opens the file that follows `renamed`, and names it in that tail's position. Call it before pinning.
     pub(in super::super) fn link_successor(&mut self, renamed: &mut Tail, cx: &TailContext<'_>) {
-        if self.open.is_none() {
+        if self.state.open().is_none() {
             self.open_next(cx);
         }
-        for position in renamed.open.iter_mut().map(|open| &mut open.position).chain(&mut renamed.position) {
-            position.successor = self.open.as_ref().map(|open| Box::new(open.id));
-        }
+        renamed.update_positions(|position| {
+            position.successor = self.state.open().map(|open| Box::new(open.id))
+        });
     }
 
     /// Queues the files that an earlier run read after the saved position, and that were renamed since.

@@ -1,9 +1,25 @@
 //! Following files that grow, rotate, disappear and reappear.
 
+use super::super::file_server::serve;
+use super::super::tail::TailContext;
 use super::*;
+use crate::input::Shutdown;
+use crate::input::path_patterns::PathPatterns;
+use crate::sources::file::GlobPaths;
 
+/// Follows a pattern like the `file` source, with a clock that [`Running::skip_millis`] moves.
 pub(super) fn follow(dir: &Path, pattern: &str, saved: HashMap<String, SavedPartition>) -> Running {
-    start(build("file", dir, paths(&[pattern])).unwrap(), RunMode::default(), saved)
+    let (given, patterns) = (Settings { node: &node(&paths(&[pattern])), dir }, [pattern.to_owned()]);
+    let paths =
+        PathPatterns::from_settings(&given, &mut Diags::default(), ("paths", &patterns), ("exclude", &[]));
+    let provider = Box::new(GlobPaths { paths: paths.unwrap(), deployment: None });
+    let clock = Arc::<clock::TestClock>::default();
+    let readers_clock = clock.clone();
+    let read = move |sender: SourceSender, shutdown: Shutdown, handle: tokio::runtime::Handle| {
+        let cx = TailContext::new(&sender, &*readers_clock, RunMode::default(), 1 << 20);
+        serve(provider, "", &cx, false, shutdown, &handle)
+    };
+    Running { clock, ..start(Box::new(Blocking(read)), RunMode::default(), saved) }
 }
 
 /// Resumes from another run's saved state and reads to EOF.
@@ -27,7 +43,7 @@ fn incomplete_line_waits_for_its_newline() {
     let run = follow(dir.path(), "a.log", HashMap::new());
     run.wait_for(&["one"]);
     append(&path, "o");
-    std::thread::sleep(Duration::from_millis(100));
+    run.skip_millis(1200);
     append(&path, "\nthree\n");
     run.wait_for(&["one", "two", "three"]);
     run.stop();
@@ -47,20 +63,6 @@ fn data_after_the_first_eof_is_live() {
     append(dir.path().join("c.log"), "five\n");
     run.wait_for(&["one", "two", "three", "four", "five"]);
     assert_eq!(run.stop().backlogs, [2, 0, 0], "of files that were empty, or not there, everything is new");
-}
-
-#[test]
-fn idle_file_sends_idle_markers() {
-    let dir = tempfile::tempdir().unwrap();
-    append(dir.path().join("a.log"), "one\n");
-    let run = follow(dir.path(), "a.log", HashMap::new());
-    run.wait_for(&["one"]);
-    let start = Instant::now();
-    run.wait("two notices", |seen| seen.ends.len() == 2);
-    let seen = run.stop();
-    assert!(seen.ends.iter().all(|(_, end, _)| *end == FlushReason::Idle));
-    let after: Vec<u128> = seen.ends.iter().map(|(_, _, at)| (*at - start).as_millis()).collect();
-    assert!(after[0] >= 1000 && after[1] >= after[0] + 900, "{after:?}");
 }
 
 #[test]
@@ -107,8 +109,7 @@ fn file_with_the_same_start_as_its_predecessor_gets_new_ids() {
     let run = follow(dir.path(), "a.log", HashMap::new());
     run.wait_for(&["banner", "one"]);
     fs::File::create(&path).unwrap();
-    run.wait("the file is looked at", |_| true);
-    std::thread::sleep(Duration::from_millis(1500));
+    run.skip_millis(1500);
     append(&path, "banner\n");
     run.wait_for(&["banner", "one", "banner"]);
     let seen = run.stop();
@@ -179,9 +180,8 @@ fn new_and_reappearing_files_are_read() {
     append(dir.path().join("b.log"), "two\n");
     run.wait_for(&["one", "two"]);
     fs::remove_file(&path).unwrap();
-    run.wait("the end of a life", |seen| {
-        seen.ends.iter().any(|(_, end, _)| *end == FlushReason::ContainerExit)
-    });
+    run.skip_millis(4000);
+    run.wait("the end of a life", |seen| seen.ends.iter().any(|(_, end)| *end == FlushReason::ContainerExit));
     append(&path, "three\n");
     run.wait_for(&["one", "two", "three"]);
     let seen = run.stop();
@@ -199,7 +199,7 @@ fn log_ends_with_its_container() {
     run.wait_for(&["one"]);
     append(&path, "{\"log\":\"two\\n\",\"stream\":\"stdout\",\"time\":\"2025-01-27T16:47:30.1Z\"}\n");
     fs::remove_file(&path).unwrap();
-    run.wait("the end", |seen| seen.ends.iter().any(|(_, end, _)| *end == FlushReason::EndOfInput));
+    run.wait("the end", |seen| seen.ends.iter().any(|(_, end)| *end == FlushReason::EndOfInput));
     run.wait("closed", |seen| seen.gone.len() == 1);
     assert_eq!(run.texts(), ["one", "two"]);
     run.stop();

@@ -39,14 +39,18 @@ fn idle_markers_end_once_the_stages_are_drained() {
     let run = follow(dir.path(), "*.log", HashMap::new());
     run.seen.lock().unwrap().reports_drained = true;
     append(dir.path().join("drained.log"), "one\n");
+    run.skip_millis(2500);
     run.wait("a marker", |seen| markers(seen, "drained.log") > 0);
     // A container's log keeps its markers, and serves as the clock.
     append(dir.path().join("clock.log"), "2026-01-05T10:00:00.000000000Z stdout F one\n");
+    run.skip_millis(2500);
     run.wait("the clock", |seen| markers(seen, "clock.log") >= 1);
     let before = markers(&run.seen.lock().unwrap(), "drained.log");
+    run.skip_millis(3000);
     run.wait("the clock", |seen| markers(seen, "clock.log") >= 3);
     assert_eq!(markers(&run.seen.lock().unwrap(), "drained.log"), before);
     append(dir.path().join("drained.log"), "two\n");
+    run.skip_millis(2500);
     run.wait("a marker for the new line", |seen| markers(seen, "drained.log") > before);
     run.stop();
 }

@@ -53,7 +53,7 @@ fn a_log_renamed_within_the_pattern_is_read_once() {
             append(path("conn.log"), &lines(turn * 10..turn * 10 + 10));
             run.wait("the next lines", |seen| seen.records.len() >= 10 * (turn + 1));
             // Longer than the discovery interval.
-            std::thread::sleep(Duration::from_millis(1200));
+            run.skip_millis(1200);
         }
         let first = run.stop();
         assert_eq!(sorted(&[&first]), expected(40), "shifts: {shifts}");
@@ -77,7 +77,7 @@ fn a_renamed_log_that_is_still_written_to_is_followed() {
     run.wait("the first lines", |seen| seen.records.len() == 2);
     fs::rename(&path, &renamed).unwrap();
     append(&renamed, &lines(2..3));
-    std::thread::sleep(Duration::from_millis(2500));
+    run.skip_millis(2500);
     append(&renamed, &lines(3..4));
     run.wait("the renamed file's lines", |seen| seen.records.len() == 4);
     let first = run.stop();
@@ -104,7 +104,7 @@ fn a_file_with_several_names_is_read_once() {
     fs::remove_file(real.join("a-link.log")).unwrap();
     symlink("app-20260106.log", real.join("a-link.log")).unwrap();
     run.wait("the next file", |seen| !seen.records.is_empty());
-    std::thread::sleep(Duration::from_millis(1500));
+    run.skip_millis(1500);
     append(real.join("app-20260106.log"), &lines(4..5));
     run.wait("its next line", |seen| seen.records.len() >= 2);
     let second = run.stop();
@@ -127,7 +127,7 @@ fn a_log_that_is_compressed_within_the_pattern_is_read_once() {
     pack("a.log.gz");
     append(&path, &lines(4..6));
     run.wait("the next lines", |seen| seen.records.len() >= 6);
-    std::thread::sleep(Duration::from_millis(1500));
+    run.skip_millis(1500);
     let first = run.stop();
     assert_eq!(sorted(&[&first]), expected(6));
     // The same while stopped.
@@ -143,7 +143,7 @@ fn a_log_that_is_compressed_within_the_pattern_is_read_once() {
     pack("a-yesterday.gz");
     append(&path, &lines(9..10));
     run.wait("the last line", |seen| seen.records.len() >= 2);
-    std::thread::sleep(Duration::from_millis(1500));
+    run.skip_millis(1500);
     let third = run.stop();
     assert_eq!(sorted(&[&first, &second, &third]), expected(10));
 }
@@ -157,11 +157,11 @@ fn a_copy_made_before_the_log_is_truncated_is_read_once() {
     run.wait("the first lines", |seen| seen.records.len() == 5);
     fs::copy(&path, dir.path().join("a.1.log")).unwrap();
     // Copying a large log takes time.
-    std::thread::sleep(Duration::from_millis(1500));
+    run.skip_millis(1500);
     fs::File::create(&path).unwrap();
     append(&path, &lines(5..6));
     run.wait("the next line", |seen| seen.records.len() >= 6);
-    std::thread::sleep(Duration::from_millis(1500));
+    run.skip_millis(1500);
     let first = run.stop();
     assert_eq!(sorted(&[&first]), expected(6));
     assert_eq!(texts(&resumed(dir.path(), "*.log", &first)), [""; 0]);
@@ -287,10 +287,10 @@ fn log_moved_to_another_matched_directory_is_read_once() {
         let run = follow(dir.path(), pattern, HashMap::new());
         run.wait("the first lines", |seen| seen.records.len() == 5);
         fs::rename(&path, &moved).unwrap();
-        std::thread::sleep(Duration::from_millis(2000));
+        run.skip_millis(2000);
         append(&path, &lines(5..7));
         run.wait("the next lines", |seen| seen.records.len() >= 7);
-        std::thread::sleep(Duration::from_millis(1500));
+        run.skip_millis(1500);
         append(&moved, &lines(7..8));
         run.wait("the moved file's line", |seen| seen.records.len() >= 8);
         let first = run.stop();
@@ -339,7 +339,7 @@ fn a_log_moved_over_one_that_was_read_is_read_once() {
         let mut runs = Vec::new();
         if while_reading {
             fs::rename(&path, &moved).unwrap();
-            std::thread::sleep(Duration::from_millis(3500));
+            run.skip_millis(3500);
             runs.push(run.stop());
         } else {
             runs.push(run.stop());
@@ -383,7 +383,7 @@ fn renamed_and_compressed(moved: &str, compressed: &str, steps: usize) {
     if steps > 0 {
         rename();
         run.wait("the next lines", |seen| seen.records.len() >= 7);
-        std::thread::sleep(Duration::from_millis(1500));
+        run.skip_millis(1500);
     }
     if steps > 1 {
         compress();
@@ -424,14 +424,14 @@ fn renamed_and_back(other: &str) {
     let run = follow(dir.path(), "**/*", HashMap::new());
     run.wait("the first lines", |seen| seen.records.len() == 2);
     fs::rename(&path, &moved).unwrap();
-    std::thread::sleep(Duration::from_millis(2500));
+    run.skip_millis(2500);
     append(&moved, &lines(2..4));
     run.wait("the renamed file's lines", |seen| seen.records.len() >= 4);
     fs::rename(&moved, &path).unwrap();
-    std::thread::sleep(Duration::from_millis(1500));
+    run.skip_millis(1500);
     append(&path, &lines(4..6));
     run.wait("the last lines", |seen| seen.records.len() >= 6);
-    std::thread::sleep(Duration::from_millis(1500));
+    run.skip_millis(1500);
     let first = run.stop();
     append(&path, &lines(6..7));
     let second = resumed(dir.path(), "**/*", &first);

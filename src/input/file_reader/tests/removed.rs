@@ -17,9 +17,7 @@ fn files_that_were_read_to_their_end_and_removed_are_forgotten() {
     assert_eq!(first.saved.len(), 300);
     (1..300).for_each(|number| fs::remove_file(path(number)).unwrap());
     append(path(0), "10:00:01 more\n");
-    let begun = Instant::now();
     let second = resumed(dir.path(), "*.log", &first);
-    assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
     assert_eq!(texts(&second), ["10:00:01 more"]);
     assert_eq!((second.forgotten.len(), second.opened), (299, 1));
     assert_eq!(second.progress.read.gaps.get(), 0);

@@ -14,7 +14,7 @@ fn files_are_read_to_their_ends() {
     got.sort();
     assert_eq!(got, ["four", "last without newline", "one", "three", "two"]);
     assert_eq!(seen.ends.len(), 2);
-    assert!(seen.ends.iter().all(|(_, end, _)| *end == FlushReason::EndOfInput));
+    assert!(seen.ends.iter().all(|(_, end)| *end == FlushReason::EndOfInput));
     assert_eq!(seen.gone.len(), 2);
 }
 

@@ -24,7 +24,9 @@ fn hole_left_by_a_writer_after_truncation_is_skipped() {
         run.wait("the first lines", |seen| seen.records.len() == written);
         fs::copy(&path, dir.path().join("a.log.1")).unwrap();
         fs::OpenOptions::new().write(true).open(&path).unwrap().set_len(0).unwrap();
-        std::thread::sleep(Duration::from_millis(if written == 3 { 1200 } else { 0 }));
+        if written == 3 {
+            run.skip_millis(1200);
+        }
         writer.write_all(lines(written..written + 5).as_bytes()).unwrap();
         run.wait("the next lines", |seen| seen.records.len() >= written + 5);
         let first = run.stop();
