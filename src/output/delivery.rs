@@ -3,19 +3,17 @@
 //! * An event is acknowledged only when it is stored by the destination, dead-lettered, or durable in the spool. A
 //!   frame without a clear result is resent.
 //! * Rejected events become dead letters; only events with a retryable result are resent.
-//! * While a destination is unreachable, one request at a time is retried, with jittered exponential backoff or after
-//!   the delay that the destination requested.
-//! * A group of events (tenant, address, index) that fails while others succeed gets its own queue ([`group_queues`]),
-//!   so that it blocks nothing else. Order is preserved only within a group.
-//! * A single event that fails while other requests succeed is retried separately ([`poison_events`]) and eventually
-//!   dead-lettered. During a full outage, retries never stop.
+//! * The [`dispatcher`] decides what to send, and whether the destination, a group of events (tenant, address, index) or
+//!   one event is at fault for a failure. A queue carries out its verdicts.
+//! * A failing group gets its own queue ([`group_queues`]), so that it blocks nothing else. Order is preserved only
+//!   within a group.
 //! * With a spool, an error, a full memory buffer or a slow response spills all pending events to disk in arrival
 //!   order, and new events go to the spool first. Sources block only if the spool is full.
 //! * Without a spool, the sink applies backpressure to the sources.
 //!
 //! Delivery runs on the sink's thread, so disk I/O never blocks a lane.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,29 +31,26 @@ use crate::telemetry::BranchCounters;
 use crate::telemetry::failpoint;
 use crate::telemetry::health::SinkHealth;
 
+use super::Chunk;
 use super::dead_letter::DeadLetter;
 use super::network_sink::{FrameRange, NetworkSink, Request, RequestError, SinkResponse};
-use super::{Chunk, FrameResult, Rejection};
 
 mod batcher;
-mod canary;
 mod dead_letter_buffer;
+mod dispatcher;
 mod group_queues;
 mod lookahead;
 mod outage_log;
-mod poison_events;
 mod spill;
 pub mod spool;
 
 pub use super::delivery_settings::{DeliveryOptions, DeliverySettings, SpoolChoice, SpoolSettings, WhenFull};
 use super::network_sink::in_flight::{ChunkPool, Delegated, InFlightBatch, PendingAck};
-use batcher::Batcher;
-use canary::CanaryState;
 use dead_letter_buffer::PendingLetters;
-use group_queues::{DeliveryQueues, FailedGroup, GroupQueue};
+use dispatcher::{Attempt, Demand, Dispatcher, FailingGroup, GroupKey, Verdict};
+use group_queues::{DeliveryQueues, GroupQueue};
 use lookahead::Lookahead;
 use outage_log::OutageLog;
-use poison_events::SuspectEvents;
 use spool::{AppendResult, Spool};
 
 /// Memory limit above which new batches go to the spool, if there is one.
@@ -64,15 +59,9 @@ const MAX_BUFFERED_BYTES: usize = 8 << 20;
 /// Time after which an unacknowledged event is spooled, so that a slow sink does not block its source.
 const SPILL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Minimum backoff after a destination denied access.
-const DENIED_BACKOFF: Duration = Duration::from_secs(5);
-
 /// At the end of the input, retries continue for this long after the last success. Remaining events then stay in the
 /// spool.
 const FINAL_RETRY_WINDOW: Duration = Duration::from_secs(30);
-
-/// Maximum backoff while searching for a poison event.
-const MAX_SEARCH_BACKOFF: Duration = Duration::from_secs(1);
 
 /// How often the spool's cursor is saved.
 const CURSOR_SAVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -135,8 +124,8 @@ pub enum Delivered {
     Left(String),
 }
 
-/// A running attempt. Resolves to the queue number, the request and its result.
-type Attempt<'a> = LocalBoxFuture<'a, (u64, Request, Result<SinkResponse, RequestError>)>;
+/// A running attempt. Resolves to the key of its group queue, if any, the attempt and its result.
+type RunningAttempt<'a> = LocalBoxFuture<'a, (Option<GroupKey>, Attempt, Result<SinkResponse, RequestError>)>;
 
 /// An encoded batch, or the part of one that another queue has delegated.
 #[derive(Debug)]
@@ -160,7 +149,7 @@ pub async fn run(
     mut inbox: UnboundedReceiver<EncodedBatch>,
 ) -> Delivered {
     let mut queues = DeliveryQueues::open(DeliveryQueue::new(sink, options, context, disk));
-    let mut attempts: FuturesUnordered<Attempt<'_>> = FuturesUnordered::new();
+    let mut attempts: FuturesUnordered<RunningAttempt<'_>> = FuturesUnordered::new();
     loop {
         let now = Instant::now();
         queues.maintain(now);
@@ -179,9 +168,9 @@ pub async fn run(
         let due = queues.next_wakeup(now);
         tokio::select! {
             biased;
-            Some((queue, request, result)) = attempts.next(), if !attempts.is_empty() => {
+            Some((queue, attempt, result)) = attempts.next(), if !attempts.is_empty() => {
                 failpoint::point("deliver-answered");
-                queues.handle_result(queue, request, result);
+                queues.handle_result(queue, attempt, result);
             }
             handed = inbox.recv(), if !queues.main.closing => match handed {
                 Some(handed) => {
@@ -201,18 +190,6 @@ pub async fn run(
     queues.shut_down(None).await
 }
 
-/// State of the search for a poison event, one that makes the server fail. Used if delivery is ordered or there is only
-/// one request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PoisonSearch {
-    /// No search is running.
-    Idle,
-    /// The failing request is being bisected.
-    Searching,
-    /// The request after the isolated event also failed, so the server is at fault.
-    Refuted,
-}
-
 /// One queue of a sink: the main one, or that of a failing group.
 struct DeliveryQueue<'a> {
     sink: &'a dyn NetworkSink,
@@ -220,37 +197,13 @@ struct DeliveryQueue<'a> {
     context: DeliveryContext<'a>,
     /// Set only for the queue of a failing group.
     group: Option<GroupQueue>,
-    batcher: Batcher,
-    /// Requests to retry, in order.
-    retry_queue: VecDeque<Request>,
-    suspects: SuspectEvents,
+    dispatcher: Dispatcher<'a>,
     dead_letters: PendingLetters,
-    /// Number of requests in flight.
-    in_flight: usize,
-    /// Number of requests that succeeded fully or partly.
-    successes: u64,
-    /// Time of the last success.
-    succeeded_at: Option<Instant>,
-    /// Consecutive failures.
-    failures: u32,
-    /// End of the current backoff.
-    resume_at: Instant,
-    /// Detects a poison event if there are no concurrent requests to compare with.
-    poison_search: PoisonSearch,
-    canary: CanaryState,
     lookahead: Lookahead,
-    /// Request groups that have failed since the last success.
-    failed_groups: Vec<FailedGroup>,
-    /// The last two groups whose requests succeeded, and when.
-    succeeded_groups: Vec<(String, Instant)>,
-    /// Maps the key of each separated group to its queue number.
-    routes: HashMap<u64, u64>,
-    /// Number for the next group queue.
-    next_queue: u64,
     /// Groups that failed while others succeeded and whose queues are not created yet.
-    separated: Vec<group_queues::GroupToSeparate>,
-    /// Batches to pass to group queues, with the queue number.
-    delegated: Vec<(u64, PendingBatch)>,
+    separated: Vec<FailingGroup>,
+    /// Batches to pass to group queues.
+    delegated: Vec<(GroupKey, PendingBatch)>,
     /// Delegated events that this queue has acknowledged.
     acked_delegations: Vec<Delegated>,
     /// Unacknowledged batches with their arrival times, oldest first.
@@ -297,22 +250,9 @@ impl<'a> DeliveryQueue<'a> {
             options,
             context,
             group: None,
-            batcher: Batcher::new(options),
-            retry_queue: VecDeque::new(),
-            suspects: SuspectEvents::default(),
+            dispatcher: Dispatcher::new(sink, options, now),
             dead_letters: PendingLetters::default(),
-            in_flight: 0,
-            successes: 0,
-            succeeded_at: None,
-            failures: 0,
-            resume_at: now,
-            poison_search: PoisonSearch::Idle,
-            canary: CanaryState::default(),
             lookahead: Lookahead::default(),
-            failed_groups: Vec::new(),
-            succeeded_groups: Vec::new(),
-            routes: HashMap::new(),
-            next_queue: 1,
             separated: Vec::new(),
             delegated: Vec::new(),
             acked_delegations: Vec::new(),
@@ -333,7 +273,7 @@ impl<'a> DeliveryQueue<'a> {
     /// remaining events are retried for a while.
     fn in_final_retry_window(&self) -> bool {
         let is_stopping = self.context.stopping.load(Ordering::Relaxed);
-        !is_stopping && self.succeeded_at.is_some_and(|at| at.elapsed() < FINAL_RETRY_WINDOW)
+        !is_stopping && self.dispatcher.succeeded_at().is_some_and(|at| at.elapsed() < FINAL_RETRY_WINDOW)
     }
 
     /// Whether the queue may finish. Spooled events may be left for the next run if the destination is failing or they
@@ -342,18 +282,14 @@ impl<'a> DeliveryQueue<'a> {
         if !self.blocked.is_empty() || !self.unacked.is_empty() {
             return false;
         }
-        if self.spooling
-            && self.failures > 0
-            && self.poison_search != PoisonSearch::Searching
-            && !self.in_final_retry_window()
-        {
+        if self.spooling && self.dispatcher.is_waiting_for_recovery() && !self.in_final_retry_window() {
             return true;
         }
-        let is_sent = self.retry_queue.is_empty() && self.batcher.is_empty() && self.dead_letters.is_empty();
+        let is_sent = self.dispatcher.is_empty() && self.dead_letters.is_empty();
         let is_read = self.spool.as_ref().is_none_or(Spool::is_read);
-        match self.suspects.is_empty() {
-            true => is_sent && !self.has_spool_backlog(),
-            false => is_sent && is_read && self.spooling && !self.in_final_retry_window(),
+        match self.dispatcher.has_suspects() {
+            false => is_sent && !self.has_spool_backlog(),
+            true => is_sent && is_read && self.spooling && !self.in_final_retry_window(),
         }
     }
 
@@ -374,7 +310,7 @@ impl<'a> DeliveryQueue<'a> {
     }
 
     fn is_healthy(&self) -> bool {
-        self.failures == 0 && self.dead_letters.is_empty() && self.suspects.is_empty()
+        !self.dispatcher.is_failing() && !self.dispatcher.has_suspects() && self.dead_letters.is_empty()
     }
 
     /// The current error, if the queue is failing.
@@ -389,24 +325,8 @@ impl<'a> DeliveryQueue<'a> {
     /// request.
     fn next_wakeup(&self, now: Instant, has_capacity: bool) -> Instant {
         let mut due = now + CURSOR_SAVE_INTERVAL;
-        if has_capacity && self.in_flight < self.max_in_flight() {
-            let has_pending =
-                !self.retry_queue.is_empty() || !self.batcher.is_empty() || self.has_spool_backlog();
-            if has_pending && self.resume_at > now {
-                due = due.min(self.resume_at);
-            }
-            // A group queue has released the memory that stopped the last read.
-            if self.can_refill() {
-                due = due.min(self.resume_at);
-            }
-            if let Some(linger) = self.batcher.linger_deadline() {
-                due = due.min(linger.max(self.resume_at));
-            }
-            if !self.leaves_suspects()
-                && let Some(next) = self.suspects.next_retry_at(self.options.in_flight)
-            {
-                due = due.min(next.max(self.resume_at));
-            }
+        if has_capacity && let Some(next) = self.dispatcher.next_due(self.demand(), self.can_refill(), now) {
+            due = due.min(next);
         }
         if let Some((arrived_at, _)) = self.unacked.front()
             && self.may_spool()
@@ -418,209 +338,96 @@ impl<'a> DeliveryQueue<'a> {
         due.max(now + Duration::from_millis(1))
     }
 
-    /// Concurrency limit: one while the destination is failing.
-    fn max_in_flight(&self) -> usize {
-        if self.failures > 0 { 1 } else { self.options.in_flight }
-    }
-
-    /// Starts up to `capacity` requests within the concurrency limit. `number` identifies this queue.
-    fn start_requests(
-        &mut self,
-        number: u64,
-        attempts: &mut FuturesUnordered<Attempt<'a>>,
-        now: Instant,
-        capacity: usize,
-    ) {
-        let limit = self.max_in_flight().min(self.in_flight.saturating_add(capacity));
-        while self.in_flight < limit {
-            let Some(mut request) = self.next_request(now) else { return };
-            request.first_attempt_at.get_or_insert_with(unix_now);
-            request.successes_before.get_or_insert(self.successes);
-            request.sent_at = Some(now);
-            self.in_flight += 1;
-            let (sink, timeout) = (self.sink, self.options.timeout);
-            attempts.push(Box::pin(async move {
-                if let Err(reason) = request.prepare(sink) {
-                    return (number, request, Err(RequestError::Rejected { status: None, reason }));
-                }
-                failpoint::point("deliver-before-send");
-                let result = tokio::time::timeout(timeout, sink.send(&request)).await;
-                let result = result.unwrap_or_else(|_| {
-                    Err(RequestError::Retryable {
-                        reason: format!("no response within {timeout:?}"),
-                        after: None,
-                    })
-                });
-                (number, request, result)
-            }));
+    fn demand(&self) -> Demand {
+        if self.closing && self.is_done() {
+            Demand::Finish
+        } else if self.closing || self.spooling {
+            Demand::Flush
+        } else {
+            Demand::Linger
         }
     }
 
-    /// Picks the next request to send.
-    fn next_request(&mut self, now: Instant) -> Option<Request> {
+    /// Starts the next attempt, if one is due. `key` identifies this queue.
+    fn start_attempt(&mut self, key: Option<GroupKey>, now: Instant) -> Option<RunningAttempt<'a>> {
+        if !self.dispatcher.has_free_slot() {
+            return None;
+        }
         self.refill(now);
-        if let Some(canary) = self.take_canary(now) {
-            return Some(canary);
-        }
-        if let Some(request) = self.look_ahead(now) {
-            return Some(request);
-        }
-        if now < self.resume_at {
-            // One group's backoff does not delay groups that have not failed.
-            let failed: Vec<&str> = self.failed_groups.iter().map(|failed| failed.group.as_str()).collect();
-            if failed.is_empty() || failed.len() >= group_queues::MAX_QUEUES {
-                return None;
+        let mut attempt = self.look_ahead(now).or_else(|| self.dispatcher.next(self.demand(), now))?;
+        attempt.request.first_attempt_at.get_or_insert_with(unix_now);
+        let (sink, timeout) = (self.sink, self.options.timeout);
+        Some(Box::pin(async move {
+            if let Err(reason) = attempt.request.prepare(sink) {
+                return (key, attempt, Err(RequestError::Rejected { status: None, reason }));
             }
-            let other = self.retry_queue.iter().position(|request| !failed.contains(&request.group()));
-            return match other {
-                Some(at) => self.retry_queue.remove(at),
-                None => self.batcher.next_matching(now, true, |group| !failed.contains(&group)),
-            };
+            failpoint::point("deliver-before-send");
+            let result = tokio::time::timeout(timeout, sink.send(&attempt.request)).await;
+            let result = result.unwrap_or_else(|_| {
+                Err(RequestError::Retryable {
+                    reason: format!("no response within {timeout:?}"),
+                    after: None,
+                })
+            });
+            (key, attempt, result)
+        }))
+    }
+
+    /// Finds a spooled event of another group if the dispatcher asks for one. A failing queue has one attempt in flight,
+    /// so nothing reads the event's entry meanwhile.
+    fn look_ahead(&mut self, now: Instant) -> Option<Attempt> {
+        let spool = self.spool.as_ref().filter(|spool| !spool.is_read())?;
+        if !self.closing && self.lookahead.is_early(now) || !self.dispatcher.needs_lookahead() {
+            return None;
         }
-        if !self.leaves_suspects()
-            && let Some(suspect) = self.suspects.next(now, self.options.in_flight)
-        {
-            return Some(suspect);
-        }
-        let flush = self.closing || self.spooling || self.failures > 0;
-        // If a request keeps failing, send another one to find out whether the request or the destination is at fault.
-        if self.options.in_flight > 1
-            && self.retry_queue.front().is_some_and(|first| first.attempts >= 2)
-            && let Some(other) = self.batcher.next(now, flush)
-        {
-            return Some(other);
-        }
-        self.retry_queue.pop_front().or_else(|| self.batcher.next(now, flush))
+        self.lookahead.search(spool, &mut self.dispatcher, now)
     }
 
     /// Handles the result of an attempt.
-    fn handle_result(&mut self, mut request: Request, result: Result<SinkResponse, RequestError>) {
-        request.attempts += 1;
-        self.in_flight -= 1;
-        self.suspects.finish_attempt(&request);
+    fn handle_result(&mut self, attempt: Attempt, result: Result<SinkResponse, RequestError>) {
         self.context.health.requests.add(1);
-        if let Some(event) = self.lookahead.in_flight.take() {
-            return self.handle_lookahead_result(event, &request, &result);
+        if result.is_ok() {
+            self.context.health.bytes.add(attempt.request.body().len() as u64);
         }
-        let sent = request.body().len();
-        match result {
-            Ok(response) => {
-                self.context.health.bytes.add(sent as u64);
-                self.handle_response(request, response);
-            }
-            Err(RequestError::Retryable { reason, after }) => {
-                let may_be_poison = after.is_none() && self.sink.may_have_poison_events();
-                self.handle_failure(
-                    request,
-                    Rejection { status: None, reason },
-                    after,
-                    Duration::ZERO,
-                    may_be_poison,
-                )
-            }
-            Err(RequestError::ServerError { status, reason }) => self.handle_failure(
-                request,
-                Rejection { status: Some(status), reason },
-                None,
-                Duration::ZERO,
-                true,
-            ),
-            Err(RequestError::Denied { reason }) => {
-                self.handle_failure(request, Rejection { status: None, reason }, None, DENIED_BACKOFF, false)
-            }
-            Err(RequestError::TooLarge { reason }) => {
-                self.split_or_reject(request, Rejection { status: Some(413), reason })
-            }
-            Err(RequestError::Rejected { status, reason }) => {
-                self.split_or_reject(request, Rejection { status, reason })
-            }
-        }
-        self.canary.taken_from = None;
-    }
-
-    /// Schedules a retry for a failed request.
-    fn handle_failure(
-        &mut self,
-        request: Request,
-        rejection: Rejection,
-        retry_after: Option<Duration>,
-        min_delay: Duration,
-        may_be_poison: bool,
-    ) {
-        self.context.health.retries.add(1);
         let now = Instant::now();
-        let reason = rejection.reason.clone();
-        // The group may have been given its own queue while the request was in flight.
-        let Some(request) = self.reroute(request) else { return };
-        if request.suspicion.is_some() {
-            return self.handle_suspect_failure(request, may_be_poison.then_some(rejection), now);
-        }
-        if let Some(at) = self.canary.taken_from {
-            // The backoff of the first request continues.
-            self.resume_at = self.resume_at.max(now + retry_after.unwrap_or_default());
-            return self.retry_queue.insert(at.min(self.retry_queue.len()), request);
-        }
-        let others_succeeded = request.successes_before.is_some_and(|before| self.successes > before);
-        if self.is_groups_fault(&request) {
-            let wait = self.retry_delay(retry_after, min_delay, 1);
-            return self.separate(request, now + wait, &reason);
-        }
-        if may_be_poison && others_succeeded && request.attempts >= poison_events::ATTEMPTS_BEFORE_SPLIT {
-            if request.len() == 1 && self.suspects.has_capacity() {
-                let wait = self.options.retry_delay(None, 1);
-                return self.suspects.add(request, now + wait, self.successes);
-            }
-            if request.len() > 1 {
-                return self.halve(request);
-            }
-        }
-        self.failures = self.failures.saturating_add(1);
-        let mut wait = self.retry_delay(retry_after, min_delay, self.failures);
-        // With concurrent requests no search is needed: their results show which one is at fault.
-        let is_alone = self.retry_queue.is_empty() && self.batcher.is_empty() && self.in_flight == 0;
-        let may_search =
-            self.options.in_flight == 1 || is_alone || self.poison_search == PoisonSearch::Searching;
-        if may_search
-            && may_be_poison
-            && rejection.status.is_some()
-            && self.poison_search != PoisonSearch::Refuted
-        {
-            self.poison_search = PoisonSearch::Searching;
-            wait = wait.min(MAX_SEARCH_BACKOFF);
-        } else if self.poison_search == PoisonSearch::Searching {
-            // The server has stopped responding altogether.
-            self.poison_search = PoisonSearch::Idle;
-        }
-        self.resume_at = now + wait;
-        let has_response = rejection.status.is_some() || retry_after.is_some() || !min_delay.is_zero();
-        self.record_failed_group(&request, &reason);
-        self.lookahead.is_due = self.may_separate()
-            && !request.group().is_empty()
-            && (has_response || self.failures >= lookahead::UNANSWERED_FAILURES);
-        self.canary.is_due = may_be_poison && self.needs_canary(&request, now);
-        let is_comparing = self.retry_queue.front().is_some_and(|first| first.is_deferred);
-        let is_searching = self.poison_search == PoisonSearch::Searching && !is_comparing;
-        if is_searching && request.attempts >= poison_events::ATTEMPTS_BEFORE_SPLIT {
-            // No later request can show whether this one is at fault, so narrow it down to one event.
-            if request.len() > 1 { self.halve(request) } else { self.defer(request, now) }
-        } else {
-            let group = request.group().to_owned();
-            self.requeue(request);
-            if !may_be_poison {
-                // Groups take turns, because an outage may end for only some of them.
-                self.retry_queue.make_contiguous().sort_by_key(|request| request.group() == group);
-            }
-        }
-        if self.group.is_none() || self.closing {
-            self.spill();
-        }
-        self.report_failure(&reason);
+        self.dispatcher.record(attempt, result, now);
+        self.carry_out_verdicts();
+        self.write_dead_letters(now);
     }
 
-    /// How long to wait before the next attempt.
-    fn retry_delay(&self, retry_after: Option<Duration>, min_delay: Duration, failures: u32) -> Duration {
-        let wait = self.options.retry_delay(retry_after, failures);
-        wait.max(min_delay.min(self.options.max_backoff))
+    /// Queues the unacknowledged frames of a batch for sending.
+    fn enqueue(&mut self, batch: &Arc<InFlightBatch>, now: Instant) {
+        let ranges = batch.unacked_ranges().into_iter();
+        self.dispatcher
+            .add(ranges.map(|(from, to)| FrameRange { batch: batch.clone(), from, to }).collect(), now);
+        self.carry_out_verdicts();
+    }
+
+    fn carry_out_verdicts(&mut self) {
+        while let Some(verdict) = self.dispatcher.next_verdict() {
+            match verdict {
+                Verdict::Stored(parts) => self.ack_parts(&parts, true),
+                Verdict::StoredUnread((entry, at)) => {
+                    if self.spool.as_mut().is_some_and(|spool| spool.ack_unread(entry, at)) {
+                        let _moving = self.context.counters.update_guard();
+                        self.context.counters.spooled.sub(1);
+                        self.context.counters.delivered.add(1);
+                    }
+                }
+                Verdict::EventFails(request, rejection) => self.dead_letters.add(&request, &rejection),
+                Verdict::GroupFails(group) => self.separated.push(group),
+                Verdict::Moved(key, parts) => self.delegate(key, &parts),
+                Verdict::DestinationFails(reason) => {
+                    if self.group.is_none() || self.closing {
+                        self.spill();
+                    }
+                    self.report_failure(&reason);
+                }
+                Verdict::DestinationWorks => self.report_success(),
+                Verdict::Retried => self.context.health.retries.add(1),
+            }
+        }
+        self.forget_acked();
     }
 
     /// Marks the queue as failing and logs the error.
@@ -632,133 +439,43 @@ impl<'a> DeliveryQueue<'a> {
         self.outage_log.record_failure(name, reason, first, self.context.health);
     }
 
-    /// Requeues a request: at the front if delivery is ordered, else after other retries, which may succeed.
-    fn requeue(&mut self, request: Request) {
-        let is_ordered = self.options.in_flight == 1;
-        let first = self.retry_queue.pop_front_if(|first| first.is_deferred);
-        if is_ordered {
-            self.retry_queue.push_front(request);
-        } else {
-            self.retry_queue.push_back(request);
-        }
-        if let Some(mut first) = first {
-            // The following request also failed, so the deferred one is not at fault.
-            first.is_deferred = false;
-            self.poison_search = PoisonSearch::Refuted;
-            self.retry_queue.push_front(first);
-        }
-    }
-
-    /// Defers a failing single-event request until the next request has been attempted.
-    fn defer(&mut self, mut request: Request, now: Instant) {
-        let next = self.retry_queue.pop_front().or_else(|| self.batcher.next(now, true));
-        request.is_deferred = next.is_some();
-        if next.is_none() {
-            // There is no other request to compare with.
-            self.poison_search = PoisonSearch::Idle;
-        }
-        self.retry_queue.push_front(request);
-        next.into_iter().for_each(|next| self.retry_queue.push_front(next));
-    }
-
-    fn halve(&mut self, request: Request) {
-        let [left, right] = request.halves();
-        self.retry_queue.push_front(right);
-        self.retry_queue.push_front(left);
-    }
-
-    /// Resets the failure state because the destination responded.
-    fn mark_healthy(&mut self) {
-        self.failures = 0;
-        self.canary = CanaryState::default();
-        self.poison_search = PoisonSearch::Idle;
-        self.resume_at = Instant::now();
+    /// Marks the queue as working.
+    fn report_success(&mut self) {
         let outage = match &mut self.group {
             Some(group) => group.error.take().map(|_| group.since.elapsed()),
             None => self.context.health.record_success(),
         };
         if let Some(outage) = outage {
             self.outage_log.record_recovery(outage);
+            self.lookahead = Lookahead::default();
         }
     }
 
-    /// Bisects a rejected request to isolate the bad event. A single event is dead-lettered.
-    fn split_or_reject(&mut self, request: Request, rejection: Rejection) {
-        self.mark_healthy();
-        if request.len() > 1 {
-            return self.halve(request);
-        }
-        request.parts.iter().for_each(|part| self.reject(&request, part, &rejection));
-        self.write_dead_letters(Instant::now());
-    }
-
-    fn handle_response(&mut self, request: Request, response: SinkResponse) {
-        let now = Instant::now();
-        let (results, after) = match response {
-            SinkResponse::AllStored => {
-                self.record_success(request.group());
-                return self.ack_request(&request, true);
+    /// Copies events for a group's queue. Those of one batch stay together, so that interleaved groups do not get one
+    /// spool entry per event.
+    fn delegate(&mut self, key: GroupKey, parts: &[FrameRange]) {
+        for parts in parts.chunk_by(|a, b| Arc::ptr_eq(&a.batch, &b.batch)) {
+            let frames = parts.iter().flat_map(|part| part.from..part.to);
+            let Some((chunk, delegated)) = parts[0].batch.delegate(frames) else { continue };
+            if delegated.entry.is_some() {
+                let _moving = self.context.counters.update_guard();
+                self.context.counters.spooled.sub(delegated.frames as u64);
+                self.context.counters.in_flight.add(delegated.frames as u64);
             }
-            SinkResponse::Each { results: verdicts, after } => (verdicts, after),
-        };
-        let mut busy = Vec::new();
-        let mut first_rejection: Option<Rejection> = None;
-        let mut at = 0;
-        for part in &request.parts {
-            // Handle consecutive frames with the same result together.
-            let mut from = part.from;
-            while from < part.to {
-                // A frame without a result may not have been stored.
-                let result = results.get(at).unwrap_or(&FrameResult::Busy);
-                let run = results.iter().skip(at).take((part.to - from) as usize);
-                let same = run.take_while(|other| *other == result).count().max(1);
-                let to = from + same as u32;
-                let range = FrameRange { batch: part.batch.clone(), from, to };
-                match result {
-                    FrameResult::Stored => self.ack(&part.batch, from, to, true),
-                    FrameResult::Rejected(rejection) => self.reject(&request, &range, rejection),
-                    FrameResult::Busy => busy.push((range, None)),
-                    FrameResult::Retry(rejection) => {
-                        first_rejection.get_or_insert_with(|| rejection.clone());
-                        busy.push((range, Some(rejection.clone())));
-                    }
-                }
-                from = to;
-                at += same;
-            }
-        }
-        let left: usize = busy.iter().map(|(part, _)| part.len()).sum();
-        if left == request.len() {
-            let has_event_errors = busy.iter().all(|(_, rejection)| rejection.is_some());
-            let rejection = first_rejection
-                .unwrap_or_else(|| Rejection::from_reason("the destination is too busy to accept any event"));
-            if has_event_errors && request.suspicion.is_none() && self.may_separate() {
-                // The destination responds, so only the target of these events is failing.
-                self.context.health.retries.add(1);
-                let wait = self.retry_delay(after, Duration::ZERO, 1);
-                return self.separate(request, now + wait, &rejection.reason);
-            }
-            let may_be_poison = has_event_errors && self.sink.may_have_poison_events();
-            return self.handle_failure(request, rejection, after, Duration::ZERO, may_be_poison);
-        }
-        self.write_dead_letters(now);
-        self.record_success(request.group());
-        if busy.is_empty() {
-            return;
-        }
-        self.context.health.retries.add(1);
-        // The destination is throttling, not failing.
-        let wait = self.options.retry_delay(after, request.attempts);
-        let busy = self.separate_failing(&request, &results, busy, now + wait);
-        let busy = self.extract_suspects(&request, busy, now + wait);
-        if !busy.is_empty() {
-            self.resume_at = now + wait;
-            self.requeue(request.with_parts(busy));
+            self.delegated.push((key, PendingBatch { chunk, pending_ack: PendingAck::Delegated(delegated) }));
         }
     }
 
-    fn ack_request(&mut self, request: &Request, stored: bool) {
-        for part in &request.parts {
+    /// Acknowledges delegated events that their group queue has delivered, dead-lettered or spooled.
+    fn ack_delegated(&mut self, Delegated { batch, frames, entry }: Delegated) {
+        let is_done = batch.ack_delegated(frames, entry.is_some());
+        if let Some((entry, ranges)) = entry {
+            self.ack_spooled(entry, &ranges, frames as u64, is_done);
+        }
+    }
+
+    fn ack_parts(&mut self, parts: &[FrameRange], stored: bool) {
+        for part in parts {
             self.ack(&part.batch, part.from, part.to, stored);
         }
         failpoint::point("deliver-settled");
@@ -783,14 +500,13 @@ impl<'a> DeliveryQueue<'a> {
         drop(moving);
         self.outage_log.record_delivered(if stored { events } else { 0 });
         self.acked_delegations.extend(acked.delegated);
-        if let (Some(spooled), Some(spool)) = (acked.spooled, &mut self.spool) {
-            spool.count_acked(events);
-            if !spooled.is_done {
-                spool.ack_partial(spooled.entry, &[(spooled.from, spooled.to)]);
-            } else if let Err(error) = spool.ack(spooled.entry) {
-                self.handle_disk_error(&error);
-            }
+        if let Some(spooled) = acked.spooled {
+            self.ack_spooled(spooled.entry, &[(spooled.from, spooled.to)], events, spooled.is_done);
         }
+        self.forget_acked();
+    }
+
+    fn forget_acked(&mut self) {
         while self.unacked.front().is_some_and(|(_, batch)| batch.remaining() == 0) {
             self.unacked.pop_front();
         }

@@ -193,6 +193,14 @@ impl FrameRange {
     pub(crate) fn len(&self) -> usize {
         (self.to - self.from) as usize
     }
+
+    /// Appends one frame to a list of ranges, extending the last range if possible.
+    pub(crate) fn push(parts: &mut Vec<FrameRange>, batch: &Arc<InFlightBatch>, at: u32) {
+        match parts.last_mut() {
+            Some(last) if last.to == at && Arc::ptr_eq(&last.batch, batch) => last.to += 1,
+            _ => parts.push(FrameRange { batch: batch.clone(), from: at, to: at + 1 }),
+        }
+    }
 }
 
 impl AsRef<[u8]> for FrameRange {
@@ -211,14 +219,8 @@ pub struct Request {
     body: RequestBody,
     pub(crate) attempts: u32,
     pub(crate) first_attempt_at: Option<crate::event::Nanos>,
-    /// Start of the latest attempt.
-    pub(crate) sent_at: Option<std::time::Instant>,
-    /// The queue's success count at the first attempt.
-    pub(crate) successes_before: Option<u64>,
-    /// This single-event request failed, and the next request was sent first to find out whether the event is at fault.
-    pub(crate) is_deferred: bool,
-    /// Set if the request's only event failed while others were stored.
-    pub(crate) suspicion: Option<SuspectState>,
+    /// The same time on the monotonic clock.
+    pub(crate) first_sent_at: Option<Instant>,
 }
 
 /// One frame of a request.
@@ -230,16 +232,6 @@ pub struct RequestFrame<'a> {
     pub header: &'a [u8],
     /// The encoded event.
     pub body: &'a [u8],
-}
-
-/// Retry state of an event that fails while other requests succeed.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SuspectState {
-    pub(super) since: Instant,
-    /// Attempts that count towards the limit.
-    pub(super) attempts: u32,
-    /// The queue's success count at the last counted attempt.
-    pub(super) successes: u64,
 }
 
 impl Request {
@@ -254,10 +246,7 @@ impl Request {
             body: RequestBody::default(),
             attempts: 0,
             first_attempt_at: None,
-            sent_at: None,
-            successes_before: None,
-            is_deferred: false,
-            suspicion: None,
+            first_sent_at: None,
         }
     }
 
@@ -346,13 +335,36 @@ impl Request {
         [left, right].map(|parts| self.with_parts(parts))
     }
 
+    /// Splits the frames into runs with the same result. A frame without a result may not have been stored.
+    pub(crate) fn parts_by_result<'r>(
+        &self,
+        mut results: &'r [FrameResult],
+    ) -> Vec<(FrameRange, &'r FrameResult)> {
+        let mut runs = Vec::new();
+        for part in &self.parts {
+            let known = results.split_off(..part.len().min(results.len())).unwrap_or_default();
+            let unknown = (known.len() < part.len()).then(|| (part.len() - known.len(), &FrameResult::Busy));
+            let mut from = part.from;
+            for (len, result) in known.chunk_by(PartialEq::eq).map(|run| (run.len(), &run[0])).chain(unknown)
+            {
+                runs.push((FrameRange { batch: part.batch.clone(), from, to: from + len as u32 }, result));
+                from += len as u32;
+            }
+        }
+        runs
+    }
+
+    /// Creates a request from one of its frames that does not keep the rest of the batch in memory.
+    pub(crate) fn excerpt(&self, batch: &InFlightBatch, at: u32) -> Request {
+        self.with_parts(vec![FrameRange { batch: batch.excerpt(at), from: 0, to: 1 }])
+    }
+
     /// Creates a request from a subset of the frames, keeping the retry history.
     pub(crate) fn with_parts(&self, parts: Vec<FrameRange>) -> Request {
         Request {
             attempts: self.attempts,
             first_attempt_at: self.first_attempt_at,
-            sent_at: self.sent_at,
-            successes_before: self.successes_before,
+            first_sent_at: self.first_sent_at,
             ..Request::new(self.group.clone(), parts)
         }
     }

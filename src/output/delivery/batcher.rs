@@ -103,8 +103,8 @@ impl Batcher {
         let early_flush_bytes = self.max_bytes / EARLY_FLUSH_DIVISOR;
         // The oldest request above the threshold, else the oldest overall.
         let wanted = self.building.iter().filter(|(name, _)| is_wanted(name));
-        let (name, first) =
-            wanted.min_by_key(|(_, building)| (building.bytes < early_flush_bytes, building.since))?;
+        let (name, first) = wanted
+            .min_by_key(|(name, building)| (building.bytes < early_flush_bytes, building.since, *name))?;
         if !flush && first.bytes < early_flush_bytes && now < first.since + self.linger {
             return None;
         }

@@ -25,19 +25,19 @@ impl PendingLetters {
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
+
+    /// Queues the events of a request.
+    pub(super) fn add(&mut self, request: &Request, rejection: &Rejection) {
+        for part in &request.parts {
+            for at in part.from..part.to {
+                let one = FrameRange { batch: part.batch.clone(), from: at, to: at + 1 };
+                self.waiting.push_back((request.with_parts(vec![one]), rejection.clone()));
+            }
+        }
+    }
 }
 
 impl DeliveryQueue<'_> {
-    /// Queues permanently rejected frames of a request as dead letters.
-    pub(super) fn reject(&mut self, request: &Request, part: &FrameRange, rejection: &Rejection) {
-        for at in part.from..part.to {
-            let one = FrameRange { batch: part.batch.clone(), from: at, to: at + 1 };
-            let mut one = Request::new(request.group().to_owned(), vec![one]);
-            (one.attempts, one.first_attempt_at) = (request.attempts, request.first_attempt_at);
-            self.dead_letters.waiting.push_back((one, rejection.clone()));
-        }
-    }
-
     /// Writes the pending dead letters and acknowledges their events.
     pub(super) fn write_dead_letters(&mut self, now: Instant) {
         if self.dead_letters.retry_at.is_some_and(|again| now < again) {
@@ -61,7 +61,7 @@ impl DeliveryQueue<'_> {
             (written, failed) = (0, Some(error));
         }
         for (request, _) in self.dead_letters.waiting.drain(..written).collect::<Vec<_>>() {
-            self.ack_request(&request, false);
+            self.ack_parts(&request.parts, false);
         }
         if let Some(error) = failed {
             self.dead_letters.retry_at = Some(now + DISK_RETRY_DELAY);

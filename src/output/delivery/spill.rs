@@ -11,9 +11,6 @@ use super::{
 };
 use crate::output::network_sink::in_flight::{InFlightBatch, PendingAck};
 
-/// Number of failing requests in memory at which reading from the spool pauses.
-const MAX_FAILING_REQUESTS: usize = 16;
-
 impl DeliveryContext<'_> {
     /// Counts events that became durable in the spool.
     fn count_spooled(&self, events: u64) {
@@ -49,10 +46,9 @@ impl DeliveryQueue<'_> {
     fn buffer_in_memory(&mut self, batches: impl IntoIterator<Item = PendingBatch>) {
         let now = Instant::now();
         for PendingBatch { chunk, pending_ack: owes } in batches {
-            let frames = chunk.frames.len() as u32;
             let batch = InFlightBatch::new(chunk, owes, &self.context.pool);
             self.unacked.push_back((now, batch.clone()));
-            self.enqueue(&batch, 0, frames, now);
+            self.enqueue(&batch, now);
         }
         if self.context.pool.bytes() > self.max_buffered_bytes {
             self.spill();
@@ -173,8 +169,7 @@ impl DeliveryQueue<'_> {
         let durable: Vec<_> = self.blocked.drain(..entries.len()).zip(entries).collect();
         for (PendingBatch { chunk, pending_ack: owes }, entry) in durable {
             self.ack_upstream(owes);
-            let frames = chunk.frames.len() as u32;
-            self.context.count_spooled(u64::from(frames));
+            self.context.count_spooled(chunk.frames.len() as u64);
             let batch = InFlightBatch::new(chunk, PendingAck::Spooled(entry), &self.context.pool);
             let has_capacity = self.has_buffer_capacity();
             // If no older entry is unread, send from memory instead of reading it back.
@@ -183,7 +178,7 @@ impl DeliveryQueue<'_> {
                 && has_capacity
             {
                 spool.skip(entry);
-                self.enqueue(&batch, 0, frames, now);
+                self.enqueue(&batch, now);
             }
         }
         self.count_dropped(dropped);
@@ -208,18 +203,20 @@ impl DeliveryQueue<'_> {
         }
     }
 
-    /// Whether the only queued requests are repeatedly failing ones, and their number is below the limit.
-    fn needs_refill(&self) -> bool {
-        let all_failing = self.retry_queue.iter().all(|request| request.attempts >= 2);
-        self.batcher.is_empty() && all_failing && self.retry_queue.len() < MAX_FAILING_REQUESTS
+    /// Acknowledges `events` events of a spool entry. `is_done` tells that they were its last.
+    pub(super) fn ack_spooled(&mut self, entry: u64, ranges: &[(u32, u32)], events: u64, is_done: bool) {
+        let Some(spool) = &mut self.spool else { return };
+        spool.count_acked(events);
+        if !is_done {
+            spool.ack_partial(entry, ranges);
+        } else if let Err(error) = spool.ack(entry) {
+            self.handle_disk_error(&error);
+        }
     }
 
-    /// Whether the memory limit allows reading more from the spool. Batches retained for suspects do not count, so that
-    /// suspects block nothing.
+    /// Whether the memory limit allows reading more from the spool.
     fn has_buffer_capacity(&self) -> bool {
-        let bytes = self.context.pool.bytes();
-        bytes < self.max_buffered_bytes
-            || bytes.saturating_sub(self.suspects.bytes()) < self.max_buffered_bytes
+        self.context.pool.bytes() < self.max_buffered_bytes
     }
 
     /// Whether the spool has unread entries and the queue has room for them.
@@ -227,7 +224,7 @@ impl DeliveryQueue<'_> {
         self.spooling
             && self.read_retry_at.is_none()
             && self.spool.as_ref().is_some_and(|spool| !spool.is_read())
-            && self.needs_refill()
+            && self.dispatcher.needs_events()
             && self.has_buffer_capacity()
     }
 
@@ -237,7 +234,7 @@ impl DeliveryQueue<'_> {
             return;
         }
         self.read_retry_at = None;
-        while self.read_retry_at.is_none() && self.needs_refill() && self.has_buffer_capacity() {
+        while self.read_retry_at.is_none() && self.dispatcher.needs_events() && self.has_buffer_capacity() {
             let Some(spool) = &mut self.spool else { return };
             match spool.read() {
                 Ok(Some((entry, chunk))) => self.enqueue_entry(entry, chunk, now),
@@ -262,9 +259,7 @@ impl DeliveryQueue<'_> {
             }
             return;
         }
-        for (from, to) in batch.unacked_ranges() {
-            self.enqueue(&batch, from, to, now);
-        }
+        self.enqueue(&batch, now);
     }
 
     fn handle_read_error(&mut self, now: Instant, error: &SpoolError) {
@@ -285,7 +280,7 @@ impl DeliveryQueue<'_> {
             self.buffer_in_memory(batches);
         }
         let is_late = self.unacked.front().is_some_and(|(arrived_at, _)| now >= *arrived_at + SPILL_TIMEOUT);
-        if is_late || (self.closing && self.failures > 0) {
+        if is_late || (self.closing && self.dispatcher.is_failing()) {
             self.spill();
         }
         if self.spooling && self.spool.is_none() && self.disk_retry_at.is_none() {
@@ -321,7 +316,7 @@ impl DeliveryQueue<'_> {
     }
 
     fn log_recovery(&mut self) {
-        if self.failures == 0 {
+        if !self.dispatcher.is_failing() {
             self.outage_log.log_recovery(self.group.as_ref().map_or(self.context.name, |group| &group.name));
         }
     }
@@ -350,8 +345,6 @@ impl DeliveryQueue<'_> {
     /// Persists as many pending events as possible at shutdown.
     pub(super) fn persist(&mut self, aborted: bool) {
         if aborted {
-            // The group queues have stopped accepting events.
-            self.routes.clear();
             self.disk_retry_at = None;
             self.write_dead_letters(Instant::now() + DISK_RETRY_DELAY);
             self.spill_at_shutdown();

@@ -13,7 +13,9 @@ use crate::config::{Diags, Settings, Size};
 use crate::event::{BoxFuture, Event, EventId, EventKey, Schema};
 use crate::output::http_client::RequestBody;
 use crate::output::network_sink::RequestFrame;
-use crate::output::{Frame, SendError};
+use crate::output::{Frame, FrameResult, Rejection, SendError};
+
+mod schedules;
 
 type Script = dyn Fn(usize, &[String]) -> Result<SinkResponse, RequestError> + Send + Sync;
 

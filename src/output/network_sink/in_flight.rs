@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::checkpoint::AckReceipt;
 use crate::event::Lease;
-use crate::output::Chunk;
 use crate::output::network_sink::RequestFrame;
+use crate::output::{Chunk, Frame};
 
 /// Recycles used chunks and counts the bytes of live batches.
 #[derive(Default)]
@@ -68,13 +68,17 @@ pub struct Delegated {
 #[derive(Debug)]
 pub struct InFlightBatch {
     chunk: Chunk,
-    state: Mutex<BatchState>,
+    /// Shared with the batch's excerpts.
+    state: Arc<Mutex<BatchState>>,
+    /// The index in `state` of the chunk's first frame; zero unless this is an excerpt.
+    first: u32,
     pool: Arc<ChunkPool>,
 }
 
 #[derive(Debug)]
 struct BatchState {
     pending_ack: PendingAck,
+    frames: usize,
     /// Number of frames that are neither acknowledged nor delegated.
     remaining: usize,
     /// Per frame, whether it is acknowledged or delegated. Allocated on the first partial ack.
@@ -95,6 +99,7 @@ impl InFlightBatch {
         pool.bytes.fetch_add(chunk.bytes.len(), Ordering::Relaxed);
         let state = BatchState {
             pending_ack,
+            frames: chunk.frames.len(),
             remaining: chunk.frames.len(),
             acked: Vec::new(),
             delegated: 0,
@@ -102,12 +107,26 @@ impl InFlightBatch {
             receipt: None,
             spilled: Vec::new(),
         };
-        Arc::new(InFlightBatch { chunk, state: Mutex::new(state), pool: pool.clone() })
+        Arc::new(InFlightBatch { chunk, state: Arc::new(Mutex::new(state)), first: 0, pool: pool.clone() })
     }
 
     /// Creates a batch that needs no ack.
     pub fn untracked(chunk: Chunk) -> Arc<InFlightBatch> {
         InFlightBatch::new(chunk, PendingAck::Nothing, &Arc::default())
+    }
+
+    /// Copies one frame into a batch of its own. Acknowledging it there acknowledges it here.
+    pub fn excerpt(&self, at: u32) -> Arc<InFlightBatch> {
+        let mut chunk = Chunk::default();
+        self.copy_frame(at, &mut chunk);
+        let pool = Arc::new(ChunkPool { bytes: chunk.bytes.len().into(), recycle: None });
+        Arc::new(InFlightBatch { chunk, state: self.state.clone(), first: self.first + at, pool })
+    }
+
+    fn copy_frame(&self, at: u32, into: &mut Chunk) {
+        into.bytes.extend_from_slice(self.bytes(at, at + 1));
+        let (end, group) = (into.bytes.len() as u32, into.group(self.group_of(at)));
+        into.frames.push(Frame { end, group, ..self.chunk.frames[at as usize] });
     }
 
     fn lock(&self) -> MutexGuard<'_, BatchState> {
@@ -152,8 +171,8 @@ impl InFlightBatch {
 
     /// Acknowledges frames. Returns their count and, if they are spooled, their range in the spool entry.
     pub fn ack(&self, from: u32, to: u32) -> AckedFrames {
-        let mut state = self.lock();
-        let newly_acked = state.mark_done(from, to, self.chunk.frames.len());
+        let (mut state, from, to) = (self.lock(), self.first + from, self.first + to);
+        let newly_acked = state.mark_done(from, to);
         let spooled = match state.pending_ack {
             PendingAck::Spooled(entry) => {
                 let is_done = state.remaining == 0 && state.delegated_spooled == 0;
@@ -171,18 +190,16 @@ impl InFlightBatch {
 
     /// Copies frames into a new chunk for another queue and marks them as delegated. Returns `None` if all are already
     /// acknowledged.
-    pub fn delegate(self: &Arc<Self>, ranges: &[(u32, u32)]) -> Option<(Chunk, Delegated)> {
-        let mut chunk = Chunk { groups: self.chunk.groups.clone(), ..Chunk::default() };
+    pub fn delegate(self: &Arc<Self>, frames: impl Iterator<Item = u32>) -> Option<(Chunk, Delegated)> {
+        let mut chunk = Chunk::default();
         let mut state = self.lock();
         let mut entry_ranges: Vec<(u32, u32)> = Vec::new();
-        for at in ranges.iter().flat_map(|(from, to)| *from..*to) {
-            if state.mark_done(at, at + 1, self.chunk.frames.len()) == 0 {
+        for at in frames {
+            if state.mark_done(self.first + at, self.first + at + 1) == 0 {
                 continue;
             }
-            chunk.bytes.extend_from_slice(self.bytes(at, at + 1));
-            let frame = self.chunk.frames[at as usize];
-            chunk.frames.push(crate::output::Frame { end: chunk.bytes.len() as u32, ..frame });
-            let index = state.entry_index(at);
+            self.copy_frame(at, &mut chunk);
+            let index = state.entry_index(self.first + at);
             match entry_ranges.last_mut() {
                 Some((_, end)) if *end == index => *end = index + 1,
                 _ => entry_ranges.push((index, index + 1)),
@@ -216,7 +233,7 @@ impl InFlightBatch {
         state.remaining == 0 && state.delegated_spooled == 0
     }
 
-    /// Ranges of unacknowledged frames.
+    /// Ranges of unacknowledged frames. Not for excerpts.
     pub fn unacked_ranges(&self) -> Vec<(u32, u32)> {
         let state = self.lock();
         let total = self.chunk.frames.len() as u32;
@@ -257,13 +274,13 @@ impl InFlightBatch {
 
 impl BatchState {
     /// Marks frames as acknowledged or delegated. Returns how many were newly marked.
-    fn mark_done(&mut self, from: u32, to: u32, total: usize) -> usize {
+    fn mark_done(&mut self, from: u32, to: u32) -> usize {
         let mut newly_marked = 0;
-        if from == 0 && to as usize == total && self.acked.is_empty() {
+        if from == 0 && to as usize == self.frames && self.acked.is_empty() {
             newly_marked = self.remaining;
         } else {
             if self.acked.is_empty() {
-                self.acked = vec![self.remaining == 0; total];
+                self.acked = vec![self.remaining == 0; self.frames];
             }
             for acked in &mut self.acked[from as usize..to as usize] {
                 newly_marked += usize::from(!std::mem::replace(acked, true));
