@@ -172,6 +172,26 @@ impl Chunk {
         &self.bytes[self.start(frame) + metadata.header_len as usize..metadata.end as usize]
     }
 
+    /// Bytes of memory in use, without spare capacity.
+    pub fn memory(&self) -> usize {
+        let groups: usize = self.groups.iter().map(|group| size_of::<String>() + group.len()).sum();
+        self.bytes.len() + size_of_val(self.frames.as_slice()) + groups
+    }
+
+    /// Moves the contents out, leaving an empty chunk from `spare`. A chunk that is mostly spare capacity is copied
+    /// instead, because the budget does not count that capacity.
+    pub fn take(&mut self, spare: impl FnOnce() -> Chunk) -> Chunk {
+        let capacity = self.bytes.capacity() + self.frames.capacity() * size_of::<Frame>();
+        if self.memory() >= capacity / 3 {
+            return std::mem::replace(self, spare());
+        }
+        let (bytes, frames, groups) =
+            (self.bytes.clone(), self.frames.clone(), std::mem::take(&mut self.groups));
+        let copy = Chunk { bytes, frames, groups, scratch: Vec::new(), ..*self };
+        self.clear();
+        copy
+    }
+
     /// Clears the chunk, keeping its allocations.
     pub fn clear(&mut self) {
         self.bytes.clear();

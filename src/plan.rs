@@ -128,7 +128,7 @@ impl Branch {
 pub struct RunSettings {
     /// Start at the end of the input if no position is saved (`start: now`).
     pub from_now: bool,
-    /// Maximum bytes in flight.
+    /// Memory for events in flight, in bytes.
     pub memory: usize,
     /// Lanes; by default one per core.
     pub lanes: Option<usize>,
@@ -140,11 +140,23 @@ pub struct RunSettings {
     pub api: Option<SocketAddr>,
 }
 
+impl RunSettings {
+    /// The part of the memory for spooled events, which the network sinks share.
+    pub fn spool_memory(&self) -> usize {
+        self.memory / 4
+    }
+
+    /// The part of the memory for batches that are neither acknowledged nor spooled.
+    pub fn batch_memory(&self) -> usize {
+        self.memory - self.spool_memory()
+    }
+}
+
 impl Default for RunSettings {
     fn default() -> Self {
         RunSettings {
             from_now: false,
-            memory: 32 << 20,
+            memory: 64 << 20,
             lanes: None,
             shutdown: Duration::from_secs(20),
             trends: Duration::from_secs(7 * 24 * 60 * 60),

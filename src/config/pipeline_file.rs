@@ -62,7 +62,8 @@ pub struct RunOptions {
     pub name: Option<String>,
     /// Where to start if no position is saved: `oldest` (default) reads existing lines, `now` only new ones.
     pub start: Option<StartPosition>,
-    /// Maximum bytes of log lines in flight between sources and sinks. Default: 32MiB.
+    /// Memory for events in flight between sources and sinks, counted as they are encoded. Sources wait while it is used
+    /// up. Default: 64MiB.
     pub memory: Option<Size>,
     /// Threads that parse and filter. Default: one per core. With 1, files are read on the same thread, which takes the least CPU time.
     #[schemars(range(min = 1, max = 1024))]

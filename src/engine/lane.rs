@@ -383,6 +383,13 @@ impl Lane {
     ) {
         let shared = &self.shared;
         shared.record_counts(&self.batch.counts, bytes);
+        if let Some(lease) = &lease {
+            let chunks = self.outputs.iter().map(|out| match &out.payload {
+                BranchPayload::Sink { chunk } => chunk.memory(),
+                BranchPayload::Delta { .. } => 0,
+            });
+            lease.charge(bytes as usize, chunks.sum::<usize>().max(size_of_val(self.batch.rows.as_slice())));
+        }
         if std::mem::take(&mut state.flushed) && state.checkpointed {
             let reason = input.flush.unwrap_or(FlushReason::Idle);
             state.max_flush += 1;
@@ -443,7 +450,7 @@ impl Lane {
                         backlog: state.backlog(first),
                         lease: lease.clone(),
                     };
-                    let chunk = std::mem::replace(chunk, sink.empty_chunk());
+                    let chunk = chunk.take(|| sink.empty_chunk());
                     let pending = PendingChunk { chunk, from, receipt, lease: lease.clone() };
                     match &mut self.group {
                         Some(group) => group.hold(at, pending),

@@ -88,12 +88,14 @@ fn open_storage(
         (!matches!(branch.spool, Some(SpoolChoice::Given(false)))).then(|| directory.clone());
     let drain_only = SpoolSettings { max_size: Size(0), ..SpoolSettings::default() };
     let Some(settings) = settings.or_else(|| directory.is_dir().then_some(drain_only)) else {
-        return Ok(DeliveryStorage { spool: None, fallback_dir: shutdown_spool });
+        return Ok(DeliveryStorage { fallback_dir: shutdown_spool, ..DeliveryStorage::default() });
     };
     health.spool_max.set(settings.max_size.0);
     let opened = Spool::open(&directory, settings);
     let spool = opened.map_err(|cause| StartError::Spool { name: branch.name.clone(), cause })?;
-    Ok(DeliveryStorage { spool: Some(spool), fallback_dir: shutdown_spool })
+    let sinks = plan.branches.iter().filter(|branch| matches!(branch.sink, AnySink::Network(_))).count();
+    let memory = plan.run.spool_memory() / sinks.max(1);
+    Ok(DeliveryStorage { spool: Some(spool), fallback_dir: shutdown_spool, memory })
 }
 
 /// Warns about spooled events whose sink was renamed or removed.

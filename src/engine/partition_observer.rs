@@ -61,6 +61,9 @@ impl PartitionObserver for StartupBarrier {
     fn record_start(&self, source: &str) -> Option<Nanos> {
         self.shared.checkpointer.as_ref().filter(|_| self.shared.saves_positions)?.record_start(source)
     }
+    fn is_merged(&self) -> bool {
+        self.shared.sinks.iter().any(|sink| sink.wants_watermarks)
+    }
     fn is_full(&self) -> bool {
         self.shared.aggregates.is_full()
     }

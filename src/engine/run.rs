@@ -162,9 +162,10 @@ fn start(
     let mode = RunMode { once: options.once, from_now: plan.run.from_now, live: options.live };
     // One per source, plus one for the root sender that theirs are derived from.
     let barrier = Arc::new(StartupBarrier::new(shared.clone(), plan.sources.len() as u64 + 1));
-    let root_sender = SourceSender::new(senders, inline_lane, plan.run.memory, saved.partitions, barrier)
-        .with_progress(shared.progress.clone())
-        .with_backlog_limit(options.backlog_limit.clone());
+    let root_sender =
+        SourceSender::new(senders, inline_lane, plan.run.batch_memory(), saved.partitions, barrier)
+            .with_progress(shared.progress.clone())
+            .with_backlog_limit(options.backlog_limit.clone());
     let sources = plan.sources.len();
     for planned in plan.sources {
         let source = planned.source.run(root_sender.for_source(&planned.name), mode, stop.subscribe());

@@ -111,6 +111,9 @@ pub struct Buffer {
 
 /// Returns a buffer to its pool and releases its share of the byte budget.
 pub trait Lease: Send + Sync + std::fmt::Debug {
+    /// Reports that the `input` bytes of the buffer take `memory` bytes as rows or encoded.
+    fn charge(&self, _input: usize, _memory: usize) {}
+
     /// Recycles the allocation for the next read.
     fn recycle(&self, bytes: Vec<u8>);
 }

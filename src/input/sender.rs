@@ -1,6 +1,6 @@
 //! The channel from sources to lanes, with backpressure.
 //!
-//! * One memory budget limits the bytes in flight. Only sources wait for it, so nothing downstream can deadlock on it.
+//! * One memory [`budget`] limits the batches in flight. Only sources wait for it, so nothing downstream can deadlock on it.
 //! * Each partition has a window of [`IN_FLIGHT`] full batches, so that a busy partition cannot starve the others and a
 //!   time-ordered merge always gets the partition it waits for. The window is in bytes and fits many small batches, so
 //!   that a sink lingering for more events does not throttle one busy partition among a thousand.
@@ -25,8 +25,10 @@ use crate::telemetry::Progress;
 
 use super::DynDecoder;
 use super::backlog_limit::BacklogLimit;
+use budget::{Budget, Expansion};
 use buffer_pool::BufferPool;
 
+mod budget;
 mod buffer_pool;
 mod committed_offset;
 mod lane_ticket;
@@ -127,6 +129,10 @@ pub trait PartitionObserver: Send + Sync {
     fn record_start(&self, _source: &str) -> Option<Nanos> {
         None
     }
+    /// Whether a sink merges the partitions in time order, and holds batches until it has one of each.
+    fn is_merged(&self) -> bool {
+        false
+    }
     /// Whether a sink's queue of emitted events is full, so that reading must pause.
     fn is_full(&self) -> bool {
         false
@@ -159,8 +165,7 @@ struct SenderState {
     lanes: Vec<Sender<SourceBatch>>,
     /// The lane, if there is only one.
     inline_lane: Option<Arc<dyn InlineLane>>,
-    budget: Arc<Semaphore>,
-    budget_bytes: usize,
+    budget: Budget,
     pool: Arc<BufferPool>,
     /// See [`SourceSender::queued_bytes`].
     queued: Arc<AtomicUsize>,
@@ -185,8 +190,7 @@ impl SourceSender {
             shared: Arc::new(SenderState {
                 lanes,
                 inline_lane,
-                budget: Arc::new(Semaphore::new((budget / BYTES_PER_PERMIT).max(1))),
-                budget_bytes: budget,
+                budget: Budget::new(budget, observer.is_merged()),
                 pool: Arc::default(),
                 queued: Arc::default(),
                 open_partitions: AtomicUsize::new(0),
@@ -253,7 +257,12 @@ impl SourceSender {
         self.shared.observer.is_full()
     }
 
-    /// Size of the batches that wait for a lane. The budget bounds neither markers nor each partition's first batch.
+    /// Whether the budget is used up, so that partitions must take turns.
+    pub fn is_exhausted(&self) -> bool {
+        self.shared.budget.is_exhausted()
+    }
+
+    /// Size of the batches that wait for a lane. The budget bounds neither markers nor the first batches of a merge.
     pub fn queued_bytes(&self) -> usize {
         self.shared.queued.load(Ordering::Relaxed)
     }
@@ -359,6 +368,7 @@ impl SourceSender {
             opened: Some(Box::new(opened)),
             committed_offset: None,
             window: Arc::new(Semaphore::new(WINDOW)),
+            expansion: Arc::default(),
             origins_version: 0,
             drained: None,
             inline_lane: None,
@@ -382,6 +392,7 @@ pub struct PartitionSender {
     committed_offset: Option<Arc<CommittedOffset>>,
     /// Remaining capacity of [`WINDOW`].
     window: Arc<Semaphore>,
+    expansion: Arc<Expansion>,
     /// Last seen version of the shared origins.
     origins_version: usize,
     /// The lane's answer, if the last batch was sent by [`PartitionSender::send_idle`].
@@ -413,8 +424,7 @@ impl PartitionSender {
 
     /// Current read size in bytes, from dividing the budget among the open partitions.
     pub fn batch_size(&self) -> usize {
-        let partitions = self.shared.open_partitions.load(Ordering::Relaxed).max(1);
-        (self.shared.budget_bytes / (2 * partitions)).clamp(MIN_BATCH_BYTES, MAX_BATCH_BYTES)
+        self.shared.budget.batch_size(self.shared.open_partitions.load(Ordering::Relaxed), &self.expansion)
     }
 
     /// Waits for a buffer permit for `size` bytes.
@@ -424,23 +434,15 @@ impl PartitionSender {
         }
         let cost = window_cost(size);
         let window = self.window.clone().acquire_many_owned(cost).await.expect("never closed");
-        if self.may_overdraw(cost) {
-            return self.shared.pool.permit(size, window, None);
-        }
-        let budget = self.shared.budget.clone().acquire_many_owned(self.budget_cost(size));
-        tokio::pin!(budget);
-        loop {
-            tokio::select! {
-                budget = &mut budget => return self.shared.pool.permit(size, window, Some(budget.expect("never closed"))),
-                // Its in-flight batches may have been acknowledged while others hold the whole budget: see
-                // `may_overdraw`.
-                () = tokio::time::sleep(BACKPRESSURE_POLL) => {
-                    if self.may_overdraw(cost) {
-                        return self.shared.pool.permit(size, window, None);
-                    }
-                }
+        // Its batches in flight may be acknowledged while others hold the shared half of the budget.
+        let is_first = async {
+            while !self.is_first(cost) {
+                tokio::time::sleep(BACKPRESSURE_POLL).await;
             }
-        }
+        };
+        let budget = &self.shared.budget;
+        let share = budget.take(budget.estimate(size, &self.expansion), is_first).await;
+        self.shared.pool.permit(size, window, share, self.expansion.clone())
     }
 
     /// Waits briefly for capacity for two batches of `size` bytes, because waking up for each batch costs more than
@@ -457,26 +459,20 @@ impl PartitionSender {
         }
         let cost = window_cost(size);
         let window = self.window.clone().try_acquire_many_owned(cost).ok()?;
-        if self.may_overdraw(cost) {
-            return Some(self.shared.pool.permit(size, window, None));
-        }
-        let budget = self.shared.budget.clone().try_acquire_many_owned(self.budget_cost(size)).ok()?;
-        Some(self.shared.pool.permit(size, window, Some(budget)))
+        let budget = &self.shared.budget;
+        let share = budget.try_take(budget.estimate(size, &self.expansion), self.is_first(cost))?;
+        Some(self.shared.pool.permit(size, window, share, self.expansion.clone()))
     }
 
-    /// The unused part of the partition's window, in permits. It grows when one of its batches is released.
+    /// The unused part of the partition's window, in permits; zero while the budget is exhausted. It grows when a
+    /// refused permit is worth another try.
     pub fn free_window(&self) -> usize {
-        self.window.available_permits()
+        if self.shared.budget.is_exhausted() { 0 } else { self.window.available_permits() }
     }
 
-    /// A partition with nothing in flight may overdraw the budget by one batch. Otherwise a time-ordered merge waiting
-    /// for it would deadlock while other partitions hold the whole budget.
-    fn may_overdraw(&self, cost: u32) -> bool {
+    /// Whether the batch that has just taken `cost` from the window is the only one in flight.
+    fn is_first(&self, cost: u32) -> bool {
         self.window.available_permits() + cost as usize == WINDOW
-    }
-
-    fn budget_cost(&self, size: usize) -> u32 {
-        size.min(self.shared.budget_bytes).div_ceil(BYTES_PER_PERMIT).max(1) as u32
     }
 
     /// Sends bytes to the lane. Returns `false` if the pipeline has shut down and the source should stop.

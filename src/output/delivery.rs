@@ -53,9 +53,6 @@ use lookahead::Lookahead;
 use outage_log::OutageLog;
 use spool::{AppendResult, Spool};
 
-/// Memory limit above which new batches go to the spool, if there is one.
-const MAX_BUFFERED_BYTES: usize = 8 << 20;
-
 /// Time after which an unacknowledged event is spooled, so that a slow sink does not block its source.
 const SPILL_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -111,6 +108,9 @@ pub struct DeliveryStorage {
     /// Without a spool: the directory for events that are unacknowledged at shutdown although later ones were
     /// delivered.
     pub fallback_dir: Option<PathBuf>,
+    /// With a spool: the memory in bytes for events that are spooled or about to be. The main queue gets two thirds,
+    /// and the group queues share the rest.
+    pub memory: usize,
 }
 
 /// How delivery ended.
@@ -231,7 +231,7 @@ impl<'a> DeliveryQueue<'a> {
         sink: &'a dyn NetworkSink,
         options: &'a DeliveryOptions,
         context: DeliveryContext<'a>,
-        DeliveryStorage { spool, fallback_dir: refuge }: DeliveryStorage,
+        DeliveryStorage { spool, fallback_dir, memory }: DeliveryStorage,
     ) -> DeliveryQueue<'a> {
         let recovered = spool.as_ref().map_or(0, Spool::events);
         let moving = context.counters.update_guard();
@@ -243,7 +243,7 @@ impl<'a> DeliveryQueue<'a> {
         // Events buffered in memory cannot be dropped, and most of the spool must remain droppable.
         let open = spool.as_ref().filter(|spool| !spool.is_drain_only());
         let limit = open.map_or(u64::MAX, |spool| spool.max_size() / 4);
-        let max_buffered_bytes = usize::try_from(limit).unwrap_or(usize::MAX).min(MAX_BUFFERED_BYTES);
+        let max_buffered_bytes = usize::try_from(limit).unwrap_or(usize::MAX).min(memory / 3 * 2);
         DeliveryQueue {
             max_buffered_bytes,
             sink,
@@ -258,7 +258,7 @@ impl<'a> DeliveryQueue<'a> {
             acked_delegations: Vec::new(),
             unacked: VecDeque::new(),
             spool,
-            fallback_dir: refuge,
+            fallback_dir,
             spooling,
             blocked: VecDeque::new(),
             disk_retry_at: None,

@@ -47,7 +47,7 @@ pub trait NetworkSink: Send + Sync {
     /// can start while the destination is down.
     fn open(&self) -> Result<(), SendError>;
 
-    /// Builds a request body. Called once per set of frames; retries reuse the body.
+    /// Builds a request body. Retries reuse the body, unless many requests wait.
     fn build_body(&self, request: &Request) -> Result<RequestBody, String>;
 
     /// Sends a request once and interprets the response. The caller applies the timeout.
@@ -315,6 +315,11 @@ impl Request {
             self.body = sink.build_body(self)?;
         }
         Ok(())
+    }
+
+    /// Frees the body. The next attempt builds it again.
+    pub(crate) fn release_body(&mut self) {
+        self.body = RequestBody::default();
     }
 
     /// Splits the request into two halves.

@@ -288,6 +288,27 @@ fn memory_stays_within_budget_during_a_long_stall() {
 }
 
 #[test]
+fn short_lines_of_many_files_stay_within_budget_once_encoded() {
+    let (dir, server) = (test_dir(), Server::new(0));
+    // Encoded for both sinks, these 3 MB take over 300 MB.
+    for n in 0..100 {
+        write_file(dir.path(), &format!("{n}.log"), format!("file {n}\n{}", "ok\n".repeat(10_000)));
+    }
+    let sink = format!(
+        "{{ http: {{ url: '{}/in' }}, spool: false, delivery: {{ events: 100, timeout: 500ms, retry_most: 50ms }} }}",
+        server.web.url()
+    );
+    let text = format!(
+        "memory: 16MiB\nlanes: 2\nsources: {{ in: {{ file: {{ paths: ['*.log'] }} }} }}\nsinks: {{ a: {sink}, b: {sink} }}\n"
+    );
+    let life = run(&write_file(dir.path(), "pipeline.yaml", text), &dir.path().join("data")).start();
+    wait_until("many attempts", || server.web.requests().len() >= 30);
+    let peak = life.peak_rss_kib().unwrap();
+    println!("peak {} MiB", peak >> 10);
+    assert!(peak < 80 << 10, "{} MiB while nothing can be delivered", peak >> 10);
+}
+
+#[test]
 fn dead_letters_are_replayed_once_the_destination_accepts_them() {
     let (dir, server) = (test_dir(), Server::new(400));
     let data = dir.path().join("data");

@@ -351,6 +351,10 @@ impl FileServer {
             };
         }
         self.retire(cx);
+        if cx.sender.is_exhausted() {
+            // The tails that have waited longest get the next permits.
+            self.awake.sort_by_key(|at| self.tails[*at].state != SlotState::Blocked);
+        }
         (!closed).then_some(progress)
     }
 

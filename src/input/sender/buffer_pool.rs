@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::MAX_BATCH_BYTES;
+use super::budget::{self, Expansion};
 use crate::event::{Buffer, Lease};
 
 /// Maximum number of buffers kept for reuse.
@@ -29,7 +30,8 @@ pub struct BufferPermit {
 #[derive(Debug)]
 struct BudgetShare {
     /// The window and budget permits.
-    permits: [Option<OwnedSemaphorePermit>; 2],
+    permits: Mutex<[Option<OwnedSemaphorePermit>; 2]>,
+    expansion: Arc<Expansion>,
     pool: Arc<BufferPool>,
 }
 
@@ -40,15 +42,14 @@ impl BufferPool {
         size: usize,
         window: OwnedSemaphorePermit,
         budget: Option<OwnedSemaphorePermit>,
+        expansion: Arc<Expansion>,
     ) -> BufferPermit {
         let free = self.free.lock().unwrap_or_else(|e| e.into_inner()).pop();
         let mut buffer = free.unwrap_or_default();
         // The reader reports an allocation failure, naming the setting to lower.
         let _ = buffer.try_reserve(size.saturating_sub(buffer.len()));
-        BufferPermit {
-            buffer,
-            share: Arc::new(BudgetShare { permits: [Some(window), budget], pool: self.clone() }),
-        }
+        let permits = Mutex::new([Some(window), budget]);
+        BufferPermit { buffer, share: Arc::new(BudgetShare { permits, expansion, pool: self.clone() }) }
     }
 }
 
@@ -61,12 +62,19 @@ impl BufferPermit {
 
 impl Drop for BudgetShare {
     fn drop(&mut self) {
-        self.permits = [None, None];
+        self.permits = Mutex::default();
         self.pool.released.send_replace(());
     }
 }
 
 impl Lease for BudgetShare {
+    fn charge(&self, input: usize, memory: usize) {
+        self.expansion.record(input, memory);
+        if let [_, Some(permit)] = &mut *self.permits.lock().unwrap_or_else(|e| e.into_inner()) {
+            budget::correct(permit, memory.max(input));
+        }
+    }
+
     fn recycle(&self, bytes: Vec<u8>) {
         if bytes.capacity() <= 2 * MAX_BATCH_BYTES {
             let mut free = self.pool.free.lock().unwrap_or_else(|e| e.into_inner());

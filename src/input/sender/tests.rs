@@ -1,14 +1,32 @@
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Receiver, channel};
 
 use super::*;
 use crate::event::{Identity, Origin};
 use crate::input::decode::{DEFAULT_LINE_LIMIT, JsonFile};
 
-struct NoopObserver;
+struct Observer {
+    is_merged: bool,
+}
 
-impl PartitionObserver for NoopObserver {
+impl PartitionObserver for Observer {
+    fn is_merged(&self) -> bool {
+        self.is_merged
+    }
     fn opened(&self, _: usize, _: &str, _: &Value) {}
     fn ready(&self) {}
+}
+
+fn sender(budget: usize, is_merged: bool) -> (SourceSender, Receiver<SourceBatch>) {
+    let (lane, batches) = channel();
+    (SourceSender::new(vec![lane], None, budget, HashMap::new(), Arc::new(Observer { is_merged })), batches)
+}
+
+/// Reads a batch, if the budget allows it, and charges `expansion` times its size like a lane.
+fn read(partition: &PartitionSender, expansion: usize) -> Option<(Buffer, usize)> {
+    let size = partition.batch_size();
+    let buffer = partition.try_acquire(size)?.into_buffer();
+    buffer.lease.as_ref().unwrap().charge(size, size * expansion);
+    Some((buffer, size * expansion))
 }
 
 fn open(sender: &SourceSender, name: &str) -> PartitionSender {
@@ -24,9 +42,9 @@ fn open(sender: &SourceSender, name: &str) -> PartitionSender {
 
 #[test]
 fn window_holds_the_same_bytes_in_small_and_large_batches() {
-    let (lane, _deliveries) = channel();
-    let sender = SourceSender::new(vec![lane], None, 64 << 20, HashMap::new(), Arc::new(NoopObserver));
+    let (sender, _batches) = sender(64 << 20, false);
     let partition_sender = open(&sender, "busy");
+    read(&partition_sender, 1);
     for (size, most) in
         [(MAX_BATCH_BYTES, IN_FLIGHT), (8 * MAX_BATCH_BYTES, IN_FLIGHT), (MAX_BATCH_BYTES / 4, 12), (100, 48)]
     {
@@ -35,18 +53,50 @@ fn window_holds_the_same_bytes_in_small_and_large_batches() {
     }
 }
 
+#[test]
+fn encoded_batches_stay_within_the_budget() {
+    let budget = 48 << 20;
+    for (count, expansion) in [(1, 1), (1, 100), (100, 4), (100, 100), (5000, 4), (5000, 100)] {
+        let (sender, _batches) = sender(budget, false);
+        let partitions: Vec<_> = (0..count).map(|n| open(&sender, &n.to_string())).collect();
+        let held: Vec<_> =
+            (0..100).flat_map(|_| partitions.iter().filter_map(|one| read(one, expansion))).collect();
+        let memory: usize = held.iter().map(|(_, memory)| memory).sum();
+        assert!((1 << 20..=budget).contains(&memory), "{count} partitions, {expansion} times: {memory}");
+    }
+}
+
+#[test]
+fn batches_are_as_large_as_their_expansion_allows() {
+    let (sender, _batches) = sender(48 << 20, false);
+    let partition = open(&sender, "a");
+    for (expansion, size) in [(4, MAX_BATCH_BYTES), (64, 64 << 10), (1, MAX_BATCH_BYTES)] {
+        read(&partition, expansion);
+        assert_eq!(partition.batch_size(), size, "{expansion}");
+    }
+}
+
+#[test]
+fn merge_gets_a_batch_of_every_partition() {
+    let (sender, _batches) = sender(64 << 10, true);
+    let partitions: Vec<_> = (0..1000).map(|n| open(&sender, &n.to_string())).collect();
+    let held: Vec<_> = partitions.iter().filter_map(|one| read(one, 4)).collect();
+    assert_eq!(held.len(), 1000);
+}
+
 #[tokio::test]
-async fn partition_with_nothing_in_flight_may_overdraw_the_budget() {
-    let (lane, _deliveries) = channel();
-    let sender = SourceSender::new(vec![lane], None, MAX_BATCH_BYTES, HashMap::new(), Arc::new(NoopObserver));
-    let (waited_for, other) = (open(&sender, "a"), open(&sender, "b"));
-    let first = waited_for.acquire(1024).await;
-    let _all: Vec<BufferPermit> = std::iter::from_fn(|| other.try_acquire(MAX_BATCH_BYTES)).collect();
-    let second = waited_for.acquire(1024);
-    tokio::pin!(second);
-    let soon = Duration::from_millis(200);
-    assert!(tokio::time::timeout(soon, &mut second).await.is_err());
-    // A time-ordered merge has emitted the first batch and waits for the next.
-    drop(first);
-    assert!(tokio::time::timeout(Duration::from_secs(10), second).await.is_ok());
+async fn partition_with_nothing_in_flight_is_not_stopped_by_stalled_ones() {
+    for is_merged in [false, true] {
+        let (sender, _batches) = sender(48 << 20, is_merged);
+        let stalled: Vec<_> = (0..100).map(|n| open(&sender, &n.to_string())).collect();
+        let waited_for = open(&sender, "a");
+        let first = waited_for.acquire(MAX_BATCH_BYTES).await;
+        let _all: Vec<_> = (0..100).flat_map(|_| stalled.iter().filter_map(|one| read(one, 4))).collect();
+        let second = waited_for.acquire(MAX_BATCH_BYTES);
+        tokio::pin!(second);
+        assert!(tokio::time::timeout(Duration::from_millis(200), &mut second).await.is_err());
+        // A sink has acknowledged the first batch, or a merge has emitted it and waits for the next.
+        drop(first);
+        assert!(tokio::time::timeout(Duration::from_secs(10), second).await.is_ok());
+    }
 }

@@ -709,7 +709,11 @@ impl<'a> Dispatcher<'a> {
     }
 
     /// Puts a request back: in its place if delivery is ordered, else after other retries, which may succeed.
-    fn requeue(&mut self, request: Request, role: Role) {
+    fn requeue(&mut self, mut request: Request, role: Role) {
+        // In an outage every request may get its turn, and their bodies would double the memory.
+        if !self.is_ordered() && self.retries.len() >= self.options.in_flight {
+            request.release_body();
+        }
         match role {
             Role::Canary(at) => self.retries.insert(at.min(self.retries.len()), request),
             _ if self.is_ordered() => self.retries.push_front(request),

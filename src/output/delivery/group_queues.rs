@@ -28,7 +28,7 @@ use crate::output::Rejection;
 /// Lower bound for the concurrency limit that group queues share, because some requests may hang until they time out.
 const MIN_CONCURRENCY: usize = 4;
 
-/// Memory limit of each group queue.
+/// Memory limit of each group queue, if there are few.
 const MAX_BUFFERED_BYTES: usize = 1 << 20;
 
 /// State specific to a group queue.
@@ -99,6 +99,10 @@ impl<'a> DeliveryQueues<'a> {
             queue.report_failure(&backoff.reason);
             self.groups.insert(key, queue);
         }
+        let memory = self.main.max_buffered_bytes / 2 / self.groups.len().max(1);
+        self.groups
+            .values_mut()
+            .for_each(|queue| queue.max_buffered_bytes = memory.clamp(1, MAX_BUFFERED_BYTES));
         // Pass each queue all of its batches at once, so that its spool syncs only once.
         let mut delegated: BTreeMap<GroupKey, Vec<PendingBatch>> = BTreeMap::new();
         for (key, batch) in std::mem::take(&mut self.main.delegated) {
@@ -254,9 +258,6 @@ impl<'a> DeliveryQueue<'a> {
         let context = super::DeliveryContext { pool: Arc::default(), ..self.context.clone() };
         let mut queue = DeliveryQueue::new(self.sink, self.options, context, DeliveryStorage::default());
         queue.dispatcher = self.dispatcher.for_group(key, failed_until, Instant::now());
-        let limit =
-            spool.filter(|spool| !spool.is_drain_only()).map_or(u64::MAX, |spool| spool.max_size() / 8);
-        queue.max_buffered_bytes = usize::try_from(limit).unwrap_or(usize::MAX).min(MAX_BUFFERED_BYTES);
         queue.group = Some(GroupQueue {
             name,
             error: None,

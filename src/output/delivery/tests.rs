@@ -189,7 +189,7 @@ fn deliver_to(
 }
 
 fn storage_with(spool: Option<Spool>) -> DeliveryStorage {
-    DeliveryStorage { spool, fallback_dir: None }
+    DeliveryStorage { spool, fallback_dir: None, memory: 16 << 20 }
 }
 
 fn deliver_with_sync(
@@ -568,7 +568,7 @@ fn events_stored_after_a_failing_request_are_not_resent_by_the_next_run() {
 fn fallback_spool_is_used_only_if_later_events_were_stored() {
     let dir = tempfile::tempdir().unwrap();
     let refuge = dir.path().join("sink");
-    let disk = || DeliveryStorage { spool: None, fallback_dir: Some(refuge.clone()) };
+    let disk = || DeliveryStorage { fallback_dir: Some(refuge.clone()), ..storage_with(None) };
     let (all, soon) = (batches(4, 10), Some(Duration::from_millis(200)));
     let run = |remote: &ScriptedSink| {
         let delivery = DeliveryOptions { in_flight: 4, events: 3, ..fast_options() };

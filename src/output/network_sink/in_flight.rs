@@ -27,7 +27,7 @@ impl ChunkPool {
         Arc::new(ChunkPool { bytes: AtomicUsize::new(0), recycle: Some(Box::new(recycle)) })
     }
 
-    /// Total size of the live batches.
+    /// Memory of the live batches.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -96,7 +96,7 @@ struct BatchState {
 impl InFlightBatch {
     /// Starts tracking a chunk.
     pub fn new(chunk: Chunk, pending_ack: PendingAck, pool: &Arc<ChunkPool>) -> Arc<InFlightBatch> {
-        pool.bytes.fetch_add(chunk.bytes.len(), Ordering::Relaxed);
+        pool.bytes.fetch_add(chunk.memory(), Ordering::Relaxed);
         let state = BatchState {
             pending_ack,
             frames: chunk.frames.len(),
@@ -119,7 +119,7 @@ impl InFlightBatch {
     pub fn excerpt(&self, at: u32) -> Arc<InFlightBatch> {
         let mut chunk = Chunk::default();
         self.copy_frame(at, &mut chunk);
-        let pool = Arc::new(ChunkPool { bytes: chunk.bytes.len().into(), recycle: None });
+        let pool = Arc::new(ChunkPool { bytes: chunk.memory().into(), recycle: None });
         Arc::new(InFlightBatch { chunk, state: self.state.clone(), first: self.first + at, pool })
     }
 
@@ -331,7 +331,7 @@ impl BatchState {
 impl Drop for InFlightBatch {
     fn drop(&mut self) {
         let chunk = std::mem::take(&mut self.chunk);
-        self.pool.bytes.fetch_sub(chunk.bytes.len(), Ordering::Relaxed);
+        self.pool.bytes.fetch_sub(chunk.memory(), Ordering::Relaxed);
         if let Some(recycle) = &self.pool.recycle {
             recycle(chunk);
         }
