@@ -32,6 +32,7 @@ use crate::output::{AnySink, Chunk, SendError, SinkKind, event_fields};
 
 pub mod entry;
 mod limits;
+mod names;
 mod probe;
 mod push;
 mod response;
@@ -112,8 +113,9 @@ pub struct LokiSettings {
     #[serde(default)]
     pub metadata: Option<BTreeMap<String, String>>,
     /// Also add the record's own fields, such as `trace_id`, and fields set by stages to the structured metadata.
-    /// Invalid characters in names become `_`. Default: `true`, unless `format` is `json` or `raw`, which already
-    /// contain them.
+    /// Invalid characters in names become `_`, a name without ASCII letters or digits becomes its code points (`用户` is
+    /// `u7528_u6237`), and a name that is taken gets the prefix `record_`. Default: `true`, unless `format` is `json` or
+    /// `raw`, which already contain them.
     #[serde(default)]
     pub fields: Option<bool>,
     /// Line format: a template such as `"{message}"`, `json` (the event as `mcpp logs --format json` shows it) or `raw`
@@ -243,7 +245,7 @@ fn named_templates(
     let mut found = Vec::new();
     for (name, text) in configured {
         let path = [key, name.as_str()];
-        if !is_valid_name(name) || name.starts_with("__") {
+        if !names::is_valid(name) || name.starts_with("__") {
             let message = format!("invalid Loki label name '{name}'");
             let help = Some("use letters, digits and _; do not start with a digit or __".to_owned());
             diags.error(given.range_at(&path), message, "here", help);
@@ -265,12 +267,6 @@ fn named_templates(
         found.push(LabelTemplate { name: name.clone(), template });
     }
     Some(found)
-}
-
-fn is_valid_name(name: &str) -> bool {
-    !name.is_empty()
-        && !name.starts_with(|c: char| c.is_ascii_digit())
-        && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
 }
 
 impl Loki {
@@ -301,27 +297,6 @@ fn write_member(name: &str, value: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(b"\":\"");
     escape_into(value, out);
     out.push(b'"');
-}
-
-/// Replaces characters that are invalid in a name, as Loki's parsers do.
-fn sanitize_name(name: &str) -> String {
-    let mut plain: String = name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
-    if plain.is_empty() || plain.starts_with(|c: char| c.is_ascii_digit()) {
-        plain.insert(0, '_');
-    }
-    plain
-}
-
-/// Returns a valid name that is not in `taken`.
-fn unique_name(name: &str, taken: &[Cow<'_, str>]) -> String {
-    let mut free = sanitize_name(name);
-    if taken.iter().any(|known| *known == free) {
-        free.insert_str(0, "record_");
-    }
-    while taken.iter().any(|known| *known == free) {
-        free.push('_');
-    }
-    free
 }
 
 impl NetworkSink for Loki {
@@ -380,7 +355,7 @@ impl NetworkSink for Loki {
                 write_value(found, &mut value);
                 let text = String::from_utf8_lossy(&value);
                 lossy |= matches!(text, Cow::Owned(_));
-                let name = unique_name(name, &taken);
+                let name = names::for_field(name, &taken);
                 writer.metadata(name.as_bytes(), text.as_bytes());
                 taken.push(name.into());
             });

@@ -198,6 +198,16 @@ fn entry(loki: &Loki, start: &str) -> EntryAdapter {
 }
 
 #[test]
+fn fields_keep_their_values_whatever_their_names() {
+    let (loki, dir) = (Loki::start(Rules::defaults(Version::V3_7)), test_dir());
+    let line = r#"{"level":"info","msg":"one","用户":"1","订单":"2","a__b":"3","a_b":"4","":"5","1st":"6","__x__":"7"}"#;
+    run(dir.path(), &format!("{line}\n"), &format!("url: '{}'", loki.web.url())).assert_code(0);
+    let entry = entry(&loki, "one");
+    let names = ["u7528_u6237", "u8ba2_u5355", "record_a_b", "a_b", "record_", "_1st", "__x__"];
+    assert_eq!(names.map(|name| entry.metadata(name)), ["1", "2", "3", "4", "5", "6", "7"].map(Some));
+}
+
+#[test]
 fn a_loki_without_structured_metadata_gets_the_fields_in_the_line() {
     for version in [Version::V2_9, Version::V3_0, Version::V3_4, Version::V3_7] {
         let (loki, dir) = (Loki::start(Rules { metadata: false, ..Rules::defaults(version) }), test_dir());

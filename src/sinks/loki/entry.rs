@@ -82,7 +82,7 @@ pub struct PushRequest {
 }
 
 /// Protobuf tag of a structured metadata pair in an entry.
-pub const METADATA_TAG: u8 = 0x1a;
+const METADATA_TAG: u8 = 0x1a;
 
 /// Appends an entry in the encoding of [`LokiEntry`], without its allocations.
 pub struct EntryWriter<'a> {
@@ -132,6 +132,23 @@ fn varint_len(n: u64) -> usize {
     (64 - (n | 1).leading_zeros() as usize).div_ceil(7)
 }
 
+/// The tags and contents of a protobuf message whose fields are all length-delimited.
+fn fields(mut message: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
+    std::iter::from_fn(move || {
+        let (tag, mut rest) = message.split_first()?;
+        let length = usize::try_from(prost::encoding::decode_varint(&mut rest).ok()?).ok()?;
+        let content;
+        (content, message) = rest.split_at_checked(length)?;
+        Some((*tag, content))
+    })
+}
+
+/// The names of an encoded entry's structured metadata, without decoding it.
+pub fn metadata_names(body: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let pairs = fields(body).filter(|(tag, _)| *tag == METADATA_TAG);
+    pairs.map(|(_, pair)| fields(pair).next().map_or(&[][..], |(_, name)| name))
+}
+
 /// Groups a request's frames by stream: each frame header with the indices of its frames.
 pub fn streams(request: &Request) -> Vec<(&[u8], Vec<usize>)> {
     let mut found: Vec<(&[u8], Vec<usize>)> = Vec::new();
@@ -147,7 +164,7 @@ pub fn streams(request: &Request) -> Vec<(&[u8], Vec<usize>)> {
 }
 
 /// Parses the labels in a frame header.
-fn labels(header: &[u8]) -> Map<String, Json> {
+pub fn labels(header: &[u8]) -> Map<String, Json> {
     serde_json::from_slice(header).unwrap_or_default()
 }
 

@@ -31,6 +31,8 @@ pub const DISALLOWED: &str = "includes structured metadata, but this feature is 
 pub const TOO_LARGE: &str = "structured metadata too large";
 /// Error text for the limit on pairs.
 pub const TOO_MANY: &str = "too many structured metadata labels";
+/// Error text before the limit on the line.
+pub const LINE_TOO_LONG: &str = "max entry size '";
 
 /// Loki's limits for one entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +60,7 @@ impl EntryLimits {
 
     /// Applies the limits reported in a response; `None` if it reports none.
     fn with_response(mut self, text: &str) -> Option<EntryLimits> {
-        let mut is_limit = text.contains(DISALLOWED);
+        let mut is_limit = split_at_phrase(text, DISALLOWED).is_some();
         if is_limit {
             self.entries = 0;
         }
@@ -68,16 +70,22 @@ impl EntryLimits {
         if let Some(entries) = number_after(text, TOO_MANY, "limit: '") {
             (self.entries, is_limit) = (entries.min(self.entries), true);
         }
-        if let Some(line) = number_after(text, "", "Max entry size '") {
+        if let Some(line) = number_after(text, "", LINE_TOO_LONG) {
             (self.line, is_limit) = (line, true);
         }
         is_limit.then_some(self)
     }
 }
 
+/// Splits a message around the first occurrence of a lower-case phrase. Loki's versions differ in capitalisation.
+pub fn split_at_phrase<'a>(text: &'a str, phrase: &str) -> Option<(&'a str, &'a str)> {
+    let at = text.to_ascii_lowercase().find(phrase)?;
+    Some((&text[..at], &text[at + phrase.len()..]))
+}
+
 /// Parses the number after the first `before` that follows `topic` in the text.
 pub fn number_after(text: &str, topic: &str, before: &str) -> Option<usize> {
-    let rest = text.split_once(topic)?.1.split_once(before)?.1;
+    let rest = split_at_phrase(split_at_phrase(text, topic)?.1, before)?.1;
     rest[..rest.find(|c: char| !c.is_ascii_digit())?].parse().ok()
 }
 
@@ -120,7 +128,7 @@ pub enum Overflow {
 /// Rewrites an encoded entry to fit the limits, or borrows it if it already fits.
 pub fn fit<'a>(body: &'a [u8], limits: EntryLimits, overflow: Overflow) -> Cow<'a, [u8]> {
     // Fast path: the entry's size bounds its metadata size, so most entries need no decoding.
-    if body.len() <= limits.size && count_metadata(body) <= limits.entries {
+    if body.len() <= limits.size && entry::metadata_names(body).count() <= limits.entries {
         return Cow::Borrowed(body);
     }
     let Ok(mut entry) = entry::read(body) else { return Cow::Borrowed(body) };
@@ -145,17 +153,6 @@ pub fn fit<'a>(body: &'a [u8], limits: EntryLimits, overflow: Overflow) -> Cow<'
     Cow::Owned(entry.encode_to_vec())
 }
 
-/// Counts the structured metadata pairs of an encoded entry. All of its protobuf fields are length-delimited.
-fn count_metadata(body: &[u8]) -> usize {
-    let (mut rest, mut count) = (body, 0);
-    while let Some((tag, mut more)) = rest.split_first() {
-        let Ok(length) = prost::encoding::decode_varint(&mut more) else { break };
-        count += usize::from(*tag == entry::METADATA_TAG);
-        rest = usize::try_from(length).ok().and_then(|length| more.get(length..)).unwrap_or_default();
-    }
-    count
-}
-
 /// Adds fields to a line, keeping it within `max_bytes`.
 fn add_fields(line: &mut String, fields: &[LokiLabel], max_bytes: usize) {
     // Normalize the keys as `| json` does.
@@ -163,7 +160,7 @@ fn add_fields(line: &mut String, fields: &[LokiLabel], max_bytes: usize) {
         .starts_with('{')
         .then(|| serde_json::from_str::<HashMap<String, IgnoredAny>>(line).ok())
         .flatten()
-        .map(|members| members.keys().map(|key| super::sanitize_name(key)).collect());
+        .map(|members| members.keys().map(|key| super::names::sanitize(key)).collect());
     let Some(members) = members else {
         for LokiLabel { name, value } in fields {
             let space = if line.is_empty() { "" } else { " " };
@@ -290,6 +287,7 @@ mod tests {
             '10' bytes, limit: '9' bytes. Please see `limits_config.max_structured_metadata_size`";
         assert_eq!(named(many), EntryLimits { entries: 7, size: 9, ..EntryLimits::default() });
         assert_eq!(named("Max entry size '5' bytes exceeded for stream").line, 5);
+        assert_eq!(named("max entry size '6' bytes exceeded for stream").line, 6);
         assert!(!named(&format!("stream '{{}}' {DISALLOWED}. Please see")).has_metadata());
         assert!(!tenants.learn("a", "entry for stream '{}' has timestamp too new"));
         assert_eq!(tenants.limits("b"), EntryLimits::default());

@@ -36,7 +36,7 @@ pub(super) async fn probe(loki: &Loki) -> Result<String, RequestError> {
     match pushed.status.as_u16() {
         // Loki rejects an empty push with either status.
         400 | 422 => {}
-        401 if tenant.is_none() && pushed.body_excerpt().contains("no org id") => {
+        401 if tenant.is_none() && pushed.body_excerpt().to_ascii_lowercase().contains("no org id") => {
             return Ok(format!("{answers}: it requires a tenant, which is set per event"));
         }
         _ => pushed.check(&loki.display_url)?,
@@ -147,7 +147,7 @@ async fn push_test_entry(loki: &Loki, tenant: Option<&str>, value: &[u8]) -> Opt
         entry::PushRequest { streams: vec![entry::LokiStream { labels: STREAM.to_owned(), entries }] };
     let compressed = snap::raw::Encoder::new().compress_vec(&push_request.encode_to_vec());
     let reply = push(loki, tenant, "application/x-protobuf", compressed.ok()?).await.ok()?;
-    let text = String::from_utf8_lossy(&reply.body);
+    let text = String::from_utf8_lossy(&reply.body).to_ascii_lowercase();
     match reply.status.as_u16() {
         200 | 204 => Some(MetadataSupport::Stored),
         400 if text.contains(DISALLOWED) => Some(MetadataSupport::Disabled),

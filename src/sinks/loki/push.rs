@@ -11,7 +11,7 @@ use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{Request, RequestError, SinkResponse};
 
 use super::limits::{self, EntryLimits, Overflow};
-use super::{Loki, PushEncoding, TENANT, entry, response};
+use super::{Loki, PushEncoding, TENANT, entry, names, response};
 
 /// Maximum times a request is rewritten for newly learned limits: once per limit.
 const MAX_REWRITES: usize = 4;
@@ -20,8 +20,9 @@ impl Loki {
     /// Builds a request body within the known limits.
     pub(super) fn to_body(&self, request: &Request) -> Result<RequestBody, String> {
         let (limits, overflow) = (self.tenants.limits(request.group()), self.overflow());
-        let bodies: Vec<Cow<'_, [u8]>> =
-            request.iter_frames().map(|piece| limits::fit(piece.body, limits, overflow)).collect();
+        let named: Vec<_> =
+            request.iter_frames().map(|piece| names::repair(piece.header, piece.body)).collect();
+        let bodies: Vec<_> = named.iter().map(|body| limits::fit(body, limits, overflow)).collect();
         if bodies.iter().any(|body| matches!(body, Cow::Owned(_))) {
             self.log_limits(limits);
         }

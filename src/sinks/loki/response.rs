@@ -14,7 +14,7 @@ use crate::output::network_sink::{Request, RequestError, SinkResponse};
 use crate::output::{FrameResult, Rejection};
 
 use super::entry;
-use super::limits::number_after;
+use super::limits::{LINE_TOO_LONG, TOO_LARGE, TOO_MANY, number_after, split_at_phrase};
 
 /// Error text for a tenant whose ingestion is temporarily blocked. The status is configurable in Loki and may be 400.
 const BLOCKED: &str = "ingestion blocked for user";
@@ -41,7 +41,7 @@ pub(super) fn interpret(
     }
     let status = reply.status.as_u16();
     let text = String::from_utf8_lossy(&reply.body);
-    if text.contains(BLOCKED) {
+    if split_at_phrase(&text, BLOCKED).is_some() {
         return Err(RequestError::Denied {
             reason: format!("{to} answered {}: {}", reply.status, reply.body_excerpt()),
         });
@@ -78,18 +78,19 @@ fn results_from_ignored_list(
     reply: &HttpResponse,
 ) -> Option<Vec<FrameResult>> {
     let mut listed = Vec::new();
-    for part in text.split("entry with timestamp ").skip(1) {
-        let (at, rest) = part.split_once(" ignored, reason: '")?;
-        let reason =
-            &rest[..rest.find("',\n").or_else(|| rest.find("' for stream")).or_else(|| rest.rfind('\''))?];
-        listed.push(RejectedEntry { at: parse_go_time(at)?, reason });
+    let mut unread = text;
+    while let Some((_, part)) = split_at_phrase(unread, "entry with timestamp ") {
+        let (at, rest) = split_at_phrase(part, " ignored, reason: '")?;
+        let end = rest.find("',\n").or_else(|| rest.find("' for stream")).or_else(|| rest.rfind('\''))?;
+        listed.push(RejectedEntry { at: parse_go_time(at)?, reason: &rest[..end] });
+        unread = &rest[end..];
     }
-    let total = text.rsplit_once("total ignored: ")?.1;
-    let (ignored, rest) = total.split_once(" out of ")?;
+    let lower = text.to_ascii_lowercase();
+    let after_last = |phrase: &str| Some(&text[lower.rfind(phrase)? + phrase.len()..]);
+    let (ignored, rest) = split_at_phrase(after_last("total ignored: ")?, " out of ")?;
     let ignored: usize = ignored.parse().ok()?;
     let stream_len: usize = rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
-    let (_, name) = text.rsplit_once("for stream: ")?;
-    let name = name.trim().trim_end_matches(',');
+    let name = after_last("for stream: ")?.trim().trim_end_matches(',');
     let streams = entry::streams(request);
     let indices = match streams.iter().find(|(head, _)| entry::label_text(head) == name) {
         Some((_, indices)) => indices,
@@ -97,8 +98,10 @@ fn results_from_ignored_list(
         None if streams.len() == 1 => &streams[0].1,
         None => return None,
     };
-    let pieces: Vec<_> = request.iter_frames().collect();
-    let mut results = vec![FrameResult::Busy; pieces.len()];
+    // The frame of an event without a time has none, unlike its entry.
+    let times = request.iter_frames().map(|piece| entry::read(piece.body).ok().map(|entry| entry.time()));
+    let times: Vec<Nanos> = times.collect::<Option<_>>()?;
+    let mut results = vec![FrameResult::Busy; times.len()];
     let mut entries = indices.iter();
     let mut marked = 0;
     let mut cutoff = None;
@@ -106,7 +109,7 @@ fn results_from_ignored_list(
     for rejected in &listed {
         // The list is in request order, so entries between listed ones were not ignored.
         for index in entries.by_ref() {
-            if pieces[*index].frame.time == rejected.at {
+            if times[*index] == rejected.at {
                 marked += 1;
                 results[*index] = classify_reason(rejected.reason, reply);
                 break;
@@ -124,7 +127,7 @@ fn results_from_ignored_list(
     let rest: Vec<usize> = entries.copied().collect();
     for index in &rest {
         if let Some((oldest, reason)) = cutoff
-            && pieces[*index].frame.time < oldest
+            && times[*index] < oldest
             && marked < ignored
         {
             marked += 1;
@@ -154,18 +157,17 @@ fn classify_reason(reason: &str, reply: &HttpResponse) -> FrameResult {
 /// Parses per-entry limits from the response and rejects the entries that exceed them.
 fn results_from_limits(text: &str, request: &Request, reply: &HttpResponse) -> Option<Vec<FrameResult>> {
     let rejection = || FrameResult::Rejected(Rejection { status: Some(400), reason: reply.quote(text) });
-    let lower = text.to_ascii_lowercase();
-    let max_line = number_after(&lower, "", "max entry size '");
-    let max_metadata_size = number_after(&lower, "structured metadata too large", "limit: '");
-    let max_pairs = number_after(&lower, "too many structured metadata", "limit: '");
-    let oldest = if lower.contains("timestamp too old") { oldest_acceptable(text) } else { None };
+    let max_line = number_after(text, "", LINE_TOO_LONG);
+    let max_metadata_size = number_after(text, TOO_LARGE, "limit: '");
+    let max_pairs = number_after(text, TOO_MANY, "limit: '");
+    let oldest = split_at_phrase(text, "timestamp too old").and_then(|(_, rest)| oldest_acceptable(rest));
     let mut results = Vec::with_capacity(request.len());
     for piece in request.iter_frames() {
         let entry = entry::read(piece.body).ok()?;
         let exceeds = max_line.is_some_and(|limit| entry.line.len() > limit)
             || max_metadata_size.is_some_and(|limit| entry.metadata_size() > limit)
             || max_pairs.is_some_and(|limit| entry.metadata.len() > limit)
-            || oldest.is_some_and(|oldest| piece.frame.time < oldest);
+            || oldest.is_some_and(|oldest| entry.time() < oldest);
         results.push(if exceeds { rejection() } else { FrameResult::Busy });
     }
     Some(results)
@@ -173,7 +175,7 @@ fn results_from_limits(text: &str, request: &Request, reply: &HttpResponse) -> O
 
 /// Parses the time, in whole seconds, after `oldest acceptable timestamp is: `.
 fn oldest_acceptable(text: &str) -> Option<Nanos> {
-    let rest = text.split_once("oldest acceptable timestamp is: ")?.1;
+    let rest = split_at_phrase(text, "oldest acceptable timestamp is: ")?.1;
     let end = rest.find(|c: char| !(c.is_ascii_alphanumeric() || "-:.+".contains(c))).unwrap_or(rest.len());
     time::parse_rfc3339(rest[..end].trim_end_matches('.').as_bytes())
 }
@@ -206,6 +208,8 @@ mod tests {
             entry::EntryWriter::new(time, line.as_bytes(), &mut chunk.bytes).metadata(b"id", b"12345678");
             let end = chunk.bytes.len() as u32;
             let key = EventKey { seq: 0, index: 0 };
+            // As for an event without a time, only the entry has one.
+            let time = crate::event::NO_TIME;
             chunk.frames.push(Frame { end, header_len: head, group: 0, time, order: 0, key, id: None });
         }
         Request::from_chunk(chunk)
@@ -247,6 +251,8 @@ mod tests {
         assert_eq!(read(400, &format!("{BEHIND}{second}{}", total(2)), &five), "srsrs");
         // Only the first is listed; the other is identified by its time.
         assert_eq!(read(400, &format!("{BEHIND}{}", total(2)), &five), "srsrs");
+        let capitalised = format!("{BEHIND}{}", total(2)).replace("entry", "Entry").replace("total", "Total");
+        assert_eq!(read(400, &capitalised, &five), "srsrs");
         // More were ignored than can be identified, so unidentified entries after the last listed one are retried.
         assert_eq!(read(400, &format!("{BEHIND}{}", total(3)), &five), "srbrb");
         let Ok(SinkResponse::Each { results: verdicts, after }) =
@@ -313,6 +319,7 @@ mod tests {
             ("", "refused"),
         ] {
             assert_eq!(read(400, text, &all), means, "{text}");
+            assert_eq!(read(400, &text.to_uppercase(), &all), means, "{text}");
         }
     }
 

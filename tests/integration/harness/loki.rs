@@ -160,9 +160,9 @@ impl Rules {
             )
         };
         if self.line > 0 && line > self.line {
-            let most = self.line;
+            let (most, max) = (self.line, if self.version == Version::V3_7 { "max" } else { "Max" });
             return Some(format!(
-                "Max entry size '{most}' bytes exceeded for stream '{labels}' while adding an entry with length '{line}' bytes"
+                "{max} entry size '{most}' bytes exceeded for stream '{labels}' while adding an entry with length '{line}' bytes"
             ));
         }
         if count > 0 && !self.metadata {
@@ -233,6 +233,13 @@ fn push(rules: &Rules, streams: &[StreamAdapter], stored: &Mutex<Vec<(String, En
             vec![],
             b"error at least one valid stream is required for ingestion\n".to_vec(),
         );
+    }
+    let mut pairs = streams.iter().flat_map(|stream| &stream.entries).flat_map(|entry| &entry.metadata);
+    if let Some(pair) = pairs.find(|pair| pair.name.bytes().all(|b| b == b'_'))
+        && rules.version == Version::V3_7
+    {
+        let text = format!("normalization for label name {:?} resulted in invalid name", pair.name);
+        return HttpReply::Full(500, vec![], text.into_bytes());
     }
     let mut errors: BTreeMap<String, usize> = BTreeMap::new();
     for stream in streams {
