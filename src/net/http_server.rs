@@ -3,17 +3,20 @@
 //! * One port serves HTTP/1 and HTTP/2; a connection's first bytes decide.
 //! * Response bodies are streams, and each chunk is sent at once.
 //! * Connections, header size and the wait for headers are bounded.
+//! * At the limit of connections, a new one replaces the one that has been idle longest. A connection is idle unless a
+//!   handler runs or streams for it, so a client that is slow to send headers or to read a buffered body is idle too.
 //! * Shutdown closes the listener and lets in-flight requests finish.
 
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
 use hyper::StatusCode;
-use hyper::body::{Bytes, Incoming};
+use hyper::body::{Body as _, Bytes, Incoming};
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
@@ -22,7 +25,7 @@ use rustix::net::sockopt;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
+use tokio::task::{self, AbortHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
 
 use crate::event::BoxFuture;
@@ -35,7 +38,7 @@ const HTTP2_METHOD: &[u8] = b"PRI";
 /// Idle time after which a peer is probed, so that a stream to an unreachable one ends.
 pub const KEEP_ALIVE: Duration = Duration::from_secs(60);
 
-/// Delay after a failed `accept`.
+/// Delay after a failed `accept`, and between searches for an idle connection.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A request whose body has not been read yet.
@@ -63,7 +66,8 @@ pub struct HttpServer {
     pub handler: Arc<dyn Handler>,
     /// Terminates TLS; `None` for plain HTTP.
     pub tls: Option<TlsAcceptor>,
-    /// Further connections wait in the listen backlog. It also limits the streams of an HTTP/2 connection.
+    /// Further connections replace idle ones, or else wait in the listen backlog. Half the limit of open files applies
+    /// if that is lower. It also limits the streams of an HTTP/2 connection.
     pub max_connections: usize,
     /// Time allowed for the TLS handshake and for the next request's headers.
     pub header_timeout: Duration,
@@ -80,17 +84,39 @@ impl HttpServer {
 
     /// Serves until `shutdown` is true or closed.
     pub async fn serve(self, listener: TcpListener, mut shutdown: watch::Receiver<bool>) {
+        let open_files = rlimit::getrlimit(rlimit::Resource::NOFILE).map_or(u64::MAX, |(soft, _)| soft);
+        let limit = self.max_connections.min(usize::try_from(open_files / 2).unwrap_or(usize::MAX));
         let mut connections = JoinSet::new();
+        let mut usage: HashMap<task::Id, (AbortHandle, Arc<Usage>)> = HashMap::new();
+        let mut newest = None;
         loop {
+            let is_over_limit = connections.len() > limit;
+            if is_over_limit {
+                let others = usage.iter().filter(|(id, _)| Some(**id) != newest);
+                let idle = others.filter_map(|(_, (task, usage))| Some((usage.idle_since()?, task)));
+                if let Some((_, task)) = idle.min_by_key(|(since, _)| *since) {
+                    task.abort();
+                }
+            }
             let accepted = tokio::select! {
                 biased;
                 () = stopped(&mut shutdown) => break,
-                Some(_) = connections.join_next() => continue,
-                accepted = listener.accept(), if connections.len() < self.max_connections => accepted,
+                Some(ended) = connections.join_next_with_id() => {
+                    usage.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
+                    continue;
+                }
+                () = tokio::time::sleep(ACCEPT_RETRY_DELAY), if is_over_limit => continue,
+                accepted = listener.accept(), if !is_over_limit => accepted,
             };
             match accepted {
                 Ok((stream, peer)) => {
-                    drop(connections.spawn(self.clone().handshake(stream, peer, shutdown.clone())))
+                    let own = Arc::new(Usage(Mutex::new((0, Instant::now()))));
+                    let handler =
+                        Arc::new(TrackedHandler { inner: self.handler.clone(), usage: own.clone() });
+                    let server = HttpServer { handler, ..self.clone() };
+                    let task = connections.spawn(server.handshake(stream, peer, shutdown.clone()));
+                    newest = Some(task.id());
+                    usage.insert(task.id(), (task, own));
                 }
                 Err(error) => {
                     tracing::warn!("cannot accept a connection: {error}");
@@ -199,6 +225,55 @@ impl HttpServer {
     }
 }
 
+/// A connection's requests in progress, and when it was opened or last finished one.
+struct Usage(Mutex<(usize, Instant)>);
+
+impl Usage {
+    fn lock(&self) -> MutexGuard<'_, (usize, Instant)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn idle_since(&self) -> Option<Instant> {
+        let (requests, since) = *self.lock();
+        (requests == 0).then_some(since)
+    }
+}
+
+/// Counts a request as in progress until it is dropped.
+struct ActiveRequest(Arc<Usage>);
+
+impl Drop for ActiveRequest {
+    fn drop(&mut self) {
+        let mut usage = self.0.lock();
+        *usage = (usage.0 - 1, Instant::now());
+    }
+}
+
+/// The handler of one connection, which keeps its [`Usage`].
+struct TrackedHandler {
+    inner: Arc<dyn Handler>,
+    usage: Arc<Usage>,
+}
+
+impl Handler for TrackedHandler {
+    fn call(&self, peer: SocketAddr, request: ServerRequest) -> BoxFuture<'_, ServerResponse> {
+        self.usage.lock().0 += 1;
+        let active = ActiveRequest(self.usage.clone());
+        Box::pin(async move {
+            let response = self.inner.call(peer, request).await;
+            if response.body().size_hint().exact().is_some() {
+                return response;
+            }
+            // The closure owns the guard, so the request lasts as long as its stream.
+            let hold = move |error| {
+                let _active = &active;
+                error
+            };
+            response.map(|body| body.map_err(hold).boxed_unsync())
+        })
+    }
+}
+
 /// A plain or encrypted connection.
 trait Connection: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 
@@ -232,4 +307,71 @@ pub fn get_only() -> ServerResponse {
     let mut response = text_response(StatusCode::METHOD_NOT_ALLOWED, "use GET\n");
     response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper::body::Frame;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    /// Answers `/stream` with a body that never ends, `/large` with more than a socket buffers, and all else briefly.
+    struct Routes;
+
+    impl Handler for Routes {
+        fn call(&self, _: SocketAddr, request: ServerRequest) -> BoxFuture<'_, ServerResponse> {
+            let endless = futures_util::stream::pending::<Result<Frame<Bytes>, BoxError>>();
+            Box::pin(std::future::ready(hyper::Response::new(match request.uri().path() {
+                "/stream" => http_body_util::StreamBody::new(endless).boxed_unsync(),
+                "/large" => full(vec![b'x'; 16 << 20]),
+                _ => full("ok"),
+            })))
+        }
+    }
+
+    async fn send(address: SocketAddr, text: &str) -> TcpStream {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(text.as_bytes()).await.unwrap();
+        stream
+    }
+
+    async fn get(address: SocketAddr, path: &str) -> TcpStream {
+        let mut stream = send(address, &format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n")).await;
+        let mut start = [0; 12];
+        stream.read_exact(&mut start).await.unwrap();
+        assert_eq!(&start, b"HTTP/1.1 200");
+        stream
+    }
+
+    #[tokio::test]
+    async fn new_connections_replace_idle_and_slow_ones_but_no_stream() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, (_stop, shutdown)) = (listener.local_addr().unwrap(), watch::channel(false));
+        let server = HttpServer {
+            max_connections: 3,
+            header_timeout: Duration::from_secs(3600),
+            ..HttpServer::for_scrapers(Arc::new(Routes))
+        };
+        tokio::spawn(server.serve(listener, shutdown));
+        let test = async {
+            let mut streaming = get(address, "/stream").await;
+            let mut stalled = Vec::new();
+            for _ in 0..3 {
+                for start in ["", "GET / HT", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"] {
+                    stalled.push(send(address, start).await);
+                }
+                stalled.extend([get(address, "/").await, get(address, "/large").await]);
+            }
+            let _last = (get(address, "/").await, get(address, "/").await);
+            for mut stream in stalled {
+                // Returns once the server has closed or reset the connection.
+                drop(tokio::io::copy(&mut stream, &mut tokio::io::sink()).await);
+            }
+            let mut sink = tokio::io::sink();
+            let closed = tokio::io::copy(&mut streaming, &mut sink);
+            assert!(tokio::time::timeout(Duration::from_millis(50), closed).await.is_err());
+        };
+        tokio::time::timeout(Duration::from_secs(120), test).await.unwrap();
+    }
 }

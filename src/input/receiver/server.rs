@@ -24,7 +24,7 @@ use crate::input::Shutdown;
 use crate::net::http_server::{Handler, HttpServer, ServerRequest, ServerResponse};
 use crate::telemetry::receive_counters::RECEIVE;
 
-/// Further connections wait in the listen backlog.
+/// See [`HttpServer::max_connections`].
 const MAX_CONNECTIONS: usize = 1024;
 
 /// Serves until shutdown, then finishes in-flight requests.
