@@ -3,3 +3,4 @@
 pub mod backoff;
 pub mod http_server;
 pub mod otlp;
+pub mod tls;

@@ -16,7 +16,8 @@ const LAYERS: &[&[&str]] = &[
     &["sources", "stages", "sinks"],
     &["activity", "expr"],
     &["input", "output"],
-    &["checkpoint", "metrics", "platform", "net"],
+    &["checkpoint", "metrics", "platform"],
+    &["net"],
     &["event", "config"],
     &["lexer", "telemetry"],
 ];

@@ -25,7 +25,7 @@ use super::api_types::{ApiError, SystemInfo, VersionInfo};
 use connect::Dialer;
 pub(super) use connect::tls_config;
 pub use error::ClientError;
-pub(crate) use error::describe_io_error;
+pub(crate) use error::{ENGINE_TLS, describe_io_error};
 
 /// Oldest supported API version.
 const MIN_API_VERSION: ApiVersion = ApiVersion { major: 1, minor: 24 };

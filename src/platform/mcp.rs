@@ -471,7 +471,7 @@ fn invalid_response(why: impl std::fmt::Display) -> McpError {
 fn connection_error(error: reqwest::Error) -> McpError {
     let cause = http_defaults::root_cause(&error);
     McpError::Unreachable(match cause.downcast_ref::<io::Error>() {
-        Some(cause) => describe_io_error(cause),
+        Some(cause) => describe_io_error(cause, crate::net::tls::NO_SETTINGS),
         None => cause.to_string(),
     })
 }

@@ -35,6 +35,7 @@ use super::{LogOptions, RelayError};
 use crate::config::http_defaults::root_cause;
 use crate::event::BoxFuture;
 use crate::net::http_server::{Handler, HttpServer, ServerRequest, ServerResponse, text_response};
+use crate::net::tls;
 use bodies::{RequestBody, ResponseBody};
 use exchange::Exchange;
 pub use headers::HostRewrite;
@@ -209,7 +210,9 @@ impl Proxy {
         exchange.break_off();
         drop(tokio::time::timeout(UNSENT_BODY_TIMEOUT, body.drain()).await);
         if !self.is_upstream_down.swap(true, Ordering::Relaxed) {
-            let (upstream, cause) = (&self.options.upstream, root_cause(error));
+            let cause =
+                tls::explain(error, tls::NO_SETTINGS).unwrap_or_else(|| root_cause(error).to_string());
+            let upstream = &self.options.upstream;
             self.warn(&format!(
                 "no answer from {upstream}: {cause}; clients get 502 until the server is back"
             ));

@@ -15,6 +15,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::config::{Diags, Interval, Settings, secret_masking};
 use crate::event::{BoxFuture, Event, Schema};
+use crate::net::tls::{TlsSettingNames, explain};
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{HttpVersion, RequestBody, TlsSettings, tls};
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
@@ -139,7 +140,8 @@ impl LogstashHost {
     /// Records a failure and describes it.
     fn fail(&self, error: &io::Error) -> String {
         *self.pool() = ConnectionPool { idle: Vec::new(), failed_at: Some(Instant::now()) };
-        format!("{}: {error}", self.display)
+        let names = TlsSettingNames { plaintext: "remove `tls` or use another port", ..tls::SETTING_NAMES };
+        format!("{}: {}", self.display, explain(error, names).unwrap_or_else(|| error.to_string()))
     }
 }
 

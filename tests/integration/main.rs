@@ -73,6 +73,7 @@ mod sidecar;
 mod status;
 mod tap;
 mod terminal;
+mod tls;
 mod tool_records;
 mod tools;
 mod watch;

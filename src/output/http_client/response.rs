@@ -5,8 +5,10 @@ use std::time::{Duration, SystemTime};
 use reqwest::header::{ACCEPT_ENCODING, HeaderMap, LOCATION, RETRY_AFTER};
 
 use crate::config::http_defaults::{display_url, root_cause};
+use crate::net::tls::explain;
 use crate::output::network_sink::RequestError;
 
+use super::tls::SETTING_NAMES;
 use super::{Compression, HttpResponse};
 
 /// Upper limit for `Retry-After`.
@@ -15,12 +17,10 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// The retryable error for a missing or incomplete response.
 pub(super) fn transport_error(error: reqwest::Error, target: &str) -> RequestError {
     let error = error.without_url();
-    let reason = if error.is_connect() {
-        let cause = root_cause(&error).to_string();
-        format!(
-            "cannot connect to {target}: {cause}{}",
-            hint(&cause, |name| std::env::var_os(name).is_some())
-        )
+    let reason = if let Some(cause) = explain(&error, SETTING_NAMES) {
+        format!("cannot connect to {target}: {cause}")
+    } else if error.is_connect() {
+        format!("cannot connect to {target}: {}{}", root_cause(&error), proxy_hint())
     } else if error.is_timeout() {
         format!("{target} did not respond in time")
     } else {
@@ -29,19 +29,11 @@ pub(super) fn transport_error(error: reqwest::Error, target: &str) -> RequestErr
     RequestError::Retryable { reason, after: None }
 }
 
-/// A hint for connection errors that are not self-explanatory.
-fn hint(cause: &str, is_set: impl Fn(&str) -> bool) -> String {
+/// A hint for connection errors that a proxy may cause.
+fn proxy_hint() -> String {
     const PROXIES: [&str; 6] =
         ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"];
-    if cause.contains("CaUsedAsEndEntity") {
-        return "; the server presents a CA certificate: use it to sign a server certificate, or set \
-                `verify: false`"
-            .to_owned();
-    }
-    if cause.contains("InvalidContentType") {
-        return "; the port does not serve TLS: use `http://` or another port".to_owned();
-    }
-    match PROXIES.iter().find(|name| is_set(name)) {
+    match PROXIES.iter().find(|name| std::env::var_os(name).is_some()) {
         Some(name) => {
             format!("; {name} is set: add the host to `NO_PROXY` to bypass the proxy")
         }

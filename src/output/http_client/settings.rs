@@ -25,7 +25,8 @@ impl fmt::Debug for MaskedText {
 #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TlsSettings {
-    /// PEM file with the CA certificates used to verify the destination. Defaults to the system trust store.
+    /// PEM file with the CA certificates used to verify the destination, or with the destination's own, self-signed
+    /// certificate. Defaults to the system trust store.
     pub ca: Option<String>,
     /// PEM file with the client certificate and its intermediates.
     pub cert: Option<String>,

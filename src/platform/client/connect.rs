@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead as _, AsyncWriteExt as _, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
@@ -17,6 +17,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::super::address::{Address, TlsFiles};
 use super::ClientError;
+use crate::net::tls::{ServerVerifier, parse_certificates};
 
 /// A connection to an engine.
 pub(super) enum EngineConnection {
@@ -143,23 +144,14 @@ async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
 
 /// Builds the TLS config from the trust roots and the client certificate.
 pub(in crate::platform) fn tls_config(files: &TlsFiles) -> Result<ClientConfig, String> {
-    let mut roots = RootCertStore::empty();
+    let mut verifier = ServerVerifier::default();
     match &files.ca {
         Some(path) => {
-            for certificate in certificates(path)? {
-                roots.add(certificate).map_err(|cause| format!("{}: {cause}", path.display()))?;
-            }
+            verifier.trust(certificates(path)?).map_err(|cause| format!("{}: {cause}", path.display()))?
         }
-        None => {
-            let found = rustls_native_certs::load_native_certs();
-            roots.add_parsable_certificates(found.certs);
-        }
+        None => _ = verifier.trust_system(),
     }
-    let provider = Arc::new(crate::config::http_defaults::crypto_provider());
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|cause| cause.to_string())?
-        .with_root_certificates(roots);
+    let builder = verifier.into_config();
     match &files.client {
         None => Ok(builder.with_no_client_auth()),
         Some((certificate, key)) => {
@@ -174,11 +166,6 @@ pub(in crate::platform) fn tls_config(files: &TlsFiles) -> Result<ClientConfig, 
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let describe = |cause: rustls::pki_types::pem::Error| format!("{}: {cause}", path.display());
-    let found: Vec<_> =
-        CertificateDer::pem_file_iter(path).map_err(describe)?.collect::<Result<_, _>>().map_err(describe)?;
-    if found.is_empty() {
-        return Err(format!("{}: no certificate found", path.display()));
-    }
-    Ok(found)
+    let pem = std::fs::read(path).map_err(|cause| cause.to_string());
+    pem.and_then(|pem| parse_certificates(&pem)).map_err(|cause| format!("{}: {cause}", path.display()))
 }

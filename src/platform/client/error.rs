@@ -4,12 +4,21 @@ use std::io;
 use std::time::Duration;
 
 use super::ApiVersion;
+use crate::net::tls::{TlsSettingNames, explain};
+
+/// The settings that remedies for TLS errors name.
+pub(crate) const ENGINE_TLS: TlsSettingNames = TlsSettingNames {
+    ca: "ca.pem in `DOCKER_CERT_PATH` or the Docker context",
+    host: "the engine's address",
+    client: Some("cert.pem and key.pem in `DOCKER_CERT_PATH` or the Docker context"),
+    plaintext: "unset `DOCKER_TLS_VERIFY` and `DOCKER_TLS`, or use another port",
+};
 
 /// A failed request to a container engine.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// Connecting failed.
-    #[error("cannot reach {host}: {}", describe_io_error(cause))]
+    #[error("cannot reach {host}: {}", describe_io_error(cause, ENGINE_TLS))]
     Unreachable {
         /// The engine's address.
         host: String,
@@ -137,6 +146,10 @@ impl ClientError {
 
     pub(super) fn from_http(host: &str, resource: &str, cause: io::Error) -> ClientError {
         let (host, resource) = (host.to_owned(), resource.to_owned());
+        // With TLS 1.3, a refused client certificate fails the first read, not the handshake.
+        if let Some(why) = explain(&cause, ENGINE_TLS) {
+            return ClientError::Certificates { host, why };
+        }
         if cause.kind() == io::ErrorKind::InvalidData {
             return ClientError::InvalidResponse { host, resource, why: format!("not valid HTTP ({cause})") };
         }
@@ -167,12 +180,12 @@ impl ClientError {
 }
 
 /// A short description of common connection errors.
-pub(crate) fn describe_io_error(cause: &io::Error) -> String {
+pub(crate) fn describe_io_error(cause: &io::Error, tls: TlsSettingNames) -> String {
     match cause.kind() {
         io::ErrorKind::NotFound => "no such socket".to_owned(),
         io::ErrorKind::PermissionDenied => "permission denied".to_owned(),
         io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
         io::ErrorKind::TimedOut => "connection timed out".to_owned(),
-        _ => cause.to_string(),
+        _ => explain(cause, tls).unwrap_or_else(|| cause.to_string()),
     }
 }

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Uri;
@@ -10,11 +9,10 @@ use hyper::http::uri::{Authority, PathAndQuery, Scheme};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use rustls::{ClientConfig, RootCertStore};
 
 use super::bodies::RequestBody;
 use super::connector::Connector;
-use crate::config::http_defaults::crypto_provider;
+use crate::net::tls::ServerVerifier;
 use crate::relay::RelayError;
 
 /// Shorter than any common server keeps an idle connection. A request on one that the server is closing would fail,
@@ -84,19 +82,12 @@ impl Upstream {
 
     /// Creates the pool.
     pub(super) fn client(&self) -> Result<UpstreamClient, RelayError> {
-        let mut roots = RootCertStore::empty();
-        // Loading them takes longer than the rest of the start.
-        if self.scheme == Scheme::HTTPS {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            if roots.is_empty() {
-                return Err(RelayError::NoRootCertificates);
-            }
+        let mut verifier = ServerVerifier::default();
+        // Loading the system's certificates takes longer than the rest of the start.
+        if self.scheme == Scheme::HTTPS && !verifier.trust_system() {
+            return Err(RelayError::NoRootCertificates);
         }
-        let tls = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(std::io::Error::other)?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let tls = verifier.into_config().with_no_client_auth();
         let mut pool = Client::builder(TokioExecutor::new());
         Ok(pool
             .pool_timer(TokioTimer::new())

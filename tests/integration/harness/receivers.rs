@@ -151,9 +151,14 @@ pub struct SmtpServer {
 impl SmtpServer {
     /// `security` is `none`, `starttls` or `tls`.
     pub fn start(security: &str) -> SmtpServer {
+        SmtpServer::start_with_certificate(security, TLS_DIR)
+    }
+
+    /// Uses `server.pem` and `server-key.pem` of `tls_dir`.
+    pub fn start_with_certificate(security: &str, tls_dir: &str) -> SmtpServer {
         let (dir, port) = (test_dir(), scrape::port());
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/services/smtp.py");
-        let args = [script, security, &port.to_string(), TLS_DIR, "mail"];
+        let args = [script, security, &port.to_string(), tls_dir, "mail"];
         let process = start_server("/usr/bin/python3", &args, &dir, || dir.path().join("mail").exists());
         SmtpServer { _process: process, dir, port }
     }

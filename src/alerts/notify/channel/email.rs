@@ -1,28 +1,41 @@
 //! Mail over SMTP. A connection that should be encrypted never falls back to plain text.
+//!
+//! lettre takes no verifier. Its handshake therefore only proves that the server has the certificate's private key, and
+//! the certificate is verified next, before credentials or mail are sent.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::ops::Range;
 use std::sync::Arc;
 
+use lettre::Message;
 use lettre::address::Envelope;
 use lettre::message::header::{HeaderName, HeaderValue, To};
 use lettre::message::{Mailbox, Mailboxes, SinglePart};
-use lettre::transport::smtp::AsyncSmtpTransportBuilder;
-use lettre::transport::smtp::authentication::Credentials;
-use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};
+use lettre::transport::smtp;
+use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
+use lettre::transport::smtp::client::{AsyncSmtpConnection, CertificateStore, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
-use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
+use rustls::client::danger::ServerCertVerifier as _;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::alerts::notify::notification::Notification;
 use crate::alerts::notify::settings::{EmailSettings, SmtpSecurity};
 use crate::config::http_defaults::body_excerpt;
 use crate::config::{Diags, Settings};
+use crate::net::http_server::BoxError;
+use crate::net::tls::{ServerVerifier, TlsSettingNames, explain};
 use crate::output::http_client::{ResponseSecrets, read_certificates};
 use crate::output::network_sink::RequestError;
 
 use super::blocking;
 
-type SmtpTransport = AsyncSmtpTransport<Tokio1Executor>;
+/// The settings that remedies for TLS errors name.
+const TLS_SETTINGS: TlsSettingNames = TlsSettingNames {
+    ca: "`ca`",
+    host: "`smtp_server`",
+    client: None,
+    plaintext: "check that `security` suits the port",
+};
 
 /// The port for SMTP inside TLS (RFC 8314).
 pub const TLS_PORT: u16 = 465;
@@ -38,7 +51,7 @@ pub struct MailServer {
     pub security: SmtpSecurity,
     from: Mailbox,
     hello: Option<ClientId>,
-    transport: AsyncSmtpTransportBuilder,
+    verifier: ServerVerifier,
 }
 
 impl MailServer {
@@ -52,7 +65,7 @@ impl MailServer {
             diags.warning(settings.range_at(&["security"]), "the password is sent unencrypted", "here", help);
         }
         let from = parse_addresses(&server.from, settings.range_at(&["from"]), diags);
-        let transport = transport(&server, settings).map_err(|(key, message, help)| {
+        let verifier = check_connection(&server, settings).map_err(|(key, message, help)| {
             diags.error(settings.range_at(&[key]), message, "here", Some(help.to_owned()))
         });
         let hello = server.hello.as_deref().and_then(client_id);
@@ -68,7 +81,7 @@ impl MailServer {
             security,
             from: from?.into_single()?,
             hello,
-            transport: transport.ok()?,
+            verifier: verifier.ok()?,
         })
     }
 
@@ -95,22 +108,53 @@ impl MailServer {
         local.unwrap_or(ClientId::Ipv4(Ipv4Addr::LOCALHOST))
     }
 
+    /// Connects, encrypts and logs in as configured.
+    async fn connect(&self) -> Result<AsyncSmtpConnection, BoxError> {
+        let (host, hello) = (&self.settings.smtp_server, self.greeting().await);
+        let tls = TlsParameters::builder(host.clone())
+            .certificate_store(CertificateStore::None)
+            .dangerous_accept_invalid_certs(true)
+            .dangerous_accept_invalid_hostnames(true)
+            .build()?;
+        let wrapper = (self.security == SmtpSecurity::Tls).then(|| tls.clone());
+        let mut connection =
+            AsyncSmtpConnection::connect_tokio1(&self.address, None, &hello, wrapper, None).await?;
+        if self.security == SmtpSecurity::Starttls {
+            connection.starttls(tls, &hello).await?;
+        }
+        if self.security != SmtpSecurity::None {
+            let chain: Vec<_> =
+                connection.certificate_chain()?.into_iter().map(CertificateDer::from).collect();
+            let (own, intermediates) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
+            let name = ServerName::try_from(host.as_str())?;
+            self.verifier.verify_server_cert(own, intermediates, &name, &[], UnixTime::now())?;
+        }
+        if let (Some(name), Some(password)) = (&self.settings.username, &self.settings.password) {
+            connection.auth(DEFAULT_MECHANISMS, &Credentials::new(name.clone(), password.0.clone())).await?;
+        }
+        Ok(connection)
+    }
+
     fn send(&self, to: &[Mailbox], mail: &[u8]) -> Result<(), RequestError> {
         let to = to.iter().map(|mailbox| mailbox.email.clone()).collect();
         let envelope = Envelope::new(Some(self.from.email.clone()), to).map_err(invalid_mail)?;
         let request = async {
-            let transport: SmtpTransport = self.transport.clone().hello_name(self.greeting().await).build();
-            transport.send_raw(&envelope, mail).await
+            let mut connection = self.connect().await?;
+            connection.send(&envelope, mail).await?;
+            connection.abort().await;
+            Ok::<(), BoxError>(())
         };
         let Err(cause) = blocking::wait(&self.address, request)? else {
             return Ok(());
         };
         let mut secrets = ResponseSecrets::default();
         self.settings.password.iter().for_each(|password| secrets.add(&password.0));
-        let excerpt = body_excerpt(secrets.mask(&cause.to_string()).as_bytes());
-        let hint = remedy(&excerpt);
-        let reason = format!("cannot send mail through {}: {excerpt}{hint}", self.address);
-        Err(match cause.status().map(u16::from) {
+        let why = explain(&*cause, TLS_SETTINGS).unwrap_or_else(|| {
+            let excerpt = body_excerpt(secrets.mask(&cause.to_string()).as_bytes());
+            format!("{excerpt}{}", remedy(&excerpt))
+        });
+        let reason = format!("cannot send mail through {}: {why}", self.address);
+        Err(match cause.downcast_ref().and_then(smtp::Error::status).map(u16::from) {
             // A mailbox or the content was refused (RFC 5321, 4.2.2).
             status @ Some(550..=554) => RequestError::Rejected { status, reason },
             Some(500..) => RequestError::Denied { reason },
@@ -133,9 +177,7 @@ fn client_id(text: &str) -> Option<ClientId> {
 
 /// The setting to change for an error that does not explain itself.
 fn remedy(error: &str) -> &'static str {
-    if error.contains("UnknownIssuer") {
-        "; set `ca` to the server's CA certificate"
-    } else if error.contains("InvalidContentType") || error.contains("STARTTLS") {
+    if error.contains("STARTTLS") {
         "; check that `security` suits the port"
     } else if error.to_lowercase().contains("helo") {
         "; set `hello` to a name that the server accepts"
@@ -158,11 +200,11 @@ fn security_and_port(server: &EmailSettings) -> (SmtpSecurity, u16) {
     (security, server.smtp_port.unwrap_or(usual_port))
 }
 
-/// Errors are (key, message, help).
-fn transport(
+/// Checks the host and the credentials, and loads the trusted certificates. Errors are (key, message, help).
+fn check_connection(
     server: &EmailSettings,
     settings: &Settings<'_>,
-) -> Result<AsyncSmtpTransportBuilder, (&'static str, String, &'static str)> {
+) -> Result<ServerVerifier, (&'static str, String, &'static str)> {
     let host = &server.smtp_server;
     if host.parse::<IpAddr>().is_err() && !matches!(url::Host::parse(host), Ok(url::Host::Domain(_))) {
         return Err((
@@ -171,39 +213,23 @@ fn transport(
             "write only the host; the port is smtp_port",
         ));
     }
-    let (security, port) = security_and_port(server);
-    let tls = || {
-        tls_parameters(server, settings)
-            .map_err(|message| ("ca", message, "name a PEM file with certificates"))
-    };
-    let mut builder = SmtpTransport::builder_dangerous(host).port(port).tls(match security {
-        SmtpSecurity::Starttls => Tls::Required(tls()?),
-        SmtpSecurity::Tls => Tls::Wrapper(tls()?),
-        SmtpSecurity::None => Tls::None,
-    });
-    if let Some(name) = &server.username {
-        let Some(password) = server.password.as_ref().filter(|password| !password.0.is_empty()) else {
-            return Err((
-                "username",
-                "a user name without a password".to_owned(),
-                "write `password`, or set its variable",
-            ));
-        };
-        builder = builder.credentials(Credentials::new(name.clone(), password.0.clone()));
-    }
-    Ok(builder)
-}
-
-fn tls_parameters(server: &EmailSettings, settings: &Settings<'_>) -> Result<TlsParameters, String> {
-    let mut builder = TlsParameters::builder(server.smtp_server.clone());
-    if let Some(path) = &server.ca {
-        for der in read_certificates(path, settings)? {
-            builder = builder.add_root_certificate(
-                Certificate::from_der(der.to_vec()).map_err(|cause| cause.to_string())?,
-            );
+    let mut verifier = ServerVerifier::default();
+    if security_and_port(server).0 != SmtpSecurity::None {
+        verifier.trust_system();
+        if let Some(path) = &server.ca {
+            let invalid = |message| ("ca", message, "name a PEM file with certificates");
+            let certificates = read_certificates(path, settings).map_err(invalid)?;
+            verifier.trust(certificates).map_err(|cause| invalid(cause.to_string()))?;
         }
     }
-    builder.build().map_err(|cause| cause.to_string())
+    if server.username.is_some() && server.password.as_ref().is_none_or(|password| password.0.is_empty()) {
+        return Err((
+            "username",
+            "a user name without a password".to_owned(),
+            "write `password`, or set its variable",
+        ));
+    }
+    Ok(verifier)
 }
 
 fn parse_addresses(text: &str, range: Range<usize>, diags: &mut Diags) -> Option<Mailboxes> {

@@ -1,0 +1,109 @@
+//! Every TLS client against a server with a self-signed certificate, as `openssl req -x509` makes it.
+
+use std::sync::Arc;
+
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use serde_json::json;
+
+use crate::harness::mock_server::{HttpReply, MockServer};
+use crate::harness::receivers::{SMTP_PASSWORD, SmtpServer};
+use crate::harness::{ProcessOutput, mcpp, scrape, test_dir, wait_for, write_file};
+
+const DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/tls/self-signed");
+const OWN: &str = "server.pem";
+const KEY: &str = "server-key.pem";
+
+/// Another self-signed certificate with the same subject.
+const STRANGER: &str = "no-names.pem";
+
+/// A server that presents [`OWN`] and signs the handshake with `key`.
+fn server(key: &str) -> MockServer {
+    let provider = Arc::new(mcpp::config::http_defaults::crypto_provider());
+    let key =
+        provider.key_provider.load_private_key(PrivateKeyDer::from_pem_file(format!("{DIR}/{key}")).unwrap());
+    let chain = vec![CertificateDer::from_pem_file(format!("{DIR}/{OWN}")).unwrap()];
+    let config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key.unwrap()))));
+    MockServer::start_tls(Arc::new(config), |_| HttpReply::status(200))
+}
+
+fn send_mail(port: u16, security: &str, ca: &str) -> ProcessOutput {
+    let dir = test_dir();
+    let email = json!({
+        "smtp_server": "127.0.0.1", "smtp_port": port, "security": security, "ca": format!("{DIR}/{ca}"),
+        "from": "a@example.com", "to": "b@example.com", "username": "mcpp", "password": SMTP_PASSWORD,
+    });
+    write_file(dir.path(), "alert-config.json", json!({ "email": email }).to_string());
+    mcpp(["alerts", "send-test", "email"]).current_dir(dir.path()).output()
+}
+
+fn check_sink(port: u16, ca: &str) -> ProcessOutput {
+    let sink = format!("http: {{ url: 'https://localhost:{port}', tls: {{ ca: '{DIR}/{ca}' }} }}");
+    let pipeline = format!("sources: {{ in: {{ stdin: {{}} }} }}\nsinks: {{ out: {{ {sink} }} }}\n");
+    mcpp(["check", "--connect", "-"]).stdin(pipeline).output()
+}
+
+#[test]
+fn a_sink_accepts_only_the_certificate_given_as_ca() {
+    let web = server(KEY);
+    let refused = check_sink(web.port(), STRANGER).assert_code(1);
+    assert!(refused.text().contains("unknown issuer; set `tls.ca`"), "{}", refused.text());
+    assert!(web.requests().is_empty());
+    check_sink(web.port(), OWN).assert_code(0);
+}
+
+#[test]
+fn a_server_without_the_certificates_key_is_refused() {
+    let web = server("../server-key.pem");
+    check_sink(web.port(), OWN).assert_code(1);
+    send_mail(web.port(), "tls", OWN).assert_code(1).assert_stderr_contains("the server's certificate");
+    assert!(web.requests().is_empty());
+}
+
+#[test]
+fn mail_goes_only_to_the_server_whose_certificate_is_ca() {
+    for security in ["starttls", "tls"] {
+        let server = SmtpServer::start_with_certificate(security, DIR);
+        let port = server.settings()["smtp_port"].as_u64().unwrap() as u16;
+        send_mail(port, security, STRANGER).assert_code(1).assert_stderr_contains("unknown issuer; set `ca`");
+        assert!(server.messages().is_empty());
+        send_mail(port, security, OWN).assert_code(0);
+    }
+}
+
+#[test]
+fn the_engine_client_accepts_only_the_certificate_in_ca_pem() {
+    let (web, dir) = (server(KEY), test_dir());
+    let list = |ca: &str| {
+        std::fs::copy(format!("{DIR}/{ca}"), dir.path().join("ca.pem")).unwrap();
+        mcpp(["list", "--host", &format!("tcp://localhost:{}", web.port())])
+            .env("DOCKER_TLS_VERIFY", "1")
+            .env("DOCKER_CERT_PATH", dir.path().to_str().unwrap())
+            .output()
+    };
+    list(STRANGER).assert_stderr_contains("unknown issuer; set ca.pem");
+    assert!(web.requests().is_empty());
+    list(OWN);
+    assert!(!web.requests().is_empty());
+}
+
+#[test]
+fn the_proxy_accepts_only_the_certificate_in_ssl_cert_file() {
+    let web = server(KEY);
+    for (ca, is_accepted) in [(STRANGER, false), (OWN, true)] {
+        let port = scrape::port();
+        let (listen, upstream) = (format!("127.0.0.1:{port}"), format!("https://localhost:{}", web.port()));
+        let proxy = mcpp(["proxy", "--listen", &listen, "--upstream", &upstream])
+            .env("SSL_CERT_FILE", &format!("{DIR}/{ca}"))
+            .start();
+        wait_for("the proxy listens", || std::net::TcpStream::connect(&listen).ok());
+        assert_eq!(scrape::get(port, "/").is_some(), is_accepted);
+        let log = proxy.stop().stderr;
+        assert_eq!(log.contains("unknown issuer; set `SSL_CERT_FILE`"), !is_accepted, "{log}");
+    }
+}
