@@ -113,6 +113,12 @@ pub trait Source: Send {
         None
     }
 
+    /// Connects to the server that it reads from, without consuming anything. Yields a description of the server, or the
+    /// failure.
+    fn probe(&self) -> Option<BoxFuture<'static, Result<String, String>>> {
+        None
+    }
+
     /// Reads until the end (`once`), the shutdown or an error. Resumes each partition through [`SourceSender::resume`].
     fn run(
         self: Box<Self>,

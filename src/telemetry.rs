@@ -46,6 +46,8 @@ pub struct Progress {
     pub checkpoints: Arc<CheckpointCounters>,
     /// The followed containers.
     pub follow: follow_status::FollowStatus,
+    /// Whether the sources can reach their servers.
+    pub sources: health::SourceHealthList,
     /// Sink health by branch name; set once the run has started.
     pub sinks: OnceLock<Vec<(String, Arc<health::SinkHealth>)>>,
     /// Event counters by branch name; set once the run has started.

@@ -40,7 +40,7 @@ pub struct CheckArgs {
     /// are not.
     #[arg(long)]
     pub explain: bool,
-    /// Also test the address and credentials of every network sink and remote container engine; sends no events.
+    /// Also test the address and credentials of every network sink, Kafka source and container engine; sends no events.
     #[arg(long)]
     pub connect: bool,
     /// Output format.
@@ -59,7 +59,7 @@ pub enum CheckFormat {
 }
 
 /// Checks the files and returns the exit code: 0 if all are valid, 78 if one is invalid, 1 if one is unreadable or a
-/// sink probe fails. `rules` has the findings of each rules file.
+/// probe fails. `rules` has the findings of each rules file.
 pub fn run(args: &CheckArgs, rules: &[Report]) -> CommandResult {
     let mut all = match Plan::load(&args.files, &CheckOptions::default()) {
         Ok(all) => all,
@@ -87,7 +87,7 @@ pub fn run(args: &CheckArgs, rules: &[Report]) -> CommandResult {
         failed |= checked.report.has_errors();
         let name = checked.report.files.all().first().map_or("", |file| file.name.as_str());
         let probed = match &checked.plan {
-            Some(plan) if args.connect => match probe::probe(&plan.branches) {
+            Some(plan) if args.connect => match probe::probe(plan) {
                 Ok(probed) => probed,
                 Err(error) => return Err(fail(&error_chain(&error))),
             },
@@ -101,7 +101,10 @@ pub fn run(args: &CheckArgs, rules: &[Report]) -> CommandResult {
                 entry["plan"] = checked.explain.to_json();
             }
             if args.connect && checked.plan.is_some() {
-                entry["sinks"] = probed.iter().map(probe::ProbeResult::to_json).collect();
+                for (key, role) in [("sources", "source"), ("sinks", "sink")] {
+                    let results = probed.iter().filter(|probed| probed.role == role);
+                    entry[key] = results.map(probe::ProbeResult::to_json).collect();
+                }
             }
             files.push(entry);
             continue;

@@ -103,7 +103,6 @@ impl ClusterSettings {
         let mut set = |key: &str, value: &str| options.push((key.to_owned(), value.to_owned()));
         set("bootstrap.servers", &self.brokers.join(","));
         set("client.id", &self.client_id);
-        set("log.connection.close", "false");
         set("reconnect.backoff.max.ms", "5000");
         let tls = !matches!(self.tls, None | Some(TlsChoice::Given(false)));
         let protocol = match (tls, self.sasl.is_some()) {

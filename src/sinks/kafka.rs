@@ -31,6 +31,7 @@ use crate::config::kafka::ClusterSettings;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings, secret_masking};
 use crate::event::{BoxFuture, Event, EventId, EventKey, NO_TIME, Schema};
+use crate::net::kafka::describe_cluster;
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::RequestBody;
 use crate::output::line_format::LineFormat;
@@ -56,9 +57,6 @@ const MIN_BATCH_BYTES: usize = 16 << 10;
 
 /// How long a request waits for one of several topics to be created. librdkafka's 30 s would stall the other topics.
 const TOPIC_CREATION_WAIT_MS: &str = "5000";
-
-/// Timeout for the connection check.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
@@ -639,27 +637,11 @@ impl NetworkSink for KafkaSink {
 
     fn probe(&self) -> BoxFuture<'_, Result<String, RequestError>> {
         Box::pin(async move {
-            let session = self.session()?;
-            let shared = session.clone();
+            let producer = self.session()?.producer.clone();
             let task = tokio::task::spawn_blocking(move || {
-                let client = shared.producer.handle.client();
-                let metadata = client.fetch_metadata(None, PROBE_TIMEOUT);
-                metadata.map(|found| {
-                    (found.brokers().len(), found.topics().len(), client.fetch_cluster_id(PROBE_TIMEOUT))
-                })
+                describe_cluster(producer.handle.client()).map_err(|error| producer.outage.explain(&error))
             });
-            match task.await {
-                Ok(Ok((brokers, topics, cluster))) => {
-                    let cluster = cluster.map(|id| format!(" {id}")).unwrap_or_default();
-                    Ok(format!("Kafka cluster{cluster}, {brokers} brokers, {topics} topics"))
-                }
-                Ok(Err(error)) => Err(session
-                    .producer
-                    .callbacks
-                    .outage_error()
-                    .unwrap_or(RequestError::Retryable { reason: error.to_string(), after: None })),
-                Err(error) => Err(RequestError::unreachable(&error)),
-            }
+            Ok(task.await.map_err(|error| RequestError::unreachable(&error))??)
         })
     }
 

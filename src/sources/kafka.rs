@@ -4,7 +4,8 @@
 //! * Positions are the group's offsets. They follow the ack tracker: everything before them is delivered.
 //! * Records written by mcpp's own sink keep their ids, and duplicates from a restarted producer are dropped.
 //!
-//! [`consumer`] reads and handles rebalances; [`record_codec`] turns records into rows.
+//! [`consumer`] reads and handles rebalances; [`record_codec`] turns records into rows; [`connection`] reports
+//! outages.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -23,11 +24,13 @@ use crate::input::decode::template_of;
 use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
 
+mod connection;
 mod consumer;
 mod context;
 mod offset_history;
 mod record_codec;
 
+use connection::ConnectionStatus;
 use consumer::GroupMember;
 use context::ConsumerCallbacks;
 
@@ -147,6 +150,14 @@ impl Source for Kafka {
         true
     }
 
+    fn probe(&self) -> Option<BoxFuture<'static, Result<String, String>>> {
+        let (config, topic) = (self.config.clone(), self.settings.topics[0].clone());
+        Some(Box::pin(async move {
+            let task = tokio::task::spawn_blocking(move || connection::probe(&config, &topic));
+            task.await.map_err(|error| error.to_string())?
+        }))
+    }
+
     fn run(
         self: Box<Self>,
         sender: SourceSender,
@@ -165,6 +176,7 @@ impl Source for Kafka {
 impl Kafka {
     fn read(self, sender: SourceSender, mode: RunMode, shutdown: Shutdown) -> Result<(), SourceError> {
         let to_error = |error: KafkaError| SourceError::Nothing(format!("kafka: {error}"));
+        let mut connection = ConnectionStatus::new(&self.settings, sender.progress().sources.add("kafka"));
         let mut config = self.config;
         if mode.once {
             // Only statistics reveal that a partition ends with a transaction marker rather than a record.
@@ -176,7 +188,7 @@ impl Kafka {
             config.get("socket.timeout.ms").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
         // Long enough for a broker to restart.
         let stall_timeout = 5 * socket_timeout.unwrap_or(SOCKET_TIMEOUT);
-        let (began, mut failure) = (Instant::now(), None);
+        let began = Instant::now();
         let cluster = loop {
             if *shutdown.borrow() {
                 return Ok(());
@@ -184,14 +196,8 @@ impl Kafka {
             if let Some(cluster) = consumer.client().fetch_cluster_id(CLUSTER_ID_TIMEOUT) {
                 break cluster;
             }
-            // Polling runs the error callback.
-            std::iter::from_fn(|| consumer.poll(Duration::from_millis(20))).take(100).for_each(drop);
-            let failure = failure.get_or_insert_with(|| {
-                let why = consumer.context().take_broker_error().unwrap_or_else(|| "no response".to_owned());
-                let failure = format!("cannot reach {}: {why}", self.settings.cluster.brokers.join(","));
-                tracing::warn!(source = "kafka", "{failure}");
-                failure
-            });
+            connection::poll_errors(&consumer);
+            let failure = connection.record_failure(&consumer, "no response");
             if mode.once && began.elapsed() >= stall_timeout {
                 return Err(SourceError::Nothing(format!(
                     "kafka: {failure}; check `brokers`, `tls` and `sasl`"
@@ -208,6 +214,7 @@ impl Kafka {
         };
         let member = GroupMember {
             consumer,
+            connection,
             sender,
             mode,
             shutdown,

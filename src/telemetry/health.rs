@@ -1,6 +1,6 @@
-//! Sink health, as reported by `/readyz`, `/metrics` and the log.
+//! The health of sinks and sources, as reported by `/readyz`, `/metrics` and the log.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::Counter;
@@ -61,5 +61,44 @@ impl SinkHealth {
     /// Returns the ongoing failure, if any.
     pub fn failing(&self) -> Option<Failing> {
         self.failure.lock().unwrap_or_else(|e| e.into_inner()).clone()
+    }
+}
+
+/// The health of a source that reads from a server.
+#[derive(Debug)]
+pub struct SourceHealth {
+    /// The kind of source.
+    pub kind: &'static str,
+    failure: Mutex<Option<String>>,
+}
+
+impl SourceHealth {
+    /// Records why the source cannot reach its server; `None` once it can.
+    pub fn set_failure(&self, reason: Option<String>) {
+        *self.failure.lock().unwrap_or_else(|e| e.into_inner()) = reason;
+    }
+
+    /// Why the source cannot reach its server.
+    pub fn failure(&self) -> Option<String> {
+        self.failure.lock().unwrap_or_else(|e| e.into_inner()).clone()
+    }
+}
+
+/// The sources of a run that report their health.
+#[derive(Debug, Default)]
+pub struct SourceHealthList(Mutex<Vec<Arc<SourceHealth>>>);
+
+impl SourceHealthList {
+    /// Adds a healthy source.
+    pub fn add(&self, kind: &'static str) -> Arc<SourceHealth> {
+        let health = Arc::new(SourceHealth { kind, failure: Mutex::default() });
+        self.0.lock().unwrap_or_else(|e| e.into_inner()).push(health.clone());
+        health
+    }
+
+    /// The kind of each failing source, with the reason.
+    pub fn failures(&self) -> Vec<(&'static str, String)> {
+        let all = self.0.lock().unwrap_or_else(|e| e.into_inner());
+        all.iter().filter_map(|health| Some((health.kind, health.failure()?))).collect()
     }
 }

@@ -35,6 +35,8 @@ mod ineffective_settings;
 mod input;
 #[cfg(feature = "kafka")]
 mod kafka;
+#[cfg(feature = "kafka")]
+mod kafka_connection;
 mod kill;
 mod logs;
 mod logstash;

@@ -1,24 +1,30 @@
-//! `mcpp check --connect`: tests that network sinks are reachable and accept the credentials and the request format.
+//! `mcpp check --connect`: tests that the servers of sources and sinks are reachable and accept the credentials and the
+//! request format.
 //!
 //! Probes send no pipeline events and avoid storing anything; see `sinks/loki/probe.rs` for the exception.
 
 use std::time::Duration;
 
+use futures_util::future::{join, join_all};
 use serde_json::{Value, json};
 
+use crate::input::Source;
 use crate::output::AnySink;
 use crate::output::network_sink::NetworkSink;
-use crate::plan::Branch;
+use crate::plan::Plan;
+use crate::platform::discovery::{self, Environment};
 use crate::telemetry::error_chain;
 
 /// Timeout per sink.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The result of probing one sink.
+/// The result of probing one source or sink.
 pub(super) struct ProbeResult {
+    /// `source` or `sink`.
+    pub(super) role: &'static str,
     name: String,
     kind: &'static str,
-    /// A description of the destination, or the error.
+    /// A description of the server, or the error.
     result: Result<String, String>,
 }
 
@@ -38,7 +44,7 @@ impl ProbeResult {
 
     pub(super) fn to_json(&self) -> Value {
         let (description, error) = (self.result.as_ref().ok(), self.result.as_ref().err());
-        let mut entry = json!({ "sink": self.name, "kind": self.kind, "ok": error.is_none() });
+        let mut entry = json!({ self.role: self.name, "kind": self.kind, "ok": error.is_none() });
         if let Some(description) = description {
             entry["said"] = json!(description);
         }
@@ -49,17 +55,32 @@ impl ProbeResult {
     }
 }
 
-/// Probes all network sinks concurrently. Results are in file order.
-pub(super) fn probe(branches: &[Branch]) -> std::io::Result<Vec<ProbeResult>> {
+/// Probes all servers concurrently. Results are in file order, sources first.
+pub(super) fn probe(plan: &Plan) -> std::io::Result<Vec<ProbeResult>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let probes = branches.iter().filter_map(|branch| match &branch.sink {
-        AnySink::Network(remote) => Some(async move {
-            let result = probe_sink(remote.as_ref()).await;
-            ProbeResult { name: branch.name.clone(), kind: branch.kind, result }
-        }),
-        _ => None,
+    let sources = plan.sources.iter().map(|planned| async move {
+        let result = probe_source(planned.source.as_ref()).await?;
+        Some(ProbeResult { role: "source", name: planned.name.clone(), kind: planned.kind, result })
     });
-    Ok(runtime.block_on(futures_util::future::join_all(probes)))
+    let sinks = plan.branches.iter().map(|branch| async move {
+        let AnySink::Network(remote) = &branch.sink else { return None };
+        let result = probe_sink(remote.as_ref()).await;
+        Some(ProbeResult { role: "sink", name: branch.name.clone(), kind: branch.kind, result })
+    });
+    let (sources, sinks) = runtime.block_on(join(join_all(sources), join_all(sinks)));
+    Ok(sources.into_iter().chain(sinks).flatten().collect())
+}
+
+/// `None` for a source without a server.
+async fn probe_source(source: &dyn Source) -> Option<Result<String, String>> {
+    let Some((engine, _)) = source.containers() else { return Some(source.probe()?.await) };
+    let request = async {
+        let client =
+            discovery::find(engine, &Environment::current()).await.map_err(|error| error.to_string())?;
+        let containers = client.containers(false).await.map_err(|error| error.to_string())?;
+        Ok(format!("{} has {} containers", client.address(), containers.len()))
+    };
+    Some(request.await)
 }
 
 async fn probe_sink(sink: &dyn NetworkSink) -> Result<String, String> {

@@ -1,7 +1,8 @@
 //! The HTTP API of a running mcpp: `/healthz`, `/readyz`, `/metrics`.
 //!
 //! * It runs on its own thread, so it responds even under load.
-//! * `/readyz` reports each sink that has been failing for [`UNREADY_AFTER`], with the duration and reason.
+//! * `/readyz` reports each sink that has been failing for [`UNREADY_AFTER`], with the duration and reason, and each
+//!   source that cannot reach its server.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -35,8 +36,7 @@ pub fn serve(listen: SocketAddr, running: RunningPipelines) -> io::Result<Socket
     let address = listener.local_addr()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let listener = runtime.block_on(async { tokio::net::TcpListener::from_std(listener) })?;
-    // Idle clients must not lock out health probes.
-    let server = HttpServer { max_connections: 1024, ..HttpServer::for_scrapers(Arc::new(Routes(running))) };
+    let server = HttpServer::for_scrapers(Arc::new(Routes(running)));
     std::thread::Builder::new().name("api".to_owned()).spawn(move || {
         let (_never_sent, shutdown) = tokio::sync::watch::channel(false);
         runtime.block_on(server.serve(listener, shutdown));
@@ -72,6 +72,9 @@ fn ready(running: &RunningPipelines) -> ServerResponse {
     for one in running.iter() {
         if one.progress.branches.get().is_none() {
             reasons.push(json!({ "pipeline": one.pipeline, "reason": "not started yet" }));
+        }
+        for (source, reason) in one.progress.sources.failures() {
+            reasons.push(json!({ "pipeline": one.pipeline, "source": source, "reason": reason }));
         }
         for (sink, health) in one.progress.sinks.get().into_iter().flatten() {
             let Some(failing) = health.failing() else { continue };

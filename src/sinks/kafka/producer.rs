@@ -8,21 +8,20 @@
 
 use std::collections::{HashMap, HashSet};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use rdkafka::ClientContext;
-use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
+use rdkafka::config::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{DeliveryFuture, FutureProducer, FutureRecord, Producer as _};
 use rustc_hash::FxHashSet;
 
 use crate::event::EventId;
+use crate::net::kafka::{BrokerOutage, ConnectError};
 use crate::output::network_sink::RequestError;
 use crate::output::{FrameResult, Rejection};
-use crate::telemetry::librdkafka;
 
 /// Delay before enqueuing again when librdkafka's queue is full.
 const QUEUE_FULL_BACKOFF: Duration = Duration::from_millis(5);
@@ -31,74 +30,15 @@ const QUEUE_FULL_BACKOFF: Duration = Duration::from_millis(5);
 const OUTAGE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The producer type of this sink.
-pub type Producer = FutureProducer<ProducerCallbacks>;
+pub type Producer = FutureProducer<BrokerOutage>;
 
-/// Receives librdkafka's log and error callbacks and tracks broker outages.
-#[derive(Clone, Debug, Default)]
-pub struct ProducerCallbacks {
-    outage: Arc<Mutex<BrokerOutage>>,
-}
-
-#[derive(Debug, Default)]
-struct BrokerOutage {
-    /// Why the last connection failed.
-    last_reason: Option<String>,
-    /// Set while all brokers are unreachable or authentication fails.
-    error: Option<RequestError>,
-}
-
-impl ProducerCallbacks {
-    fn lock(&self) -> MutexGuard<'_, BrokerOutage> {
-        self.outage.lock().unwrap_or_else(|e| e.into_inner())
-    }
-
-    /// The known error that blocks all messages, if any.
-    pub fn outage_error(&self) -> Option<RequestError> {
-        self.lock().error.clone()
-    }
-
-    /// Clears the outage after a broker has responded.
-    pub fn clear_outage(&self) {
-        *self.lock() = BrokerOutage::default();
-    }
-}
-
-impl ClientContext for ProducerCallbacks {
-    fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
-        librdkafka::log(level, facility, text);
-    }
-
-    fn error(&self, error: KafkaError, reason: &str) {
-        let mut outage = self.lock();
-        let reason = simplify_reason(reason);
-        match error.rdkafka_error_code() {
-            Some(RDKafkaErrorCode::AllBrokersDown) => {
-                let reason = outage.last_reason.clone().unwrap_or(reason);
-                // Keep an authentication error: it also closes connections, and is more specific.
-                if !matches!(outage.error, Some(RequestError::Denied { .. })) {
-                    outage.error = Some(RequestError::Retryable { reason, after: None });
-                }
-            }
-            Some(RDKafkaErrorCode::Authentication | RDKafkaErrorCode::SaslAuthenticationFailed) => {
-                outage.error = Some(RequestError::Denied { reason });
-            }
-            _ => outage.last_reason = Some(reason),
+impl From<ConnectError> for RequestError {
+    fn from(ConnectError { reason, is_denied }: ConnectError) -> RequestError {
+        match is_denied {
+            true => RequestError::Denied { reason },
+            false => RequestError::Retryable { reason, after: None },
         }
     }
-}
-
-/// Strips internal names and timings from a librdkafka message such as
-/// `sasl_plaintext://127.0.0.1:1/bootstrap: Connect to … failed: Connection refused (after 0ms in state CONNECT)`.
-fn simplify_reason(reason: &str) -> String {
-    let reason = reason.split(" (after ").next().unwrap_or(reason);
-    let reason = reason
-        .split_once("]: ")
-        .map_or(reason, |(head, rest)| if head.starts_with('[') { rest } else { reason });
-    let reason = match reason.split_once("://") {
-        Some((protocol, rest)) if !protocol.contains(' ') => rest,
-        _ => reason,
-    };
-    reason.replacen("/bootstrap: ", ": ", 1)
 }
 
 /// State of a message that an earlier attempt enqueued.
@@ -111,8 +51,8 @@ enum MessageState {
 pub struct ProducerSession {
     /// The librdkafka producer.
     pub handle: Producer,
-    /// Its callbacks, which track broker outages.
-    pub callbacks: ProducerCallbacks,
+    /// Why it cannot connect.
+    pub outage: BrokerOutage,
     /// Messages from abandoned or failed requests, kept for the retry.
     carried_over: Mutex<HashMap<EventId, MessageState>>,
     /// Messages that are not stored yet although later ones are.
@@ -176,11 +116,11 @@ impl MessageResult {
 impl ProducerSession {
     /// Creates a producer, which connects lazily.
     pub fn new(config: &ClientConfig) -> Result<ProducerSession, KafkaError> {
-        let callbacks = ProducerCallbacks::default();
-        let handle = config.create_with_context(callbacks.clone())?;
+        let outage = BrokerOutage::default();
+        let handle = config.create_with_context(outage.clone())?;
         Ok(ProducerSession {
             handle,
-            callbacks,
+            outage,
             carried_over: Mutex::default(),
             overtaken: Mutex::default(),
             enqueue_lock: tokio::sync::Mutex::default(),
@@ -211,8 +151,8 @@ impl ProducerSession {
                         Ok(future) => break DeliveryState::InFlight(future),
                         Err((error, back)) if code(&error) == Some(RDKafkaErrorCode::QueueFull) => {
                             record = back;
-                            if let Some(error) = self.callbacks.outage_error() {
-                                return Err(error);
+                            if let Some(error) = self.outage.current() {
+                                return Err(error.into());
                             }
                             tokio::time::sleep(QUEUE_FULL_BACKOFF).await;
                         }
@@ -238,7 +178,7 @@ impl ProducerSession {
     fn handle_report(&self, report: <DeliveryFuture as Future>::Output) -> MessageResult {
         match report {
             Ok(Ok(_)) => {
-                self.callbacks.clear_outage();
+                self.outage.clear();
                 MessageResult::Stored
             }
             Ok(Err((error, _))) => MessageResult::from_delivery_error(&error, self.has_single_batches),
@@ -323,8 +263,8 @@ impl PendingMessages<'_> {
             let DeliveryState::InFlight(future) = &mut self.all[at].1 else { return Ok(()) };
             if let Ok(report) = tokio::time::timeout(OUTAGE_POLL_INTERVAL, BorrowedDelivery(future)).await {
                 self.all[at].1 = DeliveryState::Done(self.session.handle_report(report));
-            } else if let Some(error) = self.session.callbacks.outage_error() {
-                return Err(error);
+            } else if let Some(error) = self.session.outage.current() {
+                return Err(error.into());
             } else if self.session.is_transactional {
                 self.abandon_failed_transaction();
             }
@@ -483,22 +423,5 @@ mod tests {
             next.track_overtaken(&[*id], &topics, &[refused()]);
         }
         assert_eq!(overtaken(&next), [false; 4]);
-    }
-
-    #[test]
-    fn librdkafka_messages_are_simplified() {
-        for (reported, notices) in [
-            (
-                "127.0.0.1:1/bootstrap: Connect to ipv4#127.0.0.1:1 failed: Connection refused (after 0ms in state CONNECT)",
-                "127.0.0.1:1: Connect to ipv4#127.0.0.1:1 failed: Connection refused",
-            ),
-            (
-                "[thrd:sasl_plaintext://a:1/bootstrap]: sasl_plaintext://a:1/bootstrap: SASL authentication error (after 3ms in state AUTH_REQ)",
-                "a:1: SASL authentication error",
-            ),
-            ("1/1 brokers are down", "1/1 brokers are down"),
-        ] {
-            assert_eq!(simplify_reason(reported), notices);
-        }
     }
 }

@@ -148,7 +148,7 @@ impl TransactionState {
                 Ok(Err(error)) => error,
                 Err(error) => return Err(RequestError::unreachable(&error)),
             };
-            let outage = session.callbacks.outage_error();
+            let outage = session.outage.current().map(RequestError::from);
             if matches!(&error, KafkaError::Transaction(error) if error.is_retriable()) {
                 let is_slow = error.rdkafka_error_code() == Some(RDKafkaErrorCode::OperationTimedOut);
                 if is_slow && outage.is_none() {

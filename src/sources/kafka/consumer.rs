@@ -23,6 +23,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::connection::{ConnectionStatus, WARN_INTERVAL};
 use super::context::{AssignmentChange, ConsumerCallbacks, TopicPartition, assign, partition_list, unassign};
 use super::offset_history::OffsetHistory;
 use super::record_codec::{KafkaRecord, ProducerSequence, RecordDecoder, timestamp_nanos};
@@ -60,9 +61,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long `once` mode waits for an assignment; other members may own all partitions.
 const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Minimum interval between identical warnings.
-const WARN_INTERVAL: Duration = Duration::from_secs(60);
-
 /// Idle time before the first and the last clock marker. In between, one is sent every second.
 const FIRST_IDLE_MARKER: Duration = Duration::from_millis(1200);
 const LAST_IDLE_MARKER: Duration = Duration::from_secs(35);
@@ -70,6 +68,7 @@ const LAST_IDLE_MARKER: Duration = Duration::from_secs(35);
 /// A consumer group member.
 pub struct GroupMember {
     pub(super) consumer: BaseConsumer<ConsumerCallbacks>,
+    pub(super) connection: ConnectionStatus,
     pub(super) sender: SourceSender,
     pub(super) mode: RunMode,
     pub(super) shutdown: Shutdown,
@@ -177,7 +176,7 @@ impl GroupMember {
         } else {
             POLL_TIMEOUT
         };
-        let mut quiet = false;
+        let (mut quiet, mut has_records) = (false, false);
         for turn in 0..BURST {
             let wait = if turn == 0 { wait } else { Duration::ZERO };
             let failed = match self.consumer.poll(wait) {
@@ -187,6 +186,7 @@ impl GroupMember {
                 }
                 Some(Ok(message)) => {
                     buffer_message(&mut self.assigned, &self.cluster, &message);
+                    has_records = true;
                     continue;
                 }
                 Some(Err(error)) => error,
@@ -194,11 +194,16 @@ impl GroupMember {
             if let KafkaError::MessageConsumptionFatal(code) = failed {
                 return Err(SourceError::Nothing(format!("kafka: {code}")));
             }
-            self.warn_throttled(failed.to_string());
+            // The connection status reports these, with their cause.
+            use RDKafkaErrorCode::{AllBrokersDown, BrokerTransportFailure};
+            if !matches!(failed.rdkafka_error_code(), Some(AllBrokersDown | BrokerTransportFailure)) {
+                self.warn_throttled(failed.to_string());
+            }
             break;
         }
-        if let Some(error) = self.consumer.context().take_broker_error() {
-            self.warn_throttled(error);
+        // A test blocks, so the pending errors and records come first.
+        if quiet || has_records {
+            self.connection.update(&self.consumer, has_records);
         }
         self.check_progress()?;
         self.send_pending(quiet);

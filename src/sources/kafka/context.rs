@@ -9,11 +9,11 @@ use std::sync::{Mutex, MutexGuard};
 
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerContext, RebalanceProtocol};
-use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::types::RDKafkaRespErr;
 use rdkafka::{ClientContext, Statistics, TopicPartitionList};
 
-use crate::telemetry::librdkafka;
+use crate::net::kafka::BrokerOutage;
 
 /// A topic and one of its partitions.
 pub type TopicPartition = (String, i32);
@@ -31,8 +31,8 @@ pub enum AssignmentChange {
 #[derive(Debug, Default)]
 pub struct ConsumerCallbacks {
     changes: Mutex<VecDeque<AssignmentChange>>,
-    /// The latest unreported connection or authentication error.
-    broker_error: Mutex<Option<String>>,
+    /// Why the consumer cannot connect.
+    pub outage: BrokerOutage,
     /// Per partition: the next fetch offset, and how many consecutive reports showed it unchanged with an empty queue.
     fetched: Mutex<HashMap<TopicPartition, (i64, u32)>>,
     /// The consumer is closing, so rebalances complete immediately.
@@ -55,11 +55,6 @@ impl ConsumerCallbacks {
         lock(&self.fetched)
             .get(part)
             .is_some_and(|(next, times)| *times >= 2 && i128::from(*next) >= end.into())
-    }
-
-    /// Takes the latest connection or authentication error.
-    pub fn take_broker_error(&self) -> Option<String> {
-        lock(&self.broker_error).take()
     }
 }
 
@@ -101,23 +96,11 @@ impl ClientContext for ConsumerCallbacks {
     }
 
     fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
-        librdkafka::log(level, facility, text);
+        self.outage.log(level, facility, text);
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        let serious = matches!(
-            error.rdkafka_error_code(),
-            Some(
-                RDKafkaErrorCode::AllBrokersDown
-                    | RDKafkaErrorCode::Authentication
-                    | RDKafkaErrorCode::SaslAuthenticationFailed
-            )
-        );
-        if serious {
-            *lock(&self.broker_error) = Some(reason.to_owned());
-        } else {
-            tracing::debug!("kafka: {error}: {reason}");
-        }
+        self.outage.error(error, reason);
     }
 }
 

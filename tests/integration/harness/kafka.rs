@@ -24,6 +24,17 @@ pub fn shared() -> String {
     services::address("MCPP_TEST_KAFKA")
 }
 
+/// The directory with the shared broker's certificates and the addresses of its listeners; see `tests/services/kafka`.
+pub fn secure_dir() -> String {
+    services::address("MCPP_TEST_KAFKA_SECURE")
+}
+
+/// Address of the shared broker's listener `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`.
+pub fn listener(protocol: &str) -> String {
+    let address = std::fs::read_to_string(format!("{}/{protocol}", secure_dir()));
+    address.expect("the broker has listeners with TLS and SASL: run tests/services/up").trim().to_owned()
+}
+
 fn script() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/services/kafka")
 }

@@ -30,6 +30,11 @@ pub fn port() -> u16 {
 
 /// The response body of a `GET`; `None` if the request fails or the response is incomplete.
 pub fn get(port: u16, path: &str) -> Option<String> {
+    get_with_status(port, path, 200)
+}
+
+/// Like [`get`], for a response with this status.
+pub fn get_with_status(port: u16, path: &str, status: u16) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
     write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").ok()?;
@@ -38,7 +43,7 @@ pub fn get(port: u16, path: &str) -> Option<String> {
     let (head, body) = response.split_once("\r\n\r\n")?;
     let length = head.to_ascii_lowercase();
     let length: usize = length.split_once("content-length: ")?.1.lines().next()?.parse().ok()?;
-    (head.starts_with("HTTP/1.1 200") && body.len() == length).then(|| body.to_owned())
+    (head.starts_with(&format!("HTTP/1.1 {status}")) && body.len() == length).then(|| body.to_owned())
 }
 
 /// The sinks that violate the accounting invariant: in = out + in flight, with nothing unaccounted.

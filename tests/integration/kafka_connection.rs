@@ -1,0 +1,142 @@
+//! The `kafka` source and sink with TLS and SASL against the real broker, and their reports when they cannot connect.
+
+use std::path::Path;
+
+use rdkafka::mocking::MockCluster;
+
+use crate::harness::kafka::{self, listener, secure_dir};
+use crate::harness::services::unique;
+use crate::harness::{Process, export, mcpp, scrape, test_dir, wait_until, write_file};
+
+fn tls(ca: &str) -> String {
+    format!("tls: {{ ca: '{}/{ca}.pem' }}", secure_dir())
+}
+
+fn sasl(mechanism: &str, password: &str) -> String {
+    format!("sasl: {{ mechanism: {mechanism}, user: mcpp, password: {password} }}")
+}
+
+/// The settings of a connection.
+fn connection(address: &str, settings: &[&str]) -> String {
+    format!("brokers: ['{address}'], {}", settings.iter().map(|one| format!("{one}, ")).collect::<String>())
+}
+
+fn source(name: &str, connection: &str, topic: &str) -> String {
+    format!("  {name}: {{ kafka: {{ {connection} topics: [{topic}], group: {topic}-{name} }} }}\n")
+}
+
+fn sink(name: &str, connection: &str, topic: &str) -> String {
+    format!("  {name}: {{ kafka: {{ {connection} topic: {topic} }} }}\n")
+}
+
+#[test]
+fn events_pass_with_tls_a_client_certificate_and_every_sasl_mechanism() {
+    let (dir, topic, certificates) = (test_dir(), unique("mcpp-secure"), secure_dir());
+    kafka::create(&kafka::shared(), &topic, 1);
+    let client = format!(
+        "tls: {{ ca: '{certificates}/ca.pem', cert: '{certificates}/client.pem', key: '{certificates}/client.key' }}"
+    );
+    let connections = [
+        connection(&listener("SSL"), &[&client]),
+        connection(&listener("SASL_SSL"), &[&tls("ca"), &sasl("plain", "mcpp-secret")]),
+        connection(&listener("SASL_SSL"), &[&tls("ca"), &sasl("scram-sha-512", "mcpp-secret")]),
+        connection(&listener("SASL_PLAINTEXT"), &[&sasl("scram-sha-256", "mcpp-secret")]),
+    ];
+    let each = |entry: fn(&str, &str, &str) -> String| -> String {
+        connections.iter().enumerate().map(|(n, one)| entry(&format!("c{n}"), one, &topic)).collect()
+    };
+    write_file(dir.path(), "app.log", "a line\n");
+    write_file(
+        dir.path(),
+        "write.yaml",
+        format!("sources: {{ in: {{ file: {{ paths: [app.log] }} }} }}\nsinks:\n{}", each(sink)),
+    );
+    write_file(
+        dir.path(),
+        "read.yaml",
+        format!("sources:\n{}sinks: {{ out: {{ console: {{ format: json }} }} }}\n", each(source)),
+    );
+    let succeed = |args: &[&str]| mcpp(args).current_dir(dir.path()).output().assert_code(0);
+    let checked = succeed(&["check", "--connect", "write.yaml", "read.yaml"]);
+    assert_eq!(checked.text().matches("(kafka): Kafka cluster").count(), 8, "{}", checked.text());
+    succeed(&["run", "--once", "write.yaml"]);
+    let read = succeed(&["run", "--once", "read.yaml"]).json();
+    // Every source reads the record of every sink.
+    assert_eq!(read.iter().map(export::message).collect::<Vec<_>>(), [r#"{"message":"a line"}"#; 16]);
+}
+
+#[test]
+fn check_connect_names_the_wrong_setting_of_a_source_and_a_sink() {
+    let (plaintext, sasl_plaintext, sasl_ssl) =
+        (kafka::shared(), listener("SASL_PLAINTEXT"), listener("SASL_SSL"));
+    let (ca, login) = (tls("ca"), sasl("plain", "mcpp-secret"));
+    let cases = [
+        (connection(&sasl_ssl, &[&tls("other-ca"), &login]), "certificate is not trusted; set `tls.ca`"),
+        (connection(&sasl_ssl, &[&login]), "set `tls`"),
+        (connection(&sasl_ssl, &[&ca]), "set `sasl`"),
+        (connection(&sasl_plaintext, &[]), "set `sasl`"),
+        (connection(&sasl_ssl, &[&ca, &sasl("plain", "mistyped")]), "`sasl.password`"),
+        (connection(&sasl_plaintext, &[&sasl("scram-sha-256", "mistyped")]), "`sasl.password`"),
+        (connection(&sasl_plaintext, &[&login]), "set `sasl.mechanism`"),
+        (connection(&listener("SSL"), &[&ca]), "set `tls.cert` and `tls.key`"),
+        (connection(&plaintext, &[&ca]), "remove `tls`"),
+        (connection(&plaintext, &[&login]), "remove `sasl`"),
+    ];
+    // A longer pause between attempts spares the shared broker.
+    let each = |entry: fn(&str, &str, &str) -> String| -> String {
+        let patient = |one: &str| format!("{one} librdkafka: {{ reconnect.backoff.ms: 3000 }},");
+        cases.iter().enumerate().map(|(n, (one, _))| entry(&format!("c{n}"), &patient(one), "t")).collect()
+    };
+    let pipeline = format!("sources:\n{}sinks:\n{}", each(source), each(sink));
+    let done = mcpp(["check", "--connect", "--format", "json", "-"]).stdin(pipeline).output().assert_code(1);
+    let file = &done.json_document()["files"][0];
+    for (n, (_, remedy)) in cases.iter().enumerate() {
+        for (list, role) in [("sources", "source"), ("sinks", "sink")] {
+            let result = &file[list][n];
+            assert_eq!(result[role], format!("c{n}"));
+            assert!(
+                result["error"].as_str().is_some_and(|error| error.contains(remedy)),
+                "{remedy}: {result}"
+            );
+        }
+    }
+}
+
+/// Runs a source, and returns the port of the API.
+fn follow(dir: &Path, connection: &str) -> (Process, u16) {
+    let pipeline =
+        format!("sources:\n{}sinks: {{ out: {{ blackhole: {{}} }} }}\n", source("in", connection, "t"));
+    let (pipeline, port) = (write_file(dir, "app.yaml", pipeline), scrape::port());
+    let command = mcpp(["run", &pipeline, "--data-dir", "data", "--api", &format!("127.0.0.1:{port}")]);
+    (command.current_dir(dir).start(), port)
+}
+
+fn wait_until_unready(port: u16, reason: &str) {
+    wait_until(reason, || {
+        scrape::get_with_status(port, "/readyz", 503).is_some_and(|body| body.contains(reason))
+    });
+}
+
+#[test]
+fn a_running_source_names_the_wrong_setting_in_the_log_and_in_readyz() {
+    let dir = test_dir();
+    let (process, port) = follow(dir.path(), &connection(&listener("SASL_SSL"), &[&tls("ca")]));
+    wait_until_unready(port, "set `sasl`");
+    process.stop().assert_code(0).assert_stderr_contains("set `sasl`");
+}
+
+/// The shared broker must stay up, so a mock goes down.
+#[test]
+fn readyz_follows_the_outages_of_a_source_without_records() {
+    let (cluster, dir) = (MockCluster::new(1).unwrap(), test_dir());
+    cluster.create_topic("t", 1, 1).unwrap();
+    cluster.broker_down(1).unwrap();
+    let (process, port) = follow(dir.path(), &connection(&cluster.bootstrap_servers(), &[]));
+    for _ in 0..2 {
+        wait_until_unready(port, "cannot reach");
+        cluster.broker_up(1).unwrap();
+        wait_until("readiness", || scrape::get(port, "/readyz").is_some());
+        cluster.broker_down(1).unwrap();
+    }
+    process.kill();
+}
