@@ -118,6 +118,10 @@ pub struct Details {
     pub log_path: Option<String>,
     /// Log rotation size in bytes, if set in the container's log options.
     pub log_rotates_at: Option<u64>,
+    /// Number of log files including the current one, if set in the container's log options.
+    pub log_max_files: Option<u64>,
+    /// Whether rotated log files are compressed, if set in the container's log options.
+    pub log_compress: Option<bool>,
     /// Memory limit in bytes; `None` if unlimited.
     pub memory_limit: Option<u64>,
     /// CPU limit in billionths of a CPU; `None` if unlimited.
@@ -538,6 +542,8 @@ impl Deployment {
         let published =
             host.port_bindings.iter().flat_map(|(key, all)| all.iter().map(move |one| (key, one)));
         let ports = published.chain(inspected.config.exposed_ports.iter().map(|(key, none)| (key, none)));
+        let log_options = &host.log_config.options;
+        let log_option = |name: &str| Some(log_options.iter().find(|(key, _)| key == name)?.1.as_str());
         self.details = Some(Box::new(Details {
             ports: ports.filter_map(|(key, binding)| Port::from_binding(key, binding)).collect(),
             publishes_ports: !host.port_bindings.is_empty(),
@@ -550,11 +556,9 @@ impl Deployment {
             open_stdin: inspected.config.open_stdin.unwrap_or(false),
             auto_remove: host.auto_remove.unwrap_or(false),
             log_driver: host.log_config.driver,
-            log_rotates_at: host
-                .log_config
-                .options
-                .iter()
-                .find_map(|(key, size)| if key == "max-size" { parse_size(size) } else { None }),
+            log_rotates_at: log_option("max-size").and_then(parse_size),
+            log_max_files: log_option("max-file").and_then(|files| files.parse().ok()),
+            log_compress: log_option("compress").map(|flag| flag.starts_with(['t', 'T', '1'])),
             // Podman does not report its log file in `LogPath`.
             log_path: inspected.log_path.or(host.log_config.path),
             memory_limit: positive(host.memory),

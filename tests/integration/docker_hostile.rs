@@ -83,6 +83,39 @@ fn flood_lost_to_rotation_is_reported() {
     }
 }
 
+/// Each burst is shorter than a log file and is awaited, so a follower never falls behind by more than one rotation.
+#[test]
+fn api_reader_follows_a_log_that_keeps_few_small_files() {
+    let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
+    let pipeline = pipeline(dir.path(), &format!("labels: {{ src.test: {mark} }}, read: api, events: true"));
+    let process = run(&engine, dir.path(), &pipeline).start();
+    let drivers = [
+        "--log-driver=json-file",
+        "--log-driver=json-file --log-opt=max-file=2",
+        "--log-driver=local --log-opt=max-file=1 --log-opt=compress=false",
+        "--log-driver=local --log-opt=max-file=2",
+    ];
+    let containers = drivers.map(|options| {
+        let one = engine.shell(unique("src"), "echo 0; exec sleep 600").label("src.test", &mark);
+        options.split(' ').fold(one.option("--log-opt=max-size=1k"), |one, option| one.option(option)).start()
+    });
+    let lines = |one: &Container| messages(&stored(dir.path()), one.id(), "stdout");
+    let mut last = 0;
+    for burst in [0, 1, 9, 1, 1, 1, 10, 7].repeat(5) {
+        for one in &containers {
+            one.exec(["sh", "-c", &format!("seq {} {} >/proc/1/fd/1", last + 1, last + burst)]);
+        }
+        last += burst;
+        wait_until("the burst", || containers.iter().all(|one| lines(one).contains(&last.to_string())));
+    }
+    process.stop().assert_code(0);
+    let expected: Vec<String> = (0..=last).map(|number| number.to_string()).collect();
+    for (one, options) in containers.iter().zip(drivers) {
+        assert_eq!(lines(one), expected, "{options}");
+    }
+    assert!(!stored(dir.path()).iter().any(|event| event["event.kind"] == "gap"));
+}
+
 #[test]
 fn partial_lines_escape_codes_and_fake_frames_are_harmless() {
     for read in ["file", "api"] {

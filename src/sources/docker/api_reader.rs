@@ -12,7 +12,9 @@
 //! * Those versions also skip the final read when a followed container exits. The reader therefore requests the tail
 //!   immediately: an auto-removed container still exists for a few milliseconds. A force-removed one accepts no
 //!   requests, so a standby stays open until the container is known to log little (see [`super::standby`]).
-//! * An engine loses its position when following a log through many rotations. The reader then polls instead.
+//! * An engine loses its position when following a log through many rotations. The reader then polls instead, if
+//!   the engine keeps enough rotated text for that. Otherwise it keeps following, and probes for the log's last record to
+//!   detect a follower that has stalled or skipped a file.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,7 +37,7 @@ use crate::input::file_reader::container_seed;
 use crate::input::{DynDecoder, PartitionStart};
 use crate::net::backoff::Backoff;
 use crate::platform::client::{ReadTimeout, ResponseBody, percent_encode};
-use crate::platform::deployment::ContainerState;
+use crate::platform::deployment::{ContainerState, Details};
 use crate::platform::events::to_seconds;
 use crate::platform::{Client, ClientError, Deployment, EngineProduct};
 use crate::telemetry::failpoint;
@@ -54,6 +56,16 @@ const COALESCE_TIME: (Duration, Duration) = (Duration::from_millis(8), Duration:
 const ROTATION_WINDOW: Duration = Duration::from_secs(5);
 
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Least rotated text that makes polling safer than following: about what the engine reads ahead for a follower. A poll
+/// misses whatever was rotated away since the last one, which with a single file happens at every rotation.
+const MIN_POLLED_HISTORY: u64 = 512 << 10;
+
+/// Least time between probes while records arrive.
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Limit on the response to a probe, which is one record of at most 16 KiB.
+const MAX_PROBE_BYTES: usize = 64 << 10;
 
 /// After this long without backlog data, the engine is assumed to be following.
 const CAUGHT_UP_AFTER: Duration = Duration::from_secs(1);
@@ -142,6 +154,10 @@ struct ReadAttempt {
     needs_standby: bool,
     /// Standby responses for the container's exit, kept while the volume is high.
     standbys: StandbyPool,
+    /// Earliest time of the next probe.
+    next_probe: Instant,
+    /// When the response jumped backwards, if it has not caught up since.
+    desynced_at: Option<Instant>,
 }
 
 /// Which response contains the end of the log.
@@ -187,6 +203,8 @@ pub(super) struct ApiReader {
     sent: u64,
     /// Its log is a file that is never rotated.
     is_one_file: bool,
+    /// The log is never polled, because the engine keeps less than [`MIN_POLLED_HISTORY`] of rotated text.
+    keeps_following: bool,
     /// The last response was large enough for the log to have rotated.
     may_have_rotated: bool,
     mode: RequestMode,
@@ -256,18 +274,29 @@ impl ApiReader {
         let opened = PartitionStart { decoder, saved, seq, start: api_position(&streams, false) };
         let partition_sender = shared.sender.open(partition, opened);
         let sender = HeartbeatSender::new(partition_sender, container_seed(&container.id), &shared);
+        let details = container.details.as_deref();
+        let (history, is_old_engine) = (details.and_then(rotated_history), may_omit_tail(&shared.client()));
+        let is_short = history.is_some_and(|bytes| bytes < MIN_POLLED_HISTORY);
+        // If a rotated file is compressed and removed at once, the follower of an old engine usually stalls. Such a log
+        // is polled whenever it grows.
+        let stalls = is_short
+            && is_old_engine
+            && details.is_some_and(|details| details.log_compress.unwrap_or(is_local(details)));
+        // A short line takes three times as many bytes in the file as in the response.
+        let rotates_at =
+            if stalls { Some(1) } else { details.and_then(|details| Some(details.log_rotates_at? / 3)) };
         ApiReader {
             splitter: RecordSplitter::new(terminal, shared.max_line_bytes),
-            cursor: ReplayCursor::after(streams).with_run_boundary(
-                container.details.as_ref().and_then(|details| details.last_run_boundary()),
-            ),
+            cursor: ReplayCursor::after(streams)
+                .with_run_boundary(details.and_then(Details::last_run_boundary))
+                .with_rewinds(history.is_some() && is_old_engine),
             id: container.id.clone(),
             sender,
             lifecycle,
             start_time: if begins_at == NO_TIME { begin } else { Some(begins_at.saturating_sub(1)) },
-            // A short line takes three times as many bytes in the file as in the response.
-            rotates_at: container.details.as_ref().and_then(|details| Some(details.log_rotates_at? / 3)),
-            is_one_file: container.details.as_ref().is_some_and(|details| {
+            rotates_at,
+            keeps_following: is_short && !stalls,
+            is_one_file: details.is_some_and(|details| {
                 details.log_driver.as_deref() == Some("json-file") && details.log_rotates_at.is_none()
             }),
             tail_search,
@@ -587,6 +616,8 @@ impl ApiReader {
             window: (Instant::now(), self.sent),
             needs_standby: use_standby,
             standbys: StandbyPool::default(),
+            next_probe: Instant::now(),
+            desynced_at: None,
         };
         failpoint::point("docker-before-attach");
         let Some(body) = self.open_response(resumes, &mut attempt).await? else {
@@ -719,7 +750,7 @@ impl ApiReader {
                 None if self.cursor.streams.latest == NO_TIME => break,
                 None => {
                     attempt.was_quiet = self.is_old(EXIT_WINDOW);
-                    if self.may_have_rotated {
+                    if self.may_have_rotated && !self.keeps_following || self.cursor.is_desynced() {
                         // The next response must reveal any lines this one omitted.
                         break;
                     }
@@ -775,6 +806,24 @@ impl ApiReader {
         self.sender.with_heartbeats(&self.cursor.streams, renew).await.is_some()
     }
 
+    /// Requests the log's last record, which the followed response must then reach. Returns `false` on shutdown.
+    async fn probe(&mut self, attempt: &mut ReadAttempt) -> bool {
+        let path = format!("{}&tail=1&since={}", attempt.log, to_seconds(self.cursor.streams.latest));
+        let request = async {
+            let response = attempt.client.get(&path, ReadTimeout::Enabled).await?;
+            response.error_for_status().await?.read_all(MAX_PROBE_BYTES).await
+        };
+        let request = Box::pin(tokio::time::timeout(STALL_TIMEOUT, request));
+        let Some(response) = self.sender.with_heartbeats(&self.cursor.streams, request).await else {
+            return false;
+        };
+        if let Ok(Ok(response)) = response {
+            self.cursor.await_last_of(&self.splitter.skim(response));
+        }
+        attempt.next_probe = Instant::now() + PROBE_INTERVAL;
+        true
+    }
+
     /// Reads a body and sends its records to the lane. If `follows` is set, the body may idle.
     async fn read_body(
         &mut self,
@@ -784,12 +833,14 @@ impl ApiReader {
     ) -> Result<BodyResult, ClientError> {
         let size = self.rotates_at;
         let exceeds_rotation_size = |bytes: u64| size.is_some_and(|size| bytes >= size);
+        let mode = if self.keeps_following { RequestMode::Follow } else { RequestMode::Poll };
+        let again = BodyResult::Ended(ResponseEnd::Again(mode));
         loop {
             if self.cursor.join_failed() {
                 return Ok(BodyResult::Ended(ResponseEnd::Again(RequestMode::FollowWithoutStandby)));
             }
             let timeout = match attempt.standbys.is_empty() {
-                _ if follows && self.may_have_rotated => STALL_TIMEOUT,
+                _ if follows && (self.may_have_rotated || self.cursor.is_desynced()) => STALL_TIMEOUT,
                 true => Duration::MAX,
                 false => ROTATION_WINDOW,
             };
@@ -801,7 +852,17 @@ impl ApiReader {
                 if attempt.standbys.take().is_some() {
                     continue;
                 }
-                return Ok(BodyResult::Ended(ResponseEnd::Again(RequestMode::Poll)));
+                if !self.keeps_following || self.cursor.is_desynced() || self.cursor.is_awaiting() {
+                    return Ok(again);
+                }
+                if !self.probe(attempt).await {
+                    return Ok(BodyResult::Ended(ResponseEnd::Stop));
+                }
+                if !self.cursor.is_awaiting() {
+                    // The log is idle, not the follower.
+                    (self.may_have_rotated, attempt.sent_at_start) = (false, self.sent);
+                }
+                continue;
             };
             if !more? {
                 return Ok(BodyResult::Complete);
@@ -824,9 +885,20 @@ impl ApiReader {
                 }
                 attempt.window = (Instant::now(), self.sent);
             }
-            if follows && (self.cursor.is_desynced() || exceeds_rotation_size(self.sent - attempt.window.1)) {
+            let (now, is_fast) = (Instant::now(), exceeds_rotation_size(self.sent - attempt.window.1));
+            attempt.desynced_at = self.cursor.is_desynced().then(|| attempt.desynced_at.unwrap_or(now));
+            let is_lost = match attempt.desynced_at {
+                // A rewound follower soon returns to the last record.
+                since if self.keeps_following => since.is_some_and(|since| now - since > STALL_TIMEOUT),
+                since => since.is_some() || is_fast,
+            };
+            if follows && is_lost {
                 self.may_have_rotated = true;
-                return Ok(BodyResult::Ended(ResponseEnd::Again(RequestMode::Poll)));
+                return Ok(again);
+            }
+            let is_probe_due = follows && is_fast && now >= attempt.next_probe && !self.cursor.is_awaiting();
+            if is_probe_due && !self.probe(attempt).await {
+                return Ok(BodyResult::Ended(ResponseEnd::Stop));
             }
             if !more? {
                 return Ok(BodyResult::Complete);
@@ -867,7 +939,20 @@ fn since_query(since: Option<Nanos>) -> String {
     since.map_or_else(String::new, |since| format!("&since={}", to_seconds(since)))
 }
 
-/// Whether this engine version may omit a container's last lines.
+/// How many bytes of rotated files the engine keeps; `None` if it does not rotate the log.
+fn rotated_history(details: &Details) -> Option<u64> {
+    // The defaults of the logging drivers.
+    let size = details.log_rotates_at.or(is_local(details).then_some(20 << 20))?;
+    let files = details.log_max_files.unwrap_or(if is_local(details) { 5 } else { 1 });
+    Some(size.saturating_mul(files.saturating_sub(1)))
+}
+
+/// Whether the container uses the `local` logging driver, which rotates and compresses by default.
+fn is_local(details: &Details) -> bool {
+    details.log_driver.as_deref() == Some("local")
+}
+
+/// Whether this engine version may omit a container's last lines, and repeat lines after a rotation.
 fn may_omit_tail(client: &Client) -> bool {
     let api = client.api();
     client.product() == EngineProduct::Docker && (api.major, api.minor) < FIRST_LOSSLESS_API

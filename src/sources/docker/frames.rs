@@ -5,9 +5,11 @@
 //! * Buffering is bounded: an oversized record is truncated.
 //! * Records at or before the resume position are skipped.
 //! * A standby response continues where the previous response ended: see [`ReplayCursor::join`].
+//! * Records that a follower repeats after a rotation are skipped: see [`ReplayCursor::with_rewinds`].
 //! * The engine's own error messages are not records.
 
 use memchr::memchr;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::event::time::TimeReader;
 use crate::event::{NO_TIME, Nanos, OutputStream, SECOND};
@@ -45,8 +47,15 @@ pub(super) struct ReplayCursor {
     overlaps: bool,
     /// Streams with records delivered from this response.
     delivering: [bool; 3],
-    /// The response jumped backwards; the rest of it is skipped.
+    /// The response jumped backwards; the rest of it is skipped, unless `rewind` finds the last record again.
     desynced: bool,
+    rewind: Option<ResponseOverlap>,
+    /// If the engine may rewind: per stream, the hash of the last record that was checked for repetition.
+    last_hashes: Option<[u64; 3]>,
+    /// The stream and time of a record that this response has yet to contain.
+    awaited: Option<(OutputStream, Nanos)>,
+    /// The times of the records around a missing awaited one.
+    skipped: Option<(Nanos, Nanos)>,
     /// Records delivered from this response.
     delivered: u64,
     /// When counting omitted lines: how many records after `base` this response should repeat. `repeated` is the actual
@@ -84,6 +93,24 @@ impl ReplayCursor {
         ReplayCursor { run_boundary, ..self }
     }
 
+    /// Declares whether the engine may repeat the start of a new log file. A response then continues after the repeated
+    /// records.
+    pub(super) fn with_rewinds(self, may_rewind: bool) -> ReplayCursor {
+        ReplayCursor { last_hashes: may_rewind.then_some([0; 3]), ..self }
+    }
+
+    /// Expects this response to contain the last record of `other`, if that is new. Passing it without seeing it is a
+    /// gap.
+    pub(super) fn await_last_of(&mut self, other: &ReplayCursor) {
+        let (stream, time) = (other.stream, other.streams.latest);
+        self.awaited = (time > self.streams.last[stream as usize].0).then_some((stream, time));
+    }
+
+    /// Whether this response has yet to reach the record set by [`ReplayCursor::await_last_of`].
+    pub(super) fn is_awaiting(&self) -> bool {
+        self.awaited.is_some()
+    }
+
     /// Whether the cursor has reached the boundary between two runs. Returns `true` only once.
     pub(super) fn take_run_boundary(&mut self) -> bool {
         std::mem::take(&mut self.at_run_boundary)
@@ -103,22 +130,27 @@ impl ReplayCursor {
         (self.delivered, self.repeated) = (0, 0);
         self.first = None;
         self.engine_error = None;
-        self.join = None;
+        (self.join, self.rewind, self.awaited) = (None, None, None);
     }
 
     /// Continues with a standby response, skipping up to the current response's last record, or records older than
     /// `since` if it was empty. The first `ahead` bytes may have been buffered by the transport and do not count as
     /// lag.
     pub(super) fn join(&mut self, since: Option<Nanos>, ahead: u64) {
+        self.join = Some(ResponseOverlap { since: since.unwrap_or(NO_TIME), ahead, ..self.overlap() });
+        self.standby_lag = 0;
+    }
+
+    /// A search for the current response's last record.
+    fn overlap(&self) -> ResponseOverlap {
         let (time, ordinal) = self.window.last[self.stream as usize];
-        self.join = Some(ResponseOverlap {
+        ResponseOverlap {
             last: (time != NO_TIME).then_some((self.stream, time, ordinal)),
-            since: since.unwrap_or(NO_TIME),
+            since: NO_TIME,
             window: StreamPositions::default(),
             failed: false,
-            ahead,
-        });
-        self.standby_lag = 0;
+            ahead: 0,
+        }
     }
 
     /// Standby records skipped beyond the transport buffer.
@@ -169,9 +201,9 @@ impl ReplayCursor {
     }
 
     /// Takes the bounds of a gap: the time of the expected record and of the first delivered one. There is a gap if the
-    /// resume record is missing, or the log's first record when reading from the start.
+    /// resume record or an awaited one is missing, or the log's first record when reading from the start.
     pub(super) fn take_gap(&mut self) -> Option<(Nanos, Nanos)> {
-        let first = self.first.filter(|_| !self.overlaps)?;
+        let Some(first) = self.first.filter(|_| !self.overlaps) else { return self.skipped.take() };
         self.overlaps = true;
         let last =
             if self.resume_from.latest == NO_TIME { self.streams.first } else { self.resume_from.latest };
@@ -185,10 +217,10 @@ impl ReplayCursor {
     }
 
     fn advance(&mut self, stream: OutputStream, record: &[u8]) -> RecordResult {
-        if self.desynced {
-            return RecordResult::Skip;
-        }
         let time = time_of(&mut self.clock, record);
+        if self.desynced {
+            return self.skip_repeated(stream, time);
+        }
         if let Some(boundary) = self.run_boundary
             && time.is_some_and(|time| time > boundary)
         {
@@ -212,6 +244,17 @@ impl ReplayCursor {
         }
         let Some(time) = time else { return RecordResult::Deliver };
         let at = stream as usize;
+        // Parts of a long line may be equal, timestamp included. Complete lines are not.
+        let is_repeated = self.last_hashes.as_mut().is_some_and(|hashes| {
+            let hash = xxh3_64(record);
+            std::mem::replace(&mut hashes[at], hash) == hash && record.ends_with(b"\n")
+        });
+        // Past the resume position, timestamps decrease only if the engine rewound or the clock was set back.
+        if self.delivering[at] && (time < self.streams.last[at].0 || is_repeated) {
+            (self.desynced, self.rewind) = (true, self.last_hashes.map(|_| self.overlap()));
+            self.latest_before_desync[at] = self.latest_before_desync[at].max(Some(self.streams.last[at].0));
+            return self.skip_repeated(stream, Some(time));
+        }
         self.stream = stream;
         let ordinal = self.window.advance(stream, time);
         self.overlaps |= time == self.resume_from.latest;
@@ -232,11 +275,10 @@ impl ReplayCursor {
             }
             self.skipping[at] = false;
         }
-        // Past the resume position, timestamps decrease only if the clock was set back.
-        if self.delivering[at] && time < self.streams.last[at].0 {
-            self.desynced = true;
-            self.latest_before_desync[at] = self.latest_before_desync[at].max(Some(self.streams.last[at].0));
-            return RecordResult::Skip;
+        if self.awaited == Some((stream, time)) {
+            self.awaited = None;
+        } else if self.awaited.take_if(|awaited| is_past(*awaited, stream, time)).is_some() {
+            self.skipped = Some((self.streams.latest, time));
         }
         self.delivering[at] = true;
         self.delivered += 1;
@@ -250,6 +292,13 @@ impl ReplayCursor {
         RecordResult::Deliver
     }
 
+    /// Skips a record after a backward jump. Once the last delivered record reappears, the response is in sync again.
+    fn skip_repeated(&mut self, stream: OutputStream, time: Option<Nanos>) -> RecordResult {
+        self.desynced =
+            !self.rewind.as_mut().zip(time).is_some_and(|(rewind, time)| rewind.advance(stream, time).1);
+        RecordResult::Skip
+    }
+
     /// Every record after the overall last delivered one is new, regardless of its time.
     fn stop_skipping(&mut self) {
         let last = |at: usize| self.resume_from.last[at].0 == self.resume_from.latest;
@@ -259,7 +308,7 @@ impl ReplayCursor {
     }
 }
 
-/// Finds a response's last record in a standby response.
+/// Finds a response's last record in a standby response, or in the same response after a rewind.
 #[derive(Debug)]
 struct ResponseOverlap {
     /// That record's stream, time and ordinal; `None` if the response was empty.
@@ -280,12 +329,17 @@ impl ResponseOverlap {
         let Some((last_stream, last, last_ordinal)) = self.last else {
             return (time < self.since, time >= self.since);
         };
-        let is_late = if stream == last_stream { time > last } else { time > last.saturating_add(SECOND) };
         // Parts of a long line share a timestamp. If the standby starts among them, their ordinals are unknown.
         let is_ambiguous = (stream, time) == (last_stream, last) && before == NO_TIME && last_ordinal > 0;
-        self.failed |= is_late || is_ambiguous;
+        self.failed |= is_past((last_stream, last), stream, time) || is_ambiguous;
         (true, !self.failed && (stream, time, ordinal) == (last_stream, last, last_ordinal))
     }
+}
+
+/// Whether a record certainly follows the one with the stream and time `other`. Streams are ordered only roughly
+/// relative to each other.
+fn is_past(other: (OutputStream, Nanos), stream: OutputStream, time: Nanos) -> bool {
+    time > if stream == other.0 { other.1 } else { other.1.saturating_add(SECOND) }
 }
 
 /// How to handle a record.
@@ -331,6 +385,15 @@ impl RecordSplitter {
             scanned: 0,
             truncated: 0,
         }
+    }
+
+    /// Returns a cursor after the records of another complete response for the same container.
+    pub(super) fn skim(&self, response: Vec<u8>) -> ReplayCursor {
+        let mut splitter =
+            RecordSplitter { buffer: response, ..RecordSplitter::new(self.terminal, PART_BYTES) };
+        let mut cursor = ReplayCursor::default();
+        splitter.drain_into(&mut Vec::new(), usize::MAX, &mut cursor);
+        cursor
     }
 
     /// The buffer to append response data to. Unless data is expected `soon`, frees a large empty buffer so that idle

@@ -167,6 +167,46 @@ fn backward_jump_stops_response_and_retry_reads_the_rest() {
 }
 
 #[test]
+fn response_continues_after_a_rewind_to_any_record() {
+    let log = [frame(1, &at(1, "a")), frame(2, &at(2, "b")), frame(1, &at(3, "c")), frame(1, &at(4, "d"))];
+    let next = frame(1, &at(5, "d"));
+    for from in 0..log.len() {
+        let mut cursor = ReplayCursor::default().with_rewinds(true);
+        cursor.begin(false, false);
+        let sent = [log.concat(), log[from..].concat(), next.clone()].concat();
+        assert!(split(false, &sent, 10, &mut cursor) == [log.concat(), next.clone()].concat(), "{from}");
+        assert!(!cursor.is_desynced() && cursor.take_gap().is_none(), "{from}");
+    }
+}
+
+#[test]
+fn equal_parts_and_a_clock_step_are_not_a_rewind() {
+    let mut cursor = ReplayCursor::default().with_rewinds(true);
+    cursor.begin(false, false);
+    let part = frame(1, at(2, "part").trim_end());
+    let line = [part.clone(), part, frame(1, &at(2, "end"))].concat();
+    let stepped = [frame(1, &at(1, "earlier")), frame(1, &at(3, "later"))].concat();
+    assert!(split(false, &[line.clone(), stepped].concat(), 10, &mut cursor) == line);
+    assert!(cursor.is_desynced());
+}
+
+#[test]
+fn passing_an_awaited_record_is_a_gap() {
+    let (first, probed, last) = (frame(1, &at(1, "a")), frame(1, &at(2, "b")), frame(1, &at(3, "c")));
+    for is_skipped in [false, true] {
+        let (splitter, mut cursor) = (RecordSplitter::new(false, 1000), ReplayCursor::default());
+        cursor.begin(false, false);
+        split(false, &first, 10, &mut cursor);
+        for (response, is_new) in [(&Vec::new(), false), (&first, false), (&probed, true)] {
+            cursor.await_last_of(&splitter.skim(response.clone()));
+            assert_eq!(cursor.is_awaiting(), is_new);
+        }
+        split(false, &[if is_skipped { &[] } else { &probed[..] }, &last].concat(), 10, &mut cursor);
+        assert_eq!((cursor.take_gap().is_some(), cursor.is_awaiting()), (is_skipped, false));
+    }
+}
+
+#[test]
 fn next_response_counts_omitted_records() {
     for left_out in 0..3 {
         let mut cursor = ReplayCursor::after(StreamPositions::default());
