@@ -78,10 +78,10 @@ pub struct LineState {
     last_time: Nanos,
     /// The layout detected while decoding, if sniffing found none.
     detected: PrefixLayout,
-    /// Start of the last line checked for a prefix.
+    /// Start of the last line checked for a prefix, if it may start with a name.
     previous_line: Arc<[u8]>,
     /// Cache of origins by name and container.
-    names: Arc<Vec<PrefixName>>,
+    names: Option<Arc<Vec<PrefixName>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -97,8 +97,8 @@ impl LineState {
             clock: TimeReader::default(),
             last_time,
             detected,
-            previous_line: previous_line.into(),
-            names: Arc::default(),
+            previous_line: if previous_line.is_empty() { Arc::default() } else { previous_line.into() },
+            names: None,
         }
     }
 
@@ -109,7 +109,7 @@ impl LineState {
             none if none == PrefixLayout::default() => PrefixLayout::sniff(&[&self.previous_line, line]),
             detected => detected,
         };
-        self.previous_line = line.into();
+        self.previous_line = if PrefixLayout::may_be_named(line) { line.into() } else { Arc::default() };
         self.detected
     }
 }
@@ -226,7 +226,8 @@ fn origin_of(naming: PrefixNaming, state: &mut LineState, batch: &mut Batch, pre
     if naming == PrefixNaming::None {
         return 0;
     }
-    let known = state.names.iter().find(|n| *n.name == *prefix.name && *n.container == *prefix.container);
+    let names = state.names.get_or_insert_default();
+    let known = names.iter().find(|n| *n.name == *prefix.name && *n.container == *prefix.container);
     let shared = match known {
         Some(known) => {
             // Search backwards: the name is usually the same as on the previous line.
@@ -237,8 +238,8 @@ fn origin_of(naming: PrefixNaming, state: &mut LineState, batch: &mut Batch, pre
         }
         None => {
             let shared = SharedOrigin::new(origin_from_prefix(naming, prefix));
-            if state.names.len() < MAX_CACHED_NAMES {
-                Arc::make_mut(&mut state.names).push(PrefixName {
+            if names.len() < MAX_CACHED_NAMES {
+                Arc::make_mut(names).push(PrefixName {
                     name: prefix.name.into(),
                     container: prefix.container.into(),
                     origin: shared.clone(),

@@ -57,6 +57,11 @@ pub(super) struct LinePrefix<'a> {
 }
 
 impl PrefixLayout {
+    /// Whether a line starts like a prefix with a name. Only then can the next line confirm that layout.
+    pub(super) fn may_be_named(line: &[u8]) -> bool {
+        compose(line).or_else(|| kubectl(line)).or_else(|| stern(line)).is_some()
+    }
+
     /// Parses the prefix of a line. Returns `None` if the line does not match this layout.
     pub(super) fn parse<'a>(&self, line: &'a [u8], clock: &mut TimeReader) -> Option<LinePrefix<'a>> {
         let mut prefix = match self.naming {

@@ -3,7 +3,7 @@
 //! * Cloned for every batch: calls are plain data, and names are copy-on-write.
 //! * Bounded by [`MAX_OPEN_CALLS`], [`MAX_CONTAINERS`] and [`MAX_NAMES`]. Evicted calls are flushed and counted.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use rustc_hash::FxHashMap;
 use serde_json::{Value, json};
@@ -88,8 +88,10 @@ pub struct ExtractState {
 
 impl Default for ExtractState {
     fn default() -> Self {
+        // Most of very many files have no tool call.
+        static NO_NAMES: LazyLock<Arc<ToolNames>> = LazyLock::new(Arc::default);
         ExtractState {
-            names: Arc::default(),
+            names: NO_NAMES.clone(),
             containers: Vec::new(),
             open: 0,
             due: Nanos::MAX,

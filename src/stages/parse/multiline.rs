@@ -122,7 +122,7 @@ impl<'a> MultilineBatch<'a> {
             if buffered.last_time != NO_TIME {
                 deadline = deadline.min(buffered.last_time + join_timeout(buffered.last_time));
             }
-            open.buffered = Some(buffered);
+            open.buffered = Some(*buffered);
         }
         scratch.slots.clear();
         let remap_rows = batch.columns().iter().any(|(_, column)| matches!(column, Column::Sparse(_)));
@@ -733,14 +733,14 @@ impl MultilineBatch<'_> {
             buffered.last_time = open.last_time;
             buffered.state = state;
             open.lines.clear();
-            self.state.slots[slot].buffered = Some(buffered);
+            self.state.slots[slot].buffered = Some(Box::new(buffered));
         }
     }
 
     /// Evicts the least recently used open records and slots until their total size and count are within the limits.
     fn evict(&mut self) {
         let buffered_bytes = |slots: &[StreamState]| {
-            slots.iter().filter_map(|s| s.buffered.as_ref()).map(OpenRecordState::len).sum::<usize>()
+            slots.iter().filter_map(|s| s.buffered.as_deref()).map(OpenRecordState::len).sum::<usize>()
         };
         while self.state.slots.len() > 1
             && buffered_bytes(&self.state.slots) > self.parse.max_record.max(MAX_BUFFERED_BYTES)
@@ -771,7 +771,7 @@ impl MultilineBatch<'_> {
         open.state = Some(buffered.state);
         open.records = buffered.records;
         open.input_row = u32::MAX;
-        open.buffered = Some(buffered);
+        open.buffered = Some(*buffered);
         self.close(slot);
     }
 

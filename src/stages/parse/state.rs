@@ -32,8 +32,8 @@ pub struct StreamState {
     pub last_used: u64,
     /// State for resolving timestamps.
     pub zone_state: ZoneState,
-    /// The open record, if any.
-    pub buffered: Option<OpenRecordState>,
+    /// The open record, if any. Boxed, because idle streams have none.
+    pub buffered: Option<Box<OpenRecordState>>,
 }
 
 /// An open record buffered between batches.
@@ -230,7 +230,7 @@ impl SavedStreamState {
             stream: slot.stream,
             used: slot.last_used,
             clock: slot.zone_state,
-            held: slot.buffered.as_ref().map(SavedOpenRecord::from_state),
+            held: slot.buffered.as_deref().map(SavedOpenRecord::from_state),
         }
     }
 
@@ -240,7 +240,7 @@ impl SavedStreamState {
             stream: self.stream,
             last_used: self.used,
             zone_state: self.clock,
-            buffered: self.held.map(SavedOpenRecord::into_state).transpose()?,
+            buffered: self.held.map(SavedOpenRecord::into_state).transpose()?.map(Box::new),
         })
     }
 }
