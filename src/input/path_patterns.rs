@@ -81,6 +81,25 @@ fn normalize(path: &Path) -> PathBuf {
     direct
 }
 
+/// The paths that match a pattern, in any order; `None` if it is invalid.
+fn expand(text: &str) -> Option<Box<dyn Iterator<Item = glob::GlobResult>>> {
+    // `glob` loads a whole directory before it returns the first path, which triples the memory of a listing.
+    if let Some((dir, name)) = text.rsplit_once('/')
+        && !has_wildcard(dir)
+        && has_wildcard(name)
+        && !name.contains("**")
+        && let (Ok(entries), Ok(pattern)) = (std::fs::read_dir(dir), Pattern::new(name))
+    {
+        let dir = dir.to_owned();
+        let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
+        let matching = names.filter(move |name| pattern.matches_with(name, OPTIONS));
+        return Some(Box::new(
+            matching.map(move |name| Ok([dir.as_str(), "/", name.as_str()].concat().into())),
+        ));
+    }
+    Some(Box::new(glob::glob_with(text, OPTIONS).ok()?))
+}
+
 /// Include and exclude patterns.
 #[derive(Debug)]
 pub(crate) struct PathPatterns {
@@ -167,7 +186,7 @@ impl PathPatterns {
                 found.push(PathBuf::from(text));
                 continue;
             }
-            let Ok(paths) = glob::glob_with(text, OPTIONS) else { continue };
+            let Some(paths) = expand(text) else { continue };
             for path in paths {
                 match path {
                     Ok(path) if path.is_file() => found.push(path),
