@@ -17,6 +17,13 @@ impl<T: Serialize> RawJson<T> {
     pub fn new(value: &T) -> Self {
         RawJson(to_raw_value(value).expect("saved state is JSON").into(), PhantomData)
     }
+
+    /// Returns `earlier` if it is equal, so that an unchanged value is not kept twice.
+    pub fn shared_with(self, earlier: Option<&Self>) -> Self {
+        earlier
+            .filter(|earlier| **earlier == self)
+            .map_or(self, |earlier| RawJson(earlier.0.clone(), PhantomData))
+    }
 }
 
 impl<T: DeserializeOwned + Default> RawJson<T> {

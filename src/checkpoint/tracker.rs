@@ -73,15 +73,20 @@ struct TrackerState {
     first: u64,
     /// Per batch: bitmask of the branches that have acked it.
     open: VecDeque<u64>,
-    /// Per branch: every batch below this number is acked.
-    committed: Vec<u64>,
-    /// Per branch: a receipt was lost.
-    lost: Vec<bool>,
+    branches: Box<[BranchAcks]>,
     points: VecDeque<Arc<ResumePoint>>,
     serial: u64,
-    /// Per branch: the newest resume point it has passed.
-    passed: Vec<Option<Arc<ResumePoint>>>,
     in_flight: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+struct BranchAcks {
+    /// Every batch below this number is acked.
+    committed: u64,
+    /// A receipt was lost.
+    lost: bool,
+    /// The newest resume point that the branch has passed.
+    passed: Option<Arc<ResumePoint>>,
 }
 
 impl AckTracker {
@@ -91,11 +96,9 @@ impl AckTracker {
             state: Mutex::new(TrackerState {
                 first: 0,
                 open: VecDeque::new(),
-                committed: vec![0; branches],
-                lost: vec![false; branches],
+                branches: vec![BranchAcks::default(); branches].into(),
                 points: VecDeque::new(),
                 serial: 0,
-                passed: vec![None; branches],
                 in_flight: 0,
             }),
         })
@@ -115,7 +118,7 @@ impl AckTracker {
         let mut state = self.lock();
         let batch = state.first + state.open.len() as u64;
         state.open.push_back(0);
-        let branches = state.committed.len();
+        let branches = state.branches.len();
         state.in_flight += branches as u64;
         drop(state);
         let receipt = |branch| {
@@ -146,7 +149,7 @@ impl AckTracker {
 
     /// The newest resume point that each branch has passed.
     pub fn passed(&self) -> Vec<Option<Arc<ResumePoint>>> {
-        self.lock().passed.clone()
+        self.lock().branches.iter().map(|branch| branch.passed.clone()).collect()
     }
 
     /// Per branch: number of the newest sink state poll that precedes all events a replay would resend; `u64::MAX` if
@@ -154,12 +157,12 @@ impl AckTracker {
     pub fn sink_polls(&self) -> Vec<u64> {
         let state = self.lock();
         let opened = state.first + state.open.len() as u64;
-        let sink_poll = |passed: &Option<Arc<ResumePoint>>| match passed {
+        let sink_poll = |branch: &BranchAcks| match &branch.passed {
             Some(point) if point.batch + 1 == opened => u64::MAX,
             Some(point) => point.sink_poll,
             None => 0,
         };
-        state.passed.iter().map(sink_poll).collect()
+        state.branches.iter().map(sink_poll).collect()
     }
 
     /// The serial of the newest resume point, if no batch follows it and every branch has passed it.
@@ -171,15 +174,15 @@ impl AckTracker {
 
     /// Whether any receipt of the branch was lost.
     pub fn is_lost(&self, branch: usize) -> bool {
-        self.lock().lost[branch]
+        self.lock().branches[branch].lost
     }
 
     /// Whether every branch has passed the newest resume point and no receipt is outstanding.
     pub fn is_fully_acked(&self) -> bool {
         let state = self.lock();
         let passed =
-            |passed: &Option<Arc<ResumePoint>>| passed.as_ref().map_or(0, |mark| mark.serial) == state.serial;
-        state.in_flight == 0 && state.passed.iter().all(passed)
+            |branch: &BranchAcks| branch.passed.as_ref().map_or(0, |mark| mark.serial) == state.serial;
+        state.in_flight == 0 && state.branches.iter().all(passed)
     }
 
     /// Number of outstanding receipts.
@@ -198,21 +201,20 @@ impl TrackerState {
     }
 
     fn advance(&mut self) {
-        for branch in 0..self.committed.len() {
-            while let Some(bits) = self.open.get((self.committed[branch] - self.first) as usize)
-                && bits & (1 << branch) != 0
+        for (at, branch) in self.branches.iter_mut().enumerate() {
+            while let Some(bits) = self.open.get((branch.committed - self.first) as usize)
+                && bits & (1 << at) != 0
             {
-                self.committed[branch] += 1;
+                branch.committed += 1;
             }
-            let committed = self.committed[branch];
-            let newest = self.points.iter().rev().find(|mark| mark.batch < committed);
+            let newest = self.points.iter().rev().find(|mark| mark.batch < branch.committed);
             if let Some(point) = newest
-                && self.passed[branch].as_ref().is_none_or(|old| old.serial < point.serial)
+                && branch.passed.as_ref().is_none_or(|old| old.serial < point.serial)
             {
-                self.passed[branch] = Some(point.clone());
+                branch.passed = Some(point.clone());
             }
         }
-        let min_committed = self.committed.iter().copied().min().unwrap_or(u64::MAX);
+        let min_committed = self.branches.iter().map(|branch| branch.committed).min().unwrap_or(u64::MAX);
         while self.first < min_committed && self.open.pop_front().is_some() {
             self.first += 1;
         }
@@ -258,7 +260,7 @@ impl Drop for AckReceipt {
         if !self.acked {
             let mut state = self.tracker.lock();
             state.in_flight -= 1;
-            state.lost[self.branch] = true;
+            state.branches[self.branch].lost = true;
         }
     }
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use crate::checkpoint::{AckNotifier, FlushRecord};
+use crate::checkpoint::{AckNotifier, AckTracker, FlushRecord};
 use crate::event::reducer::AnyAggregate;
 use crate::event::stage_state::FlushReason;
 use crate::event::{
@@ -194,10 +194,10 @@ impl Lane {
             self.partitions.insert(incoming.number, state);
         } else if state.commits_externally {
             self.shared.external_commits.close(incoming.number);
-            for (counters, buffered) in self.shared.counters.iter().zip(&state.buffered) {
+            for (counters, branch) in self.shared.counters.iter().zip(&state.branches) {
                 let _moving = counters.update_guard();
-                counters.left_behind.add(*buffered);
-                counters.held.sub(*buffered);
+                counters.left_behind.add(branch.buffered);
+                counters.held.sub(branch.buffered);
             }
         }
     }
@@ -311,7 +311,7 @@ impl Lane {
     /// Runs a branch's stages over its own view of the batch, then encodes the result.
     fn run_branch(&mut self, state: &mut PartitionState, at: usize, input: BatchInput) {
         let branch = &self.shared.branches[at];
-        let skips = state.replay_filters[at].may_skip(&self.batch);
+        let skips = state.branches[at].replay_filter.may_skip(&self.batch);
         let out = &mut self.outputs[at];
         let mut view;
         let batch = if branch.stages.is_empty() && !skips {
@@ -334,7 +334,7 @@ impl Lane {
             out.counts.add(&view.counts);
             if skips {
                 for row in &mut view.rows {
-                    if row.alive() && state.replay_filters[at].skips(row.key) {
+                    if row.alive() && state.branches[at].replay_filter.skips(row.key) {
                         row.flags.set(RowFlags::DEAD);
                         out.replayed += 1;
                     }
@@ -401,7 +401,8 @@ impl Lane {
             shared.journal_flushes(&state.partition.key, &[flush]);
             self.group.get_or_insert_default();
         }
-        let receipts = state.tracker.open_with_notifier(notifier);
+        let tracker = state.tracker.clone().unwrap_or_else(|| AckTracker::new(self.outputs.len()));
+        let receipts = tracker.open_with_notifier(notifier);
         state.needs_resume_point = true;
         for (at, (out, receipt)) in self.outputs.iter_mut().zip(receipts).enumerate() {
             let counters = &shared.counters[at];
@@ -415,7 +416,7 @@ impl Lane {
             let pending = state.stages.pending_keys(at);
             let buffered = partition_state::count_buffered(&pending);
             counters.held.add(buffered);
-            counters.held.sub(std::mem::replace(&mut state.buffered[at], buffered));
+            counters.held.sub(std::mem::replace(&mut state.branches[at].buffered, buffered));
             match &mut out.payload {
                 BranchPayload::Delta { .. } => {
                     shared.commit(at, out, &mut self.totals[at], &mut state.deltas[at]);
@@ -439,7 +440,7 @@ impl Lane {
                     let held = state.has_engine_time.then_some(first);
                     let from = ChunkOrigin {
                         partition: state.number,
-                        watermark: state.branch_watermarks[at].advance(
+                        watermark: state.branches[at].watermark.advance(
                             held.unwrap_or(u64::MAX),
                             read,
                             state.latest,

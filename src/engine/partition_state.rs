@@ -30,8 +30,9 @@ pub(super) struct PartitionState {
     pub(super) partition: Arc<PartitionId>,
     pub(super) decoder: Arc<dyn DynDecoder>,
     pub(super) stages: PartitionStages,
-    pub(super) replay_filters: Vec<ReplayFilter>,
-    pub(super) tracker: Arc<AckTracker>,
+    pub(super) branches: Box<[BranchProgress]>,
+    /// `None` if no position is saved or committed, so that acks matter only to each batch's notifier.
+    pub(super) tracker: Option<Arc<AckTracker>>,
     pub(super) position: Position,
     /// Epoch of the sequence numbers; 0 if the partition cannot be replayed.
     pub(super) epoch: u64,
@@ -52,16 +53,14 @@ pub(super) struct PartitionState {
     pub(super) max_flush: u64,
     /// Seq and position of earlier resume points that may be needed as a fallback.
     pub(super) fallbacks: VecDeque<(u64, RawJson)>,
-    /// Per-branch watermarks, for sinks that merge in time order.
-    pub(super) branch_watermarks: Vec<BranchWatermark>,
+    /// The stage state of the last resume point, or of the earlier run.
+    saved_states: Option<RawJson<Vec<(String, serde_json::Value)>>>,
     pub(super) resume_point_at: Instant,
     /// Whether the position is checkpointed. False if the partition cannot be replayed.
     pub(super) checkpointed: bool,
     pub(super) needs_resume_point: bool,
     /// A flush in the current batch emitted events.
     pub(super) flushed: bool,
-    /// Per branch: records buffered after the last batch.
-    pub(super) buffered: Vec<u64>,
     pub(super) ended: bool,
     /// The source has closed the partition.
     pub(super) closed: bool,
@@ -71,6 +70,15 @@ pub(super) struct PartitionState {
     pub(super) deltas: AggregateDeltas,
     /// Uncommitted deltas up to the last resume point. Allocated only for a partition that takes resume points.
     pending_delta: Option<Arc<PartitionDelta>>,
+}
+
+/// A branch's progress in a partition.
+pub(super) struct BranchProgress {
+    pub(super) replay_filter: ReplayFilter,
+    /// For a sink that merges in time order.
+    pub(super) watermark: BranchWatermark,
+    /// Records buffered after the last batch.
+    pub(super) buffered: u64,
 }
 
 /// A partition's decoder and stage state, with its sequence number.
@@ -173,7 +181,7 @@ fn pipeline_epoch(shared: &EngineState, epoch: u64) -> u64 {
 
 impl PartitionState {
     pub(super) fn new(shared: &EngineState, batch: &SourceBatch, opened: PartitionStart) -> PartitionState {
-        let saved = opened.saved.as_ref();
+        let saved = opened.saved.as_deref();
         let memory = saved.map(|s| s.memory.get()).unwrap_or_default();
         let find = |key: &str| memory.iter().find(|(k, _)| k == key).map(|(_, v)| v);
         let warn = |key: &str, why: String| {
@@ -217,15 +225,18 @@ impl PartitionState {
         let last_flush = saved.map_or(0, |s| s.cut);
         let max_flush = to_replay.iter().fold(last_flush, |highest, cut| highest.max(cut.number));
         let restored = PartitionStages { seq: opened.seq, last_flush, to_replay, decoder, states };
+        let progress = |(at, branch): (usize, &Branch)| BranchProgress {
+            replay_filter: ReplayFilter::new(saved.and_then(|s| s.branches.get(&branch.name))),
+            watermark: BranchWatermark::default(),
+            buffered: restored.buffered(at),
+        };
+        let branches: Box<[BranchProgress]> = shared.branches.iter().enumerate().map(progress).collect();
         // Count restored records as read, because this run will emit them.
-        let buffered: Vec<u64> = (0..shared.branches.len()).map(|at| restored.buffered(at)).collect();
-        for (counters, count) in shared.counters.iter().zip(&buffered) {
-            counters.read.add(*count);
-            counters.held.add(*count);
+        for (counters, branch) in shared.counters.iter().zip(&branches) {
+            counters.read.add(branch.buffered);
+            counters.held.add(branch.buffered);
         }
-        let names = shared.branches.iter().map(|b| b.name.as_str());
-        let replay_filters =
-            names.map(|name| ReplayFilter::new(saved.and_then(|s| s.branches.get(name)))).collect();
+        let saved_states = saved.map(|s| s.memory.clone());
         let tracker = AckTracker::new(shared.branches.len());
         if let Some(committed) = &batch.committed_offset {
             shared.external_commits.open(batch.number, &tracker, committed.clone());
@@ -239,7 +250,12 @@ impl PartitionState {
         let mut pending_delta = None::<Arc<PartitionDelta>>;
         if checkpointed {
             let registered = shared
-                .register(&batch.partition.key, &tracker, pending_delta.get_or_insert_default(), opened.saved)
+                .register(
+                    &batch.partition.key,
+                    &tracker,
+                    pending_delta.get_or_insert_default(),
+                    opened.saved.map(|saved| *saved),
+                )
                 .unwrap_or_default();
             epoch = if registered.epoch == 0 { new_epoch() } else { registered.epoch };
             // A partition that closes before its first read keeps its start position.
@@ -252,8 +268,8 @@ impl PartitionState {
             partition: batch.partition.clone(),
             decoder: opened.decoder,
             stages: restored,
-            replay_filters,
-            tracker,
+            branches,
+            tracker: (checkpointed || batch.committed_offset.is_some()).then_some(tracker),
             position: position.map_or_else(Position::none, Position::from),
             epoch,
             pipeline_epoch: pipeline_epoch(shared, epoch),
@@ -264,12 +280,11 @@ impl PartitionState {
             backlog: None,
             max_flush,
             fallbacks,
-            branch_watermarks: vec![BranchWatermark::default(); shared.branches.len()],
+            saved_states,
             resume_point_at: Instant::now(),
             checkpointed,
             needs_resume_point: false,
             flushed: false,
-            buffered,
             ended: false,
             closed: false,
             commits_externally: batch.committed_offset.is_some(),
@@ -297,7 +312,8 @@ impl PartitionState {
     /// has seen.
     pub(super) fn skip_gap(&mut self, shared: &EngineState) {
         self.stages.to_replay.clear();
-        self.stages.seq = self.replay_filters.iter().map(ReplayFilter::seq).fold(self.stages.seq, u64::max);
+        self.stages.seq =
+            self.branches.iter().map(|branch| branch.replay_filter.seq()).fold(self.stages.seq, u64::max);
         // Sent but unacked events may have used these numbers.
         if self.epoch != 0 {
             self.epoch = new_epoch();
@@ -314,11 +330,11 @@ impl PartitionState {
             // This input is never replayed, or only by a consumer that does not share these totals.
             shared.aggregates.commit_now(&shared.branches, &mut self.deltas, progress);
         }
-        if self.checkpointed || self.commits_externally {
+        if let Some(tracker) = self.tracker.clone() {
             let point = self.build_resume_point(shared);
             let mut pending = self.pending_delta.get_or_insert_default().lock();
             pending.merge(&shared.branches, &mut self.deltas, progress);
-            pending.serial = self.tracker.add_resume_point(point);
+            pending.serial = tracker.add_resume_point(point);
             drop(pending);
             failpoint::point("lane-marked");
         }
@@ -351,7 +367,10 @@ impl PartitionState {
             (0..shared.branches.len()).map(|at| self.stages.pending_keys(at)).collect();
         let first_pending =
             pending_keys.iter().filter_map(|owed| first_awaited(owed)).min().unwrap_or(u64::MAX);
-        let position = RawJson::new(&self.position.to_json());
+        let position =
+            RawJson::new(&self.position.to_json()).shared_with(self.fallbacks.back().map(|(_, last)| last));
+        let states = RawJson::new(&states).shared_with(self.saved_states.as_ref());
+        self.saved_states = Some(states.clone());
         // Share the text instead of keeping the position twice.
         self.position = position.clone().into();
         self.fallbacks.push_back((self.stages.seq, position.clone()));
@@ -370,7 +389,7 @@ impl PartitionState {
             serial: 0,
             position,
             seq: self.stages.seq,
-            states: RawJson::new(&states),
+            states,
             pending_keys,
             fallback,
             last_flush: self.stages.last_flush,

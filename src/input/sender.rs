@@ -102,7 +102,7 @@ pub struct PartitionStart {
     /// Its decoder.
     pub decoder: Arc<dyn DynDecoder>,
     /// The saved state, if reading resumes exactly there.
-    pub saved: Option<SavedPartition>,
+    pub saved: Option<Box<SavedPartition>>,
     /// Number of records before the first one that will be read.
     pub seq: u64,
     /// Start position of a new partition, saved before any of its events is sent. `null` if the input cannot be

@@ -18,7 +18,9 @@ use tokio::runtime::Handle;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Origin, Schema, SharedOrigin};
-use crate::input::file_reader::{self, FilePosition, FileTarget, PathsProvider, container_seed};
+use crate::input::file_reader::{
+    self, ContainerLog, FilePosition, FileTarget, PathsProvider, container_seed,
+};
 use crate::input::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
 
@@ -178,19 +180,16 @@ impl PathsProvider for ContainerFiles {
         }
         let name = info.origin.deployment.clone().unwrap_or_default();
         self.selects(&info.origin).then(|| FileTarget {
-            path: path.to_owned(),
-            name,
-            container_seed: Some(container_seed(&info.key)),
-            key: info.key,
+            path: path.into(),
+            name: name.into(),
+            container: Some(Box::new(ContainerLog {
+                seed: container_seed(&info.key),
+                ..ContainerLog::default()
+            })),
+            key: info.key.into(),
             origin: SharedOrigin::new(info.origin),
             backlog: None,
-            ends_on_removal: true,
             tracks_streams: false,
-            since: None,
-            preopened: None,
-            runs: None,
-            rotates_at: None,
-            gaps: None,
         })
     }
 

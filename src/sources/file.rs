@@ -5,6 +5,7 @@
 //! * An unreadable file causes a warning and does not stop the others.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -174,21 +175,15 @@ impl PathsProvider for GlobPaths {
             deployment,
             ..Origin::default()
         };
-        let key = path.to_string_lossy().into_owned();
+        let key: Arc<str> = path.to_string_lossy().into();
         Some(FileTarget {
-            path: path.to_owned(),
+            path: path.into(),
             name: key.clone(),
             key,
             origin: SharedOrigin::new(origin),
-            container_seed: None,
             backlog: Some(backlog),
-            ends_on_removal: false,
             tracks_streams: false,
-            since: None,
-            preopened: None,
-            runs: None,
-            rotates_at: None,
-            gaps: None,
+            container: None,
         })
     }
 

@@ -118,8 +118,12 @@ impl QueueSource {
             identity: Identity::Record,
             origin: SharedOrigin::new(Origin::default()),
         };
-        let opened =
-            PartitionStart { decoder: Arc::new(QueueDecoder), saved, seq: next, start: position(next) };
+        let opened = PartitionStart {
+            decoder: Arc::new(QueueDecoder),
+            saved: saved.map(Box::new),
+            seq: next,
+            start: position(next),
+        };
         let mut partition_sender = sender.open(partition, opened);
         self.queue.lock().committed = Some(partition_sender.track_committed_offset(next));
         (next, partition_sender)

@@ -6,6 +6,7 @@
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
+use std::sync::Arc;
 
 use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
 use super::text_file::TextFile;
@@ -26,7 +27,7 @@ pub(super) struct FileOwners {
 }
 
 struct FileOwner {
-    key: String,
+    key: Arc<str>,
     /// The final position, once the file is closed.
     closed_at: Option<Box<FilePosition>>,
 }
@@ -43,7 +44,7 @@ pub(super) enum Claim {
 
 impl FileOwners {
     /// The partition that a file belongs to.
-    pub(super) fn owner(&self, id: FileId) -> Option<String> {
+    pub(super) fn owner(&self, id: FileId) -> Option<Arc<str>> {
         self.files.borrow().get(&id).map(|owner| owner.key.clone())
     }
 
@@ -51,16 +52,16 @@ impl FileOwners {
     pub(super) fn is_taken(&self, id: FileId, key: &str) -> bool {
         let files = self.files.borrow();
         files.get(&id).is_some_and(|owner| {
-            owner.key != key && !(owner.closed_at.is_some() && is_renamed_from(&owner.key, key))
+            *owner.key != *key && !(owner.closed_at.is_some() && is_renamed_from(&owner.key, key))
         })
     }
 
     /// Claims a file before a partition reads it from the start or from its saved position.
-    pub(super) fn claim(&self, id: FileId, key: &str) -> Claim {
+    pub(super) fn claim(&self, id: FileId, key: &Arc<str>) -> Claim {
         let mut files = self.files.borrow_mut();
         let claim = match files.get_mut(&id) {
             None => Claim::Free,
-            Some(owner) if owner.key == key => Claim::Free,
+            Some(owner) if owner.key == *key => Claim::Free,
             Some(owner) => match owner.closed_at.take() {
                 Some(position) if is_renamed_from(&owner.key, key) => Claim::ResumeAt(position),
                 closed_at => {
@@ -69,12 +70,12 @@ impl FileOwners {
                 }
             },
         };
-        files.insert(id, FileOwner { key: key.to_owned(), closed_at: None });
+        files.insert(id, FileOwner { key: key.clone(), closed_at: None });
         claim
     }
 
     /// Records that a partition has closed a file for good. `exists` is false if the file was unlinked.
-    pub(super) fn finish(&self, id: FileId, key: &str, position: &FilePosition, exists: bool) {
+    pub(super) fn finish(&self, id: FileId, key: &Arc<str>, position: &FilePosition, exists: bool) {
         // A renamed-file partition has taken the file over.
         if self.files.borrow().get(&id).is_some_and(|owner| is_renamed_from(&owner.key, key)) {
             return;
@@ -83,8 +84,8 @@ impl FileOwners {
         let mut files = self.files.borrow_mut();
         // Without a creation time, a new file that reuses the inode would be mistaken for this one.
         if exists && id.created > 0 {
-            files.insert(id, FileOwner { key: key.to_owned(), closed_at: Some(Box::new(position.clone())) });
-        } else if files.get(&id).is_some_and(|owner| owner.key == key) {
+            files.insert(id, FileOwner { key: key.clone(), closed_at: Some(Box::new(position.clone())) });
+        } else if files.get(&id).is_some_and(|owner| owner.key == *key) {
             files.remove(&id);
         }
     }
@@ -114,14 +115,14 @@ impl FileOwners {
     }
 
     /// Transfers an open file to another partition.
-    pub(super) fn transfer(&self, id: FileId, key: &str) {
-        self.files.borrow_mut().insert(id, FileOwner { key: key.to_owned(), closed_at: None });
+    pub(super) fn transfer(&self, id: FileId, key: &Arc<str>) {
+        self.files.borrow_mut().insert(id, FileOwner { key: key.clone(), closed_at: None });
     }
 
     /// Drops the claim of a partition that did not open the file.
     pub(super) fn release(&self, id: FileId, key: &str) {
         let mut files = self.files.borrow_mut();
-        if files.get(&id).is_some_and(|owner| owner.key == key) {
+        if files.get(&id).is_some_and(|owner| *owner.key == *key) {
             files.remove(&id);
         }
     }

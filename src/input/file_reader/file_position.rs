@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::text_file::TextFile;
@@ -97,7 +97,8 @@ impl Fingerprint {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct FilePosition {
     /// Path of the active log; rotated files are its siblings.
-    pub(super) path: PathBuf,
+    #[serde(serialize_with = "Path::serialize", deserialize_with = "deserialize_path")]
+    pub(super) path: Arc<Path>,
     pub(super) dev: u64,
     pub(super) inode: u64,
     pub(super) fingerprint: Fingerprint,
@@ -134,12 +135,12 @@ pub(crate) struct FilePosition {
     pub(super) until: Option<u64>,
     /// The last records read, for resuming through the API if the file is unavailable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) streams: Option<StreamPositions>,
+    pub(super) streams: Option<Box<StreamPositions>>,
 }
 
 impl FilePosition {
     /// The start of an unidentified file of the log at `path`.
-    pub(super) fn new(path: PathBuf, format: Framing) -> FilePosition {
+    pub(super) fn new(path: Arc<Path>, format: Framing) -> FilePosition {
         FilePosition {
             path,
             dev: 0,
@@ -163,7 +164,7 @@ impl FilePosition {
 
     /// The path of a saved position.
     pub(crate) fn path_of(position: &serde_json::Value) -> Option<PathBuf> {
-        serde_json::from_value::<FilePosition>(position.clone()).ok().map(|place| place.path)
+        serde_json::from_value::<FilePosition>(position.clone()).ok().map(|place| place.path.to_path_buf())
     }
 
     /// The decoder for a saved position, or `None` if it is not a file position.
@@ -262,6 +263,10 @@ pub(crate) fn container_seed(id: &str) -> u128 {
     xxh3_128(format!("container1\0{id}").as_bytes())
 }
 
+fn deserialize_path<'de, D: Deserializer<'de>>(d: D) -> Result<Arc<Path>, D::Error> {
+    PathBuf::deserialize(d).map(Arc::from)
+}
+
 mod hex {
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
@@ -283,7 +288,7 @@ mod tests {
     #[test]
     fn position_round_trips() {
         let position = FilePosition {
-            path: "/var/log/a.log".into(),
+            path: Path::new("/var/log/a.log").into(),
             dev: 1,
             inode: u64::MAX,
             fingerprint: Fingerprint::from_head(b"hello"),
@@ -299,7 +304,7 @@ mod tests {
             begun: Some(3),
             successor: Some(Box::new(FileId { dev: 1, inode: 2, created: 3 })),
             until: None,
-            streams: Some(StreamPositions::default()),
+            streams: Some(Box::default()),
         };
         let text = position.to_json().to_string();
         assert_eq!(serde_json::from_str::<FilePosition>(&text).unwrap(), position, "{text}");

@@ -4,7 +4,8 @@
 //! * Every loop over the files checks for shutdown.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
@@ -72,10 +73,10 @@ pub(crate) trait PathsProvider: Send {
     }
 
     /// Whether `path` would be listed if it existed.
-    fn matches_path(&self, path: &std::path::Path) -> bool;
+    fn matches_path(&self, path: &Path) -> bool;
 
     /// Describes a path, or returns `None` to skip it. `backlog` holds its rotated files among the listed paths.
-    fn describe(&mut self, path: &std::path::Path, backlog: Vec<PathBuf>) -> Option<FileTarget>;
+    fn describe(&mut self, path: &Path, backlog: Vec<PathBuf>) -> Option<FileTarget>;
 
     /// The path for a saved partition key and position.
     fn path_of(&self, key: &str, position: &serde_json::Value) -> Option<PathBuf>;
@@ -172,7 +173,7 @@ struct FileServer {
     provider: Box<dyn PathsProvider>,
     tails: Vec<TailSlot>,
     /// Tail index by active log path.
-    paths: HashMap<PathBuf, usize>,
+    paths: HashMap<Arc<Path>, usize>,
     /// Tail index by symlink target.
     targets: HashMap<PathBuf, usize>,
     /// Tail index by the path that a file was renamed to.
@@ -249,7 +250,7 @@ impl FileServer {
     }
 
     /// Subscribes tail `at` to the changes of a path and its symlink targets.
-    fn watch(&mut self, path: &std::path::Path, at: usize) {
+    fn watch(&mut self, path: &Path, at: usize) {
         if self.watcher.has_notifications() {
             let names = rotated_files::link_chain(path);
             names.iter().for_each(|name| self.watcher.watch(name));
@@ -463,7 +464,7 @@ impl FileServer {
             if let Some(&at) = self.renamed.get(path) {
                 self.wake(at);
             }
-            match self.paths.get(path).or_else(|| self.targets.get(path)) {
+            match self.paths.get(path.as_path()).or_else(|| self.targets.get(path)) {
                 Some(&at) => self.wake(at),
                 None => self.discovery.record_change(path),
             }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio::sync::mpsc::UnboundedSender;
@@ -15,25 +15,30 @@ use crate::event::{Nanos, SharedOrigin};
 use crate::input::decode::Framing;
 use crate::telemetry::Progress;
 
-/// A log to read: its path and metadata.
+/// A log to read: its path and metadata. The texts are shared, because there may be very many logs.
 #[derive(Clone, Debug)]
 pub(crate) struct FileTarget {
     /// Path of the active log.
-    pub(crate) path: PathBuf,
+    pub(crate) path: Arc<Path>,
     /// Key of the partition, without the source's name.
-    pub(crate) key: String,
+    pub(crate) key: Arc<str>,
     /// Display name.
-    pub(crate) name: String,
+    pub(crate) name: Arc<str>,
     /// Container metadata.
     pub(crate) origin: Arc<SharedOrigin>,
-    /// The id seed, if records are identified by engine time.
-    pub(crate) container_seed: Option<u128>,
     /// Rotated files to read first; `None` means all rotated siblings of the path.
     pub(crate) backlog: Option<Vec<PathBuf>>,
-    /// End the partition when the path is removed, because it will not be recreated.
-    pub(crate) ends_on_removal: bool,
     /// Whether positions include the (time, ordinal) of each stream, for container logs also readable through the API.
     pub(crate) tracks_streams: bool,
+    /// Set for a container's log, whose partition ends when the path is removed.
+    pub(crate) container: Option<Box<ContainerLog>>,
+}
+
+/// The part of a [`FileTarget`] that only a container's log has.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ContainerLog {
+    /// The id seed of records that are identified by engine time.
+    pub(crate) seed: u128,
     /// Drop records before this time.
     pub(crate) since: Option<Nanos>,
     /// An already open handle, in case the file is removed before the reader opens it.
@@ -54,7 +59,17 @@ impl FileTarget {
 
     /// The container's id seed, if records in this framing are identified by engine time.
     pub(super) fn engine_seed(&self, format: Framing) -> Option<u128> {
-        self.container_seed.filter(|_| format.has_engine_time())
+        Some(self.container.as_ref()?.seed).filter(|_| format.has_engine_time())
+    }
+
+    /// Starts and exits of the container, if reported.
+    pub(super) fn runs(&self) -> Option<&Arc<RunBoundaries>> {
+        self.container.as_ref()?.runs.as_ref()
+    }
+
+    /// The channel for gap reports, if there is one.
+    pub(super) fn gaps(&self) -> Option<&UnboundedSender<GapReport>> {
+        self.container.as_ref()?.gaps.as_ref()
     }
 
     /// The id seed of the file that has this position and starts with `head`, for the given generation.
@@ -66,8 +81,9 @@ impl FileTarget {
     /// Logs a gap at `offset` and sends it to the gap channel.
     pub(super) fn report_gap(&self, gap: Gap, offset: u64, progress: &Progress) {
         gap.log(&self.name, offset, &progress.read);
-        if let Some(gaps) = &self.gaps {
-            let (key, name, origin) = (self.key.clone(), self.name.clone(), self.origin.origin.clone());
+        if let Some(gaps) = self.gaps() {
+            let (key, name, origin) =
+                (self.key.to_string(), self.name.to_string(), self.origin.origin.clone());
             // The receiver closes only when the source stops.
             drop(gaps.send(GapReport { key, name, origin, gap }));
         }

@@ -25,7 +25,7 @@ const READ_SIZE: usize = 256 * 1024;
 
 /// The file position after the last record in `streams`. `None` if no existing uncompressed file contains it.
 pub(super) fn position_after(streams: &StreamPositions, target: &FileTarget) -> Option<FilePosition> {
-    let seed = target.container_seed?;
+    let seed = target.container.as_ref()?.seed;
     if streams.latest == NO_TIME {
         return None;
     }
@@ -55,7 +55,7 @@ pub(super) fn position_after(streams: &StreamPositions, target: &FileTarget) -> 
             begun: None,
             successor: None,
             until: None,
-            streams: Some(*streams),
+            streams: Some(Box::new(*streams)),
         });
     }
     None

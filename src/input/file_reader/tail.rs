@@ -16,6 +16,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use memchr::memrchr;
@@ -130,7 +131,7 @@ pub(super) struct Tail {
     /// Files to be read, oldest first.
     files: VecDeque<PendingFile>,
     /// The position of the last batch or marker. An open file's own position may be ahead of it.
-    position: Option<FilePosition>,
+    position: Option<Box<FilePosition>>,
     format: Option<Framing>,
     /// The file that was open last.
     last_file: Option<FileId>,
@@ -253,7 +254,7 @@ struct Successor {
 
 /// Metadata of a file at the time it was closed.
 struct ClosedFile {
-    path: PathBuf,
+    path: Arc<Path>,
     id: FileId,
     size: u64,
     changed: [Nanos; 2],
@@ -262,7 +263,7 @@ struct ClosedFile {
 impl Tail {
     fn empty(target: FileTarget, cx: &TailContext<'_>) -> Tail {
         // A container may have started long before its log is discovered.
-        let is_live = cx.sender.is_ready() && target.container_seed.is_none();
+        let is_live = cx.sender.is_ready() && target.container.is_none();
         Tail {
             target,
             role: TailRole::Active,
@@ -292,7 +293,7 @@ impl Tail {
         };
         tail.convert_api_position(&mut saved, cx);
         let max_seq = saved.branches.values().map(|branch| branch.seq).max().unwrap_or(0).max(saved.seq);
-        let Ok(position) = serde_json::from_value::<FilePosition>(saved.position.get()) else {
+        let Ok(mut position) = serde_json::from_value::<FilePosition>(saved.position.get()) else {
             // No usable position was saved, so read from the start and number the records above all saved ones. The
             // exception is a checkpoint that holds only flush records after the start.
             tail.files = tail.target.initial_files(false);
@@ -301,6 +302,10 @@ impl Tail {
             tail.partition = PartitionState::resuming(beginning.then_some(saved), seq, false);
             return tail;
         };
+        if position.path == tail.target.path {
+            // Keep the text once.
+            position.path = tail.target.path.clone();
+        }
         // The framing of an empty file is unknown.
         tail.format =
             Some(position.format).filter(|_| !position.fingerprint.is_empty() || position.offset > 0);
@@ -320,9 +325,15 @@ impl Tail {
             Some(_) if is_removed => {}
             Some(seen) => {
                 // Newer rotated files imply that this one was rotated too, and so was full.
-                let full = tail.target.rotates_at.filter(|_| tail.files.len() > 1).unwrap_or(0);
+                let full = tail
+                    .target
+                    .container
+                    .as_ref()
+                    .and_then(|log| log.rotates_at)
+                    .filter(|_| tail.files.len() > 1)
+                    .unwrap_or(0);
                 let min_bytes = seen.max(full.saturating_sub(position.offset));
-                let gap = Gap::new(min_bytes, position.streams.as_ref(), &tail.files);
+                let gap = Gap::new(min_bytes, position.streams.as_deref(), &tail.files);
                 tail.target.report_gap(gap, position.offset, cx.sender.progress());
             }
             None => tail.state = FileState::Relisting(Box::new(Predecessor::At(position.clone()))),
@@ -331,7 +342,7 @@ impl Tail {
         let resumes = located.exact || located.lost_bytes.is_some();
         let seq = if resumes { saved.seq } else { max_seq };
         tail.partition = PartitionState::resuming(resumes.then_some(saved), seq, gap);
-        tail.position = Some(position);
+        tail.position = Some(Box::new(position));
         tail
     }
 
@@ -395,7 +406,8 @@ impl Tail {
             self.announce_live(cx);
         }
         self.read(cx).unwrap_or_else(|cause| {
-            let path = self.state.take_open().map_or_else(|| self.target.path.clone(), |open| open.path);
+            let path =
+                self.state.take_open().map_or_else(|| self.target.path.to_path_buf(), |open| open.path);
             self.report_error(&path, &cause, cx);
             ReadStep::Progress
         })
@@ -451,7 +463,7 @@ impl Tail {
 
     fn read(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
         // Boundaries queued later may refer to data that this read does not see.
-        self.pending_boundaries = self.target.runs.as_ref().map_or(0, |runs| runs.count());
+        self.pending_boundaries = self.target.runs().map_or(0, |runs| runs.count());
         if let Some(open) = self.state.open_mut()
             && !open.skip_rest()?
         {
@@ -568,7 +580,7 @@ impl Tail {
         // Arrival time: no later than the modification time, if known.
         let written = open.verified_times.map_or_else(|| open.file.modified(), |[written, _]| written);
         let arrived_at = Some(written).filter(|at| *at > 0).unwrap_or(open.position.at).min(open.position.at);
-        self.position = Some(open.position.clone());
+        self.position = Some(Box::new(open.position.clone()));
         if !sender.send(permit, open.position.seed, offset, arrived_at, open.position.to_lazy(), None) {
             return ReadStep::Closed;
         }
@@ -630,7 +642,7 @@ impl Tail {
 
     /// Returns how many of `bytes` belong to the current run, and whether the run ends after them.
     fn split_at_run_end(&mut self, format: Framing, bytes: &[u8], cx: &TailContext<'_>) -> (usize, bool) {
-        let Some(runs) = self.target.runs.clone() else { return (bytes.len(), false) };
+        let Some(runs) = self.target.runs().cloned() else { return (bytes.len(), false) };
         loop {
             match runs.first() {
                 None => return (bytes.len(), false),
@@ -652,7 +664,7 @@ impl Tail {
 
     /// At EOF, sends markers for the boundaries queued before the last read.
     fn send_run_boundaries(&mut self, cx: &TailContext<'_>) {
-        let Some(runs) = self.target.runs.clone() else { return };
+        let Some(runs) = self.target.runs().cloned() else { return };
         for _ in 0..std::mem::take(&mut self.pending_boundaries) {
             match runs.pop() {
                 Some(RunBoundary::End(_)) => self.send_run_end(true, cx),
@@ -674,7 +686,11 @@ impl Tail {
 
     /// Changes the last position and that of the open file.
     fn update_positions(&mut self, update: impl FnMut(&mut FilePosition)) {
-        self.position.iter_mut().chain(self.state.open_mut().map(|open| &mut open.position)).for_each(update);
+        self.position
+            .as_deref_mut()
+            .into_iter()
+            .chain(self.state.open_mut().map(|open| &mut open.position))
+            .for_each(update);
     }
 
     // Opening the next file, and the partition once it has data.
@@ -688,7 +704,7 @@ impl Tail {
         if old.get("inode").is_some() || streams.latest == NO_TIME {
             return;
         }
-        let name = &self.target.name;
+        let name = &*self.target.name;
         cx.sender.progress().follow.reader_changes.add(1);
         match position_after(&streams, &self.target) {
             Some(position) => {
@@ -795,7 +811,8 @@ impl Tail {
             (Claim::Free, StartAt::Zero) => cx.owners.position_in_copy(&mut open.file).ok().flatten(),
             _ => None,
         };
-        (self.last_file, self.target.preopened) = (Some(open.id), None);
+        self.last_file = Some(open.id);
+        self.target.container.iter_mut().for_each(|log| log.preopened = None);
         self.state = FileState::Open(Box::new(open));
         if let Some(position) = read {
             self.resume_at(position);
@@ -813,7 +830,7 @@ impl Tail {
         }
         cx.owners.remember(position);
         let located = resume::locate(position, &self.target.path, &cx.known_paths);
-        if located.exact && located.files[0].path != self.target.path {
+        if located.exact && located.files[0].path != *self.target.path {
             self.files = located.files;
             if self.is_renamed() {
                 self.files.truncate(1);
@@ -830,7 +847,7 @@ impl Tail {
         open.position =
             FilePosition { path, dev, inode, size, begun: None, successor: None, until: None, ..position };
         open.identified = true;
-        self.position = Some(open.position.clone());
+        self.position = Some(Box::new(open.position.clone()));
     }
 
     /// Whether to wait because the truncated content may still be being copied back. Once the copy reaches the old
@@ -839,7 +856,7 @@ impl Tail {
         let Some(mut old) = self.overwritten.take() else { return Ok(false) };
         let Some(open) = self.state.open_mut() else { return Ok(false) };
         let head = unwritten_zeros::head(&mut open.file, FINGERPRINT_LEN)?;
-        if open.path != self.target.path || head.is_empty() {
+        if open.path != *self.target.path || head.is_empty() {
             // This file is inconclusive. A copy that was made before the truncation is read first.
             self.overwritten = Some(old);
             return Ok(false);
@@ -872,28 +889,28 @@ impl Tail {
     }
 
     fn open_file(&mut self, pending: &PendingFile, cx: &TailContext<'_>) -> io::Result<OpenFile> {
-        let mut file =
-            match (resume::open(pending, &self.target.path, &cx.known_paths), &self.target.preopened) {
-                (Err(cause), Some(preopened))
-                    if cause.kind() == io::ErrorKind::NotFound && pending.path == self.target.path =>
-                {
-                    TextFile::from_file(preopened.try_clone()?)?
-                }
-                (file, _) => file?,
-            };
+        let preopened = self.target.container.as_ref().and_then(|log| log.preopened.as_ref());
+        let mut file = match (resume::open(pending, &self.target.path, &cx.known_paths), preopened) {
+            (Err(cause), Some(preopened))
+                if cause.kind() == io::ErrorKind::NotFound && pending.path == *self.target.path =>
+            {
+                TextFile::from_file(preopened.try_clone()?)?
+            }
+            (file, _) => file?,
+        };
         file.count_failures_in(cx.sender.progress());
         let metadata = file.metadata()?;
         let format = self.format.unwrap_or(Framing::Lines(Default::default()));
         let mut position = match &pending.start {
             StartAt::Position(position) => (**position).clone(),
             StartAt::Zero | StartAt::End => FilePosition {
-                streams: self.target.tracks_streams.then(StreamPositions::default),
+                streams: self.target.tracks_streams.then(Box::default),
                 ..FilePosition::new(self.target.path.clone(), format)
             },
         };
         if self.target.tracks_streams {
             position.streams =
-                self.position.as_ref().and_then(|position| position.streams).or(position.streams);
+                self.position.as_ref().and_then(|position| position.streams.clone()).or(position.streams);
         }
         (position.dev, position.inode, position.size) = (metadata.dev(), metadata.ino(), metadata.size());
         let mut open = OpenFile::new(file, FileId::from_metadata(&metadata), pending.path.clone(), position);
@@ -904,7 +921,7 @@ impl Tail {
             (position.fingerprint, position.at) = (Fingerprint::from_head(&head), cx.clock.unix_now());
             if position.offset > 0 {
                 self.start_within(position, sniff(&head), &head, cx);
-                self.position = Some(position.clone());
+                self.position = Some(Box::new(position.clone()));
             }
         }
         Ok(open)
@@ -926,7 +943,7 @@ impl Tail {
     /// The files to read when the path reappears: the same file from its last position, or its successors.
     fn restart(&self, metadata: &fs::Metadata, cx: &TailContext<'_>) -> VecDeque<PendingFile> {
         let path = self.target.path.clone();
-        match &self.position {
+        match self.position.as_deref() {
             Some(p) if p.is_same_file(metadata) && p.offset <= metadata.size() => {
                 let position = FilePosition { until: None, ..p.clone() };
                 VecDeque::from([PendingFile::new(&path, StartAt::Position(Box::new(position)))])
@@ -944,19 +961,19 @@ impl Tail {
         let PartitionOpening { saved, seq, gap } = *opening.take().unwrap_or_default();
         let engine = self.target.engine_seed(format).is_some();
         let partition = PartitionId {
-            key: self.target.key.clone(),
-            name: self.target.name.clone(),
+            key: self.target.key.to_string(),
+            name: self.target.name.to_string(),
             identity: if engine { Identity::Container } else { Identity::File },
             origin: self.target.origin.clone(),
         };
         let start = self.state.open().map_or(Value::Null, |open| open.position.to_json());
         let decoder = format
             .sampling_decoder(cx.max_len, || date_orders(self.state.open_mut().map(|open| &mut open.file)));
-        let decoder = match self.target.since {
+        let decoder = match self.target.container.as_ref().and_then(|log| log.since) {
             Some(since) => SinceFilter::wrap(decoder, since),
             None => decoder,
         };
-        let opened = PartitionStart { decoder, saved, seq, start };
+        let opened = PartitionStart { decoder, saved: saved.map(Box::new), seq, start };
         let mut sender = cx.sender.open(partition, opened).run_inline();
         if gap {
             sender.skip_gap(cx.clock.unix_now());
@@ -1092,7 +1109,7 @@ impl Tail {
         let exists = |known: &Successor| self.files.iter().any(|pending| pending.id == Some(known.id));
         if !known.as_deref().is_some_and(exists) {
             let min_bytes = known.map_or(0, |known| known.size);
-            let read = self.position.as_ref().and_then(|position| position.streams.as_ref());
+            let read = self.position.as_ref().and_then(|position| position.streams.as_deref());
             self.target.report_gap(Gap::new(min_bytes, read, &self.files), 0, cx.sender.progress());
         }
     }
@@ -1106,11 +1123,11 @@ impl Tail {
         let located = resume::locate(&open.position, &self.target.path, &cx.known_paths);
         match located.lost_bytes {
             Some(min_bytes) if min_bytes > 0 => {
-                let gap = Gap::new(min_bytes, open.position.streams.as_ref(), &located.files);
+                let gap = Gap::new(min_bytes, open.position.streams.as_deref(), &located.files);
                 self.target.report_gap(gap, open.position.offset, cx.sender.progress());
             }
             Some(_) => {
-                let name = &self.target.name;
+                let name = &*self.target.name;
                 tracing::warn!(partition = %name, "the file was emptied; lines written just before may be missing");
             }
             None => {
@@ -1149,7 +1166,7 @@ impl Tail {
         if missing < MISSING_GRACE {
             return ReadStep::Idle;
         }
-        if self.target.ends_on_removal || missing >= MISSING_TIMEOUT {
+        if self.target.container.is_some() || missing >= MISSING_TIMEOUT {
             return self.end(cx);
         }
         let PathState::Missing(since) = self.rotation.path else { return ReadStep::Idle };
@@ -1164,11 +1181,11 @@ impl Tail {
     /// Ends the partition.
     pub(super) fn end(&mut self, cx: &TailContext<'_>) -> ReadStep {
         let open = self.state.take_open().map(|open| (open.id, open.position));
-        if let Some((id, position)) = open.or_else(|| Some((self.last_file?, self.position.clone()?))) {
+        if let Some((id, position)) = open.or_else(|| Some((self.last_file?, *self.position.clone()?))) {
             let exists = !self.is_removed(cx);
             cx.owners.finish(id, &self.target.key, &position, exists);
         }
-        if self.last_file.is_none() && self.position.is_none() && self.target.gaps.is_some() {
+        if self.last_file.is_none() && self.position.is_none() && self.target.gaps().is_some() {
             self.target.report_gap(Gap::new(0, None, &self.files), 0, cx.sender.progress());
         }
         self.send_marker(FlushReason::EndOfInput, cx);
@@ -1278,8 +1295,10 @@ impl Tail {
             cx.owners.finish(open.id, &self.target.key, &open.position, exists);
             return ReadStep::Progress;
         }
-        let target =
-            FileTarget { key: renamed_key(&self.target.key, open.position.inode), ..self.target.clone() };
+        let target = FileTarget {
+            key: renamed_key(&self.target.key, open.position.inode).into(),
+            ..self.target.clone()
+        };
         open.position.begun = Some(open.position.offset);
         cx.owners.transfer(open.id, &target.key);
         ReadStep::Renamed(Box::new(Tail {
@@ -1287,7 +1306,7 @@ impl Tail {
             format: self.format,
             last_seed: self.last_seed,
             last_file: Some(open.id),
-            position: Some(open.position.clone()),
+            position: Some(Box::new(open.position.clone())),
             state: FileState::Open(Box::new(OpenFile {
                 is_final: false,
                 partial_len: 0,
@@ -1301,7 +1320,7 @@ impl Tail {
     /// Whether a replaced file has a name that the next run would take for a new log, unless its position is saved.
     fn is_listed_separately(&self, id: FileId, cx: &TailContext<'_>) -> bool {
         let is_separate =
-            |path: PathBuf| rotated_files::original_path(&path).as_ref() != Some(&self.target.path);
+            |path: PathBuf| rotated_files::original_path(&path).as_deref() != Some(&*self.target.path);
         self.has_files() && cx.known_paths.path_of(id).is_some_and(is_separate)
     }
 
@@ -1393,15 +1412,16 @@ impl Tail {
         let mut current_path = Some(path.clone()).filter(is_at);
         if self.is_renamed() {
             current_path = current_path.or_else(|| self.new_path(cx));
-        } else if current_path.as_ref() != Some(&self.target.path) {
+        } else if current_path.as_deref() != Some(&*self.target.path) {
             // The file was renamed; keep it open while waiting for its successor.
             return;
         }
         // The file may have grown since EOF was seen.
         let is_read = position.offset + *partial_len as u64 >= metadata.size();
         let Some(path) = current_path.filter(|_| is_read) else { return };
+        let path = if path == *self.target.path { self.target.path.clone() } else { path.into() };
         let closed = ClosedFile { path, id: *id, size: metadata.size(), changed: change_times(&metadata) };
-        if self.position.as_ref() == Some(position) {
+        if self.position.as_deref() == Some(position) {
             // Frees the queue's memory. `stays_closed` queues the file again.
             self.files = VecDeque::new();
         } else {
@@ -1419,8 +1439,8 @@ impl Tail {
         if fs::metadata(path).is_ok_and(is_same) {
             return true;
         }
-        if let Some(position) = self.position.as_ref().filter(|_| self.files.is_empty()) {
-            self.files.push_back(PendingFile::at(path.clone(), *id, position.clone()));
+        if let Some(position) = self.position.as_deref().filter(|_| self.files.is_empty()) {
+            self.files.push_back(PendingFile::at(path.to_path_buf(), *id, position.clone()));
         }
         self.state = FileState::Queued;
         false
@@ -1443,7 +1463,7 @@ impl Tail {
 
     /// Whether the tail can be skipped until its file changes or a poll is due.
     pub(super) fn can_sleep(&self) -> bool {
-        self.target.runs.is_none() && self.is_idle()
+        self.target.runs().is_none() && self.is_idle()
     }
 
     /// Whether the tail has a file and no idle marker is scheduled.
@@ -1455,7 +1475,7 @@ impl Tail {
     pub(super) fn needs_fast_poll(&self) -> bool {
         self.rotation.is_waiting()
             || self.overwritten.as_ref().is_some_and(|overwritten| overwritten.since.is_some())
-            || self.target.runs.as_ref().is_some_and(|runs| runs.has_pending())
+            || self.target.runs().is_some_and(|runs| runs.has_pending())
     }
 }
 

@@ -271,7 +271,8 @@ impl ApiReader {
             identity: Identity::Container,
             origin: SharedOrigin::new(container.to_origin()),
         };
-        let opened = PartitionStart { decoder, saved, seq, start: api_position(&streams, false) };
+        let opened =
+            PartitionStart { decoder, saved: saved.map(Box::new), seq, start: api_position(&streams, false) };
         let partition_sender = shared.sender.open(partition, opened);
         let sender = HeartbeatSender::new(partition_sender, container_seed(&container.id), &shared);
         let details = container.details.as_deref();

@@ -220,7 +220,12 @@ async fn forward(source: &SourceSender, open: &mut OpenPartitions, record: Lifec
             (
                 source.open(
                     partition,
-                    PartitionStart { decoder: Arc::new(LifecycleDecoder), saved, seq, start },
+                    PartitionStart {
+                        decoder: Arc::new(LifecycleDecoder),
+                        saved: saved.map(Box::new),
+                        seq,
+                        start,
+                    },
                 ),
                 last,
             )

@@ -13,7 +13,8 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::event::{Nanos, Origin, SharedOrigin};
 use crate::input::decode::sniff;
 use crate::input::file_reader::{
-    FilePosition, FileTarget, GapReport, PathsProvider, RunBoundaries, RunBoundary, Waker, container_seed,
+    ContainerLog, FilePosition, FileTarget, GapReport, PathsProvider, RunBoundaries, RunBoundary, Waker,
+    container_seed,
 };
 use crate::platform::Deployment;
 
@@ -160,19 +161,20 @@ impl PathsProvider for LogFiles {
         let entry = paths.get_mut(path)?;
         entry.described = true;
         let found = FileTarget {
-            path: path.to_owned(),
-            name: entry.name.clone(),
-            container_seed: Some(container_seed(&entry.id)),
-            key: entry.id.clone(),
+            path: path.into(),
+            name: entry.name.as_str().into(),
+            key: entry.id.as_str().into(),
             origin: SharedOrigin::new(entry.origin.clone()),
-            preopened: entry.held.take(),
-            runs: Some(entry.run_boundaries.clone()),
             backlog: None,
-            ends_on_removal: true,
             tracks_streams: true,
-            since: self.inner.since,
-            rotates_at: entry.rotates_at,
-            gaps: self.inner.gaps.clone(),
+            container: Some(Box::new(ContainerLog {
+                seed: container_seed(&entry.id),
+                since: self.inner.since,
+                preopened: entry.held.take(),
+                runs: Some(entry.run_boundaries.clone()),
+                rotates_at: entry.rotates_at,
+                gaps: self.inner.gaps.clone(),
+            })),
         };
         if entry.removed {
             paths.remove(path);

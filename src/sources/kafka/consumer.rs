@@ -478,7 +478,7 @@ impl GroupMember {
         let partition = PartitionId { key, name, identity: Identity::Record, origin: self.origin.clone() };
         let opened = PartitionStart {
             decoder: Arc::new(RecordDecoder::new(self.max_record_bytes)),
-            saved,
+            saved: saved.map(Box::new),
             seq: next,
             start: position(next, &history),
         };

@@ -75,7 +75,7 @@ impl Source for Script {
                 let (step, offset, seq) = resume_point(saved.as_ref());
                 let opened = PartitionStart {
                     decoder: Arc::new(LineDecoder::new(PrefixLayout::default(), DEFAULT_LINE_LIMIT)),
-                    saved,
+                    saved: saved.map(Box::new),
                     seq,
                     start: json!({ "step": 0, "offset": 0 }),
                 };

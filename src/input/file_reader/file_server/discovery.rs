@@ -82,7 +82,7 @@ impl Discovery {
     /// Records ended partitions whose files were removed.
     pub(super) fn record_ended<'a>(&mut self, tails: impl Iterator<Item = &'a Tail>, cx: &TailContext<'_>) {
         let removed = tails.filter(|tail| !tail.target.tracks_streams && tail.is_removed(cx));
-        self.removed.extend(removed.map(|tail| (tail.target.key.clone(), cx.clock.now())));
+        self.removed.extend(removed.map(|tail| (tail.target.key.to_string(), cx.clock.now())));
     }
 }
 
@@ -157,7 +157,7 @@ impl FileServer {
         self.discovery.last_run = from_now.then(|| cx.sender.record_start()).flatten();
         for position in keys.iter().filter_map(saved_position) {
             self.discovery.last_run = self.discovery.last_run.max(Some(position.at));
-            self.discovery.saved.insert(position.path);
+            self.discovery.saved.insert(position.path.to_path_buf());
         }
         // Open saved partitions first: their files may have been renamed or compressed since.
         if !keys.is_empty() {
@@ -166,7 +166,7 @@ impl FileServer {
             let moved = self.reserve_moved(cx, &keys);
             self.scan(cx, true);
             self.reclaim(cx);
-            let open: HashSet<&str> = self.tails.iter().map(|slot| slot.tail.target.key.as_str()).collect();
+            let open: HashSet<&str> = self.tails.iter().map(|slot| &*slot.tail.target.key).collect();
             let unused = moved.iter().filter(|(_, key)| !open.contains(key.as_str()));
             unused.for_each(|(id, key)| cx.owners.release(*id, key));
         }
@@ -194,7 +194,7 @@ impl FileServer {
                 && tail::handover_offset(key, &position, cx).is_none()
                 && taken.insert(id)
             {
-                cx.owners.transfer(id, key);
+                cx.owners.transfer(id, &key.as_str().into());
                 moved.push((id, key.clone()));
             }
         }
@@ -245,9 +245,7 @@ impl FileServer {
             self.locate_renamed(&all, cx);
         }
         let (mut new, mut rotated) = self.group(&all, cx);
-        new.retain(|path| {
-            !self.paths.contains_key(path) && (!saved_only || self.discovery.saved.contains(path))
-        });
+        new.retain(|path| !saved_only || self.discovery.saved.contains(path));
         new.sort_by_cached_key(|path| path.is_symlink());
         let (mut at_paths, mut fingerprints) = (None, FingerprintIndex::default());
         for path in new {
@@ -295,21 +293,21 @@ impl FileServer {
         }
     }
 
-    /// Splits `all` into active log paths and rotated files, the latter grouped by original path.
+    /// Returns the active log paths among `all` that have no tail, and the rotated files by original path.
     fn group(&self, all: &[PathBuf], cx: &TailContext<'_>) -> (Vec<PathBuf>, HashMap<PathBuf, Vec<PathBuf>>) {
         let mut rotated: HashMap<PathBuf, Vec<PathBuf>> = HashMap::new();
         let mut bases = Vec::new();
         for path in all {
             match self.original_path(path, all, cx) {
                 Some(origin) => rotated.entry(origin).or_default().push(path.clone()),
-                None => bases.push(path.clone()),
+                None => bases.push(path),
             }
         }
         // The path itself is missing for a moment while it is rotated.
-        let missing = rotated.keys().filter(|origin| bases.binary_search(origin).is_err()).cloned();
-        let missing: Vec<PathBuf> = missing.collect();
-        bases.extend(missing);
-        (bases, rotated)
+        let missing = rotated.keys().filter(|origin| bases.binary_search(origin).is_err());
+        let new =
+            bases.iter().copied().chain(missing).filter(|path| !self.paths.contains_key(path.as_path()));
+        (new.cloned().collect(), rotated)
     }
 
     /// The original path of a rotated file.
@@ -328,7 +326,7 @@ impl FileServer {
 
     /// Records `path` as an alias of a file that is already read. A renamed file is then followed under this name.
     fn add_alias(&mut self, path: &Path, id: FileId, owner: &str, cx: &TailContext<'_>) {
-        if let Some(&at) = self.unpinned.iter().find(|at| self.tails[**at].tail.target.key == owner) {
+        if let Some(&at) = self.unpinned.iter().find(|at| *self.tails[**at].tail.target.key == *owner) {
             self.pin(at, cx);
         }
         self.discovery.aliases.insert(path.to_owned(), id);
@@ -348,7 +346,7 @@ impl FileServer {
             return self.is_compressed_copy(path, fingerprints, cx);
         }
         let before = path.file_name().and_then(|name| rotated_files::guess_original_name(name.to_str()?));
-        let at = before.and_then(|before| self.paths.get(&path.with_file_name(before)));
+        let at = before.and_then(|before| self.paths.get(path.with_file_name(before).as_path()));
         at.is_some_and(|at| self.tails[*at].tail.is_copied_to(path))
     }
 
@@ -393,7 +391,7 @@ impl FileServer {
     }
 
     fn open(&mut self, target: FileTarget, metadata: Option<&fs::Metadata>, cx: &TailContext<'_>) {
-        if self.discovery.removed.remove(&target.key).is_some() {
+        if self.discovery.removed.remove(&*target.key).is_some() {
             cx.sender.forget(&target.key);
         }
         // Do not skip files created since the last run.
@@ -427,12 +425,14 @@ impl FileServer {
             let Some(position) = cx.sender.peek(&key) else { continue };
             let Some(path) = self.provider.path_of(&key, &position) else { continue };
             let parent = parent_key(&key);
-            if parent.is_none() && self.paths.contains_key(&path) {
+            if parent.is_none() && self.paths.contains_key(path.as_path()) {
                 continue;
             }
             let target = self.provider.describe(&path, Vec::new());
-            let Some(target) = target.filter(|target| target.key == parent.unwrap_or(&key)) else { continue };
-            let target = FileTarget { key: key.clone(), ..target };
+            let Some(target) = target.filter(|target| &*target.key == parent.unwrap_or(&key)) else {
+                continue;
+            };
+            let target = FileTarget { key: key.as_str().into(), ..target };
             let place = serde_json::from_value::<FilePosition>(position).ok();
             if let Some(place) = place.filter(|_| !target.tracks_streams && !cx.sender.has_pending(&key)) {
                 let dir = rotated_files::parent_dir(&path).to_owned();
@@ -444,7 +444,7 @@ impl FileServer {
                 {
                     let unread = place.size.saturating_sub(place.offset);
                     if !cx.resume_in_compressed_copy(&place) && unread > 0 {
-                        let gap = Gap::new(unread, place.streams.as_ref(), &VecDeque::new());
+                        let gap = Gap::new(unread, place.streams.as_deref(), &VecDeque::new());
                         target.report_gap(gap, place.offset, cx.sender.progress());
                     }
                     cx.sender.forget(&key);
@@ -489,8 +489,8 @@ impl FileServer {
 
     /// Whether the patterns match a renamed file's new path, other than as a rotated file of its parent.
     fn is_followed(&self, path: &Path, renamed: &Tail, cx: &TailContext<'_>) -> bool {
-        let own = Some(&renamed.target.path);
-        self.provider.matches_path(path) && self.original_path(path, &[], cx).as_ref() != own
+        let own = Some(&*renamed.target.path);
+        self.provider.matches_path(path) && self.original_path(path, &[], cx).as_deref() != own
     }
 
     /// Number of open renamed files that the patterns do not match.

@@ -17,7 +17,7 @@ impl Tail {
         let listed = self.files.iter().map(|file| (file.path.clone(), file.id.filter(|_| is_unread(file))));
         let log = JoinedLog::new(listed, cx.max_len, limit.shutdown.clone())?;
         let search = StartSearch::new(&log, &limit, cx.max_len)?;
-        let start = search.find(self.target.container_seed.is_some())?;
+        let start = search.find(self.target.container.is_some())?;
         let (mut file, index, offset) = log.open_at(start)?;
         let head = unwritten_zeros::head(&mut file, FINGERPRINT_LEN).ok()?;
 
