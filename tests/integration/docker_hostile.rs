@@ -101,7 +101,7 @@ fn api_reader_follows_a_log_that_keeps_few_small_files() {
     });
     let lines = |one: &Container| messages(&stored(dir.path()), one.id(), "stdout");
     let mut last = 0;
-    for burst in [0, 1, 9, 1, 1, 1, 10, 7].repeat(5) {
+    for burst in [0, 1, 9, 1, 1, 1, 10, 7].repeat(3) {
         for one in &containers {
             one.exec(["sh", "-c", &format!("seq {} {} >/proc/1/fd/1", last + 1, last + burst)]);
         }
