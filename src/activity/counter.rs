@@ -14,15 +14,17 @@ use super::periods::{COARSE_STEP, WEEK, window_end};
 use super::tool_events::for_each_tool_event;
 use crate::event::reducer::Reducer;
 use crate::event::{
-    Batch, DAY, Event, Field, Level, MINUTE, NO_TIME, Nanos, Row, RowFlags, SECOND, Signals, Value,
+    Batch, DAY, Event, Field, HOUR, Level, MINUTE, NO_TIME, Nanos, Row, RowFlags, SECOND, Signals, Value,
 };
 use crate::output::human::{self, CallLine, clean};
 use crate::output::template::write_value;
 
-/// Window entries of each kind that wait to be applied.
-pub const MAX_LIVE_ENTRIES: usize = 100_000;
-/// Window entries of each kind in a recording, which is evaluated as a whole.
+/// The weight of the window entries that wait to be applied. The way to a monitor has up to six such collections.
+pub const MAX_LIVE_ENTRIES: usize = 20_000;
+/// The same in a recording, which is evaluated as a whole.
 const MAX_RECORDED_ENTRIES: usize = 1_000_000;
+/// The window length of counts that are too old for anything but their day's durations.
+const OLD_STEP: Nanos = 6 * HOUR;
 /// A timestamp further from the container engine's has a wrong time zone, or was held back in a buffer.
 const MAX_CLOCK_ERROR: Nanos = 5 * MINUTE;
 /// Length limit of labels and quoted lines, in characters.
@@ -116,6 +118,7 @@ impl ActivityCounter {
                     let time = own.unwrap_or(batch.read_at).min(batch.read_at);
                     match batch.read_at.saturating_sub(time) {
                         age if age > WEEK + DAY => continue,
+                        age if age > 2 * DAY + OLD_STEP => (time, OLD_STEP),
                         age => (time, if age > horizon { COARSE_STEP } else { self.step }),
                     }
                 }

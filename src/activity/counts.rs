@@ -2,13 +2,17 @@
 //!
 //! Counts merge in any order, and every collection is bounded.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::hash::Hash;
 use std::sync::{Arc, LazyLock};
 
+use rustc_hash::FxHashMap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_with::{As, Same};
 
+use super::periods::{COARSE_STEP, window_end};
 use super::tool_events::ToolEvent;
 use crate::event::{Nanos, Signals};
 use crate::metrics::histogram::DURATION_BOUNDS;
@@ -22,6 +26,17 @@ pub const MAX_ERROR_LINES: usize = 64;
 pub const MAX_TRACKED: usize = 20_000;
 /// Tools tracked per service or deployment, so that invented names in one log cannot displace the tools of others.
 pub const MAX_TOOLS: usize = MAX_TRACKED / 2;
+/// Failing tools tracked beyond these limits, so that invented names cannot hide an outage.
+const FAILING_TOOLS_RESERVE: usize = 500;
+/// The [weight](Merge::weight) of all tools' recent windows in one collection, above which new windows are coarse.
+const MAX_WINDOWS_WEIGHT: usize = 40_000;
+/// Durations that are kept as a list, which is smaller than a histogram.
+const MAX_LISTED_DURATIONS: usize = 16;
+/// A name with fewer events may be invented.
+const RARE_EVENTS: u64 = 5;
+
+/// The tool or label value under which events beyond a limit count.
+pub const OTHER: &str = "__other__";
 
 /// Label names and values. No value is empty.
 pub type Labels = BTreeMap<String, String>;
@@ -33,10 +48,15 @@ pub type Pairs = As<Vec<(Same, Same)>>;
 pub trait Merge: Default {
     /// Adds `other`.
     fn merge(&mut self, other: Self);
+
+    /// The memory of a map entry with this value, in units of about 500 bytes.
+    fn weight(&self) -> usize {
+        1
+    }
 }
 
 /// The unit that default rules group by: a template, or a deployment without one, and its team.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Service {
     /// The name of the template or deployment.
     pub name: String,
@@ -74,7 +94,7 @@ impl Service {
 }
 
 /// The deployment that wrote an event.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Emitter {
     /// Its name.
     pub deployment: String,
@@ -82,57 +102,102 @@ pub struct Emitter {
     pub service: Service,
 }
 
-/// Call durations in seconds; `None` before the first.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// Call durations.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(from = "serde_json::Value", into = "serde_json::Value")]
-pub struct Durations(pub Option<Box<Histogram>>);
+pub enum Durations {
+    /// A few durations, as most windows and most tools have.
+    Listed(Vec<Nanos>),
+    /// More, in seconds.
+    Counted(Box<Histogram>),
+}
 
 static BOUNDS: LazyLock<Arc<[f64]>> = LazyLock::new(|| DURATION_BOUNDS.into());
 
-impl DurationSummary for Durations {
-    fn add(&mut self, duration: Nanos) {
-        self.0.get_or_insert_with(|| Box::new(Histogram::new(BOUNDS.clone()))).add_nanos(duration);
+impl Default for Durations {
+    fn default() -> Durations {
+        Durations::Listed(Vec::new())
     }
 }
 
+impl DurationSummary for Durations {
+    fn add(&mut self, duration: Nanos) {
+        match self {
+            Durations::Counted(histogram) => histogram.add_nanos(duration),
+            Durations::Listed(list) => {
+                list.push(duration);
+                if list.len() > MAX_LISTED_DURATIONS {
+                    *self = Durations::Counted(Box::new(to_histogram(list)));
+                }
+            }
+        }
+    }
+}
+
+fn to_histogram(durations: &[Nanos]) -> Histogram {
+    let mut histogram = Histogram::new(BOUNDS.clone());
+    durations.iter().for_each(|duration| histogram.add_nanos(*duration));
+    histogram
+}
+
 impl Durations {
+    /// The durations in seconds; `None` before the first.
+    pub fn to_histogram(&self) -> Option<Cow<'_, Histogram>> {
+        match self {
+            Durations::Listed(list) => (!list.is_empty()).then(|| Cow::Owned(to_histogram(list))),
+            Durations::Counted(histogram) => Some(Cow::Borrowed(histogram)),
+        }
+    }
+
     /// The mean and the longest duration.
     pub fn mean_and_max(&self) -> Option<(Nanos, Nanos)> {
-        let all = self.0.as_ref()?;
+        let all = self.to_histogram()?;
         let nanos = |seconds: f64| (seconds * 1e9).round() as Nanos;
         Some((nanos(all.sum() / all.count() as f64), nanos(all.max()?)))
     }
 
     /// The number of durations.
     pub fn count(&self) -> u64 {
-        self.0.as_ref().map_or(0, |histogram| histogram.count())
+        match self {
+            Durations::Listed(list) => list.len() as u64,
+            Durations::Counted(histogram) => histogram.count(),
+        }
     }
 
     /// A quantile in seconds, accurate to 5 %.
     pub fn quantile(&self, share: f64) -> Option<f64> {
-        self.0.as_ref()?.quantile(share)
+        self.to_histogram()?.quantile(share)
     }
 }
 
 impl Merge for Durations {
     fn merge(&mut self, other: Durations) {
-        match (&mut self.0, other.0) {
-            (Some(own), Some(mut other)) => own.merge(&mut other),
-            (Some(_), None) => {}
-            (None, other) => self.0 = other,
+        match (&mut *self, other) {
+            (Durations::Counted(own), Durations::Counted(mut other)) => own.merge(&mut other),
+            (_, Durations::Listed(list)) => list.into_iter().for_each(|duration| self.add(duration)),
+            (Durations::Listed(_), counted) => {
+                let listed = std::mem::replace(self, counted);
+                self.merge(listed);
+            }
         }
     }
 }
 
 impl From<serde_json::Value> for Durations {
     fn from(saved: serde_json::Value) -> Durations {
-        Durations(Histogram::from_json(BOUNDS.clone(), &saved).map(Box::new))
+        match Histogram::from_json(BOUNDS.clone(), &saved) {
+            Some(histogram) => Durations::Counted(Box::new(histogram)),
+            None => Durations::Listed(serde_json::from_value(saved).unwrap_or_default()),
+        }
     }
 }
 
 impl From<Durations> for serde_json::Value {
     fn from(durations: Durations) -> serde_json::Value {
-        durations.0.map(|histogram| histogram.to_json()).unwrap_or_default()
+        match durations {
+            Durations::Listed(list) => list.into(),
+            Durations::Counted(histogram) => histogram.to_json(),
+        }
     }
 }
 
@@ -151,6 +216,10 @@ impl Merge for Occurrences {
         if other.latest > self.latest {
             self.latest = other.latest;
         }
+    }
+
+    fn weight(&self) -> usize {
+        3
     }
 }
 
@@ -267,6 +336,33 @@ impl ToolCounts {
         self.first_failure = self.first_failure.into_iter().chain(later.first_failure).min();
     }
 
+    /// Whether a new tool with these counts is tracked, if its server has `own` tools and its collection `all`.
+    pub fn is_admitted(&self, own: usize, all: usize) -> bool {
+        let reserve = if self.failures > 0 { FAILING_TOOLS_RESERVE } else { 0 };
+        own < MAX_TOOLS + reserve && all < MAX_TRACKED + reserve
+    }
+
+    /// Adds the counts to a tool's recent windows, and their weight to that of all tools' windows. Above the limit, a
+    /// tool keeps one window per [`COARSE_STEP`] and one cause.
+    pub fn add_to(self, windows: &mut BTreeMap<Nanos, ToolCounts>, end: Nanos, total_weight: &mut usize) {
+        let is_crowded = *total_weight > MAX_WINDOWS_WEIGHT;
+        if is_crowded
+            && let Some(last) = windows.last_entry().filter(|last| *last.key() < end)
+            && window_end(*last.key(), COARSE_STEP) == window_end(end, COARSE_STEP)
+        {
+            let earlier = last.remove();
+            windows.insert(end, earlier);
+        }
+        let before = windows.get(&end).map_or(0, Merge::weight);
+        let replaces_causes = is_crowded && !self.causes.is_empty();
+        windows.entry(end).or_default().merge(self);
+        for (time, counts) in windows.iter_mut().filter(|_| replaces_causes) {
+            let top = std::mem::take(&mut counts.causes).into_iter().max_by_key(|(_, cause)| cause.count);
+            counts.causes.extend(top.filter(|_| *time == end));
+        }
+        *total_weight += windows[&end].weight().saturating_sub(before);
+    }
+
     /// Adds up the values of a map.
     pub fn sum<'a, K>(entries: impl Iterator<Item = (K, &'a ToolCounts)>) -> ToolCounts {
         let mut sum = ToolCounts::default();
@@ -291,6 +387,10 @@ impl Merge for ToolCounts {
         self.append(&other);
         self.durations.merge(other.durations);
         other.causes.into_iter().for_each(|(key, cause)| self.add_cause(key, cause));
+    }
+
+    fn weight(&self) -> usize {
+        1 + self.causes.values().map(Merge::weight).sum::<usize>()
     }
 }
 
@@ -344,38 +444,151 @@ impl Merge for LogState {
 
 /// Values by the end of their window and a key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(bound = "K: Ord + Serialize + DeserializeOwned, V: Serialize + DeserializeOwned")]
-pub struct Windowed<K, V>(#[serde(with = "Pairs")] BTreeMap<(Nanos, K), V>);
+#[serde(transparent, bound = "K: Ord + Serialize + DeserializeOwned, V: Serialize + DeserializeOwned")]
+pub struct Windowed<K, V> {
+    #[serde(with = "Pairs")]
+    entries: BTreeMap<(Nanos, K), V>,
+    /// The weight of the entries, without those that were loaded.
+    #[serde(skip)]
+    weight: usize,
+}
 
 impl<K: Ord, V: Merge> Windowed<K, V> {
     /// Adds a value to the window that ends at `end`.
     pub fn add(&mut self, end: Nanos, key: K, value: V) {
-        self.0.entry((end, key)).or_default().merge(value);
+        let own = self.entries.entry((end, key)).or_insert_with(|| {
+            self.weight += V::default().weight();
+            V::default()
+        });
+        let before = own.weight();
+        own.merge(value);
+        self.weight += own.weight().saturating_sub(before);
     }
 
     /// The window end and key of the oldest entry.
     pub fn first(&self) -> Option<&(Nanos, K)> {
-        self.0.keys().next()
+        self.entries.keys().next()
     }
 
     /// The key of each entry, oldest first.
     pub fn keys(&self) -> impl Iterator<Item = &K> {
-        self.0.keys().map(|(_, key)| key)
+        self.entries.keys().map(|(_, key)| key)
     }
 
     /// Removes the oldest entry if its window ends at or before `time`.
     pub fn pop_until(&mut self, time: Nanos) -> Option<((Nanos, K), V)> {
-        self.0.first_entry().filter(|entry| entry.key().0 <= time).map(|entry| entry.remove_entry())
+        let (key, value) = self.entries.first_entry().filter(|entry| entry.key().0 <= time)?.remove_entry();
+        self.weight = self.weight.saturating_sub(value.weight());
+        Some((key, value))
     }
 
-    /// Adds `other` with its times moved by `shift`, drops the oldest entries beyond `limit`, and returns their number.
-    fn merge(&mut self, other: Windowed<K, V>, shift: Nanos, limit: usize) -> usize {
-        other.0.into_iter().for_each(|((end, key), value)| self.add(end + shift, key, value));
-        let excess = self.0.len().saturating_sub(limit);
+    /// Adds `other` with its times moved by `shift`.
+    fn merge(&mut self, other: Windowed<K, V>, shift: Nanos) {
+        other.entries.into_iter().for_each(|((end, key), value)| self.add(end + shift, key, value));
+    }
+
+    /// Drops the oldest entries beyond `limit`, and returns their number.
+    fn drop_oldest(&mut self, limit: usize) -> usize {
+        let excess = self.entries.len().saturating_sub(limit);
         for _ in 0..excess {
-            self.0.pop_first();
+            self.pop_until(Nanos::MAX);
         }
         excess
+    }
+}
+
+/// Counts under a name that a log can invent.
+trait NamedCounts: Merge {
+    type Name: Ord + Hash;
+
+    fn events(&self) -> u64;
+
+    fn is_other(name: &Self::Name) -> bool;
+
+    /// Replaces the name with [`OTHER`].
+    fn into_other(self, name: &Self::Name) -> (Self::Name, Self);
+}
+
+impl NamedCounts for ToolCounts {
+    type Name = String;
+
+    fn events(&self) -> u64 {
+        self.calls.max(self.errors())
+    }
+
+    fn is_other(name: &String) -> bool {
+        name == OTHER
+    }
+
+    fn into_other(self, _: &String) -> (String, ToolCounts) {
+        (OTHER.to_owned(), ToolCounts { causes: BTreeMap::new(), ..self })
+    }
+}
+
+impl NamedCounts for Occurrences {
+    type Name = Labels;
+
+    fn events(&self) -> u64 {
+        self.count
+    }
+
+    fn is_other(labels: &Labels) -> bool {
+        labels.values().any(|value| value == OTHER)
+    }
+
+    fn into_other(self, labels: &Labels) -> (Labels, Occurrences) {
+        (labels.keys().map(|name| (name.clone(), OTHER.to_owned())).collect(), self)
+    }
+}
+
+/// The keys are an owner, which is a deployment or a rule, and a name.
+impl<O: Ord + Hash + Clone + Default, N: Ord + Hash + Default, V: Merge> Windowed<(O, N), V> {
+    /// Above the weight `limit`, moves a quarter of it to [`OTHER`], which keeps the owners' totals. Returns the number
+    /// of entries moved or dropped.
+    fn fold(&mut self, limit: usize) -> usize
+    where
+        V: NamedCounts<Name = N>,
+    {
+        if self.weight.max(self.entries.len()) <= limit {
+            return 0;
+        }
+        let is_folded = self.choose_folded(limit);
+        let (mut flags, mut others) = (is_folded.iter(), Windowed::<(O, N), V>::default());
+        self.entries.retain(|(end, (owner, name)), value| {
+            let is_moved = flags.next() == Some(&true) || V::is_other(name);
+            if is_moved {
+                let (name, value) = std::mem::take(value).into_other(name);
+                others.add(*end, (owner.clone(), name), value);
+            }
+            !is_moved
+        });
+        self.weight = self.entries.values().map(Merge::weight).sum();
+        let dropped = others.drop_oldest(limit / 8 / V::default().weight());
+        self.merge(others, 0);
+        dropped + is_folded.iter().filter(|flag| **flag).count()
+    }
+
+    /// Decides for each entry whether it loses its name. Owners with very many names come first, starting with their
+    /// rarest, so that invented names displace neither real ones nor other owners. Then the oldest entries follow.
+    fn choose_folded(&self, limit: usize) -> Vec<bool>
+    where
+        V: NamedCounts<Name = N>,
+    {
+        let (mut events, mut names) = (FxHashMap::<_, u64>::default(), FxHashMap::<_, usize>::default());
+        self.entries.iter().for_each(|((_, key), value)| *events.entry(key).or_default() += value.events());
+        events.keys().for_each(|(owner, _)| *names.entry(owner).or_default() += 1);
+        let mut ranked = Vec::new();
+        for (at, ((_, key), value)) in self.entries.iter().enumerate() {
+            let rank = if names[&key.0] > limit / 16 { events[key].min(RARE_EVENTS) } else { u64::MAX };
+            ranked.extend((!V::is_other(&key.1)).then_some((rank, at, value.weight())));
+        }
+        ranked.sort_unstable();
+        let (mut is_folded, mut kept) = (vec![false; self.entries.len()], 0);
+        for (_, at, weight) in ranked.into_iter().rev() {
+            kept += weight;
+            is_folded[at] = kept > limit / 4 * 3;
+        }
+        is_folded
     }
 }
 
@@ -390,14 +603,14 @@ pub struct LogCounts {
     pub matches: Windowed<(u64, Labels), Occurrences>,
     /// By deployment.
     pub states: BTreeMap<String, LogState>,
-    /// Window entries dropped at the size limit.
+    /// Window entries that the size limit has dropped, or moved to [`OTHER`].
     pub dropped: usize,
     /// Events without a usable time of their own.
     pub untimed: u64,
 }
 
 impl LogCounts {
-    /// Adds later counts, keeping at most `limit` window entries of each kind.
+    /// Adds later counts, keeping the [weight](Merge::weight) of the tools and of the matches within `limit`.
     pub fn merge(&mut self, other: LogCounts, limit: usize) {
         self.merge_shifted(other, 0, limit);
     }
@@ -410,10 +623,14 @@ impl LogCounts {
 
     fn merge_shifted(&mut self, other: LogCounts, shift: Nanos, limit: usize) {
         self.untimed += other.untimed;
+        self.tools.merge(other.tools, shift);
+        self.traffic.merge(other.traffic, shift);
+        self.matches.merge(other.matches, shift);
+        // Entries of traffic are small, and a log cannot invent their keys.
         self.dropped += other.dropped
-            + self.tools.merge(other.tools, shift, limit)
-            + self.traffic.merge(other.traffic, shift, limit)
-            + self.matches.merge(other.matches, shift, limit);
+            + self.tools.fold(limit)
+            + self.matches.fold(limit)
+            + self.traffic.drop_oldest(limit.saturating_mul(5));
         for (deployment, state) in other.states {
             if self.states.len() < MAX_TRACKED || self.states.contains_key(&deployment) {
                 self.states.entry(deployment).or_default().merge(state);
@@ -423,6 +640,6 @@ impl LogCounts {
 
     /// The ends of the first and the last window; `None` without events.
     pub fn span(&self) -> Option<(Nanos, Nanos)> {
-        Some((self.traffic.first()?.0, self.traffic.0.last_key_value()?.0.0))
+        Some((self.traffic.first()?.0, self.traffic.entries.last_key_value()?.0.0))
     }
 }

@@ -6,12 +6,16 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::counts::{Durations, Emitter, LogState, MAX_TOOLS, MAX_TRACKED, Merge as _, Service, ToolCounts};
-use super::periods::{expire, rewind};
+use super::counts::{
+    Durations, Emitter, LogState, MAX_TOOLS, MAX_TRACKED, Merge as _, OTHER, Service, ToolCounts,
+};
+use super::periods::{REMOVED_RETENTION, expire, rewind};
 use crate::event::{DAY, MINUTE, NO_TIME, Nanos, Signals};
 
 /// How long an error line can become the cause of an exit.
 pub const ERROR_LINE_RETENTION: Nanos = 10 * MINUTE;
+/// How long idle series are kept near a limit.
+const CROWDED_RETENTION: Nanos = 15 * MINUTE;
 
 /// The activity of all deployments.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -19,6 +23,8 @@ pub struct Deployments {
     /// By name.
     pub deployments: BTreeMap<String, DeploymentActivity>,
     series_count: usize,
+    #[serde(skip)]
+    windows_weight: usize,
 }
 
 /// The activity of one deployment.
@@ -29,6 +35,9 @@ pub struct DeploymentActivity {
     /// Whether it stands for the one-call containers of its template.
     #[serde(default)]
     pub is_stand_in: bool,
+    /// Whether its container was removed.
+    #[serde(default)]
+    pub is_removed: bool,
     /// The latest state of its log.
     pub log: LogState,
     /// By tool.
@@ -69,6 +78,8 @@ pub struct WindowRetention {
     pub sums: Nanos,
     /// For [`DeploymentActivity::tools_after`], whose windows are much larger.
     pub tools: Nanos,
+    /// For a removed deployment, if that is longer than [`REMOVED_RETENTION`] and `sums`.
+    pub removed: Nanos,
 }
 
 /// A deployment's calls in a period, as far as its log shows them.
@@ -110,9 +121,17 @@ impl Deployments {
         Some(own)
     }
 
-    /// Adds a window of one tool. Returns `false` if a limit prevents it.
-    pub fn add(&mut self, end: Nanos, emitter: &Emitter, tool: &str, counts: &ToolCounts) -> bool {
-        let is_full = self.series_count >= MAX_TRACKED;
+    /// Adds a window of one tool. `is_shown` also keeps it for display. Returns `false` if a limit omits it, or counts it
+    /// under [`OTHER`].
+    pub fn add(
+        &mut self,
+        end: Nanos,
+        emitter: &Emitter,
+        tool: &str,
+        counts: &ToolCounts,
+        is_shown: bool,
+    ) -> bool {
+        let (series_count, mut weight) = (self.series_count, self.windows_weight);
         let Some(own) = self.touch(&emitter.deployment, end) else { return false };
         let ToolCounts { calls, failures, rejected, .. } = *counts;
         own.recent.entry(end).or_default().merge(ToolCounts {
@@ -121,10 +140,9 @@ impl Deployments {
             rejected,
             ..Default::default()
         });
+        let is_admitted = own.totals.contains_key(tool) || counts.is_admitted(own.totals.len(), series_count);
+        let tool = if is_admitted { tool } else { OTHER };
         let is_new = !own.totals.contains_key(tool);
-        if is_new && (is_full || own.totals.len() >= MAX_TOOLS) {
-            return false;
-        }
         let totals = own.totals.entry(tool.to_owned()).or_default();
         if is_new {
             emitter.service.template().clone_into(&mut totals.template);
@@ -134,18 +152,27 @@ impl Deployments {
         totals.durations.merge(counts.durations.clone());
         totals.last_seen = totals.last_seen.max(end);
         totals.last_failure = totals.last_failure.max(if failures > 0 { end } else { 0 });
-        let latest = counts.causes.values().map(|cause| &cause.latest).max();
-        totals.last_error = totals.last_error.take().max(latest.cloned());
-        totals.windows.entry(end).or_default().merge(counts.clone());
-        self.series_count += usize::from(is_new);
-        true
+        if is_shown {
+            let latest = counts.causes.values().map(|cause| &cause.latest).max();
+            totals.last_error = totals.last_error.take().max(latest.cloned());
+            ToolCounts { causes: BTreeMap::new(), ..counts.clone() }.add_to(
+                &mut totals.windows,
+                end,
+                &mut weight,
+            );
+        }
+        (self.series_count, self.windows_weight) = (series_count + usize::from(is_new), weight);
+        is_admitted
     }
 
-    /// Drops old windows, and idle series: after a day, or sooner near the limit.
+    /// Drops old windows, removed deployments, and idle series: after a day, or sooner near the limit. Every poll that
+    /// shows a deployment marks it as active.
     pub fn expire(&mut self, now: Nanos, retention: WindowRetention) {
         let is_crowded = self.series_count.max(self.deployments.len()) > MAX_TRACKED * 3 / 4;
-        let oldest = now - if is_crowded { 15 * MINUTE } else { DAY };
+        let oldest = now - if is_crowded { CROWDED_RETENTION } else { DAY };
+        let oldest_removed = now - REMOVED_RETENTION.max(retention.removed).max(retention.sums);
         self.deployments.retain(|_, own| {
+            let needs_room = is_crowded || own.totals.len() >= MAX_TOOLS;
             expire(&mut own.recent, now - retention.sums);
             // The last line may explain an exit that no poll has shown yet.
             let lines = &mut own.log.error_lines;
@@ -153,10 +180,12 @@ impl Deployments {
             lines.drain(..old.min(lines.len().saturating_sub(1)));
             own.totals.retain(|_, totals| {
                 expire(&mut totals.windows, now - retention.tools);
-                !is_crowded || totals.last_seen > oldest
+                !needs_room || totals.last_seen > now - CROWDED_RETENTION
             });
-            own.last_seen > oldest
+            own.last_seen > oldest && (!own.is_removed || own.last_seen > oldest_removed)
         });
+        let all = self.deployments.values().flat_map(|own| own.totals.values());
+        self.windows_weight = all.map(|totals| totals.windows.len()).sum();
         self.series_count = self.deployments.values().map(|own| own.totals.len()).sum();
     }
 

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::counts::{
-    Durations, Emitter, MAX_TOOLS, MAX_TRACKED, Merge as _, Pairs, Service, ToolCounts, Traffic,
+    Durations, Emitter, MAX_TOOLS, MAX_TRACKED, Merge as _, OTHER, Pairs, Service, ToolCounts, Traffic,
 };
 use super::periods::{COARSE_STEP, WEEK, expire, rewind, window_end};
-use crate::event::{DAY, MINUTE, Nanos};
+use crate::event::{DAY, HOUR, MINUTE, Nanos};
 
 /// Durations that stand in for the usual ones until there is a previous day.
 const EARLIEST_DURATIONS: u64 = 100;
@@ -22,6 +22,8 @@ pub struct History {
     #[serde(with = "Pairs")]
     pub services: BTreeMap<Service, ServiceHistory>,
     tool_count: usize,
+    #[serde(skip)]
+    windows_weight: usize,
 }
 
 /// The history of one service. Times are 0 if the event has never happened.
@@ -170,9 +172,9 @@ impl History {
         Some(history)
     }
 
-    /// Adds a window of one tool. Returns `false` if a limit prevents it.
+    /// Adds a window of one tool. Returns `false` if a limit omits it, or counts it under [`OTHER`].
     pub fn add_tool(&mut self, end: Nanos, emitter: Emitter, tool: String, counts: ToolCounts) -> bool {
-        let is_full = self.tool_count >= MAX_TRACKED;
+        let (tool_count, mut weight) = (self.tool_count, self.windows_weight);
         let Some(service) = self.service(emitter.service, end) else { return false };
         service.add_signals(end, &emitter.deployment, &counts);
         let is_new = !service.tools.contains_key(&tool);
@@ -180,12 +182,12 @@ impl History {
         if is_new && counts.failures == 0 && counts.rejected >= counts.calls.max(1) {
             return true;
         }
-        if is_new && (is_full || service.tools.len() >= MAX_TOOLS) {
-            return false;
-        }
-        service.tools.entry(tool).or_default().add(end, counts);
-        self.tool_count += usize::from(is_new);
-        true
+        let before = service.tools.len();
+        let is_admitted = !is_new || counts.is_admitted(before, tool_count);
+        let tool = if is_admitted { tool } else { OTHER.to_owned() };
+        service.tools.entry(tool).or_default().add(end, counts, &mut weight);
+        (self.tool_count, self.windows_weight) = (tool_count + service.tools.len() - before, weight);
+        is_admitted
     }
 
     /// Adds a window of a deployment's traffic.
@@ -217,9 +219,12 @@ impl History {
         service.release = Some(release);
     }
 
-    /// Drops windows older than `window`, and history older than a week.
+    /// Drops windows older than `window`, and history older than a week. At a limit, rarely called tools and services
+    /// without a container make room sooner.
     pub fn expire(&mut self, now: Nanos, window: Nanos) {
+        let is_full = self.tool_count.max(self.services.len()) >= MAX_TRACKED;
         self.services.retain(|_, service| {
+            let needs_room = is_full || service.tools.len() >= MAX_TOOLS;
             expire(&mut service.calls, now - 2 * DAY);
             service.tools.retain(|_, tool| {
                 while let Some(old) = tool.windows.first_entry().filter(|old| *old.key() <= now - window) {
@@ -229,10 +234,15 @@ impl History {
                     }
                 }
                 expire(&mut tool.days, now - WEEK);
-                !tool.windows.is_empty() || !tool.days.is_empty() || now - tool.last_failure < window + DAY
+                let is_rare =
+                    tool.outage.is_none() && tool.total().calls() < EARLIEST_DURATIONS.cast_signed();
+                let has_history = !tool.days.is_empty() || now - tool.last_failure < window + DAY;
+                !tool.windows.is_empty() || has_history && !(needs_room && is_rare)
             });
-            now - service.last_seen < WEEK
+            now - service.last_seen < if is_full { window.max(HOUR) } else { WEEK }
         });
+        let tools = self.services.values().flat_map(|service| service.tools.values());
+        self.windows_weight = tools.flat_map(|tool| tool.windows.values()).map(ToolCounts::weight).sum();
         self.tool_count = self.services.values().map(|service| service.tools.len()).sum();
     }
 
@@ -284,7 +294,7 @@ impl ServiceHistory {
 }
 
 impl ToolHistory {
-    fn add(&mut self, end: Nanos, counts: ToolCounts) {
+    fn add(&mut self, end: Nanos, counts: ToolCounts, windows_weight: &mut usize) {
         Tally { accepted: self.total_accepted, failures: self.total_failures } =
             self.total() + Tally::from(&counts);
         self.tracked_until = self.tracked_until.min(end - 1);
@@ -308,7 +318,7 @@ impl ToolHistory {
         if counts.durations.count() > 0 {
             self.days.entry(window_end(end, DAY)).or_default().merge(counts.durations.clone());
         }
-        self.windows.entry(end).or_default().merge(counts);
+        counts.add_to(&mut self.windows, end, windows_weight);
     }
 
     /// The running totals.

@@ -6,6 +6,8 @@ use crate::event::{DAY, MINUTE, Nanos};
 
 /// How long history is kept.
 pub const WEEK: Nanos = 7 * DAY;
+/// How long the series of a removed container are kept, so that scrapes and rules see their last values.
+pub const REMOVED_RETENTION: Nanos = 10 * MINUTE;
 /// The window length of counts that serve only as history.
 pub const COARSE_STEP: Nanos = 5 * MINUTE;
 

@@ -197,9 +197,12 @@ impl Evaluator {
         });
         let keys = config.rules.iter().filter_map(Rule::event_condition).map(|one| one.fingerprint);
         state.events = keys.map(|key| (key, state.events.remove(&key).unwrap_or_default())).collect();
+        let mut settings = config.health_settings();
+        // Rules take the template and team of a removed deployment's series from its activity.
+        settings.shown.removed = config.rules.iter().map(Rule::window).max().unwrap_or(0);
         Evaluator {
             defaults,
-            settings: config.health_settings(),
+            settings,
             config,
             host,
             state,

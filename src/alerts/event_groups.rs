@@ -5,12 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::alert::Labels;
-use crate::activity::counts::{MAX_TRACKED, Merge as _, Occurrences, Pairs};
+use crate::activity::counts::{MAX_TRACKED, Merge as _, OTHER, Occurrences, Pairs};
 use crate::activity::periods::rewind;
 use crate::event::Nanos;
-
-/// The label value of the group that collects the events beyond the group limit.
-const OTHER: &str = "__other__";
 
 /// The matching events of one rule, by the values of its `by` fields.
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
 
 use super::config::AlertsConfig;
 use super::handoff::{Handoff, Parcel};
@@ -118,8 +119,8 @@ impl Aggregator for LogCounter {
         Schema::default()
     }
 
-    fn restore(&self, saved: Option<&serde_json::Value>) -> UnconfirmedCounts {
-        let saved = saved.and_then(|saved| UnconfirmedCounts::deserialize(saved).ok());
+    fn restore(&self, saved: Option<&RawValue>) -> UnconfirmedCounts {
+        let saved = saved.and_then(|saved| serde_json::from_str::<UnconfirmedCounts>(saved.get()).ok());
         let total = saved.filter(|total| total.version == VERSION).unwrap_or_default();
         self.handoff.lock().sealed.clone_from(&total.sealed);
         self.handoff.release_sealed();
@@ -152,7 +153,7 @@ impl Aggregator for LogCounter {
         Vec::new()
     }
 
-    fn save(&self, total: &UnconfirmedCounts) -> serde_json::Value {
-        serde_json::to_value(total).expect("all map keys are texts")
+    fn save(&self, total: &UnconfirmedCounts) -> Box<RawValue> {
+        to_raw_value(total).expect("all map keys are texts")
     }
 }

@@ -89,6 +89,16 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     Ok(serde_json::from_slice::<Versioned<T>>(&bytes).map_err(corrupt)?.content)
 }
 
+/// Serialises and compresses piece by piece, because the text can take many megabytes. The checksum reveals damage that
+/// would still be valid JSON.
+fn compress(content: &impl Serialize) -> io::Result<Vec<u8>> {
+    let mut encoder = zstd::Encoder::new(Vec::new(), 1)?;
+    encoder.include_checksum(true)?;
+    let mut buffered = io::BufWriter::new(encoder);
+    serde_json::to_writer(&mut buffered, content)?;
+    buffered.into_inner().map_err(io::IntoInnerError::into_error)?.finish()
+}
+
 /// The locked directory of a running monitor.
 pub struct MonitorFiles {
     dir: PathBuf,
@@ -126,9 +136,9 @@ impl MonitorFiles {
     }
 
     fn write(&self, name: &str, content: &impl Serialize) -> io::Result<()> {
-        let bytes = serde_json::to_vec(&Versioned { version: VERSION, content: Some(content) })?;
+        let content = Versioned { version: VERSION, content: Some(content) };
         // The state is large and repetitive, and every evaluation rewrites it.
-        let bytes = if name == STATE { zstd::bulk::compress(&bytes, 1)? } else { bytes };
+        let bytes = if name == STATE { compress(&content)? } else { serde_json::to_vec(&content)? };
         data_dir::replace(&self.dir.join(name), &bytes)
     }
 }

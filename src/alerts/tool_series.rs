@@ -13,7 +13,8 @@ pub(super) fn counters(all: &Deployments) -> MetricsSnapshot {
             let number = |count: u64| tool_series(own, name, tool, MetricValue::Number(count as f64));
             calls.extend((totals.calls > 0).then(|| number(totals.calls)));
             errors.push(number(totals.errors));
-            let histogram = totals.durations.0.as_deref().cloned().map(MetricValue::Histogram);
+            let histogram =
+                totals.durations.to_histogram().map(|all| MetricValue::Histogram(all.into_owned()));
             durations.extend(histogram.map(|value| tool_series(own, name, tool, value)));
         }
     }

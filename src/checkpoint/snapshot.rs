@@ -89,7 +89,7 @@ pub struct SavedQueue {
 }
 
 /// An aggregator's saved total.
-pub type SavedAggregate = RawJson;
+pub type SavedAggregate = RawJson<Box<serde_json::value::RawValue>>;
 
 /// Generates a random, non-zero epoch.
 pub fn new_epoch() -> u64 {

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::checkpoint::machine_id::machine_id;
-use crate::checkpoint::snapshot::{Checkpoint, SavedAggregate, SavedQueue, new_epoch};
+use crate::checkpoint::snapshot::{Checkpoint, SavedQueue, new_epoch};
 use crate::event::EventId;
 use crate::input::sender::CommittedOffset;
 use crate::stages::aggregator::{EmittedEvent, LateEvent, OwnedEvent};
@@ -208,8 +208,9 @@ impl OrphanedEvents {
         }
         for (name, aggregate) in saved.folds.iter().filter(|(name, _)| !aggregating.contains(&name.as_str()))
         {
-            if let Some(events) =
-                SavedAggregate::get(aggregate)["events"].as_u64().filter(|events| *events > 0)
+            if let Some(events) = crate::stages::aggregator::parse_saved(&aggregate.get())["events"]
+                .as_u64()
+                .filter(|events| *events > 0)
             {
                 tracing::warn!(
                     "{events} events counted in open windows are discarded: sink `{name}` no longer has an aggregating stage"

@@ -132,8 +132,9 @@ impl AggregateStore {
         let names: Vec<&str> = branches.iter().map(|b| b.name.as_str()).collect();
         let orphaned = OrphanedEvents::find(saved, &queues, &aggregating, &names);
         let start = |((branch, queues), counters): ((&Branch, AggregateQueues), &Arc<BranchCounters>)| {
-            let state =
-                branch.aggregator()?.restore(saved.folds.get(&branch.name).map(SavedAggregate::get).as_ref());
+            let state = branch
+                .aggregator()?
+                .restore(saved.folds.get(&branch.name).map(SavedAggregate::get).as_deref());
             let (watermarks, counters) = (HashMap::new(), counters.clone());
             Some(AggregateTotal {
                 state,

@@ -68,7 +68,7 @@ fn running(homes: &[(Option<String>, PathBuf)]) -> impl Iterator<Item = (&String
 pub fn counted_stand_ins(homes: &[(Option<String>, PathBuf)]) -> Vec<Deployment> {
     let mut templates = BTreeSet::new();
     for saved in running(homes).filter_map(|(name, home)| data_dir::peek(home, name).ok()?) {
-        saved.folds.values().for_each(|totals| templates.extend(saved_templates(&totals.get()).cloned()));
+        saved.folds.values().for_each(|totals| templates.extend(saved_templates(&totals.get())));
     }
     let stand_in = |name: &String| Deployment::stand_in(name, vec![(TEMPLATE.to_owned(), name.clone())]);
     templates.iter().map(stand_in).collect()

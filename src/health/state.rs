@@ -45,6 +45,10 @@ impl HealthState {
     /// Takes the windows that end by `until` out of `counts`. Those that end by `late` stay out of the deployments'
     /// totals. Returns `false` if a limit has cost data.
     pub fn add_windows(&mut self, counts: &mut LogCounts, until: Nanos, late: Nanos) -> bool {
+        self.apply_windows(counts, until, late, false)
+    }
+
+    fn apply_windows(&mut self, counts: &mut LogCounts, until: Nanos, late: Nanos, is_shown: bool) -> bool {
         let mut is_complete = std::mem::take(&mut counts.dropped) == 0;
         while let Some(((end, emitter), traffic)) = counts.traffic.pop_until(until) {
             self.history.add_traffic(end, &emitter, traffic);
@@ -55,7 +59,7 @@ impl HealthState {
             }
         }
         while let Some(((end, (emitter, tool)), counts)) = counts.tools.pop_until(until) {
-            is_complete &= end <= late || self.activity.add(end, &emitter, &tool, &counts);
+            is_complete &= end <= late || self.activity.add(end, &emitter, &tool, &counts, is_shown);
             is_complete &= self.history.add_tool(end, emitter, tool, counts);
         }
         is_complete
@@ -73,7 +77,7 @@ impl HealthState {
     /// Adds all windows at once, for a view that shows calls as they arrive.
     pub fn add_counts(&mut self, mut counts: LogCounts, now: Nanos) {
         self.add_log_states(&mut counts, now);
-        self.add_windows(&mut counts, Nanos::MAX, Nanos::MIN);
+        self.apply_windows(&mut counts, Nanos::MAX, Nanos::MIN, true);
     }
 
     /// Prepares a view's evaluation at `now`: applies the latest poll of each engine and the added counts.
@@ -90,6 +94,11 @@ impl HealthState {
         settings: &HealthSettings,
     ) -> BTreeSet<String> {
         let (mut before, mut unobserved) = (std::mem::take(&mut self.containers), BTreeSet::new());
+        let removed = polls.iter().flat_map(|poll| poll.removed.values()).filter_map(|one| one.name.as_ref());
+        // A rule reports a target that is missing, and needs to know that it was a container's name.
+        for name in removed.filter(|name| !settings.targets.contains(name)) {
+            self.activity.deployments.get_mut(name).into_iter().for_each(|own| own.is_removed = true);
+        }
         for (poll, status) in polls.iter().flat_map(|poll| poll.statuses.iter().map(move |one| (poll, one))) {
             let one = &status.deployment;
             let record = self.containers.entry(one.id.clone());
@@ -99,6 +108,7 @@ impl HealthState {
             (record.engine, record.name) = (poll.engine.clone(), one.name.clone());
             let activity = self.activity.touch(&one.name, now).map(|own| {
                 (own.service, own.is_stand_in) = (record.service.clone(), one.is_stand_in());
+                own.is_removed = false;
                 &*own
             });
             match &one.details {

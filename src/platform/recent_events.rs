@@ -20,6 +20,8 @@ pub struct Crash {
 /// Summary of a deployment's recent container events.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecentEvents {
+    /// The container's latest name.
+    pub name: Option<String>,
     /// Times of restarts, automatic or manual: each start that follows an exit.
     pub restarts: Vec<Nanos>,
     /// Time of the last OOM kill.
@@ -44,6 +46,7 @@ impl RecentEvents {
     /// Adds an event. Events must be added in time order.
     pub fn add(&mut self, event: &ContainerEvent) {
         let Some(time) = event.time else { return };
+        self.name.clone_from(&event.name);
         match event.action {
             ContainerAction::Die => {
                 (self.ended, self.exit_code) = (true, event.exit_code());

@@ -5,7 +5,8 @@
 //!   [`aggregator`](super::aggregator).
 //! * The number of groups, the number of open windows and the state of each are bounded.
 
-use serde_json::{Value as Json, json};
+use serde_json::json;
+use serde_json::value::{RawValue, to_raw_value};
 
 use super::StageKind;
 use super::aggregator::{
@@ -303,7 +304,7 @@ impl Aggregator for Aggregate {
             || delta.retained_bytes > MAX_DELTA_RETAINED_BYTES
     }
 
-    fn restore(&self, saved: Option<&Json>) -> OpenWindows {
+    fn restore(&self, saved: Option<&RawValue>) -> OpenWindows {
         let none = || OpenWindows {
             windows: Windows::default(),
             closed: NO_TIME,
@@ -312,7 +313,7 @@ impl Aggregator for Aggregate {
             retained: Vec::new(),
             problems: AggregationProblems::default(),
         };
-        let Some(saved) = saved else { return none() };
+        let Some(saved) = saved.map(super::aggregator::parse_saved) else { return none() };
         let read = || {
             let windows = |name: &str| Windows::from_json(&self.rules, &saved[name]);
             Some(OpenWindows {
@@ -406,8 +407,8 @@ impl Aggregator for Aggregate {
         total.problems
     }
 
-    fn save(&self, total: &OpenWindows) -> Json {
-        json!({
+    fn save(&self, total: &OpenWindows) -> Box<RawValue> {
+        let saved = json!({
             "version": VERSION,
             "shape": self.fingerprint(),
             "open": total.windows.to_json(),
@@ -415,7 +416,8 @@ impl Aggregator for Aggregate {
             "closed": total.closed,
             "late": total.late.to_json(),
             "made_late": total.late_emissions,
-        })
+        });
+        to_raw_value(&saved).expect("a value is JSON")
     }
 }
 

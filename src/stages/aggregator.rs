@@ -6,7 +6,7 @@
 //!   metrics or its emitted events.
 //! * A delta is the contribution of some events. Deltas give the same total in any order.
 
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, DynReducer, OWN_STATE, Reducer};
@@ -67,7 +67,7 @@ pub trait Aggregator: Reducer {
     }
 
     /// Restores the compatible parts of the saved total, or returns an empty total.
-    fn restore(&self, saved: Option<&Value>) -> Self::Total;
+    fn restore(&self, saved: Option<&RawValue>) -> Self::Total;
 
     /// Commits a delta to the total.
     fn add(&self, total: &mut Self::Total, delta: Self::Delta);
@@ -97,13 +97,19 @@ pub trait Aggregator: Reducer {
         AggregationProblems::default()
     }
 
-    /// Serializes the total deterministically for the checkpoint, with its own format version.
-    fn save(&self, total: &Self::Total) -> Value;
+    /// Serializes the total deterministically for the checkpoint, with its own format version. The result is text,
+    /// because a tree of values would take ten times the memory.
+    fn save(&self, total: &Self::Total) -> Box<RawValue>;
 
     /// Returns the metrics to publish once the total is saved.
     fn snapshot(&self, _total: &Self::Total) -> MetricsSnapshot {
         MetricsSnapshot::default()
     }
+}
+
+/// Parses a saved total.
+pub fn parse_saved(saved: &RawValue) -> serde_json::Value {
+    serde_json::from_str(saved.get()).unwrap_or_default()
 }
 
 /// A type-erased [`Aggregator`], as the engine runs it.
@@ -121,7 +127,7 @@ pub trait DynAggregator: DynReducer {
     /// See [`Aggregator::is_large`].
     fn is_large(&self, delta: &AnyAggregate) -> bool;
     /// See [`Aggregator::restore`].
-    fn restore(&self, saved: Option<&Value>) -> AnyAggregate;
+    fn restore(&self, saved: Option<&RawValue>) -> AnyAggregate;
     /// See [`Aggregator::add`].
     fn add(&self, total: &mut AnyAggregate, delta: AnyAggregate);
     /// See [`Aggregator::expire`].
@@ -135,7 +141,7 @@ pub trait DynAggregator: DynReducer {
     /// See [`Aggregator::problems`].
     fn problems(&self, total: &AnyAggregate) -> AggregationProblems;
     /// See [`Aggregator::save`].
-    fn save(&self, total: &AnyAggregate) -> Value;
+    fn save(&self, total: &AnyAggregate) -> Box<RawValue>;
     /// See [`Aggregator::snapshot`].
     fn snapshot(&self, total: &AnyAggregate) -> MetricsSnapshot;
 }
@@ -159,7 +165,7 @@ impl<F: Aggregator> DynAggregator for F {
     fn is_large(&self, delta: &AnyAggregate) -> bool {
         Aggregator::is_large(self, delta.downcast_ref().expect(OWN_STATE))
     }
-    fn restore(&self, saved: Option<&Value>) -> AnyAggregate {
+    fn restore(&self, saved: Option<&RawValue>) -> AnyAggregate {
         Box::new(Aggregator::restore(self, saved))
     }
     fn add(&self, total: &mut AnyAggregate, delta: AnyAggregate) {
@@ -181,7 +187,7 @@ impl<F: Aggregator> DynAggregator for F {
     fn problems(&self, total: &AnyAggregate) -> AggregationProblems {
         Aggregator::problems(self, total.downcast_ref().expect(OWN_STATE))
     }
-    fn save(&self, total: &AnyAggregate) -> Value {
+    fn save(&self, total: &AnyAggregate) -> Box<RawValue> {
         Aggregator::save(self, total.downcast_ref().expect(OWN_STATE))
     }
     fn snapshot(&self, total: &AnyAggregate) -> MetricsSnapshot {

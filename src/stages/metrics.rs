@@ -9,16 +9,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use serde_json::{Value as Json, json};
+use serde::Deserialize;
+use serde_json::Value as Json;
+use serde_json::value::{RawValue, to_raw_value};
 
 use super::StageKind;
-use super::aggregator::{Aggregator, EmittedEvent, Watermark};
+use super::aggregator::{Aggregator, EmittedEvent, Watermark, parse_saved};
+use crate::activity::counts::OTHER;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
 use crate::event::{Batch, CallSignal, Field, FieldDemand, FieldType, NO_TIME, Nanos, Presence, Schema};
 use crate::expr::prefilter::{PushdownHint, StageLiterals};
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{CustomMetric, MetricFamily, MetricLabel, MetricValue, MetricsSnapshot, Series};
+use crate::output::json_yaml::object;
 
 mod definition;
 mod deployment_labels;
@@ -30,7 +34,7 @@ mod tool_metrics;
 use definition::LabelSet;
 pub(super) use definition::{MAX_VALUE_BYTES, truncate};
 use deployment_labels::DeploymentLabels;
-use series::{OTHER, SeriesRow, SeriesTable, SeriesValue, values};
+use series::{SeriesRow, SeriesTable, SeriesValue, values};
 use settings::{MeterSettings, MetricsSettings};
 use tool_metrics::{DeploymentTools, SIGNALS};
 
@@ -175,15 +179,28 @@ impl Metrics {
     }
 }
 
+/// The small parts of this stage's saved state.
+#[derive(Deserialize)]
+struct SavedOutline {
+    groups: BTreeMap<String, serde::de::IgnoredAny>,
+    deployments: BTreeMap<String, Json>,
+    #[serde(default)]
+    sifted: bool,
+}
+
+impl SavedOutline {
+    /// `None` for another aggregator's state, or if the input was filtered.
+    fn read(saved: &RawValue) -> Option<SavedOutline> {
+        serde_json::from_str(saved.get()).ok().filter(|outline: &SavedOutline| !outline.sifted)
+    }
+}
+
 /// Returns the tool metrics from this stage's saved state.
 ///
 /// `None` if the stage does not count tools, or if its input was filtered and so may lack calls.
-pub fn saved_tools(saved: &Json) -> Option<MetricsSnapshot> {
-    if saved["sifted"] == true {
-        return None;
-    }
+pub fn saved_tools(saved: &RawValue) -> Option<MetricsSnapshot> {
     let groups = vec![tool_metrics::group()];
-    saved["groups"].get(groups[0].fingerprint())?;
+    SavedOutline::read(saved)?.groups.get(&groups[0].fingerprint())?;
     let tools = Metrics {
         groups,
         tools: true,
@@ -198,8 +215,8 @@ pub fn saved_tools(saved: &Json) -> Option<MetricsSnapshot> {
 }
 
 /// Returns the templates whose one-call containers this stage's saved state has counted.
-pub fn saved_templates(saved: &Json) -> impl Iterator<Item = &String> {
-    let all = saved["deployments"].as_object().into_iter().flatten();
+pub fn saved_templates(saved: &RawValue) -> impl Iterator<Item = String> + use<> {
+    let all = SavedOutline::read(saved).into_iter().flat_map(|outline| outline.deployments);
     all.filter(|(name, one)| DeploymentTools::from_json(name, one).is_one_call).map(|(name, _)| name)
 }
 
@@ -282,10 +299,12 @@ impl Aggregator for Metrics {
         PushdownHint::Drops(tools.ok_or_else(|| "the required literals of `extract` are unknown".to_owned()))
     }
 
-    fn restore(&self, saved: Option<&Json>) -> SeriesCounts {
+    fn restore(&self, saved: Option<&RawValue>) -> SeriesCounts {
         let mut counts = SeriesCounts::default();
         self.ensure_tables(&mut counts);
-        let Some(saved) = saved.filter(|saved| saved["version"] == VERSION) else { return counts };
+        let Some(saved) = saved.map(parse_saved).filter(|saved| saved["version"] == VERSION) else {
+            return counts;
+        };
         for (at, group) in self.groups.iter().enumerate() {
             let found = &saved["groups"][group.fingerprint()];
             match SeriesTable::from_json(found, &group.empty) {
@@ -345,17 +364,18 @@ impl Aggregator for Metrics {
         true
     }
 
-    fn save(&self, total: &SeriesCounts) -> Json {
-        let mut groups = serde_json::Map::new();
-        for (at, group) in self.groups.iter().enumerate() {
-            let mut table = total.tables[at].to_json();
-            table["refused"] = total.rejected[at].into();
-            groups.insert(group.fingerprint(), table);
-        }
-        let deployments = total.deployments.iter().map(|(name, one)| (name.to_string(), one.to_json()));
-        let deployments: serde_json::Map<String, Json> = deployments.collect();
-        let sifted = self.filtered.load(Ordering::Relaxed);
-        json!({ "version": VERSION, "groups": groups, "deployments": deployments, "sifted": sifted })
+    fn save(&self, total: &SeriesCounts) -> Box<RawValue> {
+        let groups = self.groups.iter().enumerate();
+        let groups =
+            groups.map(|(at, group)| (group.fingerprint(), total.tables[at].to_json(total.rejected[at])));
+        let deployments = total.deployments.iter().map(|(name, one)| (&**name, one.to_json()));
+        let saved = object! {
+            version: VERSION,
+            groups: BTreeMap::from_iter(groups),
+            deployments: BTreeMap::from_iter(deployments),
+            sifted: self.filtered.load(Ordering::Relaxed),
+        };
+        to_raw_value(&saved).expect("all map keys are texts")
     }
 
     fn snapshot(&self, total: &SeriesCounts) -> MetricsSnapshot {

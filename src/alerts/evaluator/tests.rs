@@ -14,6 +14,7 @@ use crate::health::testing::{event, running};
 use crate::platform::deployment::{ContainerState, Details, HealthCheck};
 use crate::platform::mcp::McpError;
 use crate::platform::probe::{FailedAddress, ProbeError};
+use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Usage;
 
 const STEP: Nanos = 15 * SECOND;
@@ -606,4 +607,60 @@ fn dropping_the_deployment_drops_the_labels_that_describe_it() {
     assert_eq!(host.wait(1), "all share tool");
     let tool = host.evaluator.alerts(true).last().unwrap();
     assert_eq!((tool.label("template"), tool.label("team")), (Some("github"), None));
+}
+
+#[test]
+fn invented_tool_names_keep_the_totals_and_hide_no_outage() {
+    let mut host = Host::new("{}");
+    for step in 0..3 {
+        for name in 0..30_000 {
+            host.log(&format!("a{step}_{name}"), ToolCounts { calls: 1, ..ToolCounts::default() });
+        }
+        host.calls(5, if step == 0 { 0 } else { 5 });
+        host.step();
+        assert!(host.evaluator.state.upcoming.tools.keys().count() <= MAX_LIVE_ENTRIES);
+    }
+    assert_eq!(host.wait(1), "tool_failing");
+    assert!(host.last("summary").contains("search fails"));
+    assert!(host.evaluator.problems().any(|text| text.starts_with("too many")));
+    let totals = &host.evaluator.state.health.activity.deployments["web"].totals;
+    assert_eq!((totals.values().map(|tool| tool.calls).sum::<u64>(), totals.len()), (90_015, 10_001));
+    host.evaluator.close_windows(host.seen.now + 16 * MINUTE);
+    assert!(serde_json::to_vec(host.evaluator.state()).unwrap().len() < 5_000, "idle names make room");
+}
+
+#[test]
+fn many_busy_tools_get_coarse_windows_with_one_cause() {
+    let mut host = Host::new("defaults: false");
+    for step in 0..12 {
+        for name in 0..2_000 {
+            let mut counts = ToolCounts { calls: 10, failures: 1, ..ToolCounts::default() };
+            counts.add_cause(format!("cause {step}"), Occurrences { count: 1, ..Occurrences::default() });
+            host.log(&name.to_string(), counts);
+        }
+        host.step();
+    }
+    host.step();
+    let tools = &host.evaluator.state.health.history.services.values().next().unwrap().tools;
+    let windows = || tools.values().flat_map(|tool| tool.windows.values());
+    assert_eq!(windows().map(|counts| counts.calls).sum::<u64>(), 240_000);
+    assert!(windows().map(|counts| 1 + 3 * counts.causes.len()).sum::<usize>() < 50_000);
+}
+
+#[test]
+fn removed_containers_leave_the_state_and_a_quiet_one_stays() {
+    let mut host = Host::new("{}");
+    host.calls(1, 0);
+    for name in (0..500).map(|number| format!("job-{number}")) {
+        let emitter = Emitter { deployment: name.clone(), ..host.emitter() };
+        let counts = ToolCounts { calls: 1, ..ToolCounts::default() };
+        host.counts.tools.add(window_end(host.seen.now, STEP), (emitter, "search".into()), counts);
+        let events = RecentEvents { name: Some(name.clone()), ended: true, ..RecentEvents::default() };
+        host.seen.engines[0].removed.insert(name, events);
+    }
+    host.wait(9);
+    assert_eq!(host.evaluator.state.health.activity.deployments.len(), 501);
+    host.wait(2);
+    assert_eq!(host.evaluator.state.health.activity.deployments["web"].totals["search"].calls, 1);
+    assert!(serde_json::to_vec(host.evaluator.state()).unwrap().len() < 3_000);
 }

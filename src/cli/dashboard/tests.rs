@@ -244,7 +244,7 @@ fn invented_tool_names_are_counted_in_bounded_memory() {
     (0..names).for_each(|n| engine.log_tool("a", (&n.to_string(), ""), 1, [1, 0]));
     let calls = engine.fleet().entries[0].server.as_ref().unwrap().status.calls.calls();
     assert_eq!((calls, engine.report().rows.len()), (Some(names as u64), MAX_TOOL_ROWS + 1));
-    assert_eq!(engine.health.activity.deployments["a"].totals.len(), MAX_TOOLS);
+    assert_eq!(engine.health.activity.deployments["a"].totals.len(), MAX_TOOLS + 1);
 }
 
 #[test]

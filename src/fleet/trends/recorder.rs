@@ -107,6 +107,7 @@ impl RecordedContainers {
                 &Emitter { deployment: name.clone(), ..Emitter::default() },
                 "",
                 &counts,
+                false,
             );
         }
         self.health.update(&polls, now, &settings);

@@ -2,12 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::event::{MINUTE, Nanos};
+use crate::activity::periods::REMOVED_RETENTION;
+use crate::event::Nanos;
 use crate::platform::events::{ContainerAction, ContainerEvent};
 use crate::platform::recent_events::RecentEvents;
-
-/// How long the events of a removed container are retained.
-const REMOVED_RETENTION: Nanos = 10 * MINUTE;
 
 /// Removed containers retained.
 const MAX_REMOVED: usize = 1024;
@@ -62,6 +60,7 @@ impl EventLog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::event::MINUTE;
 
     #[test]
     fn removed_containers_are_limited_by_age_and_number() {

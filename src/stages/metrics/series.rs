@@ -6,13 +6,14 @@
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
+use serde::Serialize;
+use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 
+use crate::activity::counts::OTHER;
 use crate::event::Nanos;
 use crate::metrics::{ExactSum, Exemplar, Histogram};
-
-/// The value of every label in the overflow row.
-pub const OTHER: &str = "__other__";
+use crate::output::json_yaml::object;
 
 /// Terminates each label value in a key. It never occurs in UTF-8.
 pub const TERMINATOR: u8 = 0xff;
@@ -192,14 +193,15 @@ impl SeriesTable {
         true
     }
 
-    /// Serializes the table for the checkpoint.
-    pub fn to_json(&self) -> Value {
+    /// Serializes the table for the checkpoint, with the number of `refused` values. Each row becomes text at once, which
+    /// takes a tenth of the memory.
+    pub fn to_json(&self, refused: u64) -> impl Serialize + use<> {
         let line = |line: &SeriesRow| {
             let values: Vec<&str> = values(&line.key).collect();
             let cells: Vec<Value> = line.cells.iter().map(cell_to_json).collect();
-            json!([values, cells])
+            to_raw_value(&(values, cells)).expect("rows are JSON")
         };
-        json!({ "over": self.overflowed, "lines": self.rows.iter().map(line).collect::<Vec<_>>() })
+        object! { over: self.overflowed, refused: refused, lines: Vec::from_iter(self.rows.iter().map(line)) }
     }
 
     /// Restores a table that was saved with the same metrics.

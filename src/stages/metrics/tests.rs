@@ -267,7 +267,7 @@ fn saved_values_are_restored_unless_the_definition_changed() {
     add(&*before, &mut total, &batches());
     let saved = before.save(&total);
     let again = before.restore(Some(&saved));
-    assert_eq!(before.save(&again), saved);
+    assert_eq!(before.save(&again).get(), saved.get());
     assert_eq!(exposition(&*before, &again), exposition(&*before, &total));
     let after = aggregator(settings(json!([1, 3])));
     let found = exposition(&*after, &after.restore(Some(&saved)));
@@ -441,10 +441,10 @@ fn counters_continue_when_deployment_labels_change() {
     let (plain, labelled) = (aggregator(json!("tools")), aggregator(json!({ "labels": ["note", "absent"] })));
     let mut total = plain.restore(None);
     add(&*plain, &mut total, &[extracted(&["tool_call: x"])]);
-    let mut saved = plain.save(&total);
+    let mut saved = parse_saved(&plain.save(&total));
     // Version 0.1 saves neither the container nor labels.
     saved["deployments"][NAME].as_array_mut().unwrap().truncate(2);
-    let mut total = labelled.restore(Some(&saved));
+    let mut total = labelled.restore(Some(&to_raw_value(&saved).unwrap()));
     assert_eq!(exposition(&*labelled, &total)[0], calls("", 1));
     add(&*labelled, &mut total, &[extracted(&["tool_call: x"])]);
     let saved = labelled.save(&total);
