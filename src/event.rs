@@ -31,7 +31,7 @@ pub use flags::RowFlags;
 pub use id::EventId;
 pub use level::{Level, Levels};
 pub use observed::ObservedElsewhere;
-pub use partition::{Identity, Origin, PartitionId, SharedOrigin, template_of};
+pub use partition::{Identity, Origin, PartitionId, SharedOrigin, is_container_id, template_of};
 pub use prefilter_hits::PrefilterHits;
 pub use schema::{Presence, Schema};
 pub use span::{Buffer, Lease, Span, Text};

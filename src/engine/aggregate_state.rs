@@ -17,11 +17,11 @@ use tokio::sync::watch;
 
 use crate::checkpoint::snapshot::{Checkpoint, SavedAggregate};
 use crate::event::reducer::AnyAggregate;
-use crate::event::{Nanos, unix_now};
+use crate::event::{Nanos, is_container_id, unix_now};
 use crate::metrics::MetricsSnapshot;
 use crate::output::{AnySink, SendError};
 use crate::plan::Branch;
-use crate::stages::aggregator::{AggregationProblems, PartitionWatermark, Watermark};
+use crate::stages::aggregator::{AggregationProblems, ExistingContainers, PartitionWatermark, Watermark};
 use crate::telemetry::BranchCounters;
 
 use super::aggregate_queue::{AggregateQueues, OrphanedEvents};
@@ -39,6 +39,11 @@ fn merge(branches: &[Branch], into: &mut AggregateDeltas, from: &mut AggregateDe
             None => *into = Some(delta),
         }
     }
+}
+
+/// The id of the container whose log or events a partition has.
+fn container_of(key: &str) -> Option<Box<str>> {
+    key.split(|c: char| !c.is_ascii_alphanumeric()).find(|part| is_container_id(part)).map(Box::from)
 }
 
 /// A partition's uncommitted deltas up to its newest resume point.
@@ -85,6 +90,7 @@ impl PendingDelta {
 pub(super) struct AggregateStore {
     /// Per branch; `None` if it has no aggregator.
     totals: Mutex<Vec<Option<AggregateTotal>>>,
+    containers: Mutex<ExistingContainers>,
     /// Whether the next run resumes from this state.
     resumable: bool,
     /// Every source has opened its initial partitions.
@@ -148,6 +154,7 @@ impl AggregateStore {
         };
         AggregateStore {
             totals: Mutex::new(branches.iter().zip(queues).zip(counters).map(start).collect()),
+            containers: Mutex::new(saved.partitions.keys().filter_map(|key| container_of(key)).collect()),
             resumable,
             stop,
             ready: AtomicBool::new(false),
@@ -163,8 +170,20 @@ impl AggregateStore {
     }
 
     /// Registers a partition. No window closes until its watermark is known.
-    pub(super) fn partition_opened(&self, number: usize) {
+    pub(super) fn partition_opened(&self, number: usize, key: &str) {
+        self.containers().extend(container_of(key));
         self.update_watermarks((number, Some(PartitionWatermark::default())), |_| true);
+    }
+
+    /// Signals that a partition's input is gone.
+    pub(super) fn partition_removed(&self, key: &str) {
+        if let Some(id) = container_of(key) {
+            self.containers().remove(&id);
+        }
+    }
+
+    fn containers(&self) -> MutexGuard<'_, ExistingContainers> {
+        self.containers.lock().unwrap_or_else(|e| e.into_inner())
     }
 
     /// Signals that every source has opened its initial partitions.
@@ -280,7 +299,7 @@ impl AggregateStore {
                 unpublished.push(None);
                 continue;
             };
-            total.changed |= aggregator.expire(&mut total.state, now);
+            total.changed |= aggregator.expire(&mut total.state, now, &self.containers());
             total.queues.all().for_each(|queue| queue.remove_committed());
             if was_full {
                 // Sources were paused by backpressure, so restart their idle timers.

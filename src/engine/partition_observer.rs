@@ -34,7 +34,7 @@ impl StartupBarrier {
 impl PartitionObserver for StartupBarrier {
     fn opened(&self, number: usize, key: &str, start: &serde_json::Value) {
         let shared = &self.shared;
-        shared.aggregates.partition_opened(number);
+        shared.aggregates.partition_opened(number, key);
         if let Some(checkpointer) = shared.checkpointer.as_ref().filter(|_| shared.saves_positions) {
             checkpointer.opening(key, start);
         }
@@ -44,6 +44,7 @@ impl PartitionObserver for StartupBarrier {
         }
     }
     fn forget(&self, key: &str) {
+        self.shared.aggregates.partition_removed(key);
         if let Some(checkpointer) = &self.shared.checkpointer
             && let Err(error) = checkpointer.forget(key)
         {
@@ -51,6 +52,7 @@ impl PartitionObserver for StartupBarrier {
         }
     }
     fn retire(&self, key: &str, read_until: Option<(&str, Nanos)>) {
+        self.shared.aggregates.partition_removed(key);
         if let Some(checkpointer) = &self.shared.checkpointer {
             checkpointer.retire(key, read_until.map(|(source, time)| (source.to_owned(), time)));
         }

@@ -15,6 +15,11 @@ pub fn template_of(name: &str) -> Option<&str> {
     (hex && digits(clock, 6) && digits(day, 4) && !template.is_empty()).then_some(template)
 }
 
+/// Whether a text is the full id of a container.
+pub fn is_container_id(text: &str) -> bool {
+    text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit())
+}
+
 /// Metadata of the container, file or service that produced a line. Rendered once, not per event. Stage
 /// state saves it under these field names.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

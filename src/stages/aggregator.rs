@@ -6,6 +6,8 @@
 //!   metrics or its emitted events.
 //! * A delta is the contribution of some events. Deltas give the same total in any order.
 
+use std::collections::HashSet;
+
 use serde_json::value::RawValue;
 
 use crate::config::{Diags, Settings};
@@ -32,6 +34,9 @@ pub struct AggregationProblems {
     /// Values that are not a valid number or time.
     pub rejected: u64,
 }
+
+/// The ids of the containers that a pipeline has read, and that have not been removed.
+pub type ExistingContainers = HashSet<Box<str>>;
 
 /// A stage that counts events.
 pub trait Aggregator: Reducer {
@@ -73,7 +78,7 @@ pub trait Aggregator: Reducer {
     fn add(&self, total: &mut Self::Total, delta: Self::Delta);
 
     /// Removes entries that have expired at `now` and returns whether there were any. Called about once a second.
-    fn expire(&self, _total: &mut Self::Total, _now: Nanos) -> bool {
+    fn expire(&self, _total: &mut Self::Total, _now: Nanos, _existing: &ExistingContainers) -> bool {
         false
     }
 
@@ -131,7 +136,7 @@ pub trait DynAggregator: DynReducer {
     /// See [`Aggregator::add`].
     fn add(&self, total: &mut AnyAggregate, delta: AnyAggregate);
     /// See [`Aggregator::expire`].
-    fn expire(&self, total: &mut AnyAggregate, now: Nanos) -> bool;
+    fn expire(&self, total: &mut AnyAggregate, now: Nanos, existing: &ExistingContainers) -> bool;
     /// See [`Aggregator::before_checkpoint`].
     fn before_checkpoint(&self, total: &mut AnyAggregate, watermark: &Watermark<'_>) -> bool;
     /// See [`Aggregator::take_due`].
@@ -171,8 +176,8 @@ impl<F: Aggregator> DynAggregator for F {
     fn add(&self, total: &mut AnyAggregate, delta: AnyAggregate) {
         Aggregator::add(self, total.downcast_mut().expect(OWN_STATE), *delta.downcast().expect(OWN_STATE));
     }
-    fn expire(&self, total: &mut AnyAggregate, now: Nanos) -> bool {
-        Aggregator::expire(self, total.downcast_mut().expect(OWN_STATE), now)
+    fn expire(&self, total: &mut AnyAggregate, now: Nanos, existing: &ExistingContainers) -> bool {
+        Aggregator::expire(self, total.downcast_mut().expect(OWN_STATE), now, existing)
     }
 
     fn before_checkpoint(&self, total: &mut AnyAggregate, watermark: &Watermark<'_>) -> bool {

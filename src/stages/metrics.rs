@@ -2,7 +2,7 @@
 //!
 //! * The engine counts each event exactly once and restores the values after a restart; see
 //!   [`aggregator`](super::aggregator).
-//! * Cardinality and label length are bounded, and the series of idle deployments expire.
+//! * Cardinality and label length are bounded, and the series of removed or idle deployments expire.
 //! * Unknown values are omitted instead of reported as 0; see [`tool_metrics`].
 
 use std::collections::BTreeMap;
@@ -14,8 +14,9 @@ use serde_json::Value as Json;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::StageKind;
-use super::aggregator::{Aggregator, EmittedEvent, Watermark, parse_saved};
+use super::aggregator::{Aggregator, EmittedEvent, ExistingContainers, Watermark, parse_saved};
 use crate::activity::counts::OTHER;
+use crate::activity::periods::REMOVED_RETENTION;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
 use crate::event::{Batch, CallSignal, Field, FieldDemand, FieldType, NO_TIME, Nanos, Presence, Schema};
@@ -340,17 +341,19 @@ impl Aggregator for Metrics {
         if first { Vec::new() } else { events::from_snapshot(&self.snapshot(total), time) }
     }
 
-    fn expire(&self, total: &mut SeriesCounts, now: Nanos) -> bool {
+    fn expire(&self, total: &mut SeriesCounts, now: Nanos, existing: &ExistingContainers) -> bool {
         // A timestamp far in the future would freeze a gauge until then.
         total.tables.iter_mut().for_each(|table| table.clamp_gauge_times(now));
-        // A deployment restored from the last run may still be read, so start its idle timer here.
-        total
-            .deployments
-            .values_mut()
-            .filter(|one| one.idle_since == NO_TIME)
-            .for_each(|one| one.idle_since = now);
         let before = total.deployments.len();
-        total.deployments.retain(|_, one| now.saturating_sub(one.idle_since) < self.idle);
+        total.deployments.retain(|_, one| {
+            let exists = one.container_id().map(|id| existing.contains(id));
+            // A deployment restored from the last run may still be read, so its idle timer starts here too.
+            if one.idle_since == NO_TIME || exists == Some(true) {
+                one.idle_since = now;
+            }
+            let limit = if exists == Some(false) { self.idle.min(REMOVED_RETENTION) } else { self.idle };
+            exists == Some(true) || now.saturating_sub(one.idle_since) < limit
+        });
         if total.deployments.len() == before {
             return false;
         }

@@ -5,6 +5,7 @@ use serde_json::Value;
 use crate::alerts::{DOCUMENTED, backtest, firing};
 use crate::faults::Disk;
 use crate::harness::containers::PrivateDaemon;
+use crate::harness::scrape::{get, port};
 use crate::harness::services::{Container, ContainerBuilder, Engine, docker, podman, unique};
 use crate::harness::{Process, TestDir, mcpp, test_dir, wait_for, wait_until, write_file};
 
@@ -122,6 +123,29 @@ fn one_call_containers_count_page_and_show_as_their_template() {
         fleet.wait_until_saved(|state| !state.contains(one.name()) && !state.contains(one.id()));
     }
     assert!(!alerts().contains(r#""alertname":"down""#), "{}", alerts());
+    run.stop().assert_code(0);
+}
+
+#[test]
+fn quiet_container_keeps_its_series_until_it_is_removed() {
+    let (fleet, port) = (Fleet::new(docker(), ""), port());
+    let [stopped, removed] =
+        [(); 2].map(|()| fleet.shell("echo \"Tool 'x' completed in 2ms\"; sleep 900").start());
+    let pipeline = format!(
+        "{{ sources: {{ all: {{ docker: {{ targets: [{}], host: '{}' }} }} }}, stages: [parse: auto, extract: tools],
+        sinks: {{ counts: {{ stages: [metrics: {{ idle: 1ms }}], prometheus: {{ listen: '127.0.0.1:{port}' }} }} }} }}",
+        fleet.template,
+        fleet.engine.host()
+    );
+    write_file(fleet.dir.path(), "pipeline.yaml", pipeline);
+    let run = mcpp(["run", "--data-dir=data", "pipeline.yaml"]).current_dir(fleet.dir.path()).start();
+    let series = |one: &Container| format!("mcp_tool_calls_total{{deployment=\"{}\"", one.name());
+    let names = [series(&stopped), series(&removed)];
+    let shown = || get(port, "/metrics").map(|text| names.each_ref().map(|name| text.contains(name)));
+    wait_until("both series", || shown() == Some([true, true]));
+    stopped.kill();
+    removed.remove();
+    wait_until("the expiry", || shown() == Some([true, false]));
     run.stop().assert_code(0);
 }
 

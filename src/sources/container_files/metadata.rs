@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 
-use crate::event::Origin;
+use crate::event::{Origin, is_container_id};
 use crate::input::decode::{owner_of_pod, template_of};
 
 /// A container's key and metadata.
@@ -36,15 +36,12 @@ pub(super) fn from_path(path: &Path) -> ContainerInfo {
     ContainerInfo { key, origin }
 }
 
-fn is_id(text: &str) -> bool {
-    text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit())
-}
-
 /// The container id in the file name (`ID-json.log`) or in the nearest directory name.
 fn container_id(path: &Path) -> Option<&str> {
     let name = path.file_name()?.to_str()?;
-    let from_name = name.split(['-', '.']).next().filter(|part| is_id(part));
-    from_name.or_else(|| path.iter().rev().filter_map(|part| part.to_str()).find(|part| is_id(part)))
+    let from_name = name.split(['-', '.']).next().filter(|part| is_container_id(part));
+    from_name
+        .or_else(|| path.iter().rev().filter_map(|part| part.to_str()).find(|part| is_container_id(part)))
 }
 
 fn from_docker_config(path: &Path, id: &str) -> ContainerInfo {
@@ -115,7 +112,7 @@ pub(super) fn is_own(key: &str) -> bool {
         // The container engine mounts hostname and resolv.conf from the container's directory.
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         let own = mounts.lines().filter(|line| line.contains("/containers/") && line.contains("/hostname "));
-        own.flat_map(|line| line.split(['/', ' '])).find(|part| is_id(part)).map(str::to_owned)
+        own.flat_map(|line| line.split(['/', ' '])).find(|part| is_container_id(part)).map(str::to_owned)
     });
     own.as_deref() == Some(key)
 }

@@ -66,7 +66,8 @@ pub struct OwnSettings {
     /// `__other__`.
     #[schemars(range(min = 1, max = 1000000))]
     max_series: usize,
-    /// Remove a deployment's series after this long without input from it.
+    /// Remove a deployment's series after this long without input from it. A container keeps its series while it exists,
+    /// and for at most 10 minutes after its removal.
     idle: Interval,
     /// Interval at which an event sink receives the values.
     every: Interval,

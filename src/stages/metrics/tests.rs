@@ -2,7 +2,7 @@ use serde_json::json;
 
 use super::*;
 use crate::event::reducer::AnyAggregate;
-use crate::event::{Cell as Value, Origin, Row, SharedOrigin};
+use crate::event::{Cell as Value, HOUR, Origin, Row, SharedOrigin};
 use crate::metrics::ExpositionFormat;
 use crate::stages::Stage;
 use crate::stages::aggregator::DynAggregator;
@@ -286,7 +286,7 @@ fn future_timestamp_does_not_freeze_a_gauge() {
         batch
     };
     add(&*aggregator, &mut total, &[at(1 << 61, 7)]);
-    aggregator.expire(&mut total, 1_000);
+    aggregator.expire(&mut total, 1_000, &[].into());
     add(&*aggregator, &mut total, &[at(1_001, 109)]);
     assert!(exposition(&*aggregator, &total).contains(&"load 109".to_owned()));
 }
@@ -300,9 +300,9 @@ fn a_deployment_is_in_use_while_its_old_log_is_read() {
         let mut batch = extracted(LINES);
         batch.read_at = 1;
         add(&*aggregator, &mut total, &[batch]);
-        assert!(!aggregator.expire(&mut total, now * minute));
+        assert!(!aggregator.expire(&mut total, now * minute, &[].into()));
     }
-    assert!(aggregator.expire(&mut total, 15 * minute));
+    assert!(aggregator.expire(&mut total, 15 * minute, &[].into()));
 }
 
 #[test]
@@ -313,10 +313,10 @@ fn series_of_an_idle_deployment_expire() {
     // A restored deployment gets a new idle timer, because its backlog may still be read.
     let mut total = aggregator.restore(Some(&aggregator.save(&total)));
     let minute = 60 * crate::event::SECOND;
-    assert!(!aggregator.expire(&mut total, 10 * minute));
-    assert!(!aggregator.expire(&mut total, 11 * minute - 1));
+    assert!(!aggregator.expire(&mut total, 10 * minute, &[].into()));
+    assert!(!aggregator.expire(&mut total, 11 * minute - 1, &[].into()));
     assert_eq!(samples_of(&exposition(&*aggregator, &total), "mcp_tool_calls_total").len(), 2);
-    assert!(aggregator.expire(&mut total, 11 * minute));
+    assert!(aggregator.expire(&mut total, 11 * minute, &[].into()));
     let found = exposition(&*aggregator, &total);
     assert_eq!(samples_of(&found, "mcp"), found[1..], "{found:#?}");
     assert!(
@@ -450,4 +450,44 @@ fn counters_continue_when_deployment_labels_change() {
     let saved = labelled.save(&total);
     assert_eq!(exposition(&*labelled, &labelled.restore(Some(&saved)))[0], calls(r#"note="a \"b\"","#, 2));
     assert_eq!(exposition(&*plain, &plain.restore(Some(&saved)))[0], calls("", 2));
+}
+
+/// A batch with one call of a container of the template `demo`.
+fn call_in(number: usize, is_one_call: bool) -> Batch {
+    let mut batch = extracted(&["Tool 'x' completed in 2ms"]);
+    let (deployment, container) = (Some(format!("c{number}")), Some(format!("{number:064x}")));
+    let origin = Origin { deployment, container, is_one_call, ..batch.origins[0].origin.clone() };
+    batch.origins[0] = SharedOrigin::new(origin);
+    Arc::get_mut(&mut batch.partition).unwrap().origin = batch.origins[0].clone();
+    batch
+}
+
+#[test]
+fn one_call_containers_share_the_series_of_their_template() {
+    let aggregator = aggregator(json!({ "own": [{ "counter": "lines_total", "labels": ["deployment"] }] }));
+    let mut total = aggregator.restore(None);
+    (0..200).for_each(|number| add(&*aggregator, &mut total, &[call_in(number, true)]));
+    assert!(
+        !aggregator.expire(&mut total, 0, &[].into()) && !aggregator.expire(&mut total, HOUR, &[].into())
+    );
+    let found = exposition(&*aggregator, &total);
+    assert_eq!(
+        samples_of(&found, "mcp_tool_calls"),
+        [r#"mcp_tool_calls_total{deployment="demo",tool="x"} 200"#]
+    );
+    assert_eq!(samples_of(&found, "lines_total"), [r#"lines_total{deployment="demo"} 200"#]);
+    let saved = aggregator.save(&total);
+    assert!(saved.get().len() < 1_000 && saved_templates(&saved).eq(["demo"]), "{saved}");
+}
+
+#[test]
+fn series_last_as_long_as_their_container() {
+    let aggregator = aggregator(json!("tools"));
+    let (mut total, existing) = (aggregator.restore(None), [format!("{:064x}", 0).into()].into());
+    (0..200).for_each(|number| add(&*aggregator, &mut total, &[call_in(number, false)]));
+    let times = [0, REMOVED_RETENTION - 1, REMOVED_RETENTION, 1_000 * HOUR];
+    assert_eq!(times.map(|now| aggregator.expire(&mut total, now, &existing)), [false, false, true, false]);
+    let found = samples_of(&exposition(&*aggregator, &total), "mcp_tool_calls_total");
+    assert_eq!(found, [r#"mcp_tool_calls_total{deployment="c0",tool="x"} 1"#]);
+    assert!(aggregator.save(&total).get().len() < 1_000);
 }

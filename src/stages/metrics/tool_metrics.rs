@@ -16,7 +16,7 @@ use super::definition::{LabelSet, MetricDefinition, MetricSource, deployment_of}
 use super::deployment_labels::{DeploymentLabels, LabelValues, TEMPLATE};
 use crate::event::{
     Batch, CallInFlight, CallSignal, Column, Field, Identity, NO_FORMAT, NO_TIME, Nanos, RowFlags, Signals,
-    Value, template_of,
+    Value, is_container_id, template_of,
 };
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue as Number, Series, histogram};
@@ -90,6 +90,11 @@ impl DeploymentTools {
         self.is_one_call |= later.is_one_call;
         self.labels.extend(later.labels);
         self.running = later.running.or(self.running.take());
+    }
+
+    /// The id of its newest container, if a container engine has assigned one.
+    pub fn container_id(&self) -> Option<&str> {
+        self.container.as_ref().map(|(id, _)| &**id).filter(|id| is_container_id(id))
     }
 
     /// Serializes the state for the checkpoint.
