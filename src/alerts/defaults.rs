@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::alert::Alert;
 use super::instances::{Instance, Violation};
 use super::notify::ReceiverFailure;
 use super::settings::{Actions, DefaultRules, FailureAction, WarningAction};
@@ -116,6 +117,28 @@ impl DefaultRule {
             }
             _ => 0,
         }
+    }
+
+    /// Whether an alert may hold although the rule has not found it in the time `observed` since its state was lost.
+    pub fn may_still_hold(self, alert: &Alert, observed: Nanos, facts: &Facts<'_>) -> bool {
+        let limits = &facts.settings.limits;
+        let hang = nanos(limits.not_answering.within.0) + nanos(limits.not_answering.pending_for.0);
+        let needed = match self {
+            Self::ToolFailing(_) | Self::Slower(_) => self.window(),
+            Self::CrashLoop(_) | Self::OutOfMemory | Self::HealthWarning | Self::RestartsExhausted => {
+                nanos(limits.crash_loop.within.0)
+            }
+            Self::NotAnswering(_) | Self::HealthCritical => hang,
+            Self::Blind(_) | Self::ReceiverFailing => blind::detection_time(alert),
+            Self::Down(_) | Self::HealthCheck | Self::LogDisk => 0,
+            // These compare with the lost history, so only a call ends them.
+            Self::Silent(_) | Self::CoverageLost(_) => {
+                let history = facts.state.history.services.get(&Service::from_labels(&alert.labels));
+                if history.is_some_and(|own| own.last_call > 0) { 0 } else { DAY }
+            }
+        };
+        let is_about_exit = matches!(self, Self::Down(_) | Self::HealthCritical | Self::RestartsExhausted);
+        observed < needed || is_about_exit && deployments::is_still_down(alert, facts)
     }
 
     pub fn evaluate(self, facts: &RuleFacts<'_>) -> Vec<Violation> {

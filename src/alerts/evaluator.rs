@@ -4,7 +4,8 @@
 //! * Rules about logs are evaluated at every multiple of the evaluation interval, on the *log clock*, which follows the
 //!   reading. A live run and a backtest therefore evaluate the same windows at the same times.
 //! * While the log clock catches up, no alert starts to fire, so a problem that is over stays unreported.
-//! * Missing data resolves nothing.
+//! * Missing data resolves nothing. That includes lost state: an alert that only the receivers remember is *recovered*,
+//!   and fires until its rule finds it again or has had the time to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use super::config::AlertsConfig;
 use super::defaults::{DefaultRule, RuleFacts};
 use super::event_groups::EventGroups;
 use super::handoff::Parcel;
-use super::instances::{Instances, Round, Transition};
+use super::instances::{Instance, Instances, Round, Transition};
 use super::known_metrics::{is_polled, uses_log_clock};
 use super::notify::ReceiverFailure;
 use super::rule::Rule;
@@ -53,6 +54,8 @@ const RESOLVED_RETENTION: Nanos = 5 * MINUTE;
 /// Keys of problems. The other keys are rule names, which have no control characters.
 const LIMIT_PROBLEM: &str = "\0limit";
 const LATE_PROBLEM: &str = "\0late";
+/// The key of the recovered alerts among those of the rules.
+const RECOVERED: &str = "\0recovered";
 
 /// The input of one evaluation.
 #[derive(Debug, Default)]
@@ -193,7 +196,9 @@ impl Evaluator {
             defaults.push(DefaultRule::ReceiverFailing);
         }
         state.alerts.retain(|name, _| {
-            names.contains(name.as_str()) || config.rules.iter().any(|rule| rule.key == *name)
+            name == RECOVERED
+                || names.contains(name.as_str())
+                || config.rules.iter().any(|rule| rule.key == *name)
         });
         let keys = config.rules.iter().filter_map(Rule::event_condition).map(|one| one.fingerprint);
         state.events = keys.map(|key| (key, state.events.remove(&key).unwrap_or_default())).collect();
@@ -434,6 +439,15 @@ impl Evaluator {
                 self.problems.insert(rule.key.clone(), (time, text));
             }
         }
+        if let Some(mut recovered) = alerts.remove(RECOVERED).filter(|all| all.iter().next().is_some()) {
+            alerts.values_mut().for_each(|instances| instances.take_over(&mut recovered, &mut out));
+            recovered.resolve_unless(
+                |one| pass != Pass::Wall || self.may_find_again(one, seen),
+                time,
+                &mut out,
+            );
+            alerts.insert(RECOVERED.to_owned(), recovered);
+        }
         self.state.alerts = alerts;
         self.problems.retain(|_, (at, _)| time - *at < RESOLVED_RETENTION);
         let resolved = &mut self.state.resolved;
@@ -445,6 +459,26 @@ impl Evaluator {
             };
         }
         out
+    }
+
+    /// Whether a rule needs more time to tell if a recovered alert still holds.
+    fn may_find_again(&self, instance: &Instance, seen: &Observations) -> bool {
+        let (state, name) = (&self.state, instance.alert.name());
+        // A rate needs two samples.
+        let observed = |on_log_clock: bool| {
+            let (now, since) = match on_log_clock {
+                true => (state.log_clock, state.counted_since),
+                false => (seen.now, state.polled_since),
+            };
+            now - since.max(self.observed_since).max(instance.active_since) - 2 * nanos(self.config.step)
+        };
+        let mut own = self.config.rules.iter().filter(|rule| rule.name == name);
+        let mut defaults = self.defaults.iter().filter(|rule| rule.name() == name);
+        let facts = self.facts(seen.now, seen);
+        self.unobserved.engines > 0
+            || own.any(|rule| observed(rule.uses_log_clock()) < rule.window() + nanos(rule.keep_firing_for))
+            || defaults
+                .any(|rule| rule.may_still_hold(&instance.alert, observed(rule.uses_log_clock()), &facts))
     }
 
     fn evaluate_defaults(
@@ -552,6 +586,17 @@ impl Evaluator {
 }
 
 impl EvaluatorState {
+    /// Recovers those of the receivers' firing alerts that the state lacks, because it was damaged, deleted or not saved.
+    pub fn recover(&mut self, announced: Vec<Alert>, now: Nanos) {
+        let firing = self.alerts.values().flat_map(Instances::iter).filter(|one| one.is_firing);
+        let firing: BTreeSet<Labels> = firing.map(|one| one.alert.labels.clone()).collect();
+        for alert in announced.into_iter().filter(|alert| !firing.contains(&alert.labels)) {
+            if self.resolved.get(&alert.labels).is_none_or(|ended| ended.ends_at < Some(alert.starts_at)) {
+                self.alerts.entry(RECOVERED.to_owned()).or_default().insert_recovered(alert, now);
+            }
+        }
+    }
+
     /// Follows a clock that was set back, so that timers and windows keep their remaining time.
     fn rewind(&mut self, by: Nanos, step: Nanos) {
         self.alerts.values_mut().for_each(|instances| instances.rewind(by));

@@ -48,7 +48,7 @@ impl Violation {
 pub(super) struct Instance {
     pub alert: Alert,
     pub is_firing: bool,
-    active_since: Nanos,
+    pub active_since: Nanos,
     /// The first evaluation without the condition.
     clear_since: Option<Nanos>,
 }
@@ -109,14 +109,45 @@ impl Instances {
             } else if instance.is_firing {
                 let text = (round.resolution)(&instance);
                 instance.alert.annotations.extend(text.map(|text| ("resolved".to_owned(), text)));
-                instance.alert.ends_at = Some(round.time.max(instance.alert.starts_at));
-                out.push(Transition { at: round.time, alert: instance.alert });
+                out.push(instance.resolve(round.time));
             }
         }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Instance> {
         self.0.values()
+    }
+
+    /// Adds a firing alert that no rule has found yet.
+    pub fn insert_recovered(&mut self, alert: Alert, now: Nanos) {
+        let labels = alert.labels.clone();
+        self.0.insert(labels, Instance { alert, is_firing: true, active_since: now, clear_since: None });
+    }
+
+    /// Continues the `recovered` alerts that this rule has found again: they fire at once, keep their start, and are no
+    /// news in `out`.
+    pub fn take_over(&mut self, recovered: &mut Instances, out: &mut Vec<Transition>) {
+        for instance in self.0.values_mut() {
+            if let Some(earlier) = recovered.0.remove(&instance.alert.labels) {
+                (instance.is_firing, instance.alert.starts_at) = (true, earlier.alert.starts_at);
+                out.retain(|one| one.alert.labels != earlier.alert.labels);
+            }
+        }
+    }
+
+    /// Resolves the alerts that fail `keep`.
+    pub fn resolve_unless(
+        &mut self,
+        keep: impl Fn(&Instance) -> bool,
+        time: Nanos,
+        out: &mut Vec<Transition>,
+    ) {
+        for (labels, instance) in std::mem::take(&mut self.0) {
+            match keep(&instance) {
+                true => drop(self.0.insert(labels, instance)),
+                false => out.push(instance.resolve(time)),
+            }
+        }
     }
 
     /// Forgets the pending alerts, whose condition may not have held during an absence.
@@ -144,6 +175,11 @@ impl Instance {
             active_since: round.time,
             clear_since: None,
         }
+    }
+
+    fn resolve(mut self, time: Nanos) -> Transition {
+        self.alert.ends_at = Some(time.max(self.alert.starts_at));
+        Transition { at: time, alert: self.alert }
     }
 
     fn keeps_firing(&mut self, round: &Round<'_>) -> bool {

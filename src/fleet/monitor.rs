@@ -161,9 +161,11 @@ impl Effects {
             return Ok((Effects::DryRun(Box::new(Simulation::new(config)), silences), Default::default()));
         };
         let dir = monitor_dir(data_dir, pipeline);
-        let (files, state) = MonitorFiles::open(&dir)?;
+        let (files, mut state) = MonitorFiles::open(&dir)?;
         let notifier = Notifier::start(config.clone(), &dir, SilenceStore::new(data_dir));
-        Ok((Effects::Live(notifier.map_err(|error| error.to_string())?, files), state))
+        let notifier = notifier.map_err(|error| error.to_string())?;
+        state.recover(notifier.firing(), unix_now());
+        Ok((Effects::Live(notifier, files), state))
     }
 }
 

@@ -14,7 +14,7 @@ use crate::activity::causes::top_causes;
 use crate::activity::counts::{ErrorLine, Merge as _, Service};
 use crate::activity::deployments::{DeploymentActivity, ERROR_LINE_RETENTION, RecentCalls};
 use crate::event::{DAY, MINUTE, Nanos, SECOND, nanos};
-use crate::platform::deployment::{ContainerState, Details, HealthCheck};
+use crate::platform::deployment::{ContainerState, Deployment, Details, HealthCheck};
 use crate::platform::mcp::McpError;
 use crate::platform::probe::ProbeError;
 use crate::platform::recent_events::{Crash, fits_a_stop};
@@ -29,6 +29,9 @@ const MAX_STDERR_AGE: Nanos = 10 * SECOND;
 const MAX_EXIT_AGE: Nanos = 10 * MINUTE;
 /// An engine that shuts down stops its containers within this time, and reports each stop as a request.
 const SHUTDOWN_TIME: Nanos = 20 * SECOND;
+
+/// Part of every finding about a server that has crashed and was removed by the engine.
+pub const REMOVED_AFTER_CRASH: &str = "was removed";
 
 /// Why a container's latest run ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -228,21 +231,22 @@ impl ContainerRecord {
                 }
                 Some(events) => events.exit_code.filter(|code| *code != 0 || self.has_served).map(|code| {
                     let is_oom = events.out_of_memory >= Some(now - MAX_EXIT_AGE);
-                    (*events.exits.last().unwrap_or(&now), describe_exit(code, is_oom) + " and was removed")
+                    (
+                        *events.exits.last().unwrap_or(&now),
+                        describe_exit(code, is_oom) + " and " + REMOVED_AFTER_CRASH,
+                    )
                 }),
                 // An engine that restarts removes such containers, and forgets its events.
                 None => (self.has_served && self.has_missed_polls)
-                    .then(|| (self.last_active, "was removed without a stop request".to_owned())),
+                    .then(|| (self.last_active, format!("{REMOVED_AFTER_CRASH} without a stop request"))),
             };
         }
         let Some((time, _)) = self.removal else { return false };
         self.explain_exits(events.iter().flat_map(|events| &events.exits), activity);
-        let mut others =
-            poll.statuses.iter().map(|status| &status.deployment).filter(|one| one.state.is_active());
-        let has_successor = others.any(|one| {
-            one.name == self.name
-                || one.template.as_ref() == Some(&self.service.name) && one.created > Some(time)
-        });
+        let has_successor = poll
+            .statuses
+            .iter()
+            .any(|one| is_successor(&one.deployment, &self.name, &self.service.name, time));
         !has_successor && now - time < DAY
     }
 
@@ -259,6 +263,12 @@ impl ContainerRecord {
     pub fn finding(&self, rule: Rule, severity: Severity, why: String) -> Finding {
         Finding::new(rule, severity, &self.service, Subject::Deployment(self.name.clone()), why)
     }
+}
+
+/// Whether `one` replaces a server that was removed at `time`.
+pub fn is_successor(one: &Deployment, name: &str, template: &str, time: Nanos) -> bool {
+    one.state.is_active()
+        && (one.name == name || one.template.as_deref() == Some(template) && one.created > Some(time))
 }
 
 /// The result of a container's inspection; empty if that has failed.

@@ -158,3 +158,33 @@ fn sixty_kills_lose_no_announcement_and_no_resolution() {
     events.dedup();
     assert_eq!((events.len(), alertmanager.inbox.messages().len()), (changes.len(), changes.len()));
 }
+
+#[test]
+fn damaged_state_neither_resolves_nor_repeats_an_alert() {
+    let (dir, webhook) = (test_dir(), Inbox::webhook());
+    let pipeline = json!({
+        "name": "p", "sources": { "app": { "file": { "paths": ["app.log"] } } }, "stages": [{ "parse": "auto" }],
+        "alerts": {
+            "evaluation_interval": "1s", "defaults": false,
+            "alerts": [{ "name": "errors", "logs": "level >= ERROR", "more_than": 0, "within": "1h" }],
+            "notifications": { "group_wait": "0s", "group_interval": "0s", "webhook": webhook.url() },
+        },
+    });
+    write_file(dir.path(), "p.yaml", pipeline.to_string());
+    write_file(dir.path(), "app.log", "ERROR no database\nINFO retrying\n");
+    let start = || mcpp(["run", "--data-dir=data", "p.yaml"]).current_dir(dir.path()).start();
+    let run = start();
+    wait_until("the alert", || !webhook.messages().is_empty());
+    run.stop().assert_code(0);
+    let [state, status] =
+        ["state.json.zst", "status.json"].map(|name| dir.path().join("data/p/alerts").join(name));
+    let whole = std::fs::read(&state).unwrap();
+    for damaged in [Some(&whole[..whole.len() - 1]), Some(&[]), None] {
+        damaged.map_or_else(|| std::fs::remove_file(&state), |bytes| std::fs::write(&state, bytes)).unwrap();
+        let (run, mut seen) = (start(), std::collections::HashSet::new());
+        wait_until("two evaluations", || seen.insert(std::fs::read(&status).unwrap()) && seen.len() > 2);
+        run.stop().assert_code(0);
+        assert_eq!(webhook.messages().len(), 1);
+        assert!(std::fs::read_to_string(&status).unwrap().contains(r#""firing":[{"#));
+    }
+}

@@ -1,7 +1,7 @@
 //! The default rule about mcpp itself.
 
 use super::RuleFacts;
-use crate::alerts::alert::Labels;
+use crate::alerts::alert::{Alert, Labels};
 use crate::alerts::instances::Violation;
 use crate::alerts::notify::ReceiverFailure;
 use crate::event::{MINUTE, Nanos, nanos};
@@ -14,6 +14,11 @@ use crate::telemetry::read_counters::GapCause;
 
 /// How long a gap keeps its alert firing.
 const GAP_DURATION: Nanos = 15 * MINUTE;
+
+/// How long the cause of an alert must be absent after a start, before it counts as gone.
+pub(super) fn detection_time(alert: &Alert) -> Nanos {
+    if matches!(alert.label("cause"), Some("gap" | "removal")) { GAP_DURATION } else { MINUTE }
+}
 
 fn violation(cause: &str, pending_for: Nanos, problem: &str, recovery: &str) -> Violation {
     let found =

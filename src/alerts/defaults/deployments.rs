@@ -1,12 +1,12 @@
 //! Decides which findings about containers become alerts.
 
 use super::{DefaultRule, RuleFacts};
-use crate::alerts::alert::Labels;
+use crate::alerts::alert::{Alert, Labels};
 use crate::alerts::instances::{Instance, Violation};
-use crate::event::{MINUTE, nanos};
-use crate::health::containers::{Container, ExitCause};
+use crate::event::{DAY, MINUTE, nanos};
+use crate::health::containers::{Container, ExitCause, REMOVED_AFTER_CRASH, is_successor};
 use crate::health::wording::{argument, count, past_time};
-use crate::health::{EnginePoll, Finding, Health, HealthLevel, Rule, Severity};
+use crate::health::{EnginePoll, Facts, Finding, Health, HealthLevel, Rule, Severity};
 use crate::output::human::time_span;
 use crate::platform::select::Selection;
 
@@ -172,6 +172,20 @@ fn missing(target: &str, facts: &RuleFacts<'_>) -> Option<Violation> {
             .annotate("see", "mcpp list".to_owned())
             .annotate("resolved", format!("{target}: is deployed."))
     })
+}
+
+/// Whether the server of an alert has not run again. Without its record it would pass for a leftover, or be unknown.
+pub(super) fn is_still_down(alert: &Alert, facts: &Facts<'_>) -> bool {
+    let Some(name) = alert.label("deployment") else { return false };
+    if let Some(container) = facts.containers().find(|one| one.record.name == name) {
+        return !container.is_running() && !container.is_stopped_by_request();
+    }
+    let template = alert.label("template").unwrap_or(name);
+    alert.annotation("summary").is_some_and(|text| text.contains(REMOVED_AFTER_CRASH))
+        && facts.now - alert.starts_at < DAY
+        && !facts
+            .containers()
+            .any(|one| is_successor(&one.status.deployment, name, template, alert.starts_at))
 }
 
 pub(super) fn resolution(rule: DefaultRule, instance: &Instance, facts: &RuleFacts<'_>) -> Option<String> {

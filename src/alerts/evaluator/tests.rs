@@ -664,3 +664,61 @@ fn removed_containers_leave_the_state_and_a_quiet_one_stays() {
     assert_eq!(host.evaluator.state.health.activity.deployments["web"].totals["search"].calls, 1);
     assert!(serde_json::to_vec(host.evaluator.state()).unwrap().len() < 3_000);
 }
+
+impl Host {
+    /// Restarts mcpp without its state and without the engine's events, but with the receivers' state.
+    fn lose_state(&mut self) -> Vec<Alert> {
+        let (announced, mut state) =
+            (Vec::from_iter(self.evaluator.alerts(true).cloned()), EvaluatorState::default());
+        state.recover(announced.clone(), self.seen.now);
+        self.evaluator = Evaluator::new(self.evaluator.config.clone(), state, None);
+        self.seen.engines[0].statuses.iter_mut().for_each(|status| status.events = Default::default());
+        self.seen.engines[0].removed.clear();
+        self.transitions.clear();
+        announced
+    }
+}
+
+#[test]
+fn lost_state_neither_resolves_nor_repeats_an_alert_that_still_holds() {
+    let fail = |host: &mut Host| {
+        host.calls(1, 1);
+        host.matches(0, 1);
+    };
+    let mut host = Host::new(QUOTA);
+    assert_eq!(host.run(5, fail), "quota tool_failing");
+    let announced = host.lose_state();
+    host.step();
+    host.absence(0, |_| {});
+    assert_eq!(host.run(30, fail), "quota tool_failing");
+    assert_eq!(host.transitions, []);
+    assert!(
+        host.evaluator.alerts(true).map(|one| one.starts_at).eq(announced.iter().map(|one| one.starts_at))
+    );
+
+    host.lose_state();
+    assert_eq!(
+        [5, 1, 9, 1].map(|minutes| host.wait(minutes)),
+        ["quota tool_failing", "tool_failing", "tool_failing", ""]
+    );
+    assert_eq!(host.transitions.iter().filter(|one| one.alert.ends_at.is_some()).count(), 2);
+}
+
+#[test]
+fn after_lost_state_a_server_is_down_until_it_runs() {
+    for is_removed in [false, true] {
+        let mut host = Host::new("{}");
+        host.details().auto_remove = is_removed;
+        host.wait(1);
+        host.events("die:1");
+        if is_removed {
+            let removed = host.seen.engines[0].statuses.remove(0);
+            host.seen.engines[0].removed.insert("web".into(), removed.events);
+        }
+        assert_eq!(host.wait(30), "down");
+        host.lose_state();
+        assert_eq!((host.wait(60).as_str(), host.transitions.len()), ("down", 0));
+        host.seen.engines[0].statuses = vec![running("web", "github:1.8", host.seen.now)];
+        assert_eq!(host.wait(1), "");
+    }
+}

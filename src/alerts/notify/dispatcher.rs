@@ -212,6 +212,11 @@ impl Dispatcher {
         })
     }
 
+    /// The alerts that have not ended, as far as the dispatcher knows.
+    pub fn firing(&self) -> impl Iterator<Item = &Alert> {
+        self.alerts.values().map(|tracked| &tracked.alert).filter(|alert| alert.ends_at.is_none())
+    }
+
     /// Replaces the receiver's alerts with those of an evaluation. A missing alert ends now.
     pub fn update<'a>(&mut self, now: Nanos, alerts: impl Iterator<Item = &'a Alert>) {
         let mut alerts: Vec<&Alert> = alerts.collect();

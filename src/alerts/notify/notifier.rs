@@ -145,6 +145,14 @@ impl Notifier {
         }
     }
 
+    /// The alerts that fire according to the receivers' state. An alert appears once for each of its receivers.
+    pub fn firing(&self) -> Vec<Alert> {
+        self.receivers
+            .iter()
+            .flat_map(|one| Vec::from_iter(lock(&one.dispatcher).firing().cloned()))
+            .collect()
+    }
+
     /// The receivers that currently fail.
     pub fn failures(&self) -> Vec<ReceiverFailure> {
         let mut all: Vec<_> = self.receivers.iter().filter_map(|one| lock(&one.failure).clone()).collect();
