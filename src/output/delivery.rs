@@ -33,7 +33,7 @@ use crate::telemetry::health::SinkHealth;
 
 use super::Chunk;
 use super::dead_letter::DeadLetter;
-use super::network_sink::{FrameRange, NetworkSink, Request, RequestError, SinkResponse};
+use super::network_sink::{FrameRange, NetworkSink, Request, RequestError};
 
 mod batcher;
 mod dead_letter_buffer;
@@ -47,7 +47,7 @@ pub mod spool;
 pub use super::delivery_settings::{DeliveryOptions, DeliverySettings, SpoolChoice, SpoolSettings, WhenFull};
 use super::network_sink::in_flight::{ChunkPool, Delegated, InFlightBatch, PendingAck};
 use dead_letter_buffer::PendingLetters;
-use dispatcher::{Attempt, Demand, Dispatcher, FailingGroup, GroupKey, Verdict};
+use dispatcher::{Attempt, AttemptResult, Demand, Dispatcher, FailingGroup, GroupKey, Verdict};
 use group_queues::{DeliveryQueues, GroupQueue};
 use lookahead::Lookahead;
 use outage_log::OutageLog;
@@ -125,7 +125,7 @@ pub enum Delivered {
 }
 
 /// A running attempt. Resolves to the key of its group queue, if any, the attempt and its result.
-type RunningAttempt<'a> = LocalBoxFuture<'a, (Option<GroupKey>, Attempt, Result<SinkResponse, RequestError>)>;
+type RunningAttempt<'a> = LocalBoxFuture<'a, (Option<GroupKey>, Attempt, AttemptResult)>;
 
 /// An encoded batch, or the part of one that another queue has delegated.
 #[derive(Debug)]
@@ -233,11 +233,7 @@ impl<'a> DeliveryQueue<'a> {
         context: DeliveryContext<'a>,
         DeliveryStorage { spool, fallback_dir, memory }: DeliveryStorage,
     ) -> DeliveryQueue<'a> {
-        let recovered = spool.as_ref().map_or(0, Spool::events);
-        let moving = context.counters.update_guard();
-        context.counters.recovered.add(recovered);
-        context.counters.spooled.add(recovered);
-        drop(moving);
+        context.count_recovered(spool.as_ref().map_or(0, Spool::events));
         let spooling = spool.as_ref().is_some_and(|spool| !spool.is_empty());
         let now = Instant::now();
         // Events buffered in memory cannot be dropped, and most of the spool must remain droppable.
@@ -288,13 +284,9 @@ impl<'a> DeliveryQueue<'a> {
         let is_sent = self.dispatcher.is_empty() && self.dead_letters.is_empty();
         let is_read = self.spool.as_ref().is_none_or(Spool::is_read);
         match self.dispatcher.has_suspects() {
-            false => is_sent && !self.has_spool_backlog(),
+            false => is_sent && (!self.spooling || self.spool.as_ref().is_none_or(Spool::is_empty)),
             true => is_sent && is_read && self.spooling && !self.in_final_retry_window(),
         }
-    }
-
-    fn has_spool_backlog(&self) -> bool {
-        self.spooling && self.spool.as_ref().is_some_and(|spool| !spool.is_empty())
     }
 
     /// The reason to abort delivery with events pending, if any.
@@ -384,7 +376,7 @@ impl<'a> DeliveryQueue<'a> {
     }
 
     /// Handles the result of an attempt.
-    fn handle_result(&mut self, attempt: Attempt, result: Result<SinkResponse, RequestError>) {
+    fn handle_result(&mut self, attempt: Attempt, result: AttemptResult) {
         self.context.health.requests.add(1);
         if result.is_ok() {
             self.context.health.bytes.add(attempt.request.body().len() as u64);

@@ -194,6 +194,10 @@ impl FrameRange {
         (self.to - self.from) as usize
     }
 
+    pub(crate) fn frames(&self) -> impl Iterator<Item = RequestFrame<'_>> {
+        (self.from..self.to).map(|at| self.batch.frame(at))
+    }
+
     /// Appends one frame to a list of ranges, extending the last range if possible.
     pub(crate) fn push(parts: &mut Vec<FrameRange>, batch: &Arc<InFlightBatch>, at: u32) {
         match parts.last_mut() {
@@ -279,7 +283,7 @@ impl Request {
 
     /// Iterates over the frames in order.
     pub fn iter_frames(&self) -> impl Iterator<Item = RequestFrame<'_>> {
-        self.parts.iter().flat_map(|part| (part.from..part.to).map(|at| part.batch.frame(at)))
+        self.parts.iter().flat_map(FrameRange::frames)
     }
 
     /// The concatenated headers and bodies, shared with their chunks without copying.

@@ -22,8 +22,8 @@ use crate::output::{FrameResult, Rejection};
 mod routes;
 mod suspects;
 
-use routes::{Assignment, Routes};
-pub(super) use routes::{GroupKey, MAX_QUEUES};
+use routes::Routes;
+pub(super) use routes::{FailingGroup, GroupKey, MAX_QUEUES};
 use suspects::{Suspects, Suspicion};
 
 /// Failed attempts before a request is split.
@@ -57,6 +57,9 @@ const TOO_BUSY: &str = "the destination is too busy to accept any event";
 
 /// The number of a spool entry, and the index of an event in it.
 pub(super) type SpooledEvent = (u64, u32);
+
+/// The result of sending a request once.
+pub(super) type AttemptResult = Result<SinkResponse, RequestError>;
 
 /// A request to send once. It returns to [`Dispatcher::record`] with its result.
 #[derive(Debug)]
@@ -101,22 +104,6 @@ pub(super) enum Verdict {
     Retried,
 }
 
-/// A group that fails while others succeed.
-#[derive(Debug)]
-pub(super) struct FailingGroup {
-    pub(super) key: GroupKey,
-    /// See [`NetworkSink::group_name`].
-    pub(super) name: Option<String>,
-    pub(super) backoff: Backoff,
-}
-
-/// The reason for a failure, and the earliest time to retry.
-#[derive(Clone, Debug)]
-pub(super) struct Backoff {
-    pub(super) reason: String,
-    pub(super) until: Instant,
-}
-
 /// The events that the queue wants to have sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Demand {
@@ -152,12 +139,6 @@ enum Phase {
     Confirmed,
 }
 
-/// An attempt that stored nothing.
-struct Failure {
-    rejection: Rejection,
-    cause: Cause,
-}
-
 /// What a response tells about the cause of its failure.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
@@ -168,7 +149,12 @@ enum Cause {
     /// The server asked for this delay.
     Throttled(Duration),
     Denied,
+    /// The server will never accept one of the events.
+    Rejected,
 }
+
+/// An attempt that stored nothing.
+type Failure = (Cause, Rejection);
 
 /// The unsent and failed events of one queue.
 pub(super) struct Dispatcher<'a> {
@@ -180,14 +166,13 @@ pub(super) struct Dispatcher<'a> {
     /// Requests to retry, in order.
     retries: VecDeque<Request>,
     suspects: Suspects,
-    /// `None` if groups cannot get queues of their own.
-    routes: Option<Routes<'a>>,
+    routes: Routes<'a>,
     in_flight: usize,
     outage: Outage,
     /// End of the current backoff.
     resume_at: Instant,
-    /// Request groups that have failed since the last success.
-    failed_groups: Vec<(String, Backoff)>,
+    /// Request groups that have failed since the last success, with the reason and the end of the backoff.
+    failed_groups: Vec<(String, String, Instant)>,
     /// The last two request groups that succeeded, and when; the latest first.
     successes: Vec<(String, Instant)>,
     verdicts: VecDeque<Verdict>,
@@ -203,7 +188,7 @@ impl<'a> Dispatcher<'a> {
             batcher: Batcher::new(options),
             retries: VecDeque::new(),
             suspects: Suspects::new(options.in_flight),
-            routes: sink.has_groups().then(|| Routes::new(sink)),
+            routes: Routes::new(sink, sink.has_groups()),
             in_flight: 0,
             outage: Outage::default(),
             resume_at: now,
@@ -216,9 +201,9 @@ impl<'a> Dispatcher<'a> {
     /// Creates the dispatcher of a group's queue, and routes the group's events there. With `failed_until`, it starts
     /// in a backoff.
     pub(super) fn for_group(&mut self, key: GroupKey, failed_until: Option<Instant>, now: Instant) -> Self {
-        self.routes.get_or_insert_with(|| Routes::new(self.sink)).open(key);
+        self.routes.open(key);
         Dispatcher {
-            routes: None,
+            routes: Routes::new(self.sink, false),
             retry_delay: self.retry_delay,
             outage: Outage { failures: u32::from(failed_until.is_some()), ..Outage::default() },
             ..Dispatcher::new(self.sink, self.options, failed_until.unwrap_or(now))
@@ -227,7 +212,7 @@ impl<'a> Dispatcher<'a> {
 
     /// Stops routing events to a group's queue.
     pub(super) fn close_group(&mut self, key: GroupKey) {
-        self.routes.iter_mut().for_each(|routes| routes.close(key));
+        self.routes.close(key);
     }
 
     /// Adds events to send.
@@ -299,12 +284,12 @@ impl<'a> Dispatcher<'a> {
 
     /// Whether a request group has failed since the last success.
     pub(super) fn has_failed(&self, group: &str) -> bool {
-        self.failed_groups.iter().any(|(failed, _)| failed == group)
+        self.failed_groups.iter().any(|(failed, ..)| failed == group)
     }
 
     /// Whether the frame's group has its own queue.
     pub(super) fn is_routed(&self, group: &str, frame: &RequestFrame<'_>) -> bool {
-        self.routes.as_ref().is_some_and(|routes| routes.queue_of(group, frame).is_some())
+        self.routes.queue_of(group, frame).is_some()
     }
 
     /// Whether every group in memory has failed, so that the queue should offer a spooled event of another one.
@@ -363,7 +348,7 @@ impl<'a> Dispatcher<'a> {
         if !(1..MAX_QUEUES).contains(&self.failed_groups.len()) {
             return None;
         }
-        let is_untried = |group: &str| self.failed_groups.iter().all(|(failed, _)| failed != group);
+        let is_untried = |group: &str| self.failed_groups.iter().all(|(failed, ..)| failed != group);
         match self.retries.iter().position(|request| is_untried(request.group())) {
             Some(at) => self.retries.remove(at),
             None => self.batcher.next_matching(now, true, is_untried),
@@ -400,45 +385,53 @@ impl<'a> Dispatcher<'a> {
     }
 
     /// Takes the result of an attempt. Its consequences follow from [`Dispatcher::next_verdict`].
-    pub(super) fn record(
-        &mut self,
-        mut attempt: Attempt,
-        result: Result<SinkResponse, RequestError>,
-        now: Instant,
-    ) {
+    pub(super) fn record(&mut self, mut attempt: Attempt, result: AttemptResult, now: Instant) {
         self.in_flight -= 1;
         attempt.request.attempts += 1;
-        match attempt.role {
-            Role::Lookahead(event) => return self.record_lookahead(&attempt.request, event, result, now),
-            Role::Suspect(_) => self.suspects.finish_attempt(),
-            Role::Regular | Role::Canary(_) => {}
+        if let Role::Suspect(_) = attempt.role {
+            self.suspects.finish_attempt();
         }
-        let (status, reason, cause) = match result {
-            Ok(SinkResponse::AllStored) => {
+        match (attempt.role, result.map_err(|error| self.classify(error))) {
+            (Role::Lookahead(event), result) => self.record_lookahead(&attempt.request, event, result, now),
+            (_, Ok(SinkResponse::AllStored)) => {
                 self.record_success(attempt.request.group(), now);
-                return self.verdicts.push_back(Verdict::Stored(attempt.request.parts));
+                self.verdicts.push_back(Verdict::Stored(attempt.request.parts));
             }
-            Ok(SinkResponse::Each { results, after }) => {
-                return self.record_each(attempt, &results, after, now);
+            (_, Ok(SinkResponse::Each { results, after })) => self.record_each(attempt, &results, after, now),
+            (_, Err((Cause::Rejected, rejection))) => {
+                self.end_outage(now);
+                match attempt.request.len() {
+                    1 => self.verdicts.push_back(Verdict::EventFails(attempt.request, rejection)),
+                    _ => self.halve(attempt.request, 0),
+                }
             }
-            Err(RequestError::TooLarge { reason }) => {
-                return self.record_rejection(attempt.request, Rejection { status: Some(413), reason }, now);
-            }
-            Err(RequestError::Rejected { status, reason }) => {
-                return self.record_rejection(attempt.request, Rejection { status, reason }, now);
-            }
-            Err(RequestError::Retryable { reason, after }) => {
-                (None, reason, after.map_or(self.unexplained(), Cause::Throttled))
-            }
-            Err(RequestError::ServerError { status, reason }) => (Some(status), reason, Cause::Unknown),
-            Err(RequestError::Denied { reason }) => (None, reason, Cause::Denied),
-        };
-        self.record_failure(attempt, Failure { rejection: Rejection { status, reason }, cause }, now);
+            (_, Err(failure)) => self.record_failure(attempt, failure, now),
+        }
+        // The waiting events of newly blamed groups move to their queues, in order.
+        if let Some(opened) = self.routes.take_changes() {
+            self.verdicts.extend(opened.into_iter().map(Verdict::GroupFails));
+            let retries = std::mem::take(&mut self.retries);
+            self.retries = retries.into_iter().filter_map(|request| self.reroute_request(request)).collect();
+            let parts = self.batcher.take_all();
+            self.add(parts, now);
+        }
     }
 
-    /// The cause of a failure that the response does not explain.
-    fn unexplained(&self) -> Cause {
-        if self.sink.may_have_poison_events() { Cause::Unknown } else { Cause::Unavailable }
+    fn classify(&self, error: RequestError) -> Failure {
+        let (cause, status, reason) = match error {
+            RequestError::Retryable { reason, after } => (self.cause(after, true), None, reason),
+            RequestError::ServerError { status, reason } => (Cause::Unknown, Some(status), reason),
+            RequestError::Denied { reason } => (Cause::Denied, None, reason),
+            RequestError::TooLarge { reason } => (Cause::Rejected, Some(413), reason),
+            RequestError::Rejected { status, reason } => (Cause::Rejected, status, reason),
+        };
+        (cause, Rejection { status, reason })
+    }
+
+    /// The cause of a retryable failure, from its requested delay and whether it is an error.
+    fn cause(&self, after: Option<Duration>, is_error: bool) -> Cause {
+        let may_be_poison = is_error && self.sink.may_have_poison_events();
+        after.map_or(if may_be_poison { Cause::Unknown } else { Cause::Unavailable }, Cause::Throttled)
     }
 
     /// A rejection also shows that the destination works.
@@ -446,7 +439,7 @@ impl<'a> Dispatcher<'a> {
         &mut self,
         request: &Request,
         event: SpooledEvent,
-        result: Result<SinkResponse, RequestError>,
+        result: Result<SinkResponse, Failure>,
         now: Instant,
     ) {
         match result {
@@ -456,19 +449,10 @@ impl<'a> Dispatcher<'a> {
                 Some(FrameResult::Rejected(_)) => {}
                 _ => return,
             },
-            Err(RequestError::Rejected { .. } | RequestError::TooLarge { .. }) => {}
+            Err((Cause::Rejected, _)) => {}
             Err(_) => return,
         }
         self.record_success(request.group(), now);
-    }
-
-    /// Bisects a rejected request down to the event at fault.
-    fn record_rejection(&mut self, request: Request, rejection: Rejection, now: Instant) {
-        self.end_outage(now);
-        match request.len() {
-            1 => self.verdicts.push_back(Verdict::EventFails(request, rejection)),
-            _ => self.halve(request, 0),
-        }
     }
 
     /// Handles a response with a result per event.
@@ -480,76 +464,61 @@ impl<'a> Dispatcher<'a> {
         now: Instant,
     ) {
         let request = &attempt.request;
-        let (mut stored, mut left) = (Vec::new(), Vec::new());
-        for (part, result) in request.parts_by_result(results) {
+        // The retry groups with a final result, and the events without one.
+        let (mut working, mut stored, mut left) = (HashSet::new(), Vec::new(), Vec::new());
+        let runs = request.parts_by_result(results);
+        for (part, result) in &runs {
             match result {
-                FrameResult::Stored => stored.push(part),
-                FrameResult::Rejected(rejection) => self
-                    .verdicts
-                    .push_back(Verdict::EventFails(request.with_parts(vec![part]), rejection.clone())),
+                FrameResult::Stored => stored.push(part.clone()),
+                FrameResult::Rejected(rejection) => {
+                    let rejected = request.with_parts(vec![part.clone()]);
+                    self.verdicts.push_back(Verdict::EventFails(rejected, rejection.clone()));
+                }
                 FrameResult::Busy => left.push((part, None)),
                 FrameResult::Retry(error) => left.push((part, Some(error))),
             }
         }
-        if left.iter().map(|(part, _)| part.len()).sum::<usize>() == request.len() {
+        let is_success = left.len() < runs.len();
+        let are_errors = left.iter().all(|(_, error)| error.is_some());
+        if is_success {
+            self.verdicts.push_back(Verdict::Stored(stored));
+            self.record_success(request.group(), now);
+            if left.is_empty() {
+                return;
+            }
+            let finished =
+                runs.iter().filter(|(_, run)| matches!(run, FrameResult::Stored | FrameResult::Rejected(_)));
+            let frames = finished.flat_map(|(part, _)| part.frames());
+            working.extend(frames.map(|frame| self.sink.retry_group(&frame)));
+        } else if !are_errors || !self.routes.is_enabled() || matches!(attempt.role, Role::Suspect(_)) {
             let error = left.iter().find_map(|(_, error)| error.cloned());
             let rejection = error.unwrap_or_else(|| Rejection::from_reason(TOO_BUSY));
-            let are_errors = left.iter().all(|(_, error)| error.is_some());
-            let unexplained = if are_errors { self.unexplained() } else { Cause::Unavailable };
-            let failure = Failure { rejection, cause: after.map_or(unexplained, Cause::Throttled) };
-            if !are_errors || self.routes.is_none() || matches!(attempt.role, Role::Suspect(_)) {
-                return self.record_failure(attempt, failure, now);
-            }
-            // The destination responds, so only the target of these events is failing.
-            self.verdicts.push_back(Verdict::Retried);
-            return self.blame_group(attempt, failure, now);
+            return self.record_failure(attempt, (self.cause(after, are_errors), rejection), now);
         }
-        self.verdicts.push_back(Verdict::Stored(stored));
-        self.record_success(request.group(), now);
-        if !left.is_empty() {
-            let until = now + (self.retry_delay)(self.options, after, request.attempts);
-            self.retry_rest(request, results, left, until, now);
-        }
-    }
-
-    /// After a partial success, blames the groups without a final result and the events with repeated errors. The
-    /// other events were throttled.
-    fn retry_rest(
-        &mut self,
-        request: &Request,
-        results: &[FrameResult],
-        left: Vec<(FrameRange, Option<&Rejection>)>,
-        until: Instant,
-        now: Instant,
-    ) {
+        // The destination responds. Groups without a final result are at fault, and so are events with repeated errors.
         self.verdicts.push_back(Verdict::Retried);
-        let is_final =
-            |result: &FrameResult| matches!(result, FrameResult::Stored | FrameResult::Rejected(_));
-        let finished = request.iter_frames().zip(results).filter(|(_, result)| is_final(result));
-        let working: HashSet<&[u8]> = finished.map(|(frame, _)| self.sink.retry_group(&frame)).collect();
-        let may_suspect = self.sink.may_have_poison_events() && request.attempts >= ATTEMPTS_BEFORE_SPLIT;
-        let (mut rest, mut has_routed) = (Vec::new(), false);
+        let until = now + (self.retry_delay)(self.options, after, request.attempts);
+        let may_suspect =
+            is_success && self.sink.may_have_poison_events() && request.attempts >= ATTEMPTS_BEFORE_SPLIT;
+        let mut rest = Vec::new();
         for (part, error) in left {
-            let backoff = Backoff { reason: error.map_or(TOO_BUSY, |error| &error.reason).to_owned(), until };
+            let reason = error.map_or(TOO_BUSY, |error| &error.reason);
             for at in part.from..part.to {
                 let frame = part.batch.frame(at);
                 let is_routed = !working.contains(self.sink.retry_group(&frame))
-                    && self.route(request.group(), &frame, &backoff);
-                has_routed |= is_routed;
+                    && self.routes.assign(request.group(), &frame, reason, until);
                 if !is_routed && may_suspect && error.is_some() && self.suspects.has_capacity() {
                     self.suspects.add(request.excerpt(&part.batch, at), until, now);
-                } else {
-                    FrameRange::push(&mut rest, &part.batch, at);
+                    continue;
+                }
+                FrameRange::push(&mut rest, &part.batch, at);
+                if !is_routed {
+                    self.resume_at = until;
                 }
             }
         }
-        let rest = self.reroute(rest);
         if !rest.is_empty() {
-            self.resume_at = until;
-            self.requeue(request.with_parts(rest), Role::Regular);
-        }
-        if has_routed {
-            self.reroute_waiting(now);
+            self.requeue(request.with_parts(rest), attempt.role);
         }
     }
 
@@ -559,16 +528,10 @@ impl<'a> Dispatcher<'a> {
         self.successes.retain(|(other, _)| other != group);
         self.successes.truncate(1);
         self.successes.insert(0, (group.to_owned(), now));
-        let mut has_routed = false;
-        let retries = std::mem::take(&mut self.retries);
-        for (failed, backoff) in std::mem::take(&mut self.failed_groups) {
-            for request in retries.iter().filter(|request| request.group() == failed && failed != group) {
-                has_routed |= self.route_all(request, &backoff);
+        for (failed, reason, until) in self.failed_groups.drain(..).filter(|(failed, ..)| failed != group) {
+            for request in self.retries.iter().filter(|request| request.group() == failed) {
+                self.routes.assign_all(request, &reason, until);
             }
-        }
-        self.retries = retries;
-        if has_routed {
-            self.reroute_waiting(now);
         }
     }
 
@@ -578,64 +541,53 @@ impl<'a> Dispatcher<'a> {
     }
 
     /// Decides who is at fault for an attempt that stored nothing.
-    fn record_failure(&mut self, attempt: Attempt, failure: Failure, now: Instant) {
+    fn record_failure(&mut self, attempt: Attempt, (cause, rejection): Failure, now: Instant) {
         self.verdicts.push_back(Verdict::Retried);
         // The group may have been given its own queue while the request was in flight.
         let Some(request) = self.reroute_request(attempt.request) else { return };
-        let attempt = Attempt { request, ..attempt };
-        let request = &attempt.request;
         let other_group_works =
             self.successes.iter().any(|(group, at)| group != request.group() && *at > attempt.sent_at);
-        let fails_alone = failure.cause == Cause::Unknown
+        let fails_alone = cause == Cause::Unknown
             && request.attempts >= ATTEMPTS_BEFORE_SPLIT
             && self.succeeded_at() > request.first_sent_at;
         match attempt.role {
-            Role::Suspect(suspicion) => self.blame_suspect(attempt.request, suspicion, failure, now),
+            Role::Suspect(mut suspicion) => {
+                let patience = self.options.give_up_after;
+                if cause == Cause::Unknown && suspicion.count_failure(self.succeeded_at(), patience, now) {
+                    return self.verdicts.push_back(Verdict::EventFails(request, rejection));
+                }
+                // Uncounted attempts also increase the backoff.
+                let retry_at = now + self.delay(Cause::Unknown, request.attempts);
+                self.suspects.retry(request, suspicion, retry_at);
+            }
             Role::Canary(_) => {
                 // The backoff of the first request continues.
-                if let Cause::Throttled(delay) = failure.cause {
+                if let Cause::Throttled(delay) = cause {
                     self.resume_at = self.resume_at.max(now + delay);
                 }
                 self.end_bisecting(Phase::Confirmed);
-                self.requeue(attempt.request, attempt.role);
+                self.requeue(request, attempt.role);
                 let first = self.retries[0].group().to_owned();
                 self.end_turn(&first);
             }
-            _ if other_group_works && self.routes.is_some() => self.blame_group(attempt, failure, now),
-            _ if fails_alone && request.len() > 1 => self.halve(attempt.request, 0),
-            _ if fails_alone && self.suspects.has_capacity() => {
-                let (part, delay) = (&request.parts[0], self.delay(failure.cause, 1));
-                self.suspects.add(request.excerpt(&part.batch, part.from), now + delay, now);
+            _ if other_group_works && self.routes.is_enabled() => {
+                let until = now + self.delay(cause, 1);
+                if !self.routes.assign_all(&request, &rejection.reason, until) {
+                    self.resume_at = until;
+                }
+                self.requeue(request, attempt.role);
             }
-            _ => self.blame_destination(attempt, failure, now),
+            _ if fails_alone && request.len() > 1 => self.halve(request, 0),
+            _ if fails_alone && self.suspects.has_capacity() => {
+                let suspect = request.excerpt(&request.parts[0].batch, request.parts[0].from);
+                self.suspects.add(suspect, now + self.delay(cause, 1), now);
+            }
+            _ => self.blame_destination(Attempt { request, ..attempt }, (cause, rejection), now),
         }
-    }
-
-    /// Retries a suspect later, or gives it up.
-    fn blame_suspect(&mut self, request: Request, mut suspicion: Suspicion, failure: Failure, now: Instant) {
-        if failure.cause == Cause::Unknown
-            && suspicion.count_failure(self.succeeded_at(), self.options.give_up_after, now)
-        {
-            return self.verdicts.push_back(Verdict::EventFails(request, failure.rejection));
-        }
-        // Uncounted attempts also increase the backoff.
-        let retry_at = now + self.delay(Cause::Unknown, request.attempts);
-        self.suspects.retry(request, suspicion, retry_at);
-    }
-
-    /// Moves the request's groups to their own queues.
-    fn blame_group(&mut self, attempt: Attempt, failure: Failure, now: Instant) {
-        let backoff = Backoff { reason: failure.rejection.reason, until: now + self.delay(failure.cause, 1) };
-        self.route_all(&attempt.request, &backoff);
-        if attempt.request.iter_frames().any(|frame| !self.is_routed(attempt.request.group(), &frame)) {
-            self.resume_at = backoff.until;
-        }
-        self.requeue(attempt.request, attempt.role);
-        self.reroute_waiting(now);
     }
 
     /// Backs off, and plans the probes that could shift the blame.
-    fn blame_destination(&mut self, attempt: Attempt, Failure { rejection, cause }: Failure, now: Instant) {
+    fn blame_destination(&mut self, attempt: Attempt, (cause, rejection): Failure, now: Instant) {
         let Attempt { request, sent_at, .. } = attempt;
         let group = request.group().to_owned();
         self.outage.failures = self.outage.failures.saturating_add(1);
@@ -652,10 +604,9 @@ impl<'a> Dispatcher<'a> {
             delay = delay.min(MAX_BISECT_BACKOFF);
         }
         self.resume_at = now + delay;
-        if self.routes.is_some() {
+        if self.routes.is_enabled() {
             if !self.has_failed(&group) && self.failed_groups.len() < MAX_QUEUES {
-                let backoff = Backoff { reason: rejection.reason.clone(), until: self.resume_at };
-                self.failed_groups.push((group.clone(), backoff));
+                self.failed_groups.push((group.clone(), rejection.reason.clone(), self.resume_at));
             }
             let has_response =
                 rejection.status.is_some() || matches!(cause, Cause::Throttled(_) | Cause::Denied);
@@ -665,10 +616,9 @@ impl<'a> Dispatcher<'a> {
         self.verdicts.push_back(Verdict::DestinationFails(rejection.reason));
         if is_bisecting && request.attempts >= ATTEMPTS_BEFORE_SPLIT {
             self.outage.is_canary_due = request.len() == 1;
-            return if request.len() == 1 {
-                self.retries.push_front(request)
-            } else {
-                self.halve(request, 0)
+            return match request.len() {
+                1 => self.retries.push_front(request),
+                _ => self.halve(request, 0),
             };
         }
         let canary_delay = self.options.give_up_after / CANARY_DELAY_DIVISOR;
@@ -698,7 +648,7 @@ impl<'a> Dispatcher<'a> {
     fn delay(&self, cause: Cause, failures: u32) -> Duration {
         let backoff = |requested| (self.retry_delay)(self.options, requested, failures);
         match cause {
-            Cause::Unknown | Cause::Unavailable => backoff(None),
+            Cause::Unknown | Cause::Unavailable | Cause::Rejected => backoff(None),
             Cause::Throttled(requested) => backoff(Some(requested)),
             Cause::Denied => backoff(None).max(DENIED_BACKOFF.min(self.options.max_backoff)),
         }
@@ -726,29 +676,9 @@ impl<'a> Dispatcher<'a> {
         request.halves().into_iter().rev().for_each(|half| self.retries.insert(at, half));
     }
 
-    /// Gives the frame's group a queue if possible. Returns whether it has one.
-    fn route(&mut self, group: &str, frame: &RequestFrame<'_>, backoff: &Backoff) -> bool {
-        let assignment = self.routes.as_mut().map_or(Assignment::None, |routes| routes.assign(group, frame));
-        if let Assignment::New(key) = assignment {
-            let name = self.sink.group_name(group, frame);
-            self.verdicts.push_back(Verdict::GroupFails(FailingGroup {
-                key,
-                name,
-                backoff: backoff.clone(),
-            }));
-        }
-        assignment != Assignment::None
-    }
-
-    /// Gives the request's groups queues. Returns whether any has one.
-    fn route_all(&mut self, request: &Request, backoff: &Backoff) -> bool {
-        request.iter_frames().fold(false, |any, frame| self.route(request.group(), &frame, backoff) | any)
-    }
-
     /// Moves the events of groups that have their own queues. Returns the others.
     fn reroute(&mut self, parts: Vec<FrameRange>) -> Vec<FrameRange> {
-        let Some(routes) = &self.routes else { return parts };
-        let (rest, moved) = routes.split(parts);
+        let (rest, moved) = self.routes.split(parts);
         self.verdicts.extend(moved.into_iter().map(|(key, parts)| Verdict::Moved(key, parts)));
         rest
     }
@@ -760,13 +690,5 @@ impl<'a> Dispatcher<'a> {
             all if all == request.len() => Some(request),
             _ => Some(request.with_parts(rest)),
         }
-    }
-
-    /// Reroutes all waiting events, in order, after a group got its own queue.
-    fn reroute_waiting(&mut self, now: Instant) {
-        let retries = std::mem::take(&mut self.retries);
-        self.retries = retries.into_iter().filter_map(|request| self.reroute_request(request)).collect();
-        let parts = self.batcher.take_all();
-        self.add(parts, now);
     }
 }

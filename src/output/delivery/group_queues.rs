@@ -16,11 +16,10 @@ use std::time::Instant;
 
 use futures_util::stream::FuturesUnordered;
 
-use super::dispatcher::{Attempt, FailingGroup, GroupKey};
+use super::dispatcher::{Attempt, AttemptResult, FailingGroup, GroupKey};
 use super::spool::Spool;
 use super::{
-    Delivered, DeliveryQueue, DeliveryStorage, PendingBatch, RequestError, RunningAttempt, SinkResponse,
-    SpoolSettings, WhenFull,
+    Delivered, DeliveryQueue, DeliveryStorage, PendingBatch, RunningAttempt, SpoolSettings, WhenFull,
 };
 use crate::config::Size;
 use crate::output::Rejection;
@@ -92,11 +91,11 @@ impl<'a> DeliveryQueues<'a> {
 
     /// Transfers batches and acks between queues, and removes the queues of recovered groups.
     fn exchange(&mut self) {
-        for FailingGroup { key, name, backoff } in std::mem::take(&mut self.main.separated) {
+        for FailingGroup { key, name, reason, retry_at } in std::mem::take(&mut self.main.separated) {
             let name = name.as_deref().unwrap_or("one group of its events");
             let name = format!("{} ({name})", self.main.context.name);
-            let mut queue = self.main.new_group_queue(key, name, Some(backoff.until));
-            queue.report_failure(&backoff.reason);
+            let mut queue = self.main.new_group_queue(key, name, Some(retry_at));
+            queue.report_failure(&reason);
             self.groups.insert(key, queue);
         }
         let memory = self.main.max_buffered_bytes / 2 / self.groups.len().max(1);
@@ -185,12 +184,7 @@ impl<'a> DeliveryQueues<'a> {
     }
 
     /// Passes the result of an attempt to its queue.
-    pub(super) fn handle_result(
-        &mut self,
-        key: Option<GroupKey>,
-        attempt: Attempt,
-        result: Result<SinkResponse, RequestError>,
-    ) {
+    pub(super) fn handle_result(&mut self, key: Option<GroupKey>, attempt: Attempt, result: AttemptResult) {
         if let Some(queue) = key.map_or(Some(&mut self.main), |key| self.groups.get_mut(&key)) {
             queue.handle_result(attempt, result);
         }
@@ -286,11 +280,7 @@ impl<'a> DeliveryQueue<'a> {
         }
         match Spool::open(directory, settings.clone()) {
             Ok(spool) => {
-                let recovered = spool.events();
-                let moving = self.context.counters.update_guard();
-                self.context.counters.recovered.add(recovered);
-                self.context.counters.spooled.add(recovered);
-                drop(moving);
+                self.context.count_recovered(spool.events());
                 self.spooling |= !spool.is_empty();
                 self.spool = Some(spool);
             }

@@ -12,6 +12,13 @@ use super::{
 use crate::output::network_sink::in_flight::{InFlightBatch, PendingAck};
 
 impl DeliveryContext<'_> {
+    /// Counts events that an earlier process left in a spool.
+    pub(super) fn count_recovered(&self, events: u64) {
+        let _moving = self.counters.update_guard();
+        self.counters.recovered.add(events);
+        self.counters.spooled.add(events);
+    }
+
     /// Counts events that became durable in the spool.
     fn count_spooled(&self, events: u64) {
         let _moving = self.counters.update_guard();
@@ -275,9 +282,7 @@ impl DeliveryQueue<'_> {
         self.count_lost();
         if self.spool.take_if(|spool| spool.is_drain_only() && spool.is_empty()).is_some() {
             self.context.health.spool_bytes.set(0);
-            self.spooling = false;
-            let batches = std::mem::take(&mut self.blocked);
-            self.buffer_in_memory(batches);
+            self.stop_spooling();
         }
         let is_late = self.unacked.front().is_some_and(|(arrived_at, _)| now >= *arrived_at + SPILL_TIMEOUT);
         if is_late || (self.closing && self.dispatcher.is_failing()) {
@@ -290,12 +295,9 @@ impl DeliveryQueue<'_> {
             return self.log_recovery();
         }
         self.append_blocked();
-        let Some(spool) = &mut self.spool else { return };
-        if self.spooling && self.unacked.is_empty() && spool.is_empty() && !self.blocked.is_empty() {
-            // The spool is unwritable but has no older events, so send from memory.
-            self.spooling = false;
-            let batches = std::mem::take(&mut self.blocked);
-            self.buffer_in_memory(batches);
+        // Batches that are still blocked found the spool unwritable. It has no older events, so send them from memory.
+        if self.spooling && self.unacked.is_empty() && self.spool.as_ref().is_some_and(Spool::is_empty) {
+            self.stop_spooling();
         }
         let Some(spool) = &mut self.spool else { return };
         if self.group.is_none() {
@@ -307,11 +309,16 @@ impl DeliveryQueue<'_> {
                 return self.handle_disk_error(&error);
             }
         }
-        if self.spooling && self.blocked.is_empty() && self.unacked.is_empty() && spool.is_empty() {
-            self.spooling = false;
-        }
         if !self.spooling {
             self.log_recovery();
+        }
+    }
+
+    fn stop_spooling(&mut self) {
+        self.spooling = false;
+        let batches = std::mem::take(&mut self.blocked);
+        if !batches.is_empty() {
+            self.buffer_in_memory(batches);
         }
     }
 

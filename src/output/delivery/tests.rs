@@ -12,7 +12,7 @@ use crate::checkpoint::AckTracker;
 use crate::config::{Diags, Settings, Size};
 use crate::event::{BoxFuture, Event, EventId, EventKey, Schema};
 use crate::output::http_client::RequestBody;
-use crate::output::network_sink::RequestFrame;
+use crate::output::network_sink::{RequestFrame, SinkResponse};
 use crate::output::{Frame, FrameResult, Rejection, SendError};
 
 mod schedules;

@@ -4,10 +4,11 @@
 //! * A queue has the key of the group that opened it. If more than [`MAX_QUEUES`] groups fail at once, they share queues.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Instant;
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::output::network_sink::{FrameRange, NetworkSink, RequestFrame};
+use crate::output::network_sink::{FrameRange, NetworkSink, Request, RequestFrame};
 
 /// Maximum number of group queues. Each may have a few files open.
 pub const MAX_QUEUES: usize = 128;
@@ -18,26 +19,38 @@ const MAX_ROUTES: usize = 100_000;
 /// The hash of a group. It names the group's spool directory, so it is stable across releases.
 pub type GroupKey = u64;
 
-/// The queue that a failing group gets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Assignment {
-    /// A queue that must be opened.
-    New(GroupKey),
-    Existing,
-    /// The group stays in the main queue.
-    None,
+/// A group that fails while others succeed, and needs a queue.
+#[derive(Debug)]
+pub struct FailingGroup {
+    pub key: GroupKey,
+    /// See [`NetworkSink::group_name`].
+    pub name: Option<String>,
+    pub reason: String,
+    pub retry_at: Instant,
 }
 
 /// The groups that have their own queues.
 pub(super) struct Routes<'a> {
     sink: &'a dyn NetworkSink,
+    is_enabled: bool,
     queues: Vec<GroupKey>,
     queue_by_group: HashMap<GroupKey, GroupKey>,
+    changes: Option<Vec<FailingGroup>>,
 }
 
 impl<'a> Routes<'a> {
-    pub(super) fn new(sink: &'a dyn NetworkSink) -> Routes<'a> {
-        Routes { sink, queues: Vec::new(), queue_by_group: HashMap::new() }
+    pub(super) fn new(sink: &'a dyn NetworkSink, is_enabled: bool) -> Routes<'a> {
+        Routes { sink, is_enabled, queues: Vec::new(), queue_by_group: HashMap::new(), changes: None }
+    }
+
+    /// Whether groups may get queues.
+    pub(super) fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
+    /// If groups were assigned since the last call: those whose queues must be opened.
+    pub(super) fn take_changes(&mut self) -> Option<Vec<FailingGroup>> {
+        self.changes.take()
     }
 
     fn key(&self, group: &str, frame: &RequestFrame<'_>) -> GroupKey {
@@ -61,22 +74,41 @@ impl<'a> Routes<'a> {
         self.queue_by_group.retain(|_, queue| *queue != key);
     }
 
-    /// Assigns a new or shared queue to the frame's group, unless it has one.
-    pub(super) fn assign(&mut self, group: &str, frame: &RequestFrame<'_>) -> Assignment {
+    /// Assigns a new or shared queue to the frame's group if possible. Returns whether it has one.
+    pub(super) fn assign(
+        &mut self,
+        group: &str,
+        frame: &RequestFrame<'_>,
+        reason: &str,
+        retry_at: Instant,
+    ) -> bool {
         let key = self.key(group, frame);
-        if self.queue_by_group.contains_key(&key) {
-            return Assignment::Existing;
-        }
-        if self.queues.len() < MAX_QUEUES {
+        let changes = if self.queue_by_group.contains_key(&key) {
+            None
+        } else if self.is_enabled && self.queues.len() < MAX_QUEUES {
             self.open(key);
-            return Assignment::New(key);
-        }
-        // A restart restores one route per queue, so new events of its other groups could overtake spooled ones.
-        if self.sink.needs_strict_order() || self.queue_by_group.len() >= MAX_ROUTES {
-            return Assignment::None;
-        }
-        self.queue_by_group.insert(key, self.queues[key as usize % self.queues.len()]);
-        Assignment::Existing
+            Some(FailingGroup {
+                key,
+                name: self.sink.group_name(group, frame),
+                reason: reason.to_owned(),
+                retry_at,
+            })
+        } else if self.is_enabled && !self.sink.needs_strict_order() && self.queue_by_group.len() < MAX_ROUTES
+        {
+            // Not with strict order: a restart restores one route per queue, so new events could overtake spooled ones.
+            self.queue_by_group.insert(key, self.queues[key as usize % self.queues.len()]);
+            None
+        } else {
+            return false;
+        };
+        self.changes.get_or_insert_default().extend(changes);
+        true
+    }
+
+    /// Assigns queues to the groups of a request. Returns whether all have one.
+    pub(super) fn assign_all(&mut self, request: &Request, reason: &str, retry_at: Instant) -> bool {
+        request.iter_frames().filter(|frame| !self.assign(request.group(), frame, reason, retry_at)).count()
+            == 0
     }
 
     /// Splits events into those of the main queue and those of each group queue, keeping their order.

@@ -87,7 +87,7 @@ fn number(body: &str) -> u64 {
 }
 
 fn bodies(parts: &[FrameRange]) -> Vec<String> {
-    let frames = parts.iter().flat_map(|part| (part.from..part.to).map(|at| part.batch.frame(at)));
+    let frames = parts.iter().flat_map(FrameRange::frames);
     frames.map(|frame| String::from_utf8_lossy(frame.body).into_owned()).collect()
 }
 
@@ -155,8 +155,8 @@ fn simulate(schedule: &Schedule) {
                         pending.remove(&body).expect("an event has one verdict");
                     }
                 }
-                Verdict::GroupFails(FailingGroup { key, backoff, .. }) => {
-                    let queue = queues.get_mut(&None).unwrap().for_group(key, Some(backoff.until), now);
+                Verdict::GroupFails(FailingGroup { key, retry_at, .. }) => {
+                    let queue = queues.get_mut(&None).unwrap().for_group(key, Some(retry_at), now);
                     assert!(queues.insert(Some(key), queue).is_none());
                 }
                 Verdict::Moved(key, parts) => queues.get_mut(&Some(key)).unwrap().add(parts, now),
