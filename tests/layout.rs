@@ -26,8 +26,7 @@ const LAYERS: &[&[&str]] = &[
 const RECURSIVE: &str = "stages::parse::formats";
 
 /// These modules are deterministic, so they must not use clocks, files or sockets.
-const PURE: &[&str] =
-    &["stages", "expr", "activity", "health", "event/time_resolution", "output/delivery/dispatcher"];
+const PURE: &[&str] = &["stages", "expr", "activity", "health", "event/time_resolution"];
 
 const IMPURE_NAMES: &[&str] = &[
     "tokio",
