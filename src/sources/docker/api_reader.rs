@@ -329,7 +329,7 @@ impl ApiReader {
                 self.sender.reset_idle(true);
             }
             let before = self.cursor.streams;
-            let requested_at = Instant::now();
+            let polled_at = (self.mode == RequestMode::Poll).then(Instant::now);
             let result = self.request_log().await;
             if self.cursor.streams != before {
                 backoff.reset();
@@ -388,7 +388,8 @@ impl ApiReader {
             }
             let (id, lifecycle_rx) = (self.id.clone(), &mut self.lifecycle);
             let wait = if self.mode == RequestMode::Poll {
-                requested_at.elapsed().clamp(POLL_DELAY.0, POLL_DELAY.1)
+                // The duration of a followed response says nothing about the engine's load.
+                polled_at.map_or(Duration::ZERO, |at| at.elapsed()).clamp(POLL_DELAY.0, POLL_DELAY.1)
             } else {
                 backoff.next_delay()
             };
