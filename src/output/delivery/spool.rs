@@ -54,6 +54,11 @@ impl SpoolSegment {
     fn end(&self) -> u64 {
         self.first + self.entries
     }
+
+    /// The written bytes that the file still has.
+    fn readable_bytes(&self) -> io::Result<u64> {
+        Ok(self.bytes.min(fs::metadata(&self.path)?.len()))
+    }
 }
 
 /// Result of an append.

@@ -23,11 +23,11 @@ impl Spool {
                 return Ok(None);
             };
             let (first, end, path) = (segment.first, segment.end(), segment.path.clone());
-            let length = segment.bytes;
+            let io = |cause| io_error(&path, cause);
+            let length = segment.readable_bytes().map_err(io)?;
             if self.next < first {
                 self.next = first;
             }
-            let io = |cause| io_error(&path, cause);
             // Continue at the current file position, or seek to the entry after a skip.
             if self.reader.as_ref().is_none_or(|(at, _)| *at != first) {
                 let mut file = File::open(&path).map_err(io)?;
@@ -60,7 +60,9 @@ impl Spool {
                 }
                 EntryScan::End => {
                     // The segment was damaged after it was opened: a length does not point to the next entry.
-                    let scanned = scan(&path, first, self.cursor, &self.acked, false)?;
+                    // One that was emptied lacks even its signature, like a last segment after a kill.
+                    let is_emptied = length < MAGIC.len() as u64;
+                    let scanned = scan(&path, first, self.cursor, &self.acked, is_emptied)?;
                     self.acked.invalidate(scanned.renumbered_from, end)?;
                     if scanned.length_fixes.is_empty() {
                         self.next = end;
@@ -78,12 +80,12 @@ impl Spool {
     pub fn peek(&self, from: u64, mut visit: impl FnMut(u64, Chunk) -> ControlFlow<()>) -> io::Result<()> {
         let from = from.max(self.next);
         for segment in self.segments.iter().filter(|segment| segment.end() > from) {
-            let mut file = File::open(&segment.path)?;
+            let (mut file, length) = (File::open(&segment.path)?, segment.readable_bytes()?);
             file.seek(SeekFrom::Start(MAGIC.len() as u64))?;
             for number in segment.first..segment.end() {
                 if number < from || self.is_acked(number) {
-                    skip_entry(&mut file, segment.bytes)?;
-                } else if let EntryScan::Entry(payload) = read_entry(&mut file, segment.bytes)?
+                    skip_entry(&mut file, length)?;
+                } else if let EntryScan::Entry(payload) = read_entry(&mut file, length)?
                     && entry::read(&payload).is_some_and(|chunk| visit(number, chunk).is_break())
                 {
                     return Ok(());

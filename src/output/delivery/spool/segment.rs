@@ -19,9 +19,6 @@ pub(super) const HEADER_SIZE: usize = 8;
 /// An entry contains at least its frame count and group count.
 const MIN_ENTRY_SIZE: usize = 8;
 
-/// Largest plausible entry: a batch with a maximum-size record, doubled by escaping, plus a margin.
-const MAX_ENTRY_SIZE: usize = 64 << 20;
-
 /// Lists the segments of a directory in order.
 pub(super) fn segments(dir: &Path) -> Result<Vec<(u64, PathBuf)>, SpoolError> {
     let mut found = Vec::new();
@@ -205,10 +202,10 @@ fn is_intact(bytes: &[u8]) -> bool {
     entry::length(payload) == Some(payload.len()) && crc32c::crc32c(payload) == checksum(bytes)
 }
 
-/// The length in an entry header, if plausible.
+/// The length in an entry header, if plausible. Only the size of the file limits it.
 fn size(entry: &[u8]) -> Option<usize> {
     let size = u32::from_le_bytes(*entry.first_chunk()?) as usize;
-    (MIN_ENTRY_SIZE..=MAX_ENTRY_SIZE).contains(&size).then_some(size)
+    (size >= MIN_ENTRY_SIZE).then_some(size)
 }
 
 /// The checksum in an entry header.

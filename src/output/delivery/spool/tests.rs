@@ -294,6 +294,29 @@ fn length_damaged_while_open_hides_no_entries() {
 }
 
 #[test]
+fn segment_truncated_while_open_does_not_block_delivery() {
+    for (length, intact) in [(0, 0), (20, 0), (200, 2)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, bytes, _) = write_six_entries(dir.path());
+        let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
+        fs::write(&path, &bytes[..length]).unwrap();
+        spool.peek(0, |_, _| std::ops::ControlFlow::Continue(())).unwrap();
+        assert_eq!(read_all(&mut spool).len() as u64, intact);
+        spool.count_acked(intact);
+        spool.ack(0).unwrap();
+        assert_eq!((spool.is_empty(), spool.take_lost()), (true, 12 - intact));
+    }
+}
+
+#[test]
+fn entry_with_the_longest_line_is_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut spool = Spool::open(dir.path(), settings(1 << 30)).unwrap();
+    append(&mut spool, &[&"x".repeat(64 << 20)]);
+    assert_eq!(read_all(&mut spool).len(), 1);
+}
+
+#[test]
 fn acked_segments_are_deleted_and_numbers_are_not_reused() {
     let dir = tempfile::tempdir().unwrap();
     let text = "x".repeat(40_000);
