@@ -83,6 +83,11 @@ fn join_timeout(last: Nanos) -> Nanos {
     if last % SECOND == 0 { COARSE_JOIN_TIMEOUT } else { JOIN_TIMEOUT }
 }
 
+/// The time after which no line joins a record whose last line arrived at `last`.
+fn join_deadline(last: Nanos) -> Nanos {
+    last.saturating_add(join_timeout(last))
+}
+
 impl<'a> MultilineBatch<'a> {
     /// Prepares the scratch space for a batch and restores the open records.
     pub fn new(
@@ -120,7 +125,7 @@ impl<'a> MultilineBatch<'a> {
             open.hit = parse.prefilter.is_some();
             open.input_row = u32::MAX;
             if buffered.last_time != NO_TIME {
-                deadline = deadline.min(buffered.last_time + join_timeout(buffered.last_time));
+                deadline = deadline.min(join_deadline(buffered.last_time));
             }
             open.buffered = Some(*buffered);
         }
@@ -179,10 +184,10 @@ impl<'a> MultilineBatch<'a> {
             let Some(buffered) = open.buffered.as_ref().filter(|_| open.live) else { continue };
             let is_due = match (reason, buffered.last_time) {
                 (FlushReason::Idle, NO_TIME) => self.now > buffered.seen_at.saturating_add(JOIN_TIMEOUT),
-                (FlushReason::Idle, last) => self.now > last.saturating_add(join_timeout(last)),
+                (FlushReason::Idle, last) => self.now > join_deadline(last),
                 // An old record is part of a backlog, so its next line may not have been read yet.
                 (FlushReason::LivePause, last) => {
-                    let is_new = last == NO_TIME || self.now <= last.saturating_add(join_timeout(last));
+                    let is_new = last == NO_TIME || self.now <= join_deadline(last);
                     is_new && self.now > buffered.seen_at.saturating_add(SAME_WRITE_WINDOW)
                 }
                 (FlushReason::ContainerExit | FlushReason::EndOfText | FlushReason::EndOfInput, _) => true,
@@ -252,7 +257,7 @@ impl<'a> MultilineBatch<'a> {
         let mut cut = false;
         if open.live {
             let last = open.last_time;
-            let distance = if time == NO_TIME || last == NO_TIME { 0 } else { time - last };
+            let distance = if time == NO_TIME || last == NO_TIME { 0 } else { time.saturating_sub(last) };
             let state = open.state.as_mut().expect("an open record has a state");
             if distance <= join_timeout(last) || distance == 0 {
                 let immediate = distance <= SAME_WRITE_WINDOW;
@@ -277,7 +282,7 @@ impl<'a> MultilineBatch<'a> {
                             match held {
                                 Some(held) => {
                                     let first = &held.pieces[0][..held.first_len as usize];
-                                    let first = multiline_view(first, held.escaped, true, &mut scratch);
+                                    let first = plain_view(first, held.escaped, true, &mut scratch);
                                     analyse_first_line(&first, first_line)
                                 }
                                 None => {
@@ -374,7 +379,7 @@ impl<'a> MultilineBatch<'a> {
             if !open.live || open.last_time == NO_TIME || slot == current {
                 continue;
             }
-            let end = open.last_time + join_timeout(open.last_time);
+            let end = join_deadline(open.last_time);
             if time > end {
                 let seq = open.buffered.as_ref().map_or(open.row.key.seq, |h| h.key.seq);
                 due.push((seq, slot));
@@ -923,7 +928,7 @@ impl MultilineBatch<'_> {
     /// Updates the deadline for an open record whose last line arrived at `time`.
     fn update_deadline(&mut self, time: Nanos) {
         if time != NO_TIME {
-            self.deadline = self.deadline.min(time + join_timeout(time));
+            self.deadline = self.deadline.min(join_deadline(time));
         }
     }
 

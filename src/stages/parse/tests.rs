@@ -123,6 +123,12 @@ fn parse_one(line: &str) -> (Event, Vec<(String, String)>, String) {
 }
 
 #[test]
+fn lines_that_are_centuries_apart_are_not_joined() {
+    let lines = [(Nanos::MIN + SECOND, OutputStream::None, "a"), (Nanos::MAX - 1, OutputStream::None, "  b")];
+    assert_eq!(parse_all(&Parse::default(), &lines).len(), 2);
+}
+
+#[test]
 fn parses_json_keys_of_common_libraries() {
     const NOON: Nanos = 1_795_348_800 * SECOND;
     for (line, level, message, logger, fields) in [

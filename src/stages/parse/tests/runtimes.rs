@@ -34,6 +34,13 @@ fn assert_records(table: &[(&str, &str)]) {
 }
 
 #[test]
+fn header_with_escapes_is_recognised_when_its_stack_is_in_the_next_batch() {
+    let text =
+        "2026-11-22T19:46:58.458Z\tERROR\tsdk/main.go:212\tcall ended\nmain.main.func10\n\t/srv/main.go:212";
+    assert_eq!(events(text).len(), 1);
+}
+
+#[test]
 fn zones_shift_the_time_and_do_not_hide_the_level() {
     for (zone, utc) in [
         ("+04", "08:00"),
