@@ -39,3 +39,10 @@ pub mod sinks;
 pub mod sources;
 pub mod stages;
 pub mod telemetry;
+
+// The checks of the fuzz targets run with the unit tests, so they keep working without the fuzzer.
+#[cfg(test)]
+extern crate self as mcpp;
+#[cfg(test)]
+#[path = "../fuzz/src/lib.rs"]
+pub mod fuzz;

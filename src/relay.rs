@@ -10,14 +10,14 @@
 //!
 //! The relay computes no statistics: `extract: tools` reads its lines like any other log.
 
-mod call_log;
-mod call_table;
+pub mod call_log;
+pub mod call_table;
 pub mod child;
 mod descriptors;
 mod log_file;
-mod log_queue;
+pub mod log_queue;
 pub mod proxy;
-mod scanner;
+pub mod scanner;
 mod watcher;
 pub mod wrap;
 

@@ -16,8 +16,8 @@ pub mod redact;
 pub mod rename;
 pub mod sample;
 pub mod set;
-#[cfg(test)]
-mod testing;
+#[cfg(any(test, feature = "faults"))]
+pub mod testing;
 pub mod throttle;
 pub mod when;
 

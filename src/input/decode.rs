@@ -20,6 +20,8 @@ mod partial_lines;
 mod prefix;
 mod since;
 mod stream_positions;
+#[cfg(any(test, feature = "faults"))]
+pub mod testing;
 
 pub(crate) use crate::event::template_of;
 pub use container_log_state::ContainerLogState;

@@ -31,6 +31,8 @@ use crate::net::otlp::Signal;
 
 mod decoder;
 mod request;
+#[cfg(any(test, feature = "faults"))]
+pub mod testing;
 mod transport;
 mod wire;
 

@@ -1,6 +1,6 @@
 use super::*;
 use crate::event::{Identity, NO_TIME};
-use crate::input::decode::tests::decode;
+use crate::input::decode::testing::decode;
 
 #[test]
 fn parses_time_stream_tags_and_text() {

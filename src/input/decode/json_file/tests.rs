@@ -1,6 +1,6 @@
 use super::*;
 use crate::event::{EventKey, Identity, StageState};
-use crate::input::decode::tests::{batch, decode, decoded_rows};
+use crate::input::decode::testing::{batch, decode, decoded_rows};
 use proptest::prelude::*;
 use serde_json::Value;
 

@@ -1,5 +1,5 @@
 use super::*;
-use crate::input::decode::tests::decode;
+use crate::input::decode::testing::decode;
 use proptest::prelude::*;
 
 fn run(layout: PrefixLayout, input: &[u8]) -> (Vec<(String, Option<String>, Nanos)>, u64) {
