@@ -711,7 +711,8 @@ impl ContainerCalls {
                 continue;
             }
             let off = seen.duration.and_then(|d| {
-                elapsed(call.place.event_time(), record.event_time()).map(|gap| (gap - d).abs())
+                elapsed(call.place.event_time(), record.event_time())
+                    .map(|gap| gap.saturating_sub(d).saturating_abs())
             });
             let class = match (same_id, own, call.name == name && name != NAMELESS) {
                 (true, ..) => 5,

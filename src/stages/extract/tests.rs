@@ -722,6 +722,20 @@ fn state_of_another_version_is_rejected() {
     assert!(ExtractState::restore(&serde_json::json!({ "version": 1 })).is_err());
 }
 
+#[test]
+fn lines_that_are_centuries_apart_count_like_other_distant_ones() {
+    for (first, second) in [
+        ("Error calling tool 'a'", "tool_error: a x"),
+        ("tool call started tool=a", "tool call finished tool=a duration_ms=5"),
+    ] {
+        let [distant, centuries] = [0, -9_000_000_000_000_i64].map(|time| {
+            let lines = Lines::clocked(&format!("7000000000000 {first}\n{time} {second}"));
+            run_with(&Extract::tools(), &lines, &[])
+        });
+        assert_eq!(centuries, distant);
+    }
+}
+
 proptest::proptest! {
     #[test]
     fn nothing_panics_and_batch_boundaries_do_not_matter(

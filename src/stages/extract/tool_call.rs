@@ -250,7 +250,7 @@ impl ToolCall {
     /// Whether `record` is close to the call's last record: in time or, without times, in sequence.
     pub fn is_near(&self, record: &RecordRef, within: Nanos) -> bool {
         match elapsed(self.last, record.event_time()) {
-            Some(gap) => gap.abs() <= within,
+            Some(gap) => gap.saturating_abs() <= within,
             None => record.key.seq.abs_diff(self.last_seq) <= 500,
         }
     }
