@@ -483,3 +483,22 @@ fn renamed_container_continues_under_its_new_name() {
         assert!(export::message(exit).starts_with(&new), "{exit}");
     }
 }
+
+#[test]
+fn readyz_fails_until_the_container_engine_is_reachable() {
+    use crate::harness::{mcpp, scrape, write_file};
+    let (dir, port) = (test_dir(), scrape::port());
+    let socket = dir.path().join("engine.sock");
+    let source =
+        format!("docker: {{ host: 'unix://{}', targets: ['no-such-container-*'] }}", socket.display());
+    let text = format!("sources: {{ in: {{ {source} }} }}\nsinks: {{ out: {{ blackhole: {{}} }} }}\n");
+    let pipeline = write_file(dir.path(), "app.yaml", text);
+    let command = mcpp(["run", &pipeline, "--data-dir", "data", "--api", &format!("127.0.0.1:{port}")]);
+    let process = command.current_dir(dir.path()).start();
+    wait_until("the reason", || {
+        scrape::get_with_status(port, "/readyz", 503).is_some_and(|body| body.contains("engine.sock"))
+    });
+    std::os::unix::fs::symlink(docker().host().trim_start_matches("unix://"), socket).unwrap();
+    wait_until("readiness", || scrape::get(port, "/readyz").is_some());
+    process.stop().assert_code(0);
+}

@@ -49,6 +49,7 @@ use crate::platform::select::ResolvedSelection;
 use crate::platform::{Client, ClientError, Deployment, EngineProduct};
 use crate::telemetry::failpoint;
 use crate::telemetry::follow_status::{FollowNotice, FollowStatus};
+use crate::telemetry::health::SourceHealth;
 use crate::telemetry::read_counters::GapCause;
 
 const MAX_CONCURRENT_INSPECTS: usize = 16;
@@ -66,6 +67,7 @@ pub(super) async fn run(
     let sender = Arc::new(sender);
     let mut backoff = Backoff::default();
     let mut lost = false;
+    let health = sender.progress().sources.add("docker");
     let client = loop {
         let error = match find(&source.engine, &Environment::current()).await {
             Ok(client) => break client,
@@ -75,6 +77,7 @@ pub(super) async fn run(
             return Err(SourceError::Nothing(error.to_string()));
         }
         sender.ready();
+        health.set_failure(Some(error.to_string()));
         if !std::mem::replace(&mut lost, true) {
             tracing::warn!("{error}\n  waiting for it");
             sender.progress().follow.push_notice(FollowNotice::EngineLost(error.to_string()));
@@ -85,7 +88,7 @@ pub(super) async fn run(
         }
     };
     if lost {
-        report_reconnect(&sender.progress().follow);
+        report_reconnect(&sender.progress().follow, &health);
     }
     let lifecycle = source.events.then(|| LifecycleSender::new(sender.clone()));
     let shared = Arc::new(ReaderContext {
@@ -128,13 +131,14 @@ pub(super) async fn run(
         return supervisor.once().await;
     }
     tokio::select! {
-        () = supervisor.follow() => {}
+        () = supervisor.follow(&health) => {}
         _ = shutdown.wait_for(|stop| *stop) => {}
     }
     supervisor.stop().await
 }
 
-fn report_reconnect(follow: &FollowStatus) {
+fn report_reconnect(follow: &FollowStatus, health: &SourceHealth) {
+    health.set_failure(None);
     tracing::info!("the container engine is reachable again");
     follow.reconnects.add(1);
     follow.push_notice(FollowNotice::EngineBack);
@@ -294,7 +298,7 @@ impl Supervisor {
     }
 
     /// Follows indefinitely, reconnecting as needed.
-    async fn follow(&mut self) {
+    async fn follow(&mut self, health: &SourceHealth) {
         let mut backoff = Backoff::default();
         let mut first = true;
         loop {
@@ -304,6 +308,7 @@ impl Supervisor {
                 Err(error) => error.to_string(),
             };
             tracing::warn!(why, "lost the connection to the container engine; waiting for it");
+            health.set_failure(Some(format!("lost the connection to the container engine: {why}")));
             self.shared.sender.progress().follow.push_notice(FollowNotice::EngineLost(why));
             // The connection may have failed before the first listing; do not keep the pipeline waiting.
             self.shared.sender.ready();
@@ -316,7 +321,7 @@ impl Supervisor {
                 }
             };
             *self.shared.client.lock().unwrap_or_else(|e| e.into_inner()) = client;
-            report_reconnect(&self.shared.sender.progress().follow);
+            report_reconnect(&self.shared.sender.progress().follow, health);
             failpoint::point("docker-engine-back");
         }
     }
