@@ -47,7 +47,8 @@ pub struct ResumePoint {
 
 /// Records a flush that the input bytes did not trigger: its position, time and reason.
 ///
-/// Sinks may have seen the flushed events, so a replay must repeat the flush to produce the same events.
+/// Sinks may have seen the flushed events, so a replay must repeat the flush to produce the same events. A record
+/// without a reason flushes nothing, and only keeps `processed_at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct FlushRecord {
     /// Number within the partition, from 1.
@@ -58,7 +59,10 @@ pub struct FlushRecord {
     pub now: i64,
     /// Why the stages were flushed.
     #[serde(rename = "end")]
-    pub reason: FlushReason,
+    pub reason: Option<FlushReason>,
+    /// [`Batch::processed_at`](crate::event::Batch::processed_at) of the flush and of the records since the previous one.
+    #[serde(default)]
+    pub processed_at: Option<i64>,
 }
 
 /// The ack tracker of one partition.

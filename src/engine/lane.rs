@@ -5,7 +5,8 @@
 //! * After a panic the lane rolls back the stage state and reruns the batch line by line. Only the line that panics
 //!   becomes a dead letter.
 //! * A lane has no timer; sources trigger time-based flushes with control messages. A flush that emits events is
-//!   journalled before they leave the lane, and is repeated in a replay.
+//!   journalled before they leave the lane, and is repeated in a replay. So is the time of a batch, if a sink gives it
+//!   to events without one.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -49,6 +50,8 @@ struct Lane {
     poisoned: Option<Vec<PoisonRecord>>,
     /// Set while a flush record is not synced.
     group: Option<CommitGroup>,
+    /// When the current batch reached the lane.
+    received_at: Nanos,
 }
 
 /// A branch's output for the current batch.
@@ -102,11 +105,21 @@ impl Lane {
             origin: Arc::default(),
         });
         let batch = Batch::new(placeholder, Text::default());
-        Lane { shared, partitions: FxHashMap::default(), batch, outputs, totals, poisoned: None, group: None }
+        Lane {
+            shared,
+            partitions: FxHashMap::default(),
+            batch,
+            outputs,
+            totals,
+            poisoned: None,
+            group: None,
+            received_at: NO_TIME,
+        }
     }
 
     fn process(&mut self, mut incoming: SourceBatch) {
         failpoint::point("lane-before");
+        self.received_at = crate::event::unix_now();
         if let Some(opened) = incoming.opened.take() {
             self.shared.save_start_positions();
             let state = Box::new(PartitionState::new(&self.shared, &incoming, *opened));
@@ -217,6 +230,8 @@ impl Lane {
         batch.reset(state.partition.clone(), text);
         batch.seeds[0] = input.seed;
         (batch.offset, batch.read_at) = (input.offset, input.read_at);
+        let replayed_at = state.stages.to_replay.front().and_then(|record| record.processed_at);
+        batch.processed_at = replayed_at.unwrap_or(self.received_at);
         batch.previous_time = state.latest.max(state.restored_latest);
         (batch.watermark, batch.unconfirmed_times) = (state.watermark.latest, state.watermark.ahead);
         batch.epoch = state.pipeline_epoch;
@@ -263,12 +278,15 @@ impl Lane {
     /// Replays the flushes that followed the last record, without journalling them again.
     fn replay_flushes(&mut self, state: &mut PartitionState, input: BatchInput, counts: &mut BatchCounts) {
         let flushed = state.flushed;
-        while let Some(flush) = state.stages.to_replay.pop_front_if(|flush| flush.seq <= state.stages.seq) {
+        while let Some(&flush) = state.stages.to_replay.front().filter(|flush| flush.seq <= state.stages.seq)
+        {
             state.stages.last_flush = flush.number;
-            let replayed =
-                BatchInput { read_at: flush.now, flush: Some(flush.reason), arrived_at: 0, ..input };
-            self.run_batch(state, Text::default(), replayed);
-            counts.add(&self.batch.counts);
+            if flush.reason.is_some() {
+                let replayed = BatchInput { read_at: flush.now, flush: flush.reason, arrived_at: 0, ..input };
+                self.run_batch(state, Text::default(), replayed);
+                counts.add(&self.batch.counts);
+            }
+            state.stages.to_replay.pop_front();
         }
         state.flushed = flushed;
     }
@@ -372,6 +390,18 @@ impl Lane {
         }
     }
 
+    /// Whether a sink that needs stable times has encoded an event without one.
+    fn uses_processed_at(&self) -> bool {
+        self.shared.branches.iter().zip(&self.outputs).any(|(branch, out)| {
+            match (&branch.sink, &out.payload) {
+                (AnySink::Network(remote), BranchPayload::Sink { chunk }) => {
+                    remote.needs_stable_times() && chunk.frames.iter().any(|frame| frame.time == NO_TIME)
+                }
+                _ => false,
+            }
+        })
+    }
+
     /// Finishes a batch: updates counters, journals its flush, opens its receipts and sends the chunks to the sinks.
     fn dispatch(
         &mut self,
@@ -390,14 +420,17 @@ impl Lane {
             });
             lease.charge(bytes as usize, chunks.sum::<usize>().max(size_of_val(self.batch.rows.as_slice())));
         }
-        if std::mem::take(&mut state.flushed) && state.checkpointed {
-            let reason = input.flush.unwrap_or(FlushReason::Idle);
+        let reason = std::mem::take(&mut state.flushed).then(|| input.flush.unwrap_or(FlushReason::Idle));
+        // While records remain to be replayed, the journal has the time already.
+        let has_new_time = || state.stages.to_replay.is_empty() && self.uses_processed_at();
+        if state.checkpointed && (reason.is_some() || has_new_time()) {
             state.max_flush += 1;
             state.stages.last_flush = state.max_flush;
             // Any flushes still to be replayed are either already passed or unreachable.
             state.stages.to_replay.clear();
-            let flush =
-                FlushRecord { number: state.max_flush, seq: state.stages.seq, now: input.read_at, reason };
+            let (number, seq, processed_at) =
+                (state.max_flush, state.stages.seq, Some(self.batch.processed_at));
+            let flush = FlushRecord { number, seq, now: input.read_at, reason, processed_at };
             shared.journal_flushes(&state.partition.key, &[flush]);
             self.group.get_or_insert_default();
         }

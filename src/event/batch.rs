@@ -144,6 +144,9 @@ pub struct Batch {
     pub offset: u64,
     /// Wall time when the source read it.
     pub read_at: Nanos,
+    /// Wall time when a lane first processed it. A replay repeats it if a sink needs stable times. `read_at` cannot
+    /// serve: for a file it is the modification time, which may be old and changes as the file grows.
+    pub processed_at: Nanos,
     /// The partition's latest event time before this batch; [`NO_TIME`] if no event had one.
     pub previous_time: Nanos,
     /// The partition's watermark: the latest of the events' own timestamps, capped at their read time.
@@ -185,6 +188,7 @@ impl Batch {
             seeds: vec![0],
             offset: 0,
             read_at: NO_TIME,
+            processed_at: NO_TIME,
             previous_time: NO_TIME,
             watermark: NO_TIME,
             unconfirmed_times: [Nanos::MAX; 3],

@@ -12,7 +12,7 @@ use std::collections::btree_map::Entry;
 use crate::event::escape::{escape_into, unescape_into};
 use crate::event::field::RECORD_PREFIX;
 use crate::event::time::TimeWriter;
-use crate::event::{Event, Field, NO_TIME, RowFlags, Value, json, unix_now};
+use crate::event::{Event, Field, RowFlags, Value, json};
 
 use super::{event_fields, ndjson};
 
@@ -87,8 +87,7 @@ type Conflicts<'a> = Vec<(String, Value<'a>)>;
 impl<'a> BeatsObject<'a> {
     fn add_built_in(&mut self, event: &Event<'a>) {
         let row = event.row();
-        let time = [row.timestamp, row.engine_time].into_iter().find(|time| *time != NO_TIME);
-        self.add("@timestamp".into(), Value::Time(time.unwrap_or_else(unix_now)));
+        self.add("@timestamp".into(), Value::Time(event_fields::time_or_fallback(event)));
         if !row.message.is_empty() {
             self.add("message".into(), event_fields::known(event, Field::MESSAGE));
         }

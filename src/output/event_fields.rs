@@ -8,7 +8,24 @@
 use std::collections::HashSet;
 
 use crate::event::field::{KNOWN, RECORD_PREFIX};
-use crate::event::{Event, Field, NO_TIME, RowFlags, Value};
+use crate::event::{Event, Field, MINUTE, NO_TIME, Nanos, RowFlags, SECOND, Value, unix_now};
+
+/// Age up to which a replayed event keeps its fallback time. Loki rejects entries an hour behind their stream's newest,
+/// and a duplicate is better than a dead letter.
+const MAX_FALLBACK_AGE: Nanos = 50 * MINUTE;
+
+/// The event's time, or else the time when it was first processed. The record's number is added to that, in nanoseconds,
+/// so that equal lines of a batch stay distinct and in order wherever a replay's batches end.
+pub fn time_or_fallback(event: &Event<'_>) -> Nanos {
+    let (row, processed_at) = (event.row(), event.batch.processed_at);
+    [row.timestamp, row.engine_time].into_iter().find(|time| *time != NO_TIME).unwrap_or_else(|| {
+        let now = unix_now();
+        match now.saturating_sub(processed_at) > MAX_FALLBACK_AGE {
+            true => now,
+            false => processed_at + row.key.seq.cast_signed() % SECOND,
+        }
+    })
+}
 
 /// The value of a built-in field: as set by a stage or the source, else from a re-read mcpp export.
 pub fn known<'a>(event: &Event<'a>, field: Field) -> Value<'a> {

@@ -107,6 +107,12 @@ pub trait NetworkSink: Send + Sync {
         false
     }
 
+    /// Whether the destination recognises a resent event by its time. The lane then journals the time that events
+    /// without one get from [`time_or_fallback`](super::event_fields::time_or_fallback).
+    fn needs_stable_times(&self) -> bool {
+        false
+    }
+
     /// Key of the events within a request group that fail together, such as the documents of one index. They are
     /// retried separately from the rest of the request.
     fn retry_group<'a>(&self, _frame: &RequestFrame<'a>) -> &'a [u8] {

@@ -20,8 +20,7 @@ use reqwest::header::HeaderName;
 
 use crate::config::{Diags, Settings};
 use crate::event::escape::escape_into;
-use crate::event::unix_now;
-use crate::event::{BoxFuture, Event, Field, NO_TIME, Schema};
+use crate::event::{BoxFuture, Event, Field, Schema};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{Compression, ConnectionSettings, EndpointAddress, HttpClient, RequestBody};
@@ -330,10 +329,7 @@ impl NetworkSink for Loki {
         self.write_labels(&event, &mut taken, &mut chunk.bytes);
         let header_len = chunk.bytes.len() - start;
         let row = event.row();
-        let time = [row.timestamp, row.engine_time]
-            .into_iter()
-            .find(|time| *time != NO_TIME)
-            .unwrap_or_else(unix_now);
+        let time = event_fields::time_or_fallback(&event);
         scratch.clear();
         self.line.write(&event, Some(id), &mut scratch);
         scratch.pop_if(|last| *last == b'\n');
@@ -379,6 +375,10 @@ impl NetworkSink for Loki {
             linger: Duration::from_millis(100),
             ..DeliveryOptions::default()
         }
+    }
+
+    fn needs_stable_times(&self) -> bool {
+        true
     }
 
     fn group_name(&self, group: &str, _piece: &RequestFrame<'_>) -> Option<String> {

@@ -208,6 +208,38 @@ fn fields_keep_their_values_whatever_their_names() {
 }
 
 #[test]
+fn untimed_lines_keep_their_times_when_a_growing_file_is_replayed() {
+    // No push is confirmed, so every run sends all lines again.
+    let (web, dir) = (MockServer::start(|_| HttpReply::Hang), test_dir());
+    let input = write_file(dir.path(), "in.log", "");
+    let pipeline = format!(
+        "sources: {{ in: {{ file: {{ paths: [in.log] }} }} }}\nstages: [ {{ parse: auto }} ]\nsinks:\n  out:\n    \
+         loki: {{ url: '{}' }}\n    spool: false\n    delivery: {{ in_flight: 8 }}\n",
+        web.url()
+    );
+    write_file(dir.path(), "app.yaml", pipeline);
+    let started = chrono::Utc::now().timestamp_nanos_opt().unwrap();
+    let mut earlier = Vec::new();
+    for run in 1..=3 {
+        crate::harness::append(&input, "INFO the same line\n".repeat(5));
+        // The modification time is too old for Loki.
+        let old = std::time::UNIX_EPOCH + std::time::Duration::from_secs(run as u64);
+        std::fs::File::open(&input).unwrap().set_modified(old).unwrap();
+        let before = web.requests().len();
+        let process = mcpp(["run", "app.yaml", "--data-dir", "data"]).current_dir(dir.path()).start();
+        let times = crate::harness::wait_for("a distinct time for every line", || {
+            let entries =
+                web.requests()[before..].iter().flat_map(streams).flat_map(|s| s.entries).collect::<Vec<_>>();
+            let times: std::collections::BTreeSet<i64> = entries.iter().map(EntryAdapter::time).collect();
+            (times.len() == 5 * run).then(|| Vec::from_iter(times))
+        });
+        process.kill();
+        assert!(times.starts_with(&earlier) && times[0] >= started, "{earlier:?}, then {times:?}");
+        earlier = times;
+    }
+}
+
+#[test]
 fn a_loki_without_structured_metadata_gets_the_fields_in_the_line() {
     for version in [Version::V2_9, Version::V3_0, Version::V3_4, Version::V3_7] {
         let (loki, dir) = (Loki::start(Rules { metadata: false, ..Rules::defaults(version) }), test_dir());

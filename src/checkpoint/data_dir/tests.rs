@@ -2,7 +2,13 @@ use super::*;
 use crate::checkpoint::snapshot::SavedPartition;
 
 fn flush_record(number: u64) -> FlushRecord {
-    FlushRecord { number, seq: number * 10, now: 7, reason: crate::event::FlushReason::Idle }
+    FlushRecord {
+        number,
+        seq: number * 10,
+        now: 7,
+        reason: Some(crate::event::FlushReason::Idle),
+        processed_at: None,
+    }
 }
 
 fn saved(cut: u64) -> Checkpoint {

@@ -146,3 +146,17 @@ fn settings_that_loki_would_reject_fail_validation() {
         assert!(reported[0].contains(part), "{reported:?}");
     }
 }
+
+#[test]
+fn an_untimed_event_has_the_time_of_its_batch_unless_loki_could_reject_that() {
+    let (loki, now) = (read("url: http://loki:3100").unwrap(), crate::event::unix_now());
+    let mut sample = TestBatch::for_deployment("demo", "");
+    let row = sample.log(Level::Info, "one");
+    (row.timestamp, row.engine_time, row.key.seq) = (crate::event::NO_TIME, crate::event::NO_TIME, 7);
+    let mut time = |processed_at| {
+        sample.batch.processed_at = processed_at;
+        push(&*loki, &sample).streams[0].entries[0].time()
+    };
+    assert_eq!(time(now - crate::event::MINUTE), now - crate::event::MINUTE + 7);
+    assert!(time(now - crate::event::HOUR) >= now);
+}
