@@ -71,6 +71,8 @@ def measure(folder: Path, read: str, total: int) -> list[str]:
         for first in range(start, end, WAVE):
             wave = [container(number) for number in range(first, min(first + WAVE, end))]
             engine.call(engine.start(wave))
+            engine.call(engine.stop(wave))
+            # A real engine removes them at once, but a reader that comes too late would make the counts differ.
             wait_for_calls(first + len(wave))
             engine.call(engine.remove(wave))
         time.sleep(SETTLE)

@@ -30,6 +30,10 @@ class Container:
     started: str = field(default_factory=lambda: datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%f000Z"))
     exited: asyncio.Event = field(default_factory=asyncio.Event)
 
+    @property
+    def state(self) -> str:
+        return "exited" if self.exited.is_set() else "running"
+
 
 class Engine:
     """Serves its containers from a thread. With `files`, each has a log file."""
@@ -61,13 +65,17 @@ class Engine:
                 Path(path).write_text(json.dumps(record, separators=(",", ":")) + "\n")
             self.emit(container, "create", "start")
 
+    async def stop(self, containers: list[Container]) -> None:
+        for container in containers:
+            container.exited.set()
+            self.emit(container, "die")
+
     async def remove(self, containers: list[Container]) -> None:
         for container in containers:
             del self.containers[container.id]
-            container.exited.set()
             if path := self.log_path(container):
                 shutil.rmtree(Path(path).parent)
-            self.emit(container, "die", "destroy")
+            self.emit(container, "destroy")
 
     def emit(self, container: Container, *actions: str) -> None:
         attributes = {**container.labels, "name": container.name, "image": "demo:latest", "exitCode": "0"}
@@ -115,7 +123,7 @@ class Engine:
         if parts == ["containers", "json"]:
             return [{
                 "Id": one.id, "Names": [f"/{one.name}"], "Image": "demo:latest", "Created": 1700000000,
-                "State": "running", "Status": "Up 5 minutes", "Command": "python -m server --with --many --options" * 3,
+                "State": one.state, "Status": "Up 5 minutes", "Command": "python -m server --with --many --options" * 3,
                 "Labels": one.labels, "Ports": [],
                 "NetworkSettings": {"Networks": {"bridge": {"NetworkID": "f" * 64, "Gateway": ""}}},
             } for one in self.containers.values()]
@@ -123,7 +131,7 @@ class Engine:
             return None
         return {
             "Id": container.id, "Name": f"/{container.name}", "Created": container.started,
-            "State": {"Status": "running", "Running": True, "StartedAt": container.started},
+            "State": {"Status": container.state, "Running": container.state == "running", "StartedAt": container.started},
             "Config": {"Image": "demo:latest", "Labels": container.labels, "OpenStdin": container.auto_remove},
             "HostConfig": {"AutoRemove": container.auto_remove}, "LogPath": self.log_path(container),
         } if parts[2] == "json" else {}
