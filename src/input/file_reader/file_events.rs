@@ -18,6 +18,9 @@ const QUEUE_CAPACITY: usize = 1024;
 /// Maximum number of distinct paths kept while the queue is full.
 const MAX_OVERFLOW_PATHS: usize = 16 * 1024;
 
+/// Number of watched directories from which removed ones are forgotten. Each container has its own.
+const MIN_DIRS_TO_SWEEP: usize = 64;
+
 /// The events that did not fit in the queue.
 #[derive(Default)]
 struct EventOverflow {
@@ -80,6 +83,8 @@ pub(super) struct DirWatcher {
     notify: Option<RecommendedWatcher>,
     /// The directory that each path named when it was watched.
     dirs: HashMap<PathBuf, Option<FileId>>,
+    /// The size of `dirs` at which the removed ones are dropped.
+    sweep_at: usize,
     has_unwatched: bool,
     events: Receiver<FileEvent>,
     overflow: Arc<Mutex<EventOverflow>>,
@@ -114,7 +119,15 @@ impl DirWatcher {
             }
             other => other.and_then(Result::ok),
         };
-        DirWatcher { notify, dirs: HashMap::new(), has_unwatched: false, events, overflow, sender }
+        DirWatcher {
+            notify,
+            dirs: HashMap::new(),
+            sweep_at: MIN_DIRS_TO_SWEEP,
+            has_unwatched: false,
+            events,
+            overflow,
+            sender,
+        }
     }
 
     /// Whether file notifications are available.
@@ -144,6 +157,13 @@ impl DirWatcher {
             Some(dir) if !dir.as_os_str().is_empty() => dir,
             _ => Path::new("."),
         };
+        if self.dirs.len() >= self.sweep_at {
+            for (removed, _) in self.dirs.extract_if(|dir, _| !dir.exists()) {
+                // Fails harmlessly if the watch has ended already.
+                drop(notify.unwatch(&removed));
+            }
+            self.sweep_at = MIN_DIRS_TO_SWEEP.max(2 * self.dirs.len());
+        }
         let id = FileId::from_path(dir);
         match self.dirs.insert(dir.to_owned(), id) {
             Some(old) if old == id => return,
@@ -181,6 +201,20 @@ impl DirWatcher {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn removed_directories_are_forgotten() {
+        let (root, (_stop, shutdown)) = (tempfile::tempdir().unwrap(), tokio::sync::watch::channel(false));
+        let mut watcher = DirWatcher::new(false, shutdown, &Handle::current());
+        watcher.watch(&root.path().join("stays.log"));
+        for number in 0..3 * MIN_DIRS_TO_SWEEP {
+            let dir = root.path().join(number.to_string());
+            std::fs::create_dir(&dir).unwrap();
+            watcher.watch(&dir.join("a.log"));
+            std::fs::remove_dir(&dir).unwrap();
+        }
+        assert!(watcher.dirs.len() <= MIN_DIRS_TO_SWEEP && watcher.dirs.contains_key(root.path()));
+    }
 
     #[tokio::test]
     async fn a_replaced_directory_is_watched_again() {

@@ -240,6 +240,7 @@ impl FileServer {
     pub(super) fn scan(&mut self, cx: &TailContext<'_>, saved_only: bool) {
         dir_index::clear_cache();
         let all = self.provider.paths();
+        self.discovery.aliases.retain(|path, _| all.binary_search(path).is_ok());
         if self.discovery.started && self.discovery.listings > 0 {
             self.discovery.listings -= 1;
             self.locate_renamed(&all, cx);
