@@ -179,6 +179,9 @@ impl PathPatterns {
     /// The currently matching files, sorted and deduplicated.
     pub(crate) fn list(&mut self) -> Vec<PathBuf> {
         self.dirs = stamp_dirs(&self.include);
+        self.warned.retain(|path| {
+            !path.symlink_metadata().is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+        });
         let mut found = Vec::new();
         for text in &self.include {
             // Treat the pattern as a literal path if that file exists, even if it contains brackets.

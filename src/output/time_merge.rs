@@ -68,6 +68,8 @@ pub struct TimeMerge {
     /// If false, frames are emitted in arrival order.
     in_order: bool,
     partitions: FxHashMap<usize, Box<MergePartition>>,
+    /// The size of `partitions` at which the ended ones are dropped.
+    sweep_at: usize,
     /// The first buffered frame of each partition that has one.
     heads: BinaryHeap<Reverse<(Nanos, usize)>>,
     /// Watermarks of the active partitions without buffered frames, which the merge must wait for.
@@ -307,6 +309,13 @@ impl TimeMerge {
         let part = &self.partitions[&from.partition];
         if !part.has_caught_up(self.new_from()) {
             self.lagging.extend(part.last_chunk_at.map(|at| (at, from.partition)));
+        }
+        // The choice of the external sort counts ended partitions too.
+        if self.partitions.len() >= self.sweep_at && (!self.in_order || self.sort_fallback.is_none()) {
+            // One stays, because a merge without partitions has not started.
+            self.partitions
+                .retain(|number, part| !part.ended || part.head().is_some() || *number == from.partition);
+            self.sweep_at = 2 * self.partitions.len();
         }
         Ok(())
     }

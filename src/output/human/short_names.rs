@@ -17,7 +17,7 @@ use crate::event::template_of;
 /// Maximum width of a short name, in columns.
 pub(super) const MAX_WIDTH: usize = 16;
 
-/// Names beyond this count are not disambiguated.
+/// Names beyond this count are neither disambiguated nor remembered.
 const MAX_NAMES: usize = 2_000;
 
 /// Colours for names: no red, which means error, and no yellow, which means warning.
@@ -67,12 +67,13 @@ impl KnownNames {
         let hash = BuildHasherDefault::<rustc_hash::FxHasher>::default().hash_one(full);
         // The low bits of this hash are poorly distributed.
         let colour = COLOURS[(hash >> 32) as usize % COLOURS.len()];
+        self.names.truncate(MAX_NAMES);
         let at = self.names.len();
         let short = elide_middle(&base);
         self.names.push(ShortName { kind, full: full.to_owned(), base, is_alias, short, colour });
-        self.known.insert(full.to_owned(), at);
         self.last = at;
         if at < MAX_NAMES {
+            self.known.insert(full.to_owned(), at);
             self.disambiguate();
             self.width = self.shown_width();
         } else {
@@ -223,6 +224,26 @@ mod tests {
         assert_eq!(shorts(&[("mcp-demo-0127-164730-0a1b2c3d", "")]), ["demo"]);
         assert_eq!(shorts(&[("my-server", "")]), ["my-server"]);
         assert_eq!(shorts(&[("mcp-demo-0127-164730-0a1b2c3d", "demo"), ("web", "github")]), ["demo", "web"]);
+    }
+
+    #[test]
+    fn names_beyond_the_limit_are_shown_but_not_kept() {
+        let mut all = KnownNames::default();
+        all.add(label::DEPLOYMENT, "first", "");
+        let filler = || ShortName {
+            kind: 0,
+            full: "".into(),
+            base: "".into(),
+            is_alias: false,
+            short: "".into(),
+            colour: 0,
+        };
+        all.names.resize_with(MAX_NAMES, filler);
+        for name in ["a", "b", "first", "a"] {
+            let at = all.add(label::DEPLOYMENT, name, "");
+            assert_eq!(all.get(at).unwrap().short, name);
+        }
+        assert_eq!((all.names.len(), all.known.len()), (MAX_NAMES + 1, 1));
     }
 
     #[test]

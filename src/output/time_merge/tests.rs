@@ -444,3 +444,19 @@ fn unread_files_are_awaited_while_others_deliver_their_backlog() {
     merge.add(&from, &chunk(&[(50, "a")]), |_, _| panic!("the other file may start earlier")).unwrap();
     assert!(merge.next_deadline().unwrap() >= now + BACKLOG_TIMEOUT);
 }
+
+#[test]
+fn ended_partitions_are_forgotten_once_their_frames_are_emitted() {
+    let mut merge = TimeMerge::new(true);
+    add(&mut merge, 0, 5, false, &[]);
+    for partition in 1..=3 {
+        assert_eq!(add(&mut merge, partition, 10, true, &[(10, "x")]), "");
+    }
+    assert_eq!(add(&mut merge, 0, Nanos::MAX, false, &[]), "xxx");
+    for partition in 4..100 {
+        assert_eq!(add(&mut merge, partition, 20, true, &[(20, "y")]), "y");
+        // The close follows the end of the input.
+        add(&mut merge, partition, 20, true, &[]);
+    }
+    assert!(merge.partitions.len() <= 4, "{}", merge.partitions.len());
+}
