@@ -40,7 +40,7 @@ pub struct CheckArgs {
     /// are not.
     #[arg(long)]
     pub explain: bool,
-    /// Also test the address and credentials of every network sink, Kafka source and container engine; sends no events.
+    /// Also test the address and credentials of every network sink, Kafka source and remote container engine; sends no events.
     #[arg(long)]
     pub connect: bool,
     /// Output format.

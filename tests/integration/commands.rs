@@ -788,6 +788,8 @@ fn run_and_check_warn_about_missing_containers() {
     let text = "sources: { in: { docker: { host: 'unix:///nonexistent/engine.sock' } } }\nsinks: { out: { blackhole: {} } }\n";
     let away = write_file(dir.path(), "away.yaml", text);
     mcpp(["check", &away]).output().assert_code(0).assert_no_stderr();
-    let done = mcpp(["check", "--connect", &away]).output().assert_code(1);
-    assert!(done.text().contains("in (docker) fails: ") && done.text().contains("/nonexistent/engine.sock"));
+    mcpp(["check", "--connect", &away])
+        .output()
+        .assert_code(0)
+        .assert_stderr_contains("/nonexistent/engine.sock");
 }

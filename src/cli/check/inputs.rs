@@ -237,8 +237,7 @@ fn display_path(path: &Path) -> String {
     clean(path.to_string_lossy().as_bytes(), true).replace('\n', "␤")
 }
 
-/// Returns a warning if a container source matches nothing. An unreachable container engine is left to the probe,
-/// because the file may be checked on a machine other than the one it will run on.
+/// Returns a warning if a container source matches nothing or its container engine is unreachable.
 fn container_warning(planned: &PlannedSource, range: Range<usize>, connect: bool) -> Option<Finding> {
     let (wanted, selection) = planned.source.containers()?;
     let environment = Environment::current();
@@ -247,22 +246,40 @@ fn container_warning(planned: &PlannedSource, range: Range<usize>, connect: bool
     if !is_local && !connect {
         return None;
     }
+    let warning = |message: String, label: &str, help: Option<String>| {
+        Some(Finding {
+            severity: Severity::Warning,
+            message,
+            range: range.clone(),
+            label: label.to_owned(),
+            help,
+        })
+    };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    let all = runtime.block_on(async {
-        let request =
-            async { discovery::find(wanted, &environment).await.ok()?.containers(false).await.ok() };
+    let response = runtime.block_on(async {
+        let request = async {
+            let client = discovery::find(wanted, &environment).await.map_err(|error| error.to_string())?;
+            client.containers(false).await.map_err(|error| error.to_string())
+        };
         match connect {
             true => request.await,
-            false => tokio::time::timeout(TIMEOUT, request).await.ok()?,
+            false => tokio::time::timeout(TIMEOUT, request).await.unwrap_or_else(|_| Err(String::new())),
         }
-    })?;
-    Some(Finding {
-        severity: Severity::Warning,
-        message: selection.unmatched(&all)?.to_string(),
-        range,
-        label: "matches nothing".to_owned(),
-        help: Some("`mcpp run` waits for matching containers to appear".to_owned()),
-    })
+    });
+    match response {
+        Ok(all) => {
+            let unmatched = selection.unmatched(&all)?;
+            let help = "`mcpp run` waits for matching containers to appear";
+            warning(unmatched.to_string(), "matches nothing", Some(help.to_owned()))
+        }
+        // The file may be checked on a machine other than the one it will run on.
+        Err(_) if !connect => None,
+        Err(error) => {
+            let (message, details) = error.split_once('\n').unwrap_or((&error, ""));
+            let details = (!details.is_empty()).then(|| details.trim().to_owned());
+            warning(message.to_owned(), "container engine of this source", details)
+        }
+    }
 }
 
 #[cfg(test)]

@@ -8,11 +8,9 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use serde_json::{Value, json};
 
-use crate::input::Source;
 use crate::output::AnySink;
 use crate::output::network_sink::NetworkSink;
 use crate::plan::Plan;
-use crate::platform::discovery::{self, Environment};
 use crate::telemetry::error_chain;
 
 /// Timeout per sink.
@@ -59,7 +57,7 @@ impl ProbeResult {
 pub(super) fn probe(plan: &Plan) -> std::io::Result<Vec<ProbeResult>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let sources = plan.sources.iter().map(|planned| async move {
-        let result = probe_source(planned.source.as_ref()).await?;
+        let result = planned.source.probe()?.await;
         Some(ProbeResult { role: "source", name: planned.name.clone(), kind: planned.kind, result })
     });
     let sinks = plan.branches.iter().map(|branch| async move {
@@ -69,18 +67,6 @@ pub(super) fn probe(plan: &Plan) -> std::io::Result<Vec<ProbeResult>> {
     });
     let (sources, sinks) = runtime.block_on(join(join_all(sources), join_all(sinks)));
     Ok(sources.into_iter().chain(sinks).flatten().collect())
-}
-
-/// `None` for a source without a server.
-async fn probe_source(source: &dyn Source) -> Option<Result<String, String>> {
-    let Some((engine, _)) = source.containers() else { return Some(source.probe()?.await) };
-    let request = async {
-        let client =
-            discovery::find(engine, &Environment::current()).await.map_err(|error| error.to_string())?;
-        let containers = client.containers(false).await.map_err(|error| error.to_string())?;
-        Ok(format!("{} has {} containers", client.address(), containers.len()))
-    };
-    Some(request.await)
 }
 
 async fn probe_sink(sink: &dyn NetworkSink) -> Result<String, String> {
