@@ -427,6 +427,11 @@ impl PartitionSender {
         self.shared.budget.batch_size(self.shared.open_partitions.load(Ordering::Relaxed), &self.expansion)
     }
 
+    /// Sizes the first batch by the lines that it starts with. Otherwise it is small, in case they are very short.
+    pub fn preview(&self, input: &[u8]) {
+        self.expansion.preview(input);
+    }
+
     /// Waits for a buffer permit for `size` bytes.
     pub async fn acquire(&self, size: usize) -> BufferPermit {
         while self.shared.observer.is_full() {

@@ -19,8 +19,11 @@ const BATCHES_PER_HALF: usize = 2 * IN_FLIGHT;
 /// Batches do not shrink below this many permits, because each has a fixed cost in CPU time.
 const MIN_BATCH_PERMITS: usize = 64;
 
-/// The expansion assumed before the first batch: that of lines of a few bytes.
-const INITIAL_EXPANSION: usize = 128;
+/// Bytes that encoding is assumed to add to a line, before the first batch.
+const LINE_OVERHEAD: usize = 384;
+
+/// The expansion assumed without a batch or a preview: that of lines of three bytes.
+const INITIAL_EXPANSION: usize = LINE_OVERHEAD / 3;
 
 /// The memory that a partition's batches take, in bytes per permit of their input.
 #[derive(Debug)]
@@ -35,6 +38,14 @@ impl Default for Expansion {
 impl Expansion {
     fn get(&self) -> usize {
         self.0.load(Ordering::Relaxed)
+    }
+
+    /// Estimates it from the length of these lines, unless it has a better value already.
+    pub(super) fn preview(&self, input: &[u8]) {
+        if self.get() == INITIAL_EXPANSION * BYTES_PER_PERMIT && !input.is_empty() {
+            let memory = input.len() + memchr::memchr_iter(b'\n', input).count().max(1) * LINE_OVERHEAD;
+            self.0.store(memory.saturating_mul(BYTES_PER_PERMIT) / input.len(), Ordering::Relaxed);
+        }
     }
 
     /// Learns from a batch, unless it is too small to be typical.

@@ -67,6 +67,18 @@ fn encoded_batches_stay_within_the_budget() {
 }
 
 #[test]
+fn preview_sizes_only_the_first_batch() {
+    let (sender, _batches) = sender(48 << 20, false);
+    let [long, short] = ["long", "short"].map(|name| open(&sender, name));
+    long.preview(format!("{}\n", "x".repeat(200)).as_bytes());
+    short.preview(b"abcd\nefgh\n");
+    assert!(long.batch_size() == MAX_BATCH_BYTES && short.batch_size() < 64 << 10);
+    read(&long, 64);
+    long.preview(&[b'x'; 4096]);
+    assert_eq!(long.batch_size(), 64 << 10);
+}
+
+#[test]
 fn batches_are_as_large_as_their_expansion_allows() {
     let (sender, _batches) = sender(48 << 20, false);
     let partition = open(&sender, "a");

@@ -871,6 +871,7 @@ impl ApiReader {
             }
             attempt.first_data_at.get_or_insert_with(unix_now);
             // Coalesce records to amortise the per-batch cost.
+            self.sender.inner.preview(self.splitter.buffer(true));
             let size = self.sender.inner.batch_size();
             let time = if body.is_high_volume() { COALESCE_TIME.1 } else { COALESCE_TIME.0 };
             let more = body.read_coalesced(self.splitter.buffer(true), size, time).await;
