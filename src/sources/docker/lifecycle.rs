@@ -22,6 +22,9 @@ use crate::telemetry::Progress;
 use crate::telemetry::failpoint;
 use crate::telemetry::read_counters::GapCause;
 
+/// The kind of the one event that is not the container engine's.
+const GAP: &str = "gap";
+
 /// Lifecycle events of one container, queued for sending.
 struct LifecycleRecord {
     id: String,
@@ -173,7 +176,7 @@ impl LifecycleSender {
     /// Queues a gap event.
     pub(super) fn send_gap(&self, id: &str, name: &str, origin: Option<Origin>, text: String) {
         let time = unix_now();
-        let line = json!({ "time": time, "kind": "gap", "level": "WARN", "text": text });
+        let line = json!({ "time": time, "kind": GAP, "level": "WARN", "text": text });
         let (id, name, lines) = (id.to_owned(), name.to_owned(), vec![(time, line)]);
         self.queue(LifecycleRecord { id, name, lines, origin, last: false, _done: None });
     }
@@ -235,11 +238,14 @@ async fn forward(source: &SourceSender, open: &mut OpenPartitions, record: Lifec
     let mut last = last;
     let mut text = String::new();
     for (time, line) in &record.lines {
-        // The container engine replays past events after mcpp restarts.
-        if *time > last {
-            text += &format!("{line}\n");
+        // The container engine replays past events after mcpp restarts. A gap has mcpp's time, and may overtake them.
+        if line["kind"] != GAP {
+            if *time <= last {
+                continue;
+            }
             last = *time;
         }
+        text += &format!("{line}\n");
     }
     if !text.is_empty() {
         let mut permit = sender.acquire(text.len()).await;

@@ -884,8 +884,14 @@ impl Supervisor {
         let Some(lifecycle) = &self.lifecycle else { return Ok(Vec::new()) };
         let mut events = self.shared.client().events(Some(since), Some(unix_now())).await?;
         let mut past: BTreeMap<String, Vec<ContainerEvent>> = BTreeMap::new();
+        let retired_until = self.shared.sender.retired_until();
         while let Some(event) = events.try_next().await? {
-            past.entry(event.id.clone()).or_default().push(event);
+            // An engine with coarse times may repeat events, and a retired container has no position to skip them.
+            let is_retired =
+                event.time.is_some() && event.time <= retired_until && !self.proxies.exists(&event.id);
+            if !is_retired {
+                past.entry(event.id.clone()).or_default().push(event);
+            }
         }
         for (id, history) in &past {
             let from_event = Deployment::from_event(&history[0]);
@@ -893,8 +899,8 @@ impl Supervisor {
             if let Some(container) =
                 known.or_else(|| self.selection.matches(&from_event).then_some(&from_event))
             {
-                // In `once` mode, close the partition, or the pipeline would wait for it.
-                lifecycle.send_past(container, history, self.mode.once).await;
+                // In `once` mode, close the partition, or the pipeline would wait for it. Retiring closes it too.
+                lifecycle.send_past(container, history, self.mode.once && self.proxies.exists(id)).await;
             }
         }
         Ok(past.into_keys().collect())
