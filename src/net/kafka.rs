@@ -95,18 +95,23 @@ pub fn describe_cluster(client: &Client<impl ClientContext>) -> KafkaResult<Stri
 fn diagnose(message: &str) -> String {
     let reason = simplify_reason(message);
     let has = |part: &str| message.contains(part);
+    // librdkafka adds its hints only if a read finds the connection closed, but a write may come first.
+    let write_failed_in = |state: &str| has("Send failed") && has(&format!("in state {state}"));
     let cause = if has("certificate verify failed") {
         "the broker's certificate is not trusted; set `tls.ca` to the CA certificate that signed it, and check that it \
          names this host and has not expired"
-    } else if has("SSL alert number") || has("might be caused by broker version") {
-        // The second is a reset that overtook the alert.
+    } else if has("SSL alert number")
+        || has("might be caused by broker version")
+        || has("SSL") && write_failed_in("APIVERSION_QUERY")
+    {
+        // The others are a reset that overtook the alert.
         "the broker ended the TLS session; if it requires a client certificate, set `tls.cert` and `tls.key` to one that \
          it trusts"
     } else if has("connecting to a SSL listener") {
         "the broker closed the connection at the first request; if this port serves TLS, set `tls`"
     } else if has("Disconnected") && has("SSL_HANDSHAKE") {
         "the broker closed the connection during the TLS handshake; if this port serves no TLS, remove `tls`"
-    } else if has("might require SASL") {
+    } else if has("might require SASL") || !has("sasl_") && write_failed_in("UP") {
         "the broker closed the connection before answering; if this port requires authentication, set `sasl`"
     } else if has("not valid in current SASL state") {
         "this port has no SASL authentication; remove `sasl`"
@@ -152,6 +157,18 @@ mod tests {
             outage.error(KafkaError::Global(refused.0), refused.1);
             assert_eq!(outage.current(), None);
         }
+    }
+
+    #[test]
+    fn failed_write_gets_the_remedy_of_a_closed_connection() {
+        let failed = |protocol: &str, state: &str| {
+            diagnose(&format!(
+                "{protocol}://a:1/bootstrap: Send failed: SSL transport error: Broken pipe (after 1ms in state {state})"
+            ))
+        };
+        assert!(failed("ssl", "UP").ends_with("set `sasl`"));
+        assert!(failed("ssl", "APIVERSION_QUERY").contains("`tls.cert`"));
+        assert!(failed("sasl_ssl", "UP").ends_with("Broken pipe"));
     }
 
     #[test]

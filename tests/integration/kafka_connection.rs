@@ -88,18 +88,19 @@ fn check_connect_names_the_wrong_setting_of_a_source_and_a_sink() {
         cases.iter().enumerate().map(|(n, (one, _))| entry(&format!("c{n}"), &patient(one), "t")).collect()
     };
     let pipeline = format!("sources:\n{}sinks:\n{}", each(source), each(sink));
-    let done = mcpp(["check", "--connect", "--format", "json", "-"]).stdin(pipeline).output().assert_code(1);
-    let file = &done.json_document()["files"][0];
-    for (n, (_, remedy)) in cases.iter().enumerate() {
-        for (list, role) in [("sources", "source"), ("sinks", "sink")] {
-            let result = &file[list][n];
+    // librdkafka recognises some causes only if the broker closes the connection within two seconds.
+    let mut unnamed: Vec<_> = (0..cases.len()).flat_map(|n| [(n, "source"), (n, "sink")]).collect();
+    wait_until("every remedy", || {
+        let command = mcpp(["check", "--connect", "--format", "json", "-"]);
+        let file = &command.stdin(pipeline.clone()).output().assert_code(1).json_document()["files"][0];
+        unnamed.retain(|&(n, role)| {
+            let result = &file[format!("{role}s")][n];
             assert_eq!(result[role], format!("c{n}"));
-            assert!(
-                result["error"].as_str().is_some_and(|error| error.contains(remedy)),
-                "{remedy}: {result}"
-            );
-        }
-    }
+            println!("{result}");
+            !result["error"].as_str().unwrap().contains(cases[n].1)
+        });
+        unnamed.is_empty()
+    });
 }
 
 /// Runs a source, and returns the port of the API.
