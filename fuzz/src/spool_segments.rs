@@ -150,3 +150,9 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let damaged = (0..8).flat_map(|kind| [1, 2].map(|choice| vec![choice, 0b100, 40 + kind, 0, 90, 0xff]));
     forged.chain(damaged).collect()
 }
+
+#[test]
+fn damaged_length_that_points_to_the_end_skips_no_intact_entry() {
+    // Truncates the segment, damages the first entry's payload, and sets its length to the rest of the file.
+    check(&[1, 4, 0x2b, 0x6e, 0, 0x5a, 0, 0xff, 0xff, 0xff, 0, 0, 0, 0xff]);
+}

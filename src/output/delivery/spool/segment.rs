@@ -176,10 +176,14 @@ fn find_next_entry(rest: &[u8], is_last: bool) -> Option<NextEntry> {
     {
         return Some(NextEntry { size, is_exact: true });
     }
-    if has_valid_length_chain(rest) {
-        return Some(NextEntry { size: size(rest)?, is_exact: true });
+    let intact_before = |end: usize| (MIN_ENTRY_SIZE..end).find(|at| is_intact(&payload[*at..]));
+    // A damaged length may point to a later entry or to the end by chance, and would then skip intact entries.
+    if let Some(size) = size(rest).filter(|_| has_valid_length_chain(rest))
+        && (entry::length(payload) == Some(size) || intact_before(size).is_none())
+    {
+        return Some(NextEntry { size, is_exact: true });
     }
-    let found = (MIN_ENTRY_SIZE..payload.len()).find(|at| is_intact(&payload[*at..]));
+    let found = intact_before(payload.len());
     found.or((!is_last).then_some(payload.len())).map(|size| NextEntry { size, is_exact: false })
 }
 
