@@ -45,8 +45,7 @@ fn check_forged(dir: &Path, mut segment: Vec<u8>) {
     }
 }
 
-/// A damaged spool yields only entries that were written, once and in order. If it is opened after the damage, it
-/// yields all intact ones that are pending.
+/// A damaged spool yields only entries that were written, once and in order, and all intact ones that are pending.
 ///
 /// There are two segments of four entries. The bits of `acked` select the acknowledged ones.
 fn check_damaged(dir: &Path, while_open: bool, acked: u8, edits: &[u8]) {
@@ -85,7 +84,7 @@ fn check_damaged(dir: &Path, while_open: bool, acked: u8, edits: &[u8]) {
     let numbers: Vec<usize> = found.into_iter().map(number).collect();
     assert!(numbers.is_sorted_by(|a, b| a < b), "repeated or out of order: {numbers:?}");
     intact.retain(|number| !is_acked(number) && !numbers.contains(number));
-    assert!(while_open || intact.is_empty(), "intact entries {intact:?} are missing from {numbers:?}");
+    assert!(intact.is_empty(), "intact entries {intact:?} are missing from {numbers:?}");
 }
 
 /// Damages a segment after its signature: sets a byte, fills a range, or cuts off the end.
@@ -155,4 +154,12 @@ pub fn seeds() -> Vec<Vec<u8>> {
 fn damaged_length_that_points_to_the_end_skips_no_intact_entry() {
     // Truncates the segment, damages the first entry's payload, and sets its length to the rest of the file.
     check(&[1, 4, 0x2b, 0x6e, 0, 0x5a, 0, 0xff, 0xff, 0xff, 0, 0, 0, 0xff]);
+}
+
+#[test]
+fn length_damaged_while_the_spool_is_open_skips_no_intact_entry() {
+    // Sets the first entry's length to each value, some of which point to a later entry or into one.
+    for length in 0..=u8::MAX {
+        check(&[2, 0, 0, 0, 0, length]);
+    }
 }

@@ -3,7 +3,7 @@
 //! * Segments are append-only files named after the number of their first entry. An entry contains one batch: length,
 //!   CRC32C and frames. A partial last entry left by a kill is truncated.
 //! * A damaged entry is logged and skipped, and its events are counted as lost. Later entries stay readable: if a
-//!   length is wrong, the reader searches for the next intact entry.
+//!   length is wrong, opening the spool searches for the next intact entry.
 //! * Entries may be acknowledged in any order; all entries below the cursor are. A segment is deleted once the cursor
 //!   has passed it. The cursor is written on every advance and synced periodically. After a kill only in-flight events
 //!   are resent; after a power failure a few more entries are, with the same ids. Acks beyond the cursor are persisted
@@ -42,8 +42,8 @@ use segment::{HEADER_SIZE, MAGIC, repair, scan, segments};
 struct SpoolSegment {
     /// Number of its first entry.
     first: u64,
-    /// Number of entries, including damaged ones.
-    entries: u64,
+    /// File offset of each entry, including damaged ones. Reading by these makes damage to one entry harmless to others.
+    offsets: Vec<u32>,
     /// Number of events that were unacknowledged when the segment was opened or written.
     events: u64,
     bytes: u64,
@@ -52,12 +52,7 @@ struct SpoolSegment {
 
 impl SpoolSegment {
     fn end(&self) -> u64 {
-        self.first + self.entries
-    }
-
-    /// The written bytes that the file still has.
-    fn readable_bytes(&self) -> io::Result<u64> {
-        Ok(self.bytes.min(fs::metadata(&self.path)?.len()))
+        self.first + self.offsets.len() as u64
     }
 }
 
@@ -81,6 +76,7 @@ pub struct Spool {
     /// The last segment, if it is open for writing.
     writer: Option<File>,
     dirty: bool,
+    /// The segment that is being read, by its first entry.
     reader: Option<(u64, File)>,
     /// Number of the entry that [`Spool::read`] returns next.
     next: u64,
@@ -123,9 +119,9 @@ impl Spool {
         let last = found.len();
         for (at, (first, path)) in found.into_iter().enumerate() {
             let scanned = scan(&path, first, spool.cursor, &spool.acked, at + 1 == last)?;
-            let (entries, events, bytes) = (scanned.entries, scanned.unacked, scanned.bytes);
-            spool.acked.invalidate(scanned.renumbered_from, first + entries)?;
-            if entries == 0 {
+            let (offsets, events, bytes) = (scanned.offsets, scanned.unacked, scanned.bytes);
+            spool.acked.invalidate(scanned.renumbered_from, first + offsets.len() as u64)?;
+            if offsets.is_empty() {
                 spool.remove(&path)?;
                 continue;
             }
@@ -134,14 +130,14 @@ impl Spool {
                 spool.cursor = scanned.cursor;
                 spool.save()?;
             }
-            repair(&path, &scanned.length_fixes, Some(bytes))?;
+            repair(&path, &scanned.length_fixes, bytes)?;
             spool.events += events;
             for damage in &scanned.damage {
                 spool.events += damage.events;
                 spool.acked.insert(damage.number, damage.number + 1);
             }
             spool.report_damage(&path, &scanned.damage);
-            spool.segments.push_back(SpoolSegment { first, entries, events, bytes, path });
+            spool.segments.push_back(SpoolSegment { first, offsets, events, bytes, path });
         }
         if let Some(first) = spool.segments.front() {
             spool.cursor = spool.cursor.max(first.first);
@@ -264,7 +260,7 @@ impl Spool {
                 None => return Ok(AppendResult::Full),
             }
         }
-        let is_full = |last: &SpoolSegment| last.entries > 0 && last.bytes + size > self.segment_size();
+        let is_full = |last: &SpoolSegment| !last.offsets.is_empty() && last.bytes + size > self.segment_size();
         let is_full = self.segments.back().is_none_or(is_full);
         if self.writer.is_none() || is_full {
             self.begin_segment()?;
@@ -286,9 +282,10 @@ impl Spool {
         }
         failpoint::point("spool-written");
         self.dirty = true;
+        // An entry starts within the segment size.
+        segment.offsets.push(segment.bytes as u32);
         segment.bytes += size;
         segment.events += events;
-        segment.entries += 1;
         self.events += events;
         Ok(AppendResult::Entry(segment.end() - 1))
     }
@@ -306,7 +303,7 @@ impl Spool {
         sync_dir(&self.dir)?;
         self.segments.push_back(SpoolSegment {
             first,
-            entries: 0,
+            offsets: Vec::new(),
             events: 0,
             bytes: MAGIC.len() as u64,
             path,
@@ -370,7 +367,7 @@ impl Spool {
 
     /// Deletes fully acknowledged segments.
     fn remove_acked_segments(&mut self) -> Result<(), SpoolError> {
-        if self.segments.front().is_some_and(|first| first.end() <= self.cursor && first.entries > 0) {
+        if self.segments.front().is_some_and(|first| first.end() <= self.cursor && !first.offsets.is_empty()) {
             // A stale cursor is harmless, but it must be saved before the segments it has passed are deleted.
             self.save()?;
         }
@@ -378,7 +375,7 @@ impl Spool {
         let last = self.end();
         let is_done = |segment: &SpoolSegment| {
             let acked_end = self.acked.end_of(segment.first).unwrap_or(self.cursor);
-            segment.entries > 0
+            !segment.offsets.is_empty()
                 && segment.end() <= acked_end
                 && (acked_end <= self.cursor || segment.end() < last)
         };

@@ -92,7 +92,7 @@ impl Spool {
             inspected.newest = inspected.newest.max(scanned.newest);
             inspected.segments.push(SegmentInfo {
                 file: path,
-                entries: scanned.entries,
+                entries: scanned.offsets.len() as u64,
                 events: scanned.events,
                 unacked: scanned.unacked,
                 bytes: scanned.bytes,

@@ -1,78 +1,54 @@
 //! Reads pending spool entries in order.
 
 use std::fs::File;
-use std::io::{self, Seek as _, SeekFrom};
-use std::ops::ControlFlow;
+use std::io;
+use std::ops::{ControlFlow, Range};
 use std::path::Path;
 
 use crate::output::Chunk;
 
-use super::segment::{DamagedEntry, EntryScan, MAGIC, read_entry, repair, scan, skip_entry};
-use super::{Spool, SpoolError, entry, io_error};
+use super::segment::{DamagedEntry, EntryScan, read_entry};
+use super::{Spool, SpoolError, SpoolSegment, entry, io_error};
+
+impl SpoolSegment {
+    /// The bytes of one of its entries.
+    fn place(&self, number: u64) -> Range<u64> {
+        let at = (number - self.first) as usize;
+        self.offsets[at].into()..self.offsets.get(at + 1).map_or(self.bytes, |next| (*next).into())
+    }
+}
 
 impl Spool {
     /// Returns the next unread entry, or `None` at the end. Damaged entries are skipped and acknowledged.
     pub fn read(&mut self) -> Result<Option<(u64, Chunk)>, SpoolError> {
         loop {
-            if self.next < self.cursor {
-                // An earlier process acknowledged the next entries, so the file position is stale.
-                self.next = self.cursor;
-                self.reader = None;
+            // An earlier process may have acknowledged the next entries.
+            self.next = self.next.max(self.cursor);
+            let unread = |segment: &&SpoolSegment| segment.end() > self.next.max(segment.first);
+            let Some(segment) = self.segments.iter().find(unread) else { return Ok(None) };
+            let number = self.next.max(segment.first);
+            self.next = number + 1;
+            if self.is_acked(number) {
+                continue;
             }
-            let Some(segment) = self.segments.iter().find(|segment| segment.end() > self.next) else {
-                return Ok(None);
+            let (first, place, path) = (segment.first, segment.place(number), segment.path.clone());
+            let file = self.reader.take().filter(|(at, _)| *at == first).map(|(_, file)| file);
+            let read = file.map_or_else(|| File::open(&path), Ok).and_then(|file| {
+                read_entry(&self.reader.insert((first, file)).1, place.clone())
+            });
+            let events = match read {
+                Ok(EntryScan::Entry(payload)) => match entry::read(&payload) {
+                    Some(chunk) => return Ok(Some((number, chunk))),
+                    None => entry::events(&payload),
+                },
+                Ok(EntryScan::Broken(events)) => events,
+                Err(cause) => {
+                    self.next = number;
+                    return Err(io_error(&path, cause));
+                }
             };
-            let (first, end, path) = (segment.first, segment.end(), segment.path.clone());
-            let io = |cause| io_error(&path, cause);
-            let length = segment.readable_bytes().map_err(io)?;
-            if self.next < first {
-                self.next = first;
-            }
-            // Continue at the current file position, or seek to the entry after a skip.
-            if self.reader.as_ref().is_none_or(|(at, _)| *at != first) {
-                let mut file = File::open(&path).map_err(io)?;
-                file.seek(SeekFrom::Start(MAGIC.len() as u64)).map_err(io)?;
-                for _ in first..self.next {
-                    skip_entry(&mut file, length).map_err(io)?;
-                }
-                self.reader = Some((first, file));
-            }
-            let Some((_, file)) = &mut self.reader else { return Ok(None) };
-            let number = self.next;
-            let at = file.stream_position().map_err(io)?;
-            match read_entry(file, length).map_err(io)? {
-                EntryScan::Entry(_) | EntryScan::Broken(_) if self.is_acked(number) => self.next += 1,
-                EntryScan::Entry(payload) => {
-                    self.next += 1;
-                    if let Some(chunk) = entry::read(&payload) {
-                        return Ok(Some((number, chunk)));
-                    }
-                    self.report_damage(
-                        &path,
-                        &[DamagedEntry { number, offset: at, events: entry::events(&payload) }],
-                    );
-                    self.ack(number)?;
-                }
-                EntryScan::Broken(events) => {
-                    self.next += 1;
-                    self.report_damage(&path, &[DamagedEntry { number, offset: at, events }]);
-                    self.ack(number)?;
-                }
-                EntryScan::End => {
-                    // The segment was damaged after it was opened: a length does not point to the next entry.
-                    // One that was emptied lacks even its signature, like a last segment after a kill.
-                    let is_emptied = length < MAGIC.len() as u64;
-                    let scanned = scan(&path, first, self.cursor, &self.acked, is_emptied)?;
-                    self.acked.invalidate(scanned.renumbered_from, end)?;
-                    if scanned.length_fixes.is_empty() {
-                        self.next = end;
-                        self.ack_range(number, end)?;
-                    } else {
-                        repair(&path, &scanned.length_fixes, None)?;
-                        self.reader = None;
-                    }
-                }
-            }
+            self.report_damage(&path, &[DamagedEntry { number, offset: place.start, events }]);
+            self.ack(number)?;
         }
     }
 
@@ -80,12 +56,9 @@ impl Spool {
     pub fn peek(&self, from: u64, mut visit: impl FnMut(u64, Chunk) -> ControlFlow<()>) -> io::Result<()> {
         let from = from.max(self.next);
         for segment in self.segments.iter().filter(|segment| segment.end() > from) {
-            let (mut file, length) = (File::open(&segment.path)?, segment.readable_bytes()?);
-            file.seek(SeekFrom::Start(MAGIC.len() as u64))?;
-            for number in segment.first..segment.end() {
-                if number < from || self.is_acked(number) {
-                    skip_entry(&mut file, length)?;
-                } else if let EntryScan::Entry(payload) = read_entry(&mut file, length)?
+            let file = File::open(&segment.path)?;
+            for number in (from.max(segment.first)..segment.end()).filter(|number| !self.is_acked(*number)) {
+                if let EntryScan::Entry(payload) = read_entry(&file, segment.place(number))?
                     && entry::read(&payload).is_some_and(|chunk| visit(number, chunk).is_break())
                 {
                     return Ok(());
@@ -117,7 +90,6 @@ impl Spool {
     pub fn skip(&mut self, number: u64) {
         if self.next == number {
             self.next = number + 1;
-            self.reader = None;
         }
     }
 

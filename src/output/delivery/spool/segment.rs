@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
@@ -37,7 +38,8 @@ pub(super) fn segments(dir: &Path) -> Result<Vec<(u64, PathBuf)>, SpoolError> {
 
 /// Result of scanning a segment.
 pub(super) struct SegmentScan {
-    pub(super) entries: u64,
+    /// File offset of each entry.
+    pub(super) offsets: Vec<u32>,
     pub(super) events: u64,
     /// Number of unacknowledged events.
     pub(super) unacked: u64,
@@ -78,7 +80,7 @@ pub(super) fn scan(
     let length = file.metadata().map_err(io)?.len();
     let mut magic = [0; 16];
     let mut scanned = SegmentScan {
-        entries: 0,
+        offsets: Vec::new(),
         events: 0,
         unacked: 0,
         bytes: MAGIC.len() as u64,
@@ -98,8 +100,9 @@ pub(super) fn scan(
         return Err(signature_error(path, &magic, "mcpp spool ", "not an mcpp spool file"));
     }
     while scanned.bytes < length {
-        let (at, number) = (scanned.bytes, first + scanned.entries);
-        let mut found = read_entry(&mut file, length).map_err(io)?;
+        let (at, number) = (scanned.bytes, first + scanned.offsets.len() as u64);
+        let mut end = stated_end(&file, at, length).map_err(io)?.unwrap_or(at);
+        let mut found = if end > at { read_entry(&file, at..end).map_err(io)? } else { EntryScan::Broken(0) };
         if !matches!(found, EntryScan::Entry(_)) {
             let mut rest = Vec::new();
             file.seek(SeekFrom::Start(at)).and_then(|_| file.read_to_end(&mut rest)).map_err(io)?;
@@ -112,8 +115,8 @@ pub(super) fn scan(
             if rest[..4] != (size as u32).to_le_bytes() {
                 scanned.length_fixes.push((at, size as u32));
             }
-            found = verify_checksum(rest[HEADER_SIZE..HEADER_SIZE + size].to_vec(), checksum(&rest));
-            file.seek(SeekFrom::Start(at + (HEADER_SIZE + size) as u64)).map_err(io)?;
+            end = at + (HEADER_SIZE + size) as u64;
+            found = read_entry(&file, at..end).map_err(io)?;
         }
         let is_pending =
             number >= scanned.renumbered_from || (number >= scanned.cursor && !acked.contains(number));
@@ -134,26 +137,25 @@ pub(super) fn scan(
             EntryScan::Broken(events) if is_pending => {
                 scanned.damage.push(DamagedEntry { number, offset: at, events });
             }
-            _ => {}
+            EntryScan::Broken(_) => {}
         }
-        scanned.entries += 1;
-        scanned.bytes = file.stream_position().map_err(io)?;
+        scanned.offsets.push(u32::try_from(at).map_err(|_| invalid_file(path, "the segment is too large"))?);
+        scanned.bytes = end;
     }
     Ok(scanned)
 }
 
 /// Fixes length fields and truncates a partial entry after `end`.
-pub(super) fn repair(path: &Path, length_fixes: &[(u64, u32)], end: Option<u64>) -> Result<(), SpoolError> {
+pub(super) fn repair(path: &Path, length_fixes: &[(u64, u32)], end: u64) -> Result<(), SpoolError> {
     let write = || {
         let file = File::options().write(true).open(path)?;
-        let truncate_at = end.filter(|end| file.metadata().is_ok_and(|metadata| *end < metadata.len()));
-        if length_fixes.is_empty() && truncate_at.is_none() {
+        if length_fixes.is_empty() && file.metadata()?.len() == end {
             return Ok(());
         }
         for (at, length) in length_fixes {
             file.write_all_at(&length.to_le_bytes(), *at)?;
         }
-        truncate_at.map_or(Ok(()), |end| file.set_len(end))?;
+        file.set_len(end)?;
         file.sync_all()
     };
     write().map_err(|cause| io_error(path, cause))
@@ -220,43 +222,31 @@ fn checksum(entry: &[u8]) -> u32 {
 /// Result of reading one entry.
 pub(super) enum EntryScan {
     Entry(Vec<u8>),
-    /// Checksum mismatch, with the number of events if known. The file is positioned after the entry.
+    /// The entry is incomplete or its checksum is wrong. Has the number of events, or 0 if unknown.
     Broken(u64),
-    /// No complete entry follows.
-    End,
 }
 
-fn verify_checksum(payload: Vec<u8>, checksum: u32) -> EntryScan {
+/// Reads the entry that occupies `place`, whatever its length field says.
+pub(super) fn read_entry(file: &File, place: Range<u64>) -> io::Result<EntryScan> {
+    let mut payload = vec![0; (place.end - place.start) as usize];
+    match file.read_exact_at(&mut payload, place.start) {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(EntryScan::Broken(0)),
+        read => read?,
+    }
+    let checksum = checksum(&payload);
+    payload.drain(..HEADER_SIZE);
     if crc32c::crc32c(&payload) == checksum {
-        return EntryScan::Entry(payload);
+        return Ok(EntryScan::Entry(payload));
     }
-    EntryScan::Broken(entry::events(&payload))
+    Ok(EntryScan::Broken(entry::events(&payload)))
 }
 
-/// Reads the entry at the current file position.
-pub(super) fn read_entry(file: &mut File, length: u64) -> io::Result<EntryScan> {
+/// The end of the entry at `at` according to its length field, if that is within a file of `length` bytes.
+fn stated_end(file: &File, at: u64, length: u64) -> io::Result<Option<u64>> {
     let mut header = [0; HEADER_SIZE];
-    let at = file.stream_position()?;
     if at + HEADER_SIZE as u64 > length {
-        return Ok(EntryScan::End);
+        return Ok(None);
     }
-    file.read_exact(&mut header)?;
-    let Some(size) = size(&header).filter(|size| at + (HEADER_SIZE + size) as u64 <= length) else {
-        return Ok(EntryScan::End);
-    };
-    let mut payload = vec![0; size];
-    file.read_exact(&mut payload)?;
-    Ok(verify_checksum(payload, checksum(&header)))
-}
-
-/// Seeks past one entry.
-pub(super) fn skip_entry(file: &mut File, length: u64) -> io::Result<()> {
-    let at = file.stream_position()?;
-    let mut header = [0; 4];
-    if at + HEADER_SIZE as u64 > length {
-        return Ok(());
-    }
-    file.read_exact(&mut header)?;
-    file.seek(SeekFrom::Start(at + HEADER_SIZE as u64 + u64::from(u32::from_le_bytes(header))))?;
-    Ok(())
+    file.read_exact_at(&mut header, at)?;
+    Ok(size(&header).map(|size| at + (HEADER_SIZE + size) as u64).filter(|end| *end <= length))
 }
