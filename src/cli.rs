@@ -14,6 +14,7 @@ mod error;
 pub mod healthcheck;
 pub mod import;
 pub mod init;
+pub mod inputs;
 pub mod list;
 pub mod logs;
 pub mod metrics;

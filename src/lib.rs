@@ -10,8 +10,8 @@
 //! 4. [`checkpoint`] tracks acknowledgements and saves the positions to resume from.
 //!
 //! [`activity`] counts the tool calls among those events, [`fleet`] watches the containers, and [`health`] judges
-//! both. [`alerts`] evaluates rules over them, and sends notifications. [`relay`] runs
-//! between a client and its server, and logs the calls of a server that does not.
+//! both. [`alerts`] evaluates rules over them, and sends notifications. [`analyze`] answers questions about recorded
+//! logs. [`relay`] runs between a client and its server, and logs the calls of a server that does not.
 //!
 //! The modules are public only for the project's tests and benchmarks. They are not a library interface and may change
 //! in any release.
@@ -19,6 +19,7 @@
 
 pub mod activity;
 pub mod alerts;
+pub mod analyze;
 pub mod checkpoint;
 pub mod cli;
 pub mod config;

@@ -2,6 +2,7 @@
 //! thread.
 
 pub mod beats;
+pub mod csv;
 pub mod dead_letter;
 pub mod delivery;
 mod delivery_settings;

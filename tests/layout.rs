@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 /// The top-level modules by layer. A module imports only from later layers.
 const LAYERS: &[&[&str]] = &[
     &["cli"],
+    &["analyze"],
     &["fleet"],
     &["engine"],
     &["plan"],

@@ -413,7 +413,8 @@ impl LogsArgs {
         }
     }
 
-    fn parse_settings(&self) -> Value {
+    /// Builds the settings of `parse`.
+    pub(super) fn parse_settings(&self) -> Value {
         if self.timezone.is_none() && self.date_order.is_none() {
             return json!("auto");
         }
@@ -448,6 +449,18 @@ impl LogsArgs {
         }
     }
 
+    /// Resolves the targets, and returns one source per reachable container engine.
+    pub(super) fn resolve_deployments(
+        &mut self,
+        since: Option<Nanos>,
+    ) -> Result<Map<String, Value>, CommandError> {
+        self.engine.check()?;
+        targets::resolve(self)?;
+        let mut settings = self.to_docker();
+        settings.extend(since.map(|since| ("since".to_owned(), json!(time::to_rfc3339(since)))));
+        Ok(hosts::to_sources(self, json!({ "docker": settings })))
+    }
+
     /// Whether to hide emitted tool call events. They are kept if a flag refers to tools, and in exports, which may be
     /// counted later.
     fn hides_call_events(&self, env: LogsEnvironment) -> bool {
@@ -463,7 +476,7 @@ impl LogsArgs {
     }
 
     /// Translates `--since` and `--until` to `period` settings. Fails if either is invalid or the range is empty.
-    fn to_period(&self, env: LogsEnvironment) -> Result<Option<Value>, String> {
+    pub(super) fn to_period(&self, env: LogsEnvironment) -> Result<Option<Value>, String> {
         let read = |text: &Option<String>| match text {
             Some(text) => {
                 units::parse_time_bound(text, env.now, self.utc).map(|when| Some((when, text.clone())))
@@ -554,7 +567,7 @@ impl LogsArgs {
     }
 
     /// Records the flag values that appear verbatim in the pipeline.
-    fn add_flag_sources(&self, flags: &mut FlagSources) {
+    pub(super) fn add_flag_sources(&self, flags: &mut FlagSources) {
         let single = [
             ("--filter", &self.filter),
             ("--grep", &self.grep),

@@ -13,6 +13,11 @@ use tokio::sync::watch;
 pub(super) struct CaughtSignal(Arc<AtomicU8>);
 
 impl CaughtSignal {
+    /// Whether any signal has arrived.
+    pub(super) fn any(&self) -> bool {
+        self.0.load(Ordering::SeqCst) != 0
+    }
+
     /// Whether Ctrl-C was pressed.
     pub(super) fn interrupted(&self) -> bool {
         self.0.load(Ordering::SeqCst) == SignalKind::interrupt().as_raw_value() as u8

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tokio::sync::{oneshot, watch};
 
 use crate::config::flag_sources::FlagSources;
@@ -43,6 +43,26 @@ pub fn docker_source(engine: &EngineChoice, since: Option<Nanos>, mut settings: 
     json!({ "docker": settings })
 }
 
+/// A range of time that includes its ends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Period {
+    /// The start, if there is one.
+    pub since: Option<Nanos>,
+    /// The end, if there is one.
+    pub until: Option<Nanos>,
+}
+
+impl Period {
+    /// The stage that keeps the records of this period; `None` if that is all.
+    pub fn to_stage(self) -> Option<Value> {
+        let bounds = [("since", self.since), ("until", self.until)].into_iter();
+        let bounds: Map<_, _> = bounds
+            .filter_map(|(key, bound)| Some((key.to_owned(), json!(time::to_rfc3339(bound?)))))
+            .collect();
+        (!bounds.is_empty()).then(|| json!({ "period": bounds }))
+    }
+}
+
 /// Turns the sink that the plan has built into the command's own.
 type AttachSink = Box<dyn FnOnce(AnySink) -> AnySink>;
 
@@ -50,37 +70,61 @@ type AttachSink = Box<dyn FnOnce(AnySink) -> AnySink>;
 pub struct LogRequest {
     command: &'static str,
     pipeline: Value,
+    flags: FlagSources,
     sinks: Vec<(&'static str, AttachSink)>,
 }
 
 impl LogRequest {
     /// Requests the records of `source`, which has the syntax of a pipeline file.
     pub fn new(command: &'static str, source: Value) -> LogRequest {
-        let stages = json!([{ "parse": "auto" }, { "extract": "tools" }]);
-        let pipeline = json!({ "name": command, "sources": { "input": source }, "stages": stages });
-        LogRequest { command, pipeline, sinks: Vec::new() }
+        LogRequest::from_sources(command, json!({ "input": source }), json!("auto"))
+    }
+
+    /// Requests the records of several named sources, with the given settings of `parse`.
+    pub fn from_sources(command: &'static str, sources: Value, parse: Value) -> LogRequest {
+        let stages = json!([{ "parse": parse }, { "extract": "tools" }]);
+        let pipeline = json!({ "name": command, "sources": sources, "stages": stages });
+        LogRequest { command, pipeline, flags: FlagSources::default(), sinks: Vec::new() }
+    }
+
+    /// The flags from which settings come, so that a mistake is shown where it was typed.
+    pub fn flags(&mut self) -> &mut FlagSources {
+        &mut self.flags
+    }
+
+    /// Appends stages, which have the syntax of a pipeline file.
+    pub fn stages(mut self, more: impl IntoIterator<Item = Value>) -> LogRequest {
+        if let Some(stages) = self.pipeline["stages"].as_array_mut() {
+            stages.extend(more);
+        }
+        self
     }
 
     /// Drops the records before `since`, for a source that cannot start at a time.
-    pub fn since(mut self, since: Option<Nanos>) -> LogRequest {
-        if let Some((stages, since)) = self.pipeline["stages"].as_array_mut().zip(since) {
-            stages.push(json!({ "period": { "since": time::to_rfc3339(since) } }));
-        }
-        self
+    pub fn since(self, since: Option<Nanos>) -> LogRequest {
+        self.stages(Period { since, until: None }.to_stage())
     }
 
     /// Masks secrets with the defaults of the `redact` stage.
-    pub fn redact(mut self) -> LogRequest {
-        if let Some(stages) = self.pipeline["stages"].as_array_mut() {
-            stages.push(json!({ "redact": {} }));
-        }
-        self
+    pub fn redact(self) -> LogRequest {
+        self.stages([json!({ "redact": {} })])
     }
 
     /// Passes every batch to `reducer`.
     pub fn reduce(self, reducer: impl SummarySink + 'static) -> LogRequest {
+        self.reduce_after("calls", None, reducer)
+    }
+
+    /// Adds the branch `name`, which passes every batch through its own stages to `reducer`.
+    pub fn reduce_after(
+        self,
+        name: &'static str,
+        stages: impl IntoIterator<Item = Value>,
+        reducer: impl SummarySink + 'static,
+    ) -> LogRequest {
         // A plan is checked with sinks of registered kinds; this one accepts any event.
-        self.attach("calls", json!({ "blackhole": {} }), |_| AnySink::Summary(Box::new(reducer)))
+        let entry = json!({ "stages": Value::from_iter(stages), "blackhole": {} });
+        self.attach(name, entry, |_| AnySink::Summary(Box::new(reducer)))
     }
 
     /// Counts tool calls with the `metrics` stage, and keeps its latest output in `last`.
@@ -132,16 +176,23 @@ impl LogRequest {
         self.start(false)
     }
 
-    fn start(self, once: bool) -> Result<LogReader, LogReadError> {
-        let checked =
-            Plan::from_flags(self.command, &self.pipeline, FlagSources::default(), &CheckOptions::default());
-        let mut plan = checked.plan.ok_or_else(|| LogReadError::Invalid(Box::new(checked.report)))?;
+    /// Checks the pipeline. Returns its plan, with the command's own sinks, and the warnings.
+    pub fn into_plan(self) -> Result<(Plan, Report), LogReadError> {
+        let checked = Plan::from_flags(self.command, &self.pipeline, self.flags, &CheckOptions::default());
+        let Some(mut plan) = checked.plan else {
+            return Err(LogReadError::Invalid(Box::new(checked.report)));
+        };
         for (name, own) in self.sinks {
             let at = plan.branches.iter().position(|branch| branch.name == name);
             let mut branch = plan.branches.remove(at.expect("a valid plan has a branch per sink"));
             branch.sink = own(branch.sink);
             plan.branches.push(branch);
         }
+        Ok((plan, checked.report))
+    }
+
+    fn start(self, once: bool) -> Result<LogReader, LogReadError> {
+        let (plan, _) = self.into_plan()?;
         let (stop, (sender, ended)) = (watch::Sender::new(false), oneshot::channel());
         let (stopped, options) =
             (stop.clone(), EngineOptions { once, fail_fast: once, ..EngineOptions::default() });

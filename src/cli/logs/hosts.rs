@@ -14,13 +14,13 @@ fn source_name(index: usize) -> String {
 }
 
 /// Builds the pipeline's `sources`. A `docker` source is repeated for each engine.
-pub(super) fn to_sources(args: &LogsArgs, source: Value) -> Value {
-    let Some(shared) = source.get("docker") else { return json!({ "input": source }) };
+pub(super) fn to_sources(args: &LogsArgs, source: Value) -> serde_json::Map<String, Value> {
+    let Some(shared) = source.get("docker") else { return [(source_name(0), source)].into_iter().collect() };
     let engines = args.engine.to_engines().into_iter().enumerate();
     let sources = engines
         .filter(|(index, _)| !args.skipped_engines.contains(index))
         .map(|(index, engine)| (source_name(index), docker_source(&engine.choice, None, shared.clone())));
-    Value::Object(sources.collect())
+    sources.collect()
 }
 
 /// Adds the engines' names to the output, if there are several.

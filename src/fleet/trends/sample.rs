@@ -3,6 +3,7 @@
 use chrono::{DateTime, SecondsFormat};
 use serde_json::Value;
 
+use crate::output::csv;
 use crate::output::json_yaml::{Members, exact, object, to_json_line};
 
 use crate::health::DeploymentHealth;
@@ -87,7 +88,7 @@ pub fn csv_header() -> String {
 
 /// Formats a CSV line. Unknown values are empty; without a row, only the time is set.
 pub fn to_csv(time: i64, row: Option<&TrendSample>) -> String {
-    let name = |name: Option<&str>| quoted(name.unwrap_or_default());
+    let name = |name: Option<&str>| csv::text_cell(name.unwrap_or_default());
     let mut text = format!(
         "{},{},{}",
         format_time(time),
@@ -115,12 +116,4 @@ pub fn parse_time(text: &str) -> Option<i64> {
 /// Returns the current time in Unix seconds.
 pub fn now() -> i64 {
     chrono::Utc::now().timestamp()
-}
-
-/// Quotes a CSV value if necessary.
-fn quoted(text: &str) -> String {
-    if text.contains([',', '"', '\n', '\r']) {
-        return format!("\"{}\"", text.replace('"', "\"\""));
-    }
-    text.to_owned()
 }

@@ -260,7 +260,8 @@ impl Spool {
                 None => return Ok(AppendResult::Full),
             }
         }
-        let is_full = |last: &SpoolSegment| !last.offsets.is_empty() && last.bytes + size > self.segment_size();
+        let is_full =
+            |last: &SpoolSegment| !last.offsets.is_empty() && last.bytes + size > self.segment_size();
         let is_full = self.segments.back().is_none_or(is_full);
         if self.writer.is_none() || is_full {
             self.begin_segment()?;
@@ -367,7 +368,8 @@ impl Spool {
 
     /// Deletes fully acknowledged segments.
     fn remove_acked_segments(&mut self) -> Result<(), SpoolError> {
-        if self.segments.front().is_some_and(|first| first.end() <= self.cursor && !first.offsets.is_empty()) {
+        if self.segments.front().is_some_and(|first| first.end() <= self.cursor && !first.offsets.is_empty())
+        {
             // A stale cursor is harmless, but it must be saved before the segments it has passed are deleted.
             self.save()?;
         }

@@ -33,9 +33,9 @@ impl Spool {
             }
             let (first, place, path) = (segment.first, segment.place(number), segment.path.clone());
             let file = self.reader.take().filter(|(at, _)| *at == first).map(|(_, file)| file);
-            let read = file.map_or_else(|| File::open(&path), Ok).and_then(|file| {
-                read_entry(&self.reader.insert((first, file)).1, place.clone())
-            });
+            let read = file
+                .map_or_else(|| File::open(&path), Ok)
+                .and_then(|file| read_entry(&self.reader.insert((first, file)).1, place.clone()));
             let events = match read {
                 Ok(EntryScan::Entry(payload)) => match entry::read(&payload) {
                     Some(chunk) => return Ok(Some((number, chunk))),

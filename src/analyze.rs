@@ -1,0 +1,7 @@
+//! Answers about recorded logs: `mcpp analyze`, `mcpp query` and `mcpp analyze-performance`.
+//!
+//! * No result depends on the order of the records or on the number of lanes.
+//! * A value that the logs cannot show is absent, never 0.
+//! * Memory does not grow with the input. More groups than a limit are refused.
+
+pub mod report;

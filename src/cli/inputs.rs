@@ -1,0 +1,216 @@
+//! The logs that `analyze` and `query` read: files, directories, standard input and deployments, to their current end.
+
+use std::io::IsTerminal;
+use std::path::Path;
+use std::sync::Arc;
+
+use clap::Args;
+use serde_json::{Map, Value, json};
+use tokio::sync::watch;
+
+use super::deployments::engines::EngineSetFlags;
+use super::logs::{LogsArgs, LogsEnvironment};
+use super::run_report::report;
+use super::{CommandError, DONE, FAILED, INTERRUPTED, USAGE, check, fail, progress, signals, usage};
+use crate::config::units;
+use crate::engine::{self, EngineOptions};
+use crate::event::Nanos;
+use crate::fleet::log_reader::{LogReadError, LogRequest, Period};
+use crate::telemetry::{Progress, error_chain};
+
+/// Flags that select recorded logs.
+#[derive(Clone, Debug, Default, Args)]
+pub struct InputFlags {
+    /// Files, directories, quoted globs, deployment names or templates. `-` reads standard input.
+    #[arg(value_name = "FILE|DIR|NAME|-")]
+    pub inputs: Vec<String>,
+    /// Read all MCP deployments.
+    #[arg(long)]
+    pub all: bool,
+    /// Select containers with this label: KEY=VALUE, or KEY for any value. If repeated, all must match.
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub label: Vec<String>,
+    /// Select containers of this Compose project.
+    #[arg(long, value_name = "NAME")]
+    pub project: Vec<String>,
+    /// Container engine selection.
+    #[command(flatten)]
+    pub engine: EngineSetFlags,
+    /// Read records since this time: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z.
+    #[arg(long, value_name = "TIME")]
+    pub since: Option<String>,
+    /// Read records up to this time.
+    #[arg(long, value_name = "TIME")]
+    pub until: Option<String>,
+    /// Read --since and --until in UTC instead of local time.
+    #[arg(long)]
+    pub utc: bool,
+    /// Use this deployment name for lines that have none.
+    #[arg(long = "as", value_name = "NAME")]
+    pub name: Option<String>,
+    /// Assume this time zone for timestamps without one: UTC, +02:00, Europe/Berlin.
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
+    pub timezone: Option<String>,
+    /// Read dates such as 03/04/2026 in this order of day, month and year.
+    #[arg(long, value_name = "ORDER", value_parser = ["dmy", "mdy", "ymd"], hide_short_help = true)]
+    pub date_order: Option<String>,
+    /// Suppress the progress bar.
+    #[arg(long, short)]
+    pub quiet: bool,
+}
+
+/// Whether an input names files and not a deployment. An existing path takes precedence.
+fn is_path(input: &str) -> bool {
+    let has_match = || glob::glob(input).is_ok_and(|mut paths| paths.next().is_some());
+    let is_log_name = || {
+        [".log", ".json", ".ndjson", ".jsonl", ".txt", ".gz", ".zst"].iter().any(|end| input.ends_with(end))
+    };
+    Path::new(input).exists() || input.contains('/') || is_log_name() || has_match()
+}
+
+/// The pattern of the `file` source for a file, a glob, or all files below a directory.
+fn to_pattern(input: &str) -> String {
+    match Path::new(input).is_dir() {
+        true => format!("{}/**/*", glob::Pattern::escape(input.trim_end_matches('/'))),
+        false => input.to_owned(),
+    }
+}
+
+impl InputFlags {
+    /// The period of `--since` and `--until`.
+    pub(super) fn period(&self, now: Nanos) -> Result<Period, CommandError> {
+        self.to_logs_args()
+            .to_period(LogsEnvironment { now, terminal: false })
+            .map_err(|message| usage(&message))?;
+        let read = |text: &Option<String>| units::parse_time_bound(text.as_ref()?, now, self.utc).ok();
+        Ok(Period { since: read(&self.since), until: read(&self.until) })
+    }
+
+    /// Whether containers are read.
+    pub(super) fn reads_deployments(&self) -> bool {
+        self.all
+            || !self.label.is_empty()
+            || !self.project.is_empty()
+            || self.inputs.iter().any(|input| input != "-" && !is_path(input))
+    }
+
+    /// Whether standard input is read: if it is named, or is a pipe or file and nothing else is named.
+    pub(super) fn reads_stdin(&self) -> bool {
+        let is_default = self.inputs.is_empty() && !self.reads_deployments();
+        self.inputs.iter().any(|input| input == "-") || is_default && !std::io::stdin().is_terminal()
+    }
+
+    /// The flags of `mcpp logs` that apply to every input.
+    fn to_logs_args(&self) -> LogsArgs {
+        LogsArgs {
+            since: self.since.clone(),
+            until: self.until.clone(),
+            utc: self.utc,
+            name: self.name.clone(),
+            timezone: self.timezone.clone(),
+            date_order: self.date_order.clone(),
+            ..LogsArgs::default()
+        }
+    }
+
+    /// Resolves the inputs. The request has no period; `since` only lets container logs start late.
+    pub(super) fn request(
+        &self,
+        command: &'static str,
+        since: Option<Nanos>,
+    ) -> Result<Inputs, CommandError> {
+        let named = self.inputs.iter().filter(|input| *input != "-");
+        let (paths, targets): (Vec<_>, Vec<_>) = named.cloned().partition(|input| is_path(input));
+        let mut args = LogsArgs {
+            targets,
+            all: self.all,
+            label: self.label.clone(),
+            project: self.project.clone(),
+            engine: self.engine.clone(),
+            events: true,
+            strict: true,
+            ..self.to_logs_args()
+        };
+        let mut sources = Map::new();
+        if self.reads_deployments() {
+            sources = args.resolve_deployments(since)?;
+        }
+        let mut settings = self.name.as_ref().map_or(json!({}), |name| json!({ "deployment": name }));
+        if self.reads_stdin() {
+            sources.insert("stdin".to_owned(), json!({ "stdin": settings }));
+        }
+        if !paths.is_empty() {
+            args.file = paths.iter().map(|path| to_pattern(path)).collect();
+            settings["paths"] = json!(args.file);
+            sources.insert("files".to_owned(), json!({ "file": settings }));
+        }
+        if sources.is_empty() {
+            return Err(usage("nothing to read; name a file, a directory or a deployment, or use --all"));
+        }
+        let mut request = LogRequest::from_sources(command, Value::Object(sources), args.parse_settings());
+        args.add_flag_sources(request.flags());
+        Ok(Inputs { request, lacks_engine: !args.skipped_engines.is_empty() })
+    }
+}
+
+/// Resolved inputs.
+pub(super) struct Inputs {
+    /// The pipeline, to which the command adds its stages and sinks.
+    pub(super) request: LogRequest,
+    /// Whether one of several container engines is unreachable.
+    lacks_engine: bool,
+}
+
+/// How reading ended.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReadOutcome {
+    /// [`DONE`]; [`FAILED`] if an input was not read to its end; or [`INTERRUPTED`].
+    pub(super) code: u8,
+    /// The gaps that the readers found.
+    pub(super) gaps: u64,
+}
+
+/// Reads inputs with a progress bar. The first Ctrl-C ends the reading, and the second the process.
+pub(super) struct InputReader {
+    /// Ends the reading early.
+    pub(super) stop: watch::Sender<bool>,
+    caught: signals::CaughtSignal,
+    quiet: bool,
+}
+
+impl InputReader {
+    /// Starts to listen for signals.
+    pub(super) fn new(flags: &InputFlags) -> Result<InputReader, CommandError> {
+        let stop = watch::Sender::new(false);
+        Ok(InputReader { caught: signals::listen(stop.clone(), INTERRUPTED)?, stop, quiet: flags.quiet })
+    }
+
+    /// Runs the request to the end of its inputs. An invalid flag fails before anything is read.
+    pub(super) fn read(&self, inputs: Inputs) -> Result<ReadOutcome, CommandError> {
+        let (plan, warnings) = inputs.request.into_plan().map_err(|error| match error {
+            LogReadError::Invalid(findings) => {
+                check::print_report(&findings);
+                CommandError::reported(USAGE)
+            }
+            other => fail(&error_chain(&other)),
+        })?;
+        check::print_report(&warnings);
+        let progress = Arc::new(Progress::default());
+        let bar = (!self.quiet).then(|| progress::show(vec![progress.clone()]));
+        let options = EngineOptions {
+            once: true,
+            fail_fast: true,
+            progress: progress.clone(),
+            ..EngineOptions::default()
+        };
+        let result = engine::run(plan, options, &self.stop);
+        drop(bar);
+        let outcome = result.map_err(|error| fail(&error_chain(&error)))?;
+        let code = match self.caught.any() {
+            true => INTERRUPTED,
+            false if report(&outcome) != DONE || outcome.unreadable > 0 || inputs.lacks_engine => FAILED,
+            false => DONE,
+        };
+        Ok(ReadOutcome { code, gaps: progress.read.gaps.get() })
+    }
+}
