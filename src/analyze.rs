@@ -4,4 +4,5 @@
 //! * A value that the logs cannot show is absent, never 0.
 //! * Memory does not grow with the input. More groups than a limit are refused.
 
+pub mod html;
 pub mod report;
