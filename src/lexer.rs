@@ -10,6 +10,7 @@ pub mod escape;
 pub mod json;
 pub mod key_value;
 pub mod level;
+pub mod pattern;
 pub mod sse;
 pub mod timestamp;
 pub mod windows_1252;
