@@ -284,6 +284,8 @@ fn values_are_computed() {
     for (text, expected) in [
         ("1+2*3 - 4 % 3", "6"),
         ("10 - 3 - -2", "9"),
+        ("[7%2, 7 % 2, 7% 2, 7 %2, 7%(2), 7%-2, 507%code]", "[1,1,1,1,1,1,7]"),
+        ("[1%, 1.1%, 50% * 4, 100% - 25%, if true then 5% else 6%]", "[0.01,0.011,2.0,0.75,0.05]"),
         ("(1 + 2) * -status", "-1509"),
         ("code / 200", "2.5"),
         ("took + tool.duration * 2", "1632"),
@@ -315,6 +317,7 @@ fn values_are_computed() {
 fn conditions_compare_computed_values() {
     for text in [
         "true and not false",
+        "code / 50000 <= 1% and not code < 200% and code in [50000%] and code > -1% and code == 1500%1000",
         "lower(level) == 'warn' and status % 100 in [3]",
         "status > `code` and status == code + 3 and status == 500+3 and code != (sev)",
         "nothing ?? 'x' == 'x'",

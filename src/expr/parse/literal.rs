@@ -5,6 +5,7 @@ use nom::character::complete::{char, digit1};
 use nom::combinator::{opt, peek, recognize};
 use nom::{IResult, Parser};
 
+use super::operand::is_percent_sign;
 use super::{ExprParser, is_word, recover, skip_space};
 use crate::config::{suggest, units};
 use crate::event::Level;
@@ -79,6 +80,8 @@ impl<'a> ExprParser<'a> {
             self.report(start, len, "a value is missing", "expected here", help);
             return (recover(i), None);
         };
+        let is_percent = bare.ends_with(|c: char| c.is_ascii_digit()) && is_percent_sign(rest);
+        let (bare, rest) = i.split_at(bare.len() + usize::from(is_percent));
         let range = self.offset(i)..self.offset(rest);
         match self.bare(bare, subject, op) {
             Ok(value) => (rest, Some(Literal { value, range })),
@@ -151,6 +154,10 @@ impl<'a> ExprParser<'a> {
                 }
                 Err(_) => Ok(LiteralValue::Float(digits.parse().unwrap_or(f64::MAX))),
             };
+        }
+        // Shifting the exponent is exact, whereas 1.1 / 100 is not 0.011.
+        if let ("%", Ok(n)) = (unit, format!("{digits}e-2").parse()) {
+            return Ok(LiteralValue::Float(n));
         }
         if let (true, Ok(n)) = (unit.starts_with(['e', 'E']), text.parse()) {
             return Ok(LiteralValue::Float(n));

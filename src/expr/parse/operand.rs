@@ -262,5 +262,15 @@ fn split_number(i: &str) -> (&str, &str) {
         previous = c;
         !is_part
     });
-    i.split_at(end.unwrap_or(i.len()))
+    let end = end.unwrap_or(i.len());
+    i.split_at(end + usize::from(is_percent_sign(&i[end..])))
+}
+
+/// Whether the input after a number starts with its unit `%`. Before an operand, `%` is the remainder.
+pub(super) fn is_percent_sign(i: &str) -> bool {
+    let Some(rest) = i.strip_prefix('%') else { return false };
+    match word(rest) {
+        Ok((_, next)) => is_keyword(next) || matches!(next, "then" | "else"),
+        Err(_) => rest.starts_with(" - ") || !skip_space(rest).starts_with(['(', '[', '`', '"', '\'', '-']),
+    }
 }
