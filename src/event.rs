@@ -10,6 +10,7 @@ pub mod id;
 pub mod json;
 pub mod observed;
 pub mod partition;
+mod pattern_cache;
 pub mod prefilter_hits;
 pub mod reducer;
 pub mod schema;

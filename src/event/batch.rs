@@ -14,6 +14,7 @@ use super::flags::RowFlags;
 use super::json;
 use super::level::Level;
 use super::partition::{Origin, PartitionId, SharedOrigin};
+use super::pattern_cache::PatternCache;
 use super::prefilter_hits::PrefilterHits;
 use super::span::{Span, Text};
 use super::time::{NO_TIME, Nanos};
@@ -173,6 +174,7 @@ pub struct Batch {
     column_index: [u16; KNOWN.len()],
     /// Emptied columns for reuse.
     spare: Vec<Vec<(u32, Cell)>>,
+    patterns: PatternCache,
 }
 
 impl Batch {
@@ -202,6 +204,7 @@ impl Batch {
             columns: Vec::new(),
             column_index: [0; KNOWN.len()],
             spare: Vec::new(),
+            patterns: PatternCache::default(),
         }
     }
 
@@ -230,6 +233,7 @@ impl Batch {
     pub fn clear_rows(&mut self) {
         self.rows.clear();
         self.pairs.clear();
+        self.patterns = PatternCache::default();
         for (_, column) in self.columns.drain(..) {
             if let Column::Sparse(mut cells) = column {
                 cells.clear();
@@ -280,10 +284,21 @@ impl Batch {
         Cursor::new(self.column_of(field).map(|at| &self.columns[at].1))
     }
 
-    /// [`Batch::value`] for rows that are read in ascending order.
-    pub fn value_with_cursor(&self, cursor: &mut Cursor<'_>, row: usize, field: Field) -> Value<'_> {
+    /// [`Batch::value_named`] for rows that are read in ascending order. It does not search the field's column.
+    #[inline(always)]
+    pub fn value_with_cursor(
+        &self,
+        cursor: &mut Cursor<'_>,
+        row: usize,
+        field: Field,
+        name: &str,
+    ) -> Value<'_> {
         match cursor.at(row as u32) {
-            Cell::Missing => self.value(row, field),
+            Cell::Missing if cursor.next_row() == Cursor::END => self.value_named(row, field, name),
+            Cell::Missing => match self.origin_value(&self.rows[row], field) {
+                Value::Missing => self.unassigned_value(row, field, name),
+                value => value,
+            },
             cell => self.cell_value(cell),
         }
     }
@@ -438,6 +453,22 @@ impl Batch {
         if assigned != Value::Missing || is_core(field) {
             return assigned;
         }
+        self.unassigned_value(row, field, name)
+    }
+
+    /// Whether a row has a field. The masked message does not count as `pattern`, since every row has one.
+    pub fn has_value(&self, row: usize, field: Field, name: &str) -> bool {
+        match field.is_pattern() {
+            true => {
+                self.assigned_value(row, field) != Value::Missing
+                    || self.own_value(&self.rows[row], name.as_bytes()) != Value::Missing
+            }
+            false => self.value_named(row, field, name) != Value::Missing,
+        }
+    }
+
+    /// The value of a field that neither a stage nor the source has set.
+    fn unassigned_value(&self, row: usize, field: Field, name: &str) -> Value<'_> {
         let r = &self.rows[row];
         if field.is_label() {
             let label = self.label(row, name);
@@ -457,6 +488,9 @@ impl Batch {
         match field.alias_target() {
             Some(field) if self.has_raw_key(r, name.strip_prefix(RECORD_PREFIX).unwrap_or(name)) => {
                 self.assigned_value(row, field)
+            }
+            None if field.is_pattern() => {
+                Value::Text(self.patterns.get(&self.text, r.message, self.rows.len()).as_bytes())
             }
             _ => Value::Missing,
         }
@@ -508,7 +542,11 @@ impl Batch {
         if assigned != Value::Missing {
             return assigned;
         }
-        let origin = &self.origin(r).origin;
+        self.origin_value(r, field)
+    }
+
+    fn origin_value(&self, row: &Row, field: Field) -> Value<'_> {
+        let origin = &self.origin(row).origin;
         match field {
             Field::DEPLOYMENT => text_or_missing(origin.deployment.as_deref()),
             Field::TEMPLATE => text_or_missing(origin.template.as_deref()),

@@ -74,7 +74,13 @@ enum FieldLookup {
     Message,
     /// The logger, likewise.
     Logger,
+    /// The masked message.
+    Pattern,
 }
+
+/// The name of the message with its values masked. It is not [`KNOWN`], so a record's own field of this name is an
+/// ordinary field and takes precedence.
+pub const PATTERN: &str = "pattern";
 
 /// Prefix of container label fields.
 pub const LABEL_PREFIX: &str = "labels.";
@@ -271,6 +277,7 @@ impl FieldLookup {
             Some((Field::LEVEL, _)) => FieldLookup::Level,
             Some((Field::MESSAGE, _)) => FieldLookup::Message,
             Some(_) => FieldLookup::Logger,
+            None if name == PATTERN => FieldLookup::Pattern,
             None => FieldLookup::Plain,
         }
     }
@@ -310,10 +317,15 @@ impl Field {
         self.lookup == FieldLookup::Label
     }
 
+    /// Whether it is [`PATTERN`].
+    pub fn is_pattern(self) -> bool {
+        self.lookup == FieldLookup::Pattern
+    }
+
     /// The built-in field that `parse` maps this key to; see [`ALIASES`].
     pub fn alias_target(self) -> Option<Field> {
         match self.lookup {
-            FieldLookup::Plain | FieldLookup::Label => None,
+            FieldLookup::Plain | FieldLookup::Label | FieldLookup::Pattern => None,
             FieldLookup::Timestamp => Some(Field::TIMESTAMP),
             FieldLookup::Level => Some(Field::LEVEL),
             FieldLookup::Message => Some(Field::MESSAGE),

@@ -1,6 +1,8 @@
 //! The static schema of events at one point in a pipeline.
 
-use super::field::{Field, FieldType, KNOWN};
+use std::sync::LazyLock;
+
+use super::field::{Field, FieldType, KNOWN, PATTERN};
 
 /// Maximum number of required fields. They only suppress warnings, and every stage copies them.
 const MAX_REQUIRED: usize = 128;
@@ -26,6 +28,14 @@ pub struct SchemaField {
     /// Kind of the source or stage that sets it, for messages.
     pub from: String,
 }
+
+/// Every event has a pattern. Its type is unknown, because a record's own field of that name takes precedence.
+static PATTERN_FIELD: LazyLock<SchemaField> = LazyLock::new(|| SchemaField {
+    field: Field::named(PATTERN),
+    ty: FieldType::Json,
+    presence: Presence::Always,
+    from: "message".to_owned(),
+});
 
 /// The fields that events have at one point of a pipeline, in order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -105,9 +115,10 @@ impl Schema {
         field
     }
 
-    /// The field, if events have it. Container labels resolve without being listed.
+    /// The field, if events have it. Container labels and `pattern` resolve without being listed.
     pub fn get(&self, field: Field) -> Option<&SchemaField> {
         let listed = self.fields.iter().find(|f| f.field == field);
+        let listed = listed.or_else(|| field.is_pattern().then(|| &*PATTERN_FIELD));
         listed.or_else(|| self.labels.as_ref().filter(|_| field.is_label() && !self.is_removed(field)))
     }
 
@@ -188,9 +199,9 @@ impl Schema {
     /// Field names for "did you mean" hints, including built-in fields that are not set here.
     pub fn names(&self) -> Vec<String> {
         let mut names: Vec<String> = self.fields.iter().map(|f| f.field.name().to_owned()).collect();
-        for known in KNOWN {
-            if !names.iter().any(|n| n == known.name) {
-                names.push(known.name.to_owned());
+        for name in KNOWN.iter().map(|known| known.name).chain([PATTERN]) {
+            if !names.iter().any(|n| n == name) {
+                names.push(name.to_owned());
             }
         }
         names

@@ -58,7 +58,7 @@ fn eval_node(node: &ExprNode, batch: &Batch, row: usize, scratch: &mut EvalScrat
         ExprNode::Or(nodes) => nodes.iter().any(|node| eval_node(node, batch, row, scratch)),
         ExprNode::And(nodes) => nodes.iter().all(|node| eval_node(node, batch, row, scratch)),
         ExprNode::Not(node) => !eval_node(node, batch, row, scratch),
-        ExprNode::Exists(name) => value_of(name, batch, row) != Value::Missing,
+        ExprNode::Exists(name) => batch.has_value(row, name.field, &name.text),
         ExprNode::Is(name) => match value_of(name, batch, row) {
             Value::Bool(is) => is,
             Value::Text(text) | Value::Escaped(text) => text == b"true",

@@ -150,6 +150,15 @@ pub static FUNCTIONS: &[Function] = &[
         example: (r#"replace_regex("/users/42", "(\w+)/\d+", "$1/:id")"#, r#""/users/:id""#),
     },
     Function {
+        name: "pattern",
+        parameters: &[("text", Text)],
+        optional: 0,
+        returns: Returns::Type(FieldType::Text),
+        run: text::pattern,
+        summary: "Masks the values in a text, as the field `pattern` does in the message.",
+        example: (r#"pattern("no file /tmp/a after 3 tries")"#, r#""no file <*> after <*> tries""#),
+    },
+    Function {
         name: "split",
         parameters: &[("text", Text), ("separator", Text)],
         optional: 0,

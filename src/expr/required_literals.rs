@@ -66,6 +66,9 @@ fn producer_literals(
     if name.field.is_label() {
         return Err(format!("`{}` comes from the container, not from the text", name.text));
     }
+    if name.field.is_pattern() {
+        return Err(format!("`{}` is computed from the message", name.text));
+    }
     let Some(known) = schema.get(name.field) else {
         return Err(format!("`{}` may be a field of any record", name.text));
     };
@@ -148,7 +151,7 @@ fn is_verbatim(name: &FieldRef, schema: &Schema) -> bool {
             && root_name(other.field.name()) == root_name(&name.text)
     };
     match schema.get(name.field) {
-        _ if name.field.is_label() || schema.iter().any(is_computed) => false,
+        _ if name.field.is_label() || name.field.is_pattern() || schema.iter().any(is_computed) => false,
         _ if matches!(name.field, Field::MESSAGE | Field::RAW | Field::LEVEL_TEXT | Field::LOGGER) => true,
         // The origin and the times are not in the text.
         Some(known) => known.from == "parse" && name.field.known().is_none(),

@@ -314,6 +314,20 @@ fn values_are_computed() {
 }
 
 #[test]
+fn pattern_follows_the_message_unless_the_record_has_its_own() {
+    let holds = |text, batch: &Batch| Expr::parse(text).unwrap().eval(batch, 0, &mut EvalScratch::default());
+    let mut batch = batch();
+    let message = batch.text.push(br"key\tabc, try 12").escaped(true);
+    batch.rows[0].message = message;
+    assert!(holds("pattern == 'key abc, try <*>' and not exists(pattern)", &batch));
+    batch.text.stored_mut(message)[5..8].copy_from_slice(b"***");
+    assert!(holds("pattern == 'key ***, try <*>'", &batch));
+    batch.pairs[0].key = batch.text.push(b"pattern");
+    assert!(holds("pattern == 500 and exists(pattern) and pattern(message) ends_with '<*>'", &batch));
+    assert_eq!(problems("pattern contains 'x' or pattern > 5", false), [""; 0]);
+}
+
+#[test]
 fn conditions_compare_computed_values() {
     for text in [
         "true and not false",

@@ -19,6 +19,11 @@ logger of a record become built-in fields, whatever their keys in the record: se
 `labels.NAME` is a label of the container, wherever a setting takes a field: `labels.team`, `labels.com.docker.compose.service`. It
 does not require `enrich`, which adds `labels` to every event.
 
+`pattern` is the message with its values masked, wherever a setting takes a field: `timeout after 30 s on db-2` becomes
+`timeout after <*> on <*>`. [query.md](query.md#patterns) has the rules. It is computed when read, and exported only after
+`set: { pattern: pattern }`. A line's own field `pattern` takes precedence; `exists(pattern)`, `drop`, `keep` and `rename` mean only that
+field. `pattern(message)` is always the masked message.
+
 *Field* is the name in expressions, settings and schemas. *NDJSON* is the key in exported lines; fields without one are not exported. An
 unknown value is an absent key, never null. `tool.duration` is in milliseconds there, in nanoseconds elsewhere. Times are RFC 3339 in UTC with nine digits.
 

@@ -6,6 +6,7 @@ use super::Invocation;
 use crate::event::{Value, json};
 use crate::expr::json_builder::JsonBuilder;
 use crate::expr::value::{elements, plain, within_limit};
+use crate::lexer::pattern::mask;
 use crate::output::template::write_value;
 
 pub(super) fn text<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
@@ -32,6 +33,11 @@ pub(super) fn upper<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<V
 pub(super) fn trim<'a>(call: &Invocation<'a>, _: &'a mut Vec<u8>) -> Option<Value<'a>> {
     let text = call.text(0).trim_ascii();
     Some(Value::Text(std::str::from_utf8(text).map_or(text, |text| text.trim().as_bytes())))
+}
+
+pub(super) fn pattern<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
+    *out = mask(&String::from_utf8_lossy(call.text(0))).into_bytes();
+    within_limit(out).map(Value::Text)
 }
 
 /// The parts between separators. An empty separator occurs nowhere.

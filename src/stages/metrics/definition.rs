@@ -326,7 +326,10 @@ impl SeriesKeys<'_> {
                 ));
             } else {
                 self.value.clear();
-                write_label(self.batch.value_with_cursor(cursor, number, *field), &mut self.value);
+                write_label(
+                    self.batch.value_with_cursor(cursor, number, *field, field.name()),
+                    &mut self.value,
+                );
                 match std::str::from_utf8(&self.value) {
                     Ok(_) => self.key.extend_from_slice(truncate(&self.value)),
                     Err(_) => {
