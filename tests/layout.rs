@@ -54,7 +54,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     for entry in entries {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        if matches!(name.as_str(), ".git" | "target" | "bench-data") {
+        if matches!(name.as_str(), ".git" | "target" | "bench-data" | "node_modules") {
             continue;
         }
         if path.is_dir() {

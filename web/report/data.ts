@@ -1,0 +1,98 @@
+// The embedded data. src/analyze/report.rs documents the fields, and src/analyze/html.rs the series.
+
+export interface Subject {
+  server: string;
+  tool?: string;
+}
+
+/** An absent value is unknown. */
+export interface Figures {
+  calls?: number;
+  errors?: number;
+  error_rate?: number;
+  p50_ms?: number;
+  p95_ms?: number;
+  p99_ms?: number;
+  max_ms?: number;
+}
+
+export interface ErrorGroup extends Subject {
+  pattern: string;
+  count: number;
+  first?: string;
+  last?: string;
+  example: string;
+  frame?: string;
+}
+
+export interface ContainerEvent {
+  server: string;
+  deployment: string;
+  timestamp: string;
+  cause?: string;
+}
+
+export type Exit = ContainerEvent & { code?: number };
+export type Change = ContainerEvent & { image?: string; image_before?: string };
+type Slower = Subject & { calls: number; p95_ms: number; p95_ms_before: number };
+
+interface Report {
+  records: number;
+  unparsed: number;
+  partial: boolean;
+  gaps: number;
+  first?: string;
+  last?: string;
+  outliers: number;
+  deployments: { server: string; coverage: { calls: boolean } }[];
+  tools: (Subject & Figures)[];
+  error_groups: ErrorGroup[];
+  exits: Exit[];
+  crash_loops: { server: string; deployment: string; exits: number; first: string; last: string; cause?: string }[];
+  changes: Change[];
+  onset?: Subject & { timestamp: string; redeploy?: string };
+  compare?: { against: string; new?: ErrorGroup[]; gone?: ErrorGroup[]; slower?: Slower[] };
+}
+
+/** `durations` has each duration in milliseconds, followed by its count. */
+export type CallCell = [bucket: number, calls: number, errors: number, durations: number[]];
+
+interface PageData {
+  title: string;
+  report: Report;
+  step_ms: number;
+  tool_series: CallCell[][];
+  group_series: [bucket: number, count: number][][];
+}
+
+/** Milliseconds since 1970, without `to` itself. */
+export interface Range {
+  from: number;
+  to: number;
+}
+
+const data: PageData = JSON.parse(document.getElementById("data")?.textContent ?? "");
+export const { title, report, step_ms: step } = data;
+
+/** Not every browser parses nanoseconds. */
+export const millis = (timestamp: string) => Date.parse(timestamp.replace(/(\.\d{3})\d+/, "$1"));
+
+/** The buckets from the first record to the last, if records have times. */
+export const period: Range | undefined =
+  report.first && report.last && step > 0
+    ? { from: Math.floor(millis(report.first) / step) * step, to: (Math.floor(millis(report.last) / step) + 1) * step }
+    : undefined;
+
+export const servers = [...new Set(report.deployments.map((row) => row.server))];
+export const tools = report.tools.map((tool, at) => ({ ...tool, series: data.tool_series[at] ?? [] }));
+
+const groupKey = (group: ErrorGroup) => JSON.stringify([group.server, group.tool, group.pattern, group.frame]);
+const newKeys = new Set(report.compare?.new?.map(groupKey));
+export const groups = report.error_groups.map((group, at) => ({
+  ...group,
+  series: data.group_series[at] ?? [],
+  isNew: newKeys.has(groupKey(group)),
+}));
+
+export type Tool = (typeof tools)[number];
+export type Group = (typeof groups)[number];

@@ -1,0 +1,56 @@
+// Counts, durations and times as people read them. The rules are those of src/output/human/quantities.rs.
+
+import { type Change, millis, period, type Range, type Subject } from "./data";
+
+export const [SECOND, MINUTE, HOUR, DAY] = [1e3, 60e3, 3600e3, 86400e3];
+export const UNKNOWN = "–";
+
+const grouped = new Intl.NumberFormat("en-US");
+const short = (value: number) => String(Number(value.toFixed(value >= 9.95 ? 0 : 1)));
+
+export const count = (value?: number) => (value === undefined ? UNKNOWN : grouped.format(value));
+export const plural = (value: number, noun: string) => `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
+export const subject = ({ server, tool }: Subject) => (tool === undefined ? server : `${server}/${tool}`);
+
+export function percent(share?: number): string {
+  if (share === undefined) return UNKNOWN;
+  return share > 0 && share < 0.0005 ? "<0.1%" : `${short(share * 100)}%`;
+}
+
+export function duration(ms?: number): string {
+  if (ms === undefined) return UNKNOWN;
+  if (ms > 0 && ms < 1) return `${short(ms * 1000)} µs`;
+  if (ms < 999.5) return `${short(ms)} ms`;
+  if (ms < 100 * SECOND) return `${short(ms / SECOND)} s`;
+  return ms < 100 * MINUTE ? `${short(ms / MINUTE)} min` : `${short(ms / HOUR)} h`;
+}
+
+/** A length of time in its largest unit: `4 minutes`. */
+export function span(ms: number): string {
+  if (ms >= 2 * DAY) return plural(Math.round(ms / DAY), "day");
+  if (ms >= 2 * HOUR) return plural(Math.round(ms / HOUR), "hour");
+  return ms >= MINUTE ? plural(Math.round(ms / MINUTE), "minute") : plural(Math.round(ms / SECOND), "second");
+}
+
+/** `2026-03-10 03:05:12`, in UTC. */
+export const dateTime = (ms: number) => new Date(ms).toISOString().slice(0, 19).replace("T", " ");
+/** Like `dateTime`, without zero seconds. */
+export const boundary = (ms: number) => dateTime(ms).replace(/:00$/, "");
+const sameDay = (a: number, b: number) => Math.floor(a / DAY) === Math.floor(b / DAY);
+
+/** `03:05:12`, with the date unless the whole report is about that day. */
+export function time(timestamp: string): string {
+  const ms = millis(timestamp);
+  return dateTime(ms).slice(period && sameDay(period.from, ms) && sameDay(period.to - 1, ms) ? 11 : 0);
+}
+
+/** `2026-03-10 02:00 – 04:00`. */
+export const range = ({ from, to }: Range) => `${boundary(from)} – ${boundary(to).slice(sameDay(from, to) ? 11 : 0)}`;
+
+/** `1.8 → 1.9`: the tags alone if the images differ only in them. Empty if an image is unknown or unchanged. */
+export function imageChange({ image, image_before }: Change): string {
+  if (!image || !image_before || image === image_before) return "";
+  const name = /^[^@]*:(?=[^/]*$)/.exec(image)?.[0] ?? "";
+  const cut = image_before.startsWith(name) ? name.length : 0;
+  return `${image_before.slice(cut)} → ${image.slice(cut)}`;
+}

@@ -1,0 +1,133 @@
+// The lists: the comparison, the error groups, and the redeploys and exits.
+
+import { type ContainerEvent, type ErrorGroup, type Exit, type Group, millis, report } from "./data";
+import { badge, byId, type Child, el, empty, fill, heading, paged } from "./dom";
+import * as format from "./format";
+import { Bins, type Selection } from "./selection";
+
+const FIRST_ROWS = 12;
+const FIRST_DIFFERENCES = 4;
+const SPARK_BARS = 30;
+
+/** The four columns that all lists share. */
+function columns(lead: Child, name: string, text: Child[], aside: Child): HTMLElement[] {
+  const parts = { lead: [lead], name: [name], text, aside: [aside] };
+  return Object.entries(parts).map(([column, children]) => el("span", column, ...children));
+}
+
+/** A pattern whose masked values stand out less than its words. */
+function pattern(text: string): HTMLElement {
+  const parts = text.split(/(<\*>)/).map((part) => (part === "<*>" ? el("span", "faint", part) : part));
+  return el("code", "", ...parts);
+}
+
+function times({ first, last }: { first?: string; last?: string }): string {
+  return first && last ? [...new Set([first, last].map(format.time))].join(" – ") : "";
+}
+
+/** A row that opens to the group's first example. */
+function opening(group: ErrorGroup, summary: HTMLElement[]): HTMLElement {
+  const seen = group.first && el("p", "", `Seen ${times(group)} UTC. The first:`);
+  const frame = group.frame && el("p", "", "Raised in ", el("code", "frame", group.frame));
+  const example = Object.assign(el("pre", "", group.example), { tabIndex: 0 });
+  return el("details", "", el("summary", "row", ...summary), el("div", "example", frame, seen, example));
+}
+
+function list<T>(items: T[], first: number, row: (item: T) => HTMLElement): HTMLElement[] {
+  const parent = el("div");
+  return [parent, paged(parent, items, first, row)];
+}
+
+export function showComparison({ groups, slower, gone, range }: Selection): void {
+  const { compare } = report;
+  byId("compare").hidden = !compare;
+  if (!compare) return;
+  const title = `Against ${compare.against}`;
+  if (!compare.new) {
+    fill("compare", heading(title), empty("The earlier period has no records to compare with."));
+    return;
+  }
+  const fresh = groups.filter((group) => group.isNew);
+  const difference =
+    (tone: string, kind: string, suffix = "") =>
+    (group: ErrorGroup) => {
+      const aside = `${format.plural(group.count, "error")}${suffix}`;
+      return opening(group, columns(badge(tone, kind), format.subject(group), [pattern(group.pattern)], aside));
+    };
+  fill(
+    "compare",
+    heading(title, range && slower.length + gone.length > 0 ? "SLOW and GONE are about the whole period." : ""),
+    ...list(fresh, FIRST_DIFFERENCES, difference("bad", "NEW")),
+    ...list(slower, FIRST_DIFFERENCES, (tool) => {
+      const text = [`p95 ${format.duration(tool.p95_ms_before)} → `, el("b", "", format.duration(tool.p95_ms))];
+      const calls = format.plural(tool.calls, "call");
+      return el("div", "row", ...columns(badge("warn", "SLOW"), format.subject(tool), text, calls));
+    }),
+    ...list(gone, FIRST_DIFFERENCES, difference("good", "GONE", " before")),
+    fresh.length + slower.length + gone.length === 0 && empty("No error is new or gone, and no tool is slower."),
+  );
+}
+
+function sparkline(counts: number[]): HTMLElement {
+  const most = Math.max(1, ...counts);
+  const bars = counts.map((count) => {
+    const bar = el("i", count ? "" : "none");
+    bar.style.height = count ? `${15 + (85 * count) / most}%` : "1px";
+    return bar;
+  });
+  return el("span", "spark", ...bars);
+}
+
+export function showErrors({ groups, visible, range }: Selection): void {
+  const bins = visible && new Bins(visible, SPARK_BARS);
+  const row = (group: Group) => {
+    const text = [group.isNew && badge("bad", "NEW"), pattern(group.pattern)];
+    const spark = bins && sparkline(bins.errors([group]));
+    return opening(group, columns(el("b", "", format.count(group.count)), format.subject(group), text, spark));
+  };
+  const errors = groups.reduce((sum, group) => sum + group.count, 0);
+  const counts = `${format.plural(errors, "error")} in ${format.plural(groups.length, "group")}`;
+  const note = `${counts}: failed calls, and records of level ERROR or higher.`;
+  fill(
+    "errors",
+    heading("Errors", errors ? `${note}${range ? " Examples and their times are from the whole period." : ""}` : ""),
+    ...list(groups, FIRST_ROWS, row),
+    errors === 0 && empty(`The logs show no errors${range ? " in this time range" : ""}.`),
+  );
+}
+
+function eventRow(lead: Child, event: ContainerEvent, text: string): HTMLElement[] {
+  const detail = [text, event.cause && ": ", event.cause && el("code", "", event.cause)];
+  const cells = columns(lead, event.server, detail, format.time(event.timestamp));
+  return cells.map((cell) => Object.assign(cell, { title: event.deployment }));
+}
+
+function exitRow(exit: Exit): HTMLElement {
+  const lead = badge(exit.code === 0 ? "" : "warn", "EXIT");
+  return el("div", "row", ...eventRow(lead, exit, `code ${exit.code ?? format.UNKNOWN}`));
+}
+
+export function showEvents({ changes, exits, loops }: Selection): void {
+  const entries: { timestamp: string; row: () => HTMLElement }[] = [];
+  // A crash loop opens to its exits, so that they do not hide the other events.
+  const single = new Set(exits);
+  const byDeployment = new Map(loops.map((loop): [string, Exit[]] => [loop.deployment, []]));
+  for (const exit of exits) byDeployment.get(exit.deployment)?.push(exit);
+  for (const loop of loops) {
+    const { deployment, first, last } = loop;
+    const own = byDeployment.get(deployment)?.filter(({ timestamp }) => timestamp >= first && timestamp <= last) ?? [];
+    for (const exit of own) single.delete(exit);
+    const text = `${format.count(loop.exits)} crashes until ${format.time(last)}`;
+    const summary = () => el("summary", "row", ...eventRow(badge("bad", "LOOP"), { ...loop, timestamp: first }, text));
+    entries.push({ timestamp: first, row: () => el("details", "", summary(), ...list(own, FIRST_ROWS, exitRow)) });
+  }
+  for (const change of changes) {
+    const text = format.imageChange(change) || (change.image ?? change.deployment);
+    const row = () => el("div", "row", ...eventRow(badge("change", "REDEPLOY"), change, text));
+    entries.push({ timestamp: change.timestamp, row });
+  }
+  for (const exit of single) entries.push({ timestamp: exit.timestamp, row: () => exitRow(exit) });
+  entries.sort((a, b) => millis(a.timestamp) - millis(b.timestamp));
+  const rows = list(entries, FIRST_ROWS, ({ row }) => row());
+  fill("events", heading("Redeploys and exits"), ...rows, entries.length === 0 && empty("The logs show none here."));
+}
