@@ -27,6 +27,8 @@ impl RowFlags {
     pub const HIDDEN: RowFlags = RowFlags(1 << 9);
     /// A log record or span from the source `otlp`; see [`span_fields`](super::span_fields).
     pub const OTLP: RowFlags = RowFlags(1 << 10);
+    /// A cut or otherwise broken line of an export. It is no record, and its text counts no tool call.
+    pub const DAMAGED: RowFlags = RowFlags(1 << 11);
 
     /// The raw bits, for serialisation.
     pub fn bits(self) -> u16 {

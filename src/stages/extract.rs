@@ -588,7 +588,7 @@ impl Scan for Extract {
             if (time != NO_TIME && time >= state.due) || row.key.seq >= state.due_seq {
                 self.expire(state, time, row.key.seq, at, &mut walk.synthetic);
             }
-            if is_extracted {
+            if is_extracted || row.flags.has(RowFlags::DAMAGED) {
                 continue;
             }
             walk.scratch.clear();

@@ -6,6 +6,7 @@
 //! * Records still open at the end of the batch are buffered in the stage state.
 
 mod adjacent_objects;
+mod exported_lines;
 mod open_record;
 mod plain_view;
 
@@ -29,6 +30,7 @@ use crate::event::{
 };
 use crate::event::{NO_TIME, SECOND};
 use crate::lexer::ansi::{self, ESC};
+use exported_lines::is_export_line;
 use open_record::{LineHint, OpenRecord};
 use plain_view::{multiline_view, plain_view};
 
@@ -72,6 +74,8 @@ pub struct MultilineBatch<'a> {
     now: Nanos,
     has_ansi: bool,
     prefiltered: bool,
+    /// The settings and the kind of partition allow lines of an export.
+    reads_exports: bool,
     /// The earliest engine time at which another open record can time out.
     deadline: Nanos,
     remap_rows: bool,
@@ -133,6 +137,7 @@ impl<'a> MultilineBatch<'a> {
         let remap_rows = batch.columns().iter().any(|(_, column)| matches!(column, Column::Sparse(_)));
         let skipped = Row { flags: RowFlags::DEAD, ..Row::default() };
         MultilineBatch {
+            reads_exports: exported_lines::reads_exports(parse, batch),
             parse,
             state,
             batch,
@@ -297,7 +302,7 @@ impl<'a> MultilineBatch<'a> {
                 };
             }
             // A call line may fall between the lines of the server's record, and must not vanish in it.
-            joins = joins && !is_call_line(&view);
+            joins = joins && !is_call_line(&view) && !(self.reads_exports && is_export_line(row, stored));
             if joins && (open.bytes + row.raw.len() + 1 > self.parse.max_record || open.records >= MAX_LINES)
             {
                 (joins, cut) = (false, true);
@@ -340,6 +345,10 @@ impl<'a> MultilineBatch<'a> {
             (None, Multiline::Off) => ContinuationState::new(RecordClass::Complete),
             (Some(_), _) if is_call_line(&view) => ContinuationState::new(RecordClass::Complete),
             (Some(_), _) => ContinuationState::new(RecordClass::Text),
+            // A cut line of an export does not open a document of several lines.
+            _ if self.reads_exports && !stored.ends_with(b"}") && is_export_line(row, stored) => {
+                ContinuationState::new(RecordClass::Complete)
+            }
             _ => ContinuationState::begin(&view),
         };
         let live = open.live;
@@ -443,7 +452,8 @@ impl<'a> MultilineBatch<'a> {
         };
         let from = open.input_row;
         if open.buffered.is_none() && alone {
-            let row = open.row;
+            let mut row = open.row;
+            self.mark_lone_brace(&mut row, &state);
             return self.parse_single(slot, from, row, &state, dropped_levels);
         }
         let (mut row, first) = match open.buffered.take() {
@@ -464,6 +474,7 @@ impl<'a> MultilineBatch<'a> {
         } else {
             self.parse_joined(slot, &mut row, first, &state, dropped_levels)
         };
+        self.mark_lone_brace(&mut row, &state);
         finish_record(self.batch, &mut row, &state);
         self.emit(from, row, extra, dropped_levels);
     }
@@ -487,7 +498,11 @@ impl<'a> MultilineBatch<'a> {
             }
             _ => self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx),
         };
-        if !row.flags.has(RowFlags::PARSED) && state.is_complete() && self.split_objects(slot, from, row) {
+        if state.is_complete()
+            && !row.flags.has(RowFlags::JSON)
+            && (!row.flags.has(RowFlags::PARSED) && self.split_objects(slot, from, row)
+                || self.reads_exports && self.split_damaged(slot, from, row))
+        {
             return;
         }
         finish_record(self.batch, &mut row, state);

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use super::super::record::{RecordContext, finish_record};
 use super::{ContinuationState, Multiline, MultilineBatch, ParseFormat, RecordClass};
-use crate::event::{Levels, Row, json};
+use crate::event::{Levels, Row, RowFlags, json};
 
 /// Maximum number of objects on a line. A line with more stays text.
 const MAX_OBJECTS: usize = 1024;
@@ -27,21 +27,26 @@ impl MultilineBatch<'_> {
         }
         let text = self.batch.text.make_plain(line.raw);
         let Some(objects) = object_ranges(self.batch.text.stored(text)) else { return false };
-        let dropped_levels = Levels::default();
-        let cx = RecordContext { format: &parse.format, zone: parse.zone, has_ansi: false, dropped_levels };
         for (number, range) in (0..).zip(objects) {
-            let mut row = Row { raw: text.slice(range.start, range.end), ..line };
-            row.key.index = row.key.index.saturating_add(number * INDEX_STEP);
-            let zone_state = &mut self.state.slots[slot].zone_state;
-            let extra = self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx);
-            finish_record(self.batch, &mut row, &ContinuationState::new(RecordClass::Complete));
-            if number > 0 {
-                self.batch.counts.emitted += 1;
-                self.scratch.split_rows.push((from, self.batch.rows.len() as u32));
-            }
-            self.emit(if number == 0 { from } else { u32::MAX }, row, extra, dropped_levels);
+            self.emit_part(slot, from, Row { raw: text.slice(range.start, range.end), ..line }, number);
         }
         true
+    }
+
+    /// Parses and emits the part of a line that has the given number, from 0.
+    pub(super) fn emit_part(&mut self, slot: usize, from: u32, mut row: Row, number: u32) {
+        let (parse, dropped_levels) = (self.parse, Levels::default());
+        let format = if row.flags.has(RowFlags::DAMAGED) { &ParseFormat::Text } else { &parse.format };
+        let cx = RecordContext { format, zone: parse.zone, has_ansi: false, dropped_levels };
+        row.key.index = row.key.index.saturating_add(number * INDEX_STEP);
+        let zone_state = &mut self.state.slots[slot].zone_state;
+        let extra = self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx);
+        finish_record(self.batch, &mut row, &ContinuationState::new(RecordClass::Complete));
+        if number > 0 {
+            self.batch.counts.emitted += 1;
+            self.scratch.split_rows.push((from, self.batch.rows.len() as u32));
+        }
+        self.emit(if number == 0 { from } else { u32::MAX }, row, extra, dropped_levels);
     }
 }
 
