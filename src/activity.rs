@@ -9,4 +9,5 @@ pub mod counts;
 pub mod deployments;
 pub mod history;
 pub mod periods;
+pub mod signal_evidence;
 pub mod tool_events;

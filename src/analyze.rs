@@ -4,5 +4,17 @@
 //! * A value that the logs cannot show is absent, never 0.
 //! * Memory does not grow with the input. More groups than a limit are refused.
 
+pub mod assertion;
+pub mod baseline;
+mod batch_facts;
+pub mod collector;
+mod error_text;
+pub mod findings;
+mod history;
 pub mod html;
+mod lifecycle;
 pub mod report;
+pub mod text;
+mod timeline;
+pub mod totals;
+mod traceback;

@@ -2,6 +2,7 @@
 
 mod alert_files;
 pub mod alerts;
+pub mod analyze;
 pub mod check;
 pub mod completions;
 pub mod dashboard;
@@ -96,6 +97,8 @@ struct GlobalArgs {
 enum CliCommand {
     /// Show logs from containers, files or standard input, filtered and merged in time order.
     Logs(Box<logs::LogsArgs>),
+    /// Report on the tools, errors and exits in exported or live logs.
+    Analyze(Box<analyze::AnalyzeArgs>),
     /// Print a ready-made pipeline file.
     Init(init::InitArgs),
     /// Run a pipeline file.
@@ -157,7 +160,7 @@ impl CliCommand {
             // Log entries would block on a stalled stderr, and split the server's lines.
             CliCommand::Wrap(_) | CliCommand::Proxy(_) => "off",
             // `logs` reports unmatched targets itself.
-            CliCommand::Logs(_) => "warn,mcpp::sources::docker::unmatched=off",
+            CliCommand::Logs(_) | CliCommand::Analyze(_) => "warn,mcpp::sources::docker::unmatched=off",
             CliCommand::Run(_) => "warn,mcpp::status=info",
             _ => DEFAULT_LOG_FILTER,
         }
@@ -169,6 +172,7 @@ impl CliCommand {
         matches!(
             self,
             Alerts(_)
+                | CliCommand::Analyze(_)
                 | Dashboard(_)
                 | Doctor(_)
                 | List(_)
@@ -230,6 +234,7 @@ fn dispatch(cli: Cli) -> CommandResult {
     match cli.command {
         None => overview::run(),
         Some(CliCommand::Logs(args)) => logs::run(&args),
+        Some(CliCommand::Analyze(args)) => analyze::run(&args),
         Some(CliCommand::Run(args)) => run::run(&args),
         Some(CliCommand::Check(args)) => check::run(&args, &rules_files::check(&cli.global.rules)?),
         Some(CliCommand::Test(args)) => test::run(&args),

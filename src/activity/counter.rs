@@ -14,7 +14,8 @@ use super::periods::{COARSE_STEP, WEEK, window_end};
 use super::tool_events::for_each_tool_event;
 use crate::event::reducer::Reducer;
 use crate::event::{
-    Batch, DAY, Event, Field, HOUR, Level, MINUTE, NO_TIME, Nanos, Row, RowFlags, SECOND, Signals, Value,
+    Batch, DAY, Event, Field, HOUR, Level, MINUTE, NO_TIME, Nanos, OutputStream, Row, RowFlags, SECOND,
+    Signals, Value,
 };
 use crate::output::human::{self, CallLine, clean};
 use crate::output::template::write_value;
@@ -174,16 +175,21 @@ fn count_tools(batch: &Batch, rows: &[TimedRow]) -> BatchTools {
     all
 }
 
+/// For a line that may explain an exit, whether it has a level; `None` for other rows.
+#[inline]
+pub fn error_line_has_level(row: &Row) -> Option<bool> {
+    let has_level = row.level >= Some(Level::Error);
+    let is_error = has_level || row.level.is_none() && row.stream == OutputStream::Stderr;
+    (is_error && !row.flags.has(RowFlags::EMITTED)).then_some(has_level)
+}
+
 /// The last error lines among the rows of one container.
 fn error_lines(batch: &Batch, rows: &[TimedRow]) -> Vec<ErrorLine> {
     let mut lines: Vec<ErrorLine> = Vec::new();
     for timed in rows.iter().rev() {
         let row = &batch.rows[timed.index];
-        let (has_level, time) = (row.level >= Some(Level::Error), row.engine_time);
-        let is_error = has_level || row.level.is_none() && row.stream.as_str() == Some("stderr");
-        if !is_error || time == NO_TIME || row.flags.has(RowFlags::EMITTED) {
-            continue;
-        }
+        let time = row.engine_time;
+        let Some(has_level) = error_line_has_level(row).filter(|_| time != NO_TIME) else { continue };
         if lines
             .last()
             .is_none_or(|next| next.time - time > ERROR_LINE_SPACING || has_level && !next.has_level)

@@ -14,7 +14,7 @@ use serde_with::{As, Same};
 
 use super::periods::{COARSE_STEP, window_end};
 use super::tool_events::ToolEvent;
-use crate::event::{Nanos, Signals};
+use crate::event::{MINUTE, Nanos, SECOND, Signals};
 use crate::metrics::histogram::DURATION_BOUNDS;
 use crate::metrics::{Histogram, Percentiles};
 
@@ -22,6 +22,10 @@ use crate::metrics::{Histogram, Percentiles};
 const MAX_CAUSES: usize = 8;
 /// Error lines kept per deployment, as candidates for the cause of an exit.
 pub const MAX_ERROR_LINES: usize = 64;
+/// How long an error line can become the cause of an exit.
+pub const ERROR_LINE_RETENTION: Nanos = 10 * MINUTE;
+/// An older line without a level is ordinary output, such as a banner, and does not explain an exit.
+pub const MAX_STDERR_AGE: Nanos = 10 * SECOND;
 /// Deployments, templates or tools tracked in one collection.
 pub const MAX_TRACKED: usize = 20_000;
 /// Tools tracked per service or deployment, so that invented names in one log cannot displace the tools of others.
@@ -52,6 +56,12 @@ pub trait Merge: Default {
     /// The memory of a map entry with this value, in units of about 500 bytes.
     fn weight(&self) -> usize {
         1
+    }
+}
+
+impl Merge for u64 {
+    fn merge(&mut self, other: u64) {
+        *self += other;
     }
 }
 
@@ -162,6 +172,24 @@ impl Durations {
             Durations::Listed(list) => list.len() as u64,
             Durations::Counted(histogram) => histogram.count(),
         }
+    }
+
+    /// The durations in ascending order, each with its count. They are accurate to 5 %, and the last is exact.
+    pub fn to_counts(&self) -> Vec<(Nanos, u64)> {
+        let nanos = |seconds: f64| (seconds * 1e9).round() as Nanos;
+        let mut counts: Vec<_> = match self {
+            Durations::Listed(list) => list.iter().map(|duration| (*duration, 1)).collect(),
+            Durations::Counted(histogram) => {
+                let mut counts =
+                    Vec::from_iter(histogram.values().map(|(value, count)| (nanos(value), count)));
+                counts.last_mut().into_iter().for_each(|(_, count)| *count -= 1);
+                counts.extend(histogram.max().map(|max| (nanos(max), 1)));
+                counts
+            }
+        };
+        counts.retain(|(_, count)| *count > 0);
+        counts.sort_unstable();
+        counts
     }
 
     /// A quantile in seconds, accurate to 5 %.
@@ -419,6 +447,14 @@ pub struct ErrorLine {
     pub time: Nanos,
     /// Its most informative line.
     pub text: String,
+}
+
+impl ErrorLine {
+    /// Whether the line belongs to the run between two exits, and is recent enough to explain the second.
+    pub fn may_explain(&self, previous_exit: Nanos, exit: Nanos) -> bool {
+        let max_age = if self.has_level { ERROR_LINE_RETENTION } else { MAX_STDERR_AGE };
+        previous_exit < self.time && self.time <= exit && exit.saturating_sub(self.time) <= max_age
+    }
 }
 
 /// The latest state of a deployment's log.

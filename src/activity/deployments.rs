@@ -7,13 +7,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::counts::{
-    Durations, Emitter, LogState, MAX_TOOLS, MAX_TRACKED, Merge as _, OTHER, Service, ToolCounts,
+    Durations, ERROR_LINE_RETENTION, Emitter, LogState, MAX_TOOLS, MAX_TRACKED, Merge as _, OTHER, Service,
+    ToolCounts,
 };
 use super::periods::{REMOVED_RETENTION, expire, rewind};
 use crate::event::{DAY, MINUTE, NO_TIME, Nanos, Signals};
 
-/// How long an error line can become the cause of an exit.
-pub const ERROR_LINE_RETENTION: Nanos = 10 * MINUTE;
 /// How long idle series are kept near a limit.
 const CROWDED_RETENTION: Nanos = 15 * MINUTE;
 

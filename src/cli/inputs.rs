@@ -100,6 +100,28 @@ impl InputFlags {
         self.inputs.iter().any(|input| input == "-") || is_default && !std::io::stdin().is_terminal()
     }
 
+    /// The inputs as the user has named them.
+    pub(super) fn describe(&self) -> String {
+        let named = self.inputs.iter().chain(&self.label).chain(&self.project).filter(|input| *input != "-");
+        let others = [(self.all, "all deployments"), (self.reads_stdin(), "standard input")];
+        let others = others.into_iter().filter_map(|(is_read, name)| is_read.then_some(name));
+        Vec::from_iter(named.map(String::as_str).chain(others)).join(", ")
+    }
+
+    /// Flags that read all of another path in the same way.
+    pub(super) fn for_other_file(&self, path: String) -> InputFlags {
+        let (label, project) = (Vec::new(), Vec::new());
+        InputFlags {
+            inputs: vec![path],
+            all: false,
+            label,
+            project,
+            since: None,
+            until: None,
+            ..self.clone()
+        }
+    }
+
     /// The flags of `mcpp logs` that apply to every input.
     fn to_logs_args(&self) -> LogsArgs {
         LogsArgs {

@@ -51,6 +51,30 @@ impl Expr {
     pub fn eval(&self, batch: &Batch, row: usize, scratch: &mut EvalScratch) -> bool {
         eval_node(&self.root, batch, row, scratch)
     }
+
+    /// Like [`Expr::eval`], in three-valued logic: `None` if the result depends on a missing value.
+    pub fn decide(&self, batch: &Batch, row: usize, scratch: &mut EvalScratch) -> Option<bool> {
+        decide_node(&self.root, Event { batch, index: row }, scratch)
+    }
+}
+
+fn decide_node(node: &ExprNode, event: Event<'_>, scratch: &mut EvalScratch) -> Option<bool> {
+    let is_known = match node {
+        ExprNode::Or(nodes) | ExprNode::And(nodes) => {
+            let decisive = Some(matches!(node, ExprNode::Or(_)));
+            let results = Vec::from_iter(nodes.iter().map(|node| decide_node(node, event, scratch)));
+            let opposite = decisive.map(|decisive| !decisive).filter(|_| !results.contains(&None));
+            return if results.contains(&decisive) { decisive } else { opposite };
+        }
+        ExprNode::Not(node) => return decide_node(node, event, scratch).map(|holds| !holds),
+        ExprNode::Relate(relation) => return eval_relation(relation, event, scratch),
+        ExprNode::Exists(_) | ExprNode::Bad => true,
+        ExprNode::Is(name) => value_of(name, event.batch, event.index) != Value::Missing,
+        ExprNode::Compare(compare) => value_of(&compare.subject, event.batch, event.index) != Value::Missing,
+        ExprNode::CompareTerm(compare) => eval_term(&compare.subject, event, scratch).is_some(),
+        ExprNode::Term(term) => eval_term(term, event, scratch).is_some(),
+    };
+    is_known.then(|| eval_node(node, event.batch, event.index, scratch))
 }
 
 fn eval_node(node: &ExprNode, batch: &Batch, row: usize, scratch: &mut EvalScratch) -> bool {

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::restarts::RestartBudget;
 use super::{EnginePoll, Finding, HealthSettings, Rule, Severity, Subject};
 use crate::activity::causes::top_causes;
-use crate::activity::counts::{ErrorLine, Merge as _, Service};
-use crate::activity::deployments::{DeploymentActivity, ERROR_LINE_RETENTION, RecentCalls};
+use crate::activity::counts::{ErrorLine, MAX_STDERR_AGE, Merge as _, Service};
+use crate::activity::deployments::{DeploymentActivity, RecentCalls};
 use crate::event::{DAY, MINUTE, Nanos, SECOND, nanos};
 use crate::platform::deployment::{ContainerState, Deployment, Details, HealthCheck};
 use crate::platform::mcp::McpError;
@@ -23,8 +23,6 @@ use crate::platform::status_collector::DeploymentStatus;
 
 /// Exits and restarts remembered per container.
 const MAX_EXITS: usize = 100;
-/// An older line without a level is ordinary output, such as a banner, and does not explain an exit.
-const MAX_STDERR_AGE: Nanos = 10 * SECOND;
 /// An older exit was not witnessed: the container is a leftover, and is not restarted.
 const MAX_EXIT_AGE: Nanos = 10 * MINUTE;
 /// An engine that shuts down stops its containers within this time, and reports each stop as a request.
@@ -189,11 +187,8 @@ impl ContainerRecord {
         }
         let (lines, mut previous) = (activity.map_or(&[][..], |own| &own.log.error_lines), 0);
         for (time, cause) in &mut self.exits {
-            let in_run = lines.iter().filter(|line| previous < line.time && line.time <= *time);
-            let max_age =
-                |line: &ErrorLine| if line.has_level { ERROR_LINE_RETENTION } else { MAX_STDERR_AGE };
-            *cause =
-                in_run.filter(|line| *time - line.time <= max_age(line)).chain(cause.as_ref()).max().cloned();
+            let candidates = lines.iter().filter(|line| line.may_explain(previous, *time));
+            *cause = candidates.chain(cause.as_ref()).max().cloned();
             previous = *time;
         }
     }

@@ -150,19 +150,21 @@ impl Histogram {
     /// is clamped to the observed range. Returns `None` if the histogram is empty.
     pub fn quantile(&self, q: f64) -> Option<f64> {
         let rank = ((q * self.count() as f64).ceil() as u64).max(1);
-        let mut below = self.zero;
-        if below >= rank {
-            return Some(0.0);
-        }
-        for (number, count) in &self.native {
+        let mut below = 0;
+        let reaches_rank = |(_, count): &(f64, u64)| {
             below += count;
-            if below >= rank {
-                let middle = f64::from(*number) - 0.5;
-                let value = (middle * f64::from(-self.schema).exp2()).exp2();
-                return Some(self.range.map_or(value, |(min, max)| value.clamp(min, max)));
-            }
-        }
-        None
+            below >= rank
+        };
+        self.values().find(reaches_rank).map(|(value, _)| value)
+    }
+
+    /// The middle and the count of each native bucket that has values, in ascending order.
+    pub fn values(&self) -> impl Iterator<Item = (f64, u64)> + '_ {
+        let native = self.native.iter().map(|(number, count)| {
+            let value = ((f64::from(*number) - 0.5) * f64::from(-self.schema).exp2()).exp2();
+            (self.range.map_or(value, |(min, max)| value.clamp(min, max)), *count)
+        });
+        (self.zero > 0).then_some((0.0, self.zero)).into_iter().chain(native)
     }
 
     /// The largest value, if it is known.

@@ -21,7 +21,7 @@ use crate::event::{Batch, Cell, Event, Field, Level, RecordField, Row, RowFlags,
 use super::template::write_value;
 
 mod call_line;
-mod failure_reason;
+pub mod failure_reason;
 mod printer;
 mod quantities;
 mod sanitize;
@@ -30,7 +30,7 @@ pub mod table;
 
 pub use call_line::CallLine;
 pub use printer::{DisplayZone, Printer};
-pub use quantities::{UNKNOWN, bytes, duration, grouped, percent, time_span};
+pub use quantities::{BARS, UNKNOWN, bytes, duration, grouped, percent, time_span};
 pub use sanitize::{blank_controls, clean, clean_bytes};
 pub use short_names::ShortNames;
 
@@ -277,6 +277,7 @@ fn message_is_whole_record(batch: &Batch, row: &Row) -> bool {
 }
 
 /// The tool call information of an event.
+#[derive(Default)]
 struct ToolSummary<'a> {
     name: String,
     error: Option<Value<'a>>,

@@ -1,8 +1,6 @@
 //! `summary`: prints tables of tools and levels when the run ends.
 //!
-//! * A value that a deployment's logs cannot show is printed as a dash, never 0. `extract` reports what they show. For
-//!   an export, calls and durations are known once one occurs; errors also once a single line ends a call with its
-//!   outcome.
+//! * A value that a deployment's logs cannot show is printed as a dash, never 0; see [`SignalEvidence`].
 //! * Cardinality is bounded: keys beyond [`MAX_ROWS`] are summed in one row.
 
 use std::io;
@@ -10,6 +8,7 @@ use std::io;
 use rustc_hash::FxHashMap;
 
 use crate::activity::counts::ToolCounts;
+use crate::activity::signal_evidence::SignalEvidence;
 use crate::activity::tool_events::for_each_tool_event;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, OWN_STATE, Reducer};
@@ -106,10 +105,7 @@ struct DeploymentCounts {
     levels: [u64; 7],
     tools: Vec<ToolRow>,
     index: FxHashMap<Box<[u8]>, usize>,
-    /// Its logs distinguish success from failure.
-    shows_outcome: bool,
-    /// `shows_outcome` was reported by `extract`; for exports it is inferred.
-    coverage_reported: bool,
+    evidence: SignalEvidence,
 }
 
 /// One tool of a deployment.
@@ -176,8 +172,7 @@ impl SummaryCounts {
             theirs.seen = false;
             let index = self.deployment_index(&theirs.name, &theirs.template, theirs.is_file);
             let mine = &mut self.deployments[index];
-            mine.shows_outcome |= std::mem::take(&mut theirs.shows_outcome);
-            mine.coverage_reported |= std::mem::take(&mut theirs.coverage_reported);
+            mine.evidence.merge(std::mem::take(&mut theirs.evidence));
             for (mine, theirs) in mine.levels.iter_mut().zip(&mut theirs.levels) {
                 *mine += std::mem::take(theirs);
             }
@@ -237,9 +232,7 @@ impl Reducer for Summary {
         }
         for calls in &batch.calls {
             let index = scratch.deployment_for_origin(batch, usize::from(calls.origin));
-            let deployment = &mut scratch.deployments[index];
-            deployment.shows_outcome |= calls.shows.errors;
-            deployment.coverage_reported = true;
+            scratch.deployments[index].evidence.report(calls.shows);
         }
         let mut plain = Vec::new();
         let mut indices = vec![None; batch.origins.len()];
@@ -259,9 +252,7 @@ impl Reducer for Summary {
             let (index, tool) = slot.2;
             let deployment = &mut scratch.deployments[index];
             deployment.tools[tool].counts.add(&event);
-            // An event that closes a call.
-            deployment.shows_outcome |=
-                !deployment.coverage_reported && event.is_call && event.duration.is_some();
+            deployment.evidence.observe(&event);
         });
     }
 

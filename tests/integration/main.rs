@@ -5,6 +5,7 @@ mod harness;
 
 mod aggregate;
 mod alerts;
+mod analyze;
 mod commands;
 mod config_errors;
 mod conformance;

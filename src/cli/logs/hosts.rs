@@ -1,6 +1,6 @@
 //! Several `--host` flags: one source per container engine, and the engine's name on each record.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{LogFormat, LogInput, LogsArgs, OUTPUT};
 use crate::config::{Diags, Settings};

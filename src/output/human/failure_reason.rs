@@ -1,4 +1,4 @@
-//! Finds the one line of a record that explains why a tool call failed.
+//! Finds the one line of a record that explains why a tool call, or anything else, failed.
 
 use crate::event::{Event, Level, Value};
 use crate::output::template::write_value;
@@ -12,11 +12,28 @@ const MAX_LEN: usize = 300;
 const MORE_KEYS: [&[u8]; 5] =
     [b"err.message", b"mcp.error.message", b"exception.message", b"reason", b"result"];
 
+/// The first field of the record that has an error text.
+pub fn field<'a>(event: &Event<'a>) -> Option<Value<'a>> {
+    let row = Some(&event.batch.rows[event.index]).filter(|row| row.fields_len > 0)?;
+    let mut fields = ERROR_KEYS.iter().chain(&MORE_KEYS).map(|key| event.batch.own_value(row, key));
+    fields.find(|value| matches!(value, Value::Text([_, ..]) | Value::Escaped([_, ..])))
+}
+
+/// The start of a line, as long as a reason may be.
+pub fn truncated(line: &str) -> String {
+    let end = if line.len() > MAX_LEN { line.char_indices().nth(MAX_LEN) } else { None };
+    line[..end.map_or(line.len(), |(at, _)| at)].to_owned()
+}
+
+/// The reason of any error, whether of a tool call or not. Empty if the record gives none.
+pub fn of_error(event: &Event<'_>) -> String {
+    find(event, &ToolSummary::from_event(event).unwrap_or_default())
+}
+
 /// Returns the sanitised reason from an error field, else from the message. Empty if the record gives none.
 pub(super) fn find(event: &Event<'_>, tool: &ToolSummary<'_>) -> String {
     let (batch, row) = (event.batch, event.row());
-    let mut fields = ERROR_KEYS.iter().chain(&MORE_KEYS).map(|key| batch.own_value(row, key));
-    let field = fields.find(|value| matches!(value, Value::Text([_, ..]) | Value::Escaped([_, ..])));
+    let field = field(event);
     let mut scratch = Vec::new();
     let text = match field {
         Some(value) => {
@@ -32,7 +49,7 @@ pub(super) fn find(event: &Event<'_>, tool: &ToolSummary<'_>) -> String {
     if field.is_none() && (!text.contains(' ') && !is_cause || is_relayed_call(batch, row)) {
         return String::new();
     }
-    shorten(&text, tool).chars().take(MAX_LEN).collect()
+    truncated(shorten(&text, tool))
 }
 
 /// Reduces an error text to the line with its cause.
@@ -42,7 +59,7 @@ fn shorten<'t>(text: &'t str, tool: &ToolSummary<'_>) -> &'t str {
     let line = text.trim_start().lines().next().unwrap_or_default().trim_end();
     let mut reason = after_duration(line);
     // Each layer of a server may add a prefix that ends in the tool's name, and may quote the rest.
-    for quote in ["'", ""] {
+    for quote in if reason.contains("ing tool ") { &["'", ""][..] } else { &[] } {
         if let Some((head, rest)) = reason.split_once(&format!("ing tool {quote}{}{quote}: ", tool.name)) {
             let opening = head.rsplit(": ").next().and_then(|inner| inner.chars().next());
             reason = rest.strip_suffix(|c| matches!(c, '"' | '\'') && Some(c) == opening).unwrap_or(rest);

@@ -5,6 +5,9 @@ use crate::event::{Nanos, SECOND};
 /// Stands for a value that is not known.
 pub const UNKNOWN: &str = "–";
 
+/// The bars of a sparkline, by their height in eighths.
+pub const BARS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
+
 /// Formats a count with thousands separators: `12,345`.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();

@@ -19,10 +19,7 @@ impl ToolCoverage {
     fn new(deployment: &DeploymentCounts, tool: &ToolRow) -> ToolCoverage {
         ToolCoverage {
             calls: tool.counts.calls > 0,
-            errors: deployment.shows_outcome
-                || tool.counts.errors() > 0
-                || !deployment.coverage_reported
-                    && deployment.tools.iter().any(|tool| tool.counts.errors() > 0),
+            errors: deployment.evidence.shows().errors || tool.counts.errors() > 0,
         }
     }
 }

@@ -6,8 +6,8 @@ use ratatui::text::{Line, Span};
 use super::pane::{Pane, short_count, short_time};
 use crate::event::{MINUTE, Nanos};
 use crate::fleet::snapshot::calls::{CHART_MINUTES, CallChart};
+use crate::output::human::BARS;
 
-const BARS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
 const LABEL_COLUMNS: usize = 7;
 const PEAK_COLUMNS: usize = 10;
 

@@ -1,0 +1,183 @@
+//! Reduces a batch to the facts that an analysis counts. This is the costly part, and runs in the lane.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::error_text::ErrorText;
+use super::history::{ContainerEvent, LineKind};
+use super::timeline::{TimeSpan, Timeline};
+use crate::activity::counter::{error_line_has_level, event_time};
+use crate::activity::signal_evidence::SignalEvidence;
+use crate::activity::tool_events::{ToolEvent, for_each_tool_event};
+use crate::event::{Batch, Cell, Event, Field, Level, NO_TIME, Nanos, RowFlags, SharedOrigin, Value};
+use crate::output::human::{clean, failure_reason, headline};
+
+/// Tool names are truncated to this length.
+const MAX_TOOL_NAME_BYTES: usize = 256;
+
+/// What one batch adds to the totals.
+#[derive(Default)]
+pub struct BatchFacts {
+    /// The name of the log, for origins without a deployment.
+    pub(super) log: String,
+    /// By the batch's origins.
+    pub(super) origins: Vec<OriginFacts>,
+    pub(super) times: Timeline<TimeSpan>,
+    pub(super) damaged: u64,
+    pub(super) gaps: u64,
+    pub(super) calls: Vec<CallFact>,
+    pub(super) errors: Vec<ErrorFact>,
+    /// Lines on stderr without a level: origin, time and text.
+    pub(super) stderr: Vec<(usize, Nanos, String)>,
+    pub(super) events: Vec<(usize, ContainerEvent)>,
+    /// The text of all tool names.
+    pub(super) names: Vec<u8>,
+}
+
+/// The records of one origin.
+#[derive(Default)]
+pub(super) struct OriginFacts {
+    pub(super) origin: Arc<SharedOrigin>,
+    /// By [`Level`]; 0 is no level.
+    pub(super) levels: [u64; 7],
+    pub(super) span: TimeSpan,
+    pub(super) evidence: SignalEvidence,
+}
+
+pub(super) struct CallFact {
+    pub(super) origin: usize,
+    pub(super) tool: Range<usize>,
+    pub(super) time: Option<Nanos>,
+    pub(super) event: ToolEvent,
+}
+
+pub(super) struct ErrorFact {
+    pub(super) origin: usize,
+    pub(super) tool: Range<usize>,
+    pub(super) time: Option<Nanos>,
+    pub(super) is_failed_call: bool,
+    /// Set if it may explain an exit.
+    pub(super) line: Option<LineKind>,
+    pub(super) text: ErrorText,
+}
+
+impl BatchFacts {
+    /// Adds the live rows of a batch.
+    pub(super) fn add(&mut self, batch: &Batch) {
+        // After a panic, the lines of a batch arrive one by one before a merge.
+        let base = self.origins.len();
+        self.log.clone_from(&batch.partition.name);
+        let origins = batch
+            .origins
+            .iter()
+            .map(|origin| OriginFacts { origin: origin.clone(), ..OriginFacts::default() });
+        self.origins.extend(origins);
+        for calls in &batch.calls {
+            self.origins[base + usize::from(calls.origin)].evidence.report(calls.shows);
+        }
+        let (times, errors) = self.add_rows(batch, base);
+        let (mut failed, mut scratch) = (Vec::new(), Vec::new());
+        for_each_tool_event(batch, |event| {
+            let origin = base + usize::from(batch.rows[event.index].origin);
+            self.origins[origin].evidence.observe(&event);
+            let tool = self.push_name(event.tool(batch, &mut scratch));
+            let time = Some(times[event.index]).filter(|time| *time != NO_TIME);
+            self.calls.push(CallFact { origin, tool, time, event });
+            failed.extend(event.error.map(|_| event.index));
+        });
+        let others = errors.iter().filter(|index| failed.binary_search(index).is_err());
+        for (index, is_failed_call) in
+            failed.iter().map(|at| (*at, true)).chain(others.map(|at| (*at, false)))
+        {
+            self.add_error(
+                &Event { batch, index },
+                base + usize::from(batch.rows[index].origin),
+                times[index],
+                is_failed_call,
+            );
+        }
+    }
+
+    /// Empties the facts, and keeps their largest buffers. The next times get buckets of length `step`.
+    pub(super) fn reset(&mut self, step: Nanos) {
+        let (mut calls, mut names) = (std::mem::take(&mut self.calls), std::mem::take(&mut self.names));
+        calls.clear();
+        names.clear();
+        *self = BatchFacts { times: Timeline::new(step), calls, names, ..BatchFacts::default() };
+    }
+
+    /// Stores a tool's name.
+    fn push_name(&mut self, name: &[u8]) -> Range<usize> {
+        let start = self.names.len();
+        self.names.extend_from_slice(&name[..name.len().min(MAX_TOOL_NAME_BYTES)]);
+        start..self.names.len()
+    }
+
+    /// Counts the rows. Returns the time of each, and the rows of level ERROR or higher.
+    fn add_rows(&mut self, batch: &Batch, base: usize) -> (Vec<Nanos>, Vec<usize>) {
+        let (mut times, mut errors) = (Vec::with_capacity(batch.rows.len()), Vec::new());
+        let (mut latest, mut scratch) = (batch.previous_time, Vec::new());
+        for (index, row) in batch.rows.iter().enumerate() {
+            // A line of a text log without a time follows the lines before it. JSON records may come in any order.
+            let inherited = if row.flags.has(RowFlags::JSON) { NO_TIME } else { latest };
+            let time = event_time(row).unwrap_or(inherited);
+            latest = latest.max(if row.engine_time == NO_TIME { row.timestamp } else { row.engine_time });
+            times.push(time);
+            if row.flags.has(RowFlags::DAMAGED) {
+                self.damaged += 1;
+                continue;
+            }
+            if !row.alive() {
+                continue;
+            }
+            let origin = base + usize::from(row.origin);
+            let facts = &mut self.origins[origin];
+            facts.levels[row.level.map_or(0, |level| level as usize)] += 1;
+            if time != NO_TIME {
+                facts.span.add(time);
+                self.times.at(time).add(time);
+            }
+            // Only a container's own lines have a stream.
+            if row.stream.as_str().is_none()
+                && (row.fields_len > 0 || row.flags.has(RowFlags::EMITTED))
+                && let Value::Text(kind) | Value::Escaped(kind) =
+                    batch.value_named(index, Field::EVENT_KIND, "event.kind")
+                && (kind == b"gap" || kind.starts_with(b"container_"))
+            {
+                self.gaps += u64::from(kind == b"gap");
+                self.events.extend(
+                    ContainerEvent::new(kind, &Event { batch, index }, time).map(|event| (origin, event)),
+                );
+            } else if row.level >= Some(Level::Error) {
+                errors.push(index);
+            } else if time != NO_TIME && error_line_has_level(row) == Some(false) {
+                let text = clean(batch.text.plain(row.message, &mut scratch), true);
+                if text.contains(char::is_alphanumeric) {
+                    self.stderr.push((origin, time, failure_reason::truncated(headline(&text))));
+                }
+            }
+        }
+        (times, errors)
+    }
+
+    fn add_error(&mut self, event: &Event<'_>, origin: usize, time: Nanos, is_failed_call: bool) {
+        let mut scratch = Vec::new();
+        let named = ToolEvent {
+            index: event.index,
+            name: Cell::Missing,
+            is_call: false,
+            error: None,
+            duration: None,
+        };
+        let tool = self.push_name(named.tool(event.batch, &mut scratch));
+        let text = ErrorText::from_event(event, &mut scratch);
+        let line = error_line_has_level(event.row()).map(|has_level| match has_level {
+            false => LineKind::Stderr,
+            true if is_failed_call => LineKind::FailedCall,
+            true if text.has_traceback || event.row().level == Some(Level::Fatal) => LineKind::Crash,
+            true => LineKind::Error,
+        });
+        let time = (time != NO_TIME).then_some(time);
+        self.errors.push(ErrorFact { origin, tool, time, is_failed_call, line, text });
+    }
+}

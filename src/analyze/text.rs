@@ -1,0 +1,359 @@
+//! A report as text for a terminal, as Markdown, and its tools as CSV.
+
+use std::collections::BTreeSet;
+
+use chrono::DateTime;
+
+use super::report::{Comparison, DeploymentRow, ErrorGroup, Report, Timestamp, ToolRow};
+use crate::event::{DAY, Nanos};
+use crate::output::csv::text_cell;
+use crate::output::human::table::{Colour, TableCell, plain, truncate_middle, wrap};
+use crate::output::human::{BARS, UNKNOWN, blank_controls, clean, duration, grouped, percent, time_span};
+
+/// The most columns of the sparkline.
+const SPARKLINE_COLUMNS: i128 = 30;
+/// The widest name of a server or tool in a table.
+const NAME_WIDTH: usize = 48;
+/// The least width of a table's last column, even if the line then wraps.
+const MIN_TEXT_WIDTH: usize = 24;
+
+/// How a report is written.
+#[derive(Clone, Copy, Debug)]
+pub struct TextStyle {
+    /// The most rows of a table.
+    pub top: usize,
+    /// The width of the terminal.
+    pub width: Option<usize>,
+    /// Whether to write colours.
+    pub colours: bool,
+}
+
+/// A table with its title. The last column has free text.
+struct Section {
+    title: String,
+    header: &'static [&'static str],
+    /// The number of left-aligned columns before the figures.
+    left: usize,
+    rows: Vec<Vec<String>>,
+}
+
+/// Writes times with as much of the date as the period needs.
+#[derive(Clone, Copy)]
+struct Clock(Option<(Nanos, Nanos)>);
+
+impl Clock {
+    fn time(self, Timestamp(time): Timestamp) -> String {
+        let day = |time: Nanos| time.div_euclid(DAY);
+        let format = match self.0 {
+            Some((first, last)) if day(first) == day(last) && day(time) == day(first) => "%H:%M",
+            Some((first, _)) if day(time).abs_diff(day(first)) < 180 => "%m-%d %H:%M",
+            _ => "%Y-%m-%d %H:%M",
+        };
+        DateTime::from_timestamp_nanos(time).format(format).to_string()
+    }
+
+    fn range(self, first: Option<Timestamp>, last: Option<Timestamp>) -> String {
+        let Some((first, last)) = first.zip(last) else { return UNKNOWN.to_owned() };
+        let is_one_day = first.0.div_euclid(DAY) == last.0.div_euclid(DAY);
+        let end = if is_one_day { Clock(Some((first.0, last.0))) } else { self }.time(last);
+        let start = self.time(first);
+        if start.ends_with(&end) { start } else { format!("{start}–{end}") }
+    }
+}
+
+fn clock(report: &Report) -> Clock {
+    Clock(report.first.zip(report.last).map(|(first, last)| (first.0, last.0)))
+}
+
+fn counted(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
+}
+
+fn subject(server: &str, tool: Option<&str>) -> String {
+    truncate_middle(&tool.map_or(server.to_owned(), |tool| format!("{server}/{tool}")), NAME_WIDTH)
+}
+
+fn milliseconds(ms: Option<f64>) -> String {
+    ms.map_or(UNKNOWN.to_owned(), |ms| duration((ms * 1e6) as Nanos))
+}
+
+/// `1.8 → 1.9`, without the repository if both images have the same.
+fn image_change(before: Option<&str>, after: Option<&str>) -> Option<String> {
+    let (before, after) = before.zip(after).filter(|(before, after)| before != after)?;
+    Some(match (before.rsplit_once(':'), after.rsplit_once(':')) {
+        (Some((old, before)), Some((new, after))) if old == new => format!("{before} → {after}"),
+        _ => format!("{before} → {after}"),
+    })
+}
+
+/// The lines above the tables.
+fn headlines(report: &Report) -> Vec<String> {
+    let servers = |rows: &mut dyn Iterator<Item = &DeploymentRow>| {
+        rows.map(|row| &row.server).collect::<BTreeSet<_>>().len() as u64
+    };
+    let all = servers(&mut report.deployments.iter());
+    let mut parts = vec![counted(all, "server")];
+    parts.extend(report.first.map(|_| format!("{} UTC", Clock(None).range(report.first, report.last))));
+    parts.push(counted(report.records, "record"));
+    parts.extend((report.unparsed > 0).then(|| format!("{} damaged", grouped(report.unparsed))));
+    parts.extend((report.outliers > 0).then(|| format!("{} with a distant time", grouped(report.outliers))));
+    parts.push(if report.gaps > 0 { counted(report.gaps, "gap") } else { "no gaps".to_owned() });
+    let partial = if report.partial { "PARTIAL, the input was not read to its end: " } else { "" };
+    let mut lines = vec![format!("{partial}{}", parts.join(", "))];
+    let visible = servers(&mut report.deployments.iter().filter(|row| row.coverage.calls));
+    if visible < all {
+        lines.push(format!(
+            "Tool calls visible on {visible} of {all}; {} unknown (mcpp doctor)",
+            all - visible
+        ));
+    }
+    if let Some(bars) = sparkline(report) {
+        lines.push(format!("failed {bars}{}", onset(report).unwrap_or_default()));
+    }
+    lines
+}
+
+/// The failed calls over the period; `None` if there are none.
+fn sparkline(report: &Report) -> Option<String> {
+    let (first, last) = clock(report).0?;
+    let bucket = |time: Nanos| i128::from(time.div_euclid(report.step));
+    let buckets = bucket(last) - bucket(first) + 1;
+    let per_column = (buckets + SPARKLINE_COLUMNS - 1) / SPARKLINE_COLUMNS;
+    let mut columns = vec![0; ((buckets + per_column - 1) / per_column) as usize];
+    for part in report.tools.iter().flat_map(|tool| &tool.series) {
+        let column = usize::try_from((bucket(part.start) - bucket(first)).div_euclid(per_column));
+        if let Some(sum) = column.ok().and_then(|column| columns.get_mut(column)) {
+            *sum += part.errors;
+        }
+    }
+    let peak = columns.iter().copied().max().filter(|peak| *peak > 0)?;
+    Some(columns.iter().map(|errors| BARS[1 + (errors * 7).div_ceil(peak) as usize]).collect())
+}
+
+fn onset(report: &Report) -> Option<String> {
+    let onset = report.onset.as_ref()?;
+    let mut text = format!(
+        "  first: {} {}",
+        clock(report).time(onset.timestamp),
+        subject(&onset.server, onset.tool.as_deref())
+    );
+    let redeploy = report
+        .changes
+        .iter()
+        .find(|change| change.server == onset.server && Some(change.timestamp) == onset.redeploy);
+    if let Some(change) = redeploy {
+        text += &format!(", {} after its redeploy", time_span(onset.timestamp.0 - change.timestamp.0));
+        text.extend(
+            image_change(change.image_before.as_deref(), change.image.as_deref())
+                .map(|images| format!(" ({images})")),
+        );
+    }
+    Some(text)
+}
+
+fn group_cells(group: &ErrorGroup, clock: Clock) -> Vec<String> {
+    let frame = group.frame.as_ref().map(|frame| format!(" ({frame})")).unwrap_or_default();
+    let subject = subject(&group.server, group.tool.as_deref());
+    vec![
+        subject,
+        clock.range(group.first, group.last),
+        grouped(group.count),
+        format!("{}{frame}", group.pattern),
+    ]
+}
+
+fn comparison(compare: &Comparison, clock: Clock, top: usize) -> Section {
+    let name = if compare.against == "yesterday" { "YESTERDAY" } else { &compare.against };
+    let groups = |kind: &str, groups: &Option<Vec<ErrorGroup>>| {
+        Vec::from_iter(
+            groups.iter().flatten().map(|group| [vec![kind.to_owned()], group_cells(group, clock)].concat()),
+        )
+    };
+    let slower = compare.slower.iter().flatten().map(|tool| {
+        let [before, after] = [tool.p95_ms_before, tool.p95_ms].map(|ms| milliseconds(Some(ms)));
+        let text = format!("p95 {before} → {after}, {}", counted(tool.calls, "call"));
+        vec![
+            "SLOW".to_owned(),
+            subject(&tool.server, tool.tool.as_deref()),
+            String::new(),
+            String::new(),
+            text,
+        ]
+    });
+    let mut kinds = [groups("NEW", &compare.new), slower.collect(), groups("GONE", &compare.gone)];
+    // Many rows of one kind must not hide the other kinds.
+    let rest: Vec<_> =
+        kinds.iter_mut().flat_map(|rows| rows.split_off(top.div_ceil(3).min(rows.len()))).collect();
+    let mut rows = [kinds.concat(), rest].concat();
+    let shown = top.min(rows.len());
+    rows[..shown].sort_by_key(|row| ["NEW", "SLOW", "GONE"].iter().position(|kind| *kind == row[0]));
+    let remark = match compare.records {
+        0 => ": no records to compare with",
+        _ if rows.is_empty() => ": nothing is new, slower or gone",
+        _ => "",
+    };
+    Section {
+        title: format!("AGAINST {name}{remark}"),
+        header: &["", "where", "when", "count", "what"],
+        left: 3,
+        rows,
+    }
+}
+
+fn tools<'a>(title: &str, tools: impl IntoIterator<Item = &'a ToolRow>) -> Section {
+    let row = |tool: &ToolRow| {
+        let [calls, errors] =
+            [tool.calls, tool.errors].map(|count| count.map_or(UNKNOWN.to_owned(), grouped));
+        let rate = tool.error_rate.map_or(UNKNOWN.to_owned(), |rate| percent(100.0 * rate));
+        let [p50, p95, max] = [tool.p50_ms, tool.p95_ms, tool.max_ms].map(milliseconds);
+        let name = subject(&tool.server, Some(tool.tool.as_deref().unwrap_or("(not named)")));
+        vec![name, calls, errors, rate, p50, p95, max, tool.last_error.clone().unwrap_or_default()]
+    };
+    let header = &["tool", "calls", "failed", "rate", "p50", "p95", "max", "last error"];
+    Section { title: title.to_owned(), header, left: 1, rows: tools.into_iter().map(row).collect() }
+}
+
+fn sections(report: &Report, top: usize) -> Vec<Section> {
+    let clock = clock(report);
+    let section = |title: &str, header, left, rows| Section { title: title.to_owned(), header, left, rows };
+    let groups = |with_frame: bool| {
+        let groups = report.error_groups.iter().filter(|group| group.frame.is_some() == with_frame);
+        groups.map(|group| group_cells(group, clock)).collect()
+    };
+    let loops = report.crash_loops.iter().map(|run| {
+        let when = clock.range(Some(run.first), Some(run.last));
+        vec![run.deployment.clone(), when, grouped(run.exits), run.cause.clone().unwrap_or_default()]
+    });
+    // Failures come first, because one-call containers exit all the time.
+    let (failed, clean): (Vec<_>, Vec<_>) = report.exits.iter().partition(|exit| exit.code != Some(0));
+    let exits = failed.into_iter().chain(clean).map(|exit| {
+        let code = exit.code.map_or(UNKNOWN.to_owned(), |code| code.to_string());
+        vec![
+            exit.deployment.clone(),
+            clock.time(exit.timestamp),
+            code,
+            exit.cause.clone().unwrap_or_default(),
+        ]
+    });
+    let changes = report.changes.iter().map(|change| {
+        let images = image_change(change.image_before.as_deref(), change.image.as_deref());
+        vec![change.deployment.clone(), clock.time(change.timestamp), images.unwrap_or_default()]
+    });
+    let tables = [
+        tools("TOOLS, worst first", &report.tools),
+        section("ERRORS", &["where", "when", "count", "pattern"], 2, groups(false)),
+        section("TRACEBACKS", &["where", "when", "count", "exception (last own frame)"], 2, groups(true)),
+        section("CRASH LOOPS", &["deployment", "when", "exits", "cause"], 2, loops.collect()),
+        section("EXITS", &["deployment", "when", "code", "cause"], 2, exits.collect()),
+        section("REDEPLOYS", &["deployment", "when", "image"], 2, changes.collect()),
+    ];
+    let compare = report.compare.as_ref().map(|compare| comparison(compare, clock, top));
+    compare.into_iter().chain(tables.into_iter().filter(|section| !section.rows.is_empty())).collect()
+}
+
+/// Log text on one line, without control characters.
+fn one_line(text: &str) -> String {
+    blank_controls(&clean(text.as_bytes(), true))
+}
+
+impl Section {
+    fn omitted(&self, top: usize) -> Option<String> {
+        let more = self.rows.len().checked_sub(top).filter(|more| *more > 0)?;
+        Some(format!("and {} more; use --top N or --format json", grouped(more as u64)))
+    }
+
+    fn to_table(&self, style: TextStyle) -> String {
+        let mut out = one_line(&self.title) + "\n";
+        if self.rows.is_empty() {
+            return out;
+        }
+        let header = Vec::from_iter(self.header.iter().map(|title| (*title).to_owned()));
+        let rows: Vec<_> = [&header].into_iter().chain(self.rows.iter().take(style.top)).collect();
+        let cells = |(at, row): (usize, &&Vec<String>)| {
+            let cell = |text: &String| match &**text {
+                _ if at == 0 => TableCell::coloured(text, Colour::Faint),
+                "NEW" if self.header[0].is_empty() => TableCell::coloured(text, Colour::Red),
+                "SLOW" if self.header[0].is_empty() => TableCell::coloured(text, Colour::Yellow),
+                "GONE" if self.header[0].is_empty() => TableCell::coloured(text, Colour::Green),
+                _ => TableCell::new(&one_line(text)),
+            };
+            // The bar keeps the padding of the last cell, and marks the place of the text.
+            Vec::from_iter(row[..row.len() - 1].iter().map(cell).chain([TableCell::new("|")]))
+        };
+        let cells: Vec<_> = rows.iter().enumerate().map(cells).collect();
+        let used = plain(&cells, self.left, false).lines().next().map_or(0, str::len);
+        let room = style.width.map_or(usize::MAX, |width| width.saturating_sub(used).max(MIN_TEXT_WIDTH));
+        for (at, (line, row)) in plain(&cells, self.left, style.colours).lines().zip(&rows).enumerate() {
+            let text = truncate_middle(&one_line(&row[row.len() - 1]), room);
+            let text = Colour::Faint.paint(&text, style.colours && at == 0);
+            out.extend([format!(" {}{text}", line.trim_end_matches('|')).trim_end(), "\n"]);
+        }
+        out.extend(self.omitted(style.top).map(|more| format!(" {more}\n")));
+        out
+    }
+
+    fn to_markdown(&self, top: usize) -> String {
+        let mut out = format!("## {}\n", markdown_text(&self.title));
+        if self.rows.is_empty() {
+            return out;
+        }
+        let line = |cells: Vec<String>| format!("| {} |\n", cells.join(" | "));
+        let is_figure = |at: usize| (self.left..self.header.len() - 1).contains(&at);
+        out += "\n";
+        out += &line(self.header.iter().map(|title| (*title).to_owned()).collect());
+        out += &line(
+            (0..self.header.len()).map(|at| if is_figure(at) { "--:" } else { "---" }.to_owned()).collect(),
+        );
+        out.extend(
+            self.rows.iter().take(top).map(|row| line(row.iter().map(|cell| markdown_text(cell)).collect())),
+        );
+        out.extend(self.omitted(top).map(|more| format!("\n{more}\n")));
+        out
+    }
+}
+
+/// Escapes what Markdown would read as markup, a link, an image or a mention.
+fn markdown_text(text: &str) -> String {
+    let mut out = String::new();
+    for c in one_line(text).chars() {
+        let starts_link = c == '/' && out.ends_with(':') || c == '.' && out.ends_with("www");
+        out.extend((starts_link || "\\`*_[]<>|~&@$".contains(c)).then_some('\\'));
+        out.push(c);
+    }
+    out
+}
+
+/// The report for a terminal.
+pub fn to_table(report: &Report, style: TextStyle) -> String {
+    let mut out: String = headlines(report).iter().map(|line| wrap(&one_line(line), style.width)).collect();
+    out.extend(sections(report, style.top).iter().map(|section| format!("\n{}", section.to_table(style))));
+    out
+}
+
+/// Some rows of the tools table, under a title.
+pub fn tools_table(title: &str, rows: &[&ToolRow], style: TextStyle) -> String {
+    tools(title, rows.iter().copied()).to_table(style)
+}
+
+/// The report for an issue or a chat, with at most `top` rows per table.
+pub fn to_markdown(report: &Report, top: usize) -> String {
+    let mut out: String =
+        headlines(report).iter().map(|line| format!("- {}\n", markdown_text(line))).collect();
+    out.extend(sections(report, top).iter().map(|section| format!("\n{}", section.to_markdown(top))));
+    out
+}
+
+/// The tools, with the keys of the JSON format as columns. Unknown values are empty.
+pub fn to_csv(report: &Report) -> String {
+    let mut out = "server,tool,calls,errors,error_rate,p50_ms,p95_ms,p99_ms,max_ms\n".to_owned();
+    for row in &report.tools {
+        let names = [&row.server, row.tool.as_deref().unwrap_or_default()]
+            .map(|name| text_cell(&clean(name.as_bytes(), false)));
+        let counts =
+            [row.calls, row.errors].map(|count| count.map(|count| count.to_string()).unwrap_or_default());
+        let numbers = [row.error_rate, row.p50_ms, row.p95_ms, row.p99_ms, row.max_ms];
+        let numbers = numbers.map(|number| number.map(|number| number.to_string()).unwrap_or_default());
+        out.extend([&[&names[..], &counts, &numbers].concat().join(","), "\n"]);
+    }
+    out
+}

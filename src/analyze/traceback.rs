@@ -1,0 +1,188 @@
+//! Finds the exception of a traceback, and its last frame outside libraries: Python's, also in Rich's box, and Node's.
+
+/// The line with which Python starts a traceback.
+const PYTHON_HEADER: &str = "Traceback (most recent call last)";
+
+/// The start of a frame in a stack trace of Node.
+const NODE_FRAME: &str = "\n    at ";
+
+/// Parts of the paths of libraries and runtimes.
+const LIBRARIES: [&str; 6] =
+    ["/site-packages/", "/dist-packages/", "/lib/python", "/lib64/python", "/node_modules/", "<frozen "];
+
+/// The parts of a traceback that identify its fault.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Traceback<'a> {
+    /// The line with the exception's type and message.
+    pub exception: &'a str,
+    /// The file and function, without the line number, which changes with every release.
+    pub frame: Option<String>,
+}
+
+/// Finds the traceback in a text. Of chained ones it takes the first with a frame outside libraries, because frameworks
+/// wrap the application's exception, and libraries their own.
+pub fn find(text: &str) -> Option<Traceback<'_>> {
+    if !text.contains('\n') {
+        return None;
+    }
+    let chain = text.split(PYTHON_HEADER).skip(1).filter_map(python);
+    chain.min_by_key(|traceback| traceback.frame.is_none()).or_else(|| node(text))
+}
+
+/// Parses the text after a header.
+fn python(text: &str) -> Option<Traceback<'_>> {
+    let (mut frame, mut wrapped) = (None, String::new());
+    for line in text.lines().skip(1) {
+        // The members of an exception group are indented with bars.
+        let line = line.trim_start().strip_prefix("| ").unwrap_or(line);
+        let found = if let Some(boxed) = line.trim().strip_prefix('│') {
+            rich_frame(boxed, &mut wrapped)
+        } else if is_exception(line) {
+            return Some(Traceback { exception: line.trim(), frame });
+        } else {
+            plain_frame(line)
+        };
+        frame = found.or(frame);
+    }
+    None
+}
+
+/// Whether a line is `Name: message` or an exception's name alone. Rich may indent it like the frames.
+fn is_exception(line: &str) -> bool {
+    let name = line.trim().split(':').next().unwrap_or_default();
+    let class = name.rsplit('.').next().unwrap_or_default();
+    let is_name = name.starts_with(|c: char| c.is_alphabetic() || c == '_')
+        && name.chars().all(|c| c.is_alphanumeric() || "_.<>".contains(c));
+    is_name && (!line.starts_with(' ') || class.ends_with("Error") || class.ends_with("Exception"))
+}
+
+/// `File "/app/server.py", line 88, in main`
+fn plain_frame(line: &str) -> Option<String> {
+    let (file, rest) = line.trim_start().strip_prefix("File \"")?.split_once("\", line ")?;
+    own_frame(file, rest.split_once(", in ").map(|(_, function)| function.trim()))
+}
+
+/// `/app/server.py:41 in get_page`, which Rich wraps anywhere. `wrapped` has the earlier lines, without spaces.
+fn rich_frame(line: &str, wrapped: &mut String) -> Option<String> {
+    let line = line.trim_end_matches(['│', ' ']).trim_start();
+    if line.is_empty() || wrapped.is_empty() && !line.starts_with(['/', '<']) {
+        wrapped.clear();
+        return None;
+    }
+    wrapped.extend(line.split(' '));
+    let (file, rest) = wrapped.split_once(':')?;
+    let function = rest.trim_start_matches(|c: char| c.is_ascii_digit()).strip_prefix("in")?;
+    let frame = own_frame(file, Some(Some(function).filter(|name| !name.is_empty())?));
+    wrapped.clear();
+    frame
+}
+
+/// `Error: message`, then `at function (/app/index.js:10:5)` or `at /app/index.js:10:5`, innermost first.
+fn node(text: &str) -> Option<Traceback<'_>> {
+    let (head, frames) = text.split_once(NODE_FRAME)?;
+    let names_error = |line: &&str| line.split([':', ' ']).next().is_some_and(|name| name.ends_with("Error"));
+    let exception = head.lines().rev().find(names_error).or(head.lines().next())?;
+    let mut frames = frames.split(NODE_FRAME).filter_map(|frame| {
+        let frame = frame.lines().next()?.trim_end_matches([' ', '{']).trim_start_matches("async ");
+        let (function, place) =
+            frame.split_once(" (").map_or((None, frame), |(name, place)| (Some(name), place));
+        let (file, _line) = place.rsplit_once(':')?.0.rsplit_once(':')?;
+        own_frame(
+            Some(file.trim_start_matches("file://")).filter(|file| !file.starts_with("node:"))?,
+            function,
+        )
+    });
+    Some(Traceback { exception: exception.trim(), frame: frames.next() })
+}
+
+fn own_frame(file: &str, function: Option<&str>) -> Option<String> {
+    let is_own = !LIBRARIES.iter().any(|library| file.contains(library));
+    is_own.then(|| function.map_or(file.to_owned(), |function| format!("{file} in {function}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const PLAIN: &str = r#"failed
+Traceback (most recent call last):
+  File "/usr/lib/python3.12/socket.py", line 850, in create_connection
+    sock.connect(sa)
+ConnectionRefusedError: [Errno 111] Connection refused
+
+During handling of the above exception, another exception occurred:
+
+Traceback (most recent call last):
+  File "/app/server.py", line 88, in <module>
+    main
+  File "/app/storage.py", line 23, in open_pool
+    return connect(url)
+           ^^^^^^^^^^^^
+  File "/app/.venv/lib/python3.12/site-packages/pg/core.py", line 224, in connect
+    raise InterfaceError(text)
+pg.InterfaceError: no connection
+
+The above exception was the direct cause of the following exception:
+
+Traceback (most recent call last):
+  File "/app/main.py", line 3, in run
+ToolError: Error calling tool"#;
+
+    const RICH: &str = "Error calling tool 'get_page'
+╭─ Traceback (most recent call last) ─╮
+│ /app/handlers/pages_and_sections.py │
+│ :41 in get_page                     │
+│                                     │
+│ ❱ 41 │   return PAGES[name]         │
+│                                     │
+│ /usr/local/lib/python3.12/site-pack │
+│ ages/cache/store.py:96 in get       │
+╰─────────────────────────────────────╯
+KeyError: 'guide'";
+
+    const NODE: &str = "request failed
+TypeError: x is not a function
+    at parse (/app/node_modules/zod/index.js:1:2)
+    at JSON.parse (<anonymous>)
+    at process.tick (node:internal/process/task_queues:95:5)
+    at async readIssue (file:///app/dist/issues.js:10:5)
+    at /app/dist/index.js:3:1";
+
+    const GROUP: &str = r#"  + Exception Group Traceback (most recent call last):
+  |   File "/usr/lib/python3.12/asyncio/runners.py", line 194, in run
+  | ExceptionGroup: unhandled errors in a TaskGroup (1 sub-exception)
+  +-+---------------- 1 ----------------
+    | Traceback (most recent call last):
+    |   File "/app/server.py", line 9, in poll
+    |     raise Busy
+    | Busy
+    +------------------------------------"#;
+
+    #[test]
+    fn exception_and_last_own_frame_are_found() {
+        let in_library = PLAIN.split("\n\nDuring").next().unwrap();
+        for (text, exception, frame) in [
+            (PLAIN, "pg.InterfaceError: no connection", Some("/app/storage.py in open_pool")),
+            (in_library, "ConnectionRefusedError: [Errno 111] Connection refused", None),
+            (RICH, "KeyError: 'guide'", Some("/app/handlers/pages_and_sections.py in get_page")),
+            (NODE, "TypeError: x is not a function", Some("/app/dist/issues.js in readIssue")),
+            (GROUP, "Busy", Some("/app/server.py in poll")),
+        ] {
+            assert_eq!(find(text), Some(Traceback { exception, frame: frame.map(str::to_owned) }));
+        }
+        assert_eq!(find("no Traceback (most recent call last) here"), None);
+        assert_eq!(find("two\nlines"), None);
+    }
+
+    proptest! {
+        #[test]
+        fn any_part_of_a_traceback_gives_one_of_its_lines(sample in 0..4usize, from in 0..400usize, to in 0..700usize) {
+            let text: String = [PLAIN, RICH, NODE, GROUP][sample].chars().take(to).skip(from).collect();
+            if let Some(found) = find(&text) {
+                prop_assert!(text.contains(found.exception) && !found.exception.contains('\n'));
+            }
+        }
+    }
+}

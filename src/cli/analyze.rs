@@ -1,0 +1,231 @@
+//! `mcpp analyze`: reports on the tools, errors and exits in recorded logs.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use serde_json::json;
+
+use super::inputs::{InputFlags, InputReader};
+use super::terminal::{ColorFlag, has_colour, terminal_width};
+use super::{
+    CommandError, CommandResult, DONE, FAILED, INTERRUPTED, MATCHED, USAGE, check, fail, print, print_notice,
+    usage,
+};
+use crate::analyze::assertion::Assertion;
+use crate::analyze::baseline::{Baseline, shifted};
+use crate::analyze::collector::Collector;
+use crate::analyze::findings::to_report;
+use crate::analyze::html;
+use crate::analyze::report::Report;
+use crate::analyze::text::{self, TextStyle};
+use crate::analyze::totals::Totals;
+use crate::event::{Nanos, unix_now};
+use crate::fleet::log_reader::Period;
+use crate::health::wording::count;
+use crate::output::json_yaml::to_json;
+
+const EXAMPLES: &str = "\
+Examples:
+  mcpp analyze export.ndjson.gz
+  mcpp analyze --all --since 2h --compare yesterday
+  mcpp analyze logs/ --where 'template == \"github\"' --format html -o report.html
+  mcpp analyze test-run.ndjson --assert 'error_rate <= 1% and p95 < 2s'";
+
+/// Arguments of `mcpp analyze`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct AnalyzeArgs {
+    /// The logs to read.
+    #[command(flatten)]
+    pub input: InputFlags,
+    /// Count only records that match this expression, such as 'template == "github"'.
+    #[arg(long = "where", value_name = "EXPR")]
+    pub where_: Option<String>,
+    /// Show what is new, slower or gone against: yesterday; the same period a duration such as 7d earlier; a period as
+    /// FROM..TO; or other files. Without --since, the last day or duration of the input is analysed.
+    #[arg(long, value_name = "yesterday|PERIOD|FILE")]
+    pub compare: Option<String>,
+    /// Exit with 4 if a tool breaks this condition on server, tool, calls, errors, error_rate, p50, p95, p99 or max.
+    #[arg(long, value_name = "EXPR")]
+    pub assert: Option<String>,
+    /// Output format.
+    #[arg(long, value_enum, default_value = "table")]
+    pub format: ReportFormat,
+    /// Show at most N rows per table, in the formats table and markdown.
+    #[arg(long, value_name = "N", default_value = "15")]
+    pub top: usize,
+    /// Write to this file instead of standard output.
+    #[arg(long, short, value_name = "FILE")]
+    pub output: Option<PathBuf>,
+    /// When to use colours.
+    #[arg(long, value_enum, default_value = "auto")]
+    pub color: ColorFlag,
+}
+
+/// The formats of a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum ReportFormat {
+    /// Tables for a terminal.
+    Table,
+    /// One object with all findings.
+    Json,
+    /// The tools.
+    Csv,
+    /// Tables for an issue or a chat.
+    Markdown,
+    /// One interactive page that needs no network.
+    Html,
+}
+
+/// The runs of one command.
+struct Analysis<'a> {
+    args: &'a AnalyzeArgs,
+    reader: InputReader,
+    /// The worst exit code of the runs.
+    code: u8,
+    gaps: u64,
+}
+
+impl Analysis<'_> {
+    /// Reads the inputs once, and returns the totals of each period.
+    fn read<const N: usize>(
+        &mut self,
+        input: &InputFlags,
+        periods: [Period; N],
+    ) -> Result<[Totals; N], CommandError> {
+        let since = periods.iter().map(|period| period.since).min().flatten();
+        let mut inputs = input.request("analyze", since)?;
+        let filter = self.args.where_.as_ref().map(|text| {
+            inputs.request.flags().add("--where", text);
+            json!({ "filter": { "where": text } })
+        });
+        let is_html = self.args.format == ReportFormat::Html;
+        let collectors: [_; N] = std::array::from_fn(|at| {
+            Collector::new(Totals::new(is_html && at == 0), self.reader.stop.clone())
+        });
+        for ((name, period), collector) in ["period", "baseline"].into_iter().zip(periods).zip(&collectors) {
+            let stages = period.to_stage().into_iter().chain(filter.clone());
+            inputs.request = match N {
+                // Stages of a branch work on a copy of each batch.
+                1 => inputs.request.stages(stages).reduce(collector.clone()),
+                _ => inputs.request.reduce_after(name, stages, collector.clone()),
+            };
+        }
+        let outcome = self.reader.read(inputs)?;
+        (self.code, self.gaps) = (self.code.max(outcome.code), outcome.gaps);
+        let totals = collectors.map(|collector| collector.take());
+        totals.iter().try_for_each(Totals::check).map_err(|error| fail(&error.to_string()))?;
+        Ok(totals)
+    }
+
+    /// The time at which the input ends. Files are read for it.
+    fn end_of_input(&mut self, now: Nanos) -> Result<Nanos, CommandError> {
+        let input = &self.args.input;
+        if input.reads_stdin() {
+            return Err(usage("--compare needs --since or --until to read standard input"));
+        }
+        if input.reads_deployments() {
+            return Ok(now);
+        }
+        let [all] = self.read(input, [Period::default()])?;
+        Ok(all.period().0.map_or(now, |(_, last)| last))
+    }
+
+    /// Returns the totals of the selected period, and those of the baseline.
+    fn read_all(&mut self, now: Nanos) -> Result<(Totals, Option<Totals>), CommandError> {
+        let input = &self.args.input;
+        let mut period = input.period(now)?;
+        let baseline = self.args.compare.as_ref().map(|text| Baseline::parse(text, now, input.utc));
+        let earlier = match baseline.transpose().map_err(|message| usage(&format!("--compare: {message}")))? {
+            None => return self.read(input, [period]).map(|[totals]| (totals, None)),
+            Some(Baseline::Files(path)) => {
+                let [earlier] = self.read(&input.for_other_file(path), [Period::default()])?;
+                return self.read(input, [period]).map(|[totals]| (totals, Some(earlier)));
+            }
+            Some(Baseline::Period(earlier)) => {
+                period.since = period.since.or(earlier.until.map(|until| until.saturating_add(1)));
+                earlier
+            }
+            Some(Baseline::Earlier(shift)) => {
+                let since = match (period.since, period.until) {
+                    (Some(since), _) => since,
+                    (None, Some(until)) => until.saturating_sub(shift),
+                    (None, None) => self.end_of_input(now)?.saturating_sub(shift),
+                };
+                period.since = Some(since);
+                shifted(since, period.until.or(input.reads_deployments().then_some(now)), shift)
+            }
+        };
+        self.read(input, [period, earlier]).map(|[totals, earlier]| (totals, Some(earlier)))
+    }
+}
+
+/// Reads the logs, prints the report and checks the assertion.
+pub fn run(args: &AnalyzeArgs) -> CommandResult {
+    let assertion = args.assert.as_deref().map(Assertion::parse).transpose().map_err(|findings| {
+        check::print_report(&findings);
+        CommandError::reported(USAGE)
+    })?;
+    let mut analysis = Analysis { args, reader: InputReader::new(&args.input)?, code: DONE, gaps: 0 };
+    let (totals, earlier) = analysis.read_all(unix_now())?;
+    let mut report = to_report(totals, args.compare.as_deref().zip(earlier));
+    report.partial = analysis.code != DONE;
+    // The gaps of containers are also records.
+    report.gaps = report.gaps.max(analysis.gaps);
+    let written = write(args, &report)?;
+    Ok(match assertion {
+        _ if analysis.code == INTERRUPTED => {
+            print_notice("interrupted; the report is partial");
+            INTERRUPTED
+        }
+        Some(assertion) => judge(&assertion, &report).max(analysis.code).max(written),
+        None => analysis.code.max(written),
+    })
+}
+
+fn write(args: &AnalyzeArgs, report: &Report) -> CommandResult {
+    let is_stdout = args.output.is_none();
+    let (width, colours) = (terminal_width().filter(|_| is_stdout), is_stdout && has_colour(args.color));
+    let text = match args.format {
+        ReportFormat::Table => text::to_table(report, TextStyle { top: args.top, width, colours }),
+        ReportFormat::Json => to_json(report),
+        ReportFormat::Csv => text::to_csv(report),
+        ReportFormat::Markdown => text::to_markdown(report, args.top),
+        ReportFormat::Html => html::render(report, &args.input.describe()),
+    };
+    let Some(path) = &args.output else { return Ok(print(&text)) };
+    std::fs::write(path, text).map_err(|cause| fail(&format!("cannot write {}: {cause}", path.display())))?;
+    Ok(DONE)
+}
+
+/// Prints the tools that break the assertion to stderr, and returns the exit code.
+fn judge(assertion: &Assertion, report: &Report) -> u8 {
+    let verdict = assertion.check(&report.tools);
+    if verdict.unknown > 0 {
+        let tools = count(verdict.unknown as u64, "tool");
+        print_notice(&format!(
+            "--assert is not decided for {tools}, because the logs lack a value; see `mcpp doctor`"
+        ));
+    }
+    if !verdict.broken.is_empty() {
+        let title = format!(
+            "mcpp: {} is false for {}",
+            assertion.as_str(),
+            count(verdict.broken.len() as u64, "tool")
+        );
+        eprint!(
+            "{}",
+            text::tools_table(
+                &title,
+                &verdict.broken,
+                TextStyle { top: usize::MAX, width: None, colours: false }
+            )
+        );
+        return MATCHED;
+    }
+    if verdict.met == 0 {
+        print_notice("--assert has checked no tool, and therefore fails");
+        return FAILED;
+    }
+    DONE
+}
