@@ -193,6 +193,7 @@ impl Source for Docker {
         schema.set_known(Field::ENGINE_TIME, Presence::Always, "docker");
         if self.events {
             schema.set_known(Field::EVENT_KIND, Presence::Maybe, "docker");
+            schema.set_known(Field::IMAGE, Presence::Maybe, "docker");
         }
         schema
     }

@@ -549,3 +549,37 @@ fn context_of_an_exit_is_the_end_of_that_containers_log() {
     });
     follower.stop();
 }
+
+#[test]
+fn export_has_the_image_and_the_exit_code() {
+    let (engine, dir) = (services::docker(), crate::harness::test_dir());
+    let script = "until [ -e /go ]; do sleep 0.05; done; exit 3";
+    let one = start(&engine, &services::unique("run"), "failing", &format!("echo ready; {script}"));
+    let follower = logs(&engine, &[one.name(), "--events", "--follow", "--format", "json"]).start();
+    let plain = logs(&engine, &[one.name(), "--events", "--follow"]).start();
+    let sinks = "sinks: { out: { console: { format: json } }, beats: { console: { format: beats } } }";
+    let source = format!("{{ host: '{}', targets: [{}], events: true }}", engine.host(), one.name());
+    let pipeline = format!(
+        "sources: {{ in: {{ docker: {source} }} }}\nstages: [{{ enrich: {{ image: true }} }}]\n{sinks}"
+    );
+    let pipeline = crate::harness::write_file(dir.path(), "pipeline.yaml", pipeline);
+    let enriched = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
+    let wait_for = |text: &str, times: [usize; 3]| {
+        for (process, times) in [&follower, &plain, &enriched].into_iter().zip(times) {
+            wait_until(text, || process.stdout_so_far().matches(text).count() >= times);
+        }
+    };
+    wait_for("ready", [1, 1, 2]);
+    one.exec(["touch", "/go"]);
+    wait_for("exited with code 3", [1, 1, 2]);
+    let end = format!(r#""event.kind":"container_exit","image":"{BUSYBOX}","exit_code":3"#);
+    let (export, enriched) = (follower.stop().text().to_owned(), enriched.stop().text().to_owned());
+    assert!(export.contains(&format!("{end}}}\n")) && export.matches("exit_code").count() == 1, "{export}");
+    assert!(
+        enriched.contains(&end) && enriched.lines().all(|line| line.matches(BUSYBOX).count() == 1),
+        "{enriched}"
+    );
+    assert!(plain.stop().text().ends_with("exited with code 3\n"));
+    let again = mcpp(["logs", "-", "--format", "json", "--where", "exit_code == 3"]).stdin(export).output();
+    assert!(again.text().ends_with(&format!("{end}}}\n")), "{}", again.text());
+}

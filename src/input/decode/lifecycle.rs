@@ -1,11 +1,14 @@
 //! Container lifecycle events, which the source generates as JSON lines.
+//!
+//! An event has its container's `image`, and an exit has an `exit_code`, so that an export explains itself.
 
 use memchr::memchr;
 use serde_json::{Value, json};
 
 use super::row;
 use crate::event::{
-    Batch, Cell, EventKey, Field, FlushReason, Level, NO_TIME, Nanos, OutputStream, RowFlags, StageState,
+    Batch, Cell, EventKey, Field, FlushReason, Level, NO_TIME, Nanos, OutputStream, RecordField, RowFlags,
+    StageState,
 };
 use crate::input::Decoder;
 
@@ -28,6 +31,7 @@ impl Decoder for LifecycleDecoder {
         // Copying is cheap: these lines are few and short.
         let all = batch.text.buf().to_vec();
         let mut rest = all.as_slice();
+        let image = batch.partition.origin.origin.image.as_ref().map(|name| batch.text.push(name.as_bytes()));
         while !rest.is_empty() {
             let end = memchr(b'\n', rest).map_or(rest.len(), |at| at + 1);
             let line: Value = serde_json::from_slice(&rest[..end]).unwrap_or_default();
@@ -39,8 +43,17 @@ impl Decoder for LifecycleDecoder {
             let mut row = row(message, time, OutputStream::None, seq, 0);
             row.level = line["level"].as_str().and_then(|level| Level::parse(level.as_bytes()));
             row.flags.set(RowFlags::EMITTED);
+            if let Some(code) = line["exit_code"].as_i64() {
+                // A record field has no type in the schema, so it cannot conflict with a log line's `exit_code`.
+                (row.fields_start, row.fields_len) = (batch.pairs.len() as u32, 1);
+                let key = batch.text.push(b"exit_code");
+                batch.pairs.push(RecordField { key, value: Cell::Int(code) });
+            }
             batch.rows.push(row);
             batch.set(batch.rows.len() - 1, Field::EVENT_KIND, Cell::Text(kind));
+            if let Some(image) = image {
+                batch.set(batch.rows.len() - 1, Field::IMAGE, Cell::Text(image));
+            }
         }
         seq
     }

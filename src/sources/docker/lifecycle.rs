@@ -109,7 +109,8 @@ fn describe(event: &ContainerEvent, name: &str) -> Option<(&'static str, &'stati
 fn to_line(event: &ContainerEvent, name: &str) -> Option<(Nanos, Value)> {
     let (kind, level, text) = describe(event, name)?;
     let time = event.time.unwrap_or_else(unix_now);
-    Some((time, json!({ "time": time, "kind": kind, "level": level, "text": text })))
+    let code = event.exit_code().filter(|_| event.action == ContainerAction::Die);
+    Some((time, json!({ "time": time, "kind": kind, "level": level, "text": text, "exit_code": code })))
 }
 
 impl LifecycleSender {
