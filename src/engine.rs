@@ -220,7 +220,7 @@ impl EngineState {
         progress.implausible_times.add(counts.implausible_times);
         progress.redacted.add(counts.redacted);
         progress.evicted.add(counts.evicted);
-        progress.in_period.add(counts.in_period);
+        progress.record_period(counts.in_period, counts.outside_period);
     }
 
     /// Registers a partition with the checkpointer. Returns its saved state.

@@ -13,7 +13,7 @@ pub mod read_counters;
 pub mod receive_counters;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 /// Counters of a run, read by progress lines and the final report.
 #[derive(Debug, Default)]
@@ -38,6 +38,8 @@ pub struct Progress {
     pub evicted: Counter,
     /// Events whose time is within a `period` stage's range.
     pub in_period: Counter,
+    /// The times outside that range.
+    pub outside_period: Mutex<TimeExtent>,
     /// Batches run again after a panic.
     pub panics: Counter,
     /// What the file and container readers count.
@@ -63,7 +65,37 @@ pub struct CheckpointCounters {
     pub failures: Counter,
 }
 
+/// The earliest and the latest of some times, in ns since the epoch; `None` without any.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TimeExtent(pub Option<(i64, i64)>);
+
+impl TimeExtent {
+    /// Extends it to `time`.
+    pub fn add(&mut self, time: i64) {
+        self.0 = Some(self.0.map_or((time, time), |(first, last)| (first.min(time), last.max(time))));
+    }
+
+    /// Extends it to the times of `other`.
+    pub fn merge(&mut self, other: TimeExtent) {
+        other.0.into_iter().flat_map(<[i64; 2]>::from).for_each(|time| self.add(time));
+    }
+}
+
 impl Progress {
+    /// Records the events within a `period` stage's range, and the times outside it.
+    pub fn record_period(&self, inside: u64, outside: TimeExtent) {
+        self.in_period.add(inside);
+        if outside.0.is_some() {
+            self.outside_period.lock().unwrap_or_else(PoisonError::into_inner).merge(outside);
+        }
+    }
+
+    /// The earliest and the latest time of the input, if a `period` stage has excluded all of it.
+    pub fn excluded_input(&self) -> Option<(i64, i64)> {
+        let outside = self.outside_period.lock().unwrap_or_else(PoisonError::into_inner);
+        outside.0.filter(|_| self.in_period.get() == 0)
+    }
+
     /// Continues the source counters of the run before a reload. Their metrics are sums for the whole process.
     pub fn carry_over(&self, before: &Progress) {
         for (own, old) in self.source_totals().into_iter().zip(before.source_totals()) {

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::deployments::engines::EngineSetFlags;
 use super::logs::{LogsArgs, LogsEnvironment};
-use super::run_report::report;
+use super::run_report::{explain_empty_period, report};
 use super::{CommandError, DONE, FAILED, INTERRUPTED, USAGE, check, fail, progress, signals, usage};
 use crate::config::units;
 use crate::engine::{self, EngineOptions};
@@ -197,14 +197,14 @@ pub(super) struct InputReader {
     /// Ends the reading early.
     pub(super) stop: watch::Sender<bool>,
     caught: signals::CaughtSignal,
-    quiet: bool,
+    flags: InputFlags,
 }
 
 impl InputReader {
     /// Starts to listen for signals.
     pub(super) fn new(flags: &InputFlags) -> Result<InputReader, CommandError> {
         let stop = watch::Sender::new(false);
-        Ok(InputReader { caught: signals::listen(stop.clone(), INTERRUPTED)?, stop, quiet: flags.quiet })
+        Ok(InputReader { caught: signals::listen(stop.clone(), INTERRUPTED)?, stop, flags: flags.clone() })
     }
 
     /// Runs the request to the end of its inputs. An invalid flag fails before anything is read.
@@ -218,7 +218,7 @@ impl InputReader {
         })?;
         check::print_report(&warnings);
         let progress = Arc::new(Progress::default());
-        let bar = (!self.quiet).then(|| progress::show(vec![progress.clone()]));
+        let bar = (!self.flags.quiet).then(|| progress::show(vec![progress.clone()]));
         let options = EngineOptions {
             once: true,
             fail_fast: true,
@@ -228,6 +228,9 @@ impl InputReader {
         let result = engine::run(plan, options, &self.stop);
         drop(bar);
         let outcome = result.map_err(|error| fail(&error_chain(&error)))?;
+        if !self.caught.any() && !self.flags.reads_deployments() {
+            explain_empty_period(&progress, self.flags.since.as_deref(), self.flags.until.as_deref());
+        }
         let code = match self.caught.any() {
             true => INTERRUPTED,
             false if report(&outcome) != DONE || outcome.unreadable > 0 || inputs.lacks_engine => FAILED,

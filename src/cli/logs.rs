@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
 use super::deployments::engines::EngineSetFlags;
-use super::run_report::report;
+use super::run_report::{explain_empty_period, report};
 use super::terminal::ColorFlag;
 use super::{
     CommandError, CommandResult, DONE, FAILED, INTERRUPTED, MATCHED, USAGE, check, fail, progress, signals,
@@ -328,10 +328,7 @@ impl LogsArgs {
 
     /// Whether lifecycle events are printed with context.
     fn shows_event_context(&self) -> bool {
-        self.events
-            && self.context_counts() != (0, 0)
-            && self.to.is_none()
-            && self.input() == Ok(LogInput::Engine)
+        self.events && self.context_counts() != (0, 0) && self.to.is_none()
     }
 
     /// Returns the number of context records before and after a match.
@@ -772,18 +769,22 @@ fn run_pipeline(
     }
     let fail_fast = args.to.is_none();
     let live = args.follow && args.to.is_none();
-    let backlog_limit = seek::backlog_limit(args, env, pipeline, stop.subscribe()).map(Arc::new);
+    let backlog_limit =
+        seek::backlog_limit(args, env, pipeline, stop.subscribe(), progress.clone()).map(Arc::new);
     let options = EngineOptions {
         once: !args.follow,
         fail_fast,
         live,
         backlog_limit,
-        progress,
+        progress: progress.clone(),
         ..EngineOptions::default()
     };
     let drain_notice = (args.to.is_some() && !args.quiet).then(|| forward::announce_drain(caught.clone()));
     let result = engine::run(plan, options, &stop);
     drop((line, screen, drain_notice));
+    if !args.quiet && !caught.any() && args.input() != Ok(LogInput::Engine) {
+        explain_empty_period(&progress, args.since.as_deref(), args.until.as_deref());
+    }
     if let Ok(outcome) = &result
         && env.terminal
         && !args.follow

@@ -2,9 +2,13 @@
 
 use std::path::PathBuf;
 
+use chrono::{TimeZone as _, Utc};
+
 use super::{DONE, FAILED, UNDELIVERED, print_notice};
 use crate::engine::RunOutcome;
+use crate::event::MINUTE;
 use crate::fleet::command_flags::data_dir_flag;
+use crate::telemetry::Progress;
 
 /// The location of a pipeline's dead letters.
 #[derive(Clone, Debug)]
@@ -13,6 +17,26 @@ pub(super) struct DlqLocation {
     pub(super) data_dir: PathBuf,
     /// The pipeline's name.
     pub(super) pipeline: String,
+}
+
+/// Prints the period that files or standard input cover, if the values of `--since` and `--until` exclude all of it.
+pub(super) fn explain_empty_period(progress: &Progress, since: Option<&str>, until: Option<&str>) {
+    let Some((first, last)) = progress.excluded_input() else { return };
+    let format = |time, layout| Utc.timestamp_nanos(time).format(layout);
+    let (mut given, mut example) = (Vec::new(), Vec::new());
+    for (flag, text, time) in [("--since", since, first), ("--until", until, last.saturating_add(MINUTE))] {
+        let Some(text) = text else { continue };
+        given.push(format!("{flag} {text}"));
+        example.push(format!("{flag} {}", format(time, "%Y-%m-%dT%H:%MZ")));
+    }
+    let [first, last] = [first, last].map(|time| format(time, "%Y-%m-%d %H:%M:%S"));
+    let (given, example) = (given.join(" "), example.join(" "));
+    if !given.is_empty() {
+        print_notice(&format!(
+            "{given} selects no record: the input covers {first} to {last} UTC; write a time with its date, such as \
+             {example}"
+        ));
+    }
 }
 
 /// Reports the outcome of a run without a data directory and returns the exit code.

@@ -440,6 +440,7 @@ impl Lane {
         for (at, (out, receipt)) in self.outputs.iter_mut().zip(receipts).enumerate() {
             let counters = &shared.counters[at];
             let (counts, branch_counts) = (&self.batch.counts, std::mem::take(&mut out.counts));
+            shared.progress.record_period(branch_counts.in_period, branch_counts.outside_period);
             let moving = counters.update_guard();
             counters.read.add(counts.read);
             counters.made.add(counts.emitted + branch_counts.emitted);

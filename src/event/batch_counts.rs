@@ -2,6 +2,8 @@
 //!
 //! Every intentionally dropped event is counted under a [`DropReason`]. Stages count; the lane sums.
 
+use crate::telemetry::TimeExtent;
+
 /// Why an event was intentionally dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum DropReason {
@@ -62,6 +64,8 @@ pub struct BatchCounts {
     pub evicted: u64,
     /// Events whose time is within a `period`.
     pub in_period: u64,
+    /// The earliest and the latest time outside a `period`.
+    pub outside_period: TimeExtent,
 }
 
 impl BatchCounts {
@@ -83,5 +87,6 @@ impl BatchCounts {
         self.redacted += other.redacted;
         self.evicted += other.evicted;
         self.in_period += other.in_period;
+        self.outside_period.merge(other.outside_period);
     }
 }

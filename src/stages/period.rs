@@ -147,7 +147,11 @@ impl Scan for Period {
                 state.buffered.clear();
                 pending.drain(..).for_each(|row| batch.drop_row(row, DropReason::Filtered));
             }
-            batch.counts.in_period += u64::from(time.is_some_and(|time| self.contains(time)));
+            match time {
+                Some(time) if self.contains(time) => batch.counts.in_period += 1,
+                Some(time) => batch.counts.outside_period.add(time),
+                None => {}
+            }
             state.last = time.or(state.last);
             match state.last {
                 Some(time) if !self.contains(time) => batch.drop_row(row, DropReason::Filtered),

@@ -583,3 +583,27 @@ fn export_has_the_image_and_the_exit_code() {
     let again = mcpp(["logs", "-", "--format", "json", "--where", "exit_code == 3"]).stdin(export).output();
     assert!(again.text().ends_with(&format!("{end}}}\n")), "{}", again.text());
 }
+
+#[test]
+fn context_of_an_exported_event_is_from_its_container() {
+    let records = ["a a1", "a a2", "b b1", "a exit", "b b2", "a a3", "a a4", "b window"];
+    let line = |(second, record): (usize, &&str)| {
+        let (name, text) = record.split_once(' ').unwrap();
+        let kind = match text {
+            "exit" => r#","event.kind":"container_exit""#,
+            "window" => r#","event.kind":"window""#,
+            _ => "",
+        };
+        let time = format!("2026-01-27T03:00:0{second}.000000000Z");
+        format!("{{\"timestamp\":\"{time}\",\"message\":\"{text}\",\"deployment\":\"{name}\"{kind}}}\n")
+    };
+    let (dir, export) =
+        (crate::harness::test_dir(), records.iter().enumerate().map(line).collect::<String>());
+    let path = crate::harness::write_file(dir.path(), "export.ndjson", &export);
+    for (flag, expected) in [("-B", "a2 exit"), ("-A", "exit a3"), ("-C", "a2 exit a3")] {
+        for command in [mcpp(["logs", "--file", &path]), mcpp(["logs", "-"]).stdin(export.clone())] {
+            let shown = command.args(["--events", flag, "1", "--format", "json"]).output().assert_code(0);
+            assert_eq!(shown.messages().join(" "), expected, "{flag}");
+        }
+    }
+}

@@ -30,6 +30,24 @@ fn long_log(name: &str) -> String {
 }
 
 #[test]
+fn period_that_selects_nothing_gets_the_period_of_the_whole_input() {
+    let (dir, log) = (test_dir(), long_log("a"));
+    let path = write_file(dir.path(), "a", &log);
+    let covers = "the input covers 2025-03-01 00:00:00 to 2025-03-01 23:59:50 UTC";
+    let skipped = logs(&["--file", &path, "--since", "03:00"]).output().assert_stderr_contains(SKIPPING);
+    for (done, example) in [
+        (skipped, "such as --since 2025-03-01T00:00Z\n"),
+        (logs(&["-", "--until", "2025-01-01"]).stdin(log).output(), "such as --until 2025-03-02T00:00Z\n"),
+    ] {
+        let done = done.assert_code(0).assert_stderr_contains(covers).assert_stderr_contains(example);
+        assert_eq!(done.text(), "");
+    }
+    // Here the filter selects nothing, not the period.
+    let filtered = ["logs", "--file", &path, "--since", "2025-03-01T23:50Z", "--level", "fatal"];
+    mcpp(filtered).output().assert_code(0).assert_no_stderr();
+}
+
+#[test]
 fn merged_files_equal_a_full_read() {
     let dir = test_dir();
     let [a, b] = ["a", "b"].map(|name| write_file(dir.path(), name, long_log(name)));

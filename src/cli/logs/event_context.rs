@@ -1,7 +1,7 @@
 //! `--events` with `-A`, `-B` or `-C`: a container's log lines are context of its lifecycle events.
 //!
-//! The two are separate partitions, and the `filter` stage sees one at a time. The console therefore selects the records
-//! after its time merge.
+//! The `filter` stage takes context from one partition. A container's log and its events are two partitions, and an
+//! export is one for many containers. The console therefore selects the records after its time merge.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use crate::stages::filter::FilterScratch;
 use super::{LogsArgs, LogsEnvironment, OUTPUT};
 
 /// Matches lifecycle events. Used if no flag selects other matches.
-pub(super) const LIFECYCLE_EVENTS: &str = "exists(event.kind) and not event.kind == \"tool_call\"";
+pub(super) const LIFECYCLE_EVENTS: &str = "event.kind matches \"^(container_|gap$)\"";
 
 /// Moves the output's last stage, the filter with context, into the console. That stage blocks predicate pushdown, so
 /// the rest of the plan does not depend on it.

@@ -1,14 +1,19 @@
 //! Translates `--tail` and `--since` to a [`BacklogLimit`], so that sources skip the start of long logs.
 
+use std::sync::Arc;
+
 use serde_json::{Value, json};
 
 use crate::config::flag_sources::FlagSources;
 use crate::config::units;
 use crate::engine::TrialPlan;
-use crate::event::Nanos;
-use crate::input::Shutdown;
-use crate::input::backlog_limit::{BacklogLimit, FIRST_WINDOW, SinceLimit, TailLimit, TrialStages};
+use crate::event::{Identity, NO_TIME, Nanos};
+use crate::input::backlog_limit::{
+    BacklogLimit, FIRST_WINDOW, SinceLimit, TailLimit, Trial, TrialEvent, TrialStages,
+};
+use crate::input::{DynDecoder, Shutdown};
 use crate::plan::{CheckOptions, Plan};
+use crate::telemetry::{Progress, TimeExtent};
 
 use super::{LogsArgs, LogsEnvironment, OUTPUT};
 
@@ -27,11 +32,12 @@ pub(super) fn backlog_limit(
     env: LogsEnvironment,
     pipeline: &Value,
     shutdown: Shutdown,
+    progress: Arc<Progress>,
 ) -> Option<BacklogLimit> {
     if args.no_seek || args.is_piped() {
         return None;
     }
-    let (since, tail) = (since_limit(args, env, pipeline), tail_limit(args, env, pipeline));
+    let (since, tail) = (since_limit(args, env, pipeline, progress), tail_limit(args, env, pipeline));
     (since.is_some() || tail.is_some()).then_some(BacklogLimit {
         since,
         tail,
@@ -40,10 +46,44 @@ pub(super) fn backlog_limit(
     })
 }
 
-fn since_limit(args: &LogsArgs, env: LogsEnvironment, pipeline: &Value) -> Option<SinceLimit> {
+fn since_limit(
+    args: &LogsArgs,
+    env: LogsEnvironment,
+    pipeline: &Value,
+    progress: Arc<Progress>,
+) -> Option<SinceLimit> {
     let time = units::parse_time_bound(args.since.as_ref()?, env.now, args.utc).ok()?;
     let stages = trial_stages(pipeline, &[json!({ "parse": args.parse_settings() })], Nanos::MAX)?;
-    Some(SinceLimit { time, stages })
+    Some(SinceLimit { time, stages: Box::new(Sampled { inner: stages, progress }) })
+}
+
+/// Reports the times that the search samples. They include the start of a log, which `period` then never sees.
+#[derive(Debug)]
+struct Sampled<T> {
+    inner: T,
+    progress: Arc<Progress>,
+}
+
+impl TrialStages for Sampled<Box<dyn TrialStages>> {
+    fn start(&self, decoder: Arc<dyn DynDecoder>, identity: Identity, keep: usize) -> Box<dyn Trial + '_> {
+        Box::new(Sampled {
+            inner: self.inner.start(decoder, identity, keep),
+            progress: self.progress.clone(),
+        })
+    }
+}
+
+impl Trial for Sampled<Box<dyn Trial + '_>> {
+    fn push(&mut self, bytes: Vec<u8>, offset: u64, read_at: Nanos) -> Option<()> {
+        self.inner.push(bytes, offset, read_at)
+    }
+
+    fn finish(self: Box<Self>) -> Option<Vec<TrialEvent>> {
+        let (events, mut times) = (self.inner.finish()?, TimeExtent::default());
+        events.iter().filter(|event| event.time != NO_TIME).for_each(|event| times.add(event.time));
+        self.progress.record_period(0, times);
+        Some(events)
+    }
 }
 
 fn tail_limit(args: &LogsArgs, env: LogsEnvironment, pipeline: &Value) -> Option<TailLimit> {

@@ -59,7 +59,10 @@ fn read(dir: &Path, args: &LogsArgs, window: Option<u64>) -> Recording {
     plan.branches[0].sink = AnySink::Sink(Box::new(recorder.clone()));
     let (stop, shutdown) = tokio::sync::watch::channel(false);
     let backlog_limit = window.map(|first_window| {
-        Arc::new(BacklogLimit { first_window, ..backlog_limit(&args, env, &pipeline, shutdown).unwrap() })
+        Arc::new(BacklogLimit {
+            first_window,
+            ..backlog_limit(&args, env, &pipeline, shutdown, Arc::default()).unwrap()
+        })
     });
     let options = EngineOptions { once: true, backlog_limit, ..EngineOptions::default() };
     assert_eq!(engine::run(plan, options.clone(), &stop).unwrap().failed, [""; 0]);
