@@ -30,6 +30,7 @@ mod generated_docs;
 mod growing;
 mod health;
 mod hosts;
+mod html_report;
 mod http;
 mod http_source;
 mod ineffective_settings;

@@ -1,0 +1,343 @@
+// Opens reports of the binary $MCPP in Chromium. Expected figures are computed from the records, not from the report.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { gunzipSync } from "node:zlib";
+import axe from "axe-core";
+import { type BrowserContextOptions, chromium, type Page } from "playwright-core";
+
+interface LogRecord {
+  timestamp?: string;
+  template: string;
+  level?: string;
+  message: string;
+  tool?: string;
+  tool_call?: boolean;
+  tool_error?: string;
+  tool_duration_ms?: number;
+  "event.kind"?: string;
+}
+
+const EXAMPLE = "../fixtures/incident.ndjson.gz";
+const [SINCE, UNTIL] = ["2026-03-10 02:00", "2026-03-10 04:00"];
+const iso = (time: string) => new Date(`${time.replace(" ", "T")}Z`).toISOString();
+const lines = gunzipSync(readFileSync(EXAMPLE)).toString().trim().split("\n");
+const example: LogRecord[] = lines.map((line) => JSON.parse(line));
+const directory = mkdtempSync(join(tmpdir(), "mcpp-report-"));
+const browser = await chromium.launch({
+  executablePath: execFileSync("sh", ["-c", "command -v chromium"]).toString().trim(),
+  args: ["--host-resolver-rules=MAP * ~NOTFOUND"],
+  timeout: 0,
+});
+after(async () => {
+  await browser.close();
+  rmSync(directory, { recursive: true });
+});
+
+/** Writes a report, and returns its URL. */
+function analyze(name: string, ...args: string[]): string {
+  const env = { TZ: "UTC", HOME: directory, DOCKER_HOST: "unix:///nonexistent/engine.sock" };
+  const mcpp = process.env.MCPP ?? "../target/debug/mcpp";
+  const path = join(directory, `${name}.html`);
+  writeFileSync(path, execFileSync(mcpp, ["analyze", ...args, "--format", "html"], { env, maxBuffer: 1 << 30 }));
+  return pathToFileURL(path).href;
+}
+
+function analyzeRecords(name: string, records: LogRecord[]): string {
+  const path = join(directory, `${name}.ndjson`);
+  const line = (record: LogRecord) => `${JSON.stringify({ ...record, deployment: record.template })}\n`;
+  writeFileSync(path, records.map(line).join(""));
+  return analyze(name, path);
+}
+
+const incident = analyze("incident", EXAMPLE, "--since", iso(SINCE), "--until", iso(UNTIL), "--compare", "yesterday");
+
+/** Runs `body` on a page that must log no error, request nothing, and fit its window. */
+async function visit(url: string, options: BrowserContextOptions, body: (page: Page) => Promise<void>) {
+  // A zone with an odd offset shows every use of local time.
+  const page = await browser.newPage({
+    viewport: { width: 1400, height: 900 },
+    timezoneId: "Asia/Kathmandu",
+    ...options,
+  });
+  page.setDefaultTimeout(120_000);
+  const faults: string[] = [];
+  page.on("console", (message) => faults.push(message.text()));
+  page.on("pageerror", (error) => faults.push(String(error)));
+  page.on("request", (request) => request.url() === url || faults.push(request.url()));
+  await page.goto(url);
+  assert.deepEqual(faults, []);
+  await body(page);
+  assert.deepEqual(faults, []);
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), page.viewportSize()?.width);
+  await page.close();
+}
+
+const phone = { viewport: { width: 400, height: 800 }, hasTouch: true };
+const texts = (page: Page, selector: string) => page.locator(selector).allTextContents();
+const text = async (page: Page, selector: string) => (await texts(page, selector)).join("\n");
+const shownRange = (page: Page) => Promise.all([page.inputValue("#from"), page.inputValue("#to")]);
+
+async function assertAccessible(page: Page) {
+  await page.evaluate(() => {
+    for (const details of document.querySelectorAll("details")) details.open = true;
+  });
+  await page.evaluate(axe.source);
+  const { violations } = await page.evaluate<axe.AxeResults>("axe.run()");
+  assert.deepEqual(
+    violations.map(({ id, nodes }) => [id, nodes[0]?.html, nodes[0]?.failureSummary]),
+    [],
+  );
+}
+
+function toolRows(page: Page): Promise<string[][]> {
+  return page.$$eval("tbody tr", (rows) => rows.map((row) => [...row.children].map((cell) => cell.textContent ?? "")));
+}
+
+function parseDuration(cell = ""): number {
+  const [, value, unit = ""] = /([\d.]+) (µs|ms|s)$/.exec(cell) ?? [];
+  return Number(value) * ({ µs: 0.001, ms: 1, s: 1000 }[unit] ?? NaN);
+}
+
+/** Compares the totals, the tools and the errors with the example's records in the shown range. */
+async function assertFigures(page: Page, server?: string) {
+  const [from, to] = await shownRange(page);
+  const exact = from === SINCE && to === UNTIL;
+  const records = example.filter(({ timestamp = "", template }) => {
+    const time = `${timestamp.slice(0, 23)}Z`;
+    return time >= iso(from) && time < iso(to) && template === (server ?? template);
+  });
+  const count = (of: LogRecord[], key: keyof LogRecord) =>
+    of.filter((record) => record[key]).length.toLocaleString("en");
+  const name = (record: LogRecord) => `${record.template}/${record.tool}`;
+  const rows = await toolRows(page);
+  assert.deepEqual(
+    rows.map(([tool]) => tool).sort(),
+    [...new Set(records.filter(({ tool }) => tool).map(name))].sort(),
+  );
+  for (const [tool, calls, failed, , ...cells] of rows) {
+    const own = records.filter((record) => name(record) === tool);
+    const expected = [tool === "docs/get_page" ? "–" : count(own, "tool_call"), count(own, "tool_error")];
+    assert.deepEqual([calls, failed], expected, tool);
+    const durations = own.flatMap((record) => record.tool_duration_ms ?? []).sort((a, b) => a - b);
+    for (const [at, percent] of [50, 95, 99, 100].entries()) {
+      const right = durations[Math.ceil((percent * durations.length) / 100) - 1];
+      assert.equal(cells[at] === "–", right === undefined, tool);
+      if (right === undefined) continue;
+      assert.equal(cells[at]?.startsWith("≈"), !exact);
+      // Rounding to two digits changes a value by up to 5 %, and so do the buckets.
+      assert.ok(
+        Math.abs(parseDuration(cells[at]) / right - 1) < (exact ? 0.05 : 0.1),
+        `${tool}: ${cells[at]}, ${right}`,
+      );
+    }
+  }
+  assert.deepEqual((await texts(page, ".total b")).slice(0, 2), [
+    count(records, "tool_call"),
+    count(records, "tool_error"),
+  ]);
+  const limited = records.filter(({ message }) => message.includes("rate limit")).length;
+  const groups = page.locator("#errors summary", { hasText: "rate limit" }).locator(".lead");
+  assert.deepEqual(await groups.allTextContents(), limited ? [String(limited)] : []);
+  const exits = records.filter((record) => record["event.kind"] === "container_exit");
+  assert.equal(await page.locator("#events .badge", { hasText: "EXIT" }).count(), exits.length);
+}
+
+/** The window's coordinates at two fractions of a chart's width. */
+async function across(page: Page, chart: number, from: number, to: number) {
+  const area = page.locator(".u-over").nth(chart);
+  await area.evaluate((element) => element.scrollIntoView({ block: "center" }));
+  const box = await area.boundingBox();
+  assert.ok(box);
+  const at = (share: number) => ({ x: box.x + box.width * share, y: box.y + box.height / 2 });
+  return [at(from), at(to)] as const;
+}
+
+async function type(page: Page, field: string, value: string) {
+  await page.fill(field, value);
+  await page.keyboard.press("Enter");
+}
+
+for (const width of [1400, 400]) {
+  for (const colorScheme of ["light", "dark"] as const) {
+    test(`the page is accessible at ${width} pixels, ${colorScheme}`, () =>
+      visit(incident, { viewport: { width, height: 900 }, colorScheme }, async (page) => {
+        assert.equal(await page.locator("canvas").count(), 3);
+        await assertAccessible(page);
+      }));
+  }
+}
+
+test("the headline and the comparison describe the incident", () =>
+  visit(incident, {}, async (page) => {
+    assert.equal(await text(page, "h1"), "Failures of github/create_issue rose at 03:05 UTC");
+    assert.match(await text(page, ".story"), /^4 minutes after the redeploy of github \(1\.8\s→\s1\.9\)/);
+    assert.match(await text(page, ".coverage"), /8 of 10 servers, and unknown on browser, docs\./);
+    const differences = await text(page, "#compare .row");
+    for (const row of [/^NEWgithub.*rate limit/m, /^NEWdatabase.*refused/m, /^SLOWjira\/search/m, /^GONEslack/m]) {
+      assert.match(differences, row);
+    }
+    assert.match(await text(page, "#events .row"), /^LOOPdatabase8 crashes.*^EXITsearchcode 137: out of memory/ms);
+    await assertFigures(page);
+  }));
+
+test("a drag on any chart and the server filter apply to everything", () =>
+  visit(incident, {}, async (page) => {
+    for (const chart of [0, 1, 2]) {
+      // From 03:16:30 back to 02:45:30.
+      const [start, end] = await across(page, chart, 76.5 / 120, 45.5 / 120);
+      await page.mouse.move(start.x, start.y);
+      await page.mouse.down();
+      await page.mouse.move(end.x, end.y, { steps: 3 });
+      await page.mouse.up();
+      assert.deepEqual(await shownRange(page), ["2026-03-10 02:45", "2026-03-10 03:17"]);
+      await assertFigures(page);
+      await page.selectOption("#server", "github");
+      await assertFigures(page, "github");
+      assert.deepEqual(await texts(page, "#compare .name"), ["github/create_issue"]);
+      await page.click("#reset");
+      assert.deepEqual(await shownRange(page), [SINCE, UNTIL]);
+    }
+    await assertFigures(page);
+  }));
+
+test("the cursor shows a bar's value", () =>
+  visit(incident, {}, async (page) => {
+    const [point] = await across(page, 1, 70.5 / 120, 0);
+    await page.mouse.move(point.x, point.y);
+    await page.locator(".readout", { hasText: "2026-03-10 03:10 – 03:11" }).first().waitFor();
+    const minute = example.filter(({ timestamp }) => timestamp?.startsWith("2026-03-10T03:10"));
+    assert.equal(await text(page, ".calls b"), String(minute.filter((record) => record.tool_call).length));
+    assert.equal(await text(page, ".failed b"), String(minute.filter((record) => record.tool_error).length));
+  }));
+
+test("a finger selects and resets a range", () =>
+  visit(incident, phone, async (page) => {
+    const [start, end] = await across(page, 0, 31 / 120, 89 / 120);
+    const session = await page.context().newCDPSession(page);
+    await session.send("Input.dispatchTouchEvent", { type: "touchStart", touchPoints: [start] });
+    await session.send("Input.dispatchTouchEvent", { type: "touchMove", touchPoints: [end] });
+    await session.send("Input.dispatchTouchEvent", { type: "touchEnd", touchPoints: [] });
+    await page.locator("#range.active").waitFor();
+    assert.deepEqual(await shownRange(page), ["2026-03-10 02:30", "2026-03-10 03:30"]);
+    await assertFigures(page);
+    await page.getByRole("button", { name: "Show the whole period" }).click();
+    assert.deepEqual(await shownRange(page), [SINCE, UNTIL]);
+  }));
+
+test("the keyboard sets the range, sorts and opens an error", () =>
+  visit(incident, {}, async (page) => {
+    await type(page, "#from", "03:10");
+    assert.deepEqual(await shownRange(page), ["2026-03-10 03:10", UNTIL]);
+    await assertFigures(page);
+    await type(page, "#to", "soon");
+    assert.equal(await text(page, "#range-error"), `Write times like ${SINCE}.`);
+    await type(page, "#to", "03:00");
+    assert.match(await text(page, "#range-error"), /must start before it ends/);
+    await page.press("#reset", "Enter");
+    assert.deepEqual(await shownRange(page), [SINCE, UNTIL]);
+
+    await page.focus("#sort-p95_ms");
+    for (const sign of [-1, 1]) {
+      await page.keyboard.press("Enter");
+      const cells = (await toolRows(page)).map((row) => row[5]);
+      assert.deepEqual(cells.splice(-2), ["–", "–"]);
+      const values = cells.map(parseDuration);
+      assert.deepEqual(
+        values,
+        [...values].sort((a, b) => sign * (a - b)),
+      );
+    }
+
+    const group = page.locator("#errors details", { hasText: "Connection refused" });
+    assert.equal(await group.locator("pre").isVisible(), false);
+    await group.locator("summary").press("Enter");
+    assert.match(await group.innerText(), /\/app\/storage\.py in open_pool.*Traceback \(most recent call last\)/s);
+  }));
+
+test("a server without visible calls has unknown figures", () =>
+  visit(incident, {}, async (page) => {
+    await page.selectOption("#server", "browser");
+    assert.deepEqual(await texts(page, ".total b"), ["–", "–", "–"]);
+    assert.match(await text(page, "#tools"), /no tool calls/);
+  }));
+
+function failure(timestamp: string | undefined, template: string, tool: string, message = "it broke"): LogRecord {
+  return {
+    timestamp,
+    level: "ERROR",
+    message,
+    template,
+    tool,
+    tool_call: true,
+    tool_error: "tool",
+    tool_duration_ms: 5,
+  };
+}
+
+test("names and messages stay text", () => {
+  const names = [
+    "</script><b id=odd>x</b>",
+    "<img id=odd src=x onerror=alert()>",
+    "<!--<script>",
+    "{{data}}$&",
+    "W".repeat(100),
+  ];
+  const records = names.map((name) => failure("2026-03-10T03:00:00Z", name, name, name));
+  return visit(analyzeRecords("<i id=odd>", records), phone, async (page) => {
+    assert.deepEqual((await texts(page, "tbody th")).sort(), names.map((name) => `${name}/${name}`).sort());
+    assert.deepEqual((await texts(page, "pre")).sort(), [...names].sort());
+    assert.match(await text(page, ".source"), /<i id=odd>\.ndjson$/);
+    await page.selectOption("#server", names[0] ?? "");
+    assert.equal((await toolRows(page)).length, 1);
+    assert.equal(await page.locator("#odd").count(), 0);
+  });
+});
+
+test("distant times count in the tables and stay off the charts", () => {
+  const days = ["1970-01-01", ...Array(20).fill("2026-03-10"), ...Array(30).fill("2026-04-10"), "2100-01-01"];
+  const records = days.map((day) => failure(`${day}T03:00:01Z`, "files", "read"));
+  return visit(analyzeRecords("distant", records), {}, async (page) => {
+    assert.deepEqual(
+      (await shownRange(page)).map((time) => time.slice(0, 10)),
+      ["2026-03-10", "2026-04-10"],
+    );
+    assert.equal((await toolRows(page))[0]?.[1], "52");
+    await type(page, "#from", "2026-04-01");
+    assert.equal((await toolRows(page))[0]?.[1], "30");
+  });
+});
+
+test("records without times have tables but no charts", () => {
+  const path = join(directory, "plain.log");
+  writeFileSync(path, "INFO ready\nERROR disk is full\n");
+  return visit(analyze("plain", path), phone, async (page) => {
+    assert.match(await text(page, "#charts"), /No record has a time/);
+    assert.match(await text(page, "#errors summary"), /disk is full/);
+    assert.equal(await page.isVisible("#from"), false);
+    await assertAccessible(page);
+  });
+});
+
+test("an empty input has only a headline", () =>
+  visit(analyzeRecords("empty", []), {}, async (page) => {
+    assert.equal(await text(page, "h1"), "No records");
+    assert.equal(await page.isVisible("main"), false);
+  }));
+
+test("long lists show more rows on request, and sort all rows", () => {
+  const records = Array.from({ length: 500 }, (_, n) => failure("2026-03-10T03:00:00Z", `s${n % 10}`, `tool_${n}`));
+  return visit(analyzeRecords("many", records), {}, async (page) => {
+    assert.equal((await toolRows(page)).length, 20);
+    await page.click("#tools .more");
+    assert.equal((await toolRows(page)).length, 220);
+    await page.click("#sort-tool");
+    await page.click("#sort-tool");
+    assert.equal((await toolRows(page))[0]?.[0], "s9/tool_499");
+  });
+});
