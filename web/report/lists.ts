@@ -29,7 +29,7 @@ function times({ first, last }: { first?: string; last?: string }): string {
 function opening(group: ErrorGroup, summary: HTMLElement[]): HTMLElement {
   const seen = group.first && el("p", "", `Seen ${times(group)} UTC. The first:`);
   const frame = group.frame && el("p", "", "Raised in ", el("code", "frame", group.frame));
-  const example = Object.assign(el("pre", "", group.example), { tabIndex: 0 });
+  const example = Object.assign(el("pre", group.example.includes("\n") ? "lines" : "", group.example), { tabIndex: 0 });
   return el("details", "", el("summary", "row", ...summary), el("div", "example", frame, seen, example));
 }
 
