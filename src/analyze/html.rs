@@ -31,7 +31,9 @@ struct PageData<'a> {
 
 /// Renders the page. `title` names the inputs.
 pub fn render(report: &Report, title: &str) -> String {
-    let number = |start: Nanos| start.div_euclid(report.step.max(1));
+    // The page selects whole seconds. It adds up the cells that share a number.
+    let step = report.step.max(SECOND);
+    let number = |start: Nanos| start.div_euclid(step);
     let cell = |bucket: &CallBucket| -> CallCell {
         let durations = bucket.durations.iter().flat_map(|&(ns, count)| [short_millis(ns), count.into()]);
         (number(bucket.start), bucket.calls, bucket.errors, durations.collect())
@@ -39,7 +41,7 @@ pub fn render(report: &Report, title: &str) -> String {
     let data = PageData {
         title,
         report,
-        step_ms: report.step / MILLISECOND,
+        step_ms: step / MILLISECOND,
         tool_series: report.tools.iter().map(|tool| tool.series.iter().map(cell).collect()).collect(),
         group_series: (report.error_groups.iter())
             .map(|group| group.series.iter().map(|&(start, count)| (number(start), count)).collect())

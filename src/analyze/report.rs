@@ -55,8 +55,8 @@ pub struct Report {
     /// Present with `--compare`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compare: Option<Comparison>,
-    /// The length of the buckets in every `series`: whole seconds, and a round time such as 1 or 5 minutes, because the
-    /// HTML report selects whole buckets. Buckets start at its multiples. It is 0 if no record has a time.
+    /// The length of the buckets in every `series`: a round time such as 0.1 seconds or 5 minutes. Buckets start at its
+    /// multiples.
     #[serde(skip)]
     pub step: Nanos,
 }

@@ -79,7 +79,7 @@ export const millis = (timestamp: string) => Date.parse(timestamp.replace(/(\.\d
 
 /** The buckets from the first record to the last, if records have times. */
 export const period: Range | undefined =
-  report.first && report.last && step > 0
+  report.first && report.last
     ? { from: Math.floor(millis(report.first) / step) * step, to: (Math.floor(millis(report.last) / step) + 1) * step }
     : undefined;
 

@@ -330,6 +330,14 @@ test("an empty input has only a headline", () =>
     assert.equal(await page.isVisible("main"), false);
   }));
 
+test("a report of one second shows that second", () => {
+  const records = ["00.100", "00.900"].map((time) => failure(`2026-03-10T03:00:${time}Z`, "files", "read"));
+  return visit(analyzeRecords("second", records), {}, async (page) => {
+    assert.deepEqual(await shownRange(page), ["2026-03-10 03:00", "2026-03-10 03:00:01"]);
+    assert.deepEqual(await texts(page, ".total b"), ["2", "2", "≈ 5 ms"]);
+  });
+});
+
 test("long lists show more rows on request, and sort all rows", () => {
   const records = Array.from({ length: 500 }, (_, n) => failure("2026-03-10T03:00:00Z", `s${n % 10}`, `tool_${n}`));
   return visit(analyzeRecords("many", records), {}, async (page) => {
