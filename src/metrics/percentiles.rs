@@ -39,9 +39,15 @@ impl Percentiles {
         let histogram = self
             .histogram
             .get_or_insert_with(|| Box::new(Histogram::new(2).expect("two digits are allowed")));
-        for value in self.exact.drain(..) {
+        for value in std::mem::take(&mut self.exact) {
             record(histogram, value);
         }
+    }
+
+    /// Bytes on the heap.
+    pub fn heap_size(&self) -> usize {
+        size_of::<u64>()
+            * (self.exact.capacity() + self.histogram.as_ref().map_or(0, |many| many.distinct_values()))
     }
 
     /// The number of values.

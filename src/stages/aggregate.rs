@@ -28,9 +28,10 @@ mod quantiles;
 mod settings;
 mod window;
 
-use accumulator::AccumulatorKind;
-use function::AggregateFunction;
-use group_key::{GroupKey, as_number, owned_value};
+pub(crate) use accumulator::{Accumulator, AccumulatorKind};
+pub(crate) use function::AggregateFunction;
+use group_key::GroupKey;
+pub(crate) use group_key::{as_number, owned_value};
 use late_events::{LatenessBound, LatenessBounds, min_bound};
 use settings::{AggregateSettings, LatePolicy};
 use window::{Window, WindowKind, WindowRules, Windows};

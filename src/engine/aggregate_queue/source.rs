@@ -288,16 +288,7 @@ fn push_event(batch: &mut Batch, seq: u64, event: &EmittedEvent) {
 
 /// Stores a value in the batch.
 fn cell(batch: &mut Batch, value: &OwnedValue) -> Cell {
-    match value {
-        OwnedValue::Text(text) => Cell::Text(batch.text.push(text.as_bytes())),
-        OwnedValue::Json(text) => Cell::Json(batch.text.push(text.as_bytes())),
-        OwnedValue::Int(n) => Cell::Int(*n),
-        OwnedValue::Float(n) => Cell::Float(*n),
-        OwnedValue::Bool(yes) => Cell::Bool(*yes),
-        OwnedValue::Time(t) => Cell::Time(*t),
-        OwnedValue::Duration(ns) => Cell::Duration(*ns),
-        OwnedValue::Bytes(n) => Cell::Bytes(*n),
-    }
+    value.as_value().to_cell(&mut batch.text.side)
 }
 
 /// Appends `name=value` in logfmt.

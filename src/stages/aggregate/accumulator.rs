@@ -3,6 +3,7 @@
 //! * The result does not depend on the order of the values or on how they are split and merged. The exception is the
 //!   most frequent values, which may differ above [`MAX_TOP_VALUES`] distinct values.
 //! * Memory is bounded for any input.
+//! * The methods named `_exact` have no such exception, and leave the bound to their caller.
 
 use std::collections::HashMap;
 
@@ -17,6 +18,9 @@ use crate::stages::aggregator::OwnedValue;
 
 /// Maximum number of distinct values whose frequencies are exact.
 const MAX_TOP_VALUES: usize = 1_000;
+
+/// Bytes that a counted value takes besides its text: its entry, spare entries and the allocator's share.
+const COUNT_OVERHEAD: usize = 96;
 
 /// The kind of accumulator that a function needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -128,6 +132,13 @@ fn is_less(a: &OwnedValue, b: &OwnedValue) -> bool {
 impl Accumulator {
     /// Adds a value. Returns `false` if this accumulator cannot use it.
     pub fn add(&mut self, order: EventOrder, value: &OwnedValue) -> bool {
+        let is_used = self.add_exact(order, value);
+        self.prune();
+        is_used
+    }
+
+    /// [`Accumulator::add`], keeping the count of every value.
+    pub fn add_exact(&mut self, order: EventOrder, value: &OwnedValue) -> bool {
         match self {
             Accumulator::Count(count) => *count += 1,
             Accumulator::Sum { sum, count, unit } => {
@@ -166,10 +177,7 @@ impl Accumulator {
                 }
             }
             Accumulator::Different(different) => different.add(xxh3_64(text(value).as_bytes())),
-            Accumulator::Often(counts) => {
-                *counts.entry(text(value)).or_default() += 1;
-                prune(counts);
-            }
+            Accumulator::Often(counts) => *counts.entry(text(value)).or_default() += 1,
             Accumulator::Percentiles { values, unit } => {
                 let Some((n, value_unit)) = number(value) else { return false };
                 values.add(n);
@@ -181,7 +189,14 @@ impl Accumulator {
 
     /// Merges another accumulator into this one.
     pub fn merge(&mut self, from: Accumulator) {
-        match (self, from) {
+        self.merge_exact(from);
+        self.prune();
+    }
+
+    /// [`Accumulator::merge`], keeping the count of every value. Returns the growth in bytes of memory.
+    pub fn merge_exact(&mut self, from: Accumulator) -> isize {
+        let (before, mut new_counts) = (self.heap_size(), 0);
+        match (&mut *self, from) {
             (Accumulator::Count(mine), Accumulator::Count(theirs)) => *mine += theirs,
             (
                 Accumulator::Sum { sum, count, unit },
@@ -206,9 +221,12 @@ impl Accumulator {
             (Accumulator::Different(mine), Accumulator::Different(theirs)) => mine.merge(theirs),
             (Accumulator::Often(mine), Accumulator::Often(theirs)) => {
                 for (text, count) in theirs {
-                    *mine.entry(text).or_default() += count;
+                    let size = text.len() + COUNT_OVERHEAD;
+                    *mine.entry(text).or_insert_with(|| {
+                        new_counts += size;
+                        0
+                    }) += count;
                 }
-                prune(mine);
             }
             (
                 Accumulator::Percentiles { values, unit },
@@ -218,6 +236,26 @@ impl Accumulator {
                 *unit = of.max(*unit);
             }
             _ => {}
+        }
+        (self.heap_size() + new_counts).cast_signed() - before.cast_signed()
+    }
+
+    /// Bytes on the heap, without the counts of values, which would take long to add up.
+    fn heap_size(&self) -> usize {
+        match self {
+            Accumulator::First(Some((_, value))) | Accumulator::Last(Some((_, value))) => match value {
+                OwnedValue::Text(text) | OwnedValue::Json(text) => text.len(),
+                _ => 0,
+            },
+            Accumulator::Different(different) => different.heap_size(),
+            Accumulator::Percentiles { values, .. } => values.heap_size(),
+            _ => 0,
+        }
+    }
+
+    fn prune(&mut self) {
+        if let Accumulator::Often(counts) = self {
+            prune(counts);
         }
     }
 

@@ -70,6 +70,14 @@ impl DistinctCounter {
         }
     }
 
+    /// Bytes on the heap.
+    pub fn heap_size(&self) -> usize {
+        match self {
+            DistinctCounter::Exact(few) => few.capacity() * (size_of::<u64>() + 2),
+            DistinctCounter::Sketch(_) => REGISTERS,
+        }
+    }
+
     /// Returns the number of distinct values.
     pub fn count(&self) -> i64 {
         match self {

@@ -102,7 +102,13 @@ impl AggregateFunction {
 
     /// Checks the type of the input field and returns the output type.
     pub fn check(&self, input: &Schema) -> Result<FieldType, String> {
-        let ty = self.field.as_ref().and_then(|field| input.get(Field::named(field))).map(|found| found.ty);
+        self.result_type(
+            self.field.as_ref().and_then(|field| input.get(Field::named(field))).map(|found| found.ty),
+        )
+    }
+
+    /// The output type for an input of the type `ty`, if that is known.
+    pub fn result_type(&self, ty: Option<FieldType>) -> Result<FieldType, String> {
         let is_number =
             !matches!(ty, Some(FieldType::Text | FieldType::Bool | FieldType::Level | FieldType::Time));
         let is_time = ty == Some(FieldType::Time)

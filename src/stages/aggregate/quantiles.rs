@@ -42,6 +42,13 @@ impl Quantiles {
         Some(low + (high - low) / 2.0)
     }
 
+    /// Bytes on the heap.
+    pub fn heap_size(&self) -> usize {
+        // The map's single node has room for eleven parts.
+        let node = if self.0.is_empty() { 0 } else { 12 * size_of::<Percentiles>() };
+        node + self.0.values().map(Percentiles::heap_size).sum::<usize>()
+    }
+
     fn count(&self) -> u64 {
         self.0.values().map(Percentiles::count).sum()
     }
