@@ -33,6 +33,7 @@ use crate::event::{Field, FieldDemand, Level, Schema};
 pub use eval::EvalScratch;
 pub use prefilter::RequiredLiterals;
 use term::{Term, TermKind};
+pub(crate) use value::{plain, quantity};
 
 /// A condition on events.
 #[derive(Clone, Debug)]
@@ -69,7 +70,17 @@ impl Expr {
 
     /// Adds the fields that the condition reads.
     pub fn add_demand(&self, demand: &mut FieldDemand) {
-        self.root.add_demand(demand);
+        self.root.visit_fields(&mut |name| demand.read(&name.text));
+    }
+
+    /// The names of the fields that the expression reads, each with its location, from left to right.
+    pub fn field_names(&self) -> Vec<(&str, Range<usize>)> {
+        let mut names = Vec::new();
+        match &self.root {
+            ExprNode::Is(name) if term::constant(name).is_some() => {}
+            root => root.visit_fields(&mut |name| names.push((&*name.text, name.range.clone()))),
+        }
+        names
     }
 
     /// The condition as it was written.
@@ -94,8 +105,13 @@ impl From<Expr> for ValueExpr {
 impl ValueExpr {
     /// The field, if the expression is only a name without backticks.
     pub fn as_bare_field(&self) -> Option<Field> {
+        self.as_field().filter(|field| field.name() == self.text)
+    }
+
+    /// The field, if the expression is only its name.
+    pub fn as_field(&self) -> Option<Field> {
         match &self.root.kind {
-            TermKind::Field(name) if *name.text == self.text => Some(name.field),
+            TermKind::Field(name) => Some(name.field),
             _ => None,
         }
     }
@@ -107,7 +123,7 @@ impl ValueExpr {
 
     /// Adds the fields that the expression reads.
     pub fn add_demand(&self, demand: &mut FieldDemand) {
-        self.root.add_demand(demand);
+        self.root.visit_fields(&mut |name| demand.read(&name.text));
     }
 }
 
@@ -158,20 +174,21 @@ pub(crate) enum ExprNode {
 }
 
 impl ExprNode {
-    fn add_demand(&self, demand: &mut FieldDemand) {
+    /// Calls `visit` for each field that is read, from left to right.
+    fn visit_fields<'a>(&'a self, visit: &mut dyn FnMut(&'a FieldRef)) {
         match self {
             ExprNode::Or(nodes) | ExprNode::And(nodes) => {
-                nodes.iter().for_each(|node| node.add_demand(demand))
+                nodes.iter().for_each(|node| node.visit_fields(visit))
             }
-            ExprNode::Not(node) => node.add_demand(demand),
-            ExprNode::Exists(name) | ExprNode::Is(name) => demand.read(&name.text),
-            ExprNode::Compare(compare) => demand.read(&compare.subject.text),
-            ExprNode::CompareTerm(compare) => compare.subject.add_demand(demand),
+            ExprNode::Not(node) => node.visit_fields(visit),
+            ExprNode::Exists(name) | ExprNode::Is(name) => visit(name),
+            ExprNode::Compare(compare) => visit(&compare.subject),
+            ExprNode::CompareTerm(compare) => compare.subject.visit_fields(visit),
             ExprNode::Relate(relation) => {
-                relation.left.add_demand(demand);
-                relation.right.add_demand(demand);
+                relation.left.visit_fields(visit);
+                relation.right.visit_fields(visit);
             }
-            ExprNode::Term(term) => term.add_demand(demand),
+            ExprNode::Term(term) => term.visit_fields(visit),
             ExprNode::Bad => {}
         }
     }

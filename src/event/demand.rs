@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 
-use super::field::{Field, root_name};
+use super::field::{Field, PATTERN, root_name};
 
 /// The fields needed after one point of a pipeline. The default is none.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +31,9 @@ impl FieldDemand {
 
     /// Adds a field that is read.
     pub fn read(&mut self, name: &str) {
+        if name == PATTERN {
+            self.read(Field::MESSAGE.name());
+        }
         self.names.insert(name.to_owned());
         self.roots.insert(root_name(name).to_owned());
     }

@@ -7,7 +7,7 @@ use std::ops::Range;
 use super::arithmetic::Operator;
 use super::functions::{CompiledArguments, Function};
 use super::{ExprNode, FieldRef, LiteralValue};
-use crate::event::{FieldDemand, Level, Presence, Schema};
+use crate::event::{Level, Presence, Schema};
 
 /// A value and its location in the expression.
 #[derive(Clone, Debug)]
@@ -87,27 +87,27 @@ impl Term {
         }
     }
 
-    pub fn add_demand(&self, demand: &mut FieldDemand) {
+    pub fn visit_fields<'a>(&'a self, visit: &mut dyn FnMut(&'a FieldRef)) {
         match &self.kind {
             TermKind::Literal(_) => {}
-            TermKind::Field(name) => demand.read(&name.text),
-            TermKind::Condition(node) => node.add_demand(demand),
-            TermKind::Exists(term) | TermKind::Select(term, _) => term.add_demand(demand),
+            TermKind::Field(name) => visit(name),
+            TermKind::Condition(node) => node.visit_fields(visit),
+            TermKind::Exists(term) | TermKind::Select(term, _) => term.visit_fields(visit),
             TermKind::List(terms) | TermKind::Coalesce(terms) | TermKind::Template(terms) => {
-                terms.iter().for_each(|term| term.add_demand(demand));
+                terms.iter().for_each(|term| term.visit_fields(visit));
             }
             TermKind::Arithmetic(first, rest) => {
-                first.add_demand(demand);
-                rest.iter().for_each(|(_, term)| term.add_demand(demand));
+                first.visit_fields(visit);
+                rest.iter().for_each(|(_, term)| term.visit_fields(visit));
             }
             TermKind::If(arms, otherwise) => {
                 for (condition, result) in arms {
-                    condition.add_demand(demand);
-                    result.add_demand(demand);
+                    condition.visit_fields(visit);
+                    result.visit_fields(visit);
                 }
-                otherwise.add_demand(demand);
+                otherwise.visit_fields(visit);
             }
-            TermKind::Call(call) => call.arguments.iter().for_each(|term| term.add_demand(demand)),
+            TermKind::Call(call) => call.arguments.iter().for_each(|term| term.visit_fields(visit)),
         }
     }
 }
@@ -119,7 +119,7 @@ pub(super) fn joins_text(first: &Term, rest: &[(Operator, Term)]) -> bool {
         && (is_text(first) || rest.iter().any(|(_, term)| is_text(term)))
 }
 
-fn constant(name: &FieldRef) -> Option<LiteralValue> {
+pub(super) fn constant(name: &FieldRef) -> Option<LiteralValue> {
     let word = name.as_word()?;
     let level = Level::ALL.into_iter().find(|level| level.as_str() == word);
     level.map(LiteralValue::Level).or(word.parse().ok().map(LiteralValue::Bool))

@@ -54,7 +54,8 @@ pub(super) fn type_of(value: Value<'_>) -> FieldType {
 }
 
 /// Makes a value plain; `None` if it is missing or null.
-pub(super) fn plain<'a>(value: Value<'a>, buffer: &'a mut Vec<u8>) -> Option<Value<'a>> {
+#[inline]
+pub(crate) fn plain<'a>(value: Value<'a>, buffer: &'a mut Vec<u8>) -> Option<Value<'a>> {
     Some(match value {
         Value::Missing | Value::Json(b"null" | b"") => return None,
         Value::Escaped(text) | Value::Json([b'"', text @ .., b'"']) => {
@@ -95,7 +96,7 @@ fn parse_number(text: &[u8]) -> Option<Value<'static>> {
 }
 
 /// The value as a number, duration, size or time. Text is parsed.
-pub(super) fn quantity(value: Value<'_>) -> Option<Value<'static>> {
+pub(crate) fn quantity(value: Value<'_>) -> Option<Value<'static>> {
     match value {
         Value::Int(n) => Some(Value::Int(n)),
         Value::Float(n) => finite(n),

@@ -80,6 +80,28 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     (assignments.len() == entries.len()).then(|| Stage::Map(Box::new(Set(assignments))))
 }
 
+/// A stage that computes one field.
+pub fn assign(field: Field, value: ValueExpr) -> Box<dyn Map> {
+    Box::new(Set(vec![Assignment::new(field, value)]))
+}
+
+/// The type of a field after it is set to values of the type `found`. The error is a message and its help.
+pub fn stored_type(field: Field, found: Option<FieldType>) -> Result<FieldType, (String, String)> {
+    let Some(wanted) = field.known().map(|known| known.ty) else {
+        return Ok(found.unwrap_or(FieldType::Json));
+    };
+    let converts = matches!(
+        (found, wanted),
+        (_, FieldType::Text) | (Some(FieldType::Text), FieldType::Level | FieldType::Time)
+    );
+    let Some(found) = found.filter(|found| *found != wanted && !converts) else { return Ok(wanted) };
+    let help = match wanted {
+        FieldType::Level => "write a level, such as WARN".to_owned(),
+        _ => format!("convert it with {wanted}(…)"),
+    };
+    Err((format!("`{}` is {wanted}, this value is {found}", field.name()), help))
+}
+
 struct Set(Vec<Assignment>);
 
 struct Assignment {
@@ -148,26 +170,10 @@ impl Assignment {
         let (found, problems) = self.value.check(input);
         report(problems, settings, &[name], diags);
         self.check_quotes(input, settings, diags);
-        let Some(wanted) = self.field.known().map(|known| known.ty) else {
-            return found.unwrap_or(FieldType::Json);
-        };
-        let converts = matches!(
-            (found, wanted),
-            (_, FieldType::Text) | (Some(FieldType::Text), FieldType::Level | FieldType::Time)
-        );
-        if let Some(found) = found.filter(|found| *found != wanted && !converts) {
-            let help = match wanted {
-                FieldType::Level => "write a level, such as WARN".to_owned(),
-                _ => format!("convert it with {wanted}(…)"),
-            };
-            diags.error(
-                settings.range_at(&[name]),
-                format!("`{name}` is {wanted}, this value is {found}"),
-                "type mismatch",
-                Some(help),
-            );
-        }
-        wanted
+        stored_type(self.field, found).unwrap_or_else(|(message, help)| {
+            diags.error(settings.range_at(&[name]), message, "type mismatch", Some(help));
+            self.field.known().map_or(FieldType::Json, |known| known.ty)
+        })
     }
 
     /// Warns about `env: "prod"`, where YAML removes the quotes and leaves a field name.

@@ -15,7 +15,9 @@ impl TypeChecker<'_> {
     pub(super) fn term(&mut self, term: &Term) -> Option<FieldType> {
         match &term.kind {
             TermKind::Literal(literal) => Some(value::type_of(literal.as_value())),
-            TermKind::Field(name) if name.field == Field::ID => Some(Text),
+            TermKind::Field(name) if name.field == Field::ID && self.schema.get(Field::ID).is_none() => {
+                Some(Text)
+            }
             TermKind::Field(name) => type_of(name, self.schema, &mut self.problems),
             TermKind::Condition(node) => {
                 self.condition(node);
