@@ -22,6 +22,7 @@ pub mod metrics;
 pub mod monitor;
 pub mod overview;
 mod progress;
+pub mod query;
 pub mod relay;
 mod rules_files;
 pub mod run;
@@ -99,6 +100,8 @@ enum CliCommand {
     Logs(Box<logs::LogsArgs>),
     /// Report on the tools, errors and exits in exported or live logs.
     Analyze(Box<analyze::AnalyzeArgs>),
+    /// Filter, group and sort the records of files or deployments with a query.
+    Query(Box<query::QueryArgs>),
     /// Print a ready-made pipeline file.
     Init(init::InitArgs),
     /// Run a pipeline file.
@@ -160,7 +163,9 @@ impl CliCommand {
             // Log entries would block on a stalled stderr, and split the server's lines.
             CliCommand::Wrap(_) | CliCommand::Proxy(_) => "off",
             // `logs` reports unmatched targets itself.
-            CliCommand::Logs(_) | CliCommand::Analyze(_) => "warn,mcpp::sources::docker::unmatched=off",
+            CliCommand::Logs(_) | CliCommand::Analyze(_) | CliCommand::Query(_) => {
+                "warn,mcpp::sources::docker::unmatched=off"
+            }
             CliCommand::Run(_) => "warn,mcpp::status=info",
             _ => DEFAULT_LOG_FILTER,
         }
@@ -179,6 +184,7 @@ impl CliCommand {
                 | Logs(_)
                 | Metrics(_)
                 | Monitor(_)
+                | CliCommand::Query(_)
                 | Run(_)
                 | Status(_)
                 | Test(_)
@@ -235,6 +241,7 @@ fn dispatch(cli: Cli) -> CommandResult {
         None => overview::run(),
         Some(CliCommand::Logs(args)) => logs::run(&args),
         Some(CliCommand::Analyze(args)) => analyze::run(&args),
+        Some(CliCommand::Query(args)) => query::run(&args),
         Some(CliCommand::Run(args)) => run::run(&args),
         Some(CliCommand::Check(args)) => check::run(&args, &rules_files::check(&cli.global.rules)?),
         Some(CliCommand::Test(args)) => test::run(&args),

@@ -62,7 +62,8 @@ impl AnySink {
         match self {
             AnySink::Sink(sink) => sink.demand(),
             AnySink::Network(sink) => sink.demand(),
-            AnySink::Summary(_) | AnySink::Metrics(_) => FieldDemand::all(),
+            AnySink::Summary(sink) => sink.demand(),
+            AnySink::Metrics(_) => FieldDemand::all(),
         }
     }
 
@@ -381,6 +382,11 @@ pub trait SummarySink: DynReducer {
     /// Which events the sink needs.
     fn wants(&self) -> EventInterest {
         EventInterest::Everything
+    }
+
+    /// The fields that the sink reads.
+    fn demand(&self) -> FieldDemand {
+        FieldDemand::all()
     }
 
     /// Prints the merged deltas of all lanes, at the end of the input or at shutdown.

@@ -33,7 +33,7 @@ mod follow_status;
 mod forward;
 mod hosts;
 mod seek;
-mod stdout_closed;
+pub(super) mod stdout_closed;
 mod tail_context;
 mod targets;
 mod until;

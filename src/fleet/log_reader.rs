@@ -72,6 +72,7 @@ pub struct LogRequest {
     pipeline: Value,
     flags: FlagSources,
     sinks: Vec<(&'static str, AttachSink)>,
+    reports_warnings: bool,
 }
 
 impl LogRequest {
@@ -84,7 +85,13 @@ impl LogRequest {
     pub fn from_sources(command: &'static str, sources: Value, parse: Value) -> LogRequest {
         let stages = json!([{ "parse": parse }, { "extract": "tools" }]);
         let pipeline = json!({ "name": command, "sources": sources, "stages": stages });
-        LogRequest { command, pipeline, flags: FlagSources::default(), sinks: Vec::new() }
+        LogRequest {
+            command,
+            pipeline,
+            flags: FlagSources::default(),
+            sinks: Vec::new(),
+            reports_warnings: true,
+        }
     }
 
     /// The flags from which settings come, so that a mistake is shown where it was typed.
@@ -98,6 +105,17 @@ impl LogRequest {
             stages.extend(more);
         }
         self
+    }
+
+    /// Reads on one lane, so that the records of each input arrive in their order.
+    pub fn in_one_lane(mut self) -> LogRequest {
+        self.pipeline["lanes"] = json!(1);
+        self
+    }
+
+    /// Omits the plan's warnings, for a command that has checked its stages itself.
+    pub fn without_warnings(self) -> LogRequest {
+        LogRequest { reports_warnings: false, ..self }
     }
 
     /// Drops the records before `since`, for a source that cannot start at a time.
@@ -188,7 +206,7 @@ impl LogRequest {
             branch.sink = own(branch.sink);
             plan.branches.push(branch);
         }
-        Ok((plan, checked.report))
+        Ok((plan, if self.reports_warnings { checked.report } else { Report::default() }))
     }
 
     fn start(self, once: bool) -> Result<LogReader, LogReadError> {

@@ -358,6 +358,21 @@ pub(super) fn json(value: &[u8], out: &mut Vec<u8>) -> bool {
     false
 }
 
+/// Appends any value as JSON.
+pub fn value(value: Value<'_>, out: &mut Vec<u8>) {
+    match value {
+        Value::Missing => out.extend_from_slice(b"null"),
+        Value::Json(text) => _ = json(text, out),
+        Value::Escaped(text) => out.extend([b"\"", text, b"\""].into_iter().flatten()),
+        Value::Text(text) => {
+            out.push(b'"');
+            escape_into(text, out);
+            out.push(b'"');
+        }
+        other => scalar(other, &mut TimeWriter::default(), out),
+    }
+}
+
 pub(super) fn scalar(value: Value<'_>, time: &mut TimeWriter, out: &mut Vec<u8>) {
     match value {
         Value::Int(n) => write!(out, "{n}").expect("writing to a Vec cannot fail"),

@@ -62,6 +62,7 @@ mod prometheus;
 mod promql;
 mod proxy;
 mod pushdown;
+mod query;
 mod readme;
 mod replay;
 mod rotation;

@@ -7,7 +7,7 @@ use tokio::net::unix::pipe::Sender;
 use tokio::sync::watch;
 
 /// Stops the run once the reader of standard output closes it.
-pub(super) fn stop_when_closed(stop: watch::Sender<bool>) {
+pub(in crate::cli) fn stop_when_closed(stop: watch::Sender<bool>) {
     let wait = async move {
         // The descriptor is only polled, never written, so blocking mode does not matter. This fails for a regular
         // file, which has no reader.

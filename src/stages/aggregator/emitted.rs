@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::event::{Batch, EventId, Nanos};
+use crate::event::{Batch, EventId, Nanos, Value};
 pub use crate::stages::filter::owned_event::OwnedEvent;
 
 /// An event that summarizes many: one group of a window, or one metric sample.
@@ -55,4 +55,20 @@ pub enum OwnedValue {
     Duration(i64),
     /// A size in bytes.
     Bytes(u64),
+}
+
+impl OwnedValue {
+    /// Borrows it as a value.
+    pub fn as_value(&self) -> Value<'_> {
+        match *self {
+            OwnedValue::Text(ref text) => Value::Text(text.as_bytes()),
+            OwnedValue::Json(ref text) => Value::Json(text.as_bytes()),
+            OwnedValue::Int(n) => Value::Int(n),
+            OwnedValue::Float(n) => Value::Float(n),
+            OwnedValue::Bool(yes) => Value::Bool(yes),
+            OwnedValue::Time(time) => Value::Time(time),
+            OwnedValue::Duration(nanos) => Value::Duration(nanos),
+            OwnedValue::Bytes(n) => Value::Bytes(n),
+        }
+    }
 }

@@ -1,0 +1,309 @@
+//! `mcpp query`: filters, computes, groups and sorts records.
+//!
+//! * A query is a chain of *segments*. Each runs the stages `filter` and `set`, and ends in a *collector*: `stats`,
+//!   `sort` with `head`, or the output.
+//! * The lanes run the first segment and merge every batch into one total, so memory does not grow with their number.
+//! * Each later segment runs over batches made of the previous segment's rows.
+//!
+//! `syntax` splits the text into steps, and `compile` checks them. `docs/query.md` is the manual.
+
+mod compile;
+mod print;
+mod rows;
+mod sort;
+mod stats;
+mod syntax;
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use serde_json::json;
+use tokio::sync::watch;
+
+use crate::config::expand::Secrets;
+use crate::config::report::Report;
+use crate::config::source_files::SourceFiles;
+use crate::config::{Diags, Settings};
+use crate::event::reducer::{AnyAggregate, Reducer};
+use crate::event::{Batch, Field, FieldDemand, RowFlags, Schema};
+use crate::expr::Expr;
+use crate::fleet::log_reader::{LogRequest, Period};
+use crate::output::human::grouped;
+use crate::output::{SendError, SummarySink};
+use crate::stages::filter::Filter;
+use crate::stages::{Map, set};
+
+pub use print::QueryFormat;
+use print::{PAGE_ROWS, RowPrinter};
+use rows::{ResultRow, ValueSource};
+use sort::{BestRows, Sort};
+use stats::{Groups, Stats};
+
+/// Bytes that the groups or the sorted rows of one step may take. With the read buffers, a run stays below 200 MiB.
+const MAX_MEMORY: usize = 80 << 20;
+
+/// Why a query has no complete result.
+#[derive(Debug, thiserror::Error)]
+pub enum QueryError {
+    /// The groups of a `stats` exceed the memory limit.
+    #[error(
+        "`stats` needs more than its limit of {} MiB (groups so far: {}); narrow the input with `where` or --since, \
+         group by fewer fields or longer durations, or count values with distinct(…)",
+        MAX_MEMORY >> 20,
+        grouped(*.0 as u64)
+    )]
+    TooManyGroups(usize),
+    /// The rows of a `sort` or `head` exceed the memory limit.
+    #[error(
+        "sorting needs more than its limit of {} MiB (rows so far: {}); put `head N` with a small N right after \
+         `sort`, or `where` and `fields` before it",
+        MAX_MEMORY >> 20,
+        grouped(*.0 as u64)
+    )]
+    TooManyRows(usize),
+    /// The result is too long for bars.
+    #[error("cannot draw more than {} bars; add `head N`, or use another --format", grouped(PAGE_ROWS as u64))]
+    TooManyBars,
+    /// The output failed or was closed.
+    #[error("cannot write the result: {0}")]
+    Write(#[from] io::Error),
+}
+
+/// A checked query.
+#[derive(Debug)]
+pub struct Query {
+    /// The last one prints.
+    segments: Vec<Segment>,
+    format: QueryFormat,
+    /// The names of the printed columns.
+    columns: Vec<String>,
+    /// The index of the column that bars show.
+    bar_column: usize,
+}
+
+#[derive(Debug)]
+struct Segment {
+    stages: Vec<RowStage>,
+    collector: Collector,
+    /// The fields in which the next segment finds the collector's values.
+    outputs: Vec<String>,
+}
+
+#[derive(Debug)]
+enum RowStage {
+    Filter(Expr),
+    Set(String, Expr),
+}
+
+#[derive(Debug)]
+enum Collector {
+    Stats(Stats),
+    Sort(Sort),
+    Print(Vec<ValueSource>),
+}
+
+impl RowStage {
+    /// The stage in the syntax of a pipeline file.
+    fn to_settings(&self) -> serde_json::Value {
+        match self {
+            RowStage::Filter(condition) => json!({ "filter": condition.as_str() }),
+            RowStage::Set(name, value) => json!({ "set": { name: value.as_str() } }),
+        }
+    }
+
+    fn build(&self) -> Box<dyn Map> {
+        match self {
+            RowStage::Filter(condition) => Box::new(Filter::from(condition.clone())),
+            RowStage::Set(name, value) => set::assign(Field::named(name), value.clone().into()),
+        }
+    }
+}
+
+impl Query {
+    /// Checks a query. Returns it unless the report has errors.
+    pub fn parse(text: &str, format: QueryFormat) -> (Option<Query>, Report) {
+        let (mut diags, mut files) = (Diags::default(), SourceFiles::default());
+        let query = compile::compile(&syntax::parse(text, &mut diags), format, &mut diags);
+        files.add("the query", Path::new(""), text.to_owned());
+        let report = Report::new(files, diags, Secrets::default());
+        ((!report.has_errors()).then_some(query), report)
+    }
+
+    /// Prepares a run over the records of `period`. `width` is that of the terminal, if `out` is one. The run sets
+    /// `stop` if further input is useless.
+    pub fn start(
+        self,
+        period: Period,
+        out: Box<dyn Write + Send>,
+        width: Option<usize>,
+        stop: watch::Sender<bool>,
+    ) -> QueryRun {
+        let (groups, rows, notes) = Default::default();
+        let total = Total { printer: RowPrinter::new(&self, out, width), groups, rows, notes, error: None };
+        QueryRun(Arc::new(SharedRun { query: self, period, stop, total: Mutex::new(total) }))
+    }
+}
+
+/// Facts about the input that the result does not show.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct QueryNotes {
+    /// Lines that were left out because they are not whole records.
+    pub damaged: u64,
+    /// Values that a function left out because it needs numbers.
+    pub not_numbers: u64,
+}
+
+/// What a collector takes from one batch.
+#[derive(Debug, Default)]
+pub struct QueryDelta {
+    groups: Groups,
+    rows: Vec<ResultRow>,
+    damaged: u64,
+}
+
+/// The state of the running segment, and the output.
+struct Total {
+    groups: Groups,
+    rows: BestRows,
+    printer: RowPrinter,
+    notes: QueryNotes,
+    /// The first error; later batches are ignored.
+    error: Option<QueryError>,
+}
+
+impl Collector {
+    fn absorb(&self, delta: &mut QueryDelta, batch: &Batch) {
+        let rows = batch.alive().filter(|row| !batch.rows[*row].flags.has(RowFlags::DAMAGED));
+        match self {
+            Collector::Stats(stats) => stats.absorb(batch, rows, &mut delta.groups),
+            Collector::Sort(sort) => sort.absorb(batch, rows, &mut delta.rows),
+            Collector::Print(values) => {
+                sort::copy_rows(values, batch, rows.map(|row| (row, &[][..])), &mut delta.rows)
+            }
+        }
+    }
+
+    fn merge(&self, total: &mut Total, delta: &mut QueryDelta) -> Result<(), QueryError> {
+        match self {
+            Collector::Stats(stats) => total.groups.merge(stats, &mut delta.groups),
+            Collector::Sort(sort) => total.rows.add(&mut delta.rows, sort.limit),
+            Collector::Print(_) => total.printer.print(&mut delta.rows),
+        }
+    }
+
+    /// Takes the collected rows, in order.
+    fn finish(&self, total: &mut Total, period: Period) -> Vec<ResultRow> {
+        match self {
+            Collector::Stats(stats) => {
+                total.notes.not_numbers += total.groups.not_numbers;
+                stats.finish(std::mem::take(&mut total.groups), period)
+            }
+            Collector::Sort(sort) => std::mem::take(&mut total.rows).into_sorted(sort.limit),
+            Collector::Print(_) => Vec::new(),
+        }
+    }
+
+    fn demand(&self) -> FieldDemand {
+        let sources: Vec<&ValueSource> = match self {
+            Collector::Stats(stats) => {
+                let inputs = stats.inputs.iter().filter_map(|(_, input)| input.as_ref());
+                stats.keys.iter().chain(inputs).chain(&stats.time).collect()
+            }
+            Collector::Sort(sort) => sort.keys.iter().map(|(key, _)| key).chain(&sort.values).collect(),
+            Collector::Print(values) => values.iter().collect(),
+        };
+        let mut demand = FieldDemand::default();
+        sources.into_iter().for_each(|source| source.add_demand(&mut demand));
+        demand
+    }
+}
+
+/// A running query. It is the sink of the pipeline that reads the logs.
+#[derive(Clone)]
+pub struct QueryRun(Arc<SharedRun>);
+
+struct SharedRun {
+    query: Query,
+    period: Period,
+    stop: watch::Sender<bool>,
+    total: Mutex<Total>,
+}
+
+impl QueryRun {
+    fn first(&self) -> &Segment {
+        &self.0.query.segments[0]
+    }
+
+    fn total(&self) -> MutexGuard<'_, Total> {
+        self.0.total.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds the first segment to a request.
+    pub fn attach(&self, request: LogRequest) -> LogRequest {
+        let stages =
+            self.0.period.to_stage().into_iter().chain(self.first().stages.iter().map(RowStage::to_settings));
+        // The query was checked with the places of its text, which the pipeline's warnings lack.
+        let request = request.without_warnings().stages(stages).reduce_after("query", None, self.clone());
+        match self.first().collector {
+            // Rows are printed as they are read, and only one lane reads them in order.
+            Collector::Print(_) => request.in_one_lane(),
+            _ => request,
+        }
+    }
+
+    /// Runs the remaining segments and prints the result. Call it once, when reading has ended.
+    pub fn print_result(&self) -> Result<QueryNotes, QueryError> {
+        let total = &mut *self.total();
+        total.error.take().map_or(Ok(()), Err)?;
+        let segments = &self.0.query.segments;
+        for (previous, segment) in segments.iter().zip(&segments[1..]) {
+            let mut rows = previous.collector.finish(total, self.0.period).into_iter().enumerate();
+            let (stages, mut delta) =
+                (Vec::from_iter(segment.stages.iter().map(RowStage::build)), QueryDelta::default());
+            while let Some(mut batch) = rows::next_batch(&mut rows, &previous.outputs) {
+                stages.iter().for_each(|stage| stage.apply(&mut batch));
+                segment.collector.absorb(&mut delta, &batch);
+                segment.collector.merge(total, &mut delta)?;
+            }
+        }
+        total.printer.finish()?;
+        Ok(total.notes)
+    }
+}
+
+impl Reducer for QueryRun {
+    type Delta = QueryDelta;
+
+    fn absorb(&self, delta: &mut QueryDelta, batch: &Batch) {
+        delta.damaged += batch.rows.iter().filter(|row| row.flags.has(RowFlags::DAMAGED)).count() as u64;
+        self.first().collector.absorb(delta, batch);
+    }
+
+    fn merge(&self, _lane_total: &mut QueryDelta, from: &mut QueryDelta) {
+        let total = &mut *self.total();
+        total.notes.damaged += std::mem::take(&mut from.damaged);
+        if total.error.is_none() {
+            total.error = self.first().collector.merge(total, from).err();
+        }
+        if total.error.is_some() {
+            *from = QueryDelta::default();
+            self.0.stop.send_replace(true);
+        }
+    }
+}
+
+impl SummarySink for QueryRun {
+    fn check(&self, _input: &Schema, _settings: &Settings<'_>, _diags: &mut Diags) {}
+
+    fn demand(&self) -> FieldDemand {
+        self.first().collector.demand()
+    }
+
+    fn finish(&self, _total: &AnyAggregate) -> Result<(), SendError> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,197 @@
+//! Reads the values of a result row from a batch, and stores them compactly with their types.
+//!
+//! The same bytes serve as a row, as the key of a group and as the last criterion of a sort.
+
+use std::sync::Arc;
+
+use crate::event::{
+    Batch, Cursor, Event, Field, FieldDemand, Identity, Level, NO_TIME, Nanos, Origin, PartitionId,
+    RecordField, Row, SharedOrigin, Text, Value,
+};
+use crate::expr::{EvalScratch, Expr, ValueExpr, plain};
+use crate::output::ndjson;
+
+/// Where the values of a column come from.
+#[derive(Clone, Debug)]
+pub(super) enum ValueSource {
+    Field(Field),
+    Computed(ValueExpr),
+    /// The start of the bucket of this length that contains a time.
+    Bucket(Box<ValueSource>, Nanos),
+    /// The whole record as a JSON object.
+    Record,
+}
+
+impl From<Field> for ValueSource {
+    fn from(field: Field) -> ValueSource {
+        match field {
+            // An id is not stored; an expression computes it.
+            Field::ID => ValueSource::Computed(Expr::parse("id").expect("a name is an expression").into()),
+            _ => ValueSource::Field(field),
+        }
+    }
+}
+
+impl From<ValueExpr> for ValueSource {
+    fn from(value: ValueExpr) -> ValueSource {
+        value.as_field().map_or(ValueSource::Computed(value), ValueSource::from)
+    }
+}
+
+impl ValueSource {
+    pub fn add_demand(&self, demand: &mut FieldDemand) {
+        match self {
+            ValueSource::Field(field) => demand.read(field.name()),
+            ValueSource::Computed(value) => value.add_demand(demand),
+            ValueSource::Bucket(time, _) => time.add_demand(demand),
+            ValueSource::Record => demand.merge(FieldDemand::all()),
+        }
+    }
+
+    pub fn reader<'a>(&'a self, batch: &'a Batch) -> ValueReader<'a> {
+        let (cursor, name) = match self {
+            ValueSource::Field(field) => (batch.cursor(*field), field.name()),
+            ValueSource::Bucket(time, length) => {
+                return ValueReader { bucket: Some(*length), ..time.reader(batch) };
+            }
+            _ => (Cursor::default(), ""),
+        };
+        let (scratch, text) = Default::default();
+        ValueReader { source: self, batch, cursor, name, bucket: None, scratch, text }
+    }
+}
+
+/// Reads one source for ascending rows of a batch.
+pub(super) struct ValueReader<'a> {
+    source: &'a ValueSource,
+    batch: &'a Batch,
+    cursor: Cursor<'a>,
+    name: &'static str,
+    bucket: Option<Nanos>,
+    scratch: EvalScratch,
+    text: Vec<u8>,
+}
+
+impl ValueReader<'_> {
+    /// The row's value. Text has no escapes, and JSON is a list, an object or an oversized number.
+    #[inline(always)]
+    pub fn read(&mut self, row: usize) -> Value<'_> {
+        let value = match self.source {
+            ValueSource::Field(field) => {
+                plain(self.batch.value_with_cursor(&mut self.cursor, row, *field, self.name), &mut self.text)
+            }
+            ValueSource::Computed(value) => value.eval(self.batch, row, &mut self.scratch),
+            ValueSource::Bucket(..) => unreachable!("the reader of a bucket has the source of its time"),
+            ValueSource::Record => {
+                self.text.clear();
+                ndjson::encode(&Event { batch: self.batch, index: row }, None, &mut self.text);
+                Some(Value::Json(self.text.trim_ascii_end()))
+            }
+        };
+        match (value, self.bucket) {
+            (Some(Value::Time(time)), Some(length)) => {
+                Value::Time(time.saturating_sub(time.rem_euclid(length)))
+            }
+            (Some(Value::Float(number)), _) if !number.is_finite() => Value::Missing,
+            (Some(value), None) => value,
+            _ => Value::Missing,
+        }
+    }
+}
+
+/// Appends a value to a row: a tag, then one byte, eight bytes, or a length and text.
+#[inline(always)]
+pub(super) fn encode(value: Value<'_>, out: &mut Vec<u8>) {
+    let (tag, number, text) = match value {
+        Value::Missing => return out.push(b'-'),
+        Value::Bool(yes) => return out.extend_from_slice(&[b'b', yes.into()]),
+        Value::Level(level) => return out.extend_from_slice(&[b'l', level as u8]),
+        Value::Text(text) | Value::Escaped(text) => (b's', text.len() as u64, text),
+        Value::Json(text) => (b'j', text.len() as u64, text),
+        Value::Int(n) => (b'i', n.cast_unsigned(), &[][..]),
+        Value::Float(n) => (b'f', n.to_bits(), &[][..]),
+        Value::Time(time) => (b't', time.cast_unsigned(), &[][..]),
+        Value::Duration(nanos) => (b'd', nanos.cast_unsigned(), &[][..]),
+        Value::Bytes(n) => (b'z', n, &[][..]),
+    };
+    out.push(tag);
+    out.extend_from_slice(&number.to_be_bytes());
+    out.extend_from_slice(text);
+}
+
+/// The values that [`encode`] has written.
+pub(super) fn decode(mut row: &[u8]) -> impl Iterator<Item = Value<'_>> {
+    std::iter::from_fn(move || {
+        let tag = *row.split_off_first()?;
+        match tag {
+            b'-' => return Some(Value::Missing),
+            b'b' => return Some(Value::Bool(*row.split_off_first()? == 1)),
+            b'l' => return Some(Value::Level(Level::ALL[usize::from(*row.split_off_first()?) - 1])),
+            _ => {}
+        }
+        let number = u64::from_be_bytes(row.split_off(..8)?.try_into().ok()?);
+        Some(match tag {
+            b's' => Value::Text(row.split_off(..number as usize)?),
+            b'j' => Value::Json(row.split_off(..number as usize)?),
+            b'i' => Value::Int(number.cast_signed()),
+            b'f' => Value::Float(f64::from_bits(number)),
+            b't' => Value::Time(number.cast_signed()),
+            b'd' => Value::Duration(number.cast_signed()),
+            _ => Value::Bytes(number),
+        })
+    })
+}
+
+/// A result row. Rows compare by their sort key, and then by their values.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ResultRow {
+    /// The sort key, followed by the encoded values.
+    bytes: Box<[u8]>,
+    key_len: usize,
+}
+
+impl ResultRow {
+    pub fn new(key: &[u8], values: &[u8]) -> ResultRow {
+        ResultRow { bytes: [key, values].concat().into(), key_len: key.len() }
+    }
+
+    pub fn values(&self) -> impl Iterator<Item = Value<'_>> {
+        decode(&self.bytes[self.key_len..])
+    }
+
+    /// Bytes of memory, with the allocator's share and the spare capacity of a list of rows.
+    pub fn size(&self) -> usize {
+        self.bytes.len() + 64
+    }
+}
+
+/// Moves the next rows into a batch, as the record fields `names`. A row's position is its number in the result.
+pub(super) fn next_batch(
+    rows: &mut impl Iterator<Item = (usize, ResultRow)>,
+    names: &[String],
+) -> Option<Batch> {
+    const MAX_ROWS: usize = 1024;
+    const MAX_TEXT: usize = 1 << 20;
+    let (key, name, origin) = (String::new(), String::new(), SharedOrigin::new(Origin::default()));
+    let partition = PartitionId { key, name, identity: Identity::Stream, origin };
+    let mut batch = Batch::new(Arc::new(partition), Text::default());
+    let keys: Vec<_> = names.iter().map(|name| batch.text.push(name.as_bytes())).collect();
+    for (position, row) in rows.take(MAX_ROWS) {
+        let start = batch.pairs.len();
+        for (key, value) in keys.iter().zip(row.values()).filter(|(_, value)| *value != Value::Missing) {
+            batch.pairs.push(RecordField { key: *key, value: value.to_cell(&mut batch.text.side) });
+        }
+        batch.rows.push(Row {
+            timestamp: NO_TIME,
+            engine_time: NO_TIME,
+            position: position as u64,
+            fields_start: start as u32,
+            fields_len: (batch.pairs.len() - start) as u16,
+            ..Row::default()
+        });
+        if batch.text.side.len() > MAX_TEXT {
+            break;
+        }
+    }
+    (!batch.rows.is_empty()).then_some(batch)
+}

@@ -1,0 +1,84 @@
+//! `mcpp query`: answers a query about files, standard input or deployments.
+
+use std::io;
+
+use clap::Args;
+
+use super::inputs::{InputFlags, InputReader};
+use super::logs::stdout_closed::stop_when_closed;
+use super::terminal::terminal_width;
+use super::{CommandError, CommandResult, DONE, INTERRUPTED, USAGE, check, fail, print_notice};
+use crate::analyze::query::{Query, QueryError, QueryFormat, QueryNotes};
+use crate::event::unix_now;
+use crate::output::human::grouped;
+
+const EXAMPLES: &str = "\
+Steps, joined by |:
+  where CONDITION             set NAME = VALUE, …       fields VALUE [as NAME], …
+  stats FUNCTION(…), … [by VALUE|DURATION, …]           top N VALUE, …
+  sort VALUE [desc], …        head N
+Functions of stats: count rate sum avg min max first last distinct median p95 (any percentile) top5 (any N)
+
+Examples:
+  mcpp query 'stats count() by level' export.ndjson
+  mcpp query 'where level >= ERROR | stats count() by 1h' logs/ --format bars
+  mcpp query 'stats p95(tool.duration) by tool.name | sort p95 desc | head 10' --all --since 1h
+  mcpp query 'where exists(tool.error) | top 10 pattern' github --format csv";
+
+/// Arguments of `mcpp query`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct QueryArgs {
+    /// The steps to run, in quotes.
+    #[arg(value_name = "QUERY")]
+    pub query: String,
+    /// Output format.
+    #[arg(long, value_enum, default_value = "table")]
+    pub format: QueryFormat,
+    /// The logs to read.
+    #[command(flatten)]
+    pub input: InputFlags,
+}
+
+/// Runs `mcpp query`.
+pub fn run(args: &QueryArgs) -> CommandResult {
+    let (query, report) = Query::parse(&args.query, args.format);
+    check::print_report(&report);
+    let query = query.ok_or_else(|| CommandError::reported(USAGE))?;
+    let period = args.input.period(unix_now())?;
+    let mut inputs = args.input.request("query", period.since)?;
+    let reader = InputReader::new(&args.input)?;
+    stop_when_closed(reader.stop.clone());
+    let run = query.start(period, Box::new(io::stdout()), terminal_width(), reader.stop.clone());
+    inputs.request = run.attach(inputs.request);
+    let outcome = reader.read(inputs)?;
+    match run.print_result() {
+        Ok(notes) => print_notes(notes),
+        Err(QueryError::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(outcome.code),
+        Err(error) => return Err(fail(&error.to_string())),
+    }
+    if outcome.gaps > 0 {
+        print_notice(&format!(
+            "gaps in the logs: {}; their records are missing from the result",
+            outcome.gaps
+        ));
+    }
+    match outcome.code {
+        DONE => {}
+        INTERRUPTED => print_notice("interrupted: the result is partial"),
+        _ => print_notice("the result is partial: not all of the input was read"),
+    }
+    Ok(outcome.code)
+}
+
+fn print_notes(notes: QueryNotes) {
+    if notes.damaged > 0 {
+        print_notice(&format!("damaged lines left out: {}", grouped(notes.damaged)));
+    }
+    if notes.not_numbers > 0 {
+        print_notice(&format!(
+            "values left out because they are not numbers: {}",
+            grouped(notes.not_numbers)
+        ));
+    }
+}
