@@ -62,7 +62,7 @@ function describe({ tools, groups }: Selection, bins: Bins): Chart[] {
     {
       title: "Failed calls",
       figure: format.count(failed),
-      detail: rate === undefined ? "" : `${format.percent(rate)} of calls`,
+      detail: rate === undefined ? "" : `${format.percent(rate)} of visible calls`,
       kind: "bars",
       series: failed === undefined ? [errors] : [errors, { label: "failed", colour: "failed", values: sums(2) }],
       missing: "",
@@ -177,7 +177,8 @@ function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[]): uPl
     axes: [
       {
         ...axis,
-        size: 22,
+        size: 25,
+        gap: 7,
         space: 64,
         grid: { show: false },
         values: (_plot, ticks, _axis, _space, spacing) => ticks.map((ms) => tick(ms, spacing)),
@@ -203,7 +204,8 @@ function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[]): uPl
     ],
     hooks: { setCursor: [showValues], draw: [(plot) => drawMarks(plot, marks, labelled)] },
   };
-  const columns = chart.series.map((series) => series.values.map((value) => value ?? null));
+  // A bar of height 0 would leave a hairline.
+  const columns = chart.series.map((series) => series.values.map((value) => (bars ? value || null : (value ?? null))));
   return new uPlot(options, [bins.starts.map((start) => start + bins.width / 2), ...columns], target);
 }
 
@@ -230,10 +232,13 @@ export function showCharts(selection: Selection, choose: (range?: Range) => void
   if (selection.range) head.append(button("Show the whole period", () => choose()));
   const charts = describe(selection, bins).map((chart) => {
     const target = chart.series.length > 0 ? el("div", "plot") : empty(chart.missing);
-    const total = el("div", "total", el("h3", "", chart.title), el("b", "", chart.figure), el("p", "", chart.detail));
-    return { chart, target, row: el("div", "chart", total, el("div", "", target)) };
+    const figure = el("div", "total", el("h3", "", chart.title), el("b", "", chart.figure), el("p", "", chart.detail));
+    return { chart, target, row: el("div", "chart", figure, el("div", "", target)) };
   });
-  fill("charts", head, ...charts.map(({ row }) => row));
+  const charted = selection.tools.flatMap((tool) => tool.series).filter(([bucket]) => bins.indexOf(bucket) >= 0);
+  const unplaced = (total(selection.tools, "calls") ?? 0) - charted.reduce((sum, cell) => sum + cell[1], 0);
+  const note = unplaced > 0 && empty(`The charts lack ${format.plural(unplaced, "call")} without a usable time.`);
+  fill("charts", head, ...charts.map(({ row }) => row), note);
   for (const { chart, target } of charts.filter(({ chart }) => chart.series.length > 0)) {
     target.setAttribute("role", "img");
     target.setAttribute("aria-label", `${chart.title} over time, ${format.range(visible)} UTC`);

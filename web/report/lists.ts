@@ -117,7 +117,7 @@ export function showEvents({ changes, exits, loops }: Selection): void {
     const { deployment, first, last } = loop;
     const own = byDeployment.get(deployment)?.filter(({ timestamp }) => timestamp >= first && timestamp <= last) ?? [];
     for (const exit of own) single.delete(exit);
-    const text = `${format.count(loop.exits)} crashes until ${format.time(last)}`;
+    const text = `${format.count(loop.exits)} crashes in ${format.span(millis(last) - millis(first))}`;
     const summary = () => el("summary", "row", ...eventRow(badge("bad", "LOOP"), { ...loop, timestamp: first }, text));
     entries.push({ timestamp: first, row: () => el("details", "", summary(), ...list(own, FIRST_ROWS, exitRow)) });
   }

@@ -308,6 +308,7 @@ test("distant times count in the tables and stay off the charts", () => {
       ["2026-03-10", "2026-04-10"],
     );
     assert.equal((await toolRows(page))[0]?.[1], "52");
+    assert.match(await text(page, "#charts"), /The charts lack 2 calls/);
     await type(page, "#from", "2026-04-01");
     assert.equal((await toolRows(page))[0]?.[1], "30");
   });
