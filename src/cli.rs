@@ -3,6 +3,7 @@
 mod alert_files;
 pub mod alerts;
 pub mod analyze;
+pub mod benchmark;
 pub mod check;
 pub mod completions;
 pub mod dashboard;
@@ -128,6 +129,8 @@ enum CliCommand {
     Metrics(Box<metrics::MetricsArgs>),
     /// Check whether deployments log tool calls, errors and durations, and suggest fixes.
     Doctor(doctor::DoctorArgs),
+    /// Call a deployment's named or read-only tools repeatedly, and measure them.
+    Benchmark(benchmark::BenchmarkArgs),
     /// Run a stdio server and log each of its tool calls.
     Wrap(relay::WrapArgs),
     /// Forward HTTP to a server and log each of its tool calls.
@@ -255,6 +258,7 @@ fn dispatch(cli: Cli) -> CommandResult {
         Some(CliCommand::Tools(args)) => tools::run(&args),
         Some(CliCommand::Metrics(args)) => metrics::run(&args),
         Some(CliCommand::Doctor(args)) => doctor::run(&args),
+        Some(CliCommand::Benchmark(args)) => benchmark::run(&args),
         Some(CliCommand::Wrap(args)) => relay::wrap(&args),
         Some(CliCommand::Proxy(args)) => relay::proxy(&args),
         Some(CliCommand::Monitor(args)) => monitor::run(&args),

@@ -1,5 +1,6 @@
 //! The running parts behind the commands: they watch container engines and read logs, and never print.
 
+pub mod benchmark;
 pub mod command_flags;
 pub mod data_dirs;
 pub mod exporter;

@@ -1,7 +1,8 @@
 //! Environment variable fallbacks for flags.
 //!
 //! * `--since` is `MCPP_SINCE` in every command that has it. The values of `--format` differ by command, so each
-//!   command has its own variable: `MCPP_LOGS_FORMAT`. So has `--log FILE`, because `MCPP_LOG` is a level.
+//!   command has its own variable: `MCPP_LOGS_FORMAT`. So has `--log FILE`, because `MCPP_LOG` is a level, and
+//!   `benchmark --tool`, because a filter for `logs` must not allow calls.
 //! * Booleans accept the usual spellings: `1`, `true`, `yes`, `on`.
 //! * Multiple values are separated by newlines, because other separators may occur in paths and headers.
 
@@ -15,7 +16,8 @@ use clap::{Arg, ArgAction, Command};
 pub(super) fn bind(command: Command, prefix: &str) -> Command {
     let command = command.mut_args(|arg| match arg.get_long() {
         Some(long) if !matches!(long, "help" | "version") => {
-            let is_own = long == "format" || arg.get_id() == super::relay::LOG_FILE;
+            let is_own = long == "format"
+                || [super::relay::LOG_FILE, super::benchmark::CALLED_TOOL].contains(&arg.get_id().as_str());
             let prefix = if is_own { prefix } else { "MCPP_" };
             let variable = format!("{prefix}{}", upper_snake_case(long));
             let arg = arg.env(variable).hide_env_values(true);

@@ -11,6 +11,7 @@ use crate::output::json_yaml::{decimal, object, to_json, verbatim};
 use crate::platform::deployment::ContainerState;
 use crate::platform::mcp::{McpError, ToolListing};
 use crate::platform::probe::{LABEL, ProbeError, Prober};
+use crate::platform::{Client, Deployment};
 
 use super::deployments::{self, DeploymentFormat};
 use super::engine_flags::{self, EngineFlags};
@@ -58,30 +59,44 @@ pub fn run(args: &ToolsArgs) -> CommandResult {
 
 async fn list_tools(args: &ToolsArgs) -> CommandResult {
     let client = args.engine.connect().await?;
-    let chosen = deployments::select(&client, std::slice::from_ref(&args.name)).await?;
+    let (one, url, offer) = find_server(&client, &args.name, args.url.as_deref(), args.timeout, "").await?;
+    Ok(print(&match args.format {
+        DeploymentFormat::Json => to_json(&to_output(&one.name, &url, &offer)),
+        DeploymentFormat::Table => to_table(&one.name, &url, &offer, terminal_width()),
+    }))
+}
+
+/// Finds a running deployment of `name`, its URL and its tools. `stdio_hint` has whole lines for one without a port.
+pub(super) async fn find_server(
+    client: &Client,
+    name: &str,
+    url: Option<&str>,
+    timeout: Duration,
+    stdio_hint: &str,
+) -> Result<(Deployment, String, ToolListing), CommandError> {
+    let chosen = deployments::select(client, &[name.to_owned()]).await?;
     let mut running: Vec<_> = chosen.iter().filter(|one| one.state == ContainerState::Running).collect();
     let first = running.first().copied().or(chosen.first());
-    let mut one = first.ok_or_else(|| fail(&format!("'{}' is mcpp itself", args.name)))?;
-    let prober = Prober::new(&client, args.timeout).map_err(|error| fail(&error.to_string()))?;
-    let mut response = prober.list_tools(one, args.url.as_deref()).await;
+    let mut one = first.ok_or_else(|| fail(&format!("'{name}' is mcpp itself")))?;
+    let prober = Prober::new(client, timeout).map_err(|error| fail(&error.to_string()))?;
+    let mut response = prober.list_tools(one, url).await;
     // If several deployments match, use the first that has a port.
     for other in running.drain(..).skip(1) {
         if !matches!(response, Err(ProbeError::NoPort)) {
             break;
         }
-        (one, response) = (other, prober.list_tools(other, args.url.as_deref()).await);
+        (one, response) = (other, prober.list_tools(other, url).await);
     }
     match response {
-        Ok((url, offer)) => Ok(print(&match args.format {
-            DeploymentFormat::Json => to_json(&to_output(&one.name, &url, &offer)),
-            DeploymentFormat::Table => to_table(&one.name, &url, &offer, terminal_width()),
-        })),
+        Ok((url, offer)) => Ok((one.clone(), url, offer)),
         Err(error) => {
             let advice = advice(&error).map(|advice| format!("  {advice}\n")).unwrap_or_default();
             // An invalid --url is a usage error; an invalid label is not.
-            let is_usage = matches!(error, ProbeError::InvalidEndpoint) && args.url.is_some();
+            let is_usage = matches!(error, ProbeError::InvalidEndpoint) && url.is_some();
             let code = if is_usage { USAGE } else { FAILED };
-            Err(CommandError::new(code, [format!("{}: {error}", one.name)]).with_hint(&advice))
+            Err(CommandError::new(code, [format!("{}: {error}", one.name)])
+                .with_hint(if error == ProbeError::NoPort { stdio_hint } else { "" })
+                .with_hint(&advice))
         }
     }
 }

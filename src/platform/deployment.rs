@@ -393,6 +393,16 @@ impl Deployment {
         self.details.as_ref()?.started.filter(|_| self.has_processes())
     }
 
+    /// The number of CPUs that its own limit allows; `None` without one, or before it is inspected.
+    pub fn own_cpu_limit(&self) -> Option<f64> {
+        Some(self.details.as_ref()?.nano_cpus? as f64 / 1e9)
+    }
+
+    /// Its own memory limit in bytes, likewise.
+    pub fn own_memory_limit(&self) -> Option<u64> {
+        self.details.as_ref()?.memory_limit
+    }
+
     /// Whether it is running or paused.
     pub fn has_processes(&self) -> bool {
         matches!(self.state, ContainerState::Running | ContainerState::Paused)

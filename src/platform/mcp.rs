@@ -1,10 +1,10 @@
-//! An MCP client over streamable HTTP that lists a server's tools and never calls them.
+//! An MCP client over streamable HTTP that lists a server's tools. Only `mcpp benchmark` also calls them.
 //!
-//! * Total time, total response size and the number of pages are limited.
+//! * A listing is limited in time, total response size and pages. A call is limited in response size.
 //! * The requests are identical in all protocol versions with a handshake, so the server may choose any of them.
 //! * If a server refuses the handshake, the client uses the stateless protocol version.
 //! * If a server refuses the `Host` header, the client retries with `localhost`.
-//! * An MCP session opened by the server is always closed, even after an error.
+//! * A listing always closes its MCP session, even after an error.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -40,7 +40,7 @@ const PAGES: usize = 100;
 /// Short, because servers are nearby and there may be other addresses to try.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Timeout for closing an MCP session.
+/// Timeout for closing an MCP session, and for the end of an event stream after its response.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Header with the server-assigned session id.
@@ -51,6 +51,9 @@ const VERSION: HeaderName = HeaderName::from_static("mcp-protocol-version");
 
 /// Header that repeats the method of a stateless request.
 const METHOD: HeaderName = HeaderName::from_static("mcp-method");
+
+/// Header that repeats the tool of a stateless call.
+const NAME: HeaderName = HeaderName::from_static("mcp-name");
 
 /// JSON-RPC error code.
 const METHOD_NOT_FOUND: i64 = -32601;
@@ -66,6 +69,18 @@ pub struct ToolListing {
     pub protocol: String,
     /// Time from the first connection to the last page.
     pub took: Duration,
+    /// Where further sessions reach the server.
+    pub endpoint: McpEndpoint,
+}
+
+/// A server's address, with the `Host` header and the kind of protocol that it accepts.
+#[derive(Clone, Debug)]
+pub struct McpEndpoint {
+    client: Client,
+    url: Url,
+    host: Option<HeaderValue>,
+    /// Whether requests use [`STATELESS_PROTOCOL`].
+    is_stateless: bool,
 }
 
 /// A server's name and version.
@@ -100,6 +115,12 @@ impl ToolInfo {
         Some(ToolInfo { name, description, extra: members })
     }
 
+    /// Whether the tool declares that it changes nothing.
+    pub fn is_read_only(&self) -> bool {
+        let hints = self.extra.get("annotations").and_then(|hints| serde_json::from_str(hints.get()).ok());
+        hints.is_some_and(|hints: Value| hints["readOnlyHint"] == true)
+    }
+
     /// Argument names in the server's order, and whether each is required.
     pub fn arguments(&self) -> Vec<(String, bool)> {
         #[derive(Default, Deserialize)]
@@ -120,7 +141,7 @@ impl ToolInfo {
     }
 }
 
-/// Failure to list a server's tools. The message is worded to follow the server's address.
+/// A failed request. The message is worded to follow the server's address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum McpError {
     /// The connection failed or broke; another address may work.
@@ -218,38 +239,27 @@ pub async fn list_tools(
     let ports = url.port_or_known_default().into_iter().chain(container_port);
     let hosts = ports.map(|port| format!("localhost:{port}")).chain(["localhost".to_owned()]);
     let mut hosts = hosts.flat_map(HeaderValue::try_from).collect::<Vec<_>>().into_iter();
-    let mut headers = HeaderMap::new();
+    let mut endpoint =
+        McpEndpoint { client: client.clone(), url: url.clone(), host: None, is_stateless: false };
     loop {
-        let mut session = McpSession {
-            client,
-            url,
-            headers,
-            remaining_bytes: LARGEST,
-            last_request_id: 0,
-            is_stateless: false,
-        };
+        let mut session = McpSession::new(&endpoint);
         let listed = timeout_at(deadline, session.list()).await.unwrap_or(Err(McpError::Timeout));
         session.close().await;
         match hosts.next() {
-            Some(host) if listed.as_ref().is_err_and(McpError::is_refused_host) => {
-                headers = HeaderMap::from_iter([(HOST, host)])
-            }
+            Some(host) if listed.as_ref().is_err_and(McpError::is_refused_host) => endpoint.host = Some(host),
             _ => return listed,
         }
     }
 }
 
-/// A sequence of requests to one server.
-struct McpSession<'a> {
-    client: &'a Client,
-    url: &'a Url,
+/// A sequence of requests to one server. Its methods have no timeout, and may be cancelled.
+pub struct McpSession {
+    endpoint: McpEndpoint,
     /// Sent with every request: the session id and the protocol version.
     headers: HeaderMap,
     /// Remaining response size budget.
     remaining_bytes: usize,
-    last_request_id: u32,
-    /// Whether requests use [`STATELESS_PROTOCOL`].
-    is_stateless: bool,
+    last_request_id: u64,
 }
 
 /// The response members of a JSON-RPC message.
@@ -305,34 +315,94 @@ struct ToolsPage {
     next: Option<String>,
 }
 
-impl McpSession<'_> {
+/// The members of a tool's result that show a failure.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct CallResult {
+    #[serde(deserialize_with = "lenient::value")]
+    is_error: bool,
+    #[serde(deserialize_with = "lenient::text")]
+    result_type: Option<String>,
+    content: Option<Box<RawValue>>,
+}
+
+impl CallResult {
+    fn failure(self) -> Option<String> {
+        if self.result_type.as_deref() == Some("input_required") {
+            return Some("the tool asks for input".to_owned());
+        }
+        self.is_error.then(|| {
+            let parts = self.content.and_then(|content| serde_json::from_str(content.get()).ok());
+            let parts: Vec<Value> = parts.unwrap_or_default();
+            let text = parts.iter().find_map(|part| part["text"].as_str());
+            http_defaults::body_excerpt(text.unwrap_or("an error without text").as_bytes())
+        })
+    }
+}
+
+impl McpSession {
+    /// Creates a session that has sent nothing.
+    pub fn new(endpoint: &McpEndpoint) -> McpSession {
+        let headers = endpoint.host.iter().map(|host| (HOST, host.clone())).collect();
+        McpSession { endpoint: endpoint.clone(), headers, remaining_bytes: LARGEST, last_request_id: 0 }
+    }
+
+    /// Prepares the session for calls. It must be closed even if this fails.
+    pub async fn open(&mut self) -> Result<(), McpError> {
+        if self.endpoint.is_stateless {
+            return Ok(());
+        }
+        let hello = self.initialize().await?;
+        self.confirm(&hello).await
+    }
+
+    /// Calls a tool. Returns the start of its error text if the result is a failure.
+    pub async fn call_tool(&mut self, name: &str, arguments: &Value) -> Result<Option<String>, McpError> {
+        self.remaining_bytes = LARGEST;
+        if self.endpoint.is_stateless {
+            self.headers.remove(NAME);
+            self.headers.extend(HeaderValue::from_str(name).map(|name| (NAME, name)));
+        }
+        let result: CallResult =
+            self.call("tools/call", json!({ "name": name, "arguments": arguments })).await?;
+        Ok(result.failure())
+    }
+
+    async fn initialize(&mut self) -> Result<InitializeResult, McpError> {
+        let hello = json!({ "protocolVersion": PROTOCOL, "capabilities": {}, "clientInfo": client_info() });
+        self.call("initialize", hello).await
+    }
+
+    /// Ends the handshake.
+    async fn confirm(&mut self, hello: &InitializeResult) -> Result<(), McpError> {
+        let version = HeaderValue::from_str(&hello.protocol_version);
+        self.headers.insert(VERSION, version.map_err(|_| invalid_response("invalid protocol version"))?);
+        self.send(&json!({ "jsonrpc": "2.0", "method": "notifications/initialized" })).await.map(drop)
+    }
+
     async fn list(&mut self) -> Result<ToolListing, McpError> {
         let begun = Instant::now();
-        let hello = json!({ "protocolVersion": PROTOCOL, "capabilities": {}, "clientInfo": client_info() });
-        let InitializeResult { protocol_version: protocol, server_info: server } =
-            match self.call("initialize", hello).await {
-                Ok(result) => result,
-                Err(refusal) if refusal.is_refused_request() => {
-                    let listed = self.list_stateless(begun).await;
-                    return listed.map_err(|error| if error.is_refused_request() { refusal } else { error });
-                }
-                Err(error) => return Err(error),
-            };
-        let version =
-            HeaderValue::from_str(&protocol).map_err(|_| invalid_response("invalid protocol version"))?;
-        self.headers.insert(VERSION, version);
-        self.send(&json!({ "jsonrpc": "2.0", "method": "notifications/initialized" })).await?;
+        let hello = match self.initialize().await {
+            Ok(hello) => hello,
+            Err(refusal) if refusal.is_refused_request() => {
+                let listed = self.list_stateless(begun).await;
+                return listed.map_err(|error| if error.is_refused_request() { refusal } else { error });
+            }
+            Err(error) => return Err(error),
+        };
+        self.confirm(&hello).await?;
         let tools = self.list_pages(true).await?;
-        Ok(ToolListing { tools, server, protocol, took: begun.elapsed() })
+        let (server, protocol) = (hello.server_info, hello.protocol_version);
+        Ok(ToolListing { tools, server, protocol, took: begun.elapsed(), endpoint: self.endpoint.clone() })
     }
 
     async fn list_stateless(&mut self, begun: Instant) -> Result<ToolListing, McpError> {
-        self.is_stateless = true;
-        self.headers.insert(VERSION, HeaderValue::from_static(STATELESS_PROTOCOL));
+        self.endpoint.is_stateless = true;
         let discovered: Option<DiscoverResult> = self.call("server/discover", json!({})).await.ok();
         let tools = self.list_pages(discovered.is_some()).await?;
         let server = discovered.and_then(|result| result.meta.server.or(result.server)).unwrap_or_default();
-        Ok(ToolListing { tools, server, protocol: STATELESS_PROTOCOL.to_owned(), took: begun.elapsed() })
+        let protocol = STATELESS_PROTOCOL.to_owned();
+        Ok(ToolListing { tools, server, protocol, took: begun.elapsed(), endpoint: self.endpoint.clone() })
     }
 
     /// Requests all pages of tools. If the peer `is_mcp_server`, an unknown method means that it has no tools.
@@ -342,7 +412,7 @@ impl McpSession<'_> {
         for _ in 0..PAGES {
             let page: ToolsPage = match self.call("tools/list", params).await {
                 Ok(page) => page,
-                Err(error) if is_mcp_server && error.is_unknown_method(self.is_stateless) => {
+                Err(error) if is_mcp_server && error.is_unknown_method(self.endpoint.is_stateless) => {
                     return Ok(tools);
                 }
                 Err(error) => return Err(error),
@@ -360,7 +430,8 @@ impl McpSession<'_> {
         method: &'static str,
         mut params: Value,
     ) -> Result<T, McpError> {
-        if self.is_stateless {
+        if self.endpoint.is_stateless {
+            self.headers.insert(VERSION, HeaderValue::from_static(STATELESS_PROTOCOL));
             self.headers.insert(METHOD, HeaderValue::from_static(method));
             params["_meta"] = json!({
                 "io.modelcontextprotocol/protocolVersion": STATELESS_PROTOCOL,
@@ -384,8 +455,9 @@ impl McpSession<'_> {
     /// Sends a message; a non-2xx status is an error.
     async fn send(&mut self, message: &Value) -> Result<Response, McpError> {
         let request = self
+            .endpoint
             .client
-            .post(self.url.clone())
+            .post(self.endpoint.url.clone())
             .headers(self.headers.clone())
             .header(ACCEPT, "application/json, text/event-stream")
             .header(CONTENT_TYPE, "application/json")
@@ -430,6 +502,9 @@ impl McpSession<'_> {
                 }
             });
             if let Some(answer) = answer {
+                // The connection can serve another request only after the end of the stream.
+                let rest = async move { while let Ok(Some(_)) = response.chunk().await {} };
+                tokio::spawn(timeout(CLOSE_TIMEOUT, rest));
                 return Ok(answer);
             }
         }
@@ -451,9 +526,9 @@ impl McpSession<'_> {
     }
 
     /// Closes the MCP session, if any. A server may reject this and expire it later.
-    async fn close(self) {
+    pub async fn close(self) {
         if self.headers.contains_key(SESSION) {
-            let request = self.client.delete(self.url.clone()).headers(self.headers);
+            let request = self.endpoint.client.delete(self.endpoint.url.clone()).headers(self.headers);
             drop(timeout(CLOSE_TIMEOUT, request.send()).await);
         }
     }
@@ -496,6 +571,20 @@ mod tests {
         assert_eq!(read.extra.len(), 1);
         assert_eq!(read.extra["inputSchema"].get(), schema);
         assert_eq!(read.arguments(), [("z".to_owned(), true), ("a".to_owned(), false)]);
+    }
+
+    #[test]
+    fn only_a_true_hint_makes_a_tool_read_only() {
+        for (hints, expected) in [
+            (r#"{"readOnlyHint": true}"#, true),
+            (r#"{"readOnlyHint": "true"}"#, false),
+            (r#"{"readOnlyHint": false, "destructiveHint": false}"#, false),
+            ("[true]", false),
+            ("null", false),
+        ] {
+            let tool = tool(&format!(r#"{{"name": "x", "annotations": {hints}}}"#)).unwrap();
+            assert_eq!(tool.is_read_only(), expected, "{hints}");
+        }
     }
 
     #[test]

@@ -52,14 +52,13 @@ pub struct Machine {
 
 /// Number of CPUs a deployment may use.
 pub fn cpu_limit(deployment: &Deployment, usage: &Usage, machine: Machine) -> Option<f64> {
-    let own = deployment.details.as_ref().and_then(|details| details.nano_cpus);
-    let own = own.map(|nano| nano as f64 / 1e9);
+    let own = deployment.own_cpu_limit();
     own.or_else(|| usage.cpus.or(machine.cpus).map(f64::from)).filter(|cpus| *cpus > 0.0)
 }
 
 /// A deployment's memory limit in bytes, or the host's memory if it has none. Never 0.
 pub fn memory_limit(deployment: &Deployment, usage: Option<&Usage>, machine: Machine) -> Option<u64> {
-    let own = deployment.details.as_ref().and_then(|details| details.memory_limit);
+    let own = deployment.own_memory_limit();
     let limit = own.or_else(|| usage.and_then(|usage| usage.memory_limit)).or(machine.memory)?;
     // The engine reports "unlimited" as a huge number.
     Some(limit.min(machine.memory.unwrap_or(u64::MAX))).filter(|limit| *limit > 0)
@@ -86,6 +85,36 @@ pub struct Usage {
     pub disk_write: Option<u64>,
     /// Processes and threads.
     pub processes: Option<u64>,
+    /// CPU throttling since the container started.
+    pub throttling: Throttling,
+    /// CPU throttling between the two samples.
+    pub recent_throttling: Throttling,
+}
+
+/// The kernel's counters of a CPU limit. They are 0 without a limit, and in Podman.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Throttling {
+    /// Scheduler periods, normally of 100 ms, in which the container used the CPU.
+    pub periods: u64,
+    /// Those in which it used up its quota and had to wait.
+    pub throttled: u64,
+}
+
+impl Throttling {
+    fn from_stats(stats: Option<&ContainerCpuStats>) -> Throttling {
+        let data = stats.and_then(|stats| stats.throttling_data.clone()).unwrap_or_default();
+        Throttling { periods: data.periods.unwrap_or(0), throttled: data.throttled_periods.unwrap_or(0) }
+    }
+
+    fn since(self, before: Throttling) -> Throttling {
+        let periods = self.periods.saturating_sub(before.periods);
+        Throttling { periods, throttled: self.throttled.saturating_sub(before.throttled) }
+    }
+
+    /// The percentage of throttled periods; `None` without periods.
+    pub fn percent(self) -> Option<f64> {
+        (self.periods > 0).then(|| self.throttled.min(self.periods) as f64 / self.periods as f64 * 100.0)
+    }
 }
 
 impl Usage {
@@ -105,7 +134,10 @@ impl Usage {
                 those.filter_map(|one| one.value).fold(0, u64::saturating_add)
             })
         };
+        let throttling = Throttling::from_stats(now.cpu_stats.as_ref());
         Usage {
+            throttling,
+            recent_throttling: throttling.since(Throttling::from_stats(before.or(now.cpu_stats.as_ref()))),
             cpu_percent: cpu_percent(now.cpu_stats.as_ref(), before),
             cpus: now.cpu_stats.as_ref().and_then(online_cpus),
             memory: memory.and_then(used_memory),
@@ -134,6 +166,8 @@ impl Usage {
         Usage {
             cpu_percent: used.map(|used| used / elapsed * 100.0),
             cpus: None,
+            recent_throttling: Throttling::from_stats(now.cpu_stats.as_ref())
+                .since(Throttling::from_stats(before.cpu_stats.as_ref())),
             ..Usage::from_stats(now, None)
         }
     }
@@ -273,6 +307,17 @@ mod tests {
         // A counter that decreases, as after a restart, yields zero usage.
         assert_eq!(Usage::from_stats(&before, listed.cpu_stats.as_ref()).cpu_percent, Some(0.0));
         assert_eq!(Usage::from_stats(&listed, None).cpu_percent, None);
+    }
+
+    #[test]
+    fn throttling_is_counted_since_the_start_and_between_samples() {
+        let stats = sample(
+            r#"{"cpu_stats":{"throttling_data":{"periods":200,"throttled_periods":20}},
+            "precpu_stats":{"throttling_data":{"periods":190,"throttled_periods":11}}}"#,
+        );
+        let shares = |usage: Usage| (usage.throttling.percent(), usage.recent_throttling.percent());
+        assert_eq!(shares(Usage::from_stats(&stats, stats.precpu_stats.as_ref())), (Some(10.0), Some(90.0)));
+        assert_eq!(shares(Usage::from_stats(&stats, None)), (Some(10.0), None));
     }
 
     #[test]

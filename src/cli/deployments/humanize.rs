@@ -1,8 +1,10 @@
 //! Human-readable formatting of health levels and ports.
 
 use crate::health::{HealthLevel, Thresholds};
+use crate::output::human::{bytes, percent};
+use crate::platform::Deployment;
 use crate::platform::deployment::Port;
-use crate::platform::resource_usage::UsageSample;
+use crate::platform::resource_usage::{Throttling, UsageSample};
 
 /// Returns the icon and name of a health level.
 pub(in crate::cli) fn level(level: HealthLevel) -> &'static str {
@@ -46,6 +48,23 @@ pub(in crate::cli) fn ports(ports: &[Port]) -> String {
 
 fn protocol(port: &Port) -> String {
     if port.protocol == "tcp" { String::new() } else { format!("/{}", port.protocol) }
+}
+
+/// Lists formatted memory and CPU usage beside the deployment's own limits. Unknown values have no row.
+pub(in crate::cli) fn usage_rows(
+    one: &Deployment,
+    memory: Option<String>,
+    cpu: Option<String>,
+    throttling: Throttling,
+) -> impl Iterator<Item = (&'static str, String)> {
+    let limit = |text: Option<String>| text.map_or("no limit".to_owned(), |text| format!("limit {text}"));
+    let cpu_limit = limit(one.own_cpu_limit().map(|cpus| percent(cpus * 100.0)));
+    let rows = [
+        memory.map(|used| ("Memory", format!("{used}, {}", limit(one.own_memory_limit().map(bytes))))),
+        cpu.map(|used| ("CPU", format!("{used} of one CPU, {cpu_limit}"))),
+        throttling.percent().map(|share| ("Throttled", format!("{} of its CPU periods", percent(share)))),
+    ];
+    rows.into_iter().flatten()
 }
 
 #[cfg(test)]

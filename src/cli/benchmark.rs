@@ -1,0 +1,274 @@
+//! `mcpp benchmark`: calls a deployment's tools repeatedly, and prints their durations and the container's usage.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::{Map, Value, json};
+use tokio::sync::watch;
+
+use super::deployments::{DeploymentFormat, humanize};
+use super::engine_flags::{self, EngineFlags};
+use super::status::parse_interval;
+use super::terminal::terminal_width;
+use super::{
+    CommandError, CommandResult, FAILED, INTERRUPTED, fail, print, print_notice, signals, tools, usage,
+};
+use crate::config::suggest;
+use crate::event::{Nanos, nanos};
+use crate::fleet::benchmark::{self, CallResults, Load, Measurements, ToolCall};
+use crate::health::wording::{argument, count};
+use crate::output::human::table::{TableCell, framed, pairs, wrap};
+use crate::output::human::{self, blank_controls};
+use crate::output::json_yaml::{decimal, object, to_json};
+use crate::platform::Deployment;
+use crate::platform::mcp::ToolInfo;
+use crate::platform::status_collector::StatusCollector;
+
+const EXAMPLES: &str = "\
+Examples:
+  mcpp benchmark filesystem-prod
+  mcpp benchmark github --tool search_code --args '{\"q\": \"TODO\"}' --duration 10s --concurrency 2
+
+The calls are real, and follow each other without a pause. Without --tool, mcpp calls only the tools that declare
+readOnlyHint and require no argument. The exit code is 1 if no call succeeded or the server stopped accepting sessions.";
+
+/// The id of `--tool`.
+pub(super) const CALLED_TOOL: &str = "called_tool";
+
+const STDIO_HINT: &str =
+    "  benchmark needs HTTP; for a stdio server, `mcpp wrap` logs the durations of real calls instead\n";
+
+/// Arguments of `mcpp benchmark`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct BenchmarkArgs {
+    /// Deployment name, id or id prefix, or a template (one of its running deployments is called).
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// Call this tool, even if it writes; repeatable.
+    #[arg(id = CALLED_TOOL, long = "tool", value_name = "TOOL")]
+    pub tools: Vec<String>,
+    /// Pass these arguments, as a JSON object. Give one for each --tool, in the same order.
+    #[arg(long = "args", value_name = "JSON")]
+    pub arguments: Vec<String>,
+    /// Start calls for this long.
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_interval)]
+    pub duration: Duration,
+    /// Call from N sessions at once.
+    #[arg(long, value_name = "N", default_value = "5", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    pub concurrency: u16,
+    /// Count a call as failed after this long.
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_interval)]
+    pub timeout: Duration,
+    /// Use this endpoint: http://HOST:PORT/PATH, or :PORT/PATH or /PATH on the deployment.
+    #[arg(long)]
+    pub url: Option<String>,
+    /// Output format.
+    #[arg(long, value_enum, default_value = "table")]
+    pub format: DeploymentFormat,
+    #[command(flatten)]
+    engine: EngineFlags,
+}
+
+impl BenchmarkArgs {
+    /// Pairs each `--tool` with its `--args`.
+    fn named_calls(&self) -> Result<Vec<ToolCall>, CommandError> {
+        // Repeatable flags are split at line breaks, which JSON may contain.
+        let text = self.arguments.join("\n");
+        let objects: Result<Vec<Map<String, Value>>, _> =
+            serde_json::Deserializer::from_str(&text).into_iter().collect();
+        let objects = objects.map_err(|why| {
+            usage(&format!(r#"--args: {why}; write a JSON object, such as '{{"path": "/data"}}'"#))
+        })?;
+        if !objects.is_empty() && objects.len() != self.tools.len() {
+            return Err(usage("give one --args for each --tool, and '{}' for a tool without arguments"));
+        }
+        let objects = objects.into_iter().chain(std::iter::repeat(Map::new()));
+        let call =
+            |(tool, object): (&String, _)| ToolCall { tool: tool.clone(), arguments: Value::Object(object) };
+        Ok(self.tools.iter().zip(objects).map(call).collect())
+    }
+}
+
+/// Runs the benchmark and prints its results. A signal ends it early.
+pub fn run(args: &BenchmarkArgs) -> CommandResult {
+    let named = args.named_calls()?;
+    let (stop, mut stopped) = watch::channel(false);
+    let caught = signals::listen(stop, INTERRUPTED)?;
+    engine_flags::runtime()?.block_on(async {
+        let find = async {
+            let client = args.engine.connect().await?;
+            let (mut one, url, offer) =
+                tools::find_server(&client, &args.name, args.url.as_deref(), args.timeout, STDIO_HINT)
+                    .await?;
+            let engine = StatusCollector::start(&client).await;
+            one = engine.inspect(one.clone(), false).await.unwrap_or(one);
+            Ok::<_, CommandError>((engine.client, one, url, offer))
+        };
+        let (client, one, url, offer) = tokio::select! {
+            found = find => found?,
+            _ = stopped.wait_for(|stop| *stop) => return Ok(INTERRUPTED),
+        };
+        let calls = choose_calls(&one.name, named, &offer.tools)?;
+        let load =
+            Load { calls, duration: args.duration, concurrency: args.concurrency, timeout: args.timeout };
+        if std::io::stderr().is_terminal() {
+            let names = Vec::from_iter(load.calls.iter().map(|call| blank_controls(&call.tool))).join(", ");
+            let time = human::duration(nanos(load.duration));
+            print_notice(&format!("calling {names} for {time}; Ctrl-C ends early"));
+        }
+        let measured = benchmark::run(&load, &offer.endpoint, &client, &one.id, stopped).await;
+        let code = print(&match args.format {
+            DeploymentFormat::Json => to_json(&to_output(&one, &url, &load, &measured, caught.any())),
+            DeploymentFormat::Table => to_table(&one, &load, &measured, caught.any()),
+        });
+        if caught.any() {
+            return Ok(INTERRUPTED);
+        }
+        if let Some((lost, error)) = &measured.lost_sessions {
+            let (name, all) = (&one.name, load.concurrency);
+            return Err(fail(&format!(
+                "{lost} of {all} sessions ended early: {url} {error}; see `mcpp status {name}`"
+            )));
+        }
+        if measured.results.iter().all(|tool| tool.durations.count() == 0) {
+            return Err(fail("no call succeeded"));
+        }
+        Ok(code)
+    })
+}
+
+fn required_arguments(tool: &ToolInfo) -> impl Iterator<Item = String> {
+    tool.arguments().into_iter().filter_map(|(name, is_required)| is_required.then_some(name))
+}
+
+/// Checks the `named` calls against the offered tools. Without any, selects the tools that are safe to call.
+fn choose_calls(
+    name: &str,
+    named: Vec<ToolCall>,
+    offered: &[ToolInfo],
+) -> Result<Vec<ToolCall>, CommandError> {
+    for call in &named {
+        let Some(tool) = offered.iter().find(|tool| tool.name == call.tool) else {
+            let help = suggest::help(&call.tool, offered.iter().map(|tool| tool.name.as_str()));
+            let help = help.unwrap_or_else(|| "it offers none".to_owned());
+            return Err(fail(&blank_controls(&format!("{name} has no tool '{}'; {help}", call.tool))));
+        };
+        for missing in required_arguments(tool).filter(|key| call.arguments.get(key).is_none()) {
+            print_notice(&blank_controls(&format!(
+                "{} requires the argument '{missing}'; add it to --args",
+                tool.name
+            )));
+        }
+    }
+    if !named.is_empty() {
+        return Ok(named);
+    }
+    let safe = offered.iter().filter(|tool| tool.is_read_only() && required_arguments(tool).next().is_none());
+    let calls = Vec::from_iter(safe.map(|tool| ToolCall { tool: tool.name.clone(), arguments: json!({}) }));
+    if !calls.is_empty() {
+        return Ok(calls);
+    }
+    if offered.is_empty() {
+        return Err(fail(&format!("{name} offers no tools")));
+    }
+    // Names come from the server, and must not turn a pasted line into another command.
+    let suggestion = |tool: &ToolInfo| {
+        let keys = required_arguments(tool).map(|key| format!("\"{}\": …", argument(&key).unwrap_or("…")));
+        let keys = Vec::from_iter(keys).join(", ");
+        let flag = if keys.is_empty() { keys } else { format!(" --args '{{{keys}}}'") };
+        let effect = if tool.is_read_only() { "read-only" } else { "may write" };
+        format!("  mcpp benchmark {name} --tool {}{flag}  # {effect}\n", argument(&tool.name).unwrap_or("…"))
+    };
+    let message =
+        format!("nothing was called: no tool of {name} is read-only and works without arguments; name one:");
+    Err(CommandError::new(FAILED, [message]).with_hint(&String::from_iter(offered.iter().map(suggestion))))
+}
+
+/// The mean, median, 95th percentile and maximum.
+fn statistics(results: &CallResults) -> [Option<Nanos>; 4] {
+    let [median, p95, max] =
+        [results.durations.percentile(50.0), results.durations.percentile(95.0), results.durations.max()]
+            .map(|time| time.map(u64::cast_signed));
+    [results.mean(), median, p95, max]
+}
+
+fn rate(results: &CallResults, measured: &Measurements) -> f64 {
+    decimal(results.counts.calls as f64 / measured.elapsed.as_secs_f64())
+}
+
+fn to_output(
+    one: &Deployment,
+    url: &str,
+    load: &Load,
+    measured: &Measurements,
+    is_stopped: bool,
+) -> impl serde::Serialize {
+    let tools = load.calls.iter().zip(&measured.results).map(|(call, results)| {
+        let [mean, median, p95, max] = statistics(results).map(|time| time.map(|time| decimal(time as f64 / 1e6)));
+        object! {
+            tool: &call.tool,
+            calls: results.counts.calls,
+            failures: results.counts.failures,
+            failures_by_kind: object! {
+                transport: results.transport_failures, protocol: results.protocol_failures, tool: results.tool_failures,
+            },
+            top_failure: results.top_cause().map(|cause| object! { reason: &cause.latest.1, count: cause.count }),
+            calls_per_second: rate(results, measured),
+            mean_ms: mean, median_ms: median, p95_ms: p95, max_ms: max,
+        }
+    });
+    let usage = &measured.usage;
+    object! {
+        deployment: &one.name,
+        url: url,
+        duration_seconds: decimal(measured.elapsed.as_secs_f64()),
+        concurrency: load.concurrency,
+        partial: is_stopped || measured.lost_sessions.is_some(),
+        tools: Vec::from_iter(tools),
+        container: object! {
+            memory_usage: usage.memory,
+            memory_peak: usage.peak_memory,
+            memory_limit: one.own_memory_limit(),
+            cpu_percent: usage.mean_cpu().map(decimal),
+            cpu_peak_percent: usage.peak_cpu.map(decimal),
+            cpu_limit: one.own_cpu_limit(),
+            throttled_percent: usage.throttling.percent().map(decimal),
+        },
+    }
+}
+
+fn to_table(one: &Deployment, load: &Load, measured: &Measurements, is_stopped: bool) -> String {
+    let (mut rows, mut failures, width) = (Vec::new(), String::new(), terminal_width());
+    for (call, results) in load.calls.iter().zip(&measured.results) {
+        let [calls, failed] = [results.counts.calls, results.counts.failures].map(human::grouped);
+        let cells = [&call.tool, &calls, &failed, &format!("{:.1}", rate(results, measured))];
+        let times = statistics(results).map(|time| TableCell::or_unknown(time.map(human::duration)));
+        rows.push(cells.map(|text| TableCell::new(text)).into_iter().chain(times).collect());
+        if let Some(cause) = results.top_cause() {
+            let line = format!(
+                "✗ {}, {} of {failed} failures: {}",
+                call.tool,
+                human::grouped(cause.count),
+                cause.latest.1
+            );
+            failures += &wrap(&blank_controls(&line), width);
+        }
+    }
+    let usage = &measured.usage;
+    let memory = usage.memory.zip(usage.peak_memory);
+    let memory = memory.map(|(last, peak)| format!("{} (peak {})", human::bytes(last), human::bytes(peak)));
+    let cpu = usage.mean_cpu().zip(usage.peak_cpu);
+    let cpu = cpu.map(|(mean, peak)| format!("{} (peak {})", human::percent(mean), human::percent(peak)));
+    let (sessions, time) =
+        (count(load.concurrency.into(), "session"), human::duration(nanos(measured.elapsed)));
+    let header = ["Tool", "Calls", "Failed", "Calls/s", "Mean", "Median", "p95", "Max"];
+    format!(
+        "{}: {sessions} for {time}{}\n",
+        blank_controls(&one.name),
+        if is_stopped { ", interrupted" } else { "" }
+    ) + &framed(&header, &rows, &[0], width, false)
+        + &failures
+        + &pairs(humanize::usage_rows(one, memory, cpu, usage.throttling), "")
+}
