@@ -13,6 +13,7 @@ pub mod findings;
 mod history;
 pub mod html;
 mod lifecycle;
+pub mod performance;
 pub mod query;
 pub mod report;
 pub mod text;

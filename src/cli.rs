@@ -3,6 +3,7 @@
 mod alert_files;
 pub mod alerts;
 pub mod analyze;
+pub mod analyze_performance;
 pub mod benchmark;
 pub mod check;
 pub mod completions;
@@ -129,6 +130,8 @@ enum CliCommand {
     Metrics(Box<metrics::MetricsArgs>),
     /// Check whether deployments log tool calls, errors and durations, and suggest fixes.
     Doctor(doctor::DoctorArgs),
+    /// Find a deployment's slow tools and tight CPU or memory limits, and suggest changes.
+    AnalyzePerformance(analyze_performance::PerformanceArgs),
     /// Call a deployment's named or read-only tools repeatedly, and measure them.
     Benchmark(benchmark::BenchmarkArgs),
     /// Run a stdio server and log each of its tool calls.
@@ -158,7 +161,11 @@ impl CliCommand {
     /// Returns the command's default log filter. Commands with an internal pipeline suppress its warnings.
     fn default_log_filter(&self) -> &'static str {
         match self {
-            CliCommand::Status(_) | CliCommand::List(_) | CliCommand::Metrics(_) | CliCommand::Doctor(_) => {
+            CliCommand::Status(_)
+            | CliCommand::List(_)
+            | CliCommand::Metrics(_)
+            | CliCommand::Doctor(_)
+            | CliCommand::AnalyzePerformance(_) => {
                 "warn,mcpp::sources=error,mcpp::engine=error,mcpp::stages=error"
             }
             // Log entries would overwrite the screen.
@@ -191,6 +198,7 @@ impl CliCommand {
                 | Run(_)
                 | Status(_)
                 | Test(_)
+                | CliCommand::AnalyzePerformance(_)
         )
     }
 }
@@ -258,6 +266,7 @@ fn dispatch(cli: Cli) -> CommandResult {
         Some(CliCommand::Tools(args)) => tools::run(&args),
         Some(CliCommand::Metrics(args)) => metrics::run(&args),
         Some(CliCommand::Doctor(args)) => doctor::run(&args),
+        Some(CliCommand::AnalyzePerformance(args)) => analyze_performance::run(&args),
         Some(CliCommand::Benchmark(args)) => benchmark::run(&args),
         Some(CliCommand::Wrap(args)) => relay::wrap(&args),
         Some(CliCommand::Proxy(args)) => relay::proxy(&args),

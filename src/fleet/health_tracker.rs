@@ -52,6 +52,12 @@ impl SharedCounts {
         SharedCounts { counter: Arc::new(counter), counts: Arc::default() }
     }
 
+    /// Creates a sink that counts events of any age in windows of length `step`.
+    pub fn recording(settings: &HealthSettings, step: Nanos) -> SharedCounts {
+        let counter = ActivityCounter::new(step, None, &settings.team_label);
+        SharedCounts { counter: Arc::new(counter), counts: Arc::default() }
+    }
+
     /// Takes the counts since the last call.
     pub fn take(&self) -> LogCounts {
         std::mem::take(&mut self.counts.lock().unwrap_or_else(PoisonError::into_inner))

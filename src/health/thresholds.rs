@@ -69,6 +69,13 @@ impl Thresholds {
     }
 }
 
+impl Slower {
+    /// The highest tolerated 95th percentile of a tool with this usual one, in seconds.
+    pub fn tolerated(&self, usual: f64) -> f64 {
+        self.p95.0.as_secs_f64().max(self.factor * usual)
+    }
+}
+
 const fn minutes(count: u64) -> Interval {
     Interval(Duration::from_secs(60 * count))
 }

@@ -1,12 +1,13 @@
 //! The rules about tool calls. They add up the deployments of a template and team.
 
+use super::thresholds::Slower;
 use super::wording::{count, past_time};
 use super::{Facts, Finding, Rule, Severity, Subject, outages};
 use crate::activity::causes::top_causes;
 use crate::activity::counts::{Durations, Merge as _, Service};
 use crate::activity::history::{ServiceHistory, ToolHistory};
 use crate::activity::periods::WEEK;
-use crate::event::{DAY, nanos};
+use crate::event::{DAY, Nanos, nanos};
 use crate::output::human::{duration, time_span};
 
 /// The name of a tool in a message.
@@ -54,25 +55,53 @@ fn p95<'a>(parts: impl IntoIterator<Item = &'a Durations>, min_calls: u64) -> Op
     all.quantile(0.95).filter(|_| all.count() >= min_calls)
 }
 
-/// Finds the tools that are slower than on the previous days, or else than in their earliest calls.
-pub fn slower(facts: &Facts<'_>) -> Vec<Finding> {
-    let limits = facts.settings.limits.slower;
-    let (start, tolerated) = (facts.now - nanos(limits.within.0), limits.p95.0.as_secs_f64());
-    let check = |(service, name, tool): (&Service, &String, &ToolHistory)| {
+/// The 95th percentiles of a tool that is slower than usual, in seconds.
+#[derive(Clone, Copy, Debug)]
+pub struct Slowdown {
+    /// On the previous days, or else in the earliest calls.
+    pub usual: f64,
+    /// In the rule's window.
+    pub current: f64,
+    /// The end of the first part of that window that is too slow.
+    pub since: Nanos,
+}
+
+impl Slowdown {
+    /// Compares the window that ends at `now` with the tool's history.
+    pub fn find(tool: &ToolHistory, limits: Slower, now: Nanos) -> Option<Slowdown> {
+        let (start, tolerated) = (now - nanos(limits.within.0), limits.p95.0.as_secs_f64());
         let mut recent = tool.windows.range(start + 1..);
         // Merging is costly, and the whole cannot be slower than its slowest part.
         recent.clone().find(|(_, part)| part.durations.quantile(0.95) > Some(tolerated))?;
         let usual = p95(tool.days.range(..=start).map(|(_, day)| day), limits.calls)
             .or_else(|| p95([&tool.earliest], limits.calls))?;
-        let limit = tolerated.max(limits.factor * usual);
+        let limit = limits.tolerated(usual);
         let current = p95(tool.after(start).map(|part| &part.durations), limits.calls)?;
         let (since, _) =
             recent.find(|(_, part)| current > limit && part.durations.quantile(0.95) > Some(limit))?;
-        let [current, usual] = [current, usual].map(|seconds| duration((seconds * 1e9) as i64));
-        let problem = format!("is slower, p95 {current}, usually {usual}");
+        Some(Slowdown { usual, current, since: *since })
+    }
+
+    /// Formats both percentiles.
+    pub fn figures(&self) -> String {
+        let [current, usual] = [self.current, self.usual].map(|seconds| duration((seconds * 1e9) as i64));
+        format!("p95 {current}, usually {usual}")
+    }
+}
+
+/// Finds the tools that are slower than on the previous days, or else than in their earliest calls.
+pub fn slower(facts: &Facts<'_>) -> Vec<Finding> {
+    let check = |(service, name, tool): (&Service, &String, &ToolHistory)| {
+        let found = Slowdown::find(tool, facts.settings.limits.slower, facts.now)?;
         Some(Finding {
-            since: Some(*since),
-            ..about_tool(Rule::Slower, Severity::Warning, service, name, &problem)
+            since: Some(found.since),
+            ..about_tool(
+                Rule::Slower,
+                Severity::Warning,
+                service,
+                name,
+                &format!("is slower, {}", found.figures()),
+            )
         })
     };
     tools(facts).filter_map(check).collect()

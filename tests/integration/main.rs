@@ -81,5 +81,6 @@ mod terminal;
 mod tls;
 mod tool_records;
 mod tools;
+mod tuning;
 mod watch;
 mod wrap;
