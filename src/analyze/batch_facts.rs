@@ -66,7 +66,6 @@ impl BatchFacts {
     pub(super) fn add(&mut self, batch: &Batch) {
         // After a panic, the lines of a batch arrive one by one before a merge.
         let base = self.origins.len();
-        self.log.clone_from(&batch.partition.name);
         let origins = batch
             .origins
             .iter()

@@ -19,12 +19,15 @@ use crate::output::{SendError, SummarySink};
 pub struct Collector {
     totals: Arc<Mutex<Totals>>,
     stop: watch::Sender<bool>,
+    /// With a trailing slash. Files are named relative to it.
+    working_dir: String,
 }
 
 impl Collector {
     /// Creates a collector that sets `stop` if the totals exceed a limit.
     pub fn new(totals: Totals, stop: watch::Sender<bool>) -> Collector {
-        Collector { totals: Arc::new(Mutex::new(totals)), stop }
+        let working_dir = std::env::current_dir().map(|dir| dir.join("").display().to_string());
+        Collector { totals: Arc::new(Mutex::new(totals)), stop, working_dir: working_dir.unwrap_or_default() }
     }
 
     /// Takes the totals, after the run.
@@ -41,6 +44,8 @@ impl Reducer for Collector {
     type Delta = BatchFacts;
 
     fn absorb(&self, facts: &mut BatchFacts, batch: &Batch) {
+        let name = &batch.partition.name;
+        name.strip_prefix(&self.working_dir).unwrap_or(name).clone_into(&mut facts.log);
         facts.add(batch);
     }
 

@@ -1,6 +1,6 @@
 //! A report as text for a terminal, as Markdown, and its tools as CSV.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::DateTime;
 
@@ -224,16 +224,17 @@ fn sections(report: &Report, top: usize) -> Vec<Section> {
         let when = clock.range(Some(run.first), Some(run.last));
         vec![run.deployment.clone(), when, grouped(run.exits), run.cause.clone().unwrap_or_default()]
     });
+    let mut alike = BTreeMap::<_, Vec<Timestamp>>::new();
+    for exit in &report.exits {
+        alike.entry((&exit.deployment, exit.code, &exit.cause)).or_default().push(exit.timestamp);
+    }
+    let mut alike = Vec::from_iter(alike);
     // Failures come first, because one-call containers exit all the time.
-    let (failed, clean): (Vec<_>, Vec<_>) = report.exits.iter().partition(|exit| exit.code != Some(0));
-    let exits = failed.into_iter().chain(clean).map(|exit| {
-        let code = exit.code.map_or(UNKNOWN.to_owned(), |code| code.to_string());
-        vec![
-            exit.deployment.clone(),
-            clock.time(exit.timestamp),
-            code,
-            exit.cause.clone().unwrap_or_default(),
-        ]
+    alike.sort_by_key(|((_, code, _), times)| (*code == Some(0), times[0]));
+    let exits = alike.into_iter().map(|((deployment, code, cause), times)| {
+        let when = clock.range(times.first().copied(), times.last().copied());
+        let code = code.map_or(UNKNOWN.to_owned(), |code| code.to_string());
+        vec![deployment.clone(), when, grouped(times.len() as u64), code, cause.clone().unwrap_or_default()]
     });
     let changes = report.changes.iter().map(|change| {
         let images = image_change(change.image_before.as_deref(), change.image.as_deref());
@@ -244,7 +245,7 @@ fn sections(report: &Report, top: usize) -> Vec<Section> {
         section("ERRORS", &["where", "when", "count", "pattern"], 2, groups(false)),
         section("TRACEBACKS", &["where", "when", "count", "exception (last own frame)"], 2, groups(true)),
         section("CRASH LOOPS", &["deployment", "when", "exits", "cause"], 2, loops.collect()),
-        section("EXITS", &["deployment", "when", "code", "cause"], 2, exits.collect()),
+        section("EXITS", &["deployment", "when", "exits", "code", "cause"], 2, exits.collect()),
         section("REDEPLOYS", &["deployment", "when", "image"], 2, changes.collect()),
     ];
     let compare = report.compare.as_ref().map(|compare| comparison(compare, clock, top));

@@ -285,7 +285,7 @@ fn cut_archive_gives_a_partial_report() {
     let found =
         analyze(&[&cut, "--format", "json"]).assert_code(1).assert_stderr_contains("cut.gz").json_document();
     assert!(found["partial"] == true && (4_000..8_000).contains(&found["records"].as_u64().unwrap()));
-    analyze(&["missing.ndjson"]).assert_code(1).assert_stderr_contains("no such file");
+    assert_eq!(analyze(&["missing.ndjson"]).assert_code(1).assert_stderr_contains("no such file").text(), "");
 }
 
 #[test]
