@@ -1,5 +1,7 @@
 //! Reads the text of an error record, and derives the key of its group.
 
+use std::borrow::Cow;
+
 use super::traceback;
 use crate::event::{Event, Field, Value};
 use crate::lexer::pattern;
@@ -16,7 +18,7 @@ const TRACEBACK_KEYS: [&str; 7] =
 /// One error.
 #[derive(Debug)]
 pub struct ErrorText {
-    /// The message, followed by the fields with the reason and the traceback.
+    /// The message, followed by the fields with the reason and the traceback. It may have control characters.
     pub whole: String,
     /// The one line that gives the cause.
     pub reason: String,
@@ -32,14 +34,14 @@ impl ErrorText {
     /// Reads an error record. `scratch` is a reusable buffer.
     pub fn from_event(event: &Event<'_>, scratch: &mut Vec<u8>) -> ErrorText {
         let (batch, row) = (event.batch, event.row());
-        let mut whole = clean(batch.text.plain(row.message, scratch), false).into_owned();
+        let mut whole = to_text(batch.text.plain(row.message, scratch)).into_owned();
         if row.fields_len > 0 {
             let tracebacks = TRACEBACK_KEYS.iter().map(|key| batch.own_value(row, key.as_bytes()));
             for value in failure_reason::field(event).into_iter().chain(tracebacks) {
                 if let Value::Text(_) | Value::Escaped(_) = value {
                     scratch.clear();
                     write_value(value, scratch);
-                    let text = clean(scratch, false);
+                    let text = to_text(scratch);
                     if !whole.contains(&*text) {
                         whole.extend(["\n", &text]);
                     }
@@ -48,9 +50,14 @@ impl ErrorText {
         }
         let (reason, mask, has_traceback, frame) = match traceback::find(&whole) {
             Some(found) => {
-                let reason = failure_reason::truncated(found.exception);
+                let reason = failure_reason::truncated(&clean(found.exception.as_bytes(), true));
                 let mask = pattern::mask(&without_quoted(&reason));
-                (reason, mask, true, found.frame)
+                (
+                    reason,
+                    mask,
+                    true,
+                    found.frame.map(|frame| failure_reason::truncated(&clean(frame.as_bytes(), true))),
+                )
             }
             None => {
                 let mut reason = failure_reason::of_error(event);
@@ -69,15 +76,21 @@ impl ErrorText {
     }
 }
 
+/// Like `String::from_utf8_lossy`, which is several times slower for valid text.
+fn to_text(bytes: &[u8]) -> Cow<'_, str> {
+    std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
+}
+
 /// The class of a failed call whose record gives no reason, or the first line of any other error.
 fn fallback_reason(event: &Event<'_>, whole: &str) -> String {
     match event.batch.value(event.index, Field::TOOL_ERROR) {
         Value::Text(class) | Value::Escaped(class) if class != b"tool" => {
             failure_reason::truncated(&clean(class, true))
         }
-        Value::Missing if !whole.trim().is_empty() => {
-            failure_reason::truncated(whole.trim().lines().next().unwrap_or_default())
-        }
+        Value::Missing if !whole.trim().is_empty() => failure_reason::truncated(&clean(
+            whole.trim().lines().next().unwrap_or_default().as_bytes(),
+            true,
+        )),
         _ => "no reason in the log".to_owned(),
     }
 }

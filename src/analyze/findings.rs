@@ -14,6 +14,7 @@ use crate::activity::counts::Merge as _;
 use crate::event::{DAY, HOUR, Level, Nanos};
 use crate::health::Thresholds;
 use crate::lexer::pattern;
+use crate::output::human::clean;
 use crate::stages::redact::mask_text;
 
 /// Records that are further than this from the others have a wrong time.
@@ -205,7 +206,7 @@ fn error_groups<'a>(totals: &'a Totals, patterns: &Patterns<'_>) -> Groups<'a> {
             count: kinds.iter().map(|kind| kind.count).sum(),
             first: span.ends().map(|(first, _)| Timestamp(first)),
             last: span.ends().map(|(_, last)| Timestamp(last)),
-            example: example.map(|(_, text)| mask_text(text)).unwrap_or_default(),
+            example: example.map(|(_, text)| mask_text(&clean(text.as_bytes(), false))).unwrap_or_default(),
             frame: key.frame.clone(),
             series: series.into_iter().collect(),
         };

@@ -1,7 +1,12 @@
 //! Finds the exception of a traceback, and its last frame outside libraries: Python's, also in Rich's box, and Node's.
 
+use std::sync::LazyLock;
+
+use memchr::memmem::Finder;
+
 /// The line with which Python starts a traceback.
 const PYTHON_HEADER: &str = "Traceback (most recent call last)";
+static HEADER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(PYTHON_HEADER));
 
 /// The start of a frame in a stack trace of Node.
 const NODE_FRAME: &str = "\n    at ";
@@ -22,27 +27,38 @@ pub struct Traceback<'a> {
 /// Finds the traceback in a text. Of chained ones it takes the first with a frame outside libraries, because frameworks
 /// wrap the application's exception, and libraries their own.
 pub fn find(text: &str) -> Option<Traceback<'_>> {
-    if !text.contains('\n') {
-        return None;
+    let mut headers = HEADER.find_iter(text.as_bytes()).peekable();
+    let mut first = None;
+    while let Some(at) = headers.next() {
+        match python(&text[at + PYTHON_HEADER.len()..headers.peek().copied().unwrap_or(text.len())]) {
+            Some(found) if found.frame.is_some() => return Some(found),
+            found => first = first.or(found),
+        }
     }
-    let chain = text.split(PYTHON_HEADER).skip(1).filter_map(python);
-    chain.min_by_key(|traceback| traceback.frame.is_none()).or_else(|| node(text))
+    first.or_else(|| node(text))
 }
 
 /// Parses the text after a header.
 fn python(text: &str) -> Option<Traceback<'_>> {
-    let (mut frame, mut wrapped) = (None, String::new());
+    if let Some(lines) = text.strip_prefix(": | ").filter(|lines| !lines.contains('\n')) {
+        // A formatter has joined the lines.
+        let mut lines = lines.rsplit('|').map(str::trim);
+        let exception = lines.next().filter(|line| is_exception(line))?;
+        return Some(Traceback { exception, frame: lines.find_map(plain_frame) });
+    }
+    let (mut frames, mut boxed_frame, mut wrapped) = (Vec::new(), None, String::new());
     for line in text.lines().skip(1) {
         // The members of an exception group are indented with bars.
-        let line = line.trim_start().strip_prefix("| ").unwrap_or(line);
-        let found = if let Some(boxed) = line.trim().strip_prefix('│') {
-            rich_frame(boxed, &mut wrapped)
+        let line = line.trim_ascii_start().strip_prefix("| ").unwrap_or(line);
+        let trimmed = line.trim_ascii();
+        if trimmed.starts_with("File \"") {
+            frames.push(trimmed);
+        } else if let Some(boxed) = trimmed.strip_prefix('│') {
+            boxed_frame = rich_frame(boxed, &mut wrapped).or(boxed_frame);
         } else if is_exception(line) {
-            return Some(Traceback { exception: line.trim(), frame });
-        } else {
-            plain_frame(line)
-        };
-        frame = found.or(frame);
+            let frame = frames.into_iter().rev().find_map(plain_frame).or(boxed_frame);
+            return Some(Traceback { exception: trimmed, frame });
+        }
     }
     None
 }
@@ -58,8 +74,11 @@ fn is_exception(line: &str) -> bool {
 
 /// `File "/app/server.py", line 88, in main`
 fn plain_frame(line: &str) -> Option<String> {
-    let (file, rest) = line.trim_start().strip_prefix("File \"")?.split_once("\", line ")?;
-    own_frame(file, rest.split_once(", in ").map(|(_, function)| function.trim()))
+    let (file, rest) = line.strip_prefix("File \"")?.split_once('"')?;
+    own_frame(
+        file,
+        rest.strip_prefix(", line ")?.split_once(',').and_then(|(_, rest)| rest.strip_prefix(" in ")),
+    )
 }
 
 /// `/app/server.py:41 in get_page`, which Rich wraps anywhere. `wrapped` has the earlier lines, without spaces.
@@ -79,7 +98,7 @@ fn rich_frame(line: &str, wrapped: &mut String) -> Option<String> {
 
 /// `Error: message`, then `at function (/app/index.js:10:5)` or `at /app/index.js:10:5`, innermost first.
 fn node(text: &str) -> Option<Traceback<'_>> {
-    let (head, frames) = text.split_once(NODE_FRAME)?;
+    let (head, frames) = Some(text).filter(|text| text.contains('\n'))?.split_once(NODE_FRAME)?;
     let names_error = |line: &&str| line.split([':', ' ']).next().is_some_and(|name| name.ends_with("Error"));
     let exception = head.lines().rev().find(names_error).or(head.lines().next())?;
     let mut frames = frames.split(NODE_FRAME).filter_map(|frame| {
@@ -150,6 +169,8 @@ TypeError: x is not a function
     at async readIssue (file:///app/dist/issues.js:10:5)
     at /app/dist/index.js:3:1";
 
+    const JOINED: &str = r#"Traceback (most recent call last): |   File "/app/a.py", line 1, in save |     write() | OSError: full"#;
+
     const GROUP: &str = r#"  + Exception Group Traceback (most recent call last):
   |   File "/usr/lib/python3.12/asyncio/runners.py", line 194, in run
   | ExceptionGroup: unhandled errors in a TaskGroup (1 sub-exception)
@@ -168,6 +189,7 @@ TypeError: x is not a function
             (in_library, "ConnectionRefusedError: [Errno 111] Connection refused", None),
             (RICH, "KeyError: 'guide'", Some("/app/handlers/pages_and_sections.py in get_page")),
             (NODE, "TypeError: x is not a function", Some("/app/dist/issues.js in readIssue")),
+            (JOINED, "OSError: full", Some("/app/a.py in save")),
             (GROUP, "Busy", Some("/app/server.py in poll")),
         ] {
             assert_eq!(find(text), Some(Traceback { exception, frame: frame.map(str::to_owned) }));

@@ -19,7 +19,11 @@ pub fn clean(text: &[u8], terminal: bool) -> Cow<'_, str> {
 fn clean_slow_path(text: &str, terminal: bool) -> String {
     let mut out = String::with_capacity(text.len() + 16);
     let mut rest = text;
-    while let Some(c) = rest.chars().next() {
+    loop {
+        let harmless = rest.bytes().position(|byte| !(32..127).contains(&byte)).unwrap_or(rest.len());
+        out.push_str(&rest[..harmless]);
+        rest = &rest[harmless..];
+        let Some(c) = rest.chars().next() else { return out };
         let (current, after) = (rest, &rest[c.len_utf8()..]);
         rest = after;
         match c {
@@ -40,7 +44,6 @@ fn clean_slow_path(text: &str, terminal: bool) -> String {
             c => out.push(c),
         }
     }
-    out
 }
 
 /// Like [`clean`], but keeps tabs and returns bytes. Used for the raw and template formats.
