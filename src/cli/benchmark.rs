@@ -28,7 +28,7 @@ use crate::platform::status_collector::StatusCollector;
 const EXAMPLES: &str = "\
 Examples:
   mcpp benchmark filesystem-prod
-  mcpp benchmark github --tool search_code --args '{\"q\": \"TODO\"}' --duration 10s --concurrency 2
+  mcpp benchmark github --tool search_code --args '{\"q\": \"auth\"}' --duration 10s --concurrency 2
 
 The calls are real, and follow each other without a pause. Without --tool, mcpp calls only the tools that declare
 readOnlyHint and require no argument. The exit code is 1 if no call succeeded or the server stopped accepting sessions.";
