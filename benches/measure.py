@@ -1,5 +1,6 @@
-"""Runs a command and measures it. Shared by the workloads of whole.sh."""
+"""Runs a command and measures it. Shared by whole.sh and offline.sh."""
 
+import argparse
 import contextlib
 import os
 import signal
@@ -40,6 +41,15 @@ class Figures(NamedTuple):
 
 def medians(runs: Iterable[Figures]) -> Figures:
     return Figures(*(statistics.median(column) for column in zip(*runs, strict=True)))
+
+
+def parse_size(text: str) -> int:
+    """Reads the value of --size, in bytes."""
+    units, number = {"B": 1, "KB": 10**3, "MB": 10**6, "GB": 10**9}, text.rstrip("KMGB")
+    try:
+        return int(float(number) * units[text[len(number):] or "B"])
+    except (ValueError, KeyError):
+        raise argparse.ArgumentTypeError(f"{text}: expected a size such as 20MB or 1GB") from None
 
 
 def expect(what: str, found: object, truth: object) -> None:

@@ -26,6 +26,7 @@ from measure import (
     get,
     measured,
     medians,
+    parse_size,
 )
 
 # Goals in MB per CPU-second, for a machine whose yardstick is 908.
@@ -35,8 +36,6 @@ WORKS = [*GOALS, "W2a-set", "W4-unsaved", "W4-bulk", "W4-kafka", *everyday.WORKS
 YARDSTICK = 908
 # MiB of peak memory.
 MEMORY = 40
-
-UNITS = {"B": 1, "KB": 10**3, "MB": 10**6, "GB": 10**9}
 
 
 def main() -> None:
@@ -106,7 +105,7 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="benches/whole.sh")
     parser.add_argument("works", nargs="*", metavar="WORK", help=f"{' '.join(WORKS)}; all by default")
     parser.add_argument("--input", metavar="FILE", help="a json-file log with FILE.truth.json beside it")
-    parser.add_argument("--size", default="1GB", help="size of the generated data, 1GB by default")
+    parser.add_argument("--size", type=parse_size, default="1GB", help="size of the generated data, 1GB by default")
     parser.add_argument("--runs", type=int, default=3, help="runs per workload; medians are shown")
     parser.add_argument("--strict", action="store_true", help="fail if a goal is missed")
     parser.add_argument("--beside", choices=["fluent-bit"], help=f"also run this peer on {' '.join(fluent_bit.WORKS)}")
@@ -117,11 +116,6 @@ def arguments() -> argparse.Namespace:
     for work in args.works:
         if work not in WORKS:
             parser.error(f"unknown workload {work}; choose from {' '.join(WORKS)}")
-    number = args.size.rstrip("KMGB")
-    try:
-        args.size = int(float(number) * UNITS[args.size[len(number):] or "B"])
-    except (ValueError, KeyError):
-        parser.error(f"--size {args.size}: expected a size such as 20MB or 1GB")
     return args
 
 
