@@ -8,6 +8,7 @@ pub mod ansi;
 pub mod date_order;
 pub mod escape;
 pub mod json;
+pub mod json_string;
 pub mod key_value;
 pub mod level;
 pub mod pattern;

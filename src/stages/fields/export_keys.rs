@@ -29,6 +29,9 @@ const KEY_ORDER: [&[u8]; 14] = [
 const MESSAGE: usize = 2;
 const LOGGER: usize = KEY_ORDER.len() - 1;
 
+/// Length of an exported timestamp.
+pub const TIME_LEN: usize = 30;
+
 /// The start of an exported line that has a time; `0` stands for any digit.
 const EXPORT_START: &[u8] = br#"{"timestamp":"0000-00-00T00:00:00.000000000Z","#;
 const EXPORT_START_LEN: usize = EXPORT_START.len();
@@ -145,7 +148,15 @@ fn export_start_len(text: &[u8]) -> usize {
     EXPORT_START.iter().zip(text).take_while(matches).count()
 }
 
+/// Whether a key after the leading ones has no effect on how the line is parsed, and so is only a record field.
+#[inline(always)]
+pub fn is_plain_field(key: &[u8]) -> bool {
+    // `pid` and `hostname` matter only together with `name`.
+    matches!(role(key), None | Some(KeyRole::Family)) && !matches!(key, b"event.kind" | b"cut")
+}
+
 /// Whether the text has the export's timestamp format: `2026-11-22T12:00:00.000000001Z`.
-fn is_time(text: &[u8]) -> bool {
-    text.len() == 30 && text[19] == b'.' && text[29] == b'Z'
+#[inline(always)]
+pub fn is_time(text: &[u8]) -> bool {
+    text.len() == TIME_LEN && text[19] == b'.' && text[29] == b'Z'
 }

@@ -5,6 +5,7 @@
 //! * Among equally ranked keys, the first with a valid value is used. A member with an invalid value stays a field.
 
 mod escaped;
+mod exported;
 mod journal;
 mod nested;
 mod repair;
@@ -264,11 +265,7 @@ impl JsonReader {
                 let value = &text[m.value.0..m.value.1];
                 cells[index] = match index {
                     1 => Cell::Bool(value == b"true"),
-                    3 => match json::parse_number(value) {
-                        Value::Int(ms) => Cell::Duration(ms.saturating_mul(1_000_000)),
-                        Value::Float(ms) => Cell::Duration((ms * 1e6).round() as i64),
-                        _ => Cell::Missing,
-                    },
+                    3 => duration_of_milliseconds(value),
                     _ => Cell::Text(scalar(span, *m)),
                 };
                 picked.tool[index] = *at;
@@ -399,6 +396,15 @@ impl RecordSource {
             is_file: batch.partition.identity != Identity::Container,
             has_container: batch.origin(row).origin.container.is_some(),
         }
+    }
+}
+
+/// Converts the number in `tool_duration_ms`.
+fn duration_of_milliseconds(number: &[u8]) -> Cell {
+    match json::parse_number(number) {
+        Value::Int(ms) => Cell::Duration(ms.saturating_mul(1_000_000)),
+        Value::Float(ms) => Cell::Duration((ms * 1e6).round() as i64),
+        _ => Cell::Missing,
     }
 }
 

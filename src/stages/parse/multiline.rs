@@ -72,6 +72,7 @@ pub struct MultilineBatch<'a> {
     batch: &'a mut Batch,
     scratch: &'a mut MultilineScratch,
     now: Nanos,
+    /// The batch may contain ANSI codes.
     has_ansi: bool,
     prefiltered: bool,
     /// The settings and the kind of partition allow lines of an export.
@@ -92,6 +93,15 @@ fn join_deadline(last: Nanos) -> Nanos {
     last.saturating_add(join_timeout(last))
 }
 
+/// Whether the batch's text contains ANSI codes, escaped or not.
+fn contains_ansi(batch: &Batch) -> bool {
+    let buf = batch.text.buf();
+    memchr(ESC, &batch.text.side).is_some()
+        || batch.unicode_escapes
+            && (memchr(ESC, buf).is_some()
+                || memmem::find_iter(buf, b"\\u001").any(|at| matches!(buf.get(at + 5), Some(b'b' | b'B'))))
+}
+
 impl<'a> MultilineBatch<'a> {
     /// Prepares the scratch space for a batch and restores the open records.
     pub fn new(
@@ -103,12 +113,6 @@ impl<'a> MultilineBatch<'a> {
     ) -> MultilineBatch<'a> {
         scratch.parser.next_batch();
         state.batches += 1;
-        let buf = batch.text.buf();
-        let has_ansi = memchr(ESC, &batch.text.side).is_some()
-            || batch.unicode_escapes
-                && (memchr(ESC, buf).is_some()
-                    || memmem::find_iter(buf, b"\\u001")
-                        .any(|at| matches!(buf.get(at + 5), Some(b'b' | b'B'))));
         let prefiltered = parse.prefilter.is_some() && !batch.rows.is_empty() && !batch.is_tapped;
         if prefiltered && !batch.hits.is_searched() {
             parse.search(batch);
@@ -143,7 +147,7 @@ impl<'a> MultilineBatch<'a> {
             batch,
             scratch,
             now,
-            has_ansi,
+            has_ansi: true,
             prefiltered,
             deadline,
             remap_rows,
@@ -164,11 +168,15 @@ impl<'a> MultilineBatch<'a> {
         if self.remap_rows {
             self.scratch.row_map.resize(rows.len(), u32::MAX);
         }
+        // The lines of an export need no search for ANSI codes.
+        let mut at = self.read_exported(&rows, 0);
+        self.has_ansi = at < rows.len() && contains_ansi(self.batch);
         let use_fast_path = self.can_use_fast_path();
-        for (at, row) in rows.iter().enumerate() {
+        while let Some(row) = rows.get(at) {
             if !(use_fast_path && self.try_fast_path(at as u32, row)) {
                 self.push_line(at as u32, row);
             }
+            at = self.read_exported(&rows, at + 1);
         }
         self.buffer_open_records();
         if self.skipped.records > 0 {
@@ -1007,6 +1015,7 @@ fn classify_start(line: &[u8]) -> Option<LineStart> {
 impl MultilineBatch<'_> {
     /// Parses every record in the batch again.
     pub fn reparse(mut self) {
+        self.has_ansi = contains_ansi(self.batch);
         // Saved state may contain an open record from a run in which this stage joined lines.
         for slot in 0..self.state.slots.len() {
             if self.scratch.open[slot].live {

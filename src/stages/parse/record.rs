@@ -9,11 +9,12 @@
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
+use fearless_simd::Simd;
 use memchr::memchr;
 
 use super::continuation::{ContinuationState, RecordClass};
 use super::formats;
-use super::formats::{FieldValue, ParsedLine, logfmt};
+use super::formats::{FieldValue, LineTime, ParsedLine, logfmt};
 use super::json::{ExtraFields, JsonReader, JsonRecord};
 use super::line_prefix;
 use super::line_shape::{self, trim_end};
@@ -45,7 +46,7 @@ pub struct RecordParser {
     json: JsonReader,
     /// Field names implied by log formats, as spans of this batch.
     names: Vec<(&'static str, Span)>,
-    /// Indexes of the origins named by lines of this batch.
+    /// Indexes of the origins named by lines of this batch, by a hash of the names or of the members that have them.
     batch_origins: FxHashMap<u64, u16>,
     origins: FxHashMap<u64, Arc<SharedOrigin>>,
     text: Vec<u8>,
@@ -307,25 +308,60 @@ impl RecordParser {
         if doc.exported {
             row.flags.set(RowFlags::EXTRACTED);
         }
-        if let Some(from) = doc.origin {
-            self.set_origin(batch, row, from);
+        if let Some([deployment, template, container, stream]) = doc.origin {
+            match batch.text.stored(stream) {
+                b"stdout" => row.stream = OutputStream::Stdout,
+                b"stderr" => row.stream = OutputStream::Stderr,
+                _ => {}
+            }
+            self.set_origin(batch, row, [deployment, template, container]);
         }
         doc.extra
     }
 
-    /// Sets the origin that an exported record names.
-    fn set_origin(&mut self, batch: &mut Batch, row: &mut Row, from: [Span; 4]) {
-        let text = &batch.text;
-        match text.stored(from[3]) {
-            b"stdout" => row.stream = OutputStream::Stdout,
-            b"stderr" => row.stream = OutputStream::Stderr,
-            _ => {}
+    /// Like [`RecordParser::read_line`], for a line in the source's buffer that has the export's format. Returns `None`,
+    /// and changes nothing, for any other line.
+    #[inline(always)]
+    pub fn read_exported<S: Simd>(
+        &mut self,
+        simd: S,
+        batch: &mut Batch,
+        row: &mut Row,
+        zone_state: &mut ZoneState,
+    ) -> Option<ExtraFields> {
+        let first_pair = batch.pairs.len();
+        let Some(record) = self.json.read_exported(simd, batch.text.buf(), row.raw, &mut batch.pairs) else {
+            batch.pairs.truncate(first_pair);
+            return None;
+        };
+        row.flags.set(RowFlags::PARSED);
+        row.flags.set(RowFlags::JSON);
+        if record.is_marked {
+            row.flags.set(RowFlags::EXTRACTED);
         }
-        if from[..3].iter().all(|name| name.is_empty()) {
+        (row.level, row.message, row.stream) = (record.level, record.message, record.stream);
+        row.fields_start = first_pair as u32;
+        row.fields_len = (batch.pairs.len() - first_pair).min(usize::from(u16::MAX)) as u16;
+        set_time(batch, row, Some(LineTime::Known(record.time)), zone_state, None);
+        let hash = xxhash_rust::xxh3::xxh3_64(batch.text.stored(record.origin_text));
+        match self.batch_origins.get(&hash) {
+            Some(&origin) => row.origin = origin,
+            None => {
+                self.set_origin(batch, row, record.origin);
+                self.batch_origins.insert(hash, row.origin);
+            }
+        }
+        Some(record.extra)
+    }
+
+    /// Sets the origin that an exported record names by deployment, template and container.
+    fn set_origin(&mut self, batch: &mut Batch, row: &mut Row, from: [Span; 3]) {
+        let text = &batch.text;
+        if from.iter().all(|name| name.is_empty()) {
             return;
         }
         self.text.clear();
-        for part in &from[..3] {
+        for part in &from {
             self.text.extend_from_slice(text.stored(*part));
             self.text.push(b'"');
         }

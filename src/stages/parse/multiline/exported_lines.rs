@@ -3,10 +3,14 @@
 //! * Such a line neither continues a record nor starts one of several lines.
 //! * If it is not valid JSON, it is flagged [`RowFlags::DAMAGED`] and stays text. A whole record after the cut, as `cat`
 //!   leaves it, becomes an event of its own.
+//! * A run of valid lines bypasses the multiline rules.
 //! * A container's own output is never taken for an export here, even if it is read from a file.
 
+use fearless_simd::{Level, Simd, dispatch};
+
+use super::super::record::finish_record;
 use super::{ContinuationState, MultilineBatch, Parse, ParseFormat, RecordClass};
-use crate::event::{Batch, Identity, NO_TIME, Row, RowFlags};
+use crate::event::{Batch, Identity, Levels, NO_TIME, OutputStream, Row, RowFlags};
 use crate::stages::fields::export_keys::{find_appended_record, starts_like_export};
 
 /// Whether the settings and the kind of partition allow lines of an export.
@@ -22,6 +26,15 @@ fn is_unframed(row: &Row) -> bool {
     row.engine_time == NO_TIME && row.origin == 0 && !row.raw.is_escaped()
 }
 
+/// Whether the row is an ordinary line in the source's buffer, as the fast path requires.
+#[inline(always)]
+fn is_candidate(row: &Row) -> bool {
+    is_unframed(row)
+        && row.flags == RowFlags::default()
+        && row.stream == OutputStream::None
+        && !row.raw.is_side()
+}
+
 /// Whether a row, whose raw text is `line`, is a whole or damaged line of an export.
 #[inline(always)]
 pub(super) fn is_export_line(row: &Row, line: &[u8]) -> bool {
@@ -29,6 +42,60 @@ pub(super) fn is_export_line(row: &Row, line: &[u8]) -> bool {
 }
 
 impl MultilineBatch<'_> {
+    /// Emits the rows from index `from` on for as long as they have the export's format. Returns the index of the first
+    /// row that needs the normal path, which gives the same result for the others.
+    #[inline(always)]
+    pub(super) fn read_exported(&mut self, rows: &[Row], from: usize) -> usize {
+        match rows.get(from) {
+            Some(row)
+                if self.reads_exports
+                    && is_unframed(row)
+                    && self.batch.text.stored(row.raw).starts_with(b"{\"ti") =>
+            {
+                self.read_exported_run(rows, from)
+            }
+            _ => from,
+        }
+    }
+
+    #[inline(never)]
+    fn read_exported_run(&mut self, rows: &[Row], from: usize) -> usize {
+        // In a known container's log, the keys of an origin are record fields.
+        if !is_candidate(&rows[from]) || self.batch.origins[0].origin.container.is_some() {
+            return from;
+        }
+        let slot = self.slot(&rows[from]);
+        if self.scratch.open[slot].live {
+            return from;
+        }
+        dispatch!(Level::new(), simd => self.read_exported_with(simd, slot, rows, from))
+    }
+
+    #[inline(always)]
+    fn read_exported_with<S: Simd>(&mut self, simd: S, slot: usize, rows: &[Row], from: usize) -> usize {
+        let parse = self.parse;
+        // The normal path drops a line without a prefilter hit unparsed.
+        let needs_hit = self.prefiltered && parse.dropped_levels.is_empty();
+        let keeps_all = self.batch.is_tapped || parse.prefilter.is_some();
+        let dropped_levels = if keeps_all { Levels::default() } else { parse.dropped_levels };
+        let complete = ContinuationState::new(RecordClass::Complete);
+        for (at, line) in rows.iter().enumerate().skip(from) {
+            let start = line.raw.start();
+            if !is_candidate(line) || needs_hit && !self.batch.hits.any_within(start, start + line.raw.len())
+            {
+                return at;
+            }
+            let (mut row, zone_state) = (*line, &mut self.state.slots[slot].zone_state);
+            let Some(extra) = self.scratch.parser.read_exported(simd, self.batch, &mut row, zone_state)
+            else {
+                return at;
+            };
+            finish_record(self.batch, &mut row, &complete);
+            self.emit(at as u32, row, extra, dropped_levels);
+        }
+        rows.len()
+    }
+
     /// Emits a line that is not valid JSON as damaged. Returns `false` unless it belongs to an export.
     #[inline(never)]
     pub(super) fn split_damaged(&mut self, slot: usize, from: u32, mut line: Row) -> bool {
