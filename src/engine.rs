@@ -80,6 +80,9 @@ pub struct EngineOptions {
     pub live: bool,
     /// The part of the existing input that the sinks need; `None` for all of it.
     pub backlog_limit: Option<Arc<BacklogLimit>>,
+    /// Read a large export in parts, on all lanes. The sinks must not depend on the order of events. Applies only to a
+    /// run with `once` and without a data directory.
+    pub splits_exports: bool,
     /// Replaces the wall clock of aggregators, which then emit only at the end of the input. For reproducible output.
     pub end_time: Option<Nanos>,
     /// The points that `mcpp tap` can watch if there is a data directory.

@@ -7,6 +7,7 @@
 pub mod ansi;
 pub mod date_order;
 pub mod escape;
+pub mod export_line;
 pub mod json;
 pub mod json_string;
 pub mod key_value;

@@ -157,7 +157,9 @@ fn start(
         let thread = spawn(&format!("lane-{number}"), move || own.run(&batches)).inspect_err(not_started)?;
         lane_threads.push((thread, runner));
     }
-    let inline_lane = (lanes == 1).then(|| lane_threads[0].1.clone() as Arc<dyn input::InlineLane>);
+    let runners = || lane_threads.iter().map(|(_, runner)| runner.clone() as Arc<dyn input::InlineLane>);
+    let inline_lane = runners().next().filter(|_| lanes == 1);
+    let splits_exports = options.splits_exports && options.once && options.data_dir.is_none();
     let sinks = start_sinks(&shared, inboxes, &reports, &handle).inspect_err(not_started)?;
     let mode = RunMode { once: options.once, from_now: plan.run.from_now, live: options.live };
     // One per source, plus one for the root sender that theirs are derived from.
@@ -165,7 +167,8 @@ fn start(
     let root_sender =
         SourceSender::new(senders, inline_lane, plan.run.batch_memory(), saved.partitions, barrier)
             .with_progress(shared.progress.clone())
-            .with_backlog_limit(options.backlog_limit.clone());
+            .with_backlog_limit(options.backlog_limit.clone())
+            .with_part_lanes(runners().filter(|_| splits_exports).collect());
     let sources = plan.sources.len();
     for planned in plan.sources {
         let source = planned.source.run(root_sender.for_source(&planned.name), mode, stop.subscribe());

@@ -3,7 +3,8 @@
 //! * After a restart, reading resumes exactly at the saved position, even if the file was rotated.
 //! * An incomplete line at the end of a growing file is not delivered; it is read again later.
 //! * A renamed file is drained before its successor is opened. Lost data is logged as a gap.
-//! * One thread reads all files of a source round-robin, one batch at a time.
+//! * One thread reads all files of a source round-robin, one batch at a time. Only the parts of a large export get a
+//!   thread per lane.
 //! * A file is read once, regardless of links and renames. Idle files are closed if many are open.
 //!
 //! [`file_server`] drives all partitions and [`tail`] reads one. [`text_file`] reads plain or compressed content,

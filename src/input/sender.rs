@@ -159,6 +159,7 @@ pub struct SourceSender {
     ready: AtomicBool,
     progress: Arc<Progress>,
     backlog_limit: Option<Arc<BacklogLimit>>,
+    part_lanes: Vec<Arc<dyn InlineLane>>,
 }
 
 struct SenderState {
@@ -201,6 +202,7 @@ impl SourceSender {
             }),
             prefix: String::new(),
             backlog_limit: None,
+            part_lanes: Vec::new(),
             progress: Arc::default(),
             ready: AtomicBool::new(false),
         }
@@ -212,6 +214,7 @@ impl SourceSender {
             shared: self.shared.clone(),
             prefix: format!("{name}/"),
             backlog_limit: self.backlog_limit.clone(),
+            part_lanes: self.part_lanes.clone(),
             progress: self.progress.clone(),
             ready: AtomicBool::new(false),
         }
@@ -237,6 +240,17 @@ impl SourceSender {
     /// The limit for a partition that opens now. After startup there is none, because all records are new.
     pub fn backlog_limit(&self) -> Option<Arc<BacklogLimit>> {
         self.backlog_limit.clone().filter(|_| !self.is_ready())
+    }
+
+    /// Lets the sources split a large export into parts, and run these lanes inline to process them.
+    pub fn with_part_lanes(mut self, lanes: Vec<Arc<dyn InlineLane>>) -> SourceSender {
+        self.part_lanes = lanes;
+        self
+    }
+
+    /// The lanes for the parts of a large export; none if files must be read in order.
+    pub fn part_lanes(&self) -> &[Arc<dyn InlineLane>] {
+        &self.part_lanes
     }
 
     /// Signals that all partitions known at startup are open. A time-ordered merge waits for this, so call it early and
@@ -411,6 +425,12 @@ impl PartitionSender {
     /// This keeps the data in the CPU cache and avoids a wakeup. Call before the first send.
     pub fn run_inline(mut self) -> PartitionSender {
         self.inline_lane = self.shared.inline_lane.clone();
+        self
+    }
+
+    /// Like [`PartitionSender::run_inline`], with one of [`SourceSender::part_lanes`].
+    pub fn run_on(mut self, lane: Arc<dyn InlineLane>) -> PartitionSender {
+        self.inline_lane = Some(lane);
         self
     }
 

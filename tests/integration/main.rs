@@ -18,6 +18,7 @@ mod docker_kill;
 mod doctor;
 mod elasticsearch;
 mod event_accounting;
+mod export_parts;
 mod exporter;
 mod external_sort;
 mod failing_groups;

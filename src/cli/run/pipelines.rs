@@ -145,6 +145,7 @@ impl PipelineStarter<'_> {
                 dry_run: self.args.dry_run,
                 fail_fast: false,
                 live: false,
+                splits_exports: false,
                 data_dir: home,
                 progress: observed.progress,
             };

@@ -130,7 +130,7 @@ pub(crate) struct FilePosition {
     /// For a pinned file: the file that the parent partition read next.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) successor: Option<Box<FileId>>,
-    /// Data from this offset on belongs to the renamed-file partition.
+    /// Data from this offset on belongs to another partition: that of the renamed file, or of an export's next part.
     #[serde(skip)]
     pub(super) until: Option<u64>,
     /// The last records read, for resuming through the API if the file is unavailable.

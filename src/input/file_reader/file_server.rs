@@ -15,7 +15,7 @@ use super::clock::SystemClock;
 use super::descriptors::DescriptorLimits;
 use super::file_events::{DirWatcher, WakeReason, Waker};
 use super::file_target::FileTarget;
-use super::tail::{ReadStep, Tail, TailContext};
+use super::tail::{ReadStep, Tail, TailContext, read_parts};
 use super::{dir_index, rotated_files};
 use crate::event::FlushReason;
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
@@ -136,7 +136,7 @@ pub(super) fn serve(
     };
     server.start(cx, from_now);
     let saves_empty = !cx.once && (from_now || server.tails.len() <= MAX_EMPTY_POSITIONS);
-    let mut empty = Vec::new();
+    let (mut empty, mut parts) = (Vec::new(), Vec::new());
     for (at, slot) in server.tails.iter_mut().enumerate() {
         if *shutdown.borrow() {
             break;
@@ -146,6 +146,10 @@ pub(super) fn serve(
             empty.extend(slot.tail.save_start_position(cx));
         }
         slot.tail.count_backlog(cx);
+        if let Some(own) = slot.tail.split_export(cx) {
+            parts.extend(own);
+            slot.was_read = true;
+        }
         if cx.once && at >= CONCURRENT_PARTITIONS || slot.should_park(&server.limits) {
             slot.tail.park();
         }
@@ -159,6 +163,7 @@ pub(super) fn serve(
     if cx.once && server.tails.is_empty() && !server.is_stopping() {
         return Err(SourceError::Nothing(format!("no file matches {description}")));
     }
+    read_parts(parts, cx, &shutdown, handle);
     server.read_all(cx, handle);
     server.save_renamed(cx);
     dir_index::clear_cache();

@@ -43,11 +43,14 @@ use crate::event::{FlushReason, Identity, NO_TIME, Nanos, PartitionId, SECOND, n
 use crate::input::decode::{Framing, SinceFilter, StreamPositions, first_after, sniff};
 use crate::input::idle_timer::{self, IdleTimer};
 use crate::input::sender::{BufferPermit, Position};
-use crate::input::{PartitionSender, PartitionStart, RunMode, SourceSender};
+use crate::input::{InlineLane, PartitionSender, PartitionStart, RunMode, SourceSender};
 use crate::telemetry::failpoint;
 
+mod export_parts;
 mod skip_backlog;
 mod successor_chain;
+
+pub(super) use export_parts::read_parts;
 
 /// How long a partition outlives its file. Some programs create the new file only when they next log.
 const MISSING_TIMEOUT: Duration = Duration::from_secs(60);
@@ -90,13 +93,25 @@ pub(super) struct TailContext<'a> {
     machine: String,
     pub(super) owners: FileOwners,
     pub(super) known_paths: KnownPaths,
+    /// The thread's own lane, if its tails read the parts of an export.
+    part_lane: Option<Arc<dyn InlineLane>>,
 }
 
 impl<'a> TailContext<'a> {
     /// Creates the context of a source whose lines are cut at `max_len` bytes.
     pub(super) fn new(sender: &'a SourceSender, clock: &'a dyn Clock, mode: RunMode, max_len: usize) -> Self {
         let (RunMode { once, live, .. }, (owners, known_paths)) = (mode, Default::default());
-        TailContext { sender, clock, once, live, max_len, machine: machine_id(), owners, known_paths }
+        TailContext {
+            sender,
+            clock,
+            once,
+            live,
+            max_len,
+            machine: machine_id(),
+            owners,
+            known_paths,
+            part_lane: None,
+        }
     }
 
     /// Whether the patterns match a compressed copy of a removed file. If so, records the position so that the copy is
@@ -974,7 +989,11 @@ impl Tail {
             None => decoder,
         };
         let opened = PartitionStart { decoder, saved: saved.map(Box::new), seq, start };
-        let mut sender = cx.sender.open(partition, opened).run_inline();
+        let sender = cx.sender.open(partition, opened);
+        let mut sender = match &cx.part_lane {
+            Some(lane) => sender.run_on(lane.clone()),
+            None => sender.run_inline(),
+        };
         if gap {
             sender.skip_gap(cx.clock.unix_now());
         }
@@ -1117,6 +1136,11 @@ impl Tail {
     /// Handles a truncated or rewritten file. A copy made beforehand is read first.
     fn handle_truncation(&mut self, cx: &TailContext<'_>) -> ReadStep {
         let Some(open) = self.state.take_open() else { return ReadStep::Progress };
+        if cx.part_lane.is_some() {
+            // Every other part would read the new content too.
+            self.report_error(&open.path, &io::Error::other("it was rewritten while it was read"), cx);
+            return ReadStep::Progress;
+        }
         if self.is_renamed() {
             return self.end(cx);
         }

@@ -3,8 +3,6 @@
 //! The test is stricter for container logs: servers may write a similar format, and mcpp rarely reads its own output
 //! there.
 
-use memchr::memmem;
-
 use super::key_aliases::{KeyRole, role};
 use crate::event::Level;
 use crate::event::json::{self, JsonMember, JsonType};
@@ -31,10 +29,6 @@ const LOGGER: usize = KEY_ORDER.len() - 1;
 
 /// Length of an exported timestamp.
 pub const TIME_LEN: usize = 30;
-
-/// The start of an exported line that has a time; `0` stands for any digit.
-const EXPORT_START: &[u8] = br#"{"timestamp":"0000-00-00T00:00:00.000000000Z","#;
-const EXPORT_START_LEN: usize = EXPORT_START.len();
 
 /// Properties of a document whose leading keys match the export format.
 struct ExportHeader {
@@ -109,43 +103,6 @@ pub fn may_be_rewritten_export(line: &[u8]) -> bool {
         _ => {}
     });
     end.is_some() && has_message && fits
-}
-
-/// Whether a line starts like an exported record. It may be cut anywhere after its brace, and another record may follow
-/// the cut.
-pub fn starts_like_export(line: &[u8]) -> bool {
-    const FIRST_KEYS: [&[u8]; 3] = [b"{\"timestamp\":\"", b"{\"level\":\"", b"{\"message\":\""];
-    match export_start_len(line) {
-        0 => false,
-        EXPORT_START_LEN => true,
-        length if length == line.len() => length > 1,
-        length if has_export_start(&line[length..]) => true,
-        // Without the export's time, only the origin distinguishes the line from a server's own JSON.
-        _ => {
-            FIRST_KEYS.iter().any(|key| line.starts_with(key))
-                && memmem::find(line, b",\"deployment\":\"").is_some()
-        }
-    }
-}
-
-/// The offset of a whole exported record at the end of a line, as `cat` leaves it after a cut one.
-pub fn find_appended_record(line: &[u8]) -> Option<usize> {
-    // Further candidates are nested objects, and each costs a pass over the line.
-    const MAX_CANDIDATES: usize = 16;
-    let mut starts = memmem::find_iter(line, b"{\"timestamp\":\"").take(MAX_CANDIDATES);
-    starts.find(|&at| at > 0 && json::is_object(&line[at..]) && starts_like_export(&line[at..]))
-}
-
-/// Whether the text starts with the export's first key and a time in its format.
-fn has_export_start(text: &[u8]) -> bool {
-    export_start_len(text) == EXPORT_START_LEN
-}
-
-/// The number of leading bytes that match [`EXPORT_START`].
-fn export_start_len(text: &[u8]) -> usize {
-    let matches =
-        |(expected, byte): &(&u8, &u8)| expected == byte || **expected == b'0' && byte.is_ascii_digit();
-    EXPORT_START.iter().zip(text).take_while(matches).count()
 }
 
 /// Whether a key after the leading ones has no effect on how the line is parsed, and so is only a record field.

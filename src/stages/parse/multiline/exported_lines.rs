@@ -11,7 +11,7 @@ use fearless_simd::{Level, Simd, dispatch};
 use super::super::record::finish_record;
 use super::{ContinuationState, MultilineBatch, Parse, ParseFormat, RecordClass};
 use crate::event::{Batch, Identity, Levels, NO_TIME, OutputStream, Row, RowFlags};
-use crate::stages::fields::export_keys::{find_appended_record, starts_like_export};
+use crate::lexer::export_line::{find_appended_record, starts_like_export};
 
 /// Whether the settings and the kind of partition allow lines of an export.
 pub(super) fn reads_exports(parse: &Parse, batch: &Batch) -> bool {

@@ -1,0 +1,58 @@
+//! Recognises the lines of mcpp's NDJSON export by their start, whether they are whole or cut.
+
+use memchr::memmem;
+
+use super::json;
+
+/// The start of an exported line that has a time; `0` stands for any digit.
+const EXPORT_START: &[u8] = br#"{"timestamp":"0000-00-00T00:00:00.000000000Z","#;
+const EXPORT_START_LEN: usize = EXPORT_START.len();
+
+/// Whether a line is a whole exported record with a time, and with an origin or a tool.
+pub fn is_whole_export_line(line: &[u8]) -> bool {
+    let (mut has_message, mut is_marked) = (false, false);
+    let note_key = |member: json::JsonMember| match &line[member.key.0..member.key.1] {
+        b"message" => has_message = true,
+        b"deployment" | b"container" | b"tool" => is_marked |= has_message,
+        _ => {}
+    };
+    let end = if has_export_start(line) { json::members(line, note_key) } else { None };
+    is_marked && end == Some(line.trim_ascii_end().len())
+}
+
+/// Whether a line starts like an exported record. It may be cut anywhere after its brace, and another record may follow
+/// the cut.
+pub fn starts_like_export(line: &[u8]) -> bool {
+    const FIRST_KEYS: [&[u8]; 3] = [b"{\"timestamp\":\"", b"{\"level\":\"", b"{\"message\":\""];
+    match export_start_len(line) {
+        0 => false,
+        EXPORT_START_LEN => true,
+        length if length == line.len() => length > 1,
+        length if has_export_start(&line[length..]) => true,
+        // Without the export's time, only the origin distinguishes the line from a server's own JSON.
+        _ => {
+            FIRST_KEYS.iter().any(|key| line.starts_with(key))
+                && memmem::find(line, b",\"deployment\":\"").is_some()
+        }
+    }
+}
+
+/// The offset of a whole exported record at the end of a line, as `cat` leaves it after a cut one.
+pub fn find_appended_record(line: &[u8]) -> Option<usize> {
+    // Further candidates are nested objects, and each costs a pass over the line.
+    const MAX_CANDIDATES: usize = 16;
+    let mut starts = memmem::find_iter(line, b"{\"timestamp\":\"").take(MAX_CANDIDATES);
+    starts.find(|&at| at > 0 && json::is_object(&line[at..]) && starts_like_export(&line[at..]))
+}
+
+/// Whether the text starts with the export's first key and a time in its format.
+fn has_export_start(text: &[u8]) -> bool {
+    export_start_len(text) == EXPORT_START_LEN
+}
+
+/// The number of leading bytes that match [`EXPORT_START`].
+fn export_start_len(text: &[u8]) -> usize {
+    let matches =
+        |(expected, byte): &(&u8, &u8)| expected == byte || **expected == b'0' && byte.is_ascii_digit();
+    EXPORT_START.iter().zip(text).take_while(matches).count()
+}
