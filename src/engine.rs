@@ -96,6 +96,8 @@ pub struct EngineOptions {
 pub struct RunOutcome {
     /// Files and container logs that could not be read, or not to their end.
     pub unreadable: u64,
+    /// Those of them that are compressed files, and cut or corrupt.
+    pub damaged: u64,
     /// Fatal errors, one line each.
     pub failed: Vec<String>,
     /// The reader of a sink's output closed the pipe.

@@ -813,6 +813,7 @@ fn run_pipeline(
         }
         Ok(outcome) => Ok(match report(&outcome).min(FAILED) {
             DONE if fail_on::has_matched(&outcome.branches) => MATCHED,
+            DONE if outcome.damaged > 0 && !args.follow => FAILED,
             DONE if (args.strict || args.fail_on.is_some())
                 && (outcome.unreadable > 0 || !args.skipped_engines.is_empty()) =>
             {

@@ -28,6 +28,8 @@ pub struct ReadCounters {
     pub backlog_unknown: Counter,
     /// Files that could not be read, or not to their end.
     pub failed: Counter,
+    /// Those of them that are compressed, and cut or corrupt.
+    pub damaged: Counter,
     /// Renamed files that were drained before their successor.
     pub rotations: Counter,
     /// Times that data was deleted before it could be read.

@@ -220,7 +220,7 @@ fn empty_file_succeeds_without_output() {
 }
 
 #[test]
-fn truncated_gz_is_read_as_far_as_possible_with_a_warning() {
+fn truncated_gz_is_read_as_far_as_possible_and_fails_the_command() {
     let dir = test_dir();
     let mut text = String::new();
     for number in 0..20_000 {
@@ -236,8 +236,9 @@ fn truncated_gz_is_read_as_far_as_possible_with_a_warning() {
     let good = write_file(dir.path(), "good.log", "2026-01-27T16:47:00Z INFO good\n");
     let output = mcpp(["logs", "--format", "json", "--file", &torn, &good])
         .output()
-        .assert_code(0)
-        .assert_stderr_contains("torn.log.gz");
+        .assert_code(1)
+        .assert_stderr_contains("torn.log.gz")
+        .assert_stderr_contains("read up to its last complete line");
     let messages = output.messages();
     assert!(messages.len() > 5_000, "{}", messages.len());
     assert!(messages.iter().any(|message| message == "good"));

@@ -158,7 +158,17 @@ impl GrowingFile {
 
     /// Counts its failures in `progress`, including damage that it has already found.
     pub(super) fn count_failures_in(&mut self, progress: &Arc<Progress>) {
-        self.progress.insert(progress.clone()).read.failed.add(self.corrupt_since.is_some().into());
+        self.progress = Some(progress.clone());
+        if self.corrupt_since.is_some() {
+            self.count_damage();
+        }
+    }
+
+    fn count_damage(&self) {
+        if let Some(progress) = &self.progress {
+            progress.read.failed.add(1);
+            progress.read.damaged.add(1);
+        }
     }
 
     /// Whether the whole file is decoded and, during a comparison, reaches the requested offset. A restarted copy may
@@ -247,7 +257,7 @@ impl GrowingFile {
             Err(error) if error.raw_os_error().is_some() => return Err(error),
             Err(cause) => {
                 (self.at_end, self.corrupt_since) = (true, Some(Instant::now()));
-                self.progress.iter().for_each(|progress| progress.read.failed.add(1));
+                self.count_damage();
                 let path = self.path.display();
                 tracing::warn!(%path, %cause, "compressed file is damaged; reading stops at the damaged data");
             }
@@ -358,9 +368,13 @@ impl GrowingFile {
             return;
         }
         self.reported = true;
-        self.progress.iter().for_each(|progress| progress.read.failed.add(1));
+        self.count_damage();
         let path = self.path.display();
-        tracing::warn!(%path, "compressed file is incomplete (still being copied, or truncated); the remaining lines will be read once they are written");
+        let effect = match stamp {
+            Some(_) => "the remaining lines will be read once they are written",
+            None => "it was read up to its last complete line",
+        };
+        tracing::warn!(%path, "compressed file is incomplete (still being copied, or truncated); {effect}");
     }
 }
 
