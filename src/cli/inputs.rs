@@ -54,6 +54,9 @@ pub struct InputFlags {
     /// Read dates such as 03/04/2026 in this order of day, month and year.
     #[arg(long, value_name = "ORDER", value_parser = ["dmy", "mdy", "ymd"], hide_short_help = true)]
     pub date_order: Option<String>,
+    /// Parse on this many threads. Default: one per core.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub threads: Option<u16>,
     /// Suppress the progress bar.
     #[arg(long, short)]
     pub quiet: bool,
@@ -209,7 +212,7 @@ impl InputReader {
 
     /// Runs the request to the end of its inputs. An invalid flag fails before anything is read.
     pub(super) fn read(&self, inputs: Inputs) -> Result<ReadOutcome, CommandError> {
-        let (plan, warnings) = inputs.request.into_plan().map_err(|error| match error {
+        let (mut plan, warnings) = inputs.request.into_plan().map_err(|error| match error {
             LogReadError::Invalid(findings) => {
                 check::print_report(&findings);
                 CommandError::reported(USAGE)
@@ -217,11 +220,13 @@ impl InputReader {
             other => fail(&error_chain(&other)),
         })?;
         check::print_report(&warnings);
+        plan.run.lanes = self.flags.threads.map(usize::from);
         let progress = Arc::new(Progress::default());
         let bar = (!self.flags.quiet).then(|| progress::show(vec![progress.clone()]));
         let options = EngineOptions {
             once: true,
             fail_fast: true,
+            splits_exports: true,
             progress: progress.clone(),
             ..EngineOptions::default()
         };
