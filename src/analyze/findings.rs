@@ -23,6 +23,8 @@ const MAX_PAUSE: Nanos = 366 * DAY;
 /// A rise in failures needs this many calls before it, and this many failures more than the earlier rate predicts.
 const MIN_CALLS_BEFORE: u64 = 20;
 const MIN_EXCESS: f64 = 5.0;
+/// The best stretch of the worst tool has many chances to look like a rise, so the test is strict.
+const MIN_DEVIATIONS: f64 = 5.0;
 
 /// Builds the report of `totals`, compared with an earlier period and its name, if given.
 pub fn to_report(mut totals: Totals, earlier: Option<(&str, Totals)>) -> Report {
@@ -287,9 +289,38 @@ fn rise(buckets: &[(Nanos, CallCell)]) -> Option<(u64, Nanos)> {
     }
     let ((calls_before, errors_before), (calls, errors)) =
         (sum(&buckets[..stretch.start]), sum(&buckets[stretch.clone()]));
-    // Laplace's estimate: few calls without a failure do not show a rate of 0.
-    let expected = calls * (errors_before + 1.0) / (calls_before + 2.0);
-    let is_clear = errors - expected >= MIN_EXCESS.max(2.0 * expected).max(4.0 * expected.sqrt());
+    let expected = calls * errors_before / calls_before.max(1.0);
+    // A test of two proportions.
+    let pooled = ((errors + errors_before) / (calls + calls_before)).min(1.0);
+    let deviation = (pooled * (1.0 - pooled) * calls * (1.0 + calls / calls_before)).sqrt();
+    let is_clear = errors - expected >= MIN_EXCESS.max(2.0 * expected).max(MIN_DEVIATIONS * deviation);
     (is_clear && calls_before >= MIN_CALLS_BEFORE as f64)
         .then(|| ((errors - expected) as u64, buckets[stretch.start].1.errors.first))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 100 buckets of 3 calls, which fail with the percentage that `rate` gives for the bucket.
+    fn series(seed: u64, rate: impl Fn(Nanos) -> u64) -> Vec<(Nanos, CallCell)> {
+        let bucket = |time: Nanos| {
+            let mut cell = CallCell { calls: 3, ..CallCell::default() };
+            let draw = |call: i64| {
+                xxhash_rust::xxh3::xxh3_64_with_seed(&(3 * time + call).to_le_bytes(), seed) % 100
+            };
+            (0..3).filter(|call| draw(*call) < rate(time)).for_each(|_| cell.errors.add(time));
+            (time, cell)
+        };
+        (0..100).map(bucket).collect()
+    }
+
+    #[test]
+    fn steady_failures_are_no_rise_but_an_outage_is() {
+        for seed in 0..200 {
+            assert_eq!(rise(&series(seed, |_| 20)), None, "seed {seed}");
+            let outage = rise(&series(seed, |time| if (60..80).contains(&time) { 100 } else { 2 }));
+            assert!(outage.is_some_and(|(_, start)| (55..=60).contains(&start)), "seed {seed}: {outage:?}");
+        }
+    }
 }
