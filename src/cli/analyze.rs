@@ -172,9 +172,6 @@ pub fn run(args: &AnalyzeArgs) -> CommandResult {
     report.partial = analysis.code != DONE;
     // The gaps of containers are also records.
     report.gaps = report.gaps.max(analysis.gaps);
-    if analysis.code == FAILED && report.records == 0 {
-        return Ok(FAILED);
-    }
     let written = write(args, &report)?;
     Ok(match assertion {
         _ if analysis.code == INTERRUPTED => {

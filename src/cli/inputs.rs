@@ -241,6 +241,10 @@ impl InputReader {
             false if report(&outcome) != DONE || outcome.unreadable > 0 || inputs.lacks_engine => FAILED,
             false => DONE,
         };
+        if code == FAILED && progress.records.get() == 0 {
+            // A result would show an unknown count as 0.
+            return Err(CommandError::reported(FAILED));
+        }
         Ok(ReadOutcome { code, gaps: progress.read.gaps.get() })
     }
 }

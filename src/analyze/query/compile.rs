@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use super::print::QueryFormat;
-use super::rows::ValueSource;
+use super::rows::{ValueSource, WHOLE_RECORD};
 use super::sort::Sort;
 use super::stats::Stats;
 use super::syntax::{Item, Piece, Step};
@@ -24,9 +24,6 @@ use crate::stages::set;
 
 /// The columns of a whole record in a table and in CSV.
 const RECORD_COLUMNS: [Field; 4] = [Field::TIMESTAMP, Field::LEVEL, Field::DEPLOYMENT, Field::MESSAGE];
-
-/// The name of the column with the whole record as JSON. No name in a query is empty.
-pub(super) const WHOLE_RECORD: &str = "";
 
 #[derive(Clone, Debug)]
 struct Column {

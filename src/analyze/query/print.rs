@@ -4,8 +4,7 @@ use std::io::{self, Write};
 
 use unicode_width::UnicodeWidthStr;
 
-use super::compile::WHOLE_RECORD;
-use super::rows::ResultRow;
+use super::rows::{ResultRow, WHOLE_RECORD};
 use super::{Query, QueryError};
 use crate::event::{Value, json, time};
 use crate::expr::quantity;

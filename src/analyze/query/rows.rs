@@ -11,6 +11,9 @@ use crate::event::{
 use crate::expr::{EvalScratch, Expr, ValueExpr, plain};
 use crate::output::ndjson;
 
+/// The name of the column with the whole record as JSON. No name in a query is empty.
+pub(super) const WHOLE_RECORD: &str = "";
+
 /// Where the values of a column come from.
 #[derive(Clone, Debug)]
 pub(super) enum ValueSource {

@@ -15,6 +15,7 @@ use crate::event::{Batch, NO_TIME, Nanos, Value};
 use crate::fleet::log_reader::Period;
 use crate::stages::aggregate::{Accumulator, AccumulatorKind, AggregateFunction, as_number, owned_value};
 use crate::stages::aggregator::OwnedValue;
+use crate::telemetry::TimeExtent;
 
 /// A `stats` step. Its rows have the keys, then the functions.
 #[derive(Debug, Default)]
@@ -35,7 +36,7 @@ pub(super) struct Groups {
     /// Estimated bytes of memory. Only merging updates it.
     size: usize,
     /// The times of the first row and of the last.
-    times: Option<(Nanos, Nanos)>,
+    times: TimeExtent,
     /// Values that a function left out because it needs numbers.
     pub not_numbers: u64,
 }
@@ -80,7 +81,7 @@ impl Stats {
                 }
             }
             if let Some(Value::Time(time)) = time.as_mut().map(|time| time.read(at)) {
-                into.include((time, time));
+                into.times.add(time);
             }
         }
     }
@@ -94,7 +95,7 @@ impl Stats {
             ValueSource::Bucket(_, length) => Some(length),
             _ => None,
         };
-        let (first, last) = total.times.unzip();
+        let (first, last) = total.times.0.unzip();
         let range = period.since.or(first).zip(period.until.or(last));
         let length: Nanos = (0..self.keys.len())
             .filter_map(bucket)
@@ -141,16 +142,12 @@ fn to_input(value: Value<'_>, accumulator: &Accumulator) -> Option<OwnedValue> {
 }
 
 impl Groups {
-    fn include(&mut self, (first, last): (Nanos, Nanos)) {
-        self.times = Some(self.times.map_or((first, last), |mine| (mine.0.min(first), mine.1.max(last))));
-    }
-
     /// Moves the groups of `from` into these.
     pub fn merge(&mut self, stats: &Stats, from: &mut Groups) -> Result<(), QueryError> {
         /// The map's entry and spare capacity, the allocator's share, and the row that the group becomes.
         const GROUP_OVERHEAD: usize = 128;
         self.not_numbers += std::mem::take(&mut from.not_numbers);
-        from.times.into_iter().for_each(|times| self.include(times));
+        self.times.merge(from.times);
         for (key, theirs) in from.groups.drain() {
             let group = match self.groups.entry(key) {
                 Entry::Occupied(group) => group.into_mut(),
