@@ -35,6 +35,7 @@ impl ErrorText {
     pub fn from_event(event: &Event<'_>, scratch: &mut Vec<u8>) -> ErrorText {
         let (batch, row) = (event.batch, event.row());
         let mut whole = to_text(batch.text.plain(row.message, scratch)).into_owned();
+        let message_len = whole.len();
         if row.fields_len > 0 {
             let tracebacks = TRACEBACK_KEYS.iter().map(|key| batch.own_value(row, key.as_bytes()));
             for value in failure_reason::field(event).into_iter().chain(tracebacks) {
@@ -60,7 +61,7 @@ impl ErrorText {
                 )
             }
             None => {
-                let mut reason = failure_reason::of_error(event);
+                let mut reason = failure_reason::of_error(event, &whole[..message_len]);
                 if reason.is_empty() {
                     reason = fallback_reason(event, &whole);
                 }

@@ -1,5 +1,7 @@
 //! Finds the one line of a record that explains why a tool call, or anything else, failed.
 
+use memchr::memmem;
+
 use crate::event::{Event, Level, Value};
 use crate::output::template::write_value;
 
@@ -25,13 +27,18 @@ pub fn truncated(line: &str) -> String {
     line[..end.map_or(line.len(), |(at, _)| at)].to_owned()
 }
 
-/// The reason of any error, whether of a tool call or not. Empty if the record gives none.
-pub fn of_error(event: &Event<'_>) -> String {
-    find(event, &ToolSummary::from_event(event).unwrap_or_default())
+/// The reason of any error, whether of a tool call or not. Empty if the record gives none. `message` is its
+/// unescaped message.
+pub fn of_error(event: &Event<'_>, message: &str) -> String {
+    find_in(event, &ToolSummary::from_event(event).unwrap_or_default(), message.as_bytes())
 }
 
 /// Returns the sanitised reason from an error field, else from the message. Empty if the record gives none.
 pub(super) fn find(event: &Event<'_>, tool: &ToolSummary<'_>) -> String {
+    find_in(event, tool, event.batch.text.plain(event.row().message, &mut Vec::new()))
+}
+
+fn find_in(event: &Event<'_>, tool: &ToolSummary<'_>, message: &[u8]) -> String {
     let (batch, row) = (event.batch, event.row());
     let field = field(event);
     let mut scratch = Vec::new();
@@ -40,7 +47,7 @@ pub(super) fn find(event: &Event<'_>, tool: &ToolSummary<'_>) -> String {
             write_value(value, &mut scratch);
             &scratch[..]
         }
-        None => batch.text.plain(row.message, &mut scratch),
+        None => message,
     };
     let text = clean(text, true);
     // A relay's message, or a single word such as `close`, names the event and not its cause. In an error record, a plain
@@ -54,7 +61,7 @@ pub(super) fn find(event: &Event<'_>, tool: &ToolSummary<'_>) -> String {
 
 /// Reduces an error text to the line with its cause.
 fn shorten<'t>(text: &'t str, tool: &ToolSummary<'_>) -> &'t str {
-    let pair = || Some(text.split_once(" error=")?.1);
+    let pair = || after(text, " error=");
     let text = exception(text).or_else(pair).or_else(|| quoted_reason(text)).unwrap_or(text);
     let line = text.trim_start().lines().next().unwrap_or_default().trim_end();
     let mut reason = after_duration(line);
@@ -68,9 +75,14 @@ fn shorten<'t>(text: &'t str, tool: &ToolSummary<'_>) -> &'t str {
     tool.strip_redundant_prefix(reason)
 }
 
+/// The text after the first `marker`. In a long text, this is several times faster than `split_once`.
+fn after<'t>(text: &'t str, marker: &str) -> Option<&'t str> {
+    Some(&text[memmem::find(text.as_bytes(), marker.as_bytes())? + marker.len()..])
+}
+
 /// The exception line of the first Python traceback, plain or boxed.
 fn exception(text: &str) -> Option<&str> {
-    let (_, frames) = text.split_once("Traceback (most recent call last)")?;
+    let frames = after(text, "Traceback (most recent call last)")?;
     frames.lines().skip(1).find(|line| {
         let class = line.split(' ').next().unwrap_or_default();
         class.starts_with(char::is_alphabetic) && (class.ends_with(':') || class.ends_with("Error"))

@@ -9,27 +9,39 @@ use crate::lexer::ansi;
 /// Keeps newlines, and tabs unless `terminal` is set. Removes colour sequences and a carriage return before a newline.
 /// Makes other control characters visible (`␛`, `\x9b`, `\u202e`) and replaces invalid UTF-8.
 pub fn clean(text: &[u8], terminal: bool) -> Cow<'_, str> {
-    let harmless = text.iter().fold(true, |all, &b| all & (b == b'\n' || (32..127).contains(&b)));
     match std::str::from_utf8(text) {
-        Ok(text) if harmless => Cow::Borrowed(text),
-        _ => Cow::Owned(clean_slow_path(&String::from_utf8_lossy(text), terminal)),
+        Ok(valid) if harmless_len(text, terminal) == text.len() => Cow::Borrowed(valid),
+        Ok(valid) => Cow::Owned(clean_slow_path(valid, terminal)),
+        Err(_) => Cow::Owned(clean_slow_path(&String::from_utf8_lossy(text), terminal)),
     }
+}
+
+/// The length of the leading ASCII that [`clean`] keeps as it is.
+fn harmless_len(text: &[u8], terminal: bool) -> usize {
+    let tab = if terminal { b'\n' } else { b'\t' };
+    // Non-short-circuit operators let the compiler vectorise the test of a block.
+    let is_harmless = |&byte: &u8| (byte == b'\n') | (byte == tab) | (32..127).contains(&byte);
+    let is_harmless_block = |block: &&[u8; 16]| block.iter().fold(true, |all, byte| all & is_harmless(byte));
+    let length = 16 * text.as_chunks().0.iter().take_while(is_harmless_block).count();
+    length + text[length..].iter().take_while(|byte| is_harmless(byte)).count()
 }
 
 fn clean_slow_path(text: &str, terminal: bool) -> String {
     let mut out = String::with_capacity(text.len() + 16);
     let mut rest = text;
     loop {
-        let harmless = rest.bytes().position(|byte| !(32..127).contains(&byte)).unwrap_or(rest.len());
-        out.push_str(&rest[..harmless]);
-        rest = &rest[harmless..];
-        let Some(c) = rest.chars().next() else { return out };
-        let (current, after) = (rest, &rest[c.len_utf8()..]);
+        let harmless = if rest.starts_with(|c: char| c.is_ascii()) {
+            harmless_len(rest.as_bytes(), terminal)
+        } else {
+            0
+        };
+        let (run, current) = rest.split_at(harmless);
+        out.push_str(run);
+        let Some(c) = current.chars().next() else { return out };
+        let after = &current[c.len_utf8()..];
         rest = after;
         match c {
-            '\n' => out.push('\n'),
-            '\t' if terminal => out.push_str("    "),
-            '\t' => out.push('\t'),
+            '\t' => out.push_str("    "),
             '\r' if after.is_empty() || after.starts_with('\n') => {}
             '\x1b' => match ansi::colour_len(current.as_bytes()) {
                 Some(length) => rest = &current[length..],
