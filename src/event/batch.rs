@@ -558,16 +558,24 @@ impl Batch {
     /// The value of one of the record's own fields, by name; `a.b` also finds `b` inside an object `a`.
     pub fn own_value(&self, row: &Row, name: &[u8]) -> Value<'_> {
         let mut scratch = Vec::new();
+        let mut is_named = |key: Span, name: &[u8]| {
+            // Unescaping only shortens a key, and few keys have an escape.
+            let stored = self.text.stored(key);
+            let has_escape =
+                || key.is_escaped() && stored.iter().fold(false, |any, byte| any | (*byte == b'\\'));
+            stored.len() >= name.len()
+                && if has_escape() { self.text.plain(key, &mut scratch) == name } else { stored == name }
+        };
         // The last duplicate key wins, as in other JSON parsers.
         for pair in self.record_fields(row).iter().rev() {
-            if self.text.plain(pair.key, &mut scratch) == name {
+            if is_named(pair.key, name) {
                 return self.cell_value(pair.value);
             }
         }
         for (dot, _) in name.iter().enumerate().filter(|(_, c)| **c == b'.') {
             for pair in self.record_fields(row).iter().rev() {
                 if let Cell::Json(object) = pair.value
-                    && self.text.plain(pair.key, &mut scratch) == &name[..dot]
+                    && is_named(pair.key, &name[..dot])
                 {
                     return json::get_path(self.text.stored(object), &name[dot + 1..]);
                 }
