@@ -30,8 +30,8 @@ pub struct BatchFacts {
     /// Lines on stderr without a level: origin, time and text.
     pub(super) stderr: Vec<(usize, Nanos, String)>,
     pub(super) events: Vec<(usize, ContainerEvent)>,
-    /// The text of all tool names.
-    pub(super) names: Vec<u8>,
+    /// All tool names, and the whole texts of the errors.
+    pub(super) texts: Vec<u8>,
 }
 
 /// The records of one origin.
@@ -99,17 +99,17 @@ impl BatchFacts {
 
     /// Empties the facts, and keeps their largest buffers. The next times get buckets of length `step`.
     pub(super) fn reset(&mut self, step: Nanos) {
-        let (mut calls, mut names) = (std::mem::take(&mut self.calls), std::mem::take(&mut self.names));
+        let (mut calls, mut texts) = (std::mem::take(&mut self.calls), std::mem::take(&mut self.texts));
         calls.clear();
-        names.clear();
-        *self = BatchFacts { times: Timeline::new(step), calls, names, ..BatchFacts::default() };
+        texts.clear();
+        *self = BatchFacts { times: Timeline::new(step), calls, texts, ..BatchFacts::default() };
     }
 
     /// Stores a tool's name.
     fn push_name(&mut self, name: &[u8]) -> Range<usize> {
-        let start = self.names.len();
-        self.names.extend_from_slice(&name[..name.len().min(MAX_TOOL_NAME_BYTES)]);
-        start..self.names.len()
+        let start = self.texts.len();
+        self.texts.extend_from_slice(&name[..name.len().min(MAX_TOOL_NAME_BYTES)]);
+        start..self.texts.len()
     }
 
     /// Counts the rows. Returns the time of each, and the rows of level ERROR or higher.
@@ -169,7 +169,7 @@ impl BatchFacts {
             duration: None,
         };
         let tool = self.push_name(named.tool(event.batch, &mut scratch));
-        let text = ErrorText::from_event(event, &mut scratch);
+        let text = ErrorText::from_event(event, &mut self.texts);
         let line = error_line_has_level(event.row()).map(|has_level| match has_level {
             false => LineKind::Stderr,
             true if is_failed_call => LineKind::FailedCall,

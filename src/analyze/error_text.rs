@@ -1,9 +1,12 @@
 //! Reads the text of an error record, and derives the key of its group.
 
 use std::borrow::Cow;
+use std::ops::Range;
+
+use memchr::memmem;
 
 use super::traceback;
-use crate::event::{Event, Field, Value};
+use crate::event::{Cell, Event, Field, Value};
 use crate::lexer::pattern;
 use crate::output::human::{clean, failure_reason};
 use crate::output::template::write_value;
@@ -18,8 +21,8 @@ const TRACEBACK_KEYS: [&str; 7] =
 /// One error.
 #[derive(Debug)]
 pub struct ErrorText {
-    /// The message, followed by the fields with the reason and the traceback. It may have control characters.
-    pub whole: String,
+    /// The place of its whole text: the message, followed by the fields with the reason and the traceback.
+    pub whole: Range<usize>,
     /// The one line that gives the cause.
     pub reason: String,
     /// The reason without its values.
@@ -31,24 +34,25 @@ pub struct ErrorText {
 }
 
 impl ErrorText {
-    /// Reads an error record. `scratch` is a reusable buffer.
-    pub fn from_event(event: &Event<'_>, scratch: &mut Vec<u8>) -> ErrorText {
-        let (batch, row) = (event.batch, event.row());
-        let mut whole = to_text(batch.text.plain(row.message, scratch)).into_owned();
-        let message_len = whole.len();
+    /// Reads an error record, and appends its whole text to `texts`.
+    pub fn from_event(event: &Event<'_>, texts: &mut Vec<u8>) -> ErrorText {
+        let (batch, row, start) = (event.batch, event.row(), texts.len());
+        write_value(batch.cell_value(Cell::Text(row.message)), texts);
+        let message_end = texts.len();
         if row.fields_len > 0 {
             let tracebacks = TRACEBACK_KEYS.iter().map(|key| batch.own_value(row, key.as_bytes()));
             for value in failure_reason::field(event).into_iter().chain(tracebacks) {
                 if let Value::Text(_) | Value::Escaped(_) = value {
-                    scratch.clear();
-                    write_value(value, scratch);
-                    let text = to_text(scratch);
-                    if !whole.contains(&*text) {
-                        whole.extend(["\n", &text]);
+                    let end = texts.len();
+                    texts.push(b'\n');
+                    write_value(value, texts);
+                    if memmem::find(&texts[start..end], &texts[end + 1..]).is_some() {
+                        texts.truncate(end);
                     }
                 }
             }
         }
+        let whole = to_text(&texts[start..]);
         let (reason, mask, has_traceback, frame) = match traceback::find(&whole) {
             Some(found) => {
                 let reason = failure_reason::truncated(&clean(found.exception.as_bytes(), true));
@@ -61,7 +65,7 @@ impl ErrorText {
                 )
             }
             None => {
-                let mut reason = failure_reason::of_error(event, &whole[..message_len]);
+                let mut reason = failure_reason::of_error(event, &texts[start..message_end]);
                 if reason.is_empty() {
                     reason = fallback_reason(event, &whole);
                 }
@@ -69,12 +73,19 @@ impl ErrorText {
                 (reason, mask, false, None)
             }
         };
-        if whole.len() > 2 * EXAMPLE_PART {
-            let (head, tail) = (EXAMPLE_PART, whole.len() - EXAMPLE_PART);
-            whole.replace_range(whole.floor_char_boundary(head)..whole.ceil_char_boundary(tail), "\n[…]\n");
-        }
-        ErrorText { whole, reason, mask, has_traceback, frame }
+        ErrorText { whole: start..texts.len(), reason, mask, has_traceback, frame }
     }
+}
+
+/// Shortens an error's whole text to an example. It may have control characters.
+pub fn to_example(whole: &[u8]) -> String {
+    let whole = to_text(whole);
+    if whole.len() <= 2 * EXAMPLE_PART {
+        return whole.into_owned();
+    }
+    let (head, tail) =
+        (whole.floor_char_boundary(EXAMPLE_PART), whole.ceil_char_boundary(whole.len() - EXAMPLE_PART));
+    [&whole[..head], "\n[…]\n", &whole[tail..]].concat()
 }
 
 /// Like `String::from_utf8_lossy`, which is several times slower for valid text.

@@ -6,6 +6,7 @@
 use rustc_hash::FxHashMap;
 
 use super::batch_facts::{BatchFacts, CallFact, ErrorFact, OriginFacts};
+use super::error_text::to_example;
 use super::history::{History, LineKind};
 use super::timeline::{TimeSpan, Timeline, longer_step};
 use crate::activity::counts::{DurationSummary as _, Durations, MAX_TRACKED, Merge, ToolCounts};
@@ -174,10 +175,10 @@ impl Totals {
             facts.origins.iter().map(|own| self.add_origin(own, &facts.log, &mut key)).collect();
         let deployment = |origin: usize| indexes[origin].expect("the origin has this record");
         for call in &facts.calls {
-            self.add_call(deployment(call.origin), &facts.names[call.tool.clone()], call);
+            self.add_call(deployment(call.origin), &facts.texts[call.tool.clone()], call);
         }
         for error in facts.errors.drain(..) {
-            self.add_error(deployment(error.origin), &facts.names[error.tool.clone()], error);
+            self.add_error(deployment(error.origin), &facts.texts, error);
         }
         for (origin, time, text) in &facts.stderr {
             self.deployments[deployment(*origin)].history.add_line(LineKind::Stderr, *time, text);
@@ -252,8 +253,8 @@ impl Totals {
         self.sizes.cells += tool.series.extra_buckets() - before;
     }
 
-    fn add_error(&mut self, deployment: usize, tool: &[u8], error: ErrorFact) {
-        let (deployment, text) = (&mut self.deployments[deployment], error.text);
+    fn add_error(&mut self, deployment: usize, texts: &[u8], error: ErrorFact) {
+        let (deployment, tool, text) = (&mut self.deployments[deployment], &texts[error.tool], error.text);
         if let Some((kind, time)) = error.line.zip(error.time) {
             deployment.history.add_line(kind, time, &text.reason);
         }
@@ -262,13 +263,14 @@ impl Totals {
             tool.last_error = tool.last_error.take().max(Some((error.time, text.reason)));
         }
         let key = ErrorKey { tool: tool.to_vec(), mask: text.mask, frame: text.frame };
-        let example = (error.time.unwrap_or(Nanos::MAX), text.whole);
         let kind = server.errors.entry(key).or_insert_with(|| {
             self.sizes.error_kinds += 1;
             let (span, series) = (TimeSpan::default(), Timeline::new(self.times.step()));
             ErrorKind { count: 0, span, example: (Nanos::MAX, String::new()), series }
         });
-        if kind.count == 0 || example < kind.example {
+        let time = error.time.unwrap_or(Nanos::MAX);
+        let example = (time <= kind.example.0).then(|| (time, to_example(&texts[text.whole])));
+        if let Some(example) = example.filter(|example| kind.count == 0 || *example < kind.example) {
             self.sizes.example_bytes += example.1.len();
             self.sizes.example_bytes -= std::mem::replace(&mut kind.example, example).1.len();
         }

@@ -38,9 +38,13 @@ pub fn find(text: &str) -> Option<Traceback<'_>> {
     first.or_else(|| node(text))
 }
 
+fn has_lines(text: &str) -> bool {
+    memchr::memchr(b'\n', text.as_bytes()).is_some()
+}
+
 /// Parses the text after a header.
 fn python(text: &str) -> Option<Traceback<'_>> {
-    if let Some(lines) = text.strip_prefix(": | ").filter(|lines| !lines.contains('\n')) {
+    if let Some(lines) = text.strip_prefix(": | ").filter(|lines| !has_lines(lines)) {
         // A formatter has joined the lines.
         let mut lines = lines.rsplit('|').map(str::trim);
         let exception = lines.next().filter(|line| is_exception(line))?;
@@ -98,7 +102,7 @@ fn rich_frame(line: &str, wrapped: &mut String) -> Option<String> {
 
 /// `Error: message`, then `at function (/app/index.js:10:5)` or `at /app/index.js:10:5`, innermost first.
 fn node(text: &str) -> Option<Traceback<'_>> {
-    let (head, frames) = Some(text).filter(|text| text.contains('\n'))?.split_once(NODE_FRAME)?;
+    let (head, frames) = Some(text).filter(|text| has_lines(text))?.split_once(NODE_FRAME)?;
     let names_error = |line: &&str| line.split([':', ' ']).next().is_some_and(|name| name.ends_with("Error"));
     let exception = head.lines().rev().find(names_error).or(head.lines().next())?;
     let mut frames = frames.split(NODE_FRAME).filter_map(|frame| {

@@ -542,8 +542,8 @@ fn errors_point_into_the_argument_text() {
 fn record_without_time_inherits_the_previous_time() {
     let path = "fixtures/samples/fastmcp2/http-all.stderr.log";
     for flags in [["--since", "1h"], ["--until", "2020-01-01"]] {
-        let done = mcpp(["logs", "--file", path]).args(flags).output().assert_code(0).assert_no_stderr();
-        assert_eq!(done.text(), "", "{flags:?}");
+        let done = mcpp(["logs", "--file", path]).args(flags).output().assert_code(0);
+        assert_eq!(done.assert_stderr_contains("selects no record").text(), "", "{flags:?}");
     }
     let dir = crate::harness::test_dir();
     let text = "INFO: banner\n2026-01-27T16:47:00Z INFO one\nINFO: plain\n2026-01-27T16:49:00Z INFO two\nINFO: plain too\n";

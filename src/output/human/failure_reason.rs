@@ -29,8 +29,8 @@ pub fn truncated(line: &str) -> String {
 
 /// The reason of any error, whether of a tool call or not. Empty if the record gives none. `message` is its
 /// unescaped message.
-pub fn of_error(event: &Event<'_>, message: &str) -> String {
-    find_in(event, &ToolSummary::from_event(event).unwrap_or_default(), message.as_bytes())
+pub fn of_error(event: &Event<'_>, message: &[u8]) -> String {
+    find_in(event, &ToolSummary::from_event(event).unwrap_or_default(), message)
 }
 
 /// Returns the sanitised reason from an error field, else from the message. Empty if the record gives none.
