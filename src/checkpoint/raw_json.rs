@@ -26,6 +26,13 @@ impl<T: Serialize> RawJson<T> {
     }
 }
 
+impl RawJson<Box<RawValue>> {
+    /// Takes JSON text as it is. [`RawJson::new`] would write it once more, into a growing buffer.
+    pub fn from_raw(text: Box<RawValue>) -> Self {
+        RawJson(text.into(), PhantomData)
+    }
+}
+
 impl<T: DeserializeOwned + Default> RawJson<T> {
     /// Parses the value.
     pub fn get(&self) -> T {

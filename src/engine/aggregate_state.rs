@@ -338,7 +338,7 @@ impl AggregateStore {
             total.counters.refused.set(refused);
             if std::mem::take(&mut total.changed) {
                 if saved.is_some() {
-                    total.saved = Some(SavedAggregate::new(&aggregator.save(&total.state)));
+                    total.saved = Some(SavedAggregate::from_raw(aggregator.save(&total.state)));
                 }
                 total.snapshot = Arc::new(aggregator.snapshot(&total.state));
             }
