@@ -3,7 +3,7 @@
 //! An error line may be read long before the exit that it explains. A deployment therefore keeps the last line per time
 //! bucket. Each kind of line has its own buckets, so that frequent errors do not displace a rare crash.
 
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 
 use super::timeline::{TimeSpan, Timeline};
 use crate::activity::counter::label_text;
@@ -104,7 +104,7 @@ pub(super) struct Container {
 #[derive(Debug, Default)]
 pub(super) struct History {
     pub(super) events: Vec<ContainerEvent>,
-    pub(super) containers: BTreeMap<u64, Container>,
+    pub(super) containers: FxHashMap<u64, Container>,
     lines: Vec<(LineKind, Timeline<LastLine>)>,
 }
 

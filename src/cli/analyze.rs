@@ -1,6 +1,6 @@
 //! `mcpp analyze`: reports on the tools, errors and exits in recorded logs.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use serde_json::json;
@@ -166,6 +166,11 @@ pub fn run(args: &AnalyzeArgs) -> CommandResult {
         check::print_report(&findings);
         CommandError::reported(USAGE)
     })?;
+    let output = args.output.as_ref().and_then(|path| path.canonicalize().ok());
+    let is_output = |input: &&String| output.is_some() && Path::new(input).canonicalize().ok() == output;
+    if let Some(input) = args.input.inputs.iter().chain(&args.compare).find(is_output) {
+        return Err(usage(&format!("--output would overwrite the input {input}; name another file")));
+    }
     let mut analysis = Analysis { args, reader: InputReader::new(&args.input)?, code: DONE, gaps: 0 };
     let (totals, earlier) = analysis.read_all(unix_now())?;
     let mut report = to_report(totals, args.compare.as_deref().zip(earlier));

@@ -289,6 +289,17 @@ fn cut_archive_gives_a_partial_report() {
 }
 
 #[test]
+fn output_never_replaces_an_input() {
+    let (dir, text) = (test_dir(), line(1, "INFO", "ready", "a", ""));
+    let path = write_file(dir.path(), "a.ndjson", &text);
+    mcpp(["analyze", "a.ndjson", "-o", &path]).current_dir(dir.path()).output().assert_code(2);
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), text);
+    let report = write_file(dir.path(), "report.txt", "old");
+    assert_eq!(analyze(&[&path, "-o", &report]).assert_code(0).text(), "");
+    assert!(std::fs::read_to_string(&report).unwrap().starts_with("1 server"));
+}
+
+#[test]
 fn interruption_gives_a_partial_report() {
     let mut process = mcpp(["analyze", "-", "--format", "json"]).start_open(true);
     // The write returns only once mcpp is reading, because a pipe holds less.
