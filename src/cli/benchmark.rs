@@ -118,7 +118,7 @@ pub fn run(args: &BenchmarkArgs) -> CommandResult {
             let time = human::duration(nanos(load.duration));
             print_notice(&format!("calling {names} for {time}; Ctrl-C ends early"));
         }
-        let measured = benchmark::run(&load, &offer.endpoint, &client, &one.id, stopped).await;
+        let measured = benchmark::run(&load, &offer.endpoint, &client, &one, stopped).await;
         let code = print(&match args.format {
             DeploymentFormat::Json => to_json(&to_output(&one, &url, &load, &measured, caught.any())),
             DeploymentFormat::Table => to_table(&one, &load, &measured, caught.any()),

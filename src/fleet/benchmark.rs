@@ -4,6 +4,7 @@
 //! * The clock starts when every worker has tried to open its session, so handshakes do not lower the rate.
 //! * No call starts after the duration, unless a tool has had none. Calls in flight finish, so slow ones count too.
 //! * After a request without a response, a worker pauses and opens a new session. It gives up if that keeps failing.
+//! * Sessions are opened only while the container's run lasts, because its address may then pass to another server.
 //! * Every session is closed, also after a stop.
 
 use std::cell::{Cell, RefCell};
@@ -18,14 +19,14 @@ use crate::activity::causes::cause_key;
 use crate::activity::counts::{Occurrences, ToolCounts};
 use crate::event::{Nanos, nanos};
 use crate::metrics::Percentiles;
-use crate::platform::Client;
 use crate::platform::mcp::{McpEndpoint, McpError, McpSession};
 use crate::platform::resource_usage::{Throttling, Usage, UsageSampler};
+use crate::platform::{Client, Deployment};
 
 /// The wait after a failed request, so that a dead server causes no busy loop.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Sessions in a row that a worker fails to open before it gives up. A quick restart fits in between.
+/// Sessions in a row that a worker fails to open before it gives up.
 const MAX_FAILED_SESSIONS: u32 = 6;
 
 /// A tool with its arguments.
@@ -144,19 +145,28 @@ pub async fn run(
     load: &Load,
     endpoint: &McpEndpoint,
     engine: &Client,
-    container: &str,
+    container: &Deployment,
     stop: watch::Receiver<bool>,
 ) -> Measurements {
     let results = RefCell::new(load.calls.iter().map(|_| CallResults::default()).collect());
     let (start, begun) = (Barrier::new(load.concurrency.into()), Cell::new(Instant::now()));
-    let run = BenchmarkRun { load, endpoint, start, begun, started_calls: Cell::new(0), results };
+    let run = BenchmarkRun {
+        load,
+        endpoint,
+        engine,
+        container,
+        start,
+        begun,
+        started_calls: Cell::new(0),
+        results,
+    };
     let (done, is_done) = watch::channel(false);
     let calling = async {
         let ends = join_all((0..load.concurrency).map(|_| run.work(stop.clone()))).await;
         done.send_replace(true);
         ends
     };
-    let (ends, usage) = tokio::join!(calling, sample_usage(engine, container, is_done));
+    let (ends, usage) = tokio::join!(calling, sample_usage(engine, &container.id, is_done));
     let errors = ends.iter().filter_map(|(_, error)| error.as_ref());
     Measurements {
         elapsed: ends.iter().map(|(elapsed, _)| *elapsed).max().unwrap_or_default(),
@@ -170,6 +180,8 @@ pub async fn run(
 struct BenchmarkRun<'a> {
     load: &'a Load,
     endpoint: &'a McpEndpoint,
+    engine: &'a Client,
+    container: &'a Deployment,
     start: Barrier,
     begun: Cell<Instant>,
     started_calls: Cell<usize>,
@@ -200,9 +212,27 @@ impl BenchmarkRun<'_> {
         }
     }
 
+    /// Fails unless the container is still in the run whose endpoint was found.
+    async fn check_container(&self) -> Result<(), McpError> {
+        let reason = match self.engine.inspect(&self.container.id).await {
+            Ok(now) if now.has_processes() && now.running_since() == self.container.running_since() => {
+                return Ok(());
+            }
+            Ok(_) => "its container has stopped or restarted".to_owned(),
+            Err(error) => format!("its container's state is unknown: {error}"),
+        };
+        Err(McpError::Unreachable(reason))
+    }
+
     /// Opens the session, and makes calls until the run is over or a call gets no response.
     async fn call_in(&self, session: &mut McpSession, is_first: bool) -> Result<(), McpError> {
-        let opened = timeout(self.load.timeout, session.open()).await;
+        let open = async {
+            if !is_first {
+                self.check_container().await?;
+            }
+            session.open().await
+        };
+        let opened = timeout(self.load.timeout, open).await;
         if is_first && self.start.wait().await.is_leader() {
             self.begun.set(Instant::now());
         }

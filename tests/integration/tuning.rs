@@ -100,6 +100,16 @@ fn benchmark_ends_when_its_server_dies() {
 }
 
 #[test]
+fn server_that_takes_over_the_address_is_not_called() {
+    // The mock outlives the container, and every call makes mcpp open a new session.
+    let (server, one) = mocked(json!([{ "name": "delete" }]), |_| HttpReply::status(500));
+    let process = benchmark(&one, &["--duration", "1h", "--tool", "delete"]).start();
+    wait_until("a second session", || requests(&server, "tools/call") > 5);
+    one.kill();
+    process.wait().assert_code(1).assert_stderr_contains("sessions ended early");
+}
+
+#[test]
 fn nothing_is_called_without_a_safe_or_known_tool() {
     let schema = json!({ "required": ["path"], "properties": { "path": {} } });
     let read = json!({ "name": "read", "annotations": { "readOnlyHint": true }, "inputSchema": schema });
