@@ -31,7 +31,7 @@ def container(number: int) -> Container:
 
 
 def process_value(run: Run, file: str, name: str) -> int:
-    lines = Path(f"/proc/{run.process.pid}/{file}").read_text().splitlines()
+    lines = Path(f"/proc/{run.pid}/{file}").read_text().splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith(f"{name}:"))
 
 

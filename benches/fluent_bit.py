@@ -10,6 +10,7 @@ import re
 import tempfile
 from collections.abc import Callable
 
+import pods
 from measure import (
     DATA,
     HERE,
@@ -20,6 +21,7 @@ from measure import (
     expect,
     free_port,
     get,
+    received,
 )
 
 WORKS = ["W1", "W2a", "W3", "W4"]
@@ -38,12 +40,23 @@ def run(work: str, source: str, truth: Truth) -> Figures:
             "W1": (lambda: output_records(api), truth["lines"]),
             "W2a": (lambda: output_records(api), truth["w2a_lines"]),
             "W3": (lambda: tool_events(port), truth["w3_events"] + truth["durations"]),
-            "W4": (lambda: int(get(port, "count").split()[0]), truth["lines"]),
+            "W4": (lambda: received(port).lines, truth["lines"]),
         }
         count, expected = counters[work]
         peer.wait_until(f"{expected} results", lambda: count() >= expected)
         expect("results", count(), expected)
         return peer.kill()
+
+
+def forward(sink: str, pattern: str, lines: int) -> tuple[Figures, int]:
+    """Parses and forwards the logs of pods.py. Returns the figures and the bytes sent."""
+    port = free_port()
+    command = ["fluent-bit", "-c", str(HERE / "fluent-bit" / f"pods-{sink}.conf")]
+    with counting_server(port, pods.MARKER), contextlib.closing(Run(command, {"INPUT": pattern, "PORT": str(port)})) as peer:
+        peer.wait_until(f"{lines} records", lambda: received(port).markers >= lines)
+        figures, counts = peer.kill(), received(port)
+    expect("records", counts.markers, lines)
+    return figures, counts.sent
 
 
 def output_records(port: int) -> int:

@@ -2,6 +2,7 @@
 
 import argparse
 import contextlib
+import ctypes
 import os
 import signal
 import socket
@@ -9,6 +10,7 @@ import statistics
 import subprocess
 import time
 import urllib.request
+import uuid
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -21,6 +23,8 @@ MCPP = os.environ.get("MCPP", str(TARGET / "release" / "mcpp"))
 PRINTED = DATA / "printed"
 # Seconds to wait for a condition.
 TIMEOUT = 600
+# The option of prctl(2) that makes a process the parent of its orphaned descendants.
+PR_SET_CHILD_SUBREAPER = 36
 
 # The expected counts, from gen.py.
 Truth = dict[str, Any]
@@ -58,23 +62,37 @@ def expect(what: str, found: object, truth: object) -> None:
 
 
 class Run:
-    """A started command that writes to PRINTED."""
+    """A started command that writes to PRINTED.
+
+    Linux counts the parent's memory into a new process's peak. A shell therefore starts the command and exits, and this
+    process adopts the command.
+    """
 
     def __init__(self, command: list[str], environment: Environment | None = None) -> None:
         DATA.mkdir(exist_ok=True)
-        with PRINTED.open("w") as printed:
-            self.began = time.monotonic()
-            env = {**os.environ, **(environment or {})}
-            self.process = subprocess.Popen(command, env=env, stdout=printed, stderr=printed)
+        ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+        # The command waits for the end of a pipe, because a shell that outlives it would take its usage.
+        gate, opener = os.pipe()
+        shell = ["sh", "-c", 'exec 3<&0; (read -r _ <&3; exec "$@" 3<&-) >"$0" 2>&1 & echo $!', str(PRINTED), *command]
+        PRINTED.write_text("")
+        env = {**os.environ, **(environment or {})}
+        self.pid = int(subprocess.run(shell, env=env, stdin=gate, stdout=subprocess.PIPE, check=True).stdout)
+        self.code: int | None = None
+        self.began = time.monotonic()
+        os.close(gate)
+        os.close(opener)
 
     def wait(self, code: int = 0) -> Figures:
         """Waits for the command to exit with `code`."""
-        _, status, usage = os.wait4(self.process.pid, 0)
-        wall = time.monotonic() - self.began
-        self.process.returncode = os.waitstatus_to_exitcode(status)
-        if self.process.returncode != code:
+        figures = self.reap()
+        if self.code != code:
             raise self.unexpected_exit()
-        return Figures(usage.ru_utime + usage.ru_stime, wall, usage.ru_maxrss / 1024)
+        return figures
+
+    def reap(self) -> Figures:
+        _, status, usage = os.wait4(self.pid, 0)
+        self.code = os.waitstatus_to_exitcode(status)
+        return Figures(usage.ru_utime + usage.ru_stime, time.monotonic() - self.began, usage.ru_maxrss / 1024)
 
     def wait_until(self, what: str, condition: Callable[[], bool]) -> None:
         """Polls while the command runs. A server that does not answer yet counts as an unmet condition."""
@@ -83,26 +101,28 @@ class Run:
             with contextlib.suppress(OSError):
                 if condition():
                     return
-            if self.process.poll() is not None:
+            if os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT):
+                self.reap()
                 raise self.unexpected_exit()
             time.sleep(0.1)
         raise Wrong(f"still waiting for {what} after {TIMEOUT} s")
 
     def kill(self) -> Figures:
         """Ends a command that follows its input."""
-        os.kill(self.process.pid, signal.SIGKILL)
+        os.kill(self.pid, signal.SIGKILL)
         return self.wait(-signal.SIGKILL)
 
     def close(self) -> None:
-        self.process.kill()
-        self.process.wait()
+        if self.code is None:
+            os.kill(self.pid, signal.SIGKILL)
+            self.reap()
 
     def cpu_so_far(self) -> float:
-        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
+        fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
     def unexpected_exit(self) -> Wrong:
-        return Wrong(f"exit code {self.process.returncode}: {PRINTED.read_text(errors='replace')[-500:]}")
+        return Wrong(f"exit code {self.code}: {PRINTED.read_text(errors='replace')[-500:]}")
 
 
 def measured(command: list[str], environment: Environment, runs: int, check: Callable[[str], None]) -> Figures:
@@ -126,9 +146,9 @@ def get(port: int, path: str) -> str:
 
 
 @contextlib.contextmanager
-def counting_server(port: int) -> Iterator[None]:
+def counting_server(port: int, *marker: str) -> Iterator[None]:
     """Runs benches/sink."""
-    with subprocess.Popen([TARGET / "sink" / "release" / "sink", str(port)]) as server:
+    with subprocess.Popen([TARGET / "sink" / "release" / "sink", str(port), *marker]) as server:
         try:
             for _ in range(500):
                 with contextlib.suppress(OSError):
@@ -138,3 +158,33 @@ def counting_server(port: int) -> Iterator[None]:
             yield
         finally:
             server.terminate()
+
+
+class Received(NamedTuple):
+    """The counts of benches/sink."""
+
+    lines: int
+    sent: int
+    markers: int
+
+
+def received(port: int) -> Received:
+    return Received(*map(int, get(port, "count").split()))
+
+
+@contextlib.contextmanager
+def kafka_topic(records: int) -> Iterator[Environment]:
+    """Names the test broker and a new topic in KAFKA and TOPIC. Afterwards the topic must have this many records."""
+    kafka = str(HERE.parent / "tests" / "services" / "kafka")
+    broker = subprocess.run([kafka, "up"], check=True, capture_output=True, text=True).stdout.strip()
+    topic = f"bench-{uuid.uuid4().hex}"
+
+    def tool(name: str, *args: str, check: bool = True) -> str:
+        command = [kafka, "tool", f"org.apache.kafka.tools.{name}", "--bootstrap-server", broker, "--topic", topic, *args]
+        return subprocess.run(command, check=check, capture_output=True, text=True).stdout
+
+    try:
+        yield {"KAFKA": broker, "TOPIC": topic}
+        expect("records", sum(int(line.rsplit(":", 1)[1]) for line in tool("GetOffsetShell").split()), records)
+    finally:
+        tool("TopicCommand", "--delete", check=False)

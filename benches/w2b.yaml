@@ -1,6 +1,6 @@
 # W2b: W2a with format detection on every line.
 name: w2b
-lanes: 1
+lanes: ${LANES:-1}
 
 sources:
   log: { container_files: { paths: ["${INPUT}"] } }

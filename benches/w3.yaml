@@ -1,6 +1,6 @@
 # W3: count calls, errors and durations of every tool, in any log format.
 name: w3
-lanes: 1
+lanes: ${LANES:-1}
 
 sources:
   log: { container_files: { paths: ["${INPUT}"] } }

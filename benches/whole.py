@@ -1,16 +1,19 @@
 """Runs the workloads, verifies their output and prints their figures. See whole.sh."""
 
 import argparse
+import hashlib
 import json
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
+from functools import partial
 from pathlib import Path
 
 import everyday
 import fluent_bit
+import forwarding
 from measure import (
     DATA,
     HERE,
@@ -18,38 +21,49 @@ from measure import (
     TARGET,
     Environment,
     Figures,
+    Run,
     Truth,
     Wrong,
     counting_server,
     expect,
     free_port,
-    get,
+    kafka_topic,
     measured,
     medians,
     parse_size,
+    received,
 )
 
 # Goals in MB per CPU-second, for a machine whose yardstick is 908.
 GOALS = {"W1": 2000, "W2a": 1000, "W2b": 800, "W3": 2000, "W3-metrics": 2000, "W4": 700}
 # Workloads without a goal show the cost of checkpoints and of other destinations.
-WORKS = [*GOALS, "W2a-set", "W4-unsaved", "W4-bulk", "W4-kafka", *everyday.WORKS]
+THROUGHPUT = [*GOALS, "W2a-set", "W2b-parallel", "W3-parallel", "W4-unsaved", "W4-bulk", "W4-kafka"]
+WORKS = [*forwarding.WORKS, *THROUGHPUT, *everyday.WORKS]
+PEERS = ["fluent-bit", "kcat"]
 YARDSTICK = 908
 # MiB of peak memory.
 MEMORY = 40
+# The workloads and hashes of the output files that were right.
+VERIFIED: set[tuple[str, bytes]] = set()
 
 
 def main() -> None:
     args = arguments()
     DATA.mkdir(exist_ok=True)
-    source = os.path.abspath(args.input or data(args.size))
-    with open(source + ".truth.json") as file:
-        truth = json.load(file)
-    read_once(source)
-    unit = yardstick(source, truth, args.runs) if set(args.works) - set(everyday.WORKS) else YARDSTICK
+    source, truth = "", {}
+    if set(args.works) - set(forwarding.WORKS):
+        source = os.path.abspath(args.input or data(args.size))
+        with open(source + ".truth.json") as file:
+            truth = json.load(file)
+        read_once(source)
+    unit = yardstick(source, truth, args.runs) if set(args.works) & set(THROUGHPUT) else YARDSTICK
     failed = False
     for work in args.works:
         try:
-            if work in everyday.WORKS:
+            met = True
+            if work in forwarding.WORKS:
+                forwarding.report(work, forwarding.generate(args.size), args.runs, args.beside)
+            elif work in everyday.WORKS:
                 met = report_everyday(work, source, args.runs)
             else:
                 met = report_throughput(work, source, truth, unit, args)
@@ -72,16 +86,20 @@ def yardstick(source: str, truth: Truth, runs: int) -> float:
 def report_throughput(work: str, source: str, truth: Truth, unit: float, args: argparse.Namespace) -> bool:
     """Prints the figures of mcpp and the peer, and returns whether the goal is met."""
     size = os.path.getsize(source) / 1e6
-    figures = run(work, source, truth, args.runs)
+    builds = [MCPP, *(other for other in args.beside if other not in PEERS)]
+    programs = [partial(run, build, work, source, truth) for build in builds]
+    names = [os.path.basename(build) for build in builds]
+    if "fluent-bit" in args.beside and work in fluent_bit.WORKS:
+        programs.append(partial(fluent_bit.run, work, source, truth))
+        names.append("fluent-bit")
+    # The programs take turns, so that a change in the machine's load affects all alike.
+    rounds = [[program() for program in programs] for _ in range(args.runs)]
+    figures, *peers = map(medians, zip(*rounds, strict=True))
     goal = GOALS.get(work, 0) * unit / YARDSTICK
     met = not goal or (size / figures.cpu >= goal and figures.memory <= MEMORY)
     show(work, "mcpp", size, figures, verdict(f"{goal:.0f}", met) if goal else "")
-    if args.beside and work in fluent_bit.WORKS:
-        try:
-            peer = medians(fluent_bit.run(work, source, truth) for _ in range(args.runs))
-        except Wrong as wrong:
-            raise Wrong(f"{args.beside}: {wrong}") from wrong
-        show(work, args.beside, size, peer, f"{peer.cpu / figures.cpu:.1f} times the CPU of mcpp")
+    for name, peer in zip(names[1:], peers, strict=True):
+        show(work, name, size, peer, f"{peer.cpu / figures.cpu:.2f} times the CPU of mcpp")
     return met
 
 
@@ -108,10 +126,14 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--size", type=parse_size, default="1GB", help="size of the generated data, 1GB by default")
     parser.add_argument("--runs", type=int, default=3, help="runs per workload; medians are shown")
     parser.add_argument("--strict", action="store_true", help="fail if a goal is missed")
-    parser.add_argument("--beside", choices=["fluent-bit"], help=f"also run this peer on {' '.join(fluent_bit.WORKS)}")
+    parser.add_argument("--beside", action="append", default=[], metavar="PROGRAM",
+                        help=f"also run {', '.join(PEERS)} or the path of another build of mcpp; repeatable")
     args = parser.parse_intermixed_args()
-    if args.beside and not shutil.which(args.beside):
-        parser.error(f"--beside: {args.beside} is not in PATH; install it, or add its directory")
+    for other in args.beside:
+        if other not in PEERS and os.sep not in other:
+            parser.error(f"--beside: unknown program {other}; write {', '.join(PEERS)} or a path such as ./{other}")
+        if not shutil.which(other):
+            parser.error(f"--beside: cannot find {other}; install it, or add its directory to PATH")
     args.works = args.works or WORKS
     for work in args.works:
         if work not in WORKS:
@@ -135,11 +157,12 @@ def read_once(path: str) -> None:
             pass
 
 
-def run(work: str, source: str, truth: Truth, runs: int) -> Figures:
-    command = [MCPP, "run", os.path.join(HERE, work.lower().removesuffix("-unsaved") + ".yaml"), "--once"]
+def run(build: str, work: str, source: str, truth: Truth) -> Figures:
+    lanes = (os.cpu_count() or 1) if work.endswith("-parallel") else 1
+    work = work.removesuffix("-parallel")
+    command = [build, "run", os.path.join(HERE, work.lower().removesuffix("-unsaved") + ".yaml"), "--once"]
     output = os.path.join(DATA, work + ".ndjson")
-    environment = {"INPUT": os.path.abspath(source), "OUTPUT": os.path.abspath(output)}
-    checked: list[int] = []
+    environment = {"INPUT": os.path.abspath(source), "OUTPUT": os.path.abspath(output), "LANES": str(lanes)}
 
     def check(text: str) -> None:
         if work == "W1":
@@ -148,68 +171,42 @@ def run(work: str, source: str, truth: Truth, runs: int) -> Figures:
             check_tools(text, truth)
         elif work == "W3-metrics":
             check_metrics(text, truth)
-        elif checked:
-            expect("bytes written", os.path.getsize(output), checked[0])
         else:
-            check_kept(output, work.lower().removesuffix("-set"), truth)
-            checked.append(os.path.getsize(output))
+            # Equal files need no second check, which takes longer than the run.
+            with open(output, "rb") as file:
+                digest = hashlib.file_digest(file, "sha256").digest()
+            if (work, digest) not in VERIFIED:
+                check_kept(output, work.lower().removesuffix("-set"), truth)
+                VERIFIED.add((work, digest))
 
     try:
         if work == "W4-kafka":
-            return written(command, environment, runs, truth)
+            return written(command, environment, truth)
         if work.startswith("W4"):
-            return delivered(work, command, environment, runs, truth)
-        return measured(command, environment, runs, check)
+            return delivered(work, command, environment, truth)
+        return measured(command, environment, 1, check)
     finally:
         if os.path.exists(output):
             os.remove(output)
 
 
-def delivered(work: str, command: list[str], environment: Environment, runs: int, truth: Truth) -> Figures:
-    """Measures runs that send to a counting server, each starting without a checkpoint."""
+def delivered(work: str, command: list[str], environment: Environment, truth: Truth) -> Figures:
+    """Measures a run that sends to a counting server, starting without a checkpoint."""
     port = free_port()
-    positions = os.path.join(DATA, "positions")
-    lines = truth["lines"] * (2 if work == "W4-bulk" else 1)
-
-    def check(_: str) -> None:
-        found, sent = map(int, get(port, "count").split()[:2])
-        expect("lines", found, lines)
-        if sent < truth["stored_message_bytes"]:
-            raise Wrong(f"{sent} bytes sent, but the messages alone have {truth['stored_message_bytes']}")
-        shutil.rmtree(positions, ignore_errors=True)
-        get(port, "reset")
-
-    if work != "W4-unsaved":
-        command = [*command, "--data-dir", positions]
-    try:
-        with counting_server(port):
-            return measured(command, {**environment, "URL": f"http://127.0.0.1:{port}/"}, runs, check)
-    finally:
-        shutil.rmtree(positions, ignore_errors=True)
+    with counting_server(port), tempfile.TemporaryDirectory(dir=DATA) as positions:
+        saving = [] if work == "W4-unsaved" else ["--data-dir", positions]
+        figures = Run([*command, *saving], environment | {"URL": f"http://127.0.0.1:{port}/"}).wait()
+        lines, sent, _ = received(port)
+    expect("lines", lines, truth["lines"] * (2 if work == "W4-bulk" else 1))
+    if sent < truth["stored_message_bytes"]:
+        raise Wrong(f"{sent} bytes sent, but the messages alone have {truth['stored_message_bytes']}")
+    return figures
 
 
-def written(command: list[str], environment: Environment, runs: int, truth: Truth) -> Figures:
-    """Measures runs that send to the test Kafka broker, with one topic per run."""
-    kafka = os.path.join(HERE, "..", "tests", "services", "kafka")
-    broker = subprocess.run([kafka, "up"], check=True, capture_output=True, text=True).stdout.strip()
-    positions = os.path.join(DATA, "positions")
-    figures = []
-    for run in range(runs):
-        topic = f"bench-{os.getpid()}-{run}"
-        tool = [kafka, "tool", "org.apache.kafka.tools.GetOffsetShell", "--bootstrap-server", broker, "--topic", topic]
-
-        def check(_: str, tool: list[str] = tool) -> None:
-            offsets = subprocess.run(tool, check=True, capture_output=True, text=True).stdout.split()
-            expect("records", sum(int(line.rsplit(":", 1)[1]) for line in offsets), truth["lines"])
-
-        try:
-            more = {**environment, "KAFKA": broker, "TOPIC": topic}
-            figures.append(measured([*command, "--data-dir", positions], more, 1, check))
-        finally:
-            shutil.rmtree(positions, ignore_errors=True)
-            remove = ["org.apache.kafka.tools.TopicCommand", "--bootstrap-server", broker, "--delete", "--topic", topic]
-            subprocess.run([kafka, "tool", *remove], check=False, capture_output=True)
-    return medians(figures)
+def written(command: list[str], environment: Environment, truth: Truth) -> Figures:
+    """Measures a run that sends to a new topic of the test Kafka broker."""
+    with kafka_topic(truth["lines"]) as topic, tempfile.TemporaryDirectory(dir=DATA) as positions:
+        return Run([*command, "--data-dir", positions], environment | topic).wait()
 
 
 def check_sums(text: str, truth: Truth) -> None:
