@@ -35,7 +35,7 @@ pub use observed::ObservedElsewhere;
 pub use partition::{Identity, Origin, PartitionId, SharedOrigin, is_container_id, template_of};
 pub use prefilter_hits::PrefilterHits;
 pub use schema::{Presence, Schema};
-pub use span::{Buffer, Lease, Span, Text};
+pub use span::{Buffer, Lease, Span, Text, TextView};
 pub use stage_state::{DynStageState, FlushReason, StageState};
 pub use time::{DAY, HOUR, MINUTE, NO_TIME, Nanos, SECOND, nanos, unix_now};
 pub use tool_calls::{CallInFlight, CallSignal, NO_FORMAT, Signals, ToolCallCoverage};

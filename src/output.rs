@@ -24,9 +24,12 @@ use crate::event::reducer::{AnyAggregate, DynReducer};
 use crate::event::{Event, EventId, EventKey, FieldDemand, Lease, NO_TIME, Nanos, Schema};
 
 pub mod event_fields;
+pub mod field_names;
 pub mod http_client;
+pub mod memo;
 pub mod ndjson;
 pub mod network_sink;
+pub mod protobuf;
 pub mod request_body;
 pub mod template;
 #[cfg(test)]
@@ -147,13 +150,14 @@ impl Chunk {
     }
 
     /// Returns the index of a group in [`Chunk::groups`], adding it if missing.
-    pub fn group(&mut self, name: &str) -> u32 {
+    pub fn group(&mut self, name: impl AsRef<[u8]>) -> u32 {
+        let name = name.as_ref();
         // Search only recent groups: events of a group are clustered, and duplicates are harmless.
-        let near = self.groups.iter().rev().take(16).position(|group| group == name);
+        let near = self.groups.iter().rev().take(16).position(|group| group.as_bytes() == name);
         if let Some(back) = near {
             return (self.groups.len() - 1 - back) as u32;
         }
-        self.groups.push(name.to_owned());
+        self.groups.push(String::from_utf8_lossy(name).into_owned());
         (self.groups.len() - 1) as u32
     }
 
@@ -185,7 +189,13 @@ impl Chunk {
     pub fn take(&mut self, spare: impl FnOnce() -> Chunk) -> Chunk {
         let capacity = self.bytes.capacity() + self.frames.capacity() * size_of::<Frame>();
         if self.memory() >= capacity / 3 {
-            return std::mem::replace(self, spare());
+            let mut next = spare();
+            // The next batch will be much like this one. Growing by doubling would copy it, and waste up to half.
+            if next.bytes.capacity() < self.bytes.len() {
+                next.bytes = Vec::with_capacity(self.bytes.len() + self.bytes.len() / 16);
+                next.frames = Vec::with_capacity(self.frames.len() + self.frames.len() / 16);
+            }
+            return std::mem::replace(self, next);
         }
         let (bytes, frames, groups) =
             (self.bytes.clone(), self.frames.clone(), std::mem::take(&mut self.groups));

@@ -44,7 +44,12 @@ fn the_hot_path_allocates_less_than_once_in_ten_events() {
         "team": "labels.team ?? upper(split(message, ' ')[0])",
         "line": "format('{deployment} {level}: {message}')"}}]"#;
     let when = r#"[{"parse":"auto"},{"when":"level >= WARN","stages":[{"set":{"n":"length(message)"}}]}]"#;
+    let forward = r#"[{"parse":"auto"},{"extract":"tools"},{"enrich":{"host":true}},{"redact":{}}]"#;
     let paths = [
+        ("http", forward, r#"{"http":{"url":"http://localhost/{deployment}"}}"#),
+        ("elasticsearch", forward, r#"{"elasticsearch":{"endpoints":["http://localhost"]}}"#),
+        ("loki", forward, r#"{"loki":{"url":"http://localhost"}}"#),
+        ("otlp", forward, r#"{"otlp":{"url":"http://localhost"}}"#),
         ("set", set, file),
         ("when", when, file),
         ("decode", "[]", file),

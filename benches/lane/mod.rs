@@ -151,8 +151,11 @@ impl Lane {
                 continue;
             }
             self.events += 1;
-            if let AnySink::Sink(sink) = &self.plan.branches[0].sink {
-                sink.encode(Event { batch: &self.batch, index }, &mut self.chunk);
+            let event = Event { batch: &self.batch, index };
+            match &self.plan.branches[0].sink {
+                AnySink::Sink(sink) => sink.encode(event, &mut self.chunk),
+                AnySink::Network(sink) => sink.encode(event, &mut self.chunk),
+                AnySink::Summary(_) | AnySink::Metrics(_) => {}
             }
         }
     }

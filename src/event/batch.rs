@@ -424,6 +424,7 @@ impl Batch {
 }
 
 /// Whether a field lives in [`Row`] or in the origin and cannot be a column of its own.
+#[inline(always)]
 pub fn is_core(field: Field) -> bool {
     matches!(
         field,
@@ -528,7 +529,18 @@ impl Batch {
     }
 
     /// The value that a stage or the source assigned to a field. Ignores the record's own field of that name.
+    #[inline(always)]
     pub fn assigned_value(&self, row: usize, field: Field) -> Value<'_> {
+        // Encoders ask for every built-in field, and a batch has few of them.
+        let is_column =
+            !is_core(field) && !matches!(field, Field::DEPLOYMENT | Field::TEMPLATE | Field::CONTAINER);
+        match is_column && self.column_index.get(field.number()) == Some(&0) {
+            true => Value::Missing,
+            false => self.find_assigned(row, field),
+        }
+    }
+
+    fn find_assigned(&self, row: usize, field: Field) -> Value<'_> {
         let r = &self.rows[row];
         let assigned = match field {
             Field::MESSAGE => return self.text_value(r.message),
@@ -539,7 +551,7 @@ impl Batch {
             Field::STREAM => return text_or_missing(r.stream.as_str()),
             _ => self.column_value(row as u32, field),
         };
-        if assigned != Value::Missing {
+        if !matches!(assigned, Value::Missing) {
             return assigned;
         }
         self.origin_value(r, field)
@@ -557,25 +569,15 @@ impl Batch {
 
     /// The value of one of the record's own fields, by name; `a.b` also finds `b` inside an object `a`.
     pub fn own_value(&self, row: &Row, name: &[u8]) -> Value<'_> {
-        let mut scratch = Vec::new();
-        let mut is_named = |key: Span, name: &[u8]| {
-            // Unescaping only shortens a key, and few keys have an escape.
-            let stored = self.text.stored(key);
-            let has_escape =
-                || key.is_escaped() && stored.iter().fold(false, |any, byte| any | (*byte == b'\\'));
-            stored.len() >= name.len()
-                && if has_escape() { self.text.plain(key, &mut scratch) == name } else { stored == name }
-        };
+        let (text, pairs) = (self.text.view(), self.record_fields(row));
         // The last duplicate key wins, as in other JSON parsers.
-        for pair in self.record_fields(row).iter().rev() {
-            if is_named(pair.key, name) {
-                return self.cell_value(pair.value);
-            }
+        if let Some(pair) = pairs.iter().rfind(|pair| text.equals(pair.key, name)) {
+            return self.cell_value(pair.value);
         }
         for (dot, _) in name.iter().enumerate().filter(|(_, c)| **c == b'.') {
-            for pair in self.record_fields(row).iter().rev() {
+            for pair in pairs.iter().rev() {
                 if let Cell::Json(object) = pair.value
-                    && is_named(pair.key, &name[..dot])
+                    && text.equals(pair.key, &name[..dot])
                 {
                     return json::get_path(self.text.stored(object), &name[dot + 1..]);
                 }
@@ -584,6 +586,7 @@ impl Batch {
         Value::Missing
     }
 
+    #[inline(always)]
     fn column_value(&self, row: u32, field: Field) -> Value<'_> {
         match self.column_of(field).map(|at| &self.columns[at].1) {
             None => Value::Missing,
@@ -596,6 +599,7 @@ impl Batch {
     }
 
     /// Resolves a cell to its value.
+    #[inline(always)]
     pub fn cell_value(&self, cell: Cell) -> Value<'_> {
         match cell {
             Cell::Missing => Value::Missing,

@@ -312,6 +312,11 @@ impl Field {
         Field { number: (KNOWN.len() + at) as u32, lookup: FieldLookup::from_name(name) }
     }
 
+    /// The built-in fields with their table entries, in the order of [`KNOWN`].
+    pub fn built_in() -> impl Iterator<Item = (Field, &'static KnownField)> {
+        (0..).map(|number| Field { number, lookup: FieldLookup::Plain }).zip(KNOWN)
+    }
+
     /// Whether it is a label of the container.
     pub fn is_label(self) -> bool {
         self.lookup == FieldLookup::Label
@@ -334,7 +339,7 @@ impl Field {
     }
 
     /// The index in [`KNOWN`]; custom fields have higher numbers.
-    pub(super) fn number(self) -> usize {
+    pub fn number(self) -> usize {
         self.number as usize
     }
 

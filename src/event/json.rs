@@ -2,6 +2,7 @@
 
 use super::value::Value;
 pub use crate::lexer::json::*;
+use crate::lexer::short_text::is_utf8;
 
 /// Looks up a dotted path (`user.id`) in an object's text.
 ///
@@ -29,7 +30,7 @@ pub fn get_path<'a>(object: &'a [u8], path: &[u8]) -> Value<'a> {
 
 /// Whether `text` is exactly one JSON value, in valid UTF-8.
 pub fn is_value(text: &[u8]) -> bool {
-    value(text, 0, MAX_DEPTH).is_some_and(|(end, _)| end == text.len()) && std::str::from_utf8(text).is_ok()
+    value(text, 0, MAX_DEPTH).is_some_and(|(end, _)| end == text.len()) && is_utf8(text)
 }
 
 /// A member's value. Numbers become `Int` or `Float`, and null becomes `Missing`.

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 
 use super::escape;
+use crate::lexer::short_text::is_short_and_plain;
 
 /// A byte range in a batch's text: 8 bytes, `Copy`.
 ///
@@ -78,6 +79,14 @@ impl Span {
         self.len() == 0
     }
 
+    /// Whether `other` is a part of this span.
+    #[inline(always)]
+    pub fn contains(self, other: Span) -> bool {
+        // The offset is huge if `other` starts earlier or is in the other buffer.
+        let place = |span: Span| (span.0 & SIDE) >> 1 | u64::from(span.0 as u32);
+        place(other).wrapping_sub(place(self)).saturating_add(other.len() as u64) <= self.len() as u64
+    }
+
     /// The subrange `from..to`, with the same flags.
     ///
     /// In escaped text the bounds must not split an escape.
@@ -126,6 +135,37 @@ impl Drop for Buffer {
     }
 }
 
+/// The buffers of a [`Text`], found without its pointers.
+#[derive(Clone, Copy)]
+pub struct TextView<'a>([&'a [u8]; 2]);
+
+impl<'a> TextView<'a> {
+    /// The stored bytes from the start of a span to the end of its buffer, for code that reads whole blocks.
+    #[inline(always)]
+    pub fn onwards(&self, span: Span) -> &'a [u8] {
+        &self.0[usize::from(span.is_side())][span.start()..]
+    }
+
+    /// Whether the unescaped text of a span is `name`.
+    #[inline(always)]
+    pub fn equals(&self, span: Span, name: &[u8]) -> bool {
+        // Unescaping only shortens a text, and most texts differ in the first byte.
+        let first = self.onwards(span).first();
+        let may_be_equal = first == name.first() || first == Some(&b'\\') || name.is_empty();
+        may_be_equal && span.len() >= name.len() && self.equals_unescaped(span, name)
+    }
+
+    fn equals_unescaped(&self, span: Span, name: &[u8]) -> bool {
+        let stored = &self.onwards(span)[..span.len()];
+        if !span.is_escaped() || is_short_and_plain(stored) || !stored.contains(&b'\\') {
+            return stored == name;
+        }
+        let mut plain = Vec::new();
+        escape::unescape_into(stored, &mut plain);
+        plain == name
+    }
+}
+
 /// All text of a batch.
 #[derive(Debug, Clone, Default)]
 pub struct Text {
@@ -154,6 +194,12 @@ impl Text {
     pub fn stored(&self, span: Span) -> &[u8] {
         let all: &[u8] = if span.is_side() { &self.side } else { &self.buf.bytes };
         &all[span.start()..span.start() + span.len()]
+    }
+
+    /// Both buffers, for a loop over many spans.
+    #[inline(always)]
+    pub fn view(&self) -> TextView<'_> {
+        TextView([&self.buf.bytes, &self.side])
     }
 
     /// The unescaped bytes of a span. Uses `scratch` only if there are escapes.

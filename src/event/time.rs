@@ -43,7 +43,7 @@ impl Default for TimeWriter {
 impl TimeWriter {
     /// Appends `2025-01-27T16:47:30.124550668Z`: nine digits always, so that text order is time order.
     pub fn write(&mut self, t: Nanos, out: &mut Vec<u8>) {
-        let (second, mut ns) = (t.div_euclid(SECOND), t.rem_euclid(SECOND));
+        let (second, ns) = (t.div_euclid(SECOND), t.rem_euclid(SECOND) as u32);
         if self.second != second {
             let date = DateTime::from_timestamp(second, 0).unwrap_or_default();
             write_digits(&mut self.text[0..4], date.year() as u32);
@@ -61,12 +61,13 @@ impl TimeWriter {
             self.second = second;
         }
         out.extend_from_slice(&self.text);
-        let mut digits = [b'0'; 10];
-        for digit in digits[..9].iter_mut().rev() {
-            *digit = b'0' + (ns % 10) as u8;
-            ns /= 10;
+        // Three independent groups, because each division would wait for the one before.
+        let mut digits = [b'Z'; 10];
+        for (group, number) in
+            digits.chunks_exact_mut(3).zip([ns / 1_000_000, ns / 1_000 % 1_000, ns % 1_000])
+        {
+            write_digits(group, number);
         }
-        digits[9] = b'Z';
         out.extend_from_slice(&digits);
     }
 }

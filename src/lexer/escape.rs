@@ -4,14 +4,14 @@
 //!   container engines and browsers do.
 //! * [`escape_into`] writes valid JSON for any bytes; invalid UTF-8 becomes U+FFFD.
 
-use memchr::memchr;
-
 use super::json::{self, hex4};
+use super::short_text::{append_prefix, find_backslash, is_short_and_plain};
 
 /// Unescapes the contents of a JSON string and appends them to `out`.
 pub fn unescape_into(mut s: &[u8], out: &mut Vec<u8>) {
-    while let Some(at) = memchr(b'\\', s) {
-        out.extend_from_slice(&s[..at]);
+    // JSON inside a string has an escape every few bytes.
+    while let Some(at) = find_backslash(s) {
+        append_prefix(s, at, out);
         let Some(&kind) = s.get(at + 1) else {
             out.push(b'\\');
             return;
@@ -63,6 +63,9 @@ const SPECIAL: [bool; 256] = {
 
 /// Appends `s` to `out`, JSON-escaped and without quotes.
 pub fn escape_into(s: &[u8], out: &mut Vec<u8>) {
+    if is_short_and_plain(s) {
+        return out.extend_from_slice(s);
+    }
     match std::str::from_utf8(s) {
         Ok(_) => escape_valid_into(s, out),
         Err(_) => escape_valid_into(String::from_utf8_lossy(s).as_bytes(), out),

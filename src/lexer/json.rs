@@ -7,6 +7,8 @@
 
 use memchr::memchr2;
 
+use super::short_text::{BLOCK, leading_digits, leading_string_bytes};
+
 /// Maximum nesting depth, the same as in `serde_json`.
 pub const MAX_DEPTH: usize = 127;
 
@@ -51,6 +53,7 @@ pub fn is_object(s: &[u8]) -> bool {
     members(s, |_| {}).is_some_and(|end| skip_whitespace(s, end) == s.len())
 }
 
+#[inline(always)]
 fn skip_whitespace(s: &[u8], mut at: usize) -> usize {
     while let Some(b' ' | b'\n' | b'\r' | b'\t') = s.get(at) {
         at += 1;
@@ -58,6 +61,7 @@ fn skip_whitespace(s: &[u8], mut at: usize) -> usize {
     at
 }
 
+#[inline(always)]
 fn object(s: &[u8], at: usize, depth: usize, f: &mut impl FnMut(JsonMember)) -> Option<usize> {
     if s.get(at) != Some(&b'{') || depth == 0 {
         return None;
@@ -74,7 +78,7 @@ fn object(s: &[u8], at: usize, depth: usize, f: &mut impl FnMut(JsonMember)) -> 
             return None;
         }
         at = skip_whitespace(s, at + 1);
-        let (end, kind) = value(s, at, depth - 1)?;
+        let (end, kind) = inlined_value(s, at, depth - 1)?;
         f(JsonMember { key, value: (at, end), kind });
         at = skip_whitespace(s, end);
         match s.get(at)? {
@@ -117,39 +121,57 @@ pub fn value(s: &[u8], at: usize, depth: usize) -> Option<(usize, JsonType)> {
     })
 }
 
+/// [`value`] without a call for the most common types.
+#[inline(always)]
+pub fn inlined_value(s: &[u8], at: usize, depth: usize) -> Option<(usize, JsonType)> {
+    match s.get(at)? {
+        b'"' => Some((string(s, at)?, JsonType::String)),
+        b'0'..=b'9' => Some((number(s, at)?, JsonType::Number)),
+        _ => value(s, at, depth),
+    }
+}
+
 fn literal(s: &[u8], at: usize, word: &[u8]) -> Option<usize> {
     s[at..].starts_with(word).then_some(at + word.len())
 }
 
+/// The end offset of the digits at `at`, if there are any.
+#[inline(always)]
+fn digits(s: &[u8], at: usize) -> Option<usize> {
+    let length = leading_digits(s.get(at..)?);
+    (length > 0).then_some(at + length)
+}
+
+#[inline(always)]
 pub(super) fn number(s: &[u8], mut at: usize) -> Option<usize> {
-    let digits = |at: usize| {
-        let rest = s.get(at..)?;
-        let length = rest.iter().position(|b| !b.is_ascii_digit()).unwrap_or(rest.len());
-        (length > 0).then_some(at + length)
-    };
     if s.get(at) == Some(&b'-') {
         at += 1;
     }
-    at = if s.get(at) == Some(&b'0') { at + 1 } else { digits(at)? };
+    at = if s.get(at) == Some(&b'0') { at + 1 } else { digits(s, at)? };
     if s.get(at) == Some(&b'.') {
-        at = digits(at + 1)?;
+        at = digits(s, at + 1)?;
     }
     if let Some(b'e' | b'E') = s.get(at) {
         at += 1;
         if let Some(b'+' | b'-') = s.get(at) {
             at += 1;
         }
-        at = digits(at)?;
+        at = digits(s, at)?;
     }
     Some(at)
 }
 
 /// The end offset of the string whose opening quote is at `at`.
+#[inline(always)]
 pub fn string(s: &[u8], at: usize) -> Option<usize> {
-    if s.get(at) != Some(&b'"') {
-        return None;
-    }
-    let mut from = at + 1;
+    let content = s.get(at..)?.strip_prefix(b"\"")?;
+    let Some(block) = content.first_chunk::<BLOCK>() else { return rest_of_string(s, at + 1) };
+    let plain = leading_string_bytes(block);
+    if block.get(plain) == Some(&b'"') { Some(at + plain + 2) } else { rest_of_string(s, at + 1 + plain) }
+}
+
+/// The end offset of a string whose content continues at `from`.
+fn rest_of_string(s: &[u8], mut from: usize) -> Option<usize> {
     loop {
         let hit = from + memchr2(b'"', b'\\', s.get(from..)?)?;
         if has_control(&s[from..hit]) {

@@ -6,15 +6,19 @@
 //! * An empty message is omitted, as Filebeat does after decoding a JSON line.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use crate::event::escape::{escape_into, unescape_into};
+use crate::event::escape::unescape_into;
 use crate::event::field::RECORD_PREFIX;
-use crate::event::time::TimeWriter;
 use crate::event::{Event, Field, RowFlags, Value, json};
 
 use super::{event_fields, ndjson};
+
+mod sorted_members;
+
+use sorted_members::SortedMembers;
 
 /// The version in `@metadata.version`, which Logstash configurations put in index names.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -24,6 +28,9 @@ pub const DEFAULT_BEAT: &str = "filebeat";
 
 /// The object with routing data, which is never indexed.
 const METADATA: &str = "@metadata";
+
+/// The object with the container's labels.
+const LABELS: &str = "container.labels";
 
 /// Maximum segments of a dotted name that become objects. Indices allow 20 levels.
 const MAX_SEGMENTS: usize = 16;
@@ -50,27 +57,49 @@ pub fn is_reserved(name: &str) -> bool {
     name.starts_with("labels.") || crate::event::field::KNOWN.iter().any(|known| known.name == name)
 }
 
+thread_local! {
+    static MEMBERS: RefCell<SortedMembers> = RefCell::default();
+}
+
 /// Appends an event as one line. With `beat`, the line includes `@metadata` with that name and the event id.
 pub fn encode(event: &Event<'_>, beat: Option<&str>, out: &mut Vec<u8>) {
-    let mut id = Vec::new();
-    let mut root = BeatsObject::default();
-    root.add_built_in(event);
-    root.add_stage_fields(event);
-    // Log text must not choose the index or the document id, so `@metadata` is complete before record fields are added.
-    let mut metadata = BeatsObject(root.0.remove_entry(METADATA).into_iter().collect());
-    root.add_record_fields(event);
-    if let Some(beat) = beat {
-        ndjson::hex(event.id(), &mut id);
-        metadata.insert("@metadata._id".into(), Value::Text(&id), 0, &mut Vec::new());
-        for (name, text) in
-            [("@metadata.beat", beat), ("@metadata.type", "_doc"), ("@metadata.version", VERSION)]
-        {
-            metadata.insert(name.into(), Value::Text(text.as_bytes()), 0, &mut Vec::new());
-        }
-        root.0.append(&mut metadata.0);
+    let (start, id) = (out.len(), beat.map(|_| ndjson::hex_digits(event.id())));
+    let metadata = beat.zip(id.as_ref()).map(|(beat, id)| metadata(beat, id));
+    let metadata = metadata.as_ref().map_or(&[][..], |members| members);
+    if MEMBERS.with_borrow_mut(|members| members.write(event, metadata, out)).is_none() {
+        out.truncate(start);
+        BeatsObject::from_event(event, metadata).write(out);
     }
-    root.write(out);
     out.push(b'\n');
+}
+
+/// The members of [`METADATA`].
+fn metadata<'a>(beat: &'a str, id: &'a [u8]) -> [(&'static str, Value<'a>); 4] {
+    [
+        ("@metadata._id", Value::Text(id)),
+        ("@metadata.beat", Value::Text(beat.as_bytes())),
+        ("@metadata.type", Value::Text(b"_doc")),
+        ("@metadata.version", Value::Text(VERSION.as_bytes())),
+    ]
+}
+
+/// Visits the built-in members that the event has, except its labels, with their fields and names.
+#[inline(always)]
+fn for_each_built_in<'a>(event: &Event<'a>, mut visit: impl FnMut(Option<Field>, &'static str, Value<'a>)) {
+    let row = event.row();
+    visit(Some(Field::TIMESTAMP), "@timestamp", Value::Time(event_fields::time_or_fallback(event)));
+    if !row.message.is_empty() {
+        visit(Some(Field::MESSAGE), "message", event_fields::known(event, Field::MESSAGE));
+    }
+    for (field, name) in BUILT_IN {
+        match event_fields::known(event, field) {
+            Value::Missing => {}
+            value => visit(Some(field), name, value),
+        }
+    }
+    if row.flags.has(RowFlags::TRUNCATED) {
+        visit(None, "log.flags", Value::Json(br#"["truncated"]"#));
+    }
 }
 
 #[derive(Default)]
@@ -85,23 +114,46 @@ enum BeatsMember<'a> {
 type Conflicts<'a> = Vec<(String, Value<'a>)>;
 
 impl<'a> BeatsObject<'a> {
-    fn add_built_in(&mut self, event: &Event<'a>) {
-        let row = event.row();
-        self.add("@timestamp".into(), Value::Time(event_fields::time_or_fallback(event)));
-        if !row.message.is_empty() {
-            self.add("message".into(), event_fields::known(event, Field::MESSAGE));
-        }
-        for (field, name) in BUILT_IN {
-            self.add(name.into(), event_fields::known(event, field));
-        }
+    fn from_event(event: &Event<'a>, metadata: &[(&'a str, Value<'a>)]) -> BeatsObject<'a> {
+        let mut root = BeatsObject::default();
+        for_each_built_in(event, |_, name, value| root.add(name.into(), value));
         if let Value::Json(labels) = event_fields::known(event, Field::LABELS) {
-            for (name, value) in members(labels) {
-                self.add(format!("container.labels.{}", name.replace('.', "_")).into(), value);
-            }
+            root.add_labels(labels);
         }
-        if row.flags.has(RowFlags::TRUNCATED) {
-            self.add("log.flags".into(), Value::Json(br#"["truncated"]"#));
+        root.add_stage_fields(event);
+        // Log text must not choose the index or the document id, so `@metadata` is complete before record fields are added.
+        let mut routing = BeatsObject(root.0.remove_entry(METADATA).into_iter().collect());
+        root.add_record_fields(event);
+        if !metadata.is_empty() {
+            metadata
+                .iter()
+                .for_each(|(name, value)| routing.insert((*name).into(), *value, 0, &mut Vec::new()));
+            root.0.append(&mut routing.0);
         }
+        root
+    }
+
+    fn add_labels(&mut self, labels: &'a [u8]) {
+        for (name, value) in members(labels) {
+            self.add(format!("{LABELS}.{}", name.replace('.', "_")).into(), value);
+        }
+    }
+
+    /// The value of [`LABELS`], which is empty without labels. `None` if a label ends up elsewhere.
+    fn write_labels(labels: &'a [u8]) -> Option<Vec<u8>> {
+        let (mut root, mut out) = (BeatsObject::default(), Vec::new());
+        root.add_labels(labels);
+        if !root.0.is_empty() {
+            let only_member = |object: &'_ mut BeatsObject<'a>, key| match object.0.remove(key) {
+                Some(BeatsMember::Object(member)) if object.0.is_empty() => Some(member),
+                _ => None,
+            };
+            LABELS
+                .split('.')
+                .try_fold(root, |mut object, key| only_member(&mut object, key))?
+                .write(&mut out);
+        }
+        Some(out)
     }
 
     fn add_stage_fields(&mut self, event: &Event<'a>) {
@@ -172,10 +224,10 @@ impl<'a> BeatsObject<'a> {
             if at > 0 {
                 out.push(b',');
             }
-            write_value(Value::Text(key.as_bytes()), out);
+            ndjson::value(Value::Text(key.as_bytes()), out);
             out.push(b':');
             match member {
-                BeatsMember::Value(value) => write_value(*value, out),
+                BeatsMember::Value(value) => ndjson::value(*value, out),
                 BeatsMember::Object(object) => object.write(out),
             }
         }
@@ -241,32 +293,13 @@ fn is_same(a: Value<'_>, b: Value<'_>) -> bool {
     }
 }
 
-fn write_value(value: Value<'_>, out: &mut Vec<u8>) {
-    match value {
-        Value::Text(text) => {
-            out.push(b'"');
-            escape_into(text, out);
-            out.push(b'"');
-        }
-        Value::Escaped(text) => {
-            out.push(b'"');
-            out.extend_from_slice(String::from_utf8_lossy(text).as_bytes());
-            out.push(b'"');
-        }
-        Value::Json(json) => {
-            ndjson::json(json, out);
-        }
-        other => ndjson::scalar(other, &mut TimeWriter::default(), out),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
     use serde_json::json;
 
     use super::*;
-    use crate::output::test_batch::TestBatch;
+    use crate::output::test_batch::{TestBatch, VARIED_CASES, varied_batch};
 
     fn encoded(fields: &[(&str, &str)], beat: Option<&str>) -> serde_json::Value {
         let mut test = TestBatch::for_deployment("web", "");
@@ -297,7 +330,36 @@ mod tests {
         assert_eq!(event["record"]["@metadata"]["pipeline"], 2);
     }
 
+    #[test]
+    fn ever_new_keys_stay_in_order_without_the_tree() {
+        let mut members = SortedMembers::default();
+        for number in 0..3_000 {
+            let mut test = TestBatch::for_deployment("web", "");
+            test.row(b"hello");
+            test.json_field(&format!("k{}.x", number * 7919 % 3_001), "1");
+            test.json_field("k5-", "2");
+            let (event, mut sorted, mut tree) =
+                (Event { batch: &test.batch, index: 0 }, Vec::new(), Vec::new());
+            members.write(&event, &[], &mut sorted).unwrap();
+            BeatsObject::from_event(&event, &[]).write(&mut tree);
+            assert_eq!(String::from_utf8(sorted), String::from_utf8(tree));
+        }
+    }
+
     proptest! {
+        #![proptest_config(VARIED_CASES())]
+
+        #[test]
+        fn sorted_members_give_the_bytes_of_the_tree(batch in varied_batch(), has_beat: bool) {
+            for event in batch.alive().map(|index| Event { batch: &batch, index }) {
+                let (id, mut line, mut tree) = (ndjson::hex_digits(event.id()), Vec::new(), Vec::new());
+                encode(&event, has_beat.then_some("shop"), &mut line);
+                BeatsObject::from_event(&event, &metadata("shop", &id)[..4 * usize::from(has_beat)]).write(&mut tree);
+                tree.push(b'\n');
+                prop_assert_eq!(String::from_utf8(line), String::from_utf8(tree));
+            }
+        }
+
         #[test]
         fn colliding_names_lose_no_value(keys in prop::collection::vec(("(a|record|message|\\.){0,4}", any::<bool>()), 0..8)) {
             let value = |at, nested| if nested { format!(r#"{{"a":"v{at}"}}"#) } else { format!(r#""v{at}""#) };

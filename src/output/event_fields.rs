@@ -5,10 +5,13 @@
 //! * If a record has duplicate keys, the last one wins. Fields without a value are omitted.
 //! * A record field whose name collides with a field set by a stage becomes `record.NAME`.
 
-use std::collections::HashSet;
-
-use crate::event::field::{KNOWN, RECORD_PREFIX};
+use crate::event::field::RECORD_PREFIX;
 use crate::event::{Event, Field, MINUTE, NO_TIME, Nanos, RowFlags, SECOND, Value, unix_now};
+
+use super::field_names::{NameId, NameInfo, NameTable};
+
+#[cfg(test)]
+pub mod reference;
 
 /// Age up to which a replayed event keeps its fallback time. Loki rejects entries an hour behind their stream's newest,
 /// and a duplicate is better than a dead letter.
@@ -28,13 +31,19 @@ pub fn time_or_fallback(event: &Event<'_>) -> Nanos {
 }
 
 /// The value of a built-in field: as set by a stage or the source, else from a re-read mcpp export.
+#[inline(always)]
 pub fn known<'a>(event: &Event<'a>, field: Field) -> Value<'a> {
-    let computed = event.batch.assigned_value(event.index, field);
-    let Some(definition) = field.known() else { return computed };
-    if computed != Value::Missing || definition.json.is_empty() || !event.row().flags.has(RowFlags::EXTRACTED)
-    {
-        return computed;
+    match event.batch.assigned_value(event.index, field) {
+        Value::Missing if event.row().flags.has(RowFlags::EXTRACTED) => exported(event, field),
+        assigned => assigned,
     }
+}
+
+/// The value that an exported record has for a built-in field.
+fn exported<'a>(event: &Event<'a>, field: Field) -> Value<'a> {
+    let Some(definition) = field.known().filter(|known| !known.json.is_empty()) else {
+        return Value::Missing;
+    };
     let own = event.batch.own_value(event.row(), definition.json.as_bytes());
     if field != Field::TOOL_DURATION {
         return own;
@@ -49,46 +58,44 @@ pub fn known<'a>(event: &Event<'a>, field: Field) -> Value<'a> {
     milliseconds.map_or(Value::Missing, |ms: f64| Value::Duration((ms * 1e6).round() as i64))
 }
 
-/// Visits all fields that are not built in: user-defined fields set by stages, and the record's own fields.
-pub fn for_each_custom<'a>(event: &Event<'a>, mut visit: impl FnMut(&str, Value<'a>)) {
+/// Visits all fields that are not built in: user-defined fields set by stages, and the record's own fields. The caller
+/// has read the record's keys into `names`.
+#[inline(always)]
+pub fn for_each_custom<'a, T: NameInfo>(
+    event: &Event<'a>,
+    names: &mut NameTable<T>,
+    mut visit: impl FnMut(&mut NameTable<T>, NameId, Value<'a>),
+) {
     let (batch, row) = (event.batch, event.row());
-    let mut stage_fields = Vec::new();
-    for (field, _) in batch.columns() {
-        let value = batch.assigned_value(event.index, *field);
-        if field.known().is_none() && !is_absent(value) {
-            visit(field.name(), value);
-            stage_fields.push(field.name());
+    let assigned =
+        |field: Field| Some(batch.assigned_value(event.index, field)).filter(|value| !is_absent(*value));
+    for (field, _) in batch.columns().iter().filter(|(field, _)| field.known().is_none()) {
+        if let Some(value) = assigned(*field) {
+            let name = names.field(*field, || field.name().into());
+            visit(names, name, value);
         }
     }
-    let pairs = batch.record_fields(row);
-    if pairs.is_empty() {
-        return;
-    }
-    let exported = row.flags.has(RowFlags::EXTRACTED);
-    let mut scratch = Vec::new();
-    let names: Vec<String> = pairs
-        .iter()
-        .map(|pair| String::from_utf8_lossy(batch.text.plain(pair.key, &mut scratch)).into_owned())
-        .collect();
-    let mut seen: HashSet<&str> = HashSet::with_capacity(names.len());
-    let last: Vec<bool> = names.iter().rev().map(|name| seen.insert(name)).collect();
-    for (at, (name, pair)) in names.iter().zip(pairs).enumerate() {
+    let is_exported = row.flags.has(RowFlags::EXTRACTED);
+    for (at, pair) in batch.record_fields(row).iter().enumerate() {
+        let Some(mut name) = names.last_key(at) else { continue };
         let value = batch.cell_value(pair.value);
         let is_built_in = || {
-            KNOWN.iter().any(|table| table.json == name && known(event, Field::named(table.name)) == value)
+            Field::built_in()
+                .any(|(field, entry)| entry.json == &*names[name].name && known(event, field) == value)
         };
-        if !last[names.len() - 1 - at] || is_absent(value) || exported && is_built_in() {
+        if is_absent(value) || is_exported && is_built_in() {
             continue;
         }
-        match stage_fields.contains(&name.as_str()) {
-            true => visit(&format!("{RECORD_PREFIX}{name}"), value),
-            false => visit(name, value),
+        if names[name].field.filter(|field| field.known().is_none()).and_then(assigned).is_some() {
+            name = names.intern(&format!("{RECORD_PREFIX}{}", names[name].name));
         }
+        visit(names, name, value);
     }
 }
 
 /// Whether a value is missing, null or not finite.
-pub(super) fn is_absent(value: Value<'_>) -> bool {
+#[inline(always)]
+pub fn is_absent(value: Value<'_>) -> bool {
     match value {
         Value::Missing | Value::Time(NO_TIME) | Value::Json(b"null" | b"") => true,
         Value::Float(number) => !number.is_finite(),

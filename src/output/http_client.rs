@@ -23,6 +23,7 @@ use super::network_sink::RequestError;
 
 pub mod compression;
 pub mod endpoint;
+mod gzip;
 mod response;
 mod secrets;
 pub mod settings;

@@ -13,18 +13,24 @@
 //!
 //! Parsing, filtering and renaming are left to stages.
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::io::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use rustc_hash::FxHashMap;
 
 use crate::event::escape::{escape_into, is_escaped};
+use crate::event::field::RECORD_PREFIX;
 use crate::event::time::TimeWriter;
 use crate::event::{
-    Batch, Cell, Column, Constant, Event, EventId, Field, NO_TIME, Nanos, Row, RowFlags, Span, Value,
+    Batch, Cell, Column, Constant, Event, EventId, Field, NO_TIME, Nanos, Row, RowFlags, Span, TextView,
+    Value,
 };
+use crate::lexer::short_text::{BLOCK, PaddedText, append_prefix, append_with, is_short_and_plain};
+
+use super::event_fields::is_absent;
+use super::field_names::{NameEntry, NameInfo, NameTable};
 
 mod key_collisions;
 
@@ -54,24 +60,36 @@ const RESERVED: [&str; 15] = [
 const LEADING_COLUMNS: [Field; 5] =
     [Field::TOOL_NAME, Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION, Field::EVENT_KIND];
 
-/// Records with more fields are deduplicated with a hash set.
-const MAX_LINEAR_FIELDS: usize = 32;
-
 thread_local! {
     static ENCODER: RefCell<Encoder> = RefCell::default();
 }
 
 /// Appends an event as a line of JSON, newline included; with `id` as its last key where one is given.
 pub fn encode(event: &Event<'_>, id: Option<EventId>, out: &mut Vec<u8>) {
-    ENCODER.with_borrow_mut(|encoder| encoder.encode(event, id, out));
+    ENCODER.with_borrow_mut(|encoder| encoder.encode(event, id, out, Encoder::write_record_fields));
 }
 
 /// Per-thread caches.
 #[derive(Default)]
 struct Encoder {
     time: TimeWriter,
-    /// The rendered `,"NAME":` of each column.
-    names: FxHashMap<Field, Box<[u8]>>,
+    names: NameTable<JsonKey>,
+}
+
+/// How a name is written.
+struct JsonKey {
+    /// `,"NAME":`
+    text: PaddedText,
+    is_reserved: bool,
+    /// It starts with [`RECORD_PREFIX`], so a renamed key may collide with it.
+    has_prefix: bool,
+}
+
+impl NameInfo for JsonKey {
+    fn new(name: &str) -> JsonKey {
+        let (is_reserved, has_prefix) = (RESERVED.contains(&name), name.starts_with(RECORD_PREFIX));
+        JsonKey { text: padded_key(name), is_reserved, has_prefix }
+    }
 }
 
 /// The keys written so far, which record keys may collide with.
@@ -85,7 +103,15 @@ struct WrittenKeys {
 }
 
 impl Encoder {
-    fn encode(&mut self, event: &Event<'_>, id: Option<EventId>, out: &mut Vec<u8>) {
+    /// `write_record` writes the record's own fields, and returns whether some text was not UTF-8.
+    fn encode(
+        &mut self,
+        event: &Event<'_>,
+        id: Option<EventId>,
+        out: &mut Vec<u8>,
+        write_record: impl Fn(&mut Encoder, &KeyCollisions<'_>, &mut Vec<u8>) -> bool,
+    ) {
+        self.names.begin();
         let (batch, row) = (event.batch, event.row());
         let start = out.len();
         let mut written = WrittenKeys { reserved: bit("message"), columns: 0, lossy: false };
@@ -116,7 +142,9 @@ impl Encoder {
         }
         self.write_columns(event, &mut written, out);
         if row.fields_len > 0 {
-            self.write_record_fields(event, &mut written, id.is_some(), out);
+            let extracted = row.flags.has(RowFlags::EXTRACTED);
+            let collisions = KeyCollisions { event, written: &written, extracted, with_id: id.is_some() };
+            written.lossy |= write_record(self, &collisions, out);
         }
         if written.lossy {
             raw_base64(batch, row, out);
@@ -169,16 +197,20 @@ impl Encoder {
         out: &mut Vec<u8>,
     ) {
         let (field, column) = &batch.columns()[at];
-        let name = self.names.entry(*field).or_insert_with(|| render_key(*field));
-        if name.is_empty() {
+        if field.known().is_some_and(|known| known.json.is_empty()) {
+            return;
+        }
+        let name = self.names.field(*field, || column_key(*field));
+        let NameEntry { name: text, info: JsonKey { text: name, .. }, .. } = &self.names[name];
+        if text.is_empty() {
             return;
         }
         let wrote = match column {
-            Column::All(constant) => self::constant(constant, name, out),
+            Column::All(constant) => self::constant(constant, name, &mut self.time, out),
             Column::Sparse(cells) => match cells.binary_search_by_key(&row, |(r, _)| *r) {
                 Ok(at) => {
                     write_member(batch, cells[at].1, &mut self.time, &mut written.lossy, out, |out, _| {
-                        out.extend_from_slice(name);
+                        name.append_to(out);
                     })
                 }
                 Err(_) => false,
@@ -192,80 +224,76 @@ impl Encoder {
         }
     }
 
-    fn write_record_fields(
-        &mut self,
-        event: &Event<'_>,
-        written: &mut WrittenKeys,
-        with_id: bool,
-        out: &mut Vec<u8>,
-    ) {
-        let (batch, row) = (event.batch, event.row());
-        let pairs = batch.record_fields(row);
-        let extracted = row.flags.has(RowFlags::EXTRACTED);
-        let collisions = KeyCollisions { event, written, extracted, with_id, names: &self.names };
-        let needs_slow_path = pairs.len() > MAX_LINEAR_FIELDS
-            || pairs.iter().any(|pair| {
-                let key = batch.text.stored(pair.key);
-                key.starts_with(b"record.")
-                    || pair.key.is_escaped() && memchr::memchr(b'\\', key).is_some()
-                    || !key.is_ascii() && std::str::from_utf8(key).is_err()
+    /// Like [`Encoder::write_any_record_fields`], but with one decision per name.
+    fn write_record_fields(&mut self, collisions: &KeyCollisions<'_>, out: &mut Vec<u8>) -> bool {
+        let (event, start, mut lossy) = (collisions.event, out.len(), false);
+        if !self.names.read_keys(event) {
+            return self.write_any_record_fields(collisions, out);
+        }
+        let view = event.batch.text.view();
+        for (at, pair) in event.batch.record_fields(event.row()).iter().enumerate() {
+            let Some(key) = self.names.last_key(at).map(|id| &self.names[id]) else { continue };
+            let may_collide = key.info.is_reserved | key.info.has_prefix | key.field.is_some();
+            if !may_collide && write_short_member(view, &key.info.text, pair.value, out) {
+                continue;
+            }
+            if key.info.has_prefix {
+                out.truncate(start);
+                return self.write_any_record_fields(collisions, out);
+            }
+            if may_collide && collisions.repeats_tool_name(pair) {
+                continue;
+            }
+            let prefix = may_collide && collisions.collides(key.name.as_bytes());
+            write_member(event.batch, pair.value, &mut self.time, &mut lossy, out, |out, _| match prefix {
+                true => _ = write_record_key(event.batch, pair.key, true, out),
+                false => key.info.text.append_to(out),
             });
-        let mut lossy = false;
-        if needs_slow_path {
-            let keys = UnescapedKeys::new(batch, pairs);
-            for (at, pair) in pairs.iter().enumerate() {
-                if keys.is_last(at) && !collisions.repeats_tool_name(pair) {
-                    let prefix = keys.collides(at, &collisions);
-                    write_member(batch, pair.value, &mut self.time, &mut lossy, out, |out, lossy| {
-                        *lossy |= write_record_key(batch, pair.key, prefix, out);
-                    });
-                }
-            }
-        } else {
-            let mut fingerprints = [0u32; MAX_LINEAR_FIELDS];
-            for (slot, pair) in fingerprints.iter_mut().zip(pairs) {
-                *slot = fingerprint(batch.text.stored(pair.key));
-            }
-            for (at, pair) in pairs.iter().enumerate() {
-                let key = batch.text.stored(pair.key);
-                let is_overridden = (at + 1..pairs.len()).any(|later| {
-                    fingerprints[later] == fingerprints[at] && batch.text.stored(pairs[later].key) == key
-                });
-                if is_overridden || collisions.repeats_tool_name(pair) {
-                    continue;
-                }
-                let prefix = collisions.collides(key);
+        }
+        lossy
+    }
+
+    fn write_any_record_fields(&mut self, collisions: &KeyCollisions<'_>, out: &mut Vec<u8>) -> bool {
+        let (batch, mut lossy) = (collisions.event.batch, false);
+        let pairs = batch.record_fields(collisions.event.row());
+        let keys = UnescapedKeys::new(batch, pairs);
+        for (at, pair) in pairs.iter().enumerate() {
+            if keys.is_last(at) && !collisions.repeats_tool_name(pair) {
+                let prefix = keys.collides(at, collisions);
                 write_member(batch, pair.value, &mut self.time, &mut lossy, out, |out, lossy| {
                     *lossy |= write_record_key(batch, pair.key, prefix, out);
                 });
             }
         }
-        written.lossy |= lossy;
+        lossy
     }
-}
-
-fn fingerprint(key: &[u8]) -> u32 {
-    let byte = |at: usize| key.get(at).copied().map_or(0, u32::from);
-    (key.len() as u32) << 24 | byte(0) << 16 | byte(key.len() / 2) << 8 | byte(key.len().wrapping_sub(1))
 }
 
 fn bit(name: &str) -> u32 {
     RESERVED.iter().position(|reserved| *reserved == name).map_or(0, |at| 1 << at)
 }
 
-fn render_key(field: Field) -> Box<[u8]> {
-    let name = field.known().map_or_else(|| field.name(), |known| known.json);
-    if name.is_empty() {
-        return Box::default();
+/// The key of a column. A user's column with a reserved name gets a prefix, to keep keys unique.
+fn column_key(field: Field) -> Cow<'static, str> {
+    match field.known() {
+        Some(known) => known.json.into(),
+        None if RESERVED.contains(&field.name()) => format!("{RECORD_PREFIX}{}", field.name()).into(),
+        None => field.name().into(),
     }
-    let mut out = b",\"".to_vec();
-    // Prefix a user column with a reserved name, to keep keys unique.
-    if field.known().is_none() && RESERVED.contains(&name) {
-        out.extend_from_slice(b"record.");
-    }
-    escape_into(name.as_bytes(), &mut out);
+}
+
+/// Appends `,"NAME":`.
+pub fn write_key(name: &str, out: &mut Vec<u8>) {
+    out.extend_from_slice(b",\"");
+    escape_into(name.as_bytes(), out);
     out.extend_from_slice(b"\":");
-    out.into_boxed_slice()
+}
+
+/// `,"NAME":` for a key that is written often.
+pub fn padded_key(name: &str) -> PaddedText {
+    let mut text = Vec::new();
+    write_key(name, &mut text);
+    PaddedText::new(text)
 }
 
 /// Writes `,"KEY":`. Returns whether the key was invalid UTF-8.
@@ -280,20 +308,47 @@ fn write_record_key(batch: &Batch, key: Span, prefix: bool, out: &mut Vec<u8>) -
 }
 
 /// Appends text as the content of a JSON string. Returns whether invalid bytes were replaced.
+#[inline(always)]
 pub fn text(batch: &Batch, span: Span, out: &mut Vec<u8>) -> bool {
     let stored = batch.text.stored(span);
     if span.is_escaped() {
         debug_assert!(is_escaped(stored), "a span marked as escaped is valid JSON string content");
-        out.extend_from_slice(stored);
+        append_prefix(batch.text.view().onwards(span), span.len(), out);
         return false;
     }
     escape_into(stored, out);
     !stored.is_ascii() && std::str::from_utf8(stored).is_err()
 }
 
+/// Like [`write_member`], for the most common kind: a short key, and escaped text or a number of at most a block. Returns
+/// `false` and writes nothing for others.
+#[inline(always)]
+pub fn write_short_member(text: TextView<'_>, key: &PaddedText, cell: Cell, out: &mut Vec<u8>) -> bool {
+    let (Cell::Text(span) | Cell::Json(span)) = cell else { return false };
+    let (Some(key_block), Some(block)) = (key.as_block(), text.onwards(span).first_chunk::<BLOCK>()) else {
+        return false;
+    };
+    let (is_text, length) = (matches!(cell, Cell::Text(_)), span.len());
+    // Whether a value is text is unpredictable, so no branch depends on it.
+    let is_number =
+        block[0].is_ascii_digit() & block[length.wrapping_sub(1) % BLOCK].is_ascii_digit() & (length > 0);
+    if length > BLOCK || !(is_text & span.is_escaped() | !is_text & is_number) {
+        return false;
+    }
+    append_with::<{ 2 * BLOCK + 2 }>(out, |room| {
+        let (key_end, quote) = (key.as_bytes().len(), usize::from(is_text));
+        room[..BLOCK].copy_from_slice(key_block);
+        room[key_end] = b'"';
+        room[key_end + quote..][..BLOCK].copy_from_slice(block);
+        room[key_end + quote + length] = b'"';
+        key_end + length + 2 * quote
+    });
+    true
+}
+
 /// Appends an object member; `key` writes `,"KEY":`. Writes nothing and returns `false` if the value is missing or
 /// null.
-fn write_member(
+pub fn write_member(
     batch: &Batch,
     cell: Cell,
     time: &mut TimeWriter,
@@ -302,46 +357,42 @@ fn write_member(
     key: impl FnOnce(&mut Vec<u8>, &mut bool),
 ) -> bool {
     match cell {
-        Cell::Missing => return false,
-        Cell::Float(number) if !number.is_finite() => return false,
-        Cell::Time(NO_TIME) => return false,
-        Cell::Json(span) if matches!(batch.text.stored(span), b"null" | b"") => return false,
-        _ => key(out, lossy),
-    }
-    match cell {
         Cell::Text(span) => {
+            key(out, lossy);
             out.push(b'"');
             *lossy |= text(batch, span, out);
             out.push(b'"');
         }
-        Cell::Json(span) => *lossy |= json(batch.text.stored(span), out),
-        other => scalar(batch.cell_value(other), time, out),
+        _ if is_absent(batch.cell_value(cell)) => return false,
+        _ => {
+            key(out, lossy);
+            *lossy |= write_value(batch.cell_value(cell), time, out);
+        }
     }
     true
 }
 
-fn constant(constant: &Constant, name: &[u8], out: &mut Vec<u8>) -> bool {
-    match constant {
-        Constant::Json(text) if matches!(&**text, "null" | "") => return false,
-        Constant::Float(number) if !number.is_finite() => return false,
-        _ => out.extend_from_slice(name),
+/// Whether valid JSON is a number without white space around it.
+#[inline(always)]
+fn is_number(json: &[u8]) -> bool {
+    json.first().is_some_and(u8::is_ascii_digit) & json.last().is_some_and(u8::is_ascii_digit)
+}
+
+fn constant(constant: &Constant, name: &PaddedText, time: &mut TimeWriter, out: &mut Vec<u8>) -> bool {
+    if is_absent(constant.as_value()) {
+        return false;
     }
-    match constant {
-        Constant::Text(text) => {
-            out.push(b'"');
-            escape_into(text.as_bytes(), out);
-            out.push(b'"');
-        }
-        Constant::Json(text) => {
-            json(text.as_bytes(), out);
-        }
-        other => scalar(other.as_value(), &mut TimeWriter::default(), out),
-    }
+    name.append_to(out);
+    write_value(constant.as_value(), time, out);
     true
 }
 
 /// Appends a JSON value on one line. Raw newlines only occur as whitespace between tokens, so replacing them is safe.
-pub(super) fn json(value: &[u8], out: &mut Vec<u8>) -> bool {
+fn json(value: &[u8], out: &mut Vec<u8>) -> bool {
+    if is_number(value) {
+        out.extend_from_slice(value);
+        return false;
+    }
     if std::str::from_utf8(value).is_err() {
         out.push(b'"');
         escape_into(value, out);
@@ -360,36 +411,42 @@ pub(super) fn json(value: &[u8], out: &mut Vec<u8>) -> bool {
 
 /// Appends any value as JSON.
 pub fn value(value: Value<'_>, out: &mut Vec<u8>) {
+    write_value(value, &mut TimeWriter::default(), out);
+}
+
+/// Like [`value`], with a cache for times. Returns whether invalid bytes were replaced.
+pub fn write_value(value: Value<'_>, time: &mut TimeWriter, out: &mut Vec<u8>) -> bool {
     match value {
         Value::Missing => out.extend_from_slice(b"null"),
-        Value::Json(text) => _ = json(text, out),
-        Value::Escaped(text) => out.extend([b"\"", text, b"\""].into_iter().flatten()),
+        Value::Json(text) => return json(text, out),
+        Value::Escaped(text) => write_quoted(text, out),
+        Value::Text(text) if is_short_and_plain(text) => write_quoted(text, out),
         Value::Text(text) => {
             out.push(b'"');
             escape_into(text, out);
             out.push(b'"');
+            return std::str::from_utf8(text).is_err();
         }
-        other => scalar(other, &mut TimeWriter::default(), out),
-    }
-}
-
-pub(super) fn scalar(value: Value<'_>, time: &mut TimeWriter, out: &mut Vec<u8>) {
-    match value {
         Value::Int(n) => write!(out, "{n}").expect("writing to a Vec cannot fail"),
         Value::Bytes(n) => write!(out, "{n}").expect("writing to a Vec cannot fail"),
         Value::Float(n) => write!(out, "{n:?}").expect("writing to a Vec cannot fail"),
         Value::Bool(yes) => out.extend_from_slice(if yes { b"true" } else { b"false" }),
-        Value::Level(level) => write!(out, "\"{level}\"").expect("writing to a Vec cannot fail"),
+        Value::Level(level) => write_quoted(level.as_str().as_bytes(), out),
         Value::Time(t) => {
             out.push(b'"');
             time.write(t, out);
             out.push(b'"');
         }
         Value::Duration(ns) => milliseconds(ns, out),
-        Value::Missing | Value::Text(_) | Value::Escaped(_) | Value::Json(_) => {
-            unreachable!("callers pass only numbers, booleans, levels and times")
-        }
     }
+    false
+}
+
+#[inline(always)]
+fn write_quoted(escaped: &[u8], out: &mut Vec<u8>) {
+    out.push(b'"');
+    out.extend_from_slice(escaped);
+    out.push(b'"');
 }
 
 /// Appends nanoseconds as a number of milliseconds: `1201.57`, `0.000941`, `3`.
@@ -412,7 +469,8 @@ pub fn milliseconds(ns: Nanos, out: &mut Vec<u8>) {
     out.extend_from_slice(&digits[..end]);
 }
 
-fn raw_base64(batch: &Batch, row: &Row, out: &mut Vec<u8>) {
+/// Appends the member with the whole record as Base64, for records in which invalid UTF-8 was replaced.
+pub fn raw_base64(batch: &Batch, row: &Row, out: &mut Vec<u8>) {
     let mut scratch = Vec::new();
     let raw = batch.text.plain(row.raw, &mut scratch);
     out.extend_from_slice(b",\"raw_base64\":\"");
@@ -437,8 +495,16 @@ const HEX: [[u8; 2]; 256] = {
 
 /// Appends an id as 32 hex digits.
 pub fn hex(id: EventId, out: &mut Vec<u8>) {
-    let digits = id.0.to_be_bytes().map(|byte| HEX[usize::from(byte)]);
-    out.extend_from_slice(digits.as_flattened());
+    out.extend_from_slice(&hex_digits(id));
+}
+
+/// An id as hex digits.
+pub fn hex_digits(id: EventId) -> [u8; 32] {
+    let mut digits = [0; 32];
+    for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(id.0.to_be_bytes()) {
+        *pair = HEX[usize::from(byte)];
+    }
+    digits
 }
 
 #[cfg(test)]

@@ -1,11 +1,28 @@
 //! Request bodies made of several buffers, which are sent without being concatenated.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use hyper::body::{Bytes, Frame, SizeHint};
+
+/// A larger scratch buffer is not kept: it has held one unusual request.
+const MAX_SCRATCH_BYTES: usize = 8 << 20;
+
+/// Lends the thread's empty buffer for a body before its compression. A new one for each request would cost more in page
+/// faults than filling it does.
+pub fn with_scratch<T>(work: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+    thread_local!(static SCRATCH: Cell<Vec<u8>> = Cell::default());
+    let mut buffer = SCRATCH.take();
+    let result = work(&mut buffer);
+    if buffer.capacity() <= MAX_SCRATCH_BYTES {
+        buffer.clear();
+        SCRATCH.set(buffer);
+    }
+    result
+}
 
 /// A request body of known length, stored as a sequence of buffers.
 #[derive(Clone, Debug, Default)]

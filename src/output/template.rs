@@ -3,6 +3,7 @@
 //! * `{name}` expands to the field's value, or to nothing if it is missing. `{{` and `}}` are literal braces.
 //! * Values are written byte for byte. Callers that write to a terminal must sanitise them.
 
+use std::borrow::Cow;
 use std::io::Write as _;
 use std::ops::Range;
 
@@ -12,6 +13,7 @@ use crate::config::{Diags, Settings};
 use crate::event::escape::unescape_into;
 use crate::event::time::TimeWriter;
 use crate::event::{Event, Field, NO_TIME, Schema, Value};
+use crate::lexer::short_text::{is_short_and_plain, is_utf8};
 
 use super::ndjson;
 
@@ -167,6 +169,11 @@ impl Template {
         }
     }
 
+    /// The field, if the template consists of nothing else.
+    pub fn as_field(&self) -> Option<Field> {
+        if let [TemplatePart::Field(field, _)] = self.parts.as_slice() { Some(*field) } else { None }
+    }
+
     /// Appends an event's line, without a newline.
     pub fn write(&self, event: &Event<'_>, out: &mut Vec<u8>) {
         for part in &self.parts {
@@ -190,6 +197,29 @@ pub fn write_field(event: &Event<'_>, field: Field, out: &mut Vec<u8>) {
             }
         }
         field => write_value(event.batch.value(event.index, field), out),
+    }
+}
+
+/// A value as [`write_value`] writes it, with invalid UTF-8 replaced. The result is owned only in that case.
+#[inline(always)]
+pub fn to_utf8<'a>(value: Value<'a>, scratch: &'a mut Vec<u8>) -> Cow<'a, [u8]> {
+    match value {
+        Value::Text(text) | Value::Json(text) | Value::Escaped(text) if is_short_and_plain(text) => {
+            text.into()
+        }
+        _ => {
+            scratch.clear();
+            write_value(value, scratch);
+            lossy_utf8(scratch)
+        }
+    }
+}
+
+/// Replaces invalid UTF-8. The result is owned only in that case.
+pub fn lossy_utf8(text: &[u8]) -> Cow<'_, [u8]> {
+    match is_utf8(text) {
+        true => text.into(),
+        false => String::from_utf8_lossy(text).into_owned().into_bytes().into(),
     }
 }
 

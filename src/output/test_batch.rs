@@ -6,6 +6,10 @@ use crate::event::{
 };
 use std::sync::Arc;
 
+mod varied;
+
+pub use varied::{VARIED_CASES, varied_batch};
+
 /// Builds a batch row by row.
 pub struct TestBatch {
     /// The batch built so far.

@@ -424,7 +424,7 @@ impl NetworkSink for HttpSink {
             let mut values = std::mem::take(&mut chunk.scratch);
             values.clear();
             write_group(&event, &self.fields, &mut values);
-            group = chunk.group(&String::from_utf8_lossy(&values));
+            group = chunk.group(&values);
             chunk.scratch = values;
         } else if chunk.groups.is_empty() {
             chunk.groups.push(String::new());

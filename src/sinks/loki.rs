@@ -13,23 +13,22 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use reqwest::Url;
 use reqwest::header::HeaderName;
 
 use crate::config::{Diags, Settings};
-use crate::event::escape::escape_into;
 use crate::event::{BoxFuture, Event, Field, Schema};
+use crate::lexer::short_text::PaddedText;
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{Compression, ConnectionSettings, EndpointAddress, HttpClient, RequestBody};
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
-use crate::output::template::{Template, write_value};
-use crate::output::{AnySink, Chunk, SendError, SinkKind, event_fields};
+use crate::output::template::Template;
+use crate::output::{AnySink, Chunk, SendError, SinkKind};
 
 pub mod entry;
+mod frame;
 mod limits;
 mod names;
 mod probe;
@@ -151,7 +150,14 @@ pub enum PushEncoding {
 #[derive(Debug)]
 struct LabelTemplate {
     name: String,
+    padded_name: PaddedText,
     template: Template,
+}
+
+impl LabelTemplate {
+    fn new(name: &str, template: Template) -> LabelTemplate {
+        LabelTemplate { name: name.to_owned(), padded_name: PaddedText::new(name.as_bytes()), template }
+    }
 }
 
 /// The `loki` sink.
@@ -236,9 +242,7 @@ fn named_templates(
     diags: &mut Diags,
 ) -> Option<Vec<LabelTemplate>> {
     let Some(configured) = configured else {
-        let named = |(name, text): &(&str, &str)| {
-            Some(LabelTemplate { name: (*name).to_owned(), template: Template::parse(text).ok()? })
-        };
+        let named = |(name, text): &(&str, &str)| Some(LabelTemplate::new(name, Template::parse(text).ok()?));
         return default.iter().map(named).collect();
     };
     let mut found = Vec::new();
@@ -263,39 +267,9 @@ fn named_templates(
                 diags.error(given.range_in(&path, bytes), message, "here", help);
             }
         }
-        found.push(LabelTemplate { name: name.clone(), template });
+        found.push(LabelTemplate::new(name, template));
     }
     Some(found)
-}
-
-impl Loki {
-    /// Writes an event's stream labels as a JSON object and adds their names to `taken`.
-    fn write_labels<'s>(&'s self, event: &Event<'_>, taken: &mut Vec<Cow<'s, str>>, out: &mut Vec<u8>) {
-        let start = out.len();
-        let mut value = Vec::new();
-        for label in &self.labels {
-            value.clear();
-            label.template.write(event, &mut value);
-            if !value.is_empty() {
-                write_member(&label.name, &value, out);
-                taken.push(label.name.as_str().into());
-            }
-        }
-        if out.len() == start {
-            write_member(FALLBACK_LABEL.0, FALLBACK_LABEL.1.as_bytes(), out);
-        }
-        out[start] = b'{';
-        out.push(b'}');
-    }
-}
-
-/// Appends `,"NAME":"VALUE"`.
-fn write_member(name: &str, value: &[u8], out: &mut Vec<u8>) {
-    out.extend_from_slice(b",\"");
-    out.extend_from_slice(name.as_bytes());
-    out.extend_from_slice(b"\":\"");
-    escape_into(value, out);
-    out.push(b'"');
 }
 
 impl NetworkSink for Loki {
@@ -314,56 +288,7 @@ impl NetworkSink for Loki {
     }
 
     fn encode(&self, event: Event<'_>, chunk: &mut Chunk) {
-        let id = event.id();
-        let mut scratch = std::mem::take(&mut chunk.scratch);
-        scratch.clear();
-        let group = match &self.tenant {
-            Some(tenant) => {
-                tenant.write(&event, &mut scratch);
-                chunk.group(String::from_utf8_lossy(&scratch).trim())
-            }
-            None => chunk.group(""),
-        };
-        let start = chunk.bytes.len();
-        let mut taken = Vec::with_capacity(16);
-        self.write_labels(&event, &mut taken, &mut chunk.bytes);
-        let header_len = chunk.bytes.len() - start;
-        let row = event.row();
-        let time = event_fields::time_or_fallback(&event);
-        scratch.clear();
-        self.line.write(&event, Some(id), &mut scratch);
-        scratch.pop_if(|last| *last == b'\n');
-        let line = String::from_utf8_lossy(&scratch);
-        let mut lossy = matches!(line, Cow::Owned(_));
-        let mut writer = entry::EntryWriter::new(time, line.as_bytes(), &mut chunk.bytes);
-        let mut value = Vec::new();
-        for named in &self.metadata {
-            value.clear();
-            named.template.write(&event, &mut value);
-            if !value.is_empty() {
-                writer.metadata(named.name.as_bytes(), String::from_utf8_lossy(&value).as_bytes());
-                taken.push(named.name.as_str().into());
-            }
-        }
-        if self.fields {
-            event_fields::for_each_custom(&event, |name, found| {
-                value.clear();
-                write_value(found, &mut value);
-                let text = String::from_utf8_lossy(&value);
-                lossy |= matches!(text, Cow::Owned(_));
-                let name = names::for_field(name, &taken);
-                writer.metadata(name.as_bytes(), text.as_bytes());
-                taken.push(name.into());
-            });
-        }
-        if lossy {
-            value.clear();
-            let raw = event.batch.text.plain(row.raw, &mut value);
-            writer.metadata(b"raw_base64", STANDARD.encode(raw).as_bytes());
-        }
-        drop(line);
-        chunk.scratch = scratch;
-        chunk.end_frame_with(&event, Some(id), header_len, group);
+        frame::encode(self, &event, chunk);
     }
 
     fn delivery(&self) -> DeliveryOptions {

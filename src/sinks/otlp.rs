@@ -20,10 +20,11 @@ use crate::output::http_client::{
     SHORT_RESPONSE_LIMIT,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
-use crate::output::template::Template;
-use crate::output::{AnySink, Chunk, EventInterest, SendError, SinkKind};
+use crate::output::template::{Template, to_utf8};
+use crate::output::{AnySink, Chunk, EventInterest, SendError, SinkKind, event_fields};
 
 mod endpoint;
+mod log_record;
 mod record;
 mod request;
 mod response;
@@ -360,15 +361,18 @@ impl NetworkSink for Otlp {
             chunk.groups.push(String::new());
         }
         let (id, start) = (event.id(), chunk.bytes.len());
-        let resource = record::resource(&event, &self.resource);
-        let span =
-            (self.signal == OtlpSignal::Traces).then(|| trace_span::from_event(&event).unwrap_or_default());
-        let scope = if span.is_some() { Some(trace_span::scope()) } else { record::scope(&event) };
-        request::write_header(&resource, scope.as_ref(), &mut chunk.bytes);
-        let header_len = chunk.bytes.len() - start;
-        match span {
-            Some(span) => request::write_body(&span, &mut chunk.bytes),
-            None => request::write_body(&record::record(&event, id, self.original), &mut chunk.bytes),
+        let Chunk { bytes, scratch, .. } = chunk;
+        request::write_resource(bytes, |out| record::write_resource(&event, &self.resource, scratch, out));
+        match self.signal {
+            OtlpSignal::Logs => {
+                request::write_scope(&to_utf8(event_fields::known(&event, Field::LOGGER), scratch), bytes)
+            }
+            OtlpSignal::Traces => request::append(&trace_span::scope(), bytes),
+        }
+        let header_len = bytes.len() - start;
+        match self.signal {
+            OtlpSignal::Logs => log_record::write(&event, id, self.original, scratch, bytes),
+            OtlpSignal::Traces => request::append(&trace_span::from_event(&event).unwrap_or_default(), bytes),
         }
         chunk.end_frame_with(&event, Some(id), header_len, 0);
     }

@@ -1,10 +1,6 @@
 //! Request body compression.
 
-use std::io::Write as _;
-
-use flate2::write::GzEncoder;
-
-use super::RequestBody;
+use super::{RequestBody, gzip};
 
 /// Compression of request bodies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
@@ -32,16 +28,13 @@ impl Compression {
     /// Compresses a body.
     pub fn compress(self, body: impl Into<RequestBody>) -> Result<RequestBody, String> {
         let body = body.into();
-        let compressed = match self {
-            Compression::None => return Ok(body),
-            Compression::Gzip => {
-                // Level 1: logs shrink to a tenth at any level, and mcpp shares the CPU with the monitored servers.
-                let mut encoder =
-                    GzEncoder::new(Vec::with_capacity(body.len() / 8), flate2::Compression::fast());
-                encoder.write_all(&body.to_bytes()).and_then(|()| encoder.finish())
-            }
-            Compression::Zstd => zstd::bulk::compress(&body.to_bytes(), 1),
-        };
-        compressed.map(RequestBody::from).map_err(|error| format!("cannot compress the body: {error}"))
+        match self {
+            Compression::None => Ok(body),
+            Compression::Gzip => Ok(gzip::compress(&body.to_bytes()).into()),
+            Compression::Zstd => match zstd::bulk::compress(&body.to_bytes(), 1) {
+                Ok(compressed) => Ok(compressed.into()),
+                Err(error) => Err(format!("cannot compress the body: {error}")),
+            },
+        }
     }
 }

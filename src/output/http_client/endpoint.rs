@@ -94,10 +94,26 @@ pub fn unescape(text: &str) -> Vec<u8> {
     out
 }
 
+/// Whether [`escape_into`] leaves the text unchanged.
+pub fn is_unreserved(text: &[u8]) -> bool {
+    const UNRESERVED: [bool; 256] = {
+        let (mut table, mut byte) = ([false; 256], 0u8);
+        while byte < 128 {
+            table[byte as usize] = byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~');
+            byte += 1;
+        }
+        table
+    };
+    text.iter().all(|byte| UNRESERVED[usize::from(*byte)])
+}
+
 /// Appends text as a path segment, percent-encoding everything except letters, digits and `-._~`.
 pub fn escape_into(text: &[u8], out: &mut Vec<u8>) {
+    if is_unreserved(text) {
+        return out.extend_from_slice(text);
+    }
     for &byte in text {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+        if is_unreserved(&[byte]) {
             out.push(byte);
         } else {
             out.push(b'%');

@@ -2,9 +2,7 @@
 
 use std::collections::HashSet;
 
-use rustc_hash::FxHashMap;
-
-use super::{RESERVED, WrittenKeys, bit};
+use super::{RESERVED, WrittenKeys, bit, column_key};
 use crate::event::escape::unescape_into;
 use crate::event::{Batch, Event, Field, RecordField, Value};
 
@@ -14,7 +12,6 @@ pub(super) struct KeyCollisions<'a> {
     pub(super) written: &'a WrittenKeys,
     pub(super) extracted: bool,
     pub(super) with_id: bool,
-    pub(super) names: &'a FxHashMap<Field, Box<[u8]>>,
 }
 
 impl KeyCollisions<'_> {
@@ -47,7 +44,8 @@ impl KeyCollisions<'_> {
         self.written.columns != 0
             && self.event.batch.columns().iter().enumerate().any(|(at, (field, _))| {
                 self.written.columns & (1 << at.min(63)) != 0
-                    && self.names.get(field).is_some_and(|name| is_name(name, key))
+                    && !key.is_empty()
+                    && column_key(*field).as_bytes() == key
             })
     }
 
@@ -61,11 +59,6 @@ impl KeyCollisions<'_> {
             _ => false,
         })
     }
-}
-
-/// Whether the rendered `,"NAME":` matches `key`.
-fn is_name(rendered: &[u8], key: &[u8]) -> bool {
-    rendered.len() == key.len() + 4 && &rendered[2..rendered.len() - 2] == key
 }
 
 /// A record's unescaped keys, for cases in which comparing spans is not enough.

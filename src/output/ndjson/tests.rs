@@ -5,7 +5,7 @@ use serde_json::{Map, Value as Json, json};
 
 use super::*;
 use crate::event::{Level, Origin};
-use crate::output::test_batch::{TIME, TestBatch};
+use crate::output::test_batch::{TIME, TestBatch, VARIED_CASES, varied_batch};
 
 fn line(sample: &TestBatch, index: usize) -> String {
     let mut out = Vec::new();
@@ -267,6 +267,20 @@ proptest! {
         for (key, json) in expected {
             let found = [key.clone(), format!("record.{key}")].iter().any(|k| map.get(k) == Some(&json));
             prop_assert!(found, "{} {}", key, line);
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(VARIED_CASES())]
+
+    #[test]
+    fn cached_names_give_the_bytes_of_the_plain_implementation(batch in varied_batch(), with_id: bool) {
+        for event in batch.alive().map(|index| Event { batch: &batch, index }) {
+            let (id, mut line, mut plain) = (with_id.then(|| event.id()), Vec::new(), Vec::new());
+            encode(&event, id, &mut line);
+            Encoder::default().encode(&event, id, &mut plain, Encoder::write_any_record_fields);
+            prop_assert_eq!(String::from_utf8(line), String::from_utf8(plain));
         }
     }
 }

@@ -8,16 +8,18 @@
 //! * A built-in field has the same type in all documents.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::collections::HashSet;
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-
-use crate::event::escape::escape_into;
 use crate::event::field::KNOWN;
 use crate::event::time::TimeWriter;
-use crate::event::{Batch, Event, EventId, Field, FieldType, NO_TIME, Nanos, Row, RowFlags, Value};
+use crate::event::{Batch, Cell, Event, EventId, Field, FieldType, NO_TIME, Nanos, Row, RowFlags, Value};
+use crate::lexer::short_text::PaddedText;
+use crate::output::event_fields::is_absent;
+use crate::output::field_names::{NameInfo, NameTable};
+use crate::output::memo::Memo;
+use crate::output::ndjson::write_key;
 use crate::output::{beats, ndjson};
 
 /// Document layout.
@@ -57,8 +59,7 @@ pub(super) fn schema() -> &'static [EcsField] {
     static SCHEMA: OnceLock<Vec<EcsField>> = OnceLock::new();
     SCHEMA.get_or_init(|| {
         let mut root = EcsField::default();
-        for known in KNOWN {
-            let field = Field::named(known.name);
+        for (field, known) in Field::built_in() {
             // Including the raw record would double the size of every document.
             if known.ecs.is_empty() || field == Field::RAW {
                 continue;
@@ -77,6 +78,43 @@ pub(super) fn schema() -> &'static [EcsField] {
     })
 }
 
+thread_local! {
+    static CACHES: RefCell<DocumentCaches> = RefCell::default();
+}
+
+/// Per-thread caches.
+#[derive(Default)]
+struct DocumentCaches {
+    times: TimeWriter,
+    names: NameTable<DocumentKey>,
+    /// The labels with rewritten names, unless they are no object.
+    labels: Memo<Option<String>>,
+}
+
+/// How a record's key is written if it clashes with no other name.
+struct DocumentKey {
+    /// `,"KEY":`
+    text: PaddedText,
+    is_path: bool,
+    is_dotted: bool,
+    /// In the flat format, it goes into [`RECORD`].
+    in_record: bool,
+    /// The bit in [`DocumentWriter::used`] of the built-in field that an export has under this key, or 0.
+    built_in: u64,
+}
+
+impl NameInfo for DocumentKey {
+    fn new(name: &str) -> DocumentKey {
+        DocumentKey {
+            text: ndjson::padded_key(name),
+            is_path: is_path(name),
+            is_dotted: name.contains('.'),
+            in_record: DocumentField::new(name.into(), DocumentFormat::Flat).in_record,
+            built_in: KNOWN.iter().position(|known| known.json == name).map_or(0, |at| 1 << at),
+        }
+    }
+}
+
 /// Appends an event as a document line. An event without a time gets `now`.
 pub fn encode(
     event: &Event<'_>,
@@ -85,24 +123,17 @@ pub fn encode(
     now: impl Fn() -> Nanos,
     out: &mut Vec<u8>,
 ) {
+    if format == DocumentFormat::Beats {
+        return beats::encode(event, None, out);
+    }
     let row = event.row();
     let time = [row.timestamp, row.engine_time].into_iter().find(|time| *time != NO_TIME).unwrap_or_else(now);
-    let mut writer = DocumentWriter {
-        event,
-        batch: event.batch,
-        row,
-        id,
-        time,
-        times: TimeWriter::default(),
-        lossy: false,
-        used: 0,
-    };
     let start = out.len();
-    match format {
-        DocumentFormat::Flat => writer.write_flat(out),
-        DocumentFormat::Ecs => writer.write_ecs(out),
-        DocumentFormat::Beats => return beats::encode(event, None, out),
-    }
+    CACHES.with_borrow_mut(|caches| {
+        let mut writer =
+            DocumentWriter { event, batch: event.batch, row, id, time, caches, lossy: false, used: 0 };
+        if format == DocumentFormat::Flat { writer.write_flat(out) } else { writer.write_ecs(out) }
+    });
     // Every member starts with a comma; replace the first one with the opening brace.
     out[start] = b'{';
     out.extend_from_slice(b"}\n");
@@ -114,7 +145,7 @@ struct DocumentWriter<'a> {
     row: &'a Row,
     id: EventId,
     time: Nanos,
-    times: TimeWriter,
+    caches: &'a mut DocumentCaches,
     /// Some text was not UTF-8.
     lossy: bool,
     /// Bit set of the built-in fields that were filled from record fields.
@@ -123,21 +154,23 @@ struct DocumentWriter<'a> {
 
 impl<'a> DocumentWriter<'a> {
     fn write_flat(&mut self, out: &mut Vec<u8>) {
-        for (at, known) in KNOWN.iter().enumerate() {
-            let field = Field::named(known.name);
-            if known.json.is_empty() || field == Field::ID {
-                continue;
-            }
-            let key = if field == Field::TIMESTAMP { "@timestamp" } else { known.json };
-            self.write_builtin(at, field, key, true, out);
+        static MEMBERS: LazyLock<Vec<(Field, PaddedText)>> = LazyLock::new(|| {
+            let fields =
+                Field::built_in().filter(|(field, known)| !known.json.is_empty() && *field != Field::ID);
+            let key =
+                |field, name| ndjson::padded_key(if field == Field::TIMESTAMP { "@timestamp" } else { name });
+            fields.map(|(field, known)| (field, key(field, known.json))).collect()
+        });
+        for (field, key) in MEMBERS.iter() {
+            self.write_builtin(*field, |out| key.append_to(out), true, out);
         }
         if self.row.flags.has(RowFlags::TRUNCATED) {
             out.extend_from_slice(b",\"cut\":true");
         }
         let (mut taken, mut record) = (Vec::new(), Vec::new());
-        for (field, _) in self.batch.columns() {
+        for (field, _) in self.batch.columns().iter().filter(|(field, _)| field.known().is_none()) {
             let value = self.batch.assigned_value(self.event.index, *field);
-            if field.known().is_none() && value != Value::Missing {
+            if value != Value::Missing {
                 let name = DocumentField::new(sanitize_key(field.name()), DocumentFormat::Flat);
                 self.write_member(&name.key, value, if name.in_record { &mut record } else { &mut *out });
                 taken.push(name);
@@ -145,13 +178,13 @@ impl<'a> DocumentWriter<'a> {
         }
         self.write_record_fields(DocumentFormat::Flat, &taken, out, &mut record);
         if !record.is_empty() {
-            member_key(RECORD, out);
+            write_key(RECORD, out);
             record[0] = b'{';
             out.extend_from_slice(&record);
             out.push(b'}');
         }
         if self.lossy {
-            self.write_raw_base64(out);
+            ndjson::raw_base64(self.batch, self.row, out);
         }
         out.extend_from_slice(b",\"id\":\"");
         ndjson::hex(self.id, out);
@@ -190,15 +223,14 @@ impl<'a> DocumentWriter<'a> {
         self.write_record_fields(DocumentFormat::Ecs, &taken, out, &mut Vec::new());
         end_object(fields, out);
         if self.lossy {
-            self.write_raw_base64(out);
+            ndjson::raw_base64(self.batch, self.row, out);
         }
         end_object(object, out);
     }
 
     fn write_ecs_node(&mut self, part: &EcsField, out: &mut Vec<u8>) {
         if let Some(field) = part.field {
-            let at = KNOWN.iter().position(|known| known.name == field.name()).unwrap_or(0);
-            self.write_builtin(at, field, part.key, false, out);
+            self.write_builtin(field, |out| write_key(part.key, out), false, out);
             return;
         }
         let object = begin_object(part.key, out);
@@ -208,12 +240,13 @@ impl<'a> DocumentWriter<'a> {
         end_object(object, out);
     }
 
-    /// Writes a built-in field.
-    fn write_builtin(&mut self, at: usize, field: Field, key: &str, flat: bool, out: &mut Vec<u8>) {
-        let batch = self.batch;
+    /// Writes a built-in field; `key` writes `,"KEY":`.
+    #[inline(always)]
+    fn write_builtin(&mut self, field: Field, key: impl Fn(&mut Vec<u8>), flat: bool, out: &mut Vec<u8>) {
+        let (batch, at) = (self.batch, field.number());
         let mut value = match field {
             Field::ID => {
-                member_key(key, out);
+                key(out);
                 out.push(b'"');
                 ndjson::hex(self.id, out);
                 out.push(b'"');
@@ -223,7 +256,10 @@ impl<'a> DocumentWriter<'a> {
             field => batch.assigned_value(self.event.index, field),
         };
         // When mcpp's own export is read back, built-in fields appear as record fields under their export names.
-        if value == Value::Missing && self.row.flags.has(RowFlags::EXTRACTED) && !KNOWN[at].json.is_empty() {
+        if matches!(value, Value::Missing)
+            && self.row.flags.has(RowFlags::EXTRACTED)
+            && !KNOWN[at].json.is_empty()
+        {
             let own = batch.own_value(self.row, KNOWN[at].json.as_bytes());
             if has_type(KNOWN[at].ty, own) {
                 value = own;
@@ -231,21 +267,17 @@ impl<'a> DocumentWriter<'a> {
             }
         }
         match (field, value) {
+            (_, Value::Missing) => {}
             (Field::TOOL_DURATION, value) => {
                 write_duration(value, key, flat, self.used & (1 << at) != 0, out)
             }
             (Field::LABELS, Value::Json(labels)) => {
-                if let Ok(labels) =
-                    serde_json::from_slice::<serde_json::Map<String, serde_json::Value>>(labels)
-                {
-                    let labels: serde_json::Map<_, _> =
-                        labels.into_iter().map(|(key, value)| (key.replace('.', "_"), value)).collect();
-                    member_key(key, out);
-                    out.extend_from_slice(serde_json::Value::from(labels).to_string().as_bytes());
+                if let Some(labels) = self.caches.labels.get(labels, || without_dots(labels)) {
+                    key(out);
+                    out.extend_from_slice(labels.as_bytes());
                 }
             }
-            (Field::MESSAGE, Value::Missing) => self.write_member(key, Value::Text(b""), out),
-            (_, value) => self.write_member(key, value, out),
+            (_, value) => self.write_value(key, value, out),
         }
     }
 
@@ -258,10 +290,48 @@ impl<'a> DocumentWriter<'a> {
         out: &mut Vec<u8>,
         record: &mut Vec<u8>,
     ) {
-        let pairs = self.batch.record_fields(self.row);
-        if pairs.is_empty() {
-            return;
+        if !self.keeps_all_keys(taken) {
+            return self.write_renamed_fields(format, taken, out, record);
         }
+        let (DocumentCaches { times, names, .. }, text) = (&mut *self.caches, self.batch.text.view());
+        for (at, pair) in self.batch.record_fields(self.row).iter().enumerate() {
+            let key = names.last_key(at).map(|id| &names[id].info);
+            let Some(key) = key.filter(|key| self.used & key.built_in == 0) else { continue };
+            let out = if key.in_record && format == DocumentFormat::Flat { &mut *record } else { &mut *out };
+            if let Cell::Duration(nanos) = pair.value {
+                key.text.append_to(out);
+                write_milliseconds(nanos, out);
+            } else if !ndjson::write_short_member(text, &key.text, pair.value, out) {
+                ndjson::write_member(self.batch, pair.value, times, &mut self.lossy, out, |out, _| {
+                    key.text.append_to(out)
+                });
+            }
+        }
+    }
+
+    /// Whether an index accepts the record's keys as they are, beside each other and the names in `taken`.
+    fn keeps_all_keys(&mut self, taken: &[DocumentField<'_>]) -> bool {
+        let names = &mut self.caches.names;
+        names.begin();
+        names.read_keys(self.event)
+            && names.keys().iter().map(|key| &names[*key]).all(|key| {
+                let is_below_other =
+                    || key.name.match_indices('.').any(|(at, _)| names.has_key(&key.name[..at]));
+                key.info.is_path
+                    && !(key.info.is_dotted && is_below_other())
+                    && !taken.iter().any(|other| overlap(&key.name, &other.key))
+            })
+    }
+
+    /// Like [`DocumentWriter::write_record_fields`], for any keys.
+    fn write_renamed_fields(
+        &mut self,
+        format: DocumentFormat,
+        taken: &[DocumentField<'_>],
+        out: &mut Vec<u8>,
+        record: &mut Vec<u8>,
+    ) {
+        let pairs = self.batch.record_fields(self.row);
         let mut scratch = Vec::new();
         let mut keys: Vec<String> = Vec::with_capacity(pairs.len());
         for pair in pairs {
@@ -313,62 +383,38 @@ impl<'a> DocumentWriter<'a> {
 
     /// Writes a member unless it has no value.
     fn write_member(&mut self, key: &str, value: Value<'_>, out: &mut Vec<u8>) {
-        match value {
-            Value::Missing | Value::Time(NO_TIME) | Value::Json(b"null" | b"") => return,
-            Value::Float(number) if !number.is_finite() => return,
-            _ => member_key(key, out),
-        }
-        match value {
-            Value::Text(text) => {
-                self.lossy |= std::str::from_utf8(text).is_err();
-                out.push(b'"');
-                escape_into(text, out);
-                out.push(b'"');
-            }
-            Value::Escaped(text) => {
-                out.push(b'"');
-                out.extend_from_slice(text);
-                out.push(b'"');
-            }
-            Value::Json(json) if std::str::from_utf8(json).is_err() => {
-                self.lossy = true;
-                out.push(b'"');
-                escape_into(json, out);
-                out.push(b'"');
-            }
-            Value::Json(json) => {
-                // A raw newline can only be whitespace between tokens, never part of a string.
-                out.extend(json.iter().map(|&b| if matches!(b, b'\n' | b'\r') { b' ' } else { b }));
-            }
-            Value::Level(level) => out.extend_from_slice(format!("\"{level}\"").as_bytes()),
-            Value::Time(time) => {
-                out.push(b'"');
-                self.times.write(time, out);
-                out.push(b'"');
-            }
-            Value::Int(number) => out.extend_from_slice(number.to_string().as_bytes()),
-            Value::Bytes(number) => out.extend_from_slice(number.to_string().as_bytes()),
-            Value::Float(number) => out.extend_from_slice(format!("{number:?}").as_bytes()),
-            Value::Bool(yes) => out.extend_from_slice(if yes { b"true" } else { b"false" }),
-            Value::Duration(nanos) => write_milliseconds(nanos, out),
-            Value::Missing => {}
-        }
+        self.write_value(|out| write_key(key, out), value, out);
     }
 
-    /// Writes the whole record as Base64, for records in which invalid UTF-8 was replaced.
-    fn write_raw_base64(&self, out: &mut Vec<u8>) {
-        let mut scratch = Vec::new();
-        let raw = self.batch.text.plain(self.row.raw, &mut scratch);
-        member_key("raw_base64", out);
-        out.push(b'"');
-        out.extend_from_slice(STANDARD.encode(raw).as_bytes());
-        out.push(b'"');
+    #[inline(always)]
+    fn write_value(&mut self, key: impl Fn(&mut Vec<u8>), value: Value<'_>, out: &mut Vec<u8>) {
+        if is_absent(value) {
+            return;
+        }
+        key(out);
+        match value {
+            Value::Duration(nanos) => write_milliseconds(nanos, out),
+            _ => self.lossy |= ndjson::write_value(value, &mut self.caches.times, out),
+        }
     }
+}
+
+/// Replaces the dots in the keys of a JSON object.
+fn without_dots(object: &[u8]) -> Option<String> {
+    let members: serde_json::Map<_, _> = serde_json::from_slice(object).ok()?;
+    let members = members.into_iter().map(|(key, value)| (key.replace('.', "_"), value));
+    Some(serde_json::Value::Object(members.collect()).to_string())
 }
 
 /// Writes `tool.duration`: fractional milliseconds in the flat format, else integer nanoseconds. With `exported`, a
 /// numeric input is in milliseconds.
-fn write_duration(value: Value<'_>, key: &str, flat: bool, exported: bool, out: &mut Vec<u8>) {
+fn write_duration(
+    value: Value<'_>,
+    key: impl Fn(&mut Vec<u8>),
+    flat: bool,
+    exported: bool,
+    out: &mut Vec<u8>,
+) {
     let nanos = match value {
         Value::Duration(nanos) => nanos,
         Value::Int(ms) if exported => ms.saturating_mul(1_000_000),
@@ -381,7 +427,7 @@ fn write_duration(value: Value<'_>, key: &str, flat: bool, exported: bool, out: 
         }
         _ => return,
     };
-    member_key(key, out);
+    key(out);
     if flat {
         write_milliseconds(nanos, out);
     } else {
@@ -399,16 +445,10 @@ fn write_milliseconds(nanos: i64, out: &mut Vec<u8>) {
     }
 }
 
-pub(super) fn member_key(key: &str, out: &mut Vec<u8>) {
-    out.extend_from_slice(b",\"");
-    escape_into(key.as_bytes(), out);
-    out.extend_from_slice(b"\":");
-}
-
 /// Begins an object; returns the offsets of its key and its contents.
 pub(super) fn begin_object(key: &str, out: &mut Vec<u8>) -> (usize, usize) {
     let start = out.len();
-    member_key(key, out);
+    write_key(key, out);
     (start, out.len())
 }
 
@@ -452,6 +492,11 @@ fn is_below(path: &str, parent: &str) -> bool {
     path.strip_prefix(parent).is_some_and(|rest| rest.starts_with('.'))
 }
 
+/// Whether two names are equal, or one is nested under the other.
+fn overlap(a: &str, b: &str) -> bool {
+    a.as_bytes().first() == b.as_bytes().first() && (a == b || is_below(a, b) || is_below(b, a))
+}
+
 /// Maximum segments in a dotted key. By default an index allows 20 levels of objects.
 const MAX_PATH_SEGMENTS: usize = 16;
 
@@ -480,18 +525,19 @@ struct DocumentField<'a> {
 impl<'a> DocumentField<'a> {
     /// Determines the location for a sanitized key.
     fn new(key: Cow<'a, str>, format: DocumentFormat) -> DocumentField<'a> {
+        static RESERVED_HEADS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+            let built_in = KNOWN.iter().filter_map(|known| known.json.split('.').next());
+            built_in.filter(|head| !head.is_empty()).chain(EXTRA_FLAT_KEYS).collect()
+        });
         let head = key.split('.').next().unwrap_or_default();
-        let is_builtin =
-            || KNOWN.iter().any(|known| known.json.split('.').next() == Some(head) && !head.is_empty());
-        let in_record = format == DocumentFormat::Flat
-            && (head.starts_with('_') || EXTRA_FLAT_KEYS.contains(&head) || is_builtin());
+        let in_record =
+            format == DocumentFormat::Flat && (head.starts_with('_') || RESERVED_HEADS.contains(&head));
         DocumentField { key, in_record }
     }
 
     /// Whether the two cannot share a document: they are equal, or one is nested under the other.
     fn clashes(&self, other: &DocumentField<'_>) -> bool {
-        self.in_record == other.in_record
-            && (self.key == other.key || is_below(&self.key, &other.key) || is_below(&other.key, &self.key))
+        self.in_record == other.in_record && overlap(&self.key, &other.key)
     }
 
     /// Whether it is nested under one of `names`, as `a.b` is under `a`.
@@ -499,5 +545,42 @@ impl<'a> DocumentField<'a> {
         let above =
             |at: usize| DocumentField { key: Cow::Borrowed(&self.key[..at]), in_record: self.in_record };
         self.key.match_indices('.').any(|(at, _)| names.contains(&above(at)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::output::test_batch::{VARIED_CASES, varied_batch};
+
+    proptest! {
+        #![proptest_config(VARIED_CASES())]
+
+        #[test]
+        fn cached_names_give_the_bytes_of_the_plain_implementation(
+            batch in varied_batch(),
+            format in prop::sample::select(&[DocumentFormat::Flat, DocumentFormat::Ecs][..]),
+            taken in prop::sample::subsequence(&["a", "a.b", "http", "host", "_id"][..], 0..2),
+            used: u64,
+        ) {
+            let taken: Vec<_> = taken.into_iter().map(|name| DocumentField::new(name.into(), format)).collect();
+            let used = Field::built_in().filter(|(_, known)| !known.json.is_empty()).map(|(field, _)| used & 1 << field.number()).sum();
+            let mut caches = DocumentCaches::default();
+            for event in batch.alive().map(|index| Event { batch: &batch, index }) {
+                let [cached, plain] = [true, false].map(|is_cached| {
+                    let (row, id, caches) = (event.row(), event.id(), &mut caches);
+                    let mut writer = DocumentWriter { event: &event, batch: &batch, row, id, time: 0, caches, lossy: false, used };
+                    let (mut out, mut record) = (Vec::new(), Vec::new());
+                    match is_cached {
+                        true => writer.write_record_fields(format, &taken, &mut out, &mut record),
+                        false => writer.write_renamed_fields(format, &taken, &mut out, &mut record),
+                    }
+                    (String::from_utf8(out), String::from_utf8(record), writer.lossy)
+                });
+                prop_assert_eq!(cached, plain);
+            }
+        }
     }
 }

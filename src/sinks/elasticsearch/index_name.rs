@@ -147,8 +147,10 @@ impl IndexName {
                 }
             }
         });
-        while out.len() - start > MAX_NAME_BYTES || std::str::from_utf8(&out[start..]).is_err() {
-            out.pop();
+        if out.len() - start > MAX_NAME_BYTES {
+            let kept =
+                out[start..start + MAX_NAME_BYTES].utf8_chunks().next().map_or(0, |text| text.valid().len());
+            out.truncate(start + kept);
         }
     }
 

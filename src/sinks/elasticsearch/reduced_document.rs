@@ -13,9 +13,9 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::document::{
-    DocumentFormat, EcsField, FIELDS_JSON, RECORD_JSON, begin_object, end_object, member_key, schema,
-};
+use crate::output::ndjson::write_key;
+
+use super::document::{DocumentFormat, EcsField, FIELDS_JSON, RECORD_JSON, begin_object, end_object, schema};
 use crate::event::field::KNOWN;
 use crate::event::{Field, FieldType};
 
@@ -215,12 +215,12 @@ impl ReducedDocument {
     }
 
     fn keep(&mut self, key: &str, value: &RawValue) {
-        member_key(key, &mut self.retained);
+        write_key(key, &mut self.retained);
         self.retained.extend_from_slice(value.get().as_bytes());
     }
 
     fn move_out(&mut self, path: &str, value: &RawValue) {
-        member_key(path, &mut self.moved);
+        write_key(path, &mut self.moved);
         self.moved.extend_from_slice(value.get().as_bytes());
     }
 
@@ -234,7 +234,7 @@ impl ReducedDocument {
 
 /// Appends a string member.
 fn write_string(key: &str, value: &[u8], out: &mut Vec<u8>) {
-    member_key(key, out);
+    write_key(key, out);
     out.push(b'"');
     crate::event::escape::escape_into(value, out);
     out.push(b'"');

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 
 use crate::event::{Event, Field};
-use crate::output::http_client::endpoint::{escape_into, unescape};
+use crate::output::http_client::endpoint::{escape_into, is_unreserved, unescape};
 use crate::output::network_sink::{Request, RequestError};
 use crate::output::template::{Template, TemplatePiece, write_field};
 
@@ -41,16 +41,18 @@ impl UrlTemplate {
 
 /// Appends the group of an event: `deployment=a%20b&level=INFO`.
 pub(super) fn write_group(event: &Event<'_>, fields: &[Field], out: &mut Vec<u8>) {
-    let mut value = Vec::new();
     for field in fields {
         if !out.is_empty() {
             out.push(b'&');
         }
-        value.clear();
-        write_field(event, *field, &mut value);
         escape_into(field.name().as_bytes(), out);
         out.push(b'=');
-        escape_into(&value, out);
+        let start = out.len();
+        write_field(event, *field, out);
+        if !is_unreserved(&out[start..]) {
+            let value = out.split_off(start);
+            escape_into(&value, out);
+        }
     }
 }
 

@@ -5,13 +5,15 @@
 //! * Within a request, a stream's entries keep their arrival order.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 
 use prost::Message as _;
+use rustc_hash::FxHashMap;
 use serde_json::{Map, Value as Json};
 
 use crate::event::{Nanos, time};
+use crate::lexer::short_text::PaddedText;
 use crate::output::network_sink::{Request, RequestFrame};
+use crate::output::protobuf::{begin_field, begin_pair, field_len, varint_len, write_field, write_varint};
 
 /// A point in time: `google.protobuf.Timestamp`.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -84,6 +86,9 @@ pub struct PushRequest {
 /// Protobuf tag of a structured metadata pair in an entry.
 const METADATA_TAG: u8 = 0x1a;
 
+/// A pair takes at least this many bytes: three tags with their lengths.
+pub const MIN_METADATA_BYTES: usize = 6;
+
 /// Appends an entry in the encoding of [`LokiEntry`], without its allocations.
 pub struct EntryWriter<'a> {
     out: &'a mut Vec<u8>,
@@ -94,42 +99,21 @@ impl<'a> EntryWriter<'a> {
     pub fn new(at: Nanos, line: &[u8], out: &'a mut Vec<u8>) -> EntryWriter<'a> {
         let (seconds, nanos) = (at.div_euclid(time::SECOND), at.rem_euclid(time::SECOND));
         let length = varint_len(seconds as u64) + varint_len(nanos as u64) + 2;
-        out.push(0x0a);
-        varint(length as u64, out);
+        begin_field(0x0a, length, out);
         out.push(0x08);
-        varint(seconds as u64, out);
+        write_varint(seconds as u64, out);
         out.push(0x10);
-        varint(nanos as u64, out);
-        write_bytes_field(0x12, line, out);
+        write_varint(nanos as u64, out);
+        write_field(0x12, line, out);
         EntryWriter { out }
     }
 
     /// Adds a name and its value, both UTF-8, to the structured metadata.
-    pub fn metadata(&mut self, name: &[u8], value: &[u8]) {
-        let part = |text: &[u8]| 1 + varint_len(text.len() as u64) + text.len();
-        self.out.push(METADATA_TAG);
-        varint((part(name) + part(value)) as u64, self.out);
-        write_bytes_field(0x0a, name, self.out);
-        write_bytes_field(0x12, value, self.out);
+    #[inline(always)]
+    pub fn metadata(&mut self, name: &PaddedText, value: &[u8]) {
+        begin_pair(METADATA_TAG, name, value.len(), self.out);
+        self.out.extend_from_slice(value);
     }
-}
-
-fn write_bytes_field(tag: u8, text: &[u8], out: &mut Vec<u8>) {
-    out.push(tag);
-    varint(text.len() as u64, out);
-    out.extend_from_slice(text);
-}
-
-fn varint(mut n: u64, out: &mut Vec<u8>) {
-    while n >= 0x80 {
-        out.push(n as u8 | 0x80);
-        n >>= 7;
-    }
-    out.push(n as u8);
-}
-
-fn varint_len(n: u64) -> usize {
-    (64 - (n | 1).leading_zeros() as usize).div_ceil(7)
 }
 
 /// The tags and contents of a protobuf message whose fields are all length-delimited.
@@ -152,7 +136,7 @@ pub fn metadata_names(body: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// Groups a request's frames by stream: each frame header with the indices of its frames.
 pub fn streams(request: &Request) -> Vec<(&[u8], Vec<usize>)> {
     let mut found: Vec<(&[u8], Vec<usize>)> = Vec::new();
-    let mut index_by_header: HashMap<&[u8], usize> = HashMap::new();
+    let mut index_by_header: FxHashMap<&[u8], usize> = FxHashMap::default();
     for (at, piece) in request.iter_frames().enumerate() {
         let index = *index_by_header.entry(piece.header).or_insert_with(|| {
             found.push((piece.header, Vec::new()));
@@ -194,19 +178,15 @@ pub fn label_text(header: &[u8]) -> String {
     text
 }
 
-/// Encodes an uncompressed `PushRequest`. `bodies` holds the entry of each frame.
-pub fn protobuf(request: &Request, bodies: &[Cow<'_, [u8]>]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(request.size() + request.len() * 4);
-    let mut stream = Vec::new();
+/// Appends an uncompressed `PushRequest`. `bodies` holds the entry of each frame.
+pub fn write_protobuf(request: &Request, bodies: &[Cow<'_, [u8]>], out: &mut Vec<u8>) {
     for (header, indices) in streams(request) {
-        stream.clear();
-        write_bytes_field(0x0a, label_text(header).as_bytes(), &mut stream);
-        for at in indices {
-            write_bytes_field(0x12, &bodies[at], &mut stream);
-        }
-        write_bytes_field(0x0a, &stream, &mut out);
+        let (labels, entries) = (label_text(header), indices.iter().map(|at| &bodies[*at]));
+        let length: usize = entries.clone().map(|entry| field_len(entry.len())).sum();
+        begin_field(0x0a, field_len(labels.len()) + length, out);
+        write_field(0x0a, labels.as_bytes(), out);
+        entries.for_each(|entry| write_field(0x12, entry, out));
     }
-    out
 }
 
 /// Encodes the request as JSON.

@@ -128,7 +128,11 @@ pub enum Overflow {
 /// Rewrites an encoded entry to fit the limits, or borrows it if it already fits.
 pub fn fit<'a>(body: &'a [u8], limits: EntryLimits, overflow: Overflow) -> Cow<'a, [u8]> {
     // Fast path: the entry's size bounds its metadata size, so most entries need no decoding.
-    if body.len() <= limits.size && entry::metadata_names(body).count() <= limits.entries {
+    let has_few_pairs = || {
+        body.len() / entry::MIN_METADATA_BYTES < limits.entries
+            || entry::metadata_names(body).count() <= limits.entries
+    };
+    if body.len() <= limits.size && has_few_pairs() {
         return Cow::Borrowed(body);
     }
     let Ok(mut entry) = entry::read(body) else { return Cow::Borrowed(body) };
@@ -217,13 +221,16 @@ fn shorten(value: &str, capacity: usize, write: impl Fn(&str) -> String) -> Opti
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lexer::short_text::PaddedText;
 
     const LINE: Overflow = Overflow::Line { id: false };
 
     fn body(line: &str, fields: &[(&str, &str)]) -> Vec<u8> {
         let mut out = Vec::new();
         let mut writer = entry::EntryWriter::new(1, line.as_bytes(), &mut out);
-        fields.iter().for_each(|(name, value)| writer.metadata(name.as_bytes(), value.as_bytes()));
+        fields
+            .iter()
+            .for_each(|(name, value)| writer.metadata(&PaddedText::new(name.as_bytes()), value.as_bytes()));
         out
     }
 

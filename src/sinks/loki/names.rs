@@ -8,8 +8,13 @@
 
 use std::borrow::Cow;
 use std::collections::HashSet;
+use std::rc::Rc;
 
 use prost::Message as _;
+
+use crate::event::field::{KNOWN, root_name};
+use crate::lexer::short_text::PaddedText;
+use crate::output::field_names::{NameId, NameInfo, NameTable};
 
 use super::entry;
 
@@ -29,20 +34,39 @@ pub fn sanitize(name: &str) -> String {
     plain
 }
 
-/// Returns a valid name for a field that is not in `taken`. A field without ASCII letters or digits is named by its
-/// code points, so that it has the same name in every entry.
-pub fn for_field(field: &str, taken: &[Cow<'_, str>]) -> String {
-    let mut free = match field.is_empty() || field.bytes().any(|b| b.is_ascii_alphanumeric()) {
-        true => sanitize(field),
-        false => field.chars().map(|c| format!("u{:04x}", u32::from(c))).collect::<Vec<_>>().join("_"),
-    };
-    if taken.iter().any(|known| *known == free) {
-        free.insert_str(0, "record_");
+/// How a field is named in the structured metadata.
+pub struct MetadataName {
+    /// The field's own name.
+    pub padded: PaddedText,
+    /// A reference to a built-in field may mean a record field of this name, or a member of it.
+    pub is_like_built_in: bool,
+    /// The valid name, unless it is the field's own. A field without ASCII letters or digits is named by its code points,
+    /// so that it has the same name in every entry.
+    valid: Option<Rc<str>>,
+}
+
+impl NameInfo for MetadataName {
+    fn new(field: &str) -> MetadataName {
+        let valid = match field.is_empty() || field.bytes().any(|b| b.is_ascii_alphanumeric()) {
+            true => sanitize(field),
+            false => field.chars().map(|c| format!("u{:04x}", u32::from(c))).collect::<Vec<_>>().join("_"),
+        };
+        MetadataName {
+            padded: PaddedText::new(field.as_bytes()),
+            is_like_built_in: KNOWN.iter().any(|known| root_name(known.name) == root_name(field)),
+            valid: (valid != field).then(|| valid.into()),
+        }
     }
-    while taken.iter().any(|known| *known == free) {
-        free.push('_');
+}
+
+/// Takes a valid name for a field that the current event has not used yet.
+#[inline(always)]
+pub fn take_for_field(names: &mut NameTable<MetadataName>, field: NameId) -> NameId {
+    let valid = names[field].info.valid.clone().map_or(field, |valid| names.intern(&valid));
+    if names.take(valid) {
+        return valid;
     }
-    free
+    names.take_free(format!("record_{}", names[valid].name), |name| name.push('_'))
 }
 
 /// The name under which Loki stores a valid name.
@@ -62,7 +86,11 @@ fn is_irregular(name: &[u8]) -> bool {
 /// Renames the structured metadata that Loki would refuse, or store under the name of another pair or of a label in
 /// `header`. The new name is `record_NAME`, numbered if necessary.
 pub fn repair<'a>(header: &[u8], body: &'a [u8]) -> Cow<'a, [u8]> {
-    if !entry::metadata_names(body).any(is_irregular) {
+    // An underscore follows another, or the length 1.
+    let after = body.get(1..).unwrap_or_default();
+    let may_have_one =
+        body.iter().zip(after).fold(false, |any, (a, b)| any | matches!(a, b'_' | 1) & (*b == b'_'));
+    if !may_have_one || !entry::metadata_names(body).any(is_irregular) {
         return Cow::Borrowed(body);
     }
     let Ok(mut entry) = entry::read(body) else { return Cow::Borrowed(body) };
@@ -97,9 +125,21 @@ mod tests {
     fn repaired(names: &[impl AsRef<str>]) -> Vec<String> {
         let mut body = Vec::new();
         let mut writer = entry::EntryWriter::new(1, b"line", &mut body);
-        names.iter().for_each(|name| writer.metadata(name.as_ref().as_bytes(), b"value"));
+        names.iter().for_each(|name| writer.metadata(&PaddedText::new(name.as_ref().as_bytes()), b"value"));
         let entry = entry::read(&repair(br#"{"a_label":"x"}"#, &body)).unwrap();
         entry.metadata.into_iter().map(|pair| pair.name).collect()
+    }
+
+    /// The names of one event's fields.
+    fn for_fields<'a>(fields: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+        let mut names = NameTable::default();
+        names.begin();
+        let name = |field| {
+            let field = names.intern(field);
+            let taken = take_for_field(&mut names, field);
+            names[taken].name.to_string()
+        };
+        fields.into_iter().map(name).collect()
     }
 
     #[test]
@@ -118,7 +158,7 @@ mod tests {
     #[test]
     fn a_field_without_ascii_letters_is_named_by_its_code_points() {
         assert_eq!(
-            ["用户", "订单", "-", "用户id"].map(|field| for_field(field, &[])),
+            for_fields(["用户", "订单", "-", "用户id"]),
             ["u7528_u6237", "u8ba2_u5355", "u002d", "__id"]
         );
     }
@@ -126,10 +166,7 @@ mod tests {
     proptest! {
         #[test]
         fn distinct_fields_stay_distinct_in_loki(fields in prop::collection::hash_set("(record_)?[_.a1用户]{0,5}", 0..20)) {
-            let mut taken = Vec::new();
-            for field in &fields {
-                taken.push(for_field(field, &taken).into());
-            }
+            let taken = for_fields(fields.iter().map(String::as_str));
             let stored: HashSet<String> = repaired(&taken).iter().map(|name| normalize(name)).collect();
             prop_assert_eq!(stored.len(), fields.len());
             prop_assert!(stored.iter().all(|name| is_valid(name) && name.contains(|c| c != '_')));

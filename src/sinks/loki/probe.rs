@@ -12,6 +12,7 @@ use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 
 use crate::event::unix_now;
+use crate::lexer::short_text::PaddedText;
 use crate::output::http_client::{HttpResponse, SHORT_RESPONSE_LIMIT};
 use crate::output::network_sink::RequestError;
 use crate::output::template::Template;
@@ -141,7 +142,7 @@ async fn push_test_entry(loki: &Loki, tenant: Option<&str>, value: &[u8]) -> Opt
     let line = "sent by mcpp check --connect to find out whether Loki takes structured metadata";
     let mut writer = entry::EntryWriter::new(unix_now(), line.as_bytes(), &mut body);
     // Repeat one name, so that a Loki without the limit stores only one pair.
-    (0..=EntryLimits::default().entries).for_each(|_| writer.metadata(b"check", value));
+    (0..=EntryLimits::default().entries).for_each(|_| writer.metadata(&PaddedText::new(*b"check"), value));
     let entries = entry::read(&body).into_iter().collect();
     let push_request =
         entry::PushRequest { streams: vec![entry::LokiStream { labels: STREAM.to_owned(), entries }] };

@@ -9,6 +9,7 @@ use reqwest::{Method, RequestBuilder, Url};
 use crate::output::http_client::{RequestBody, SHORT_RESPONSE_LIMIT};
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{Request, RequestError, SinkResponse};
+use crate::output::request_body::with_scratch;
 
 use super::limits::{self, EntryLimits, Overflow};
 use super::{Loki, PushEncoding, TENANT, entry, names, response};
@@ -27,12 +28,16 @@ impl Loki {
             self.log_limits(limits);
         }
         match self.encoding {
-            PushEncoding::Protobuf => {
-                let compressed = snap::raw::Encoder::new().compress_vec(&entry::protobuf(request, &bodies));
-                compressed
-                    .map(RequestBody::from)
-                    .map_err(|error| format!("cannot compress the request body: {error}"))
-            }
+            PushEncoding::Protobuf => with_scratch(|buffer| {
+                entry::write_protobuf(request, &bodies, buffer);
+                let length = buffer.len();
+                buffer.resize(length + snap::raw::max_compress_len(length), 0);
+                let (plain, compressed) = buffer.split_at_mut(length);
+                match snap::raw::Encoder::new().compress(plain, compressed) {
+                    Ok(length) => Ok(compressed[..length].to_vec().into()),
+                    Err(error) => Err(format!("cannot compress the request body: {error}")),
+                }
+            }),
             PushEncoding::Json => self.compression.compress(entry::json(request, &bodies)?),
         }
     }

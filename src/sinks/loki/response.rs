@@ -192,6 +192,7 @@ fn parse_go_time(text: &str) -> Option<Nanos> {
 mod tests {
     use super::*;
     use crate::event::EventKey;
+    use crate::lexer::short_text::PaddedText;
     use crate::output::{Chunk, Frame};
     use hyper::body::Bytes;
     use reqwest::StatusCode;
@@ -205,7 +206,8 @@ mod tests {
             let (start, time) = (chunk.bytes.len(), START + seconds * time::SECOND);
             chunk.bytes.extend_from_slice(format!("{{\"a\":\"{stream}\"}}").as_bytes());
             let head = (chunk.bytes.len() - start) as u32;
-            entry::EntryWriter::new(time, line.as_bytes(), &mut chunk.bytes).metadata(b"id", b"12345678");
+            entry::EntryWriter::new(time, line.as_bytes(), &mut chunk.bytes)
+                .metadata(&PaddedText::new(*b"id"), b"12345678");
             let end = chunk.bytes.len() as u32;
             let key = EventKey { seq: 0, index: 0 };
             // As for an event without a time, only the entry has one.

@@ -5,7 +5,7 @@ use crate::config::document;
 use crate::event::Level;
 use crate::output::test_batch::{TIME, TestBatch};
 
-fn read(text: &str) -> Result<Box<dyn NetworkSink>, Vec<String>> {
+pub(super) fn read(text: &str) -> Result<Box<dyn NetworkSink>, Vec<String>> {
     let mut diags = Diags::default();
     let node = document::parse(text, 0, &mut diags).unwrap();
     let given = Settings { node: &node, dir: std::path::Path::new(".") };
@@ -79,7 +79,8 @@ fn events_are_grouped_into_streams_in_order() {
 fn entry_writer_matches_the_protobuf_type() {
     for (at, line) in [(TIME, "line"), (0, ""), (-1, "é"), (i64::MAX, &"x".repeat(300)[..])] {
         let mut out = Vec::new();
-        entry::EntryWriter::new(at, line.as_bytes(), &mut out).metadata(b"name", line.as_bytes());
+        entry::EntryWriter::new(at, line.as_bytes(), &mut out)
+            .metadata(&PaddedText::new(*b"name"), line.as_bytes());
         let entry = entry::LokiEntry::decode(&out[..]).unwrap();
         assert_eq!((entry.time(), &entry.line[..], metadata(&entry)), (at, line, vec![("name", line)]));
     }

@@ -1,41 +1,29 @@
-//! Maps events to OpenTelemetry resources, scopes and log records, using the names in the field table.
+//! Maps events and their values to OpenTelemetry's types, using the names in the field table.
 //!
 //! * The resource describes the deployment and where it runs; the scope is the logger. Events that share both are
 //!   grouped.
-//! * Attribute names are unique. A record field whose name is taken becomes `record.NAME`.
-//! * Numbers, booleans, arrays and objects keep their types. Invalid UTF-8 gets replacement characters, and the raw
-//!   record's bytes go into `log.record.original`.
+//! * Numbers, booleans, arrays and objects keep their types. Invalid UTF-8 gets replacement characters.
+
+use std::cell::RefCell;
 
 use opentelemetry_proto::tonic::common::v1::any_value::Value as Any;
-use opentelemetry_proto::tonic::common::v1::{
-    AnyValue, ArrayValue, InstrumentationScope, KeyValue, KeyValueList,
-};
-use opentelemetry_proto::tonic::logs::v1::LogRecord;
+use opentelemetry_proto::tonic::common::v1::{AnyValue, ArrayValue, KeyValue, KeyValueList};
 use opentelemetry_proto::tonic::resource::v1::Resource;
+use prost::Message as _;
 
-use crate::event::{Event, EventId, Field, NO_TIME, Nanos, RowFlags, Value, time};
-use crate::net::otlp::{self, otlp_name, severity};
+use crate::event::{Event, Field, NO_TIME, Value, time};
+use crate::net::otlp::{self, otlp_name};
 use crate::output::event_fields;
+use crate::output::memo::Memo;
 use crate::output::template::{Template, write_value};
 
 /// Fields that become resource attributes.
 const RESOURCE: [Field; 3] = [Field::TEMPLATE, Field::HOST, Field::IMAGE];
 
-/// Fields that become log record attributes.
-const RECORD: [Field; 6] = [
-    Field::STREAM,
-    Field::TOOL_NAME,
-    Field::TOOL_CALL,
-    Field::TOOL_ERROR,
-    Field::TOOL_DURATION,
-    Field::EVENT_KIND,
-];
-
 /// Record fields in which tracing libraries write the trace id.
 pub const TRACE_ID: [&str; 5] = ["trace_id", "traceId", "trace.id", "otelTraceID", "traceid"];
 /// Record fields in which tracing libraries write the span id.
 pub const SPAN_ID: [&str; 5] = ["span_id", "spanId", "span.id", "otelSpanID", "spanid"];
-const TRACE_FLAGS: [&str; 2] = ["trace_flags", "traceFlags"];
 
 /// Creates a string value.
 pub fn text(text: impl Into<String>) -> AnyValue {
@@ -52,6 +40,39 @@ pub fn text_of(event: &Event<'_>, field: Field) -> String {
     let mut bytes = Vec::new();
     write_value(event_fields::known(event, field), &mut bytes);
     String::from_utf8_lossy(&bytes).into_owned()
+}
+
+thread_local! {
+    static LAST_RESOURCE: RefCell<Memo<Vec<u8>>> = RefCell::default();
+}
+
+/// Appends the encoded [`resource`]. It is built only if one of its values differs from the last event's.
+pub fn write_resource(
+    event: &Event<'_>,
+    extra: &[(String, Template)],
+    scratch: &mut Vec<u8>,
+    out: &mut Vec<u8>,
+) {
+    // With its end after each, different values give different bytes.
+    let end_value = |values: &mut Vec<u8>| values.extend_from_slice(&(values.len() as u32).to_le_bytes());
+    scratch.clear();
+    for field in [Field::DEPLOYMENT, Field::CONTAINER].into_iter().chain(RESOURCE) {
+        write_value(event_fields::known(event, field), scratch);
+        end_value(scratch);
+    }
+    if let Value::Json(labels) = event_fields::known(event, Field::LABELS) {
+        scratch.extend_from_slice(labels);
+    }
+    end_value(scratch);
+    for (name, template) in extra {
+        scratch.extend_from_slice(name.as_bytes());
+        end_value(scratch);
+        template.write(event, scratch);
+        end_value(scratch);
+    }
+    LAST_RESOURCE.with_borrow_mut(|last| {
+        out.extend_from_slice(last.get(scratch, || resource(event, extra).encode_to_vec()))
+    });
 }
 
 /// Builds an event's resource. `extra` holds the configured attributes, which take precedence.
@@ -98,99 +119,14 @@ pub fn resource(event: &Event<'_>, extra: &[(String, Template)]) -> Resource {
     Resource { attributes, ..Resource::default() }
 }
 
-/// The instrumentation scope: the event's logger, if any.
-pub fn scope(event: &Event<'_>) -> Option<InstrumentationScope> {
-    let name = text_of(event, Field::LOGGER);
-    (!name.is_empty()).then(|| InstrumentationScope { name, ..InstrumentationScope::default() })
-}
-
-/// Builds the log record. Its time stays unset if the event has none; `original` adds the raw record.
-pub fn record(event: &Event<'_>, id: EventId, original: bool) -> LogRecord {
-    let row = event.row();
-    let nanos = |time: Nanos| if time == NO_TIME { 0 } else { u64::try_from(time).unwrap_or(0) };
-    let happened = if row.timestamp == NO_TIME { row.engine_time } else { row.timestamp };
-    let observed = if row.engine_time == NO_TIME { event.batch.read_at } else { row.engine_time };
-    let mut record = LogRecord {
-        time_unix_nano: nanos(happened),
-        observed_time_unix_nano: nanos(observed),
-        ..LogRecord::default()
-    };
-    if let Some(level) = row.level {
-        record.severity_number = severity(level);
-        record.severity_text = level.as_str().to_owned();
-    }
-    let level_text = text_of(event, Field::LEVEL_TEXT);
-    if !level_text.is_empty() {
-        record.severity_text = level_text;
-    }
-    let mut lossy = false;
-    record.body = Some(
-        to_any_value(event_fields::known(event, Field::MESSAGE), &mut lossy).unwrap_or_else(|| text("")),
-    );
-    record.attributes.push(attribute(otlp_name(Field::ID), text(id.to_string())));
-    for field in RECORD {
-        if let Some(value) = to_any_value(event_fields::known(event, field), &mut lossy) {
-            record.attributes.push(attribute(otlp_name(field), value));
-        }
-    }
-    if row.flags.has(RowFlags::TRUNCATED) {
-        record.attributes.push(attribute("log.record.cut", AnyValue { value: Some(Any::BoolValue(true)) }));
-    }
-    event_fields::for_each_custom(event, |key, value| {
-        if set_trace_context(key, value, &mut record) {
-            return;
-        }
-        let Some(value) = to_any_value(value, &mut lossy) else { return };
-        let mut key = key.to_owned();
-        while key.is_empty() || record.attributes.iter().any(|known| known.key == key) {
-            key.insert_str(0, "record.");
-        }
-        record.attributes.push(attribute(key, value));
-    });
-    if (lossy || original) && !record.attributes.iter().any(|known| known.key == otlp_name(Field::RAW)) {
-        let mut scratch = Vec::new();
-        let raw = event.batch.text.plain(row.raw, &mut scratch);
-        let value = match std::str::from_utf8(raw) {
-            Ok(raw) => Any::StringValue(raw.to_owned()),
-            Err(_) => Any::BytesValue(raw.to_vec()),
-        };
-        record.attributes.push(attribute(otlp_name(Field::RAW), AnyValue { value: Some(value) }));
-    }
-    record
-}
-
-/// Sets the trace id, span id or trace flags from a record field; returns whether the field was used.
-fn set_trace_context(key: &str, value: Value<'_>, record: &mut LogRecord) -> bool {
-    let mut bytes = Vec::new();
-    if TRACE_ID.contains(&key) && record.trace_id.is_empty() {
-        write_value(value, &mut bytes);
-        record.trace_id = parse_hex(&bytes, 16).unwrap_or_default();
-        return !record.trace_id.is_empty();
-    }
-    if SPAN_ID.contains(&key) && record.span_id.is_empty() {
-        write_value(value, &mut bytes);
-        record.span_id = parse_hex(&bytes, 8).unwrap_or_default();
-        return !record.span_id.is_empty();
-    }
-    if TRACE_FLAGS.contains(&key) && record.flags == 0 {
-        write_value(value, &mut bytes);
-        // Two hex digits, as in W3C Trace Context.
-        if let Some(flags) = parse_hex(&bytes, 1) {
-            record.flags = u32::from(flags[0]);
-            return true;
-        }
-    }
-    false
-}
-
 /// Parses exactly `count` bytes from hex digits. All zeros is invalid unless `count` is 1.
 pub fn parse_hex(digits: &[u8], count: usize) -> Option<Vec<u8>> {
-    let bytes = otlp::parse_hex(digits).filter(|bytes| bytes.len() == count);
+    let bytes = Some(digits).filter(|digits| digits.len() == 2 * count).and_then(otlp::parse_hex);
     bytes.filter(|bytes| count == 1 || bytes.iter().any(|byte| *byte != 0))
 }
 
 /// Converts a value; `None` if it is missing.
-fn to_any_value(value: Value<'_>, lossy: &mut bool) -> Option<AnyValue> {
+pub fn to_any_value(value: Value<'_>, lossy: &mut bool) -> Option<AnyValue> {
     let value = match value {
         Value::Missing | Value::Time(NO_TIME) => return None,
         Value::Text(_) | Value::Escaped(_) => {

@@ -5,39 +5,42 @@
 //! * Records with the same resource and scope are grouped, in arrival order.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 
 use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
 use opentelemetry_proto::tonic::logs::v1::LogRecord;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message as _;
+use rustc_hash::FxHashMap;
 use serde_json::{Map, Value as Json};
 
 use crate::event::field::KNOWN;
 use crate::event::{Field, time};
 use crate::net::otlp::{self, to_hex};
 use crate::output::network_sink::{Request, RequestFrame};
+use crate::output::protobuf::{begin_field, field_len, write_field};
 
 use super::record;
 use super::trace_span::TraceSpan;
 
-/// Appends a frame header.
-pub fn write_header(resource: &Resource, scope: Option<&InstrumentationScope>, out: &mut Vec<u8>) {
-    out.extend_from_slice(&(resource.encoded_len() as u32).to_le_bytes());
-    append(resource, out);
-    if let Some(scope) = scope {
-        append(scope, out);
+/// Appends the first part of a frame header: the resource that `write` encodes, after its length.
+pub fn write_resource(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+    out.extend_from_slice(&[0; 4]);
+    let start = out.len();
+    write(out);
+    let length = (out.len() - start) as u32;
+    out[start - 4..start].copy_from_slice(&length.to_le_bytes());
+}
+
+/// Appends the second part: an `InstrumentationScope` with this name, unless it is empty.
+pub fn write_scope(name: &[u8], out: &mut Vec<u8>) {
+    if !name.is_empty() {
+        write_field(0x0a, name, out);
     }
 }
 
 /// Appends a message.
-fn append(message: &impl prost::Message, out: &mut Vec<u8>) {
+pub fn append(message: &impl prost::Message, out: &mut Vec<u8>) {
     message.encode(out).expect("writing to a Vec cannot fail");
-}
-
-/// Appends a frame body.
-pub fn write_body(body: &impl prost::Message, out: &mut Vec<u8>) {
-    append(body, out);
 }
 
 /// Splits a frame header into resource and scope.
@@ -55,10 +58,14 @@ type ResourceLogs<'a> = (&'a [u8], Vec<ScopeLogs<'a>>);
 /// The records of a request by resource and scope, in order of first appearance.
 fn group_records(request: &Request) -> Result<Vec<ResourceLogs<'_>>, String> {
     let mut found: Vec<ResourceLogs<'_>> = Vec::new();
-    let mut index_by_header: HashMap<&[u8], (usize, usize)> = HashMap::new();
-    let mut resources: HashMap<&[u8], usize> = HashMap::new();
+    let mut index_by_header: FxHashMap<&[u8], (usize, usize)> = FxHashMap::default();
+    let mut resources: FxHashMap<&[u8], usize> = FxHashMap::default();
+    // Consecutive frames usually have the same header, which is faster to compare than to hash.
+    let mut last: Option<(&[u8], (usize, usize))> = None;
     for piece in request.iter_frames() {
-        if let Some(&(resource, scope)) = index_by_header.get(piece.header) {
+        last = last.filter(|(header, _)| *header == piece.header);
+        last = last.or_else(|| Some((piece.header, *index_by_header.get(piece.header)?)));
+        if let Some((_, (resource, scope))) = last {
             found[resource].1[scope].1.push(piece.body);
             continue;
         }
@@ -75,31 +82,24 @@ fn group_records(request: &Request) -> Result<Vec<ResourceLogs<'_>>, String> {
 
 /// Encodes a request as uncompressed protobuf.
 pub fn protobuf(request: &Request) -> Result<Vec<u8>, String> {
+    let scope_len = |(scope, bodies): &ScopeLogs<'_>| {
+        let records: usize = bodies.iter().map(|body| field_len(body.len())).sum();
+        records + if scope.is_empty() { 0 } else { field_len(scope.len()) }
+    };
     let mut out = Vec::with_capacity(request.size() + 64);
-    let (mut logs, mut records) = (Vec::new(), Vec::new());
     for (resource, scopes) in group_records(request)? {
-        logs.clear();
-        write_bytes_field(0x0a, resource, &mut logs);
-        for (scope, bodies) in scopes {
-            records.clear();
+        let length: usize = scopes.iter().map(|logs| field_len(scope_len(logs))).sum();
+        begin_field(0x0a, field_len(resource.len()) + length, &mut out);
+        write_field(0x0a, resource, &mut out);
+        for logs @ (scope, bodies) in &scopes {
+            begin_field(0x12, scope_len(logs), &mut out);
             if !scope.is_empty() {
-                write_bytes_field(0x0a, scope, &mut records);
+                write_field(0x0a, scope, &mut out);
             }
-            for body in bodies {
-                write_bytes_field(0x12, body, &mut records);
-            }
-            write_bytes_field(0x12, &records, &mut logs);
+            bodies.iter().for_each(|body| write_field(0x12, body, &mut out));
         }
-        write_bytes_field(0x0a, &logs, &mut out);
     }
     Ok(out)
-}
-
-/// Appends a length-delimited protobuf field.
-fn write_bytes_field(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
-    out.push(tag);
-    prost::encoding::encode_varint(bytes.len() as u64, out);
-    out.extend_from_slice(bytes);
 }
 
 /// Converts a protobuf message to OTLP JSON.

@@ -26,13 +26,9 @@ pub fn range(batch: &Batch, row: usize) -> std::ops::Range<usize> {
 }
 
 /// Whether a pair's key is `name`.
+#[inline(always)]
 pub fn has_key(batch: &Batch, pair: usize, name: &str) -> bool {
-    let key = batch.pairs[pair].key;
-    let stored = batch.text.stored(key);
-    if !key.is_escaped() || !stored.contains(&b'\\') {
-        return stored == name.as_bytes();
-    }
-    batch.text.plain(key, &mut Vec::new()) == name.as_bytes()
+    batch.text.view().equals(batch.pairs[pair].key, name.as_bytes())
 }
 
 /// Finds a row's field by name. `record.NAME`, which exports use if `NAME` is built in, also matches `NAME`.
@@ -46,7 +42,7 @@ fn find_exact(batch: &Batch, row: usize, name: &str) -> Option<RecordFieldRef> {
             return Some(RecordFieldRef::Pair(pair));
         }
     }
-    for (dot, _) in name.match_indices('.') {
+    for dot in dots(name) {
         for pair in range(batch, row).rev() {
             let Cell::Json(object) = batch.pairs[pair].value else { continue };
             if has_key(batch, pair, &name[..dot])
@@ -57,6 +53,11 @@ fn find_exact(batch: &Batch, row: usize, name: &str) -> Option<RecordFieldRef> {
         }
     }
     None
+}
+
+/// The offsets of a name's dots. For short names, a loop is faster than a search.
+fn dots(name: &str) -> impl Iterator<Item = usize> {
+    name.bytes().enumerate().filter(|(_, byte)| *byte == b'.').map(|(at, _)| at)
 }
 
 /// Looks up a dotted path in a JSON object.
@@ -159,7 +160,7 @@ pub fn remove(batch: &mut Batch, row: usize, name: &str) {
         _ => name,
     };
     retain(batch, row, |batch, pair| !has_key(batch, pair, name));
-    for (dot, _) in name.match_indices('.') {
+    for dot in dots(name) {
         for pair in range(batch, row) {
             let Cell::Json(object) = batch.pairs[pair].value else { continue };
             if !has_key(batch, pair, &name[..dot]) {

@@ -17,9 +17,10 @@ use shape_cache::ShapeCache;
 use times::{is_in_seconds, read_request_start, read_time};
 
 use crate::event::json::{self, JsonMember, JsonType};
-use crate::event::{Batch, Cell, ErrorClass, Identity, Level, Levels, RecordField, Row, Span, Value};
+use crate::event::{Batch, Cell, ErrorClass, Identity, Level, Levels, RecordField, Row, Span, Text, Value};
 
 use super::formats::LineTime;
+use crate::lexer::short_text::{BLOCK, is_utf8};
 use crate::lexer::timestamp::TimeReader;
 use crate::stages::fields::export_keys::is_export;
 use crate::stages::fields::key_aliases::{AMBIGUOUS_RANK, KeyRole, LETTER_RANK, role};
@@ -64,7 +65,6 @@ pub struct JsonRecord {
 #[derive(Debug, Default)]
 pub struct JsonReader {
     members: Vec<(JsonMember, Option<KeyRole>)>,
-    backslashes: Vec<u32>,
     inner: Vec<JsonMember>,
     iso: TimeReader,
     shapes: ShapeCache,
@@ -104,8 +104,9 @@ impl JsonReader {
             let text = batch.text.stored(span);
             self.members.clear();
             let members = &mut self.members;
-            let end = json::members(text, |m| members.push((m, role(&text[m.key.0..m.key.1]))))?;
-            if !text[end..].iter().all(u8::is_ascii_whitespace) || std::str::from_utf8(text).is_err() {
+            let padded = padded(&batch.text, span);
+            let end = json::members(padded, |m| members.push((m, role(&padded[m.key.0..m.key.1]))))?;
+            if !text.get(end..)?.iter().all(u8::is_ascii_whitespace) || !is_utf8(text) {
                 return None;
             }
             self.pick_members(text, span, source, &mut doc, &mut picked);
@@ -135,8 +136,8 @@ impl JsonReader {
         let source = RecordSource::from_row(batch, row);
         let text = batch.text.stored(span);
         self.members.clear();
-        let members = &mut self.members;
-        escaped::members(text, &mut self.backslashes, |m| members.push((m, role(&text[m.key.0..m.key.1]))))?;
+        let (members, padded) = (&mut self.members, padded(&batch.text, span));
+        escaped::members(padded, text.len(), |m| members.push((m, role(&padded[m.key.0..m.key.1]))))?;
         // Only the quotes are escaped, and the values exclude them.
         let span = span.escaped(false);
         self.pick_members(text, span, source, &mut doc, &mut picked);
@@ -276,9 +277,9 @@ impl JsonReader {
 
     fn push_pairs(&mut self, batch: &mut Batch, span: Span, doc: &mut JsonRecord, picked: &PickedMembers) {
         let start = batch.pairs.len();
-        for (at, (m, _)) in self.members.iter().enumerate() {
+        for (at, (m, role)) in self.members.iter().enumerate() {
             let at = at as u32;
-            if m.kind == JsonType::Null || picked.contains(at) {
+            if m.kind == JsonType::Null || picked.is_core(at) || role.is_some() && picked.contains(at) {
                 continue;
             }
             if at == picked.fields {
@@ -399,6 +400,13 @@ impl RecordSource {
     }
 }
 
+/// The text of a span and up to a block after it, so that its last values are scanned as fast as the others.
+#[inline(always)]
+fn padded(text: &Text, span: Span) -> &[u8] {
+    let rest = text.view().onwards(span);
+    &rest[..rest.len().min(span.len() + BLOCK)]
+}
+
 /// Converts the number in `tool_duration_ms`.
 fn duration_of_milliseconds(number: &[u8]) -> Cell {
     match json::parse_number(number) {
@@ -441,15 +449,14 @@ fn push_pair(pairs: &mut Vec<RecordField>, span: Span, m: JsonMember, text: &[u8
 /// Adds the members of a JSON object that follows a text header as record fields.
 pub fn push_members(batch: &mut Batch, span: Span) -> Option<(u32, u16)> {
     let start = batch.pairs.len();
-    let text = batch.text.stored(span);
-    std::str::from_utf8(text).ok()?;
-    let pairs = &mut batch.pairs;
+    is_utf8(batch.text.stored(span)).then_some(())?;
+    let (pairs, text) = (&mut batch.pairs, padded(&batch.text, span));
     let end = json::members(text, |m| {
-        if m.kind != JsonType::Null {
+        if m.kind != JsonType::Null && m.value.1 <= span.len() {
             push_pair(pairs, span, m, text);
         }
     });
-    if end != Some(text.len()) {
+    if end != Some(span.len()) {
         batch.pairs.truncate(start);
         return None;
     }

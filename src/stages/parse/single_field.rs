@@ -154,6 +154,13 @@ struct FieldParseBatch<'a> {
 impl FieldParseBatch<'_> {
     fn parse(&mut self, batch: &mut Batch, row: usize, text: Span) -> Option<()> {
         let may_be_json = matches!(self.stage.parse.format, ParseFormat::Auto | ParseFormat::Json);
+        // An object's members are validated as they are added.
+        if may_be_json
+            && self.stage.target == ParseTarget::Record
+            && let Some((first_pair, _)) = push_members(batch, text)
+        {
+            return append_pairs(batch, row, first_pair as usize);
+        }
         let json = may_be_json.then(|| as_json(batch, text)).flatten();
         match (self.stage.target, json) {
             (ParseTarget::Object(_), Some(json)) => self.writers[0].write(batch, row, Cell::Json(json)),

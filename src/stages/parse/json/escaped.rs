@@ -6,49 +6,31 @@
 //! * Values must be strings, numbers, `true`, `false` or `null`. Anything else gives `None`; the caller then unescapes
 //!   the text and uses the general JSON reader, which is the reference implementation.
 
-use fearless_simd::{Level, Simd, dispatch, prelude::*};
-
 use crate::event::json::{self, JsonMember, JsonType};
+use crate::lexer::short_text::find_backslash;
 
-/// Calls `f` for each member of the object in `text`, the content of a valid JSON string. As in any [`JsonMember`], the
-/// range of a string value includes one extra byte at each end.
+/// Calls `f` for each member of the object in the first `length` bytes of `text`, which are the content of a valid JSON
+/// string. As in any [`JsonMember`], the range of a string value includes one extra byte at each end.
 ///
-/// `f` may already have been called when `None` is returned. `backslashes` is a reusable buffer.
-pub(super) fn members(text: &[u8], backslashes: &mut Vec<u32>, mut f: impl FnMut(JsonMember)) -> Option<()> {
+/// `f` may already have been called when `None` is returned.
+#[inline(always)]
+pub(super) fn members(text: &[u8], length: usize, mut f: impl FnMut(JsonMember)) -> Option<()> {
     if text.first() != Some(&b'{') {
         return None;
     }
-    backslashes.clear();
-    let level = Level::new();
-    dispatch!(level, simd => find_backslashes(simd, text, backslashes));
-    let mut backslashes = backslashes.iter();
-    // Returns the offset of the next quote's backslash.
-    let mut quote = || {
-        let at = *backslashes.next()? as usize;
-        (text.get(at + 1) == Some(&b'"')).then_some(at)
-    };
     let mut at = skip_spaces(text, 1);
     loop {
-        if quote()? != at {
-            return None;
-        }
-        let key = (at + 2, quote()?);
+        let key = (at + 2, end_of_string(text, at)?);
         at = skip_spaces(text, key.1 + 2);
         if text.get(at) != Some(&b':') {
             return None;
         }
         at = skip_spaces(text, at + 1);
         let (value, kind) = match text.get(at)? {
-            b'\\' => {
-                if quote()? != at {
-                    return None;
-                }
-                let end = quote()?;
-                ((at + 1, end + 1), JsonType::String)
-            }
+            b'\\' => ((at + 1, end_of_string(text, at)? + 1), JsonType::String),
             b'{' | b'[' => return None,
             _ => {
-                let (end, kind) = json::value(text, at, 1)?;
+                let (end, kind) = json::inlined_value(text, at, 1)?;
                 ((at, end), kind)
             }
         };
@@ -60,32 +42,23 @@ pub(super) fn members(text: &[u8], backslashes: &mut Vec<u32>, mut f: impl FnMut
             _ => return None,
         }
     }
-    (skip_spaces(text, at + 1) == text.len()).then_some(())
+    text.get(at + 1..length)?.iter().all(|byte| *byte == b' ').then_some(())
 }
 
+/// The offset of the escaped quote that closes the string at `at`, unless the string has other escapes.
+#[inline(always)]
+fn end_of_string(text: &[u8], at: usize) -> Option<usize> {
+    let content = text.get(at..)?.strip_prefix(b"\\\"")?;
+    let length = find_backslash(content)?;
+    (content.get(length + 1) == Some(&b'"')).then_some(at + 2 + length)
+}
+
+#[inline(always)]
 fn skip_spaces(text: &[u8], mut at: usize) -> usize {
     while text.get(at) == Some(&b' ') {
         at += 1;
     }
     at
-}
-
-/// Appends the offsets of all backslashes.
-#[inline(always)]
-fn find_backslashes<S: Simd>(simd: S, text: &[u8], offsets: &mut Vec<u32>) {
-    let width = S::u8s::LEN;
-    let mut at = 0;
-    while at + width <= text.len() {
-        let block = S::u8s::from_slice(simd, &text[at..at + width]);
-        let mut found = block.simd_eq(b'\\').to_bitmask();
-        while found != 0 {
-            offsets.push((at + found.trailing_zeros() as usize) as u32);
-            found &= found - 1;
-        }
-        at += width;
-    }
-    let rest = text[at..].iter().zip(at as u32..);
-    offsets.extend(rest.filter(|(b, _)| **b == b'\\').map(|(_, at)| at));
 }
 
 #[cfg(test)]
@@ -113,7 +86,9 @@ mod tests {
 
     fn flat(text: &[u8]) -> Option<Vec<Seen>> {
         let mut seen = Vec::new();
-        members(text, &mut vec![7], |m| seen.push(describe(text, m))).map(|()| seen)
+        // The bytes after the text could complete an object.
+        let padded = [text, br#"\"}} \":1}"#].concat();
+        members(&padded, text.len(), |m| seen.push(describe(&padded, m))).map(|()| seen)
     }
 
     fn escaped(text: &str) -> Vec<u8> {

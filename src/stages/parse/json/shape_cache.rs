@@ -10,6 +10,7 @@ use super::{
 };
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Batch, Levels, Span};
+use crate::lexer::short_text::find_backslash;
 
 /// Cache capacity. Programs print only a few different shapes.
 const MAX_SHAPES: usize = 4;
@@ -100,7 +101,7 @@ impl DocumentShape {
             match part.kind {
                 JsonType::String => at = start + find_backslash(&text[start..])?,
                 _ => {
-                    let (end, kind) = json::value(text, start, 1)?;
+                    let (end, kind) = json::inlined_value(text, start, 1)?;
                     at = end;
                     (kind == part.kind).then_some(())?;
                 }
@@ -111,23 +112,6 @@ impl DocumentShape {
         // A string that does not end here contains an escape.
         (text[at..] == self.skeleton[skeleton_at..]).then_some(())
     }
-}
-
-/// Finds the first backslash. Most values are so short that calling `memchr` costs more than the search.
-#[inline]
-fn find_backslash(text: &[u8]) -> Option<usize> {
-    const ONES: u64 = u64::from_ne_bytes([1; 8]);
-    let (words, _) = text[..text.len().min(32)].as_chunks();
-    for (number, word) in words.iter().enumerate() {
-        let others = u64::from_le_bytes(*word) ^ (ONES * b'\\' as u64);
-        // The lowest set bit marks the first zero byte.
-        let zeros = others.wrapping_sub(ONES) & !others & (ONES << 7);
-        if zeros != 0 {
-            return Some(number * 8 + zeros.trailing_zeros() as usize / 8);
-        }
-    }
-    let searched = words.len() * 8;
-    memchr::memchr(b'\\', &text[searched..]).map(|at| searched + at)
 }
 
 /// Compares two slices of equal length. The text between values is usually 8 to 32 bytes, which two overlapping word

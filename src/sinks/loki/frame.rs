@@ -1,0 +1,142 @@
+//! Encodes an event as a frame: its tenant, the labels of its stream, and its entry.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+use crate::event::escape::escape_into;
+use crate::event::{Event, EventId, Field, Value};
+use crate::lexer::short_text::PaddedText;
+use crate::output::field_names::NameTable;
+use crate::output::template::{lossy_utf8, to_utf8, write_value};
+use crate::output::{Chunk, event_fields, ndjson};
+
+use super::entry::EntryWriter;
+use super::names::{self, MetadataName};
+use super::{FALLBACK_LABEL, LabelTemplate, Loki};
+
+thread_local! {
+    static NAMES: RefCell<NameTable<MetadataName>> = RefCell::default();
+}
+
+/// Appends the event's frame.
+pub(super) fn encode(sink: &Loki, event: &Event<'_>, chunk: &mut Chunk) {
+    let (id, start, mut scratch) = (event.id(), chunk.bytes.len(), std::mem::take(&mut chunk.scratch));
+    scratch.clear();
+    let group = match &sink.tenant {
+        Some(tenant) => {
+            tenant.write(event, &mut scratch);
+            chunk.group(String::from_utf8_lossy(&scratch).trim())
+        }
+        None => chunk.group(""),
+    };
+    let header_len = NAMES.with_borrow_mut(|names| {
+        names.begin();
+        names.read_keys(event);
+        let has_built_in_key = names.keys().iter().any(|key| names[*key].info.is_like_built_in);
+        let writer = FrameWriter { sink, event, id, has_built_in_key };
+        writer.write_labels(names, &mut scratch, &mut chunk.bytes);
+        let header_len = chunk.bytes.len() - start;
+        writer.write_entry(names, &mut scratch, &mut chunk.bytes);
+        header_len
+    });
+    chunk.scratch = scratch;
+    chunk.end_frame_with(event, Some(id), header_len, group);
+}
+
+struct FrameWriter<'a> {
+    sink: &'a Loki,
+    event: &'a Event<'a>,
+    id: EventId,
+    /// A record field may stand in for a built-in field that no stage has set.
+    has_built_in_key: bool,
+}
+
+impl<'a> FrameWriter<'a> {
+    /// The value of a label or of structured metadata, unless it is empty. Takes its name.
+    #[inline(always)]
+    fn render<'s>(
+        &self,
+        named: &LabelTemplate,
+        names: &mut NameTable<MetadataName>,
+        scratch: &'s mut Vec<u8>,
+    ) -> Option<&'s [u8]>
+    where
+        'a: 's,
+    {
+        scratch.clear();
+        let mut text = None;
+        match named.template.as_field() {
+            Some(Field::ID) => ndjson::hex(self.id, scratch),
+            // Most of the default fields are missing, and searching the record for each would take most of the time.
+            Some(field) if field.known().is_some() && field != Field::TIMESTAMP && !self.has_built_in_key => {
+                match self.event.batch.assigned_value(self.event.index, field) {
+                    Value::Missing => return None,
+                    Value::Text(own) => text = Some(own),
+                    value => write_value(value, scratch),
+                }
+            }
+            _ => named.template.write(self.event, scratch),
+        }
+        let text = Some(text.unwrap_or(scratch)).filter(|text| !text.is_empty())?;
+        let name = names.intern_padded(&named.padded_name);
+        names.take(name);
+        Some(text)
+    }
+
+    /// Writes the stream's labels as a JSON object.
+    fn write_labels(&self, names: &mut NameTable<MetadataName>, scratch: &mut Vec<u8>, out: &mut Vec<u8>) {
+        let start = out.len();
+        for label in &self.sink.labels {
+            if let Some(value) = self.render(label, names, scratch) {
+                write_member(&label.padded_name, value, out);
+            }
+        }
+        if out.len() == start {
+            write_member(&PaddedText::new(FALLBACK_LABEL.0.as_bytes()), FALLBACK_LABEL.1.as_bytes(), out);
+        }
+        out[start] = b'{';
+        out.push(b'}');
+    }
+
+    fn write_entry(&self, names: &mut NameTable<MetadataName>, scratch: &mut Vec<u8>, out: &mut Vec<u8>) {
+        let FrameWriter { sink, event, id, .. } = *self;
+        scratch.clear();
+        sink.line.write(event, Some(id), scratch);
+        scratch.pop_if(|last| *last == b'\n');
+        let line = lossy_utf8(scratch);
+        let mut lossy = matches!(line, Cow::Owned(_));
+        let mut entry = EntryWriter::new(event_fields::time_or_fallback(event), &line, out);
+        for named in &sink.metadata {
+            if let Some(value) = self.render(named, names, scratch) {
+                entry.metadata(&named.padded_name, &lossy_utf8(value));
+            }
+        }
+        if sink.fields {
+            event_fields::for_each_custom(event, names, |names, field, value| {
+                let (name, text) = (names::take_for_field(names, field), to_utf8(value, scratch));
+                lossy |= matches!(text, Cow::Owned(_));
+                entry.metadata(&names[name].info.padded, &text);
+            });
+        }
+        if lossy {
+            let raw = event.batch.text.plain(event.row().raw, scratch);
+            entry.metadata(&PaddedText::new(*b"raw_base64"), STANDARD.encode(raw).as_bytes());
+        }
+    }
+}
+
+/// Appends `,"NAME":"VALUE"`.
+#[inline(always)]
+fn write_member(name: &PaddedText, value: &[u8], out: &mut Vec<u8>) {
+    out.extend_from_slice(b",\"");
+    name.append_to(out);
+    out.extend_from_slice(b"\":\"");
+    escape_into(value, out);
+    out.push(b'"');
+}
+
+#[cfg(test)]
+mod tests;
