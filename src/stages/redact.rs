@@ -13,10 +13,11 @@
 use std::sync::LazyLock;
 
 use crate::config::{Diags, Settings};
-use crate::event::{Batch, Cell, Field, Schema, Span, json};
+use crate::event::{Batch, Cell, Field, RecordField, Schema, Span, json};
 
 use super::{Map, Stage, StageKind};
 
+mod literal_index;
 mod mask;
 mod secret_names;
 mod secret_patterns;
@@ -130,7 +131,7 @@ impl Map for Redact {
             secrets: Vec::new(),
             masked: 0,
         };
-        let mut cells = cells_by_row(batch);
+        let mut cells = cells_by_row(batch, &self.rules);
         let mut next = 0;
         for row in 0..batch.rows.len() {
             let first = next;
@@ -153,13 +154,18 @@ struct ColumnCell {
     cell: Cell,
 }
 
-/// The columns' values, row by row.
-fn cells_by_row(batch: &Batch) -> Vec<ColumnCell> {
+/// The columns' values, row by row, except text that the search of the raw record covers.
+fn cells_by_row(batch: &Batch, rules: &SecretPatterns) -> Vec<ColumnCell> {
     let mut cells = Vec::new();
     for (field, column) in batch.columns() {
         let crate::event::Column::Sparse(values) = column else { continue };
         let secret = field.known().is_none() && secret_names::is_secret(field.name().as_bytes());
-        for (row, cell) in values {
+        let is_covered = |(row, cell): &&(u32, Cell)| {
+            let raw =
+                batch.rows.get(*row as usize).map(|row| row.raw).filter(|_| !secret && !rules.has_patterns());
+            matches!((raw, cell), (Some(raw), Cell::Text(span)) if raw.contains(*span))
+        };
+        for (row, cell) in values.iter().filter(|value| !is_covered(value)) {
             cells.push(ColumnCell { row: *row, field: *field, secret, cell: *cell });
         }
     }
@@ -187,15 +193,17 @@ impl Redactor<'_> {
         if !self.covered(r.raw, r.message) {
             self.search(batch, r.message);
         }
-        for pair in pairs.clone() {
-            let key = batch.pairs[pair].key;
+        let is_covered = |pair: &RecordField| matches!(pair.value, Cell::Text(span) | Cell::Json(span) if r.raw.contains(span) & r.raw.contains(pair.key));
+        let is_clean =
+            !suspicious && !self.rules.has_patterns() && batch.pairs[pairs.clone()].iter().all(is_covered);
+        for pair in pairs.clone().take_while(|_| !is_clean) {
+            let RecordField { key, value } = batch.pairs[pair];
             let clean = self.covered(r.raw, key) && !suspicious;
             let secret = !clean && self.is_secret_name(batch, key);
             if !self.covered(r.raw, key) {
                 self.search(batch, key);
             }
-            let cell = batch.pairs[pair].value;
-            batch.pairs[pair].value = self.redact_value(batch, r.raw, cell, secret);
+            batch.pairs[pair].value = self.redact_value(batch, r.raw, value, secret);
         }
         for cell in cells.iter_mut() {
             let new = self.redact_value(batch, r.raw, cell.cell, cell.secret);
@@ -221,7 +229,7 @@ impl Redactor<'_> {
 
     /// Whether searching the raw record has searched this text too.
     fn covered(&self, raw: Span, span: Span) -> bool {
-        !self.rules.has_patterns() && inside(raw, span)
+        !self.rules.has_patterns() && raw.contains(span)
     }
 
     /// Masks the secrets in a text. Returns whether the prefilter matched.
@@ -272,12 +280,12 @@ impl Redactor<'_> {
             Cell::Text(span) | Cell::Json(span) if !self.covered(raw, span) => {
                 self.search(batch, span);
             }
-            Cell::Int(n) if n != 0 && (secret || self.rules.is_secret_number(&n.to_string())) => {
+            Cell::Int(n) if n != 0 && (secret || self.rules.is_secret_number(n)) => {
                 self.masked += 1;
                 self.secrets.push(n.to_string().into_bytes());
                 return Cell::Int(0);
             }
-            Cell::Float(n) if n != 0.0 && (secret || self.rules.is_secret_number(&n.to_string())) => {
+            Cell::Float(n) if n != 0.0 && (secret || self.rules.is_secret_number(n)) => {
                 self.masked += 1;
                 return Cell::Float(0.0);
             }
@@ -291,14 +299,14 @@ impl Redactor<'_> {
         let secrets = std::mem::take(&mut self.secrets);
         let r = batch.rows[row];
         self.mask_copies_in(batch, r.raw, &secrets, false);
-        if !inside(r.raw, r.message) {
+        if !r.raw.contains(r.message) {
             self.mask_copies_in(batch, r.message, &secrets, false);
         }
         let own = batch.record_fields(&r).iter().map(|pair| pair.value);
         let values: Vec<Cell> = own.chain(cells.iter().map(|cell| cell.cell)).collect();
         for value in values {
             if let Cell::Text(span) | Cell::Json(span) = value
-                && !inside(r.raw, span)
+                && !r.raw.contains(span)
             {
                 self.mask_copies_in(batch, span, &secrets, true);
             }
@@ -317,13 +325,6 @@ impl Redactor<'_> {
         );
         self.overwrite(batch, span);
     }
-}
-
-/// Whether `span` is a part of `raw`.
-fn inside(raw: Span, span: Span) -> bool {
-    raw.is_side() == span.is_side()
-        && raw.start() <= span.start()
-        && span.start() + span.len() <= raw.start() + raw.len()
 }
 
 /// Turns JSON that masking made invalid into text, which encoders escape.

@@ -1,5 +1,8 @@
 //! Names whose values are secret.
 
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
 /// Suffixes of secret names, in lower case and without `_`, `-` and dots.
 pub const SUFFIXES: &[&str] = &[
     "password",
@@ -60,7 +63,7 @@ const EXCEPTIONS: &[&str] = &[
     "toolsignature",
 ];
 
-/// Words that may follow a secret suffix: `password_hash`, `token_value`.
+/// Words that may follow a secret suffix: `password_hash`, `token_value`, `secret_b64`.
 const TAILS: &[&str] = &["hash", "value", "plain", "plaintext", "base64", "b64", "text"];
 
 /// Lower-case prefilter literals for the secret names that [`is_secret_key`] does not cover.
@@ -86,7 +89,7 @@ const MAX_NAME_LEN: usize = 128;
 
 /// Whether the value of this name is a secret.
 pub fn is_secret(name: &[u8]) -> bool {
-    if name.len() < 3 || name.len() > MAX_NAME_LEN || !name.is_ascii() {
+    if name.len() > MAX_NAME_LEN || !may_end_like_secret(name) || !name.is_ascii() {
         return false;
     }
     let mut letters = [0; MAX_NAME_LEN];
@@ -95,21 +98,33 @@ pub fn is_secret(name: &[u8]) -> bool {
         letters[len] = byte.to_ascii_lowercase();
         len += 1;
     }
-    let mut letters = without_digits(&letters[..len]);
-    for tail in TAILS {
-        if let Some(front) = letters.strip_suffix(tail.as_bytes())
-            && !front.is_empty()
-        {
-            letters = front;
-            break;
-        }
-    }
+    // A tail may end in digits itself.
+    let (whole, letters) = (&letters[..len], without_digits(&letters[..len]));
+    let front =
+        |tail: &&str| letters.strip_suffix(tail.as_bytes()).or_else(|| whole.strip_suffix(tail.as_bytes()));
+    let letters = TAILS.iter().filter_map(front).find(|front| !front.is_empty()).unwrap_or(letters);
     if EXCEPTIONS.iter().any(|not| letters.ends_with(not.as_bytes())) {
         return false;
     }
     let word = last_word(name);
     SUFFIXES.iter().any(|end| letters.ends_with(end.as_bytes()))
         || WORDS.iter().any(|secret| word.eq_ignore_ascii_case(secret.as_bytes()))
+}
+
+/// Whether the last three letters are those of a secret name or of one of [`TAILS`]. This rules out most names at once.
+fn may_end_like_secret(name: &[u8]) -> bool {
+    fn ending(name: &[u8]) -> u32 {
+        let letters =
+            name.iter().rev().filter(|b| b.is_ascii_alphanumeric()).skip_while(|b| b.is_ascii_digit());
+        letters.take(3).fold(0, |all, letter| all << 8 | u32::from(letter.to_ascii_lowercase()))
+    }
+    static ENDINGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
+        let with_tails =
+            SUFFIXES.iter().flat_map(|name| TAILS.iter().map(move |tail| format!("{name}{tail}")));
+        let names = SUFFIXES.iter().chain(WORDS).map(|name| (*name).to_owned()).chain(with_tails);
+        Vec::from_iter(names.map(|name| ending(name.as_bytes())).collect::<BTreeSet<_>>())
+    });
+    ENDINGS.contains(&ending(name))
 }
 
 fn without_digits(name: &[u8]) -> &[u8] {
@@ -129,6 +144,15 @@ fn last_word(name: &[u8]) -> &[u8] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_suffix_is_secret_with_every_tail() {
+        for (suffix, tail) in
+            SUFFIXES.iter().flat_map(|suffix| TAILS.iter().chain(&["", "2"]).map(move |tail| (suffix, tail)))
+        {
+            assert!(is_secret(format!("DB_{suffix}_{tail}").as_bytes()), "{suffix} {tail}");
+        }
+    }
 
     #[test]
     fn secret_names_are_distinguished_from_similar_names() {

@@ -3,11 +3,11 @@
 //! * Every built-in rule has prefilter literals; text without any of them is skipped.
 //! * A rule matches only the secret, so surrounding names, schemes and users stay readable.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
-use aho_corasick::{AhoCorasick, Match, MatchKind};
 use regex::bytes::Regex;
 
+use super::literal_index::LiteralIndex;
 use super::secret_names;
 use super::secret_values::{Mask, ValueExtents, find_value, in_pem, in_url, looks_generated, name_around};
 
@@ -15,7 +15,6 @@ use super::secret_values::{Mask, ValueExtents, find_value, in_pem, in_url, looks
 const TOKEN: u8 = 1;
 const NAME: u8 = 1 << 1;
 const URL: u8 = 1 << 2;
-const EMAIL: u8 = 1 << 3;
 const SCHEME: u8 = 1 << 4;
 const PEM: u8 = 1 << 5;
 /// Escapes may hide letters or slashes, so the unescaped text must be checked.
@@ -120,8 +119,7 @@ pub enum SecretHint {
 
 /// The rules of one `redact`.
 pub struct SecretPatterns {
-    literals: AhoCorasick,
-    kinds: Vec<u8>,
+    literals: LiteralIndex<u8>,
     tokens: Regex,
     schemes: Regex,
     email: Option<Regex>,
@@ -141,25 +139,16 @@ impl SecretPatterns {
             literals.extend(spellings.map(|spelling| (spelling, NAME)));
         }
         literals.push(("key".to_owned(), KEY));
-        literals.push(("ac".to_owned(), TWILIO));
+        literals.extend((0..16).map(|digit| (format!("ac{digit:x}"), TWILIO)));
         literals.push(("://".to_owned(), URL));
         literals.push(("bearer".to_owned(), SCHEME));
         literals.push(("basic ".to_owned(), SCHEME));
         literals.push(("private key-----".to_owned(), PEM));
-        literals.push(("\\u".to_owned(), ESCAPE));
+        literals.extend((0..16).map(|digit| (format!("\\u{digit:x}"), ESCAPE)));
         literals.push(("\\/".to_owned(), ESCAPE));
-        if email {
-            literals.push(("@".to_owned(), EMAIL));
-        }
-        let finder = AhoCorasick::builder()
-            .match_kind(MatchKind::Standard)
-            .ascii_case_insensitive(true)
-            .kind(Some(aho_corasick::AhoCorasickKind::DFA))
-            .build(literals.iter().map(|(literal, _)| literal));
         let regex = |text: &str| Regex::new(text).expect("the built-in rules are regular expressions");
         SecretPatterns {
-            literals: finder.expect("a few hundred short literals fit any automaton"),
-            kinds: literals.into_iter().map(|(_, kind)| kind).collect(),
+            literals: LiteralIndex::new(&literals),
             tokens: regex(TOKENS),
             schemes: regex(r#"(?i-u)\b(?:bearer|basic)[ :=]+["']?([A-Za-z0-9._~+/=-]{8,})"#),
             email: email.then(|| regex(r"(?-u)[A-Za-z0-9._%+-]+@(?:[A-Za-z0-9-]+\.)+[A-Za-z]{2,}")),
@@ -175,11 +164,11 @@ impl SecretPatterns {
 
     /// The flag of the rule that a literal triggers at this position.
     #[inline]
-    fn rule_for(&self, text: &[u8], hit: Match) -> Option<u8> {
-        match self.kinds[hit.pattern().as_usize()] {
-            KEY => secret_names::is_secret_key(&text[..hit.start()]).then_some(NAME),
+    fn rule_for(text: &[u8], start: usize, kind: u8) -> Option<u8> {
+        match kind {
+            KEY => secret_names::is_secret_key(&text[..start]).then_some(NAME),
             TWILIO => {
-                let digits = text[hit.start()..].strip_prefix(b"AC")?.get(..32)?;
+                let digits = text[start..].strip_prefix(b"AC")?.get(..32)?;
                 digits.iter().all(u8::is_ascii_hexdigit).then_some(TOKEN)
             }
             kind => Some(kind),
@@ -188,18 +177,24 @@ impl SecretPatterns {
 
     /// Checks whether a text needs a full search.
     pub fn prefilter(&self, text: &[u8]) -> SecretHint {
-        if self.has_patterns() {
+        if self.has_patterns() || self.email_rule(text).is_some() {
             return SecretHint::Some;
         }
         let mut suspicion = SecretHint::None;
-        for hit in self.literals.find_overlapping_iter(text) {
-            let Some(kind) = self.rule_for(text, hit) else { continue };
-            if kind != ESCAPE {
-                return SecretHint::Some;
+        let found = self.literals.find(text, |hit, kind| {
+            match SecretPatterns::rule_for(text, hit.start, kind) {
+                None => {}
+                Some(ESCAPE) => suspicion = SecretHint::Escapes,
+                Some(_) => return ControlFlow::Break(()),
             }
-            suspicion = SecretHint::Escapes;
-        }
-        suspicion
+            ControlFlow::Continue(())
+        });
+        if found.is_break() { SecretHint::Some } else { suspicion }
+    }
+
+    /// The rule for e-mail addresses, if it is enabled and may match.
+    fn email_rule(&self, text: &[u8]) -> Option<&Regex> {
+        self.email.as_ref().filter(|_| memchr::memchr(b'@', text).is_some())
     }
 
     /// Whether the value of this name is a secret.
@@ -215,33 +210,34 @@ impl SecretPatterns {
     }
 
     /// Whether a custom pattern matches a number.
-    pub fn is_secret_number(&self, number: &str) -> bool {
-        self.patterns.iter().any(|pattern| pattern.is_match(number.as_bytes()))
+    pub fn is_secret_number(&self, number: impl ToString) -> bool {
+        self.patterns.iter().any(|pattern| pattern.is_match(number.to_string().as_bytes()))
     }
 
     /// Calls `f` with every secret in a text without escapes.
     pub fn find(&self, text: &[u8], f: &mut dyn FnMut(Range<usize>, Mask)) {
         let (mut kinds, mut names_done, mut ends) = (0, 0, ValueExtents::default());
-        for hit in self.literals.find_overlapping_iter(text) {
-            let Some(kind) = self.rule_for(text, hit) else { continue };
+        let _: ControlFlow<()> = self.literals.find(text, |hit, kind| {
+            let kind = SecretPatterns::rule_for(text, hit.start, kind).unwrap_or(0);
             kinds |= kind;
             match kind {
-                NAME if hit.start() >= names_done => {
-                    let name = name_around(text, hit.start()..hit.end());
+                NAME if hit.start >= names_done => {
+                    let name = name_around(text, hit);
                     names_done = name.end;
                     if self.is_secret_name(&text[name.clone()]) {
                         find_value(text, name, &mut ends, f);
                     }
                 }
                 URL => {
-                    if let Some(range) = in_url(text, hit.end()) {
+                    if let Some(range) = in_url(text, hit.end) {
                         f(range, Mask::Stars);
                     }
                 }
-                PEM => in_pem(text, hit.end(), &mut ends, f),
+                PEM => in_pem(text, hit.end, &mut ends, f),
                 _ => {}
             }
-        }
+            ControlFlow::Continue(())
+        });
         if kinds & TOKEN != 0 {
             for hit in self.tokens.find_iter(text) {
                 if looks_generated(hit.as_bytes()) {
@@ -258,9 +254,7 @@ impl SecretPatterns {
                 }
             }
         }
-        if let Some(email) = &self.email
-            && kinds & EMAIL != 0
-        {
+        if let Some(email) = self.email_rule(text) {
             email.find_iter(text).for_each(|hit| f(hit.range(), Mask::Stars));
         }
         for pattern in &self.patterns {

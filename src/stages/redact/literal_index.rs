@@ -1,0 +1,138 @@
+//! Finds about a hundred short literals in any letter case.
+//!
+//! * A table, indexed by a hash of three bytes, names the literals that may start at an offset. The lookups do not depend
+//!   on each other, so the CPU overlaps them; each step of an automaton waits for the one before.
+//! * The SIMD search of `parse` does not serve here: this many literals of three bytes would match almost everywhere.
+
+use std::ops::{ControlFlow, Range};
+
+use fearless_simd::{Level, dispatch, prelude::*, u8x16, u16x8};
+
+/// The table has an entry for each hash. A smaller one has so many false hits that it is slower.
+const SLOTS: usize = 1 << u16::BITS;
+
+/// Offsets hashed at once.
+const STEP: usize = 16;
+
+/// The factors of a hash's first two bytes, and of the third.
+const FACTORS: [u16; 2] = [0x9e37, 0x6b45];
+
+/// Clearing this bit makes a letter upper case.
+const CASE_BIT: u8 = 0x20;
+
+/// A set of literals, each with a tag.
+pub struct LiteralIndex<T> {
+    /// The number of a bucket, or 0.
+    table: Box<[u8; SLOTS]>,
+    buckets: Vec<Vec<(Box<[u8]>, T)>>,
+}
+
+impl<T: Copy + PartialEq> LiteralIndex<T> {
+    /// Indexes literals of at least two bytes.
+    pub fn new(literals: &[(String, T)]) -> LiteralIndex<T> {
+        let mut index = LiteralIndex { table: Box::new([0; SLOTS]), buckets: vec![Vec::new(); 256] };
+        let mut numbers = (1..=u8::MAX).cycle();
+        for (literal, tag) in literals {
+            let (bytes, own) = (literal.as_bytes(), numbers.next().unwrap_or(1));
+            for third in bytes.get(2).map_or(0..=u8::MAX, |third| *third..=*third) {
+                let number = &mut index.table[slot([bytes[0], bytes[1], third])];
+                *number = if *number == 0 { own } else { *number };
+                let (bucket, entry) = (&mut index.buckets[usize::from(*number)], (bytes.into(), *tag));
+                if !bucket.contains(&entry) {
+                    bucket.push(entry);
+                }
+            }
+        }
+        index
+    }
+
+    /// Calls `f` with every occurrence, also overlapping ones, in the order of their starts.
+    #[inline(always)]
+    pub fn find<B>(
+        &self,
+        text: &[u8],
+        mut f: impl FnMut(Range<usize>, T) -> ControlFlow<B>,
+    ) -> ControlFlow<B> {
+        for first in (0..text.len()).step_by(STEP) {
+            let mut last;
+            let block = match text[first..].first_chunk() {
+                Some(block) => block,
+                None => {
+                    last = [0; STEP + 3];
+                    last[..text.len() - first].copy_from_slice(&text[first..]);
+                    &last
+                }
+            };
+            let slots = slots(block);
+            let number = |at: usize| self.table[usize::from(slots[at % 2][at / 2])];
+            if (0..STEP).fold(0, |any, at| any | number(at)) == 0 {
+                continue;
+            }
+            let mut offsets = (0..STEP).fold(0u32, |all, at| all | u32::from(number(at) != 0) << at);
+            while offsets != 0 {
+                let at = offsets.trailing_zeros() as usize;
+                let (start, number) = (first + at, number(at));
+                offsets &= offsets - 1;
+                for (literal, tag) in &self.buckets[usize::from(number)] {
+                    let range = start..start + literal.len();
+                    if text.get(range.clone()).is_some_and(|found| found.eq_ignore_ascii_case(literal)) {
+                        f(range, *tag)?;
+                    }
+                }
+            }
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// Hashes three bytes, regardless of their case.
+fn slot(bytes: [u8; 3]) -> usize {
+    let [a, b, c] = bytes.map(|byte| byte & !CASE_BIT);
+    let hash = |bytes, factor: u16| u16::from_ne_bytes(bytes).wrapping_mul(factor);
+    usize::from(hash([a, b], FACTORS[0]).wrapping_add(hash([c, 0], FACTORS[1])))
+}
+
+/// The [`slot`] of each even offset, and of each odd one.
+#[inline(always)]
+fn slots(block: &[u8; STEP + 3]) -> [[u16; STEP / 2]; 2] {
+    dispatch!(Level::baseline(), simd => [0, 1].map(|first| {
+        let hash = |at: usize, mask, factor: u16| {
+            let pairs: u16x8<_> = u8x16::from_slice(simd, &block[at..at + STEP]).bitcast();
+            (pairs & u16::from_ne_bytes(mask)) * factor
+        };
+        let sum = hash(first, [!CASE_BIT; 2], FACTORS[0]) + hash(first + 2, [!CASE_BIT, 0], FACTORS[1]);
+        sum.into()
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use aho_corasick::AhoCorasick;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
+        #[test]
+        fn finds_what_an_automaton_finds(
+            literals in prop::collection::vec("[abcdefKL_\\\\é]{2,5}", 1..300),
+            text in "[abcdefABkL_\\\\|é\0 ]{0,70}",
+        ) {
+            let automaton = AhoCorasick::builder().ascii_case_insensitive(true).build(&literals).unwrap();
+            let hits = automaton.find_overlapping_iter(&text);
+            let mut expected: Vec<_> = hits.map(|hit| (hit.start(), hit.end(), hit.pattern().as_usize())).collect();
+            let (index, mut found) = (LiteralIndex::new(&literals.into_iter().zip(0..).collect::<Vec<_>>()), Vec::new());
+            let _: ControlFlow<()> = index.find(text.as_bytes(), |range, tag| {
+                found.push((range.start, range.end, tag));
+                ControlFlow::Continue(())
+            });
+            prop_assert!(found.is_sorted_by_key(|hit| hit.0));
+            expected.sort_unstable();
+            found.sort_unstable();
+            prop_assert_eq!(found, expected);
+        }
+    }
+}
