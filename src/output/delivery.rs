@@ -7,8 +7,9 @@
 //!   one event is at fault for a failure. A queue carries out its verdicts.
 //! * A failing group gets its own queue ([`group_queues`]), so that it blocks nothing else. Order is preserved only
 //!   within a group.
-//! * With a spool, an error, a full memory buffer or a slow response spills all pending events to disk in arrival
-//!   order, and new events go to the spool first. Sources block only if the spool is full.
+//! * With a spool, an error or an event that waits too long spills all pending events to disk in arrival order, and new
+//!   events go to the spool first. Sources then block only if the spool is full. A backlog that a healthy destination
+//!   takes in time never touches the disk.
 //! * Without a spool, the sink applies backpressure to the sources.
 //!
 //! Delivery runs on the sink's thread, so disk I/O never blocks a lane.
@@ -132,11 +133,18 @@ type RunningAttempt<'a> = LocalBoxFuture<'a, (Option<GroupKey>, Attempt, Attempt
 struct PendingBatch {
     chunk: Chunk,
     pending_ack: PendingAck,
+    arrived_at: Instant,
+}
+
+impl PendingBatch {
+    fn new(chunk: Chunk, pending_ack: PendingAck) -> PendingBatch {
+        PendingBatch { chunk, pending_ack, arrived_at: Instant::now() }
+    }
 }
 
 impl From<EncodedBatch> for PendingBatch {
     fn from(batch: EncodedBatch) -> PendingBatch {
-        PendingBatch { chunk: batch.chunk, pending_ack: PendingAck::Receipt(batch.receipt, batch.lease) }
+        PendingBatch::new(batch.chunk, PendingAck::Receipt(batch.receipt, batch.lease))
     }
 }
 
@@ -214,7 +222,7 @@ struct DeliveryQueue<'a> {
     max_buffered_bytes: usize,
     /// Whether all new batches go through the spool.
     spooling: bool,
-    /// Batches waiting for space in the spool.
+    /// Batches waiting for space: in the spool while spooling, and otherwise in memory.
     blocked: VecDeque<PendingBatch>,
     /// When to retry writing after a disk error.
     disk_retry_at: Option<Instant>,
@@ -333,7 +341,7 @@ impl<'a> DeliveryQueue<'a> {
     fn demand(&self) -> Demand {
         if self.closing && self.is_done() {
             Demand::Finish
-        } else if self.closing || self.spooling {
+        } else if self.closing || self.spooling || !self.blocked.is_empty() {
             Demand::Flush
         } else {
             Demand::Linger
@@ -454,7 +462,7 @@ impl<'a> DeliveryQueue<'a> {
                 self.context.counters.spooled.sub(delegated.frames as u64);
                 self.context.counters.in_flight.add(delegated.frames as u64);
             }
-            self.delegated.push((key, PendingBatch { chunk, pending_ack: PendingAck::Delegated(delegated) }));
+            self.delegated.push((key, PendingBatch::new(chunk, PendingAck::Delegated(delegated))));
         }
     }
 

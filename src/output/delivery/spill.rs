@@ -41,24 +41,29 @@ impl DeliveryQueue<'_> {
         let (mut batches, empty): (VecDeque<_>, VecDeque<_>) =
             batches.into_iter().partition(|batch| !batch.chunk.frames.is_empty());
         empty.into_iter().for_each(|batch| self.ack_upstream(batch.pending_ack));
-        while !self.spooling
-            && let Some(batch) = batches.pop_front()
-        {
-            self.buffer_in_memory([batch]);
-        }
         self.blocked.append(&mut batches);
+        self.buffer_blocked();
         self.append_blocked();
     }
 
-    fn buffer_in_memory(&mut self, batches: impl IntoIterator<Item = PendingBatch>) {
+    /// Queues the blocked batches in memory, unless they go to the spool.
+    ///
+    /// A spill releases the sources' budget but not the queue's memory, so the queue must stay within its limit. While it
+    /// is healthy, further batches wait for room. Otherwise it spills.
+    fn buffer_blocked(&mut self) {
         let now = Instant::now();
-        for PendingBatch { chunk, pending_ack: owes } in batches {
-            let batch = InFlightBatch::new(chunk, owes, &self.context.pool);
-            self.unacked.push_back((now, batch.clone()));
+        let can_wait =
+            self.group.is_none() && self.spool.is_some() && self.disk_retry_at.is_none() && self.is_healthy();
+        while !self.spooling
+            && (!can_wait || self.unacked.is_empty() || self.has_buffer_capacity())
+            && let Some(PendingBatch { chunk, pending_ack, arrived_at }) = self.blocked.pop_front()
+        {
+            let batch = InFlightBatch::new(chunk, pending_ack, &self.context.pool);
+            self.unacked.push_back((arrived_at, batch.clone()));
             self.enqueue(&batch, now);
-        }
-        if self.context.pool.bytes() > self.max_buffered_bytes {
-            self.spill();
+            if !can_wait && self.context.pool.bytes() > self.max_buffered_bytes {
+                self.spill();
+            }
         }
     }
 
@@ -130,8 +135,7 @@ impl DeliveryQueue<'_> {
 
     /// Appends batches that were blocked by a full spool or a disk error, and acknowledges them once they are durable.
     pub(super) fn append_blocked(&mut self) {
-        let has_pending = !self.blocked.is_empty() || (self.spooling && !self.unacked.is_empty());
-        if !has_pending || self.disk_retry_at.is_some() {
+        if !self.spooling || !self.has_unacked() || self.disk_retry_at.is_some() {
             return;
         }
         if let Err(error) = self.try_append_blocked() {
@@ -174,7 +178,7 @@ impl DeliveryQueue<'_> {
         }
         let now = Instant::now();
         let durable: Vec<_> = self.blocked.drain(..entries.len()).zip(entries).collect();
-        for (PendingBatch { chunk, pending_ack: owes }, entry) in durable {
+        for (PendingBatch { chunk, pending_ack: owes, .. }, entry) in durable {
             self.ack_upstream(owes);
             self.context.count_spooled(chunk.frames.len() as u64);
             let batch = InFlightBatch::new(chunk, PendingAck::Spooled(entry), &self.context.pool);
@@ -284,6 +288,7 @@ impl DeliveryQueue<'_> {
             self.context.health.spool_bytes.set(0);
             self.stop_spooling();
         }
+        self.buffer_blocked();
         let is_late = self.unacked.front().is_some_and(|(arrived_at, _)| now >= *arrived_at + SPILL_TIMEOUT);
         if is_late || (self.closing && self.dispatcher.is_failing()) {
             self.spill();
@@ -316,10 +321,7 @@ impl DeliveryQueue<'_> {
 
     fn stop_spooling(&mut self) {
         self.spooling = false;
-        let batches = std::mem::take(&mut self.blocked);
-        if !batches.is_empty() {
-            self.buffer_in_memory(batches);
-        }
+        self.buffer_blocked();
     }
 
     fn log_recovery(&mut self) {

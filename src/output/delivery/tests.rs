@@ -708,6 +708,35 @@ fn slow_destination_does_not_block_its_sources() {
     outcome.assert_accounted(10);
 }
 
+#[test]
+fn backlog_above_the_memory_limit_is_spooled_only_if_the_destination_fails() {
+    for fails_once in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, most_files) = (dir.path().to_owned(), Arc::new(AtomicUsize::new(0)));
+        let (seen, began) = (most_files.clone(), Instant::now());
+        let remote = ScriptedSink::new(move |attempt, _| {
+            let has_events = |file: &std::fs::DirEntry| {
+                std::fs::read(file.path()).unwrap().windows(4).any(|text| text == b"\"n\":")
+            };
+            seen.fetch_max(
+                std::fs::read_dir(&path).unwrap().flatten().filter(has_events).count(),
+                Ordering::Relaxed,
+            );
+            if fails_once && attempt == 3 { Err(retryable("down")) } else { Ok(SinkResponse::AllStored) }
+        });
+        let spool = Spool::open(dir.path(), SpoolSettings::default()).unwrap();
+        let disk = DeliveryStorage { memory: 3_000, ..storage_with(Some(spool)) };
+        let outcome =
+            deliver_with_sync(&remote, &fast_options(), disk, &batches(30, 20), None, |_| Ok(()), || Ok(()));
+        assert_eq!((&outcome.ended, remote.stored().len()), (&Delivered::All, 600));
+        outcome.assert_accounted(600);
+        // On an overloaded machine, the wait itself is a reason to spill.
+        if fails_once || began.elapsed() < SPILL_TIMEOUT {
+            assert_eq!(most_files.load(Ordering::Relaxed) > 0, fails_once);
+        }
+    }
+}
+
 /// Batches that interleave the events of two groups.
 fn mixed(count: usize, each: usize) -> Vec<Vec<String>> {
     let of = |n: usize| [format!("red:{n}"), format!("blue:{n}")];
