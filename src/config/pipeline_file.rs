@@ -65,7 +65,7 @@ pub struct RunOptions {
     /// Memory for events in flight between sources and sinks, counted as they are encoded. Sources wait while it is used
     /// up. Default: 64MiB.
     pub memory: Option<Size>,
-    /// Threads that parse and filter. Default: one per core. With 1, files are read on the same thread, which takes the least CPU time.
+    /// Threads that parse and filter. Default: one per core. A single busy log uses up to four. With 1, files are read on the same thread, which takes the least CPU time.
     #[schemars(range(min = 1, max = 1024))]
     pub lanes: Option<usize>,
     /// Time allowed at shutdown to deliver events in flight. Default: 20s.

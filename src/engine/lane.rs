@@ -1,6 +1,7 @@
 //! A lane runs the decoder, stages and encoders over one batch at a time.
 //!
 //! * A partition belongs to one lane, which keeps its [`PartitionState`].
+//! * The batches of a single busy partition [`overlap`] on several threads.
 //! * A batch is atomic: nothing is dispatched until every branch has encoded it.
 //! * After a panic the lane rolls back the stage state and reruns the batch line by line. Only the line that panics
 //!   becomes a dead letter.
@@ -31,10 +32,12 @@ use super::sink_worker::PendingChunk;
 use super::stage_runner::{self, BatchInput, PoisonRecord};
 
 mod group_commit;
+mod overlap;
 mod poison;
 mod runner;
 
 use group_commit::CommitGroup;
+use overlap::StagedBatch;
 pub(super) use runner::LaneRunner;
 
 struct Lane {
@@ -75,6 +78,15 @@ enum BranchPayload {
     },
 }
 
+/// A batch to reuse for any partition.
+fn empty_batch() -> Batch {
+    let (key, name) = (String::new(), String::new());
+    Batch::new(
+        Arc::new(PartitionId { key, name, identity: Identity::Stream, origin: Arc::default() }),
+        Text::default(),
+    )
+}
+
 impl Lane {
     fn new(shared: Arc<EngineState>) -> Lane {
         let outputs = shared
@@ -98,17 +110,10 @@ impl Lane {
                 AnySink::Sink(_) | AnySink::Network(_) | AnySink::Metrics(_) => None,
             })
             .collect();
-        let placeholder = Arc::new(PartitionId {
-            key: String::new(),
-            name: String::new(),
-            identity: Identity::Stream,
-            origin: Arc::default(),
-        });
-        let batch = Batch::new(placeholder, Text::default());
         Lane {
             shared,
             partitions: FxHashMap::default(),
-            batch,
+            batch: empty_batch(),
             outputs,
             totals,
             poisoned: None,
@@ -118,6 +123,19 @@ impl Lane {
     }
 
     fn process(&mut self, mut incoming: SourceBatch) {
+        let text = Text::new(std::mem::take(&mut incoming.buffer));
+        self.process_text(incoming, text, None);
+    }
+
+    /// Processes a batch whose buffer was moved to `text`, and which may have passed the shared stages already. Returns
+    /// whether the partition's state is then that of `staged`.
+    fn process_text(
+        &mut self,
+        mut incoming: SourceBatch,
+        text: Text,
+        staged: Option<&mut StagedBatch>,
+    ) -> bool {
+        let (input, is_staged) = (BatchInput::from_source(&incoming), staged.is_some());
         failpoint::point("lane-before");
         self.received_at = crate::event::unix_now();
         if let Some(opened) = incoming.opened.take() {
@@ -127,16 +145,16 @@ impl Lane {
         }
         let Some(mut state) = self.partitions.remove(&incoming.number) else {
             tracing::error!(partition = %incoming.partition.name, "received a batch for a partition that is not open");
-            return;
+            return false;
         };
         // The partition may have been renamed.
         state.partition = incoming.partition;
         let notify_sinks = incoming.caught_up && state.catch_up(&self.shared);
-        if incoming.buffer.bytes.is_empty() && incoming.end.is_none() && !incoming.closed && !notify_sinks {
+        if text.buf().is_empty() && incoming.end.is_none() && !incoming.closed && !notify_sinks {
             self.partitions.insert(incoming.number, state);
-            return;
+            return false;
         }
-        let bytes = incoming.buffer.bytes.len() as u64;
+        let bytes = text.buf().len() as u64;
         // Until a position in it is saved, a rotated file is found only by a recognised name.
         let starts_next_file = state.partition.identity == Identity::File
             && incoming.offset == 0
@@ -146,19 +164,14 @@ impl Lane {
             // The previous file's new partition names this file, and may belong to another lane.
             self.shared.save_start_positions();
         }
-        let lease = incoming.buffer.lease.clone();
-        let input = BatchInput {
-            seed: incoming.seed,
-            offset: incoming.offset,
-            read_at: incoming.read_at,
-            flush: incoming.end,
-            arrived_at: incoming.read_at,
-        };
+        let lease = text.lease();
         let (snapshot, watermark) = (state.stages.snapshot(), state.watermark);
-        let text = Text::new(incoming.buffer);
         // The extra reference forces an in-place stage (redact) to copy, so a rerun sees the original bytes.
         let original = text.clone();
-        let result = catch_unwind(AssertUnwindSafe(|| self.run(&mut state, text, input)));
+        let result = catch_unwind(AssertUnwindSafe(|| match staged {
+            Some(staged) => self.run_staged(&mut state, staged, input),
+            None => self.run(&mut state, text, input),
+        }));
         if result.is_err() {
             state.watermark = watermark;
             self.rerun(&mut state, snapshot, original.buf(), input);
@@ -213,6 +226,7 @@ impl Lane {
                 counters.held.sub(branch.buffered);
             }
         }
+        is_staged && result.is_ok()
     }
 
     /// Processes the input, leaving the results in `self.outputs` and `self.batch.counts`.
@@ -226,27 +240,44 @@ impl Lane {
 
     /// Decodes one batch and runs it through the stages and branches.
     fn run_batch(&mut self, state: &mut PartitionState, text: Text, input: BatchInput) {
-        let batch = &mut self.batch;
-        batch.reset(state.partition.clone(), text);
-        batch.seeds[0] = input.seed;
-        (batch.offset, batch.read_at) = (input.offset, input.read_at);
-        let replayed_at = state.stages.to_replay.front().and_then(|record| record.processed_at);
-        batch.processed_at = replayed_at.unwrap_or(self.received_at);
-        batch.previous_time = state.latest.max(state.restored_latest);
-        (batch.watermark, batch.unconfirmed_times) = (state.watermark.latest, state.watermark.ahead);
-        batch.epoch = state.pipeline_epoch;
+        input.start(&mut self.batch, state.partition.clone(), text);
+        self.describe_progress(state);
+        let (batch, stages) = (&mut self.batch, &mut state.stages);
         batch.is_tapped = self.shared.tap.is_watched();
-        let stages = &mut state.stages;
         if !batch.text.buf().is_empty() {
-            stage_runner::search(&self.shared.stages, batch);
-            let before = stages.seq;
-            stages.seq = state.decoder.decode(stages.decoder.as_mut(), batch, before);
-            batch.counts.read += (stages.seq - before).saturating_sub(batch.counts.unused);
+            stages.seq = stage_runner::decode(
+                &self.shared.stages,
+                &*state.decoder,
+                stages.decoder.as_mut(),
+                batch,
+                stages.seq,
+            );
         }
         if let Some(reason) = input.flush {
             state.decoder.flush(stages.decoder.as_mut(), batch, input.read_at, reason);
         }
         self.run_stages(state, input);
+        self.run_branches(state, input);
+    }
+
+    /// Takes over a batch and the state that the shared stages have left, and runs it through the branches.
+    fn run_staged(&mut self, state: &mut PartitionState, staged: &mut StagedBatch, input: BatchInput) {
+        std::mem::swap(&mut self.batch, &mut staged.batch);
+        self.describe_progress(state);
+        let mut states = staged.states.drain(..);
+        state.stages.decoder = states.next().flatten().expect("a decoder has a state");
+        (state.stages.seq, state.stages.states[0]) = (staged.seq, states.collect());
+        self.run_branches(state, input);
+    }
+
+    /// Gives the batch what its branches need to know about the partition's earlier batches.
+    fn describe_progress(&mut self, state: &PartitionState) {
+        let batch = &mut self.batch;
+        let replayed_at = state.stages.to_replay.front().and_then(|record| record.processed_at);
+        batch.processed_at = replayed_at.unwrap_or(self.received_at);
+        batch.previous_time = state.latest.max(state.restored_latest);
+        (batch.watermark, batch.unconfirmed_times) = (state.watermark.latest, state.watermark.ahead);
+        batch.epoch = state.pipeline_epoch;
     }
 
     /// Runs record by record, replaying each journalled flush after the same record as in the earlier run.
@@ -291,7 +322,7 @@ impl Lane {
         state.flushed = flushed;
     }
 
-    /// Runs the rows of the batch through stages and branches.
+    /// Runs the rows of the batch through the shared stages.
     fn run_stages(&mut self, state: &mut PartitionState, input: BatchInput) {
         let rows = self.batch.rows.len();
         if !self.shared.is_downstream {
@@ -306,6 +337,10 @@ impl Lane {
             Some(&*self.shared.tap),
         );
         state.flushed |= flushed || (input.flush.is_some() && rows > 0);
+    }
+
+    /// Notes the times of the events that have passed the shared stages, and runs them through each branch.
+    fn run_branches(&mut self, state: &mut PartitionState, input: BatchInput) {
         for row in &self.batch.rows {
             let time = if row.engine_time == NO_TIME { row.timestamp } else { row.engine_time };
             state.latest = state.latest.max(time);
@@ -538,6 +573,18 @@ impl Lane {
 }
 
 impl BatchInput {
+    fn from_source(batch: &SourceBatch) -> BatchInput {
+        let SourceBatch { seed, offset, read_at, end, .. } = *batch;
+        BatchInput { seed, offset, read_at, flush: end, arrived_at: read_at }
+    }
+
+    /// Prepares a batch for decoding `text`.
+    fn start(self, batch: &mut Batch, partition: Arc<PartitionId>, text: Text) {
+        batch.reset(partition, text);
+        (batch.seeds[0], batch.offset, batch.read_at, batch.is_tapped) =
+            (self.seed, self.offset, self.read_at, false);
+    }
+
     /// Metadata for a single record that has no source.
     pub(super) fn standalone(now: Nanos, reason: FlushReason) -> BatchInput {
         BatchInput { seed: 0, offset: 0, read_at: now, flush: Some(reason), arrived_at: now }

@@ -154,7 +154,8 @@ fn start(
         senders.push(sender);
         let runner = Arc::new(LaneRunner::new(shared.clone()));
         let own = runner.clone();
-        let thread = spawn(&format!("lane-{number}"), move || own.run(&batches)).inspect_err(not_started)?;
+        let thread =
+            spawn(&format!("lane-{number}"), move || own.run(batches, lanes)).inspect_err(not_started)?;
         lane_threads.push((thread, runner));
     }
     let runners = || lane_threads.iter().map(|(_, runner)| runner.clone() as Arc<dyn input::InlineLane>);

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use crate::event::stage_state::DynStageState;
 use crate::event::stage_state::FlushReason;
 use crate::event::{Batch, Buffer, Nanos, PartitionId, Row, RowFlags, Span, Text};
+use crate::input::DynDecoder;
 use crate::plan::PlannedStage;
 use crate::stages::Stage;
 
@@ -59,6 +60,20 @@ pub(super) fn search(stages: &[PlannedStage], batch: &mut Batch) {
     }
 }
 
+/// Decodes the batch's text, whose first record follows number `seq`. Returns the number of its last record.
+pub(super) fn decode(
+    stages: &[PlannedStage],
+    decoder: &dyn DynDecoder,
+    state: &mut dyn DynStageState,
+    batch: &mut Batch,
+    seq: u64,
+) -> u64 {
+    search(stages, batch);
+    let last = decoder.decode(state, batch, seq);
+    batch.counts.read += (last - seq).saturating_sub(batch.counts.unused);
+    last
+}
+
 /// Runs a batch through stages and returns whether a flush emitted events. If `poisoned` is given, events on which a
 /// stage panics are moved there.
 pub(super) fn run(
@@ -98,7 +113,13 @@ pub(super) fn run(
     flushed
 }
 
-fn apply(stage: &Stage, state: &mut Option<Box<dyn DynStageState>>, batch: &mut Batch, input: BatchInput) {
+/// Runs a batch through one stage.
+pub(super) fn apply(
+    stage: &Stage,
+    state: &mut Option<Box<dyn DynStageState>>,
+    batch: &mut Batch,
+    input: BatchInput,
+) {
     // Records that a later stage flushes into an empty batch still need the constants of `enrich`.
     if batch.rows.is_empty() && !(input.flush.is_some() && matches!(stage, Stage::Map(_))) {
         return;

@@ -56,7 +56,8 @@ pub const MIN_BATCH_BYTES: usize = 4 * 1024;
 /// Bytes per semaphore permit.
 const BYTES_PER_PERMIT: usize = 1024;
 
-/// In-flight limit per partition, in semaphore permits.
+/// In-flight limit per partition, in semaphore permits. With several lanes it doubles, because the batches of one
+/// partition may then be on several threads.
 const WINDOW: usize = IN_FLIGHT * MAX_BATCH_BYTES / BYTES_PER_PERMIT;
 
 /// The shutdown signal for sources.
@@ -175,6 +176,13 @@ struct SenderState {
     saved: Mutex<HashMap<String, SavedPartition>>,
     origins: Arc<PartitionOrigins>,
     observer: Arc<dyn PartitionObserver>,
+}
+
+impl SenderState {
+    /// See [`WINDOW`].
+    fn window(&self) -> usize {
+        WINDOW * self.lanes.len().min(2)
+    }
 }
 
 impl SourceSender {
@@ -381,7 +389,7 @@ impl SourceSender {
             partition: Arc::new(partition),
             opened: Some(Box::new(opened)),
             committed_offset: None,
-            window: Arc::new(Semaphore::new(WINDOW)),
+            window: Arc::new(Semaphore::new(self.shared.window())),
             expansion: Arc::default(),
             origins_version: 0,
             drained: None,
@@ -497,7 +505,7 @@ impl PartitionSender {
 
     /// Whether the batch that has just taken `cost` from the window is the only one in flight.
     fn is_first(&self, cost: u32) -> bool {
-        self.window.available_permits() + cost as usize == WINDOW
+        self.window.available_permits() + cost as usize == self.shared.window()
     }
 
     /// Sends bytes to the lane. Returns `false` if the pipeline has shut down and the source should stop.

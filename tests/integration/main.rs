@@ -54,6 +54,7 @@ mod notify_incidents;
 mod operations;
 mod otlp;
 mod otlp_source;
+mod overlap;
 mod packaging;
 mod panic;
 mod pipeline_tests;

@@ -4,6 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex};
 
+use super::overlap::{Overlap, Streak};
 use super::{Lane, LaneTotals};
 use crate::engine::EngineState;
 use crate::input::{InlineLane, SourceBatch};
@@ -16,11 +17,22 @@ impl LaneRunner {
         LaneRunner(Mutex::new(Some(Lane::new(shared))))
     }
 
-    /// Runs until every source has stopped, and returns the lane's summary totals.
-    pub(in crate::engine) fn run(&self, batches: &Receiver<SourceBatch>) -> LaneTotals {
+    /// Runs until every source has stopped, and returns the lane's summary totals. A single busy partition may use up to
+    /// `threads` threads.
+    pub(in crate::engine) fn run(&self, mut batches: Receiver<SourceBatch>, threads: usize) -> LaneTotals {
+        let mut streak = Streak::default();
         while let Ok(batch) = batches.recv() {
-            for batch in std::iter::once(batch).chain(batches.try_iter()) {
-                self.with_lane(|lane| lane.process(batch));
+            let mut next = Some(batch);
+            while let Some(batch) = next.take().or_else(|| batches.try_recv().ok()) {
+                let (is_busy, mut overlap) = (threads > 1 && streak.count(&batch), None);
+                self.with_lane(|lane| {
+                    lane.process(batch);
+                    if is_busy {
+                        lane.commit_group();
+                        overlap = Overlap::new(lane, streak.partition);
+                    }
+                });
+                next = overlap.and_then(|overlap| overlap.run(self, &mut batches, threads));
             }
             self.with_lane(Lane::commit_group);
         }
@@ -39,7 +51,7 @@ impl LaneRunner {
     }
 
     /// Returns `false` if the lane is closed.
-    fn with_lane(&self, work: impl FnOnce(&mut Lane)) -> bool {
+    pub(super) fn with_lane(&self, work: impl FnOnce(&mut Lane)) -> bool {
         let mut lane = self.0.lock().expect("the lane panicked");
         lane.as_mut().map(work).is_some()
     }
