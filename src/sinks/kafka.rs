@@ -14,6 +14,7 @@
 //!   letter. Later batches may already be stored by then, so resent records carry no sequence number.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -35,6 +36,7 @@ use crate::net::kafka::describe_cluster;
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::RequestBody;
 use crate::output::line_format::LineFormat;
+use crate::output::ndjson::hex_digits;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::template::Template;
 use crate::output::{AnySink, Chunk, FrameResult, Rejection, SendError, SinkKind};
@@ -220,6 +222,10 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
         KafkaCompression::Zstd => "zstd",
     };
     config.set("compression.type", compression);
+    if settings.compression == KafkaCompression::Zstd {
+        // As for HTTP, because mcpp shares the CPU with the monitored servers.
+        config.set("compression.level", "1");
+    }
     let partitioner = match settings.partitioner {
         Partitioner::ConsistentRandom => "consistent_random",
         Partitioner::Murmur2Random => "murmur2_random",
@@ -502,20 +508,18 @@ fn records<'p>(
 fn record<'p>(frame: &RequestFrame<'p>, is_overtaken: bool) -> Option<FutureRecord<'p, [u8], [u8]>> {
     let head = record_header::read(frame.header)?;
     let mut headers = OwnedHeaders::new_with_capacity(head.headers.len() + 4);
-    let text = |key, value: &str| (key, value.to_owned());
-    let id = frame.frame.id.map(|id| text("mcpp-id", &id.to_string()));
+    if let Some(id) = frame.frame.id {
+        headers = headers.insert(Header { key: "mcpp-id", value: Some(&hex_digits(id)) });
+    }
     let key = frame.frame.key;
     // Events without a position in a replayable log have no sequence number.
-    let numbering =
-        head.numbering.filter(|_| key.seq > 0 && !is_overtaken).map(|SequenceSource { origin, epoch }| {
-            [
-                text("mcpp-origin", &format!("{origin:032x}")),
-                text("mcpp-epoch", &format!("{epoch:016x}")),
-                text("mcpp-seq", &format!("{}.{}", key.seq, key.index)),
-            ]
-        });
-    for (key, value) in id.into_iter().chain(numbering.into_iter().flatten()) {
-        headers = headers.insert(Header { key, value: Some(&value) });
+    if let Some(SequenceSource { origin, epoch }) = head.numbering.filter(|_| key.seq > 0 && !is_overtaken) {
+        let mut seq = std::io::Cursor::new([0; 32]);
+        write!(seq, "{}.{}", key.seq, key.index).expect("the two numbers have at most 30 digits");
+        headers = headers
+            .insert(Header { key: "mcpp-origin", value: Some(&hex_digits(EventId(origin))) })
+            .insert(Header { key: "mcpp-epoch", value: Some(&hex_digits(EventId(epoch.into()))[16..]) })
+            .insert(Header { key: "mcpp-seq", value: Some(&seq.get_ref()[..seq.position() as usize]) });
     }
     for (key, value) in &head.headers {
         headers = headers.insert(Header { key, value: Some(*value) });
@@ -564,9 +568,10 @@ impl NetworkSink for KafkaSink {
     fn encode(&self, event: Event<'_>, chunk: &mut Chunk) {
         let start = chunk.bytes.len();
         let batch = event.batch;
-        let mut origin = self.sink_id.to_le_bytes().to_vec();
-        origin.extend_from_slice(batch.partition.key.as_bytes());
-        let numbering = SequenceSource { origin: xxh3_128(&origin), epoch: batch.epoch };
+        chunk.scratch.clear();
+        chunk.scratch.extend_from_slice(&self.sink_id.to_le_bytes());
+        chunk.scratch.extend_from_slice(batch.partition.key.as_bytes());
+        let numbering = SequenceSource { origin: xxh3_128(&chunk.scratch), epoch: batch.epoch };
         let mut head = record_header::HeaderWriter::new(numbering, &mut chunk.bytes);
         head.topic(|out| self.topic.write(&event, out));
         head.field(|out| self.key.write(&event, out));

@@ -7,9 +7,7 @@
 //!   [`ProducerSession::is_overtaken`].
 
 use std::collections::{HashMap, HashSet};
-use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -142,7 +140,8 @@ impl ProducerSession {
         let mut waiting = PendingMessages { session: self, all: Vec::new(), ended: false };
         let enqueue_guard = self.enqueue_lock.lock().await;
         for (id, mut record) in records {
-            let earlier = self.carried_over().remove(&id);
+            let earlier =
+                Some(self.carried_over()).filter(|all| !all.is_empty()).and_then(|mut all| all.remove(&id));
             let state = match earlier {
                 Some(MessageState::InFlight(future)) => DeliveryState::InFlight(future),
                 Some(MessageState::Stored) => DeliveryState::Done(MessageResult::Stored),
@@ -195,6 +194,9 @@ impl ProducerSession {
         let in_batches =
             results.iter().filter(|result| matches!(result, MessageResult::BatchRejected { .. })).count();
         let (mut overtaken, mut later_stored) = (self.overtaken(), FxHashSet::default());
+        if overtaken.is_empty() && results.iter().all(|result| *result == MessageResult::Stored) {
+            return;
+        }
         for ((id, topic), result) in ids.iter().zip(topics).zip(results).rev() {
             if *result == MessageResult::Stored {
                 later_stored.insert(topic);
@@ -261,7 +263,12 @@ impl PendingMessages<'_> {
     async fn wait(&mut self, at: usize) -> Result<(), RequestError> {
         loop {
             let DeliveryState::InFlight(future) = &mut self.all[at].1 else { return Ok(()) };
-            if let Ok(report) = tokio::time::timeout(OUTAGE_POLL_INTERVAL, BorrowedDelivery(future)).await {
+            // Reports arrive by the batch, so most need no timer.
+            let report = match future.now_or_never() {
+                Some(report) => Ok(report),
+                None => tokio::time::timeout(OUTAGE_POLL_INTERVAL, future).await,
+            };
+            if let Ok(report) = report {
                 self.all[at].1 = DeliveryState::Done(self.session.handle_report(report));
             } else if let Some(error) = self.session.outage.current() {
                 return Err(error.into());
@@ -310,17 +317,6 @@ impl Drop for PendingMessages<'_> {
                 DeliveryState::Done(_) => {}
             }
         }
-    }
-}
-
-/// Polls a delivery future by reference, so that a timeout does not cancel it.
-struct BorrowedDelivery<'f>(&'f mut DeliveryFuture);
-
-impl Future for BorrowedDelivery<'_> {
-    type Output = <DeliveryFuture as Future>::Output;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut *self.0).poll(context)
     }
 }
 

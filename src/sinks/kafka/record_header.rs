@@ -87,8 +87,14 @@ impl<'o> HeaderWriter<'o> {
 
 /// The topic of a frame header, without decoding the rest. Empty if the header is corrupt.
 pub fn topic(bytes: &[u8]) -> &[u8] {
-    let field = bytes.get(TOPIC_OFFSET..).and_then(<[u8]>::split_first_chunk);
-    field.and_then(|(length, rest)| rest.get(..u32::from_le_bytes(*length) as usize)).unwrap_or_default()
+    bytes.get(TOPIC_OFFSET..).and_then(|mut rest| next_field(&mut rest)).unwrap_or_default()
+}
+
+/// Splits a length-prefixed field off the start.
+fn next_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    *bytes = rest;
+    bytes.split_off(..u32::from_le_bytes(*length) as usize)
 }
 
 /// Decodes a frame header.
@@ -98,22 +104,9 @@ pub fn read(bytes: &[u8]) -> Option<RecordHeader<'_>> {
     let (epoch, mut rest) = rest.split_first_chunk::<8>()?;
     let numbering =
         SequenceSource { origin: u128::from_le_bytes(*origin), epoch: u64::from_le_bytes(*epoch) };
-    let mut pieces = Vec::new();
+    let (topic, key, mut read) = (next_field(&mut rest)?, next_field(&mut rest)?, Vec::new());
     while !rest.is_empty() {
-        let (length, after) = rest.split_first_chunk::<4>()?;
-        let (piece, after) = after.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-        pieces.push(piece);
-        rest = after;
-    }
-    let [topic, key, headers @ ..] = &pieces[..] else { return None };
-    let pair = |pair: &[&'_ [u8]]| match pair {
-        [name, value] => Some((name.len(), value.len())),
-        _ => None,
-    };
-    let mut read = Vec::with_capacity(headers.len() / 2);
-    for both in headers.chunks(2) {
-        pair(both)?;
-        read.push((std::str::from_utf8(both[0]).ok()?, both[1]));
+        read.push((std::str::from_utf8(next_field(&mut rest)?).ok()?, next_field(&mut rest)?));
     }
     Some(RecordHeader {
         numbering: (*flags == HAS_SEQUENCE).then_some(numbering),
