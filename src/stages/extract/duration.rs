@@ -65,11 +65,10 @@ fn number(text: &[u8]) -> Option<(f64, usize)> {
         at
     };
     let whole = digits(0);
-    let (mut at, mut fraction) = (whole, &text[..0]);
+    let mut at = whole;
     let comma = text.get(at) == Some(&b',');
     if (comma || text.get(at) == Some(&b'.')) && text.get(at + 1).is_some_and(u8::is_ascii_digit) {
         at = digits(at + 1);
-        fraction = &text[whole + 1..at];
         if comma && at - whole == 4 && text[..whole] != *b"0" {
             return None;
         }
@@ -79,24 +78,10 @@ fn number(text: &[u8]) -> Option<(f64, usize)> {
         if text.get(at + 1 + sign).is_some_and(u8::is_ascii_digit) {
             at = digits(at + 1 + sign);
         }
-    } else if whole > 0
-        && let Some(number) = parse_short(&text[..whole], fraction)
-    {
-        return Some((number, at));
     }
     let text = std::str::from_utf8(&text[..at]).ok().filter(|_| whole > 0)?;
     let number = if comma { text.replace(',', ".").parse() } else { text.parse() };
     number.ok().map(|number| (number, at))
-}
-
-/// Fast path for at most 15 digits, which covers nearly all durations. The digits and the power of ten are exact, so
-/// their quotient is the correctly rounded float (Clinger, "How to Read Floating Point Numbers Accurately").
-fn parse_short(whole: &[u8], fraction: &[u8]) -> Option<f64> {
-    const TENS: [f64; 16] =
-        [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
-    let digits = whole.iter().chain(fraction).map(|digit| u64::from(digit - b'0'));
-    (whole.len() + fraction.len() < TENS.len())
-        .then(|| digits.fold(0, |number, digit| number * 10 + digit) as f64 / TENS[fraction.len()])
 }
 
 /// Parses a leading duration and returns it with its end offset: `1.2s`, `941ns`, `54.9µs`, `1m2.5s`, `1m 30s`, `3 ms`.
@@ -281,16 +266,6 @@ mod tests {
             ("", Some(DurationUnit::S), None),
         ] {
             assert_eq!(parse(text.as_bytes(), bare), ns, "{text}");
-        }
-    }
-
-    #[test]
-    fn fast_path_matches_the_float_parser() {
-        for (number, point) in (0..20_000u64).map(|n| (n * 49_999_999_993, n as usize % 15)) {
-            let digits = format!("{number:015}");
-            let text = format!("{}.{}", &digits[..point + 1], &digits[point + 1..]);
-            let (whole, fraction) = (&digits.as_bytes()[..point + 1], &digits.as_bytes()[point + 1..]);
-            assert_eq!(parse_short(whole, fraction), text.parse().ok(), "{text}");
         }
     }
 

@@ -903,15 +903,7 @@ impl MultilineBatch<'_> {
         }
         // Every line must be parsed until a timestamp is known, or if timestamps are incomplete.
         let can_skip = known.zone_state.warm && !known.zone_state.partial;
-        let open = &mut self.scratch.open[slot];
-        if is_unseen && can_skip && line_start == LineStart::Date && open.live && open.hint == LineHint::NoHit
-        {
-            // The common case: neither this line nor the previous one has a hit.
-            let before = open.replace_row(at, row);
-            self.skip_row(&before);
-            self.update_deadline(time);
-            return true;
-        }
+        let open = &self.scratch.open[slot];
         let is_over = !open.live
             || open.state.as_ref().is_some_and(|state| state.ends_before(line_start == LineStart::Call));
         let (from, to) = (row.raw.start(), row.raw.start() + row.raw.len());

@@ -38,16 +38,6 @@ pub(super) struct OpenRecord {
 }
 
 impl OpenRecord {
-    /// Replaces a line without a prefilter hit by another such line and returns the old one. Other state is unchanged.
-    #[inline]
-    pub(super) fn replace_row(&mut self, input_row: u32, row: &Row) -> Row {
-        let before = std::mem::replace(&mut self.row, *row);
-        self.row.flags.clear(RowFlags::PREFILTER_MISS);
-        (self.last_time, self.bytes) = (row.engine_time, row.raw.len());
-        (self.records, self.input_row) = (row.records.max(1), input_row);
-        before
-    }
-
     /// Starts a record with `row`, which has index `input_row` in the input batch.
     #[inline(always)]
     pub(super) fn begin(&mut self, input_row: u32, row: &Row, state: ContinuationState, hit: bool) {
