@@ -1,7 +1,7 @@
 //! A lane runs the decoder, stages and encoders over one batch at a time.
 //!
 //! * A partition belongs to one lane, which keeps its [`PartitionState`].
-//! * The batches of a single busy partition [`overlap`] on several threads.
+//! * The batches of a single busy partition overlap on several threads; see [`runner`].
 //! * A batch is atomic: nothing is dispatched until every branch has encoded it.
 //! * After a panic the lane rolls back the stage state and reruns the batch line by line. Only the line that panics
 //!   becomes a dead letter.
@@ -18,8 +18,8 @@ use crate::checkpoint::{AckNotifier, AckTracker, FlushRecord};
 use crate::event::reducer::AnyAggregate;
 use crate::event::stage_state::FlushReason;
 use crate::event::{
-    Batch, BatchCounts, Buffer, DropReason, Event, EventKey, Identity, Lease, NO_TIME, Nanos, PartitionId,
-    RowFlags, Text,
+    Batch, BatchCounts, Buffer, DropReason, DynStageState, Event, EventKey, Identity, Lease, NO_TIME, Nanos,
+    PartitionId, RowFlags, Text,
 };
 use crate::input::SourceBatch;
 use crate::output::{AnySink, Chunk, ChunkOrigin};
@@ -32,12 +32,10 @@ use super::sink_worker::PendingChunk;
 use super::stage_runner::{self, BatchInput, PoisonRecord};
 
 mod group_commit;
-mod overlap;
 mod poison;
 mod runner;
 
 use group_commit::CommitGroup;
-use overlap::StagedBatch;
 pub(super) use runner::LaneRunner;
 
 struct Lane {
@@ -55,6 +53,14 @@ struct Lane {
     group: Option<CommitGroup>,
     /// When the current batch reached the lane.
     received_at: Nanos,
+}
+
+/// A batch after the shared stages, with the partition's state at that point.
+struct StagedBatch {
+    batch: Batch,
+    seq: u64,
+    /// The state of the decoder, then of each stage.
+    states: Vec<Option<Box<dyn DynStageState>>>,
 }
 
 /// A branch's output for the current batch.

@@ -1,13 +1,16 @@
-//! Runs a lane on its own thread or inline on a reader's thread.
+//! Runs a lane on its own thread, inline on a reader's thread, or in an [`overlap`] of several threads.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex};
 
-use super::overlap::{Overlap, Streak};
 use super::{Lane, LaneTotals};
 use crate::engine::EngineState;
 use crate::input::{InlineLane, SourceBatch};
+
+mod overlap;
+
+use overlap::{Overlap, Streak};
 
 /// A lane that more than one thread may run, one at a time; `None` once it is closed.
 pub(in crate::engine) struct LaneRunner(Mutex<Option<Lane>>);
@@ -51,7 +54,7 @@ impl LaneRunner {
     }
 
     /// Returns `false` if the lane is closed.
-    pub(super) fn with_lane(&self, work: impl FnOnce(&mut Lane)) -> bool {
+    fn with_lane(&self, work: impl FnOnce(&mut Lane)) -> bool {
         let mut lane = self.0.lock().expect("the lane panicked");
         lane.as_mut().map(work).is_some()
     }

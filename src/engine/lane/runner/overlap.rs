@@ -13,10 +13,11 @@ use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::{Lane, LaneRunner, empty_batch};
+use super::LaneRunner;
 use crate::engine::EngineState;
+use crate::engine::lane::{Lane, StagedBatch, empty_batch};
 use crate::engine::stage_runner::{self, BatchInput};
-use crate::event::{Batch, DynStageState, Text};
+use crate::event::{DynStageState, Text};
 use crate::input::{DynDecoder, SourceBatch};
 
 /// Smaller batches take too little time to be worth a handover between threads.
@@ -49,14 +50,6 @@ impl Streak {
 
 fn can_overlap(batch: &SourceBatch, partition: usize) -> bool {
     batch.number == partition && batch.end.is_none() && batch.buffer.bytes.len() >= MIN_BATCH_BYTES
-}
-
-/// A batch after the shared stages, with the partition's state at that point.
-pub(super) struct StagedBatch {
-    pub(super) batch: Batch,
-    pub(super) seq: u64,
-    /// The state of the decoder, then of each stage.
-    pub(super) states: Vec<Option<Box<dyn DynStageState>>>,
 }
 
 /// The state of the decoder or of a stage. Only the decoder counts records.
