@@ -42,17 +42,9 @@ impl Level {
     ///
     /// Single letters are not accepted; log formats that use them map them themselves.
     pub fn parse(word: &[u8]) -> Option<Level> {
-        match word {
-            // Fast path for the most common spellings.
-            b"INFO" | b"info" => return Some(Level::Info),
-            b"ERROR" | b"error" => return Some(Level::Error),
-            b"WARN" | b"warn" | b"WARNING" => return Some(Level::Warn),
-            b"DEBUG" | b"debug" => return Some(Level::Debug),
-            _ if word.len() < 3 || word.len() > 11 => return None,
-            _ => {}
-        }
         match word.len() {
-            ..=8 => level(key(word)).map(|(level, _)| level),
+            ..3 | 12.. => None,
+            3..=8 => level(key(word)).map(|(level, _)| level),
             _ if word.eq_ignore_ascii_case(b"information") => Some(Level::Info),
             _ => word.eq_ignore_ascii_case(b"emergency").then_some(Level::Fatal),
         }

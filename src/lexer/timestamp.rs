@@ -233,9 +233,6 @@ fn numeric(b: &[u8], at: usize) -> Option<ParsedTime> {
 
 /// `2026-11-22 …` and `2026/11/22 …`.
 fn year_first(b: &[u8], at: usize) -> Option<ParsedTime> {
-    if let Some(stamp) = fixed_width(b, at) {
-        return Some(stamp);
-    }
     let (day, end) = date(b, at)?;
     let mut clock = end;
     let t_separator = match b.get(clock)? {
@@ -885,6 +882,18 @@ mod tests {
             "2025-01-27T16:47:30.12a4Z",
         ] {
             assert_eq!(TimeReader::default().read_utc(bad.as_bytes()), None, "{bad}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn fixed_width_matches_general_path(
+            text in r"20[0-9]{2}(-[01][0-9]-|/[01][0-9]/)[0-3][0-9][ T][0-2][0-9]:[0-6][0-9]:[0-6][0-9]([.,][0-9]{1,10})?(Z|\+02:00| UTC| PM| INFO|)",
+        ) {
+            if let Some(fast) = fixed_width(text.as_bytes(), 0) {
+                let plain = year_first(text.as_bytes(), 0).unwrap();
+                proptest::prop_assert_eq!((fast.time, fast.end, fast.format), (plain.time, plain.end, plain.format));
+            }
         }
     }
 

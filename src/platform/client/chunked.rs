@@ -51,12 +51,6 @@ impl ChunkState {
                     continue;
                 }
                 ChunkState::Between => {
-                    if let Some((size, length)) = parse_size_fast(&bytes[at..]) {
-                        begun += 1;
-                        at += length;
-                        *self = ChunkState::Data { left: size };
-                        continue;
-                    }
                     if matches!(byte, b'\r' | b'\n') {
                         at += 1;
                         continue;
@@ -96,23 +90,6 @@ impl ChunkState {
     fn after_size_line(size: u64) -> ChunkState {
         if size == 0 { ChunkState::Trailers { empty: true } } else { ChunkState::Data { left: size } }
     }
-}
-
-/// Fast path for a complete chunk separator: CRLF, a short size, CRLF. Returns the non-zero size and the bytes
-/// consumed, or `None` to fall back to bytewise decoding.
-fn parse_size_fast(bytes: &[u8]) -> Option<(u64, usize)> {
-    let line = bytes.strip_prefix(b"\r\n").unwrap_or(bytes);
-    let mut size = 0;
-    for (at, byte) in line.iter().take(6).enumerate() {
-        match char::from(*byte).to_digit(16) {
-            Some(digit) => size = size << 4 | u64::from(digit),
-            None if size > 0 && line[at..].starts_with(b"\r\n") => {
-                return Some((size, bytes.len() - line.len() + at + 2));
-            }
-            None => return None,
-        }
-    }
-    None
 }
 
 #[cfg(test)]

@@ -31,10 +31,6 @@ impl JsonReader {
 
 /// Whether a time has no fraction: `"2026-01-27T16:47:30Z"`, `1769532450`.
 pub(super) fn is_in_seconds(value: &[u8]) -> bool {
-    // Fast path: the dot usually follows `"2026-01-27T16:47:30`.
-    if value.get(20) == Some(&b'.') {
-        return false;
-    }
     if value.iter().any(|b| matches!(b, b'.' | b',')) {
         return false;
     }
