@@ -20,7 +20,7 @@ pub struct Finding {
     pub message: String,
     /// Bytes of the file to underline.
     pub range: Range<usize>,
-    /// Text shown at the underline.
+    /// Text shown at the underline. Without one, the finding is a single line.
     pub label: String,
     /// Suggested fix.
     pub help: Option<String>,
@@ -66,6 +66,11 @@ impl Diags {
             label: label.into(),
             help,
         });
+    }
+
+    /// Reports a warning that needs no action, and therefore takes a single line.
+    pub fn note(&mut self, range: Range<usize>, message: impl Into<String>) {
+        self.warning(range, message, "", None);
     }
 
     /// Whether any finding is an error.

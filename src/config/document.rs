@@ -2,10 +2,13 @@
 //!
 //! * Every node, key and decoded byte has a location, so errors inside quoted, folded or literal scalars are underlined
 //!   exactly.
-//! * Features that can obscure a file's meaning are errors: anchors, tags, multiple documents and duplicate keys.
+//! * Features that can obscure a file's meaning are errors: tags, multiple documents and duplicate keys.
+//! * An alias is a copy of its anchor's value, and the total size of the copies is limited.
 //! * Depth is limited to [`DEPTH`], because trees are walked recursively.
 
+mod anchors;
 mod normalize;
+mod pasted_text;
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -15,6 +18,7 @@ use saphyr_parser::{Event, Parser, ScalarStyle};
 use super::Diags;
 use super::source_map::{self, Style};
 use super::variables::SettingValues;
+use anchors::{Anchors, MERGE_KEY};
 
 /// Maximum nesting of lists and maps; over ten times what a pipeline needs.
 pub const DEPTH: usize = 64;
@@ -105,19 +109,28 @@ impl Node {
 /// Returns `None` and reports to `diags` if the text is invalid, empty or uses unsupported features.
 pub fn parse(text: &str, base: usize, diags: &mut Diags) -> Option<Node> {
     let (normalized, offsets) = normalize::normalize(text, base);
-    let mut builder = TreeBuilder { text, offsets, open: Vec::new(), root: None, diags, documents: 0 };
-    let mut parser = Parser::new_from_str(&normalized);
+    let (open, anchors) = (Vec::new(), Anchors::default());
+    let mut builder = TreeBuilder { text, offsets, open, anchors, root: None, diags, documents: 0 };
+    let (mut parser, mut last_event) = (Parser::new_from_str(&normalized), base);
     while let Some(event) = parser.next_event() {
         match event {
             Ok((event, span)) => {
                 let range = builder.offsets.at(span.start.index())..builder.offsets.at(span.end.index());
+                last_event = range.start;
                 if !builder.handle_event(event, range) {
                     return None;
                 }
             }
             Err(error) => {
                 let at = builder.offsets.at(error.marker().index());
-                builder.report_syntax(at, error.info());
+                match pasted_text::before_error(text, last_event - base, at - base) {
+                    Some(found) => {
+                        let range = found.range(base);
+                        builder.diags.findings.retain(|warning| warning.range != range);
+                        builder.diags.error(range, &found.message, "here", Some(found.help.into()));
+                    }
+                    None => builder.report_syntax(at, error.info()),
+                }
                 return None;
             }
         }
@@ -161,6 +174,8 @@ impl OffsetMap {
 struct OpenCollection {
     start: usize,
     flow: bool,
+    /// The parser's number for its anchor; 0 if it has none.
+    anchor: usize,
     kind: OpenKind,
 }
 
@@ -177,6 +192,7 @@ struct TreeBuilder<'a> {
     text: &'a str,
     offsets: OffsetMap,
     open: Vec<OpenCollection>,
+    anchors: Anchors,
     root: Option<Node>,
     diags: &'a mut Diags,
     documents: usize,
@@ -199,30 +215,37 @@ impl TreeBuilder<'_> {
                     return false;
                 }
             }
-            Event::Alias(_) => {
-                self.diags.error(
-                    range.clone(),
-                    "aliases are not supported",
-                    "an alias",
-                    Some("write the value out".into()),
-                );
-                self.add(Node { value: NodeValue::Null, range });
+            Event::Alias(anchor) => {
+                return match self.anchors.copy(anchor, DEPTH - self.open.len()) {
+                    Ok(value) => self.add_alias(Node { value, range }),
+                    Err(error) => self.report_anchor(range, error),
+                };
             }
             Event::Scalar(text, style, anchor, tag) => {
-                self.reject_anchor_and_tag(&range, anchor, tag.is_some());
+                self.reject_tag(&range, tag.is_some());
+                if style == ScalarStyle::Plain
+                    && let Some(found) = pasted_text::in_plain_scalar(self.source(&range))
+                {
+                    self.diags.warning(
+                        found.range(range.start),
+                        &found.message,
+                        "here",
+                        Some(found.help.into()),
+                    );
+                }
                 let node = self.scalar(&text, style, range);
-                self.add(node);
+                return self.add_anchored(node, anchor);
             }
             Event::SequenceStart(anchor, tag) => {
-                self.reject_anchor_and_tag(&range, anchor, tag.is_some());
-                return self.begin(range, OpenKind::List(Vec::new()));
+                self.reject_tag(&range, tag.is_some());
+                return self.begin(range, anchor, OpenKind::List(Vec::new()));
             }
             Event::MappingStart(anchor, tag) => {
-                self.reject_anchor_and_tag(&range, anchor, tag.is_some());
+                self.reject_tag(&range, tag.is_some());
                 let kind = OpenKind::Map { entries: Vec::new(), key: None, seen: HashMap::new() };
-                return self.begin(range, kind);
+                return self.begin(range, anchor, kind);
             }
-            Event::SequenceEnd | Event::MappingEnd => self.end(range),
+            Event::SequenceEnd | Event::MappingEnd => return self.end(range),
         }
         true
     }
@@ -231,15 +254,35 @@ impl TreeBuilder<'_> {
         self.text.get(range.start - self.offsets.base..range.end - self.offsets.base).unwrap_or("")
     }
 
-    fn reject_anchor_and_tag(&mut self, range: &Range<usize>, anchor: usize, tag: bool) {
-        if anchor != 0 {
-            self.diags.error(
-                range.clone(),
-                "anchors are not supported",
-                "an anchor",
-                Some("write the value out where it is needed".into()),
-            );
+    fn add_alias(&mut self, node: Node) -> bool {
+        if self.expects_key() && !matches!(node.value, NodeValue::Text { .. }) {
+            self.diags.error(node.range, "a key must be text", "an alias of another value", None);
+            return false;
         }
+        self.add(node);
+        true
+    }
+
+    fn add_anchored(&mut self, node: Node, anchor: usize) -> bool {
+        if anchor != 0
+            && let Err(error) = self.anchors.define(anchor, &node.value)
+        {
+            return self.report_anchor(node.range, error);
+        }
+        self.add(node);
+        true
+    }
+
+    fn report_anchor(&mut self, range: Range<usize>, error: anchors::AnchorError) -> bool {
+        self.diags.error(range, error.message, "here", Some(error.help.into()));
+        false
+    }
+
+    fn expects_key(&self) -> bool {
+        matches!(self.open.last(), Some(OpenCollection { kind: OpenKind::Map { key: None, .. }, .. }))
+    }
+
+    fn reject_tag(&mut self, range: &Range<usize>, tag: bool) {
         if tag {
             self.diags.error(
                 range.clone(),
@@ -250,22 +293,24 @@ impl TreeBuilder<'_> {
         }
     }
 
-    fn begin(&mut self, range: Range<usize>, kind: OpenKind) -> bool {
+    fn begin(&mut self, range: Range<usize>, anchor: usize, kind: OpenKind) -> bool {
         if self.open.len() == DEPTH {
             self.diags.error(range, "too deeply nested", format!("more than {DEPTH} levels"), None);
             return false;
         }
-        if let Some(OpenCollection { kind: OpenKind::Map { key: None, .. }, .. }) = self.open.last() {
+        if self.expects_key() {
             let end = range.end.max(range.start + 1);
             self.diags.error(range.start..end, "a key must be text", "a list or map as key", None);
             return false;
         }
-        let flow = matches!(self.source(&range).bytes().next(), Some(b'[' | b'{'));
-        self.open.push(OpenCollection { start: range.start, flow, kind });
+        // The event of a collection with an anchor starts at that anchor.
+        let source = self.source(&range);
+        let flow = source.starts_with(['[', '{']) || source.starts_with('&') && source.ends_with(['[', '{']);
+        self.open.push(OpenCollection { start: range.start, flow, anchor, kind });
         true
     }
 
-    fn end(&mut self, range: Range<usize>) {
+    fn end(&mut self, range: Range<usize>) -> bool {
         let open = self.open.pop().expect("the parser pairs starts and ends");
         let (value, children) = match open.kind {
             OpenKind::List(items) => {
@@ -277,12 +322,12 @@ impl TreeBuilder<'_> {
                     let end = if b.2.range.is_empty() { b.1.end } else { b.2.range.end };
                     a.1.start..end
                 });
-                (NodeValue::Map(entries), span)
+                (NodeValue::Map(anchors::merge(entries, self.diags)), span)
             }
         };
         let range =
             if open.flow { open.start..range.end } else { children.unwrap_or(open.start..range.start) };
-        self.add(Node { value, range });
+        self.add_anchored(Node { value, range }, open.anchor)
     }
 
     /// Attaches a finished node as a key, value, list item or the root.
@@ -307,14 +352,7 @@ impl TreeBuilder<'_> {
                     };
                     if text.is_empty() {
                         self.diags.error(node.range.clone(), "a key is empty", "no key", None);
-                    } else if text == "<<" {
-                        self.diags.error(
-                            node.range.clone(),
-                            "merge keys are not supported",
-                            "a merge key",
-                            Some("write the values out".into()),
-                        );
-                    } else if let Some(first) = seen.get(&text) {
+                    } else if let Some(first) = seen.get(&text).filter(|_| text != MERGE_KEY) {
                         let line = self.text[..*first].bytes().filter(|b| *b == b'\n').count() + 1;
                         self.diags.error(
                             node.range.clone(),
@@ -389,7 +427,10 @@ impl TreeBuilder<'_> {
         } else if info.contains("mapping values") {
             ("unexpected `:`", "quote a value that contains `: `, and check the indentation")
         } else if info.contains("unknown anchor") {
-            ("aliases are not supported", "write the value out; quote a value that begins with `*`")
+            (
+                "no anchor of this name precedes the alias",
+                "mark the value with `&NAME` above, or quote text that begins with `*`",
+            )
         } else {
             ("invalid YAML", "check the indentation and the quotes")
         };

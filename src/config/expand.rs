@@ -1,4 +1,4 @@
-//! Expands `${VAR}`, `${VAR:-default}` and `${file:/path}` in text values.
+//! Expands `${VAR}`, `${VAR:-default}`, `${VAR:?message}` and `${file:/path}` in text values.
 //!
 //! * Expansion runs after parsing, so a value cannot change the document's structure.
 //! * Substituted bytes map to their `${…}`; other bytes keep their location.
@@ -234,7 +234,7 @@ impl Expander<'_> {
 /// The end of the `${…}` at `start`. A default may contain pairs of braces: `${INDEX:-mcp-{deployment}}`.
 fn reference_end(text: &str, start: usize) -> Option<usize> {
     let first = start + text[start..].find('}')? + 1;
-    if !text[start..first].contains(":-") {
+    if !text[start..first].contains(":-") && !text[start..first].contains(":?") {
         return Some(first);
     }
     let mut open = 0;
@@ -271,9 +271,11 @@ fn resolve_reference(
             )
         });
     }
-    let (name, default) = match inside.split_once(":-") {
-        Some((name, default)) => (name, Some(default)),
-        None => (inside, None),
+    let (name, default, message) = match inside.split_once(':') {
+        Some((name, rest)) if rest.starts_with(['-', '?']) => {
+            (name, rest.strip_prefix('-'), rest.strip_prefix('?'))
+        }
+        _ => (inside, None, None),
     };
     let valid = !name.is_empty()
         && !name.starts_with(|c: char| c.is_ascii_digit())
@@ -282,10 +284,20 @@ fn resolve_reference(
         return Err((
             format!("`{name}` is not a valid variable name"),
             "here".into(),
-            "write ${VAR}, ${VAR:-default} or ${file:/path}; for a plain `${` write $${".into(),
+            "write ${VAR}, ${VAR:-default}, ${VAR:?message} or ${file:/path}; a plain `${` is $${".into(),
         ));
     }
-    match (variables(name), default) {
+    let value = variables(name);
+    if let Some(message) = message.filter(|_| value.as_deref().is_none_or(str::is_empty)) {
+        let state = if value.is_some() { "empty" } else { "not set" };
+        let help = if message.is_empty() { "give it a value" } else { message };
+        return Err((
+            format!("the variable {name} is {state}"),
+            UNSET_LABEL.into(),
+            help.replace(char::is_control, " "),
+        ));
+    }
+    match (value, default) {
         (Some(value), Some(default)) if value.is_empty() => Ok((default.to_owned(), false)),
         (Some(value), _) => Ok((value, true)),
         (None, Some(default)) => Ok((default.to_owned(), false)),

@@ -92,7 +92,13 @@ impl Report {
             .with_links(false);
         let mut out = String::new();
         for finding in self.shown() {
-            let rendered = RenderedFinding::new(finding, self.files.file_at(finding.range.start));
+            let file = self.files.file_at(finding.range.start);
+            if let Some(file) = file.filter(|_| finding.label.is_empty()) {
+                let line = file.line_column(finding.range.start).line;
+                let _ = writeln!(out, "  ⚠ {}:{line}: {}", file.name, finding.message);
+                continue;
+            }
+            let rendered = RenderedFinding::new(finding, file);
             // If rendering fails, still show the message. Writing to a `String` cannot fail.
             if handler.render_report(&mut out, &rendered).is_err() {
                 let _ = writeln!(out, "{}", finding.message);

@@ -37,8 +37,17 @@ fn json_is_read_too() {
 fn unsupported_yaml_is_reported_with_its_location() {
     for (text, finding) in [
         ("a: 1\nb: 2\na: 3", "a: duplicate key `a`"),
-        ("a: &x 1", "&x 1: anchors are not supported"),
-        ("a: *x", "*: aliases are not supported"),
+        ("a: *x", "*: no anchor of this name precedes the alias"),
+        ("a: &x [*x]", "*x: an alias cannot be inside its own anchor"),
+        ("a: &x [1]\n*x : 2", "*x: a key must be text"),
+        ("a:\u{a0}1\n\n# c\nb: 2", "\u{a0}: a no-break space (U+00A0) is not a space in YAML"),
+        ("a: 1\nb:\u{202f}2\n", "\u{202f}: a no-break space (U+202F) is not a space in YAML"),
+        ("a:\n\u{a0} b: 1", "\u{a0}: a no-break space (U+00A0) is not a space in YAML"),
+        ("a: {b:\u{a0}[1]}", "\u{a0}: a no-break space (U+00A0) is not a space in YAML"),
+        ("a: json\u{200b}", "\u{200b}: a zero-width space (U+200B) is not a space in YAML"),
+        ("// first\na: 1", "//: `//` does not start a comment"),
+        ("a: out.log // why", "//: `//` does not start a comment"),
+        ("{\n\"a\": \"b\" // why\n}", "//: `//` does not start a comment"),
         ("a: !!str 1", "!!str 1: tags are not supported"),
         ("a: 1\n---\nb: 1", "---: a pipeline file must contain only one document"),
         ("a:\n\t- b", "-: a tab in the indentation"),
@@ -53,10 +62,35 @@ fn unsupported_yaml_is_reported_with_its_location() {
         ("[a]: 1", "[: a key must be text"),
         ("", ": the file is empty"),
         ("# only a comment\n", ": the file is empty"),
-        ("<<: 1", "<<: merge keys are not supported"),
+        ("<<: 1", "1: cannot merge a whole number"),
     ] {
         let (_, found) = read(text);
         assert_eq!(found, [finding.to_owned()], "{text:?}");
+    }
+}
+
+#[test]
+fn spaces_and_slashes_that_may_be_meant_are_not_reported() {
+    let text = "a: 5\u{a0}km\nb: m contains \" // \u{a0}\"\nc: 'x // y'\nd: http://h//p # \u{a0}";
+    assert_eq!(read(text).1, [""; 0]);
+}
+
+#[test]
+fn aliases_copy_and_own_keys_override_merged_ones() {
+    let text = "a: &a {x: 1, y: &one 1}\nb: &b\n  y: 2\n  z: 2\nc: {x: 3, <<: [*a, *b]}\nd: [*one, *b]";
+    let (node, found) = read(text);
+    assert_eq!(found, [""; 0]);
+    let json = node.unwrap().to_json();
+    assert_eq!(json["c"], serde_json::json!({"x": 3, "y": 1, "z": 2}));
+    assert_eq!(json["d"], serde_json::json!([1, {"y": 2, "z": 2}]));
+}
+
+#[test]
+fn aliases_cannot_multiply_size_or_depth() {
+    for (aliases, message) in [(9, "expand to more than 4MiB"), (1, "too deeply nested")] {
+        let level = |n: usize| format!("l{n}: &l{n} [{}]\n", format!("*l{},", n - 1).repeat(aliases));
+        let (node, found) = read(&format!("l0: &l0 x\n{}", (1..100).map(level).collect::<String>()));
+        assert!(node.is_none() && found[0].ends_with(message), "{found:?}");
     }
 }
 
@@ -71,7 +105,7 @@ fn deep_nesting_is_rejected_without_overflow() {
 
 proptest::proptest! {
     #[test]
-    fn arbitrary_input_does_not_panic(text in "[a-c:\\-{}\\[\\],'\"|>#&*! \n\t\\\\é]{0,40}") {
+    fn arbitrary_input_does_not_panic(text in "[a-c:\\-{}\\[\\],'\"|>#&*!</ \n\t\\\\é\u{a0}]{0,40}") {
         let mut diags = Diags::default();
         let node = parse(&text, 7, &mut diags);
         proptest::prop_assert!(node.is_some() || diags.has_errors());
