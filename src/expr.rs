@@ -19,7 +19,7 @@ pub mod parse;
 pub mod prefilter;
 pub mod required_literals;
 mod term;
-mod value;
+pub(crate) mod value;
 
 use std::ops::Range;
 

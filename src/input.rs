@@ -57,6 +57,13 @@ pub(crate) fn text_schema(source: &str) -> Schema {
     schema
 }
 
+/// The schema of unparsed lines that come from no file and no container.
+pub(crate) fn stream_schema(source: &str) -> Schema {
+    let mut schema = text_schema(source);
+    (schema.without_files, schema.without_containers) = (true, true);
+    schema
+}
+
 /// Run options passed to every source.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RunMode {

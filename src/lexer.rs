@@ -17,7 +17,7 @@ pub mod short_text;
 pub mod sse;
 pub mod timestamp;
 pub mod windows_1252;
-mod zone_name;
+pub(crate) mod zone_name;
 
 /// Settings for property tests that try the same cases on every run.
 #[cfg(test)]

@@ -2,11 +2,13 @@
 
 pub mod aggregate;
 pub mod aggregator;
+pub mod dedot;
 pub mod dedupe;
 pub mod drop;
 pub mod enrich;
 pub mod extract;
 pub(crate) mod fields;
+pub mod filebeat_hints;
 pub mod filter;
 pub mod keep;
 pub mod metrics;
@@ -46,6 +48,8 @@ pub const KINDS: &[StageKind] = &[
     drop::KIND,
     keep::KIND,
     rename::KIND,
+    dedot::KIND,
+    filebeat_hints::KIND,
     metrics::KIND,
     aggregate::KIND,
 ];

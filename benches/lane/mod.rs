@@ -91,6 +91,7 @@ impl Lane {
         let partition = Arc::new(PartitionId {
             key: "bench".into(),
             name: "bench".into(),
+            path: None,
             identity: Identity::Container,
             origin: SharedOrigin::new(origin),
         });

@@ -84,8 +84,13 @@ impl Assertion {
     /// Tests each row.
     pub fn check<'a>(&self, rows: &'a [ToolRow]) -> Verdict<'a> {
         let (key, name) = (String::new(), String::new());
-        let partition =
-            Arc::new(PartitionId { key, name, identity: Identity::Stream, origin: Arc::default() });
+        let partition = Arc::new(PartitionId {
+            key,
+            name,
+            path: None,
+            identity: Identity::Stream,
+            origin: Arc::default(),
+        });
         let (mut verdict, mut scratch) = (Verdict::default(), EvalScratch::default());
         for row in rows {
             let mut batch = Batch::new(partition.clone(), Text::default());

@@ -405,6 +405,7 @@ sinks:
         let partition = PartitionId {
             key: "a/p".into(),
             name: "p".into(),
+            path: None,
             identity: Identity::File,
             origin: Arc::default(),
         };

@@ -88,7 +88,7 @@ enum BranchPayload {
 fn empty_batch() -> Batch {
     let (key, name) = (String::new(), String::new());
     Batch::new(
-        Arc::new(PartitionId { key, name, identity: Identity::Stream, origin: Arc::default() }),
+        Arc::new(PartitionId { key, name, path: None, identity: Identity::Stream, origin: Arc::default() }),
         Text::default(),
     )
 }

@@ -21,6 +21,7 @@ impl RecordFilter {
         let partition = Arc::new(PartitionId {
             key: String::new(),
             name: String::new(),
+            path: None,
             identity: Identity::Stream,
             origin: Arc::default(),
         });

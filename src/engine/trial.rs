@@ -39,8 +39,13 @@ impl fmt::Debug for TrialPlan {
 
 impl TrialStages for TrialPlan {
     fn start(&self, decoder: Arc<dyn DynDecoder>, identity: Identity, keep: usize) -> Box<dyn Trial + '_> {
-        let partition =
-            PartitionId { key: String::new(), name: String::new(), identity, origin: Arc::default() };
+        let partition = PartitionId {
+            key: String::new(),
+            name: String::new(),
+            path: None,
+            identity,
+            origin: Arc::default(),
+        };
         Box::new(TrialRun {
             plan: self,
             decoder_state: decoder.start(),

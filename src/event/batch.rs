@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::batch_counts::{BatchCounts, DropReason};
 use super::field::{Field, KNOWN, LABEL_PREFIX, RECORD_PREFIX};
+use super::file_offset::FileOffset;
 use super::flags::RowFlags;
 use super::json;
 use super::level::Level;
@@ -92,6 +93,8 @@ pub struct Row {
     pub key: EventKey,
     /// Source-defined position within the origin: an offset in the uncompressed text, an ordinal, or the seq.
     pub position: u64,
+    /// Where its first line starts in its file.
+    pub offset: FileOffset,
     /// Number of physical records joined into this event, at least 1.
     pub records: u32,
     /// Index of the record's first own field in [`Batch::pairs`].
@@ -114,6 +117,19 @@ impl Row {
     /// Whether no stage has dropped the row.
     pub fn alive(&self) -> bool {
         !self.flags.has(RowFlags::DEAD)
+    }
+
+    /// The time to write as `timestamp`; [`NO_TIME`] if the event has none.
+    #[inline]
+    pub fn written_time(&self) -> Nanos {
+        let falls_back = self.timestamp == NO_TIME && !self.flags.has(RowFlags::TIMESTAMP_REMOVED);
+        if falls_back { self.engine_time } else { self.timestamp }
+    }
+
+    /// The value of `stream`.
+    #[inline]
+    pub fn written_stream(&self) -> Option<&'static str> {
+        self.stream.as_str().filter(|_| !self.flags.has(RowFlags::STREAM_REMOVED))
     }
 }
 
@@ -464,7 +480,7 @@ impl Batch {
                 self.assigned_value(row, field) != Value::Missing
                     || self.own_value(&self.rows[row], name.as_bytes()) != Value::Missing
             }
-            false => self.value_named(row, field, name) != Value::Missing,
+            false => field == Field::ID || self.value_named(row, field, name) != Value::Missing,
         }
     }
 
@@ -548,7 +564,7 @@ impl Batch {
             Field::LEVEL => return r.level.map_or(Value::Missing, Value::Level),
             Field::TIMESTAMP => return time_value(r.timestamp),
             Field::ENGINE_TIME => return time_value(r.engine_time),
-            Field::STREAM => return text_or_missing(r.stream.as_str()),
+            Field::STREAM => return text_or_missing(r.written_stream()),
             _ => self.column_value(row as u32, field),
         };
         if !matches!(assigned, Value::Missing) {

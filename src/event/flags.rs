@@ -29,6 +29,10 @@ impl RowFlags {
     pub const OTLP: RowFlags = RowFlags(1 << 10);
     /// A cut or otherwise broken line of an export. It is no record, and its text counts no tool call.
     pub const DAMAGED: RowFlags = RowFlags(1 << 11);
+    /// A stage removed `timestamp`, so the engine time does not stand in for it.
+    pub const TIMESTAMP_REMOVED: RowFlags = RowFlags(1 << 12);
+    /// A stage removed `stream`. The row keeps it for its id.
+    pub const STREAM_REMOVED: RowFlags = RowFlags(1 << 13);
 
     /// The raw bits, for serialisation.
     pub fn bits(self) -> u16 {

@@ -33,7 +33,7 @@ pub fn is_value(text: &[u8]) -> bool {
     value(text, 0, MAX_DEPTH).is_some_and(|(end, _)| end == text.len()) && is_utf8(text)
 }
 
-/// A member's value. Numbers become `Int` or `Float`, and null becomes `Missing`.
+/// A member's value. Numbers become `Int` or `Float` unless that would round an integer, and null becomes `Missing`.
 pub fn as_value(s: &[u8], m: JsonMember) -> Value<'_> {
     let text = &s[m.value.0..m.value.1];
     match m.kind {
@@ -41,7 +41,10 @@ pub fn as_value(s: &[u8], m: JsonMember) -> Value<'_> {
         JsonType::Bool => Value::Bool(text == b"true"),
         JsonType::Null => Value::Missing,
         JsonType::Object | JsonType::Array => Value::Json(text),
-        JsonType::Number => parse_number(text),
+        JsonType::Number => match parse_number(text) {
+            Value::Float(_) if text[1..].iter().all(u8::is_ascii_digit) => Value::Json(text),
+            number => number,
+        },
     }
 }
 

@@ -1,5 +1,6 @@
 //! Partitions and their container metadata.
 
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
 use super::escape::escape_into;
@@ -112,6 +113,8 @@ pub struct PartitionId {
     pub key: String,
     /// Display name: the path or the deployment.
     pub name: String,
+    /// The file that it reads, if any.
+    pub path: Option<Arc<Path>>,
     /// How event ids are derived.
     pub identity: Identity,
     /// Default origin, for lines that name no other.

@@ -53,10 +53,14 @@ pub struct Schema {
     pub partly_parsed: bool,
     /// The earlier stage that removed or replaced parsed values. The raw text still has them.
     pub edited_by: Option<&'static str>,
-    /// Whether this point is inside a `when`, where lines cannot be joined.
+    /// Whether this point is inside a `when` that may select only some lines of a record, so that they cannot be joined.
     pub conditional: bool,
     /// The earlier stage whose results are lost if `parse` joins lines here.
     pub lost_by_joining: Option<&'static str>,
+    /// Whether no event can come from a file.
+    pub without_files: bool,
+    /// Whether no event can have a container's image or labels.
+    pub without_containers: bool,
     /// The labels of containers, one field each: `labels.NAME`.
     labels: Option<SchemaField>,
     /// Removed fields, each with the kind of the stage that removed it.
@@ -84,6 +88,8 @@ impl Schema {
             partly_parsed: partly_parsed.is_some() || self.partly_parsed || other.partly_parsed,
             edited_by: self.edited_by.or(other.edited_by),
             conditional: self.conditional,
+            without_files: self.without_files && other.without_files,
+            without_containers: self.without_containers && other.without_containers,
             lost_by_joining: partly_parsed
                 .filter(|_| !survives_joining)
                 .or(self.lost_by_joining)

@@ -11,12 +11,13 @@
 //! * A whole-second timestamp is replaced by the engine time if that is in the same second, which preserves the order
 //!   relative to lines without timestamps. If the engine time is just after that second, the end of the second is used.
 
-use chrono::{DateTime, Datelike, LocalResult, NaiveDateTime, TimeZone};
+use chrono::{DateTime, Datelike, LocalResult, NaiveDateTime, Offset, TimeZone};
 use serde::{Deserialize, Serialize};
 
 use crate::event::{Batch, NO_TIME, Nanos, Row, SECOND};
 use crate::lexer::date_order::DateOrders;
 use crate::lexer::timestamp::{LineTime, NumericDate, midnight};
+use crate::lexer::zone_name;
 
 const MINUTE: Nanos = 60 * SECOND;
 const QUARTER: Nanos = 15 * MINUTE;
@@ -97,8 +98,11 @@ pub enum DefaultZone {
 }
 
 impl DefaultZone {
-    /// `UTC`, `+02:00`, `-0530` or a name such as `Europe/Berlin`.
+    /// `UTC`, `+02:00`, `-0530`, a name such as `Europe/Berlin`, or `Local` for the zone of this machine.
     pub fn parse(text: &str) -> Option<DefaultZone> {
+        if text.eq_ignore_ascii_case("local") {
+            return Some(DefaultZone::local());
+        }
         if let Some((sign, rest)) =
             text.strip_prefix('+').map(|r| (1, r)).or_else(|| text.strip_prefix('-').map(|r| (-1, r)))
         {
@@ -115,6 +119,38 @@ impl DefaultZone {
             return Some(DefaultZone::Fixed(0));
         }
         text.parse().ok().map(DefaultZone::Named)
+    }
+
+    /// The zone that `TZ` or else the system names. A `TZ` with rules of its own gives its current offset.
+    fn local() -> DefaultZone {
+        let name = std::env::var("TZ").ok().or_else(|| iana_time_zone::get_timezone().ok());
+        match name.and_then(|name| name.trim_start_matches(':').parse().ok()) {
+            Some(zone) => DefaultZone::Named(zone),
+            None => DefaultZone::Fixed(chrono::Local::now().offset().local_minus_utc()),
+        }
+    }
+
+    /// The zone that a log names after the local time `local`. An abbreviation of the `configured` zone takes precedence
+    /// over its usual meaning. A name that is unknown or, like `CST`, ambiguous gives the configured zone.
+    pub fn from_name(name: &str, configured: Option<DefaultZone>, local: Nanos) -> Option<DefaultZone> {
+        if let Some(DefaultZone::Named(zone)) = configured {
+            // Half a year on, the zone has its other abbreviation.
+            let offsets = [local, local.saturating_add(182 * DAY)]
+                .map(|time| zone.offset_from_utc_datetime(&DateTime::from_timestamp_nanos(time).naive_utc()));
+            if let Some(offset) = offsets.iter().find(|offset| offset.to_string() == name) {
+                return Some(DefaultZone::Fixed(offset.fix().local_minus_utc()));
+            }
+        }
+        if let Some(minutes) = zone_name::offset_minutes(name.as_bytes()) {
+            return Some(DefaultZone::Fixed(minutes as i32 * 60));
+        }
+        let named = match name.strip_prefix("GMT").or(name.strip_prefix("UTC")).unwrap_or(name) {
+            short if short.len() == 2 && short.starts_with(['+', '-']) => {
+                DefaultZone::parse(&format!("{}0{}", &short[..1], &short[1..]))
+            }
+            rest => DefaultZone::parse(rest),
+        };
+        named.or(configured)
     }
 
     /// Converts a local time (given as if it were UTC) to UTC. The arrival time `engine` resolves ambiguous times.

@@ -9,6 +9,7 @@ use super::value::{elements, order, order_values, plain, within_limit};
 use super::{CompareOp, Comparison, Expr, ExprNode, FieldRef, Literal, LiteralValue, Relation, ValueExpr};
 use crate::event::{Batch, Event, Field, Value, escape, json};
 use crate::expr::json_builder::JsonBuilder;
+use crate::output::ndjson::hex_digits;
 use crate::output::template::{write_field, write_value};
 
 /// Buffers that are reused across rows. They form a tree like the expression, so a result can borrow from its operands.
@@ -70,6 +71,7 @@ fn decide_node(node: &ExprNode, event: Event<'_>, scratch: &mut EvalScratch) -> 
         ExprNode::Relate(relation) => return eval_relation(relation, event, scratch),
         ExprNode::Exists(_) | ExprNode::Bad => true,
         ExprNode::Is(name) => value_of(name, event.batch, event.index) != Value::Missing,
+        ExprNode::Compare(compare) if compare.subject.field == Field::ID => true,
         ExprNode::Compare(compare) => value_of(&compare.subject, event.batch, event.index) != Value::Missing,
         ExprNode::CompareTerm(compare) => eval_term(&compare.subject, event, scratch).is_some(),
         ExprNode::Term(term) => eval_term(term, event, scratch).is_some(),
@@ -88,6 +90,9 @@ fn eval_node(node: &ExprNode, batch: &Batch, row: usize, scratch: &mut EvalScrat
             Value::Text(text) | Value::Escaped(text) => text == b"true",
             _ => false,
         },
+        ExprNode::Compare(compare) if compare.subject.field == Field::ID => {
+            eval_comparison(Value::Text(&hex_digits(Event { batch, index: row }.id())), compare, scratch)
+        }
         ExprNode::Compare(compare) => {
             eval_comparison(value_of(&compare.subject, batch, row), compare, scratch)
         }

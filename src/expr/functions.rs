@@ -341,6 +341,15 @@ pub static FUNCTIONS: &[Function] = &[
         example: (r#"parse_json('{"ids": [7, 8]}').ids[-1]"#, "8"),
     },
     Function {
+        name: "object",
+        parameters: &[("names", List), ("values", List), ("object", Any)],
+        optional: 1,
+        returns: Returns::Type(FieldType::Json),
+        run: structured::object,
+        summary: "Builds an object from a list of names and one of values, or sets these members in `object`.",
+        example: (r#"object(["a", "b"], [1, "x"])"#, r#"{"a":1,"b":"x"}"#),
+    },
+    Function {
         name: "parse_url",
         parameters: &[("text", Text)],
         optional: 0,

@@ -37,6 +37,7 @@ fn batch() -> Batch {
     let partition = PartitionId {
         key: "a/b".into(),
         name: "b".into(),
+        path: None,
         identity: crate::event::Identity::Stream,
         origin: crate::event::SharedOrigin::new(crate::event::Origin {
             deployment: Some("mcp-demo".into()),

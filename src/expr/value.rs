@@ -120,7 +120,7 @@ fn parse_with_unit(text: &[u8]) -> Option<Value<'static>> {
 }
 
 /// The JSON text of each element, if the value is a list.
-pub(super) fn elements(value: Value<'_>) -> Option<impl Iterator<Item = &[u8]> + Clone> {
+pub(crate) fn elements(value: Value<'_>) -> Option<impl Iterator<Item = &[u8]> + Clone> {
     let Value::Json([b'[', list @ ..]) = value else { return None };
     let mut rest = list;
     Some(std::iter::from_fn(move || {

@@ -39,7 +39,9 @@ pub use prefix::{PrefixLayout, PrefixNaming};
 pub use since::SinceFilter;
 pub use stream_positions::{StreamPositions, first_after, read_line};
 
-use crate::event::{Batch, EventKey, Identity, NO_TIME, Nanos, OutputStream, Row, RowFlags, Span, Text};
+use crate::event::{
+    Batch, EventKey, FileOffset, Identity, NO_TIME, Nanos, OutputStream, Row, RowFlags, Span, Text,
+};
 
 /// Default record length limit, in bytes.
 pub const DEFAULT_LINE_LIMIT: usize = 1 << 20;
@@ -151,6 +153,11 @@ fn record_position(batch: &Batch, at: usize, ordinal: u64, seq: u64) -> u64 {
         Identity::File => batch.offset + at as u64,
         Identity::Stream | Identity::Content | Identity::Record => seq,
     }
+}
+
+/// The offset of the line at `at` in the buffer. It is meaningful only if the partition is a file.
+fn file_offset(batch: &Batch, at: usize) -> FileOffset {
+    FileOffset::new(batch.offset + at as u64)
 }
 
 /// Moves the text out of a batch, so that rows and side text can be added while the buffer is borrowed. The side text

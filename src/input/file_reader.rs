@@ -39,7 +39,7 @@ mod unwritten_zeros;
 pub(crate) use file_events::Waker;
 pub(crate) use file_position::{FilePosition, container_seed};
 pub(crate) use file_server::{PathsProvider, run};
-pub(crate) use file_target::{ContainerLog, FileTarget};
+pub(crate) use file_target::{ContainerLog, FileTarget, ReadOptions};
 pub(crate) use gaps::GapReport;
 pub(crate) use json_array::ArrayReader;
 pub(crate) use run_boundaries::{RunBoundaries, RunBoundary};

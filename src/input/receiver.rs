@@ -6,42 +6,40 @@
 //!   have a limit and a matching [`Refusal`].
 //! * Requests from one client keep their order. The end of a request ends its last record.
 //!
-//! [`server`] reads and answers requests; this file sends their lines to the lanes.
+//! [`server`] reads and answers requests, and [`intake`] sends their lines to the lanes.
 
-use std::hash::{BuildHasher, RandomState};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper::http::request::Parts;
-use serde_json::Value;
-use tokio::sync::{Mutex, Semaphore};
-use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+use tokio::sync::Semaphore;
 
-use super::sender::MAX_BATCH_BYTES;
-use super::{DynDecoder, PartitionSender, PartitionStart, RunMode, Shutdown, SourceError, SourceSender};
+use super::{DynDecoder, RunMode, Shutdown, SourceError, SourceSender};
 use crate::checkpoint::AckNotifier;
-use crate::config::units::{self, Interval, Size};
+use crate::config::units::{Interval, Size};
 use crate::config::{Diags, Settings};
-use crate::event::{FlushReason, PartitionId, unix_now};
+use crate::event::PartitionId;
 use crate::net::http_server::ServerResponse;
 
 mod encoding;
+mod intake;
+mod listener;
 mod rate_limit;
 mod refusal;
 mod server;
 mod tls;
 
 pub use encoding::ContentEncoding;
+pub use intake::Intake;
+pub use listener::Listener;
 use rate_limit::RateLimit;
 pub use refusal::Refusal;
+pub use server::is_same_secret;
 pub use tls::ServerTlsSettings;
 
 /// Number of bodies that are decompressed and converted at once. Their output is not yet charged to the body budget.
 const MAX_CONVERSIONS: usize = 3;
-
-/// Interval between idle markers.
-const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The part of a server that differs between sources.
 pub trait Protocol: Send + Sync {
@@ -113,37 +111,20 @@ pub fn read_timeout() -> Interval {
 
 /// A server with valid settings, not yet listening.
 pub struct Receiver {
-    listen: SocketAddr,
-    max_body: usize,
-    tls: Option<tokio_rustls::TlsAcceptor>,
+    listener: Listener,
     settings: ReceiverSettings,
 }
 
 impl Receiver {
     /// Validates the settings and loads the certificate. Errors point to their location in `given`.
     pub fn build(settings: ReceiverSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<Receiver> {
-        let listen = units::parse_listen(&settings.listen);
-        if listen.is_none() {
-            let help = Some("write an address and a port, such as 127.0.0.1:8686".to_owned());
-            let message = format!("`{}` is not a valid listen address", settings.listen);
-            diags.error(given.range_at(&["listen"]), message, "this", help);
-        }
+        let listener =
+            Listener::build(&settings.listen, settings.tls.as_ref(), settings.max_body, given, diags);
         if settings.token.as_deref() == Some("") {
             diags.error(given.range_at(&["token"]), "the token must not be empty", "empty", None);
             return None;
         }
-        let max_body = usize::try_from(settings.max_body.0).unwrap_or(usize::MAX);
-        if !(1..=256 << 20).contains(&max_body) {
-            let help = Some("use a size up to 256MiB".to_owned());
-            diags.error(given.range_at(&["max_body"]), "invalid maximum body size", "out of range", help);
-            return None;
-        }
-        let tls = match &settings.tls {
-            Some(tls) => Some(tls::load(tls, given, diags)?),
-            None => None,
-        };
-
-        Some(Receiver { listen: listen?, max_body, tls, settings })
+        Some(Receiver { listener: listener?, settings })
     }
 
     /// Serves until shutdown, as the body of [`Source::run`](super::Source::run) for the source `kind`.
@@ -155,32 +136,14 @@ impl Receiver {
         mode: RunMode,
         shutdown: Shutdown,
     ) -> Result<(), SourceError> {
-        let name = self.settings.listen.clone();
-        if mode.once {
-            tracing::warn!("not listening on {name}: the {kind} source has nothing to read in a one-off run");
-            return Ok(());
-        }
-        let failed = |cause| SourceError::Read { name: name.clone(), cause };
-        let listener = tokio::net::TcpListener::bind(self.listen).await.map_err(failed)?;
-        tracing::info!("listening on {}", listener.local_addr().map_err(failed)?);
-        sender.ready();
-        let tls = self.tls.clone();
+        let Some(listener) = self.listener.bind(kind, &sender, mode).await? else { return Ok(()) };
+        let tls = self.listener.tls.clone();
         let server = Arc::new(ServerState::new(self, protocol, sender));
-        let mut serving = std::pin::pin!(server::run(listener, tls, server.clone(), shutdown));
-        if !server.protocol.outlasts_requests() {
-            serving.await;
-            return Ok(());
+        let serving = server::run(listener, tls, server.clone(), shutdown);
+        match server.protocol.outlasts_requests() {
+            true => server.intake.flush_during(serving).await,
+            false => serving.await,
         }
-        while tokio::time::timeout(IDLE_INTERVAL, &mut serving).await.is_err() {
-            server.for_each_free_partition(|partition| {
-                if !partition.is_drained() {
-                    partition.send_idle(unix_now(), Value::Null.into());
-                }
-            });
-        }
-        server.for_each_free_partition(|partition| {
-            partition.send_marker(unix_now(), Value::Null, FlushReason::EndOfInput);
-        });
         Ok(())
     }
 }
@@ -197,32 +160,22 @@ struct ServerState {
     /// Budget for buffered bodies, one permit per KiB.
     body_budget: Arc<Semaphore>,
     rate: Option<RateLimit>,
-    sender: SourceSender,
-    partitions: Vec<Mutex<Option<PartitionSender>>>,
-    random: RandomState,
+    intake: Intake,
 }
 
 impl ServerState {
     fn new(receiver: Receiver, protocol: Arc<dyn Protocol>, sender: SourceSender) -> ServerState {
-        let Receiver { max_body, settings, .. } = receiver;
+        let (Receiver { listener: Listener { max_body, .. }, settings }, shared) =
+            (receiver, protocol.clone());
         ServerState {
             requests: Semaphore::new(settings.max_requests.max(1)),
             conversions: Arc::new(Semaphore::new(MAX_CONVERSIONS)),
             body_budget: Arc::new(Semaphore::new(buffer_limit(max_body).div_ceil(1024))),
             rate: settings.rate.map(|per_second| RateLimit::new(per_second, Instant::now())),
             max_body,
-            sender,
-            partitions: (0..protocol.partitions()).map(|_| Mutex::default()).collect(),
-            random: RandomState::new(),
+            intake: Intake::new(sender, protocol.partitions(), Box::new(move |slot| shared.partition(slot))),
             protocol,
             settings,
-        }
-    }
-
-    /// Calls `f` with each open partition that no request is sending to.
-    fn for_each_free_partition(&self, f: impl Fn(&mut PartitionSender)) {
-        for mut partition in self.partitions.iter().filter_map(|partition| partition.try_lock().ok()) {
-            partition.iter_mut().for_each(&f);
         }
     }
 
@@ -230,9 +183,14 @@ impl ServerState {
     /// events may have been delivered.
     async fn send_and_wait(&self, from: IpAddr, key: Option<&[u8]>, lines: &[u8]) -> Result<(), Refusal> {
         let deadline = tokio::time::Instant::now() + self.settings.timeout.0;
-        let (notifier, acked) = AckNotifier::new();
+        let ((notifier, acked), client) = (AckNotifier::new(), from.to_string());
         let unconfirmed = || Refusal::unavailable("not delivered in time; send it again");
-        match tokio::time::timeout_at(deadline, self.send_lines(from, key, lines, notifier)).await {
+        match tokio::time::timeout_at(
+            deadline,
+            self.intake.send(client.as_bytes(), key, lines, Some(notifier)),
+        )
+        .await
+        {
             Ok(true) => {}
             Ok(false) => return Err(Refusal::unavailable("the pipeline has ended")),
             Err(_) => return Err(unconfirmed()),
@@ -242,86 +200,9 @@ impl ServerState {
             _ => Err(unconfirmed()),
         }
     }
-
-    /// Sends lines in batch-sized pieces. Returns `false` if the pipeline has closed. If cancelled, the last record
-    /// sent is still flushed.
-    async fn send_lines(
-        &self,
-        from: IpAddr,
-        key: Option<&[u8]>,
-        lines: &[u8],
-        notifier: AckNotifier,
-    ) -> bool {
-        let slot = (xxh3_64(from.to_string().as_bytes()) as usize) % self.partitions.len();
-        let mut guard = self.partitions[slot].lock().await;
-        let sender = guard.get_or_insert_with(|| self.open(slot));
-        let seed = self.seed(key);
-        let read_at = unix_now();
-        let mut pending = PendingRequest { sender, flush_on_drop: false };
-        let (mut at, mut index) = (0, 0u64);
-        while at < lines.len() {
-            let piece = &lines
-                [at..at + next_piece_len(&lines[at..], pending.sender.batch_size().max(MAX_BATCH_BYTES / 8))];
-            let mut permit = pending.sender.acquire(piece.len()).await;
-            permit.buffer.clear();
-            permit.buffer.extend_from_slice(piece);
-            at += piece.len();
-            let end = (at == lines.len()).then_some(FlushReason::EndOfText);
-            pending.flush_on_drop = end.is_none();
-            if !pending.sender.send_with_ack(permit, seed, index, read_at, end, notifier.fork()) {
-                return false;
-            }
-            index += memchr::memchr_iter(b'\n', piece).count() as u64;
-        }
-        notifier.ack();
-        true
-    }
-
-    fn seed(&self, key: Option<&[u8]>) -> u128 {
-        match key {
-            Some(key) => xxh3_128(&[b"request1\0", key].concat()),
-            None => {
-                let half = |n: u64| u128::from(self.random.hash_one((n, unix_now(), Instant::now())));
-                half(1) << 64 | half(2)
-            }
-        }
-    }
-
-    fn open(&self, slot: usize) -> PartitionSender {
-        let (partition, decoder) = self.protocol.partition(slot);
-        self.sender.open(partition, PartitionStart { decoder, saved: None, seq: 0, start: Value::Null })
-    }
 }
 
 /// Total size of the bodies and lines that a server buffers.
 pub fn buffer_limit(max_body: usize) -> usize {
     4 * max_body
 }
-
-/// Flushes a partly sent request when it is cancelled.
-struct PendingRequest<'a> {
-    sender: &'a mut PartitionSender,
-    flush_on_drop: bool,
-}
-
-impl Drop for PendingRequest<'_> {
-    fn drop(&mut self) {
-        if self.flush_on_drop {
-            self.sender.send_marker(unix_now(), Value::Null, FlushReason::EndOfText);
-        }
-    }
-}
-
-/// Length of the leading complete lines that fit in `limit` bytes, or of the first line if that is longer.
-fn next_piece_len(lines: &[u8], limit: usize) -> usize {
-    if lines.len() <= limit {
-        return lines.len();
-    }
-    match memchr::memrchr(b'\n', &lines[..limit]) {
-        Some(end) => end + 1,
-        None => memchr::memchr(b'\n', &lines[limit..]).map_or(lines.len(), |end| limit + end + 1),
-    }
-}
-
-#[cfg(test)]
-mod tests;

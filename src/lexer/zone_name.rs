@@ -43,9 +43,9 @@ pub(super) fn precedes_header(b: &[u8], at: usize) -> bool {
     }
 }
 
-/// The offset of an abbreviation that is unambiguous in logs.
+/// The offset, in minutes, of an abbreviation that is unambiguous in logs.
 #[inline(never)]
-fn offset_minutes(name: &[u8]) -> Option<i64> {
+pub(crate) fn offset_minutes(name: &[u8]) -> Option<i64> {
     Some(match name {
         b"HST" => -600,
         b"AKST" | b"HDT" => -540,

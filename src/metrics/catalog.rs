@@ -218,8 +218,16 @@ pub const INTERNAL: &[MetricInfo] = &[
         "Containers whose reader switched between the container engine's API and the log file. With \
          Podman's API, a switch may duplicate up to one second of logs.",
     ),
-    counter("mcpp_source_http_requests_total", &[], "Requests received by `http` and `otlp` sources."),
-    counter("mcpp_source_http_events_total", &[], "Events in requests accepted with status 200."),
+    counter(
+        "mcpp_source_http_requests_total",
+        &[],
+        "Requests received by `http` and `otlp` sources, and messages received by `forward` sources.",
+    ),
+    counter(
+        "mcpp_source_http_events_total",
+        &[],
+        "Events in requests accepted with status 200, and in the messages of `forward` sources.",
+    ),
     counter(
         "mcpp_source_http_not_json_total",
         &[],

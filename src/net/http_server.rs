@@ -39,7 +39,7 @@ const HTTP2_METHOD: &[u8] = b"PRI";
 pub const KEEP_ALIVE: Duration = Duration::from_secs(60);
 
 /// Delay after a failed `accept`, and between searches for an idle connection.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+pub const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A request whose body has not been read yet.
 pub type ServerRequest = hyper::Request<Incoming>;
@@ -75,6 +75,19 @@ pub struct HttpServer {
     pub drain_timeout: Duration,
 }
 
+/// The number of connections to serve at once: `wanted`, or half the limit of open files if that is lower.
+pub fn connection_limit(wanted: usize) -> usize {
+    let open_files = rlimit::getrlimit(rlimit::Resource::NOFILE).map_or(u64::MAX, |(soft, _)| soft);
+    wanted.min(usize::try_from(open_files / 2).unwrap_or(usize::MAX))
+}
+
+/// Makes an accepted connection answer without delay, and notice a client that has vanished.
+pub fn tune(stream: &TcpStream) {
+    let _ = stream.set_nodelay(true);
+    let _ = sockopt::set_socket_keepalive(stream, true);
+    let _ = sockopt::set_tcp_keepidle(stream, KEEP_ALIVE);
+}
+
 impl HttpServer {
     /// A plain HTTP server for scrapers and probes, which poll at least once a minute or reconnect.
     pub fn for_scrapers(handler: Arc<dyn Handler>) -> HttpServer {
@@ -84,8 +97,7 @@ impl HttpServer {
 
     /// Serves until `shutdown` is true or closed.
     pub async fn serve(self, listener: TcpListener, mut shutdown: watch::Receiver<bool>) {
-        let open_files = rlimit::getrlimit(rlimit::Resource::NOFILE).map_or(u64::MAX, |(soft, _)| soft);
-        let limit = self.max_connections.min(usize::try_from(open_files / 2).unwrap_or(usize::MAX));
+        let limit = connection_limit(self.max_connections);
         let mut connections = JoinSet::new();
         let mut usage: HashMap<task::Id, (AbortHandle, Arc<Usage>)> = HashMap::new();
         let mut newest = None;
@@ -131,9 +143,7 @@ impl HttpServer {
     }
 
     async fn handshake(self, stream: TcpStream, peer: SocketAddr, shutdown: watch::Receiver<bool>) {
-        let _ = stream.set_nodelay(true);
-        let _ = sockopt::set_socket_keepalive(&stream, true);
-        let _ = sockopt::set_tcp_keepidle(&stream, KEEP_ALIVE);
+        tune(&stream);
         let Some(tls) = &self.tls else { return self.serve_connection(stream, peer, shutdown).await };
         match tokio::time::timeout(self.header_timeout, tls.accept(stream)).await {
             Ok(Ok(stream)) => self.serve_connection(stream, peer, shutdown).await,
@@ -279,7 +289,8 @@ trait Connection: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection for T {}
 
-async fn stopped(shutdown: &mut watch::Receiver<bool>) {
+/// Waits for the shutdown.
+pub async fn stopped(shutdown: &mut watch::Receiver<bool>) {
     // A closed channel also means shutdown.
     let _ = shutdown.wait_for(|stop| *stop).await;
 }

@@ -3,6 +3,7 @@
 //! * Dotted names become nested objects, and objects of the same name merge.
 //! * Built-in fields take precedence over stage fields, and those over the record's own. A different value for a name
 //!   that is taken goes into the object `record`, so keys are unique and no value is lost.
+//! * As an exception, a record keeps its own `ecs.version`, and a container's record its text in `log`.
 //! * An empty message is omitted, as Filebeat does after decoding a JSON line.
 
 use std::borrow::Cow;
@@ -12,7 +13,7 @@ use std::collections::btree_map::Entry;
 
 use crate::event::escape::unescape_into;
 use crate::event::field::RECORD_PREFIX;
-use crate::event::{Event, Field, RowFlags, Value, json};
+use crate::event::{Event, Field, OutputStream, RowFlags, Value, json};
 
 use super::{event_fields, ndjson};
 
@@ -157,7 +158,19 @@ impl<'a> BeatsObject<'a> {
     }
 
     fn add_stage_fields(&mut self, event: &Event<'a>) {
-        for (field, _) in event.batch.columns().iter().filter(|(field, _)| field.known().is_none()) {
+        let own = |name: &[u8]| event.batch.own_value(event.row(), name);
+        let is_displaced = |field: Field| match field.name() {
+            // Docker's files have each line in `log`.
+            "log.file.path" | "log.offset" => {
+                event.row().stream != OutputStream::None
+                    && matches!(own(b"log"), Value::Text(_) | Value::Escaped(_))
+            }
+            "ecs.version" => own(b"ecs.version") != Value::Missing,
+            _ => false,
+        };
+        for (field, _) in
+            event.batch.columns().iter().filter(|(field, _)| field.known().is_none() && !is_displaced(*field))
+        {
             self.add(unprefixed(field.name().into()), event.batch.assigned_value(event.index, *field));
         }
     }

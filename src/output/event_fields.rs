@@ -5,8 +5,9 @@
 //! * If a record has duplicate keys, the last one wins. Fields without a value are omitted.
 //! * A record field whose name collides with a field set by a stage becomes `record.NAME`.
 
+use crate::config::{Diags, Settings};
 use crate::event::field::RECORD_PREFIX;
-use crate::event::{Event, Field, MINUTE, NO_TIME, Nanos, RowFlags, SECOND, Value, unix_now};
+use crate::event::{Event, Field, MINUTE, NO_TIME, Nanos, RowFlags, SECOND, Schema, Value, unix_now};
 
 use super::field_names::{NameId, NameInfo, NameTable};
 
@@ -28,6 +29,15 @@ pub fn time_or_fallback(event: &Event<'_>) -> Nanos {
             false => processed_at + row.key.seq.cast_signed() % SECOND,
         }
     })
+}
+
+/// Warns that a sink writes a time although a stage has removed `timestamp`.
+pub fn check_time_is_kept(input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
+    if let Some(stage) = input.removed_by(Field::TIMESTAMP.name()) {
+        let message = format!("this sink writes a time although `{stage}` has removed `timestamp`");
+        let help = format!("move `{stage}` to the `stages:` of the sinks with `format: json`");
+        diags.warning(settings.range(), message, "uses the time of arrival", Some(help));
+    }
 }
 
 /// The value of a built-in field: as set by a stage or the source, else from a re-read mcpp export.

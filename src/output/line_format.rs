@@ -4,7 +4,7 @@ use crate::config::{Diags, Settings};
 use crate::event::{Event, EventId, FieldDemand, RowFlags, Schema};
 
 use super::template::Template;
-use super::{beats, ndjson};
+use super::{beats, event_fields, ndjson};
 
 /// A stateless line format.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,6 +57,8 @@ impl LineFormat {
     pub fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
         if let LineFormat::Template(template) = self {
             template.check(input, settings, "format", diags);
+        } else if *self == LineFormat::Beats {
+            event_fields::check_time_is_kept(input, settings, diags);
         } else if let (LineFormat::Raw, Some(stage @ ("drop" | "keep"))) = (self, input.edited_by) {
             let help =
                 format!("use another format, mask them with `redact`, or move `{stage}` to the other sinks");

@@ -116,7 +116,7 @@ impl Encoder {
         let start = out.len();
         let mut written = WrittenKeys { reserved: bit("message"), columns: 0, lossy: false };
         // Every member starts with a comma; the first comma is replaced by the opening brace.
-        let time = if row.timestamp == NO_TIME { row.engine_time } else { row.timestamp };
+        let time = row.written_time();
         if time != NO_TIME {
             out.extend_from_slice(b",\"timestamp\":\"");
             self.time.write(time, out);
@@ -134,7 +134,7 @@ impl Encoder {
         out.push(b'"');
         let origin = batch.origin(row);
         out.extend_from_slice(&origin.json);
-        if let Some(stream) = row.stream.as_str() {
+        if let Some(stream) = row.written_stream() {
             out.extend_from_slice(b",\"stream\":\"");
             out.extend_from_slice(stream.as_bytes());
             out.push(b'"');

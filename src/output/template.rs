@@ -190,8 +190,7 @@ pub fn write_field(event: &Event<'_>, field: Field, out: &mut Vec<u8>) {
     match field {
         Field::ID => ndjson::hex(event.id(), out),
         Field::TIMESTAMP => {
-            let row = event.row();
-            let time = if row.timestamp == NO_TIME { row.engine_time } else { row.timestamp };
+            let time = event.row().written_time();
             if time != NO_TIME {
                 TimeWriter::default().write(time, out);
             }

@@ -36,6 +36,7 @@ impl TestBatch {
         let partition = PartitionId {
             key: format!("test/{name}"),
             name,
+            path: None,
             identity: Identity::File,
             origin: SharedOrigin::new(origin),
         };

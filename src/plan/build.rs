@@ -7,7 +7,7 @@
 
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::aggregator_checks;
 use super::alerting;
@@ -17,9 +17,9 @@ use super::file_conflicts;
 use super::filebeat::{self, FilebeatReader};
 use super::files::{LoadError, PipelineText, read_files};
 use super::{Branch, Plan, PlannedSource, PlannedStage, RunSettings, StageInputs, stage_key};
-use super::{pushdown, routes, source_scope};
+use super::{hinted_input, pushdown, routes, source_scope};
 use crate::alerts::config::AlertsReader;
-use crate::config::document::{self, Node};
+use crate::config::document::{self, Node, NodeValue};
 use crate::config::expand::{Secrets, VariableLookup, expand};
 use crate::config::flag_sources::FlagSources;
 use crate::config::pipeline_file::{self, Component, PipelineFile, StartPosition};
@@ -33,7 +33,7 @@ use crate::event::{Field, Presence, Schema};
 use crate::expr;
 use crate::output::AnySink;
 use crate::output::delivery::{DeliverySettings, SpoolChoice};
-use crate::stages::{self, Stage, when};
+use crate::stages::{self, Stage, filebeat_hints, when};
 
 /// Smallest `memory:`; a batch and an unfinished record must fit.
 const MIN_MEMORY: u64 = 1 << 20;
@@ -246,6 +246,21 @@ impl BuildContext {
     }
 }
 
+/// Builds a list of stages for the lines of a container, as part of a pipeline of its own. Variables are not expanded.
+fn container_stages(stages: Node, diags: &mut Diags) -> Option<(Vec<Stage>, Schema)> {
+    let frame = json!({ "sources": { "in": { "docker": {} } }, "sinks": { "out": { "blackhole": {} } } });
+    let mut root = FlagSources::default().to_tree(&frame);
+    if let NodeValue::Map(entries) = &mut root.value {
+        entries.push(("stages".to_owned(), 0..0, stages));
+    }
+    let options = CheckOptions { pushdown: false, ..CheckOptions::default() };
+    let mut checked = BuildContext::default().build(Some(root), Path::new(""), String::new(), &options);
+    diags.findings.append(&mut checked.report.findings);
+    let stages = checked.plan?.stages;
+    let schema = stages.last()?.schema.clone();
+    Some((stages.into_iter().map(|planned| planned.stage).collect(), schema))
+}
+
 /// Consecutive stages.
 struct StageChain {
     input: Schema,
@@ -425,7 +440,7 @@ impl PlanBuilder<'_> {
     fn build_component<T>(
         &mut self,
         entry: &Component,
-        build: fn(&crate::config::Settings<'_>, &mut Diags) -> Option<T>,
+        build: impl FnOnce(&crate::config::Settings<'_>, &mut Diags) -> Option<T>,
     ) -> Option<T> {
         let built = match entry.valid {
             true => build(&entry.settings(), self.diags),
@@ -495,9 +510,15 @@ impl PlanBuilder<'_> {
         let mut ordinals = vec![0_usize; stages::KINDS.len()];
         for entry in entries {
             let kind = &stages::KINDS[entry.kind];
-            let stage = match kind.name == when::KIND.name {
-                true => self.conditional(entry, chain.output()),
-                false => self.build_component(entry, kind.build),
+            let stage = if kind.name == when::KIND.name {
+                self.conditional(entry, chain.output())
+            } else if kind.name == filebeat_hints::KIND.name {
+                let input = chain.output();
+                self.build_component(entry, |settings, diags| {
+                    hinted_input::build(settings, input, container_stages, diags)
+                })
+            } else {
+                self.build_component(entry, kind.build)
             };
             let Some(stage) = stage else {
                 allow_any_field(chain.output());
@@ -543,8 +564,10 @@ impl PlanBuilder<'_> {
             expr::report(condition.check(input), &entry.settings(), &[], self.diags);
             condition.required().into_iter().for_each(|field| matching.input.require(field));
         }
+        let splits_records =
+            condition.as_ref().is_some_and(|condition| !when::selects_whole_logs(condition, input));
         for (chain, entries) in [(&mut matching, &entry.stages), (&mut others, &entry.else_stages)] {
-            chain.input.conditional = true;
+            chain.input.conditional |= splits_records;
             self.add_stages(chain, "", entries, Placement::Conditional);
         }
         let mut output = matching.output().union(others.output());

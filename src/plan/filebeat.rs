@@ -2,13 +2,17 @@
 //!
 //! * Every node has a location in the Filebeat file, so the pipeline's own checks point at the user's lines.
 //! * A setting that is not carried over is a warning. It is an error if running without it could misroute events,
-//!   weaken authentication or send data that the file removes.
+//!   weaken authentication, leave an input unread or send data that the file removes.
 //! * Events keep Filebeat's layout ([`crate::output::beats`]), and lines are parsed only as far as the file asks.
 
+mod autodiscover;
 mod condition;
 mod connection;
 mod fields;
+mod hints;
 mod inputs;
+mod line_options;
+mod modules;
 mod outputs;
 mod patterns;
 mod processors;
@@ -29,13 +33,13 @@ use crate::config::document::{self, Node, NodeValue};
 use crate::config::expand::VariableLookup;
 use crate::config::source_files::{SourceFiles, read_text};
 
+use autodiscover::Provider;
+pub(super) use hints::{hinted_stages, is_restrictive};
 use inputs::FilebeatInput;
 use setting::Setting;
 use stage_list::StageList;
-use tree::{list, map, text};
-
-/// Maximum number of values in one file: room for several hundred inputs.
-const MAX_VALUES: usize = 5_000;
+use tree::{MAX_VALUES, count_values, list, map, text};
+use variables::ReferenceScope;
 
 /// Whether a document is a Filebeat configuration.
 pub(super) fn is_filebeat(root: &Node) -> bool {
@@ -79,25 +83,18 @@ pub(super) struct FilebeatReader<'a> {
 impl FilebeatReader<'_> {
     /// Returns the pipeline, with variables unexpanded, unless there is an error.
     pub fn translate(&mut self, root: &Node) -> Option<Node> {
-        let root = self.read_settings(root)?;
-        let sections = ["filebeat.config.inputs", "filebeat.config.prospectors"]
-            .into_iter()
-            .filter_map(|key| root.get(key));
-        let patterns = sections.filter(|section| section.is_enabled()).filter_map(|section| {
-            if !section.is_on("reload.enabled") {
-                section.accept(&["reload"]);
-            } else {
-                section.get("reload")?.skip("send SIGHUP to reload the configuration");
-            }
-            section.require("path")
-        });
-        let included: Vec<Setting> = patterns.flat_map(|pattern| self.include(pattern)).collect();
-        let pipeline = pipeline(&root, &included);
-        included.iter().chain([&root]).for_each(|file| file.report(self.diags));
+        let scope = ReferenceScope::new(root, self.variables);
+        let root = self.read_settings(root, &scope)?;
+        let mut inputs = self.include(&root, "filebeat.config.inputs", &scope);
+        inputs.extend(self.include(&root, "filebeat.config.prospectors", &scope));
+        let modules = self.include(&root, "filebeat.config.modules", &scope);
+        let pipeline = pipeline(&root, &inputs, &modules);
+        scope.referenced.borrow().iter().for_each(|path| root.mark_referenced(path));
+        Setting::report_files(inputs.iter().chain(&modules).chain([&root]), self.diags);
         (!self.diags.has_errors()).then_some(pipeline)
     }
 
-    fn read_settings(&mut self, root: &Node) -> Option<Setting> {
+    fn read_settings(&mut self, root: &Node, scope: &ReferenceScope<'_>) -> Option<Setting> {
         if count_values(root) > MAX_VALUES {
             let message = format!("the file has more than {MAX_VALUES} values");
             self.diags.error(
@@ -108,10 +105,17 @@ impl FilebeatReader<'_> {
             );
             return None;
         }
-        Some(Setting::from_document(root, self.variables))
+        Some(Setting::from_document(root, scope))
     }
 
-    fn include(&mut self, pattern: &Setting) -> Vec<Setting> {
+    /// Reads the files that the section `key` names.
+    fn include(&mut self, root: &Setting, key: &'static str, scope: &ReferenceScope<'_>) -> Vec<Setting> {
+        let Some(section) = root.get(key).filter(|section| section.is_enabled()) else { return Vec::new() };
+        let is_modules = key.ends_with("modules");
+        let Some(pattern) = (if is_modules { section.get("path") } else { section.require("path") }) else {
+            section.ignore();
+            return Vec::new();
+        };
         let dir = glob::Pattern::escape(&self.dir.to_string_lossy());
         let full = Path::new(&dir).join(pattern.resolved().trim_start_matches("./"));
         let paths: Vec<_> = glob::glob(&full.to_string_lossy())
@@ -120,6 +124,17 @@ impl FilebeatReader<'_> {
             .flatten()
             .filter(|path| path.is_file())
             .collect();
+        // Filebeat's default file names a directory of modules that are all disabled.
+        if paths.is_empty() && is_modules {
+            section.ignore();
+            return Vec::new();
+        }
+        match section.get("reload") {
+            Some(reload) if section.is_on("reload.enabled") => {
+                reload.skip("send SIGHUP to reload the configuration")
+            }
+            _ => section.accept(&["reload"]),
+        }
         if paths.is_empty() {
             pattern.warn(
                 "no readable file matches this pattern",
@@ -129,7 +144,7 @@ impl FilebeatReader<'_> {
         let mut included = Vec::new();
         for path in paths {
             match std::fs::File::open(&path).and_then(read_text) {
-                Ok(text) => included.extend(self.read_included(&path, &text)),
+                Ok(text) => included.extend(self.read_included(&path, &text, scope)),
                 Err(cause) => pattern
                     .error(&format!("cannot read {}: {cause}", path.display()), "fix or remove that file"),
             }
@@ -137,68 +152,88 @@ impl FilebeatReader<'_> {
         included
     }
 
-    fn read_included(&mut self, path: &Path, text: &str) -> Option<Setting> {
+    fn read_included(&mut self, path: &Path, text: &str, scope: &ReferenceScope<'_>) -> Option<Setting> {
         if text.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#')) {
             return None;
         }
         let index = self.files.add(&path.display().to_string(), self.dir, mask_credentials(text));
         let root = document::parse(text, self.files.all()[index].start, self.diags)?;
-        self.read_settings(&root)
+        self.read_settings(&root, scope)
     }
 }
 
-fn count_values(node: &Node) -> usize {
-    let nested: usize = match &node.value {
-        NodeValue::List(items) => items.iter().map(count_values).sum(),
-        NodeValue::Map(entries) => entries.iter().map(|(_, _, value)| count_values(value)).sum(),
-        _ => 0,
-    };
-    nested.max(1)
-}
-
-fn pipeline(root: &Setting, included: &[Setting]) -> Node {
-    let inputs = enabled_inputs(root, included);
-    if inputs.is_empty() {
-        let help = "add one to `filebeat.inputs`; instead of autodiscover or modules, use `container` or `filestream`";
-        root.error("there is no enabled input that mcpp supports", help);
-    }
+fn pipeline(root: &Setting, included: &[Setting], modules: &[Setting]) -> Node {
+    let mut inputs = enabled_inputs(root, included, modules);
+    let direct = inputs.len();
+    let sections = root.get("filebeat.autodiscover").filter(|section| section.is_enabled());
+    let sections =
+        sections.and_then(|section| section.require("providers")).map(Setting::items).unwrap_or_default();
+    let providers: Vec<_> =
+        sections.into_iter().filter_map(|section| Provider::read(section, &mut inputs)).collect();
+    make_names_unique(&mut inputs);
     let mut shared = StageList::default();
-    let sources = map(inputs.iter().map(|input| (&input.name, input.translate(root, &mut shared))));
-    processors::translate(root.items_at("processors"), &mut shared);
-    if let Some(cloud) = root.get("cloud") {
-        cloud.refuse("set `hosts`, `username` and `password` in `output.elasticsearch`");
+    if inputs.is_empty() {
+        if !included.iter().chain(modules).chain([root]).any(Setting::has_errors) {
+            root.error("there is no enabled input", "add one to `filebeat.inputs`");
+        }
+        // The processors and the output are still checked.
+        shared.fields.is_open = true;
     }
+    let mut sources: Vec<_> =
+        inputs[..direct].iter().map(|input| (&input.name, input.translate(root, &mut shared))).collect();
+    for provider in &providers {
+        sources.push((&inputs[provider.inputs.start].name, provider.translate(&inputs, root, &mut shared)));
+    }
+    processors::translate(root.items_at("processors"), &mut shared);
     let sinks = enabled_output(root)
-        .map(|(kind, section)| map(outputs::translate(kind, section, &inputs, &mut shared)));
+        .map(|(kind, section)| map(outputs::translate(root, kind, section, &inputs, &mut shared)));
+    root.get("setup").inspect(|setup| setup.ignore());
     root.locate(map([
         ("start", start(&inputs)),
-        ("sources", Some(sources)),
+        ("sources", Some(map(sources))),
         ("stages", Some(list(shared.stages))),
         ("sinks", sinks),
     ]))
 }
 
-/// The enabled inputs of all files, with unique names.
-fn enabled_inputs<'a>(root: &'a Setting, included: &'a [Setting]) -> Vec<FilebeatInput<'a>> {
+/// The enabled inputs and filesets of all files.
+fn enabled_inputs<'a>(
+    root: &'a Setting,
+    included: &'a [Setting],
+    modules: &'a [Setting],
+) -> Vec<FilebeatInput<'a>> {
     let lists = ["filebeat.inputs", "filebeat.prospectors"].into_iter().filter_map(|key| root.get(key));
-    let mut inputs: Vec<_> =
-        lists.chain(included).flat_map(Setting::items).filter_map(FilebeatInput::new).collect();
+    let inputs = lists.chain(included).flat_map(Setting::items).filter_map(FilebeatInput::new);
+    let filesets = root
+        .get("filebeat.modules")
+        .into_iter()
+        .chain(modules)
+        .flat_map(Setting::items)
+        .flat_map(modules::filesets);
+    inputs
+        .chain(filesets.filter_map(|fileset| FilebeatInput::read(fileset.input(), Some(fileset), false)))
+        .collect()
+}
+
+fn make_names_unique(inputs: &mut [FilebeatInput<'_>]) {
     let mut names = BTreeSet::new();
-    for input in &mut inputs {
+    for input in inputs {
         let (base, mut count) = (input.name.clone(), 1);
         while !names.insert(input.name.clone()) {
             count += 1;
             input.name = format!("{base}-{count}");
         }
     }
-    inputs
 }
 
 fn enabled_output(root: &Setting) -> Option<(&str, &Setting)> {
-    let mut outputs = root.require("output")?.entries();
+    let mut outputs = root.get("output").map(Setting::entries).unwrap_or_default();
     outputs.retain(|(kind, section)| section.is_enabled() && (*kind == "console" || !section.is_null()));
+    if outputs.is_empty() && root.get("cloud.id").is_some() {
+        return Some(("elasticsearch", root.get("cloud")?));
+    }
     if outputs.is_empty() {
-        root.get("output")?.error("there is no enabled output", "enable one, and indent its settings");
+        root.require("output")?.error("there is no enabled output", "enable one, and indent its settings");
     }
     for (_, second) in outputs.iter().skip(1) {
         second.refuse("Filebeat allows one output; for more, import the file with one and add sinks");

@@ -28,7 +28,12 @@ pub(super) fn build(
     };
     if !takes_the_rest(sink) {
         let settings = sink.sink_option(when::KIND.name)?;
-        let stage = (when::KIND.build)(&settings, diags)?;
+        let filter = Filter::from_settings(&settings, diags)?;
+        let stage = Stage::Map(Box::new(if sinks.iter().any(takes_the_rest) {
+            filter.with_fallback()
+        } else {
+            filter
+        }));
         let schema = stage.check(input, &settings, diags);
         return Some(planned(when::KIND.name, &settings.node.to_json().to_string(), stage, schema));
     }

@@ -190,9 +190,9 @@ sinks:\n  out:\n    stages:\n      - {{ {example} }}\n    blackhole: {{}}\n"
         );
         let checked = build(&text);
         let findings = &checked.report.findings;
-        // `parse` comes before `extract`.
+        // Stages that parse come before `extract`.
         assert!(
-            findings.is_empty() || kind.name == "parse",
+            findings.is_empty() || matches!(kind.name, "parse" | "filebeat_hints"),
             "{}",
             checked.report.to_text(ReportStyle::default())
         );

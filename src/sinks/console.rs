@@ -18,6 +18,7 @@ use crate::config::{Diags, Settings};
 use crate::event::time::to_rfc3339;
 use crate::event::unix_now;
 use crate::event::{BoxFuture, Event, FieldDemand, NO_TIME, Schema};
+use crate::output::event_fields::check_time_is_kept;
 use crate::output::human::{CallLine, DisplayZone, Human, Printer, clean_bytes};
 use crate::output::line_format::{LineFormat, has_no_line};
 use crate::output::time_merge::{FrameQueue, LastFrames, MergeError, TimeMerge};
@@ -355,8 +356,9 @@ fn escape_controls(line: &mut Vec<u8>) {
 
 impl Sink for Console {
     fn check(&self, input: &Schema, given: &Settings<'_>, diags: &mut Diags) {
-        if let ConsoleFormat::Line(line) = &self.format {
-            line.check(input, given, diags);
+        match &self.format {
+            ConsoleFormat::Line(line) => line.check(input, given, diags),
+            ConsoleFormat::Human | ConsoleFormat::Calls => check_time_is_kept(input, given, diags),
         }
     }
 

@@ -8,7 +8,7 @@
 //!   clear.
 
 use std::borrow::Cow;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use reqwest::Method;
@@ -19,21 +19,24 @@ use crate::event::unix_now;
 use crate::event::{BoxFuture, Event, Field, Schema};
 
 use crate::output::delivery::DeliveryOptions;
+use crate::output::event_fields::check_time_is_kept;
 use crate::output::http_client::{
     Compression, ConnectionSettings, EndpointAddress, HttpClient, RequestBody, endpoint,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::{AnySink, Chunk, ChunkResult, FrameResult, Rejection, SendError, SinkKind};
 
+mod beats_template;
 mod bulk;
 mod cluster;
 mod document;
+mod ecs_names;
 mod index_name;
 mod reduced_document;
 mod template;
 
 use cluster::Cluster;
-use document::DocumentFormat;
+use document::{DocumentFormat, EcsName};
 use index_name::IndexName;
 use reduced_document::ReductionLevel;
 
@@ -81,14 +84,16 @@ pub struct ElasticsearchSettings {
     /// Use the event id as the document id. Otherwise the index generates ids, and resent events are duplicated.
     #[serde(default = "crate::config::yes")]
     pub id: bool,
-    /// Document layout.
+    /// Document layout. In each, a field that `set`, `rename` or `enrich` gives a name from the Elastic Common Schema,
+    /// such as `event.dataset`, is stored under that name.
     #[serde(default)]
     pub format: DocumentFormat,
     /// Ingest pipeline to apply to documents.
     #[serde(default)]
     pub pipeline: Option<String>,
     /// Install an index template for `index` with the types of mcpp's fields. An existing template of the same name is
-    /// replaced only if mcpp created it; later changes to it are preserved.
+    /// replaced only if mcpp created it; later changes to it are preserved. For `format: beats` it maps text as
+    /// keywords, as Filebeat's does; any other template takes precedence, and a missing permission is only a warning.
     #[serde(default)]
     pub template: bool,
     /// Discover the cluster's other nodes and send to them too.
@@ -124,6 +129,8 @@ pub struct Elasticsearch {
     operation: Operation,
     with_id: bool,
     format: DocumentFormat,
+    /// Set by the check, which knows the fields of the stages.
+    ecs_names: OnceLock<Vec<EcsName>>,
     data_stream: bool,
     compression: Compression,
     /// `_bulk` with its query.
@@ -168,8 +175,12 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     if settings.operation == Operation::Index && !settings.id {
         report("operation", "the index operation requires document ids", "remove id: false");
     }
-    if settings.template && settings.format == DocumentFormat::Beats {
-        report("template", "mcpp has no index template for the `beats` format", "use Filebeat's template");
+    if settings.template && settings.data_stream && settings.format == DocumentFormat::Beats {
+        report(
+            "template",
+            "the template of the `beats` format cannot create a data stream",
+            "use Filebeat's template",
+        );
     }
     if let Some(index) = &index {
         if settings.data_stream && index.has_dates() {
@@ -201,6 +212,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         operation: settings.operation,
         with_id: settings.id,
         format: settings.format,
+        ecs_names: OnceLock::new(),
         data_stream: settings.data_stream,
         compression: settings.compression,
         path,
@@ -213,6 +225,9 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
 impl Elasticsearch {
     async fn send_once(&self, request: &Request) -> Result<SinkResponse, RequestError> {
         let prepare = || async {
+            if self.format == DocumentFormat::Beats {
+                return beats_template::install(&self.cluster, &self.index.pattern()).await;
+            }
             let (product, _) = self.cluster.product().await?;
             let (pattern, data_stream) = (self.index.pattern(), self.data_stream);
             template::install(&self.cluster, &product, &pattern, self.format, data_stream).await
@@ -362,6 +377,8 @@ struct BulkResult {
 
 impl NetworkSink for Elasticsearch {
     fn check(&self, input: &Schema, given: &Settings<'_>, diags: &mut Diags) {
+        check_time_is_kept(input, given, diags);
+        self.ecs_names.get_or_init(|| ecs_names::find(input, self.format, given, diags));
         for (field, bytes) in self.index.fields() {
             if field == Field::ID || input.open || input.get(field).is_some() {
                 continue;
@@ -381,7 +398,8 @@ impl NetworkSink for Elasticsearch {
         let start = chunk.bytes.len();
         self.index.write(&event, unix_now, &mut chunk.bytes);
         let head = chunk.bytes.len() - start;
-        document::encode(&event, id, self.format, unix_now, &mut chunk.bytes);
+        let ecs_names = self.ecs_names.get().map_or(&[][..], Vec::as_slice);
+        document::encode(&event, id, self.format, ecs_names, unix_now, &mut chunk.bytes);
         chunk.end_frame_with(&event, Some(id), head, 0);
     }
 

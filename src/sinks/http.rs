@@ -74,7 +74,8 @@ pub struct HttpSettings {
     #[serde(default)]
     pub format: Option<BodyFormat>,
     /// The JSON to send for each event: `body: { text: "{deployment}: {message}" }`. In its strings, fields in braces are
-    /// replaced by their values; see [Webhooks](#webhooks). Default: the event.
+    /// replaced by their values. `"{status:json}"` keeps a field's type, and `"{*:json}"` is the whole event; see
+    /// [Request bodies](#request-bodies). Default: the event.
     #[serde(default)]
     pub body: Option<serde_json::Value>,
     /// Request headers. Fields in braces are replaced by their values: `X-Deployment: "{deployment}"`. Events with
@@ -413,8 +414,10 @@ impl NetworkSink for HttpSink {
     }
 
     fn demand(&self) -> FieldDemand {
-        let Some(body) = &self.body else { return FieldDemand::all() };
-        FieldDemand::only(body.fields().chain(self.fields.iter().copied()))
+        let Some(fields) = self.body.as_ref().and_then(BodyTemplate::fields) else {
+            return FieldDemand::all();
+        };
+        FieldDemand::only(fields.chain(self.fields.iter().copied()))
     }
 
     fn encode(&self, event: Event<'_>, chunk: &mut Chunk) {

@@ -17,6 +17,7 @@ use crate::config::{Diags, Interval, Settings, secret_masking};
 use crate::event::{BoxFuture, Event, Schema};
 use crate::net::tls::{TlsSettingNames, explain};
 use crate::output::delivery::DeliveryOptions;
+use crate::output::event_fields::check_time_is_kept;
 use crate::output::http_client::{HttpVersion, RequestBody, TlsSettings, tls};
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
 use crate::output::{AnySink, Chunk, FrameResult, SendError, SinkKind, beats};
@@ -191,7 +192,9 @@ impl Logstash {
 }
 
 impl NetworkSink for Logstash {
-    fn check(&self, _input: &Schema, _settings: &Settings<'_>, _diags: &mut Diags) {}
+    fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
+        check_time_is_kept(input, settings, diags);
+    }
 
     fn encode(&self, event: Event<'_>, chunk: &mut Chunk) {
         beats::encode(&event, Some(&self.settings.beat), &mut chunk.bytes);

@@ -21,6 +21,7 @@ use crate::event::{BoxFuture, Event, Field, Schema};
 use crate::lexer::short_text::PaddedText;
 
 use crate::output::delivery::DeliveryOptions;
+use crate::output::event_fields::check_time_is_kept;
 use crate::output::http_client::{Compression, ConnectionSettings, EndpointAddress, HttpClient, RequestBody};
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
@@ -285,6 +286,9 @@ impl NetworkSink for Loki {
             }
         }
         self.line.check(input, given, diags);
+        if self.line != LineFormat::Json {
+            check_time_is_kept(input, given, diags);
+        }
     }
 
     fn encode(&self, event: Event<'_>, chunk: &mut Chunk) {

@@ -15,6 +15,7 @@ use crate::event::{BoxFuture, Event, Field, Schema};
 use crate::net::otlp::Signal;
 
 use crate::output::delivery::DeliveryOptions;
+use crate::output::event_fields::check_time_is_kept;
 use crate::output::http_client::{
     self, Compression, ConnectionSettings, HttpClient, HttpResponse, HttpVersion, RequestBody,
     SHORT_RESPONSE_LIMIT,
@@ -334,6 +335,7 @@ impl Otlp {
 
 impl NetworkSink for Otlp {
     fn check(&self, input: &Schema, given: &Settings<'_>, diags: &mut Diags) {
+        check_time_is_kept(input, given, diags);
         for (name, template) in &self.resource {
             template.check_at(input, given, &["resource", name], diags);
         }

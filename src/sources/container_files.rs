@@ -15,14 +15,16 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
-use crate::config::units::Size;
+use crate::config::units::{Interval, Size};
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Origin, Schema, SharedOrigin};
 use crate::input::file_reader::{
-    self, ContainerLog, FilePosition, FileTarget, PathsProvider, container_seed,
+    self, ContainerLog, FilePosition, FileTarget, PathsProvider, ReadOptions, container_seed,
 };
 use crate::input::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
+
+pub(super) use metadata::{container_origin, docker_origin};
 
 /// Maximum number of containers that a warning names.
 const MAX_LISTED: usize = 10;
@@ -53,6 +55,12 @@ pub struct ContainerFilesSettings {
     /// value. Containers whose labels are unknown, as in Kubernetes, do not match.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
+    /// Keep each line as it is, including a container engine's framing or a tool's prefix.
+    #[serde(default)]
+    pub verbatim: bool,
+    /// Skip the existing lines of a file that was last modified longer ago than this when it is first found, such as
+    /// `48h`. Lines added later are read.
+    pub ignore_older: Option<Interval>,
     /// Maximum line length, from `128KiB` to `64MiB`. Longer lines are truncated, marked and counted.
     #[serde(default = "longest")]
     pub longest_line: Size,
@@ -80,7 +88,14 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     if names.len() < settings.names.len() {
         return None;
     }
-    Some(Box::new(ContainerFiles { paths: paths?, names, labels: settings.labels, max_line_bytes: longest? }))
+    let options = ReadOptions::new(settings.verbatim, settings.ignore_older);
+    Some(Box::new(ContainerFiles {
+        paths: paths?,
+        names,
+        labels: settings.labels,
+        options,
+        max_line_bytes: longest?,
+    }))
 }
 
 /// The `container_files` source.
@@ -89,6 +104,7 @@ pub struct ContainerFiles {
     paths: PathPatterns,
     names: Vec<Pattern>,
     labels: BTreeMap<String, String>,
+    options: ReadOptions,
     max_line_bytes: usize,
 }
 
@@ -191,6 +207,10 @@ impl PathsProvider for ContainerFiles {
             backlog: None,
             tracks_streams: false,
         })
+    }
+
+    fn options(&self) -> ReadOptions {
+        self.options
     }
 
     fn path_of(&self, _key: &str, position: &Value) -> Option<PathBuf> {

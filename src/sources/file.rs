@@ -12,11 +12,12 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
-use crate::config::units::Size;
+use super::container_files::docker_origin;
+use crate::config::units::{Interval, Size};
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Origin, Schema, SharedOrigin};
 use crate::input::decode::template_of;
-use crate::input::file_reader::{self, FilePosition, FileTarget, PathsProvider};
+use crate::input::file_reader::{self, FilePosition, FileTarget, PathsProvider, ReadOptions};
 use crate::input::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
 
@@ -46,6 +47,15 @@ pub struct FileSettings {
     pub follow: bool,
     /// Deployment name for lines that do not carry one.
     pub deployment: Option<String>,
+    /// Give a file in the directory of a Docker container that container's name, id, image and labels.
+    #[serde(default)]
+    pub docker_metadata: bool,
+    /// Keep each line as it is, including a container engine's framing or a tool's prefix.
+    #[serde(default)]
+    pub verbatim: bool,
+    /// Skip the existing lines of a file that was last modified longer ago than this when it is first found, such as
+    /// `48h`. Lines added later are read.
+    pub ignore_older: Option<Interval>,
     /// Maximum line length, from `128KiB` to `64MiB`. Longer lines are truncated, marked and counted.
     #[serde(default = "longest")]
     pub longest_line: Size,
@@ -57,9 +67,13 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     let paths =
         PathPatterns::from_settings(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));
     Some(Box::new(FileSource {
-        paths: paths?,
+        files: GlobPaths {
+            paths: paths?,
+            deployment: settings.deployment,
+            docker_metadata: settings.docker_metadata,
+            options: ReadOptions::new(settings.verbatim, settings.ignore_older),
+        },
         follow: settings.follow,
-        deployment: settings.deployment,
         max_line_bytes: longest?,
     }))
 }
@@ -67,15 +81,16 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
 /// The `file` source.
 #[derive(Debug)]
 pub struct FileSource {
-    paths: PathPatterns,
+    files: GlobPaths,
     follow: bool,
-    deployment: Option<String>,
     max_line_bytes: usize,
 }
 
 impl Source for FileSource {
     fn schema(&self) -> Schema {
-        text_schema("file")
+        let mut schema = text_schema("file");
+        schema.without_containers = !self.files.docker_metadata;
+        schema
     }
 
     fn resumes(&self) -> bool {
@@ -83,11 +98,11 @@ impl Source for FileSource {
     }
 
     fn matching_pattern(&self, path: &Path) -> Option<&str> {
-        self.paths.matching_pattern(path)
+        self.files.paths.matching_pattern(path)
     }
 
     fn selection_warning(&self) -> Option<String> {
-        self.paths.exclusion_warning()
+        self.files.paths.exclusion_warning()
     }
 
     fn run(
@@ -97,9 +112,9 @@ impl Source for FileSource {
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
         mode.once |= !self.follow;
-        let missing = self.paths.missing();
+        let missing = self.files.paths.missing();
         // A missing file with a saved position may continue in a rotated file.
-        if mode.once && missing.len() == self.paths.count() && sender.unclaimed().is_empty() {
+        if mode.once && missing.len() == self.files.paths.count() && sender.unclaimed().is_empty() {
             let message = missing.iter().map(|name| describe_missing(name)).collect::<Vec<_>>().join("; ");
             sender.ready();
             return Box::pin(async { Err(SourceError::Nothing(message)) });
@@ -117,9 +132,9 @@ impl Source for FileSource {
         if let Some(warning) = self.selection_warning() {
             tracing::warn!("{warning}");
         }
-        let patterns = self.paths.describe();
+        let patterns = self.files.paths.describe();
         let longest = self.max_line_bytes;
-        let finder = GlobPaths { paths: self.paths, deployment: self.deployment };
+        let finder = self.files;
         Box::pin(async move {
             let handle = Handle::current();
             let task = move || {
@@ -148,9 +163,12 @@ fn describe_missing(name: &str) -> String {
 }
 
 /// The files that the source's patterns match.
+#[derive(Debug)]
 pub(crate) struct GlobPaths {
     pub(crate) paths: PathPatterns,
     pub(crate) deployment: Option<String>,
+    pub(crate) docker_metadata: bool,
+    pub(crate) options: ReadOptions,
 }
 
 impl PathsProvider for GlobPaths {
@@ -170,11 +188,12 @@ impl PathsProvider for GlobPaths {
         let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
         let named = template_of(&stem).is_some().then_some(stem);
         let deployment = self.deployment.clone().or(named);
-        let origin = Origin {
+        let container = self.docker_metadata.then(|| docker_origin(path)).flatten();
+        let origin = container.unwrap_or_else(|| Origin {
             template: deployment.as_deref().and_then(template_of).map(str::to_owned),
             deployment,
             ..Origin::default()
-        };
+        });
         let key: Arc<str> = path.to_string_lossy().into();
         Some(FileTarget {
             path: path.into(),
@@ -185,6 +204,10 @@ impl PathsProvider for GlobPaths {
             tracks_streams: false,
             container: None,
         })
+    }
+
+    fn options(&self) -> ReadOptions {
+        self.options
     }
 
     fn path_of(&self, _key: &str, position: &Value) -> Option<PathBuf> {

@@ -25,7 +25,7 @@ use crate::input::receiver::{
     BodyLines, Protocol, Receiver, ReceiverSettings, Refusal, max_requests, read_timeout,
 };
 use crate::input::{
-    DynDecoder, RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema,
+    DynDecoder, RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, stream_schema,
 };
 use crate::net::http_server::{ServerResponse, response};
 
@@ -140,7 +140,7 @@ struct Http {
 
 impl Source for Http {
     fn schema(&self) -> Schema {
-        text_schema("http")
+        stream_schema("http")
     }
 
     fn acknowledges(&self) -> bool {
@@ -213,6 +213,7 @@ impl Protocol for LineProtocol {
         let partition = PartitionId {
             key: format!("http/{slot}"),
             name: format!("http {}", self.listen),
+            path: None,
             identity: Identity::Stream,
             origin: SharedOrigin::new(origin),
         };

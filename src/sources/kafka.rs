@@ -22,7 +22,7 @@ use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Origin, Schema, SharedOrigin};
 use crate::input::decode::template_of;
 use crate::input::path_patterns::{longest, validate_line_limit};
-use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
+use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, stream_schema};
 
 mod connection;
 mod consumer;
@@ -143,7 +143,7 @@ pub struct Kafka {
 
 impl Source for Kafka {
     fn schema(&self) -> Schema {
-        text_schema("kafka")
+        stream_schema("kafka")
     }
 
     fn resumes(&self) -> bool {

@@ -145,7 +145,7 @@ impl Source for OtlpSource {
         schema.set_labels(KIND.name);
         schema.mark_parsed();
         schema.parsed_by_source = true;
-        schema.open = true;
+        (schema.open, schema.without_files) = (true, true);
         schema
     }
 
@@ -229,7 +229,7 @@ impl Protocol for ExportProtocol {
     fn partition(&self, _slot: usize) -> (PartitionId, Arc<dyn DynDecoder>) {
         let (key, name) = (KIND.name.to_owned(), format!("otlp {}", self.listen));
         (
-            PartitionId { key, name, identity: Identity::Record, origin: Arc::default() },
+            PartitionId { key, name, path: None, identity: Identity::Record, origin: Arc::default() },
             Arc::new(decoder::OtlpDecoder { containers: self.containers.clone() }),
         )
     }

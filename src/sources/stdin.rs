@@ -27,7 +27,7 @@ use crate::input::idle_timer::IdleTimer;
 use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::{
     PartitionSender, PartitionStart, RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender,
-    text_schema,
+    stream_schema,
 };
 use crate::lexer::date_order::DateOrders;
 
@@ -50,6 +50,9 @@ pub struct StdinSettings {
     pub id: Option<String>,
     /// Deployment name for lines that do not carry one.
     pub deployment: Option<String>,
+    /// Keep each line as it is, including a container engine's framing or a tool's prefix.
+    #[serde(default)]
+    pub verbatim: bool,
     /// Maximum line length, from `128KiB` to `64MiB`. Longer lines are truncated, marked and counted.
     #[serde(default = "longest")]
     pub longest_line: Size,
@@ -70,7 +73,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     let settings: StdinSettings = given.read(diags)?;
     let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line)?;
-    Some(Box::new(Stdin { id: settings.id, deployment: settings.deployment, max_line_bytes: longest }))
+    let StdinSettings { id, deployment, verbatim, .. } = settings;
+    Some(Box::new(Stdin { id, deployment, verbatim, max_line_bytes: longest }))
 }
 
 /// The `stdin` source.
@@ -78,12 +82,13 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
 pub struct Stdin {
     id: Option<String>,
     deployment: Option<String>,
+    verbatim: bool,
     max_line_bytes: usize,
 }
 
 impl Source for Stdin {
     fn schema(&self) -> Schema {
-        text_schema("stdin")
+        stream_schema("stdin")
     }
 
     fn resumes(&self) -> bool {
@@ -307,11 +312,16 @@ impl Stdin {
         let partition = PartitionId {
             key: "stdin".to_owned(),
             name: "stdin".to_owned(),
+            path: None,
             identity: if self.id.is_some() { Identity::Content } else { Identity::Stream },
             origin: SharedOrigin::new(origin),
         };
-        let decoder =
-            sniff(head).sampling_decoder(self.max_line_bytes, || sample_dates(head, DateOrders::ANY));
+        let decoder = match self.verbatim {
+            true => sniff(head).verbatim_decoder(self.max_line_bytes),
+            false => {
+                sniff(head).sampling_decoder(self.max_line_bytes, || sample_dates(head, DateOrders::ANY))
+            }
+        };
         let decoder = if self.id.is_some() { ContentIds::wrap(decoder) } else { decoder };
         sender.open(partition, PartitionStart { decoder, saved: None, seq: 0, start: Value::Null })
     }

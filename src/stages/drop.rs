@@ -1,11 +1,11 @@
 //! `drop`: removes fields.
 //!
 //! * Removes both fields set by stages and the record's own fields.
-//! * Fields that event ids are derived from cannot be removed, so this stage never changes an id.
+//! * A row keeps the values that its id is derived from, so this stage never changes an id.
 
 use crate::config::{Diags, Settings};
 use crate::event::field::RECORD_PREFIX;
-use crate::event::{Batch, Cell, Field, FieldDemand, NO_TIME, Schema};
+use crate::event::{Batch, Cell, Field, FieldDemand, NO_TIME, RowFlags, Schema};
 use crate::expr::field_refs::{self, FieldNames};
 use crate::stages::fields::{labels, record_fields};
 
@@ -20,7 +20,7 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// The fields to remove, for example `drop: [request_id, user.email]`. A dotted name also matches a nested field.
-/// `message` and `stream` cannot be removed.
+/// `message` cannot be removed, and some sinks always write a time.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct DropSettings(FieldNames);
 
@@ -48,7 +48,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
 pub(super) fn protection_reason(name: &str) -> Option<&'static str> {
     match name {
         "message" => Some("every event has a message"),
-        "stream" | "engine_time" | "id" => Some("event ids depend on it"),
+        "engine_time" | "id" => Some("event ids depend on it"),
         "raw" => Some("dead letters and raw output need it"),
         _ => None,
     }
@@ -66,6 +66,9 @@ impl Map for Drop {
         let mut output = input.clone();
         for (field, _) in &self.fields {
             output.remove(*field, KIND.name);
+            if *field == Field::STREAM {
+                output.lost_by_joining = Some(KIND.name);
+            }
         }
         output
     }
@@ -101,7 +104,11 @@ impl Map for Drop {
 pub(super) fn clear(batch: &mut Batch, field: Field) {
     match field {
         Field::LEVEL => batch.rows.iter_mut().for_each(|row| row.level = None),
-        Field::TIMESTAMP => batch.rows.iter_mut().for_each(|row| row.timestamp = NO_TIME),
+        Field::TIMESTAMP => batch.rows.iter_mut().for_each(|row| {
+            row.timestamp = NO_TIME;
+            row.flags.set(RowFlags::TIMESTAMP_REMOVED);
+        }),
+        Field::STREAM => batch.rows.iter_mut().for_each(|row| row.flags.set(RowFlags::STREAM_REMOVED)),
         Field::DEPLOYMENT => batch.change_origins(|origin| origin.deployment = None),
         Field::TEMPLATE => batch.change_origins(|origin| origin.template = None),
         Field::CONTAINER => batch.change_origins(|origin| origin.container = None),
@@ -173,7 +180,7 @@ mod tests {
 
     #[test]
     fn id_inputs_cannot_be_dropped() {
-        for name in ["message", "stream", "raw", "id", "engine_time"] {
+        for name in ["message", "raw", "id", "engine_time"] {
             let Err(findings) = stage("drop", json!([name])) else { panic!("{name} was dropped") };
             assert!(findings[0].starts_with(&format!("`{name}` cannot be dropped")), "{findings:?}");
         }

@@ -4,16 +4,20 @@
 //! * Lookup files are read when the pipeline is checked, so errors in them are reported before it runs.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use serde_json::Value as Json;
 
 use crate::config::{Diags, Settings};
 use crate::event::batch::is_core;
 use crate::event::escape::escape_into;
-use crate::event::partition::{Identity, Origin};
-use crate::event::{Batch, Cell, Column, Constant, Field, FieldType, Presence, Schema, Value};
+use crate::event::partition::Origin;
+use crate::event::{
+    Batch, Cell, Column, Constant, Field, FieldType, Nanos, Presence, Schema, Value, unix_now,
+};
 
-use super::{Map, Stage, StageKind};
+use super::fields::field_writer::FieldWriter;
+use super::{Map, Stage, StageKind, dedot};
 use crate::expr::prefilter::{PushdownHint, StageLiterals};
 
 mod csv;
@@ -49,12 +53,23 @@ pub struct EnrichSettings {
     /// The container's labels, as `labels`.
     #[serde(default)]
     labels: bool,
+    /// The name of a field for the container's labels, with `_` for the dots in their names.
+    #[serde(default)]
+    labels_into: Option<String>,
     /// The hostname of the machine that runs mcpp, as `host`.
     #[serde(default)]
     host: bool,
-    /// The path of the file that a `file` source read, as `log.file.path`.
+    /// The path of the file that the event was read from, as `log.file.path`. A container read through the API has
+    /// none.
     #[serde(default)]
     path: bool,
+    /// The offset of the event's first line in that file, as `log.offset`.
+    #[serde(default)]
+    offset: bool,
+    /// The running mcpp, as `agent.type`, `agent.version`, `agent.name`, `agent.hostname`, `agent.id` (the same for one
+    /// hostname) and `agent.ephemeral_id` (new at each start).
+    #[serde(default)]
+    agent: bool,
     /// Constant fields to add to every event. A record field of the same name becomes `record.NAME`.
     #[serde(default)]
     fields: BTreeMap<String, Json>,
@@ -66,9 +81,13 @@ pub struct EnrichSettings {
 /// The field that `path` sets.
 const PATH_FIELD: &str = "log.file.path";
 
+/// The field that `offset` sets.
+const OFFSET_FIELD: &str = "log.offset";
+
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let config: EnrichSettings = settings.read(diags)?;
-    let mut constants = Vec::new();
+    let host = hostname::get().unwrap_or_default().to_string_lossy().into_owned();
+    let mut constants = if config.agent { agent_fields(&host) } else { Vec::new() };
     let mut names = OriginNames::default();
     for (name, json) in &config.fields {
         match name.as_str() {
@@ -84,8 +103,18 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             },
         }
     }
+    if let Some(name) =
+        config.labels_into.as_ref().filter(|name| name.is_empty() || Field::named(name).known().is_some())
+    {
+        let help = Some("choose a name that is not built in".to_owned());
+        diags.error(
+            settings.range_at(&["labels_into"]),
+            format!("`{name}` cannot hold the labels"),
+            "invalid target",
+            help,
+        );
+    }
     if config.host {
-        let host = hostname::get().unwrap_or_default().to_string_lossy().into_owned();
         constants.push((Field::HOST, Constant::Text(host.into())));
     }
     let table = match &config.lookup {
@@ -93,6 +122,23 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         None => None,
     };
     Some(Stage::Map(Box::new(Enrich { config, constants, names, table })))
+}
+
+fn agent_fields(host: &str) -> Vec<(Field, Constant)> {
+    static STARTED: LazyLock<Nanos> = LazyLock::new(unix_now);
+    let uuid = |text: &str| {
+        let digits = format!("{:032x}", xxhash_rust::xxh3::xxh3_128(text.as_bytes()));
+        [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &digits[part]).join("-")
+    };
+    let fields = [
+        ("agent.type", "mcpp"),
+        ("agent.version", env!("CARGO_PKG_VERSION")),
+        ("agent.name", host),
+        ("agent.hostname", host),
+        ("agent.id", &uuid(host)),
+        ("agent.ephemeral_id", &uuid(&format!("{host} {}", *STARTED))),
+    ];
+    fields.map(|(name, value)| (Field::named(name), Constant::Text(value.into()))).into()
 }
 
 fn text_of(json: &Json) -> Option<String> {
@@ -162,8 +208,34 @@ impl Map for Enrich {
                 output.remove(field, KIND.name);
             }
         }
-        if self.config.path {
-            output.set(Field::named(PATH_FIELD), FieldType::Text, Presence::Maybe, "enrich");
+        let EnrichSettings { path, offset, image, labels, .. } = self.config;
+        for (key, is_futile, sources) in [
+            ("path", path && input.without_files, "files"),
+            ("offset", offset && input.without_files, "files"),
+            ("image", image && input.without_containers, "containers"),
+            ("labels", labels && input.without_containers, "containers"),
+            ("labels_into", self.config.labels_into.is_some() && input.without_containers, "containers"),
+        ] {
+            if is_futile {
+                let help = Some("remove it, or use the source `docker` or `container_files`".to_owned());
+                diags.warning(
+                    settings.key_at(&[key]),
+                    format!("`{key}` adds nothing: no source reads {sources}"),
+                    "no effect",
+                    help,
+                );
+            }
+        }
+        if let Some(name) = &self.config.labels_into {
+            output.set(Field::named(name), FieldType::Json, Presence::Maybe, "enrich");
+            (output.open, output.lost_by_joining) = (true, Some(KIND.name));
+        }
+        for (name, ty, wanted) in
+            [(PATH_FIELD, FieldType::Text, path), (OFFSET_FIELD, FieldType::Int, offset)]
+        {
+            if wanted {
+                output.set(Field::named(name), ty, Presence::Maybe, "enrich");
+            }
         }
         for (field, wanted) in [(Field::IMAGE, self.config.image), (Field::LABELS, self.config.labels)] {
             if wanted {
@@ -182,9 +254,19 @@ impl Map for Enrich {
         if let Some(table) = &self.table {
             table.apply(batch);
         }
-        if self.config.path && batch.partition.identity == Identity::File {
-            let path = Constant::Text(batch.partition.name.as_str().into());
-            set_from_origin(batch, Field::named(PATH_FIELD), |_| Some(path.clone()));
+        if let Some(path) = batch.partition.path.clone() {
+            if self.config.path {
+                batch.set_column(
+                    Field::named(PATH_FIELD),
+                    Column::All(Constant::Text(path.to_string_lossy().into())),
+                );
+            }
+            if self.config.offset {
+                let offsets = (0..)
+                    .zip(&batch.rows)
+                    .filter_map(|(at, row)| Some((at, Cell::Int(row.offset.get()?.cast_signed()))));
+                batch.set_column(Field::named(OFFSET_FIELD), Column::Sparse(offsets.collect()));
+            }
         }
         if self.config.image {
             set_from_origin(batch, Field::IMAGE, |origin| {
@@ -193,8 +275,11 @@ impl Map for Enrich {
         }
         if self.config.labels {
             set_from_origin(batch, Field::LABELS, |origin| {
-                (!origin.labels.is_empty()).then(|| Constant::Json(labels_json(origin).into()))
+                (!origin.labels.is_empty()).then(|| Constant::Json(labels_json(&origin.labels).into()))
             });
+        }
+        if let Some(name) = &self.config.labels_into {
+            write_flat_labels(batch, Field::named(name));
         }
         for (field, constant) in &self.constants {
             batch.set_column(*field, Column::All(constant.clone()));
@@ -245,9 +330,24 @@ fn cell(batch: &mut Batch, constant: &Constant) -> Cell {
     }
 }
 
-fn labels_json(origin: &Origin) -> String {
+/// Stores the labels as a record field, so that later stages can read and remove its members.
+fn write_flat_labels(batch: &mut Batch, field: Field) {
+    let (writer, mut cells) = (FieldWriter::new(batch, field), vec![None; batch.origins.len()]);
+    for row in 0..batch.rows.len() {
+        let origin = usize::from(batch.rows[row].origin);
+        if batch.rows[row].alive() && !batch.origins[origin].origin.labels.is_empty() {
+            let cell = *cells[origin].get_or_insert_with(|| {
+                let labels = dedot::rename_labels(&batch.origins[origin].origin.labels, "_");
+                Cell::Json(batch.text.push(labels_json(&labels).as_bytes()))
+            });
+            writer.write(batch, row, cell);
+        }
+    }
+}
+
+fn labels_json(labels: &[(String, String)]) -> String {
     let mut out = vec![b'{'];
-    for (at, (name, value)) in origin.labels.iter().enumerate() {
+    for (at, (name, value)) in labels.iter().enumerate() {
         out.extend_from_slice(if at == 0 { b"\"" } else { b",\"" });
         escape_into(name.as_bytes(), &mut out);
         out.extend_from_slice(b"\":\"");

@@ -6,4 +6,5 @@ pub mod key_aliases;
 pub mod key_limit;
 pub mod keyed_state;
 pub mod labels;
+pub mod miss_watch;
 pub mod record_fields;

@@ -79,6 +79,8 @@ pub struct Filter {
     also: Option<Expr>,
     /// Path of the condition in the settings.
     path: &'static [&'static str],
+    /// Another sink takes the events that do not match.
+    has_fallback: bool,
 }
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
@@ -140,6 +142,11 @@ impl Filter {
             diags.error(settings.range(), "this filter keeps everything", "nothing to look for", help);
         }
         (diags.findings.len() == before).then_some(filter)
+    }
+
+    /// Declares that another sink takes the other events, so that none is dropped by mistake.
+    pub fn with_fallback(self) -> Filter {
+        Filter { has_fallback: true, ..self }
     }
 
     /// Whether a row passes the filter.
@@ -247,7 +254,9 @@ impl Map for Filter {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         if let Some(condition) = &self.condition {
             report(condition.check(input), settings, self.path, diags);
-            report(condition.check_missing(self.also.as_ref(), input), settings, self.path, diags);
+            if !self.has_fallback {
+                report(condition.check_missing(self.also.as_ref(), input), settings, self.path, diags);
+            }
         }
         if let Some(also) = &self.also {
             report(also.check(input), settings, ALSO, diags);
@@ -255,7 +264,7 @@ impl Map for Filter {
         let mut output = input.to_filtered();
         if let (Some(condition), None) = (&self.condition, &self.also) {
             let required = condition.required();
-            if input.partly_parsed && required.contains(&Field::LEVEL) {
+            if input.partly_parsed && !self.has_fallback && required.contains(&Field::LEVEL) {
                 let help = Some("give each source its own `parse`".to_owned());
                 diags.warning(
                     settings.range_at(self.path),
@@ -320,6 +329,7 @@ mod tests {
         let partition = PartitionId {
             key: "s/p".into(),
             name: "p".into(),
+            path: None,
             identity: Identity::Stream,
             origin: SharedOrigin::new(Default::default()),
         };

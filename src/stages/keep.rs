@@ -21,7 +21,7 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// The only fields to keep, for example `keep: [level, deployment, tool.name]`. `timestamp`, `message` and `stream` are
-/// always kept.
+/// always kept; `drop` removes the first and the last.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct KeepSettings(FieldNames);
 
@@ -55,6 +55,9 @@ impl Map for Keep {
         (output.filtered, output.parsed) = (input.filtered, input.parsed);
         (output.conditional, output.lost_by_joining) = (input.conditional, input.lost_by_joining);
         (output.partly_parsed, output.edited_by) = (input.partly_parsed, input.parsed.then_some(KIND.name));
+        if let Some(by) = input.removed_by(Field::TIMESTAMP.name()) {
+            output.remove(Field::TIMESTAMP, by);
+        }
         if self.keeps(Field::LABELS) {
             output.copy_labels(input);
         }

@@ -30,7 +30,8 @@ pub use literal_filter::LiteralFilter;
 pub use settings::{DateOrder, Multiline, ParseOptions, ParseSettings};
 pub use state::ParseState;
 
-use super::{Scan, Stage, StageKind};
+use super::{Scan, Stage, StageKind, rename};
+use crate::config::diagnostic::regex_error;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 use crate::event::time_resolution::DefaultZone;
@@ -67,6 +68,8 @@ pub struct Parse {
     multiline: Multiline,
     /// The pattern of a custom multiline rule.
     line_pattern: Option<Regex>,
+    /// Matches a line that joins the open record and ends it, whatever the rule says.
+    flush_pattern: Option<Regex>,
     prefilter: Option<LiteralFilter>,
     /// Levels that no downstream stage needs. Their records are dropped unless they match the prefilter.
     dropped_levels: Levels,
@@ -85,6 +88,7 @@ impl Default for Parse {
             max_record: DEFAULT_MAX_RECORD,
             multiline: Multiline::Auto,
             line_pattern: None,
+            flush_pattern: None,
             prefilter: None,
             dropped_levels: Levels::default(),
             explicit_multiline: false,
@@ -178,20 +182,29 @@ impl Parse {
                 );
             }
         }
+        let mut compile = |path: &[&str], pattern: &str| {
+            let report = |error: &regex::Error| {
+                let (message, help) = regex_error(error);
+                diags.error(settings.range_at(path), message, "this pattern", help);
+            };
+            Regex::new(pattern).inspect_err(report).ok()
+        };
         if let Some(multiline) = map.multiline {
-            if let Some((key, pattern)) = multiline.pattern() {
-                match Regex::new(pattern) {
-                    Ok(regex) => parse.line_pattern = Some(regex),
-                    Err(error) => diags.error(
-                        settings.range_at(&["multiline", key]),
-                        error.to_string().lines().last().unwrap_or("invalid regular expression").to_owned(),
-                        "this regular expression",
-                        None,
-                    ),
-                }
-            }
+            parse.line_pattern =
+                multiline.pattern().and_then(|(key, pattern)| compile(&["multiline", key], pattern));
             parse.explicit_multiline = !matches!(multiline, Multiline::Off);
             parse.multiline = multiline;
+        }
+        parse.flush_pattern =
+            map.flush_pattern.as_ref().and_then(|pattern| compile(&["flush_pattern"], pattern));
+        if map.flush_pattern.is_some() && parse.multiline.pattern().is_none() {
+            let help = Some("add one, such as `multiline: { start: REGEX }`".to_owned());
+            diags.error(
+                settings.key_at(&["flush_pattern"]),
+                "`flush_pattern` needs a multiline rule",
+                "here",
+                help,
+            );
         }
         let is_valid = !diags.has_errors_after(before);
         is_valid.then_some(parse)
@@ -200,7 +213,7 @@ impl Parse {
     /// Reports a position in the pipeline at which lines cannot be joined.
     fn check_joining(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
         if input.conditional && !matches!(self.multiline, Multiline::Off) {
-            let help = "put a `parse` before `when`, or write `multiline: off`";
+            let help = "put a `parse` before `when`, write `multiline: off`, or test only the container and `stream`";
             diags.error(
                 settings.range(),
                 "`parse` cannot join lines inside `when`",
@@ -211,6 +224,11 @@ impl Parse {
             let message = format!("this stage discards the results of the earlier `{kind}`");
             let help = "put `parse` first; if sources have `stages:`, give each source its own `parse`";
             diags.error(settings.range(), message, format!("after `{kind}`"), Some(help.into()));
+        } else if let Some(kind) = input.removed_by(Field::TIMESTAMP.name()).or_else(|| {
+            input.iter().any(|field| field.from == rename::KIND.name).then_some(rename::KIND.name)
+        }) {
+            let (message, help) = (format!("this stage undoes the earlier `{kind}`"), "put `parse` first");
+            diags.warning(settings.range(), message, format!("after `{kind}`"), Some(help.into()));
         }
     }
 

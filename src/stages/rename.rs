@@ -14,6 +14,7 @@ use crate::event::{
 use crate::expr::field_refs;
 use crate::stages::fields::field_writer::{as_level, as_time, read_only_reason};
 use crate::stages::fields::labels;
+use crate::stages::fields::miss_watch::MissWatch;
 use crate::stages::fields::record_fields::{self, RecordFieldRef};
 
 use super::drop::{clear, protection_reason};
@@ -50,7 +51,12 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             diags.error(range, format!("two fields are renamed to `{new}`"), "duplicate", None);
             continue;
         }
-        renames.push(Rename { from: Field::named(&old), to: Field::named(&new), old, new });
+        let from = Field::named(&old);
+        // The prefix declares a field that only some records have.
+        let watch = (!old.starts_with(RECORD_PREFIX)).then(|| {
+            MissWatch::new(from, format!("`rename` has not set `{new}`: no event so far has a field `{old}`"))
+        });
+        renames.push(Rename { from, to: Field::named(&new), old, new, watch });
     }
     Some(Stage::Map(Box::new(Renames(renames))))
 }
@@ -67,6 +73,7 @@ struct Rename {
     new: String,
     from: Field,
     to: Field,
+    watch: Option<MissWatch>,
 }
 
 struct Renames(Vec<Rename>);
@@ -99,6 +106,9 @@ impl Map for Renames {
             };
             types.push((rename, ty, presence));
             output.remove(rename.from, KIND.name);
+            if rename.from == Field::STREAM {
+                output.lost_by_joining = Some(KIND.name);
+            }
         }
         for (rename, ty, presence) in types {
             output.set(rename.to, ty, presence, "rename");
@@ -107,6 +117,7 @@ impl Map for Renames {
     }
 
     fn apply(&self, batch: &mut Batch) {
+        self.0.iter().flat_map(|rename| &rename.watch).for_each(|watch| watch.observe(batch));
         let assigned: Vec<Vec<(u32, Cell)>> = self.0.iter().map(|r| take_assigned(batch, r.from)).collect();
         let into_pairs: Vec<Option<Span>> = self.0.iter().map(|r| prepare_target(batch, r)).collect();
         let mut locations: Vec<Option<RecordFieldRef>> = Vec::new();
@@ -293,6 +304,9 @@ fn take_assigned(batch: &mut Batch, field: Field) -> Vec<(u32, Cell)> {
         let cell = match field {
             Field::LEVEL => r.level.map_or(Cell::Missing, Cell::Level),
             Field::TIMESTAMP if r.timestamp != NO_TIME => Cell::Time(r.timestamp),
+            Field::STREAM => {
+                r.written_stream().map_or(Cell::Missing, |name| Cell::Text(batch.text.push(name.as_bytes())))
+            }
             _ if is_origin_field => *names[usize::from(r.origin)].get_or_insert_with(|| {
                 let Value::Text(name) = batch.value(row, field) else { return Cell::Missing };
                 let name = name.to_vec();

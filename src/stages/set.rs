@@ -7,9 +7,9 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::fields::field_writer::{FieldWriter, read_only_reason};
+use super::fields::miss_watch::MissWatch;
 use super::fields::record_fields;
 use super::{Map, Stage, StageKind};
 use crate::config::document::NodeValue;
@@ -29,9 +29,6 @@ pub const KIND: StageKind = StageKind {
 
 /// Maximum derived text of a batch. Only huge constants on tiny lines reach it.
 const MAX_SIDE_LEN: usize = 256 << 20;
-
-/// A copied field that this many events lack, before any has it, is probably text without quotes.
-const MISSES_BEFORE_WARNING: usize = 100;
 
 thread_local! {
     /// Per-lane buffers for evaluation and for the result.
@@ -109,8 +106,8 @@ struct Assignment {
     value: ValueExpr,
     /// The expression reads the field that it sets, as when masking it.
     is_update: bool,
-    /// The number of events that lacked a copied field before the first one had it.
-    initial_misses: AtomicUsize,
+    /// Set if the expression only names a field, which may be text without its quotes: `env: production`.
+    copied: Option<MissWatch>,
     /// Set once a type miss was logged.
     warned: OnceLock<()>,
 }
@@ -119,32 +116,12 @@ impl Assignment {
     fn new(field: Field, value: ValueExpr) -> Assignment {
         let mut demand = FieldDemand::default();
         value.add_demand(&mut demand);
-        Assignment {
-            field,
-            value,
-            is_update: demand.reads(field),
-            initial_misses: AtomicUsize::new(0),
-            warned: OnceLock::new(),
-        }
-    }
-
-    /// Warns once about `env: production` if the first events have no field `production`.
-    fn watch_copied_field(&self, batch: &Batch) {
-        if self.initial_misses.load(Ordering::Relaxed) >= MISSES_BEFORE_WARNING {
-            return;
-        }
-        let Some(field) = self.value.as_bare_field().filter(|field| field.known().is_none()) else { return };
-        if batch.alive().any(|row| batch.value(row, field) != Value::Missing) {
-            return self.initial_misses.store(MISSES_BEFORE_WARNING, Ordering::Relaxed);
-        }
-        let misses = batch.alive().count();
-        let before = self.initial_misses.fetch_add(misses, Ordering::Relaxed);
-        if before < MISSES_BEFORE_WARNING && before + misses >= MISSES_BEFORE_WARNING {
-            let (name, word) = (self.field.name(), field.name());
-            tracing::warn!(
-                "`set` has no value for `{name}`: no event so far has a field `{word}`; write '\"{word}\"' for the text"
-            );
-        }
+        let copied = value.as_bare_field().filter(|copied| copied.known().is_none() && !copied.is_pattern()).map(|copied| {
+            let (name, word) = (field.name(), copied.name());
+            let warning = format!("`set` has no value for `{name}`: no event so far has a field `{word}`; write '\"{word}\"' for the text");
+            MissWatch::new(copied, warning)
+        });
+        Assignment { field, value, is_update: demand.reads(field), copied, warned: OnceLock::new() }
     }
 
     /// Writes an update to where the name was read from, so that the old value does not remain under another name.
@@ -257,7 +234,7 @@ impl Map for Set {
                 }
             }
         });
-        self.0.iter().for_each(|assignment| assignment.watch_copied_field(batch));
+        self.0.iter().flat_map(|assignment| &assignment.copied).for_each(|watch| watch.observe(batch));
     }
 
     fn pushdown_hint(&self, _input: &Schema, _stage_literals: StageLiterals<'_>) -> PushdownHint {

@@ -24,6 +24,7 @@ pub fn partition() -> Arc<PartitionId> {
     Arc::new(PartitionId {
         key: "test/demo".into(),
         name: "demo".into(),
+        path: None,
         identity: Identity::Container,
         origin: SharedOrigin::new(origin),
     })

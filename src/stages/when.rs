@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::{DynScan, Map, Stage, StageKind, UNKNOWN, filter};
 use crate::config::{Diags, Settings};
-use crate::event::{Batch, DynStageState, EventKey, FieldDemand, FlushReason, NO_TIME, Nanos, Schema};
+use crate::event::{Batch, DynStageState, EventKey, Field, FieldDemand, FlushReason, NO_TIME, Nanos, Schema};
 use crate::expr::prefilter::{PushdownHint, RequiredLiterals, StageLiterals};
 use crate::expr::{EvalScratch, Expr};
 use hidden_rows::HiddenRows;
@@ -48,6 +48,15 @@ pub fn condition(settings: &Settings<'_>, diags: &mut Diags) -> Option<Expr> {
     Expr::from_setting(&text, settings, &[], diags)
 }
 
+/// Whether the condition has one result for all lines of a container's stream. Nested stages may then join lines.
+pub fn selects_whole_logs(condition: &Expr, input: &Schema) -> bool {
+    const ORIGIN: [Field; 6] =
+        [Field::DEPLOYMENT, Field::TEMPLATE, Field::CONTAINER, Field::IMAGE, Field::LABELS, Field::STREAM];
+    // A parsed record may have its own field of such a name.
+    let mut fields = condition.field_names().into_iter().map(|(name, _)| Field::named(name));
+    !input.open && fields.all(|field| ORIGIN.contains(&field) || field.is_label())
+}
+
 /// Combines the checked stages of `stages:` and `else:`, none of them an aggregator. `output` is the schema after them.
 pub fn assemble(condition: Expr, [mut stages, others]: [Vec<Stage>; 2], output: Schema) -> Stage {
     let paths = [0..stages.len(), stages.len()..stages.len() + others.len()];
@@ -58,6 +67,12 @@ pub fn assemble(condition: Expr, [mut stages, others]: [Vec<Stage>; 2], output: 
     } else {
         Stage::Scan(when)
     }
+}
+
+/// Combines checked stages into one that runs them for every event.
+pub fn sequence(stages: Vec<Stage>, output: Schema) -> Box<dyn DynScan> {
+    let (condition, end) = (Expr::none_of(Vec::new()), stages.len());
+    Box::new(When { condition, stages, paths: [0..end, end..end], output })
 }
 
 struct When {

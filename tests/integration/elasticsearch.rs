@@ -751,3 +751,27 @@ fn unrelated_server_is_not_mistaken_for_elasticsearch() {
         assert!(done.text().contains(part), "{}", done.text());
     }
 }
+
+#[test]
+fn fields_with_ecs_names_are_stored_under_them() {
+    let servers = both();
+    for (search, format) in servers.iter().flat_map(|search| [(search, "flat"), (search, "ecs")]) {
+        let (dir, indices) = (test_dir(), search.indices("names"));
+        write_file(dir.path(), "in.log", "{\"msg\":\"paid\",\"who\":\"ada\",\"event.action\":\"forged\"}\n");
+        let stages = r#"[ set: { event.dataset: '"shop"', service.name: '"api"', host.ip: '"10.0.0.1"' }, rename: { who: user.name } ]"#;
+        let settings = format!("endpoints: ['{}'], index: {}, format: {format}", search.url(), indices.name);
+        let file = pipeline(dir.path(), &settings, &format!("    stages: {stages}"));
+        let output = run(dir.path(), &file).args(["--once"]).output().assert_code(0);
+        assert_eq!(output.stderr.contains("stored as `record.host.ip`"), format == "flat");
+        assert_eq!(search.count(&indices.name), 1);
+        for (query, count) in [
+            ("event.dataset:shop", 1),
+            ("service.name:api", 1),
+            ("user.name:ada", 1),
+            ("event.action:forged", 0),
+        ] {
+            let (_, found) = search.request("GET", &format!("{}/_count?q={query}", indices.name), None);
+            assert_eq!(found["count"], count, "{format}: {query}");
+        }
+    }
+}

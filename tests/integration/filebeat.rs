@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 
 use crate::harness::lumberjack::Lumberjack;
 use crate::harness::mock_server::{HttpReply, MockServer};
-use crate::harness::search::opensearch;
+use crate::harness::search::{both, opensearch};
 use crate::harness::services::{docker, unique};
 use crate::harness::{Mcpp, TestDir, append, mcpp, test_dir, wait_until, write_file};
 
 /// Removes the fields that depend on the machine.
-const DROP_METADATA: &str = "drop_fields.fields: [agent, ecs, host, input, log.file]";
+const DROP_METADATA: &str = "drop_fields.fields: [agent, ecs, host, input, log.file, log.offset]";
 
 fn setup(config: &str, log: &str) -> TestDir {
     let dir = test_dir();
@@ -35,8 +35,12 @@ fn events(options: &str, log: &str) -> Value {
 
 /// The events of a Docker container that wrote two lines to stderr and a JSON object to stdout.
 fn container_events(options: &str) -> Value {
+    container_events_at("lib/docker/containers", options)
+}
+
+fn container_events_at(root: &str, options: &str) -> Value {
     let (dir, id) = (test_dir(), "a".repeat(64));
-    let home = dir.path().join("lib/docker/containers").join(&id);
+    let home = dir.path().join(root).join(&id);
     std::fs::create_dir_all(&home).unwrap();
     let line = |(stream, text): (&str, &str)| {
         format!("{}\n", json!({ "log": text, "stream": stream, "time": "2021-01-02T03:04:05Z" }))
@@ -46,7 +50,7 @@ fn container_events(options: &str) -> Value {
     let labels = json!({ "my.team": "ops", "com.example.api_key": "k", "app.tier": "web" });
     let config = json!({ "ID": id, "Name": "/shop", "Config": { "Image": "shop:1", "Labels": labels } });
     write_file(&home, "config.v2.json", config.to_string());
-    events_in(&dir, &format!("paths: ['lib/docker/containers/*/*.log'], {options}"))
+    events_in(&dir, &format!("paths: ['{root}/*/*.log'], {options}"))
 }
 
 fn events_in(dir: &TestDir, input: &str) -> Value {
@@ -377,16 +381,193 @@ fn a_line_too_long_for_replace_is_not_sent_unmasked() {
 }
 
 #[test]
-fn a_log_input_on_dockers_files_has_the_line_in_log() {
-    let options = "json: { message_key: log, keys_under_root: true }, exclude_lines: [failed], processors: [
-        drop_event.when.contains.log: at, decode_json_fields: { fields: [log], target: '' },
-        drop_fields.fields: [log, pin, container, time]]";
-    assert_eq!(container_events(options), json!([{ "n": 1, "stream": "stdout" }]));
-    let nested = container_events("json.message_key: log, include_lines: [failed]");
+fn a_log_input_sees_dockers_wrapper_wherever_the_files_are_mounted() {
+    let (json, cleanup) =
+        ("json: { message_key: log, keys_under_root: true }", "drop_fields.fields: [container, time]");
+    let mask = "replace.fields: [{ field: log, pattern: 'pin.*', replacement: '*' }], drop_event.when.regexp.log: '^fa'";
+    let masked =
+        |log| json!([{ "log": log, "stream": "stderr" }, { "log": "{\"n\":1,\"*", "stream": "stdout" }]);
+    let decode = "decode_json_fields: { fields: [message], target: '' }";
+    for (options, expected) in [
+        (format!("{json}, processors: [{mask}, {cleanup}]"), masked("\tat b")),
+        (format!("processors: [{decode}, {mask}, {cleanup}, drop_fields.fields: [message]], exclude_lines: [stdout]"), json!([{ "log": "\tat b\n", "stream": "stderr" }])),
+        (
+            format!(r"{json}, multiline.pattern: '^\t', include_lines: ['b$'], processors: [{cleanup}]"),
+            json!([{ "log": "failed\n\tat b", "stream": "stderr" }]),
+        ),
+        (
+            format!("json.message_key: log, include_lines: ['failed$'], processors: [{cleanup}]"),
+            json!([{ "json": { "log": "failed", "stream": "stderr", "time": "2021-01-02T03:04:05Z" } }]),
+        ),
+        (
+            format!("{json}, include_lines: [failed], processors: [add_docker_metadata: ~,
+                rename.fields: [{{ from: log, to: message }}], include_fields.fields: [message, container.name]]"),
+            json!([{ "message": "failed", "container": { "name": "shop" } }]),
+        ),
+    ] {
+        for root in ["lib/docker/containers", "mounted"] {
+            assert_eq!(container_events_at(root, &options), expected, "{root}: {options}");
+        }
+    }
+}
+
+#[test]
+fn a_log_input_takes_lines_as_they_are() {
+    for line in
+        ["2026-01-27 | INFO | started", "2026-01-27T16:47:30.124550668Z stdout F text", "[pod/a-0/app] text"]
+    {
+        assert_eq!(
+            events("", &format!("{line}\n{line}\n")),
+            json!([{ "message": line }, { "message": line }])
+        );
+    }
+}
+
+#[test]
+fn events_have_their_file_offset_and_the_agent() {
+    let line = |text: &str| format!("2026-01-27T16:47:30.124550668Z stdout {text}\n");
+    let lines = [line("F one"), line("P t"), line("F wo"), line("F  more"), line("F three")];
+    let config = r"filebeat.inputs: [{ type: container, paths: [app.log], multiline.pattern: '^ ' }]";
+    let events = run_once(&setup(&format!("{config}\noutput.console:"), &lines.concat()), "filebeat.yml");
+    let offsets: Value = events.iter().map(|event| event["log"]["offset"].clone()).collect();
+    assert_eq!(offsets, json!([0, lines[0].len(), lines[..4].concat().len()]));
+    assert!(events[2]["log"]["file"]["path"].as_str().unwrap().ends_with("/app.log"));
+    let agent = events[2]["agent"].as_object().unwrap();
     assert_eq!(
-        nested[0]["json"],
-        json!({ "log": "failed", "stream": "stderr", "time": "2021-01-02T03:04:05.000000000Z" })
+        agent.keys().collect::<Vec<_>>(),
+        ["ephemeral_id", "hostname", "id", "name", "type", "version"]
     );
+    assert_eq!(json!([agent["type"], events[2]["ecs"]["version"]]), json!(["filebeat", "8.0.0"]));
+}
+
+#[test]
+fn multiline_records_end_by_pattern_or_count() {
+    for (options, expected) in [
+        ("pattern: '^a', negate: true, flush_pattern: '^end'", json!(["a\nb\nend", "c", "a\nd"])),
+        ("type: count, count_lines: 4", json!(["a\nb\nend\nc", "a\nd"])),
+        ("pattern: '^a', negate: true, max_lines: 2", json!(["a\nb", "a\nd"])),
+        ("pattern: '^a', negate: true, skip_newline: true", json!(["abendc", "ad"])),
+    ] {
+        let events = events(&format!("multiline: {{ {options} }}"), "a\nb\nend\nc\na\nd\n");
+        let messages: Value =
+            events.as_array().unwrap().iter().map(|event| event["message"].clone()).collect();
+        assert_eq!(messages, expected, "{options}");
+        assert_eq!(events[0]["log"]["flags"] == json!(["truncated"]), options.contains("max_lines"));
+    }
+}
+
+#[test]
+fn dissect_takes_names_from_the_line() {
+    let fields = json!({ "user": "ada", "pin": "1", "id": "abc", "rest": "d" });
+    for (prefix, expected) in [("p", json!({ "p": fields })), ("''", fields.clone())] {
+        let dissect = format!(
+            "dissect: {{ tokenizer: '%{{*k}}=%{{&k}} %{{?l}}=%{{&l}} %{{id#3}}%{{rest}}', target_prefix: {prefix} }}"
+        );
+        assert_eq!(
+            events(
+                &format!("processors: [{dissect}, drop_fields.fields: [message]]"),
+                "user=ada pin=1 abcd\n"
+            ),
+            json!([expected])
+        );
+    }
+}
+
+#[test]
+fn time_layouts_are_read_as_go_reads_them() {
+    for (layout, zone, text, expected) in [
+        ("15:04:05.000", "UTC", "12:00:00,123", "12:00:00.123"),
+        ("15:04:05,000", "UTC", "12:00:00.123", "12:00:00.123"),
+        ("15:04:05 MST", "Europe/Berlin", "12:00:00 UTC", "12:00:00.000"),
+        ("15:04:05 MST", "Europe/Berlin", "12:00:00,5 CET", "11:00:00.500"),
+        ("15:04:05 MST", "Asia/Shanghai", "12:00:00 CST", "04:00:00.000"),
+        ("15:04:05 MST", "UTC", "12:00:00 GMT+3", "09:00:00.000"),
+        ("15:04:05 -0700 MST", "UTC", "12:00:00 -0300 -03", "15:00:00.000"),
+        ("15:04:05", "Local", "12:00:00", "03:00:00.000"),
+    ] {
+        let processor =
+            format!("timestamp: {{ field: message, layouts: ['2006-01-02 {layout}'], timezone: {zone} }}");
+        let config =
+            format!("filebeat.inputs: [paths: [app.log]]\nprocessors: [{processor}]\noutput.console:");
+        let dir = setup(&config, &format!("2020-06-01 {text}\n"));
+        let events = run(&dir, "filebeat.yml").args(["--once"]).env("TZ", "Asia/Tokyo").output().json();
+        assert_eq!(events[0]["@timestamp"], format!("2020-06-01T{expected}000000Z"), "{text}");
+    }
+}
+
+#[test]
+fn old_files_are_ignored_until_they_grow() {
+    let dir = setup("filebeat.inputs: [{ paths: ['*.log*'], ignore_older: 24h }]\noutput.console:", "new\n");
+    for name in ["old.log", "app.log.1"] {
+        let file = std::fs::File::options().write(true).open(write_file(dir.path(), name, "old\n")).unwrap();
+        file.set_modified(std::time::SystemTime::now() - std::time::Duration::from_secs(25 * 3600)).unwrap();
+    }
+    let messages = || run(&dir, "filebeat.yml").args(["--once"]).output().assert_code(0).messages();
+    assert_eq!(messages(), ["new"]);
+    append(dir.path().join("old.log"), "added\n");
+    assert_eq!(messages(), ["added"]);
+}
+
+#[test]
+fn a_modules_files_are_read_with_a_warning() {
+    let module = "filebeat.modules: [{ module: nginx, access.enabled: false, error.var.paths: [app.log] }]";
+    let dir = setup(&format!("{module}\noutput.console:"), "2026/01/27 16:47:30 [error] one\ntwo\n");
+    let output = run(&dir, "filebeat.yml").args(["--once"]).output().assert_stderr_contains("sent unparsed");
+    assert_eq!(output.messages(), ["2026/01/27 16:47:30 [error] one\ntwo"]);
+    assert_eq!(output.json()[0]["event"], json!({ "module": "nginx", "dataset": "nginx.error" }));
+}
+
+#[test]
+fn the_default_index_maps_text_as_keywords() {
+    for search in both() {
+        let name = unique("Shop-Api");
+        let config = format!(
+            "filebeat.inputs: [{{ paths: [app.log], fields.app: {name} }}]\noutput.elasticsearch.hosts: ['{}']",
+            search.url()
+        );
+        let pattern = format!("filebeat-{}-*", env!("CARGO_PKG_VERSION"));
+        search.request("DELETE", &pattern, None);
+        // The second run finds the template installed.
+        for _ in 0..2 {
+            let output = run(&setup(&config, "Disk is full\n"), "filebeat.yml")
+                .args(["--once"])
+                .output()
+                .assert_code(0);
+            assert!(!output.stderr.contains("template"), "{}", output.stderr);
+        }
+        assert_eq!(search.count(&pattern), 2);
+        let query = json!({ "query": { "match": { "message": "disk" } }, "aggs": { "apps": { "terms": { "field": "fields.app" } } } });
+        let (_, found) = search.request("POST", &format!("{pattern}/_search"), Some(&query));
+        assert_eq!(
+            found["aggregations"]["apps"]["buckets"],
+            json!([{ "key": name, "doc_count": 2 }]),
+            "{found}"
+        );
+        search.request("DELETE", &pattern, None);
+        search.request(
+            "DELETE",
+            &format!("_template/mcpp-filebeat-{}", env!("CARGO_PKG_VERSION").replace('.', "")),
+            None,
+        );
+    }
+}
+
+#[test]
+fn an_account_that_may_only_write_still_delivers() {
+    let server = MockServer::start(|request| match request.path.starts_with("/_bulk") {
+        true => HttpReply::json(200, &json!({ "errors": false, "items": [{ "create": { "status": 201 } }] })),
+        false => HttpReply::status(403),
+    });
+    let dir = setup(
+        &format!("filebeat.inputs: [paths: [app.log]]\noutput.elasticsearch.hosts: ['{}']", server.url()),
+        "a\n",
+    );
+    run(&dir, "filebeat.yml")
+        .args(["--once"])
+        .output()
+        .assert_code(0)
+        .assert_stderr_contains("manage_index_templates");
+    assert_eq!(server.requests().last().unwrap().lines()[1]["message"], "a");
 }
 
 #[test]
@@ -409,8 +590,8 @@ output.elasticsearch:
         .assert_code(0);
     let mut sent = Vec::new();
     for request in server.requests() {
-        let pipeline =
-            request.path.split(['?', '&']).find_map(|part| part.strip_prefix("pipeline=")).unwrap();
+        let pipeline = request.path.split(['?', '&']).find_map(|part| part.strip_prefix("pipeline="));
+        let Some(pipeline) = pipeline else { continue };
         sent.extend(
             request
                 .lines()

@@ -7,7 +7,7 @@ const FILE: &str = "in: { file: { paths: [in.log] } }";
 /// Returns the output of a command, with white space and the frames of diagnostics collapsed.
 fn messages(command: &[&str], sources: &str, stages: &str, format: &str) -> String {
     let dir = test_dir();
-    write_file(dir.path(), "in.log", "{\"msg\":\"took 12 or 12ms\",\"user\":\"ada\"}\n".repeat(100));
+    write_file(dir.path(), "in.log", "{\"msg\":\"took 12 or 12ms\",\"user\":\"ada\"}\n".repeat(3));
     std::fs::create_dir_all(dir.path().join("pods/ns_web_1/app")).unwrap();
     write_file(dir.path(), "pods/ns_web_1/app/0.log", "2026-01-27T16:47:30Z stdout F one\n");
     for (name, text) in
@@ -67,6 +67,25 @@ fn check_warns_about_stages() {
 }
 
 #[test]
+fn check_warns_about_stages_that_depend_on_their_surroundings() {
+    let check = |sources: &str, stages: &str, format: &str| messages(&["check"], sources, stages, format);
+    let containers = "in: { container_files: { paths: ['pods/*/*/*.log'] } }";
+    for (setting, other) in
+        [("path", "in: { stdin: {} }"), ("offset", "in: { stdin: {} }"), ("image", FILE), ("labels", FILE)]
+    {
+        let stage = format!("enrich: {{ {setting}: true }}");
+        assert_warns("adds nothing", [other, containers], |sources| check(sources, &stage, "json"));
+    }
+    for stage in ["drop: timestamp", "rename: { deployment: app }"] {
+        let orders = [format!("{stage}, parse: auto"), format!("parse: auto, {stage}")];
+        assert_warns("undoes the earlier", [&orders[0], &orders[1]], |stages| check(FILE, stages, "json"));
+    }
+    assert_warns("writes a time although", ["beats", "json"], |format| {
+        check(FILE, "drop: timestamp", format)
+    });
+}
+
+#[test]
 fn check_warns_about_formats() {
     let stages = "{ parse: auto }, { extract: tools }, { drop: user }";
     for (warning, formats) in [
@@ -108,6 +127,7 @@ fn check_and_run_warn_about_selectors_that_reject_everything() {
 fn run_warns_about_values_that_are_left_out() {
     for (warning, stages) in [
         ("no event so far has a field", ["set: { env: production }", "set: { who: user }"]),
+        ("`rename` has not set `who`", ["rename: { deployment: who }", "rename: { user: who }"]),
         ("leaves `level` unchanged", ["set: { level: user }", "set: { level: WARN }"]),
         (
             "leaves out values of `x`",

@@ -2,6 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use mcpp::config::diagnostic::Severity;
+use mcpp::plan::{CheckOptions, PipelineText, Plan};
+
 use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape;
 use crate::harness::search::{both, opensearch};
@@ -480,6 +483,18 @@ fn every_pipeline_file_has_a_passing_test() {
     let names = COVERED.iter().filter(|name| cfg!(feature = "kafka") || !name.starts_with("kafka"));
     let done = mcpp(["test"]).args(names.map(|name| file(name))).output().assert_no_stderr();
     assert!(done.status.success(), "{}", done.text());
+}
+
+#[test]
+fn no_pipeline_file_has_a_warning() {
+    for name in COVERED.iter().filter(|name| cfg!(feature = "kafka") || !name.starts_with("kafka")) {
+        let text = std::fs::read_to_string(file(name)).unwrap();
+        let document =
+            PipelineText { name: name.to_string(), folder: file(name).parent().unwrap().into(), text };
+        let report = Plan::build(&document, &CheckOptions { variables: &|_| None, pushdown: true }).report;
+        let findings = report.findings.iter().filter(|finding| finding.severity == Severity::Warning);
+        assert_eq!(findings.map(|finding| &finding.message).collect::<Vec<_>>(), [""; 0], "{name}");
+    }
 }
 
 #[test]

@@ -105,6 +105,7 @@ fn run(stages: &[PlannedStage], text: &[u8], lines_each: usize) -> Vec<String> {
     let partition = Arc::new(PartitionId {
         key: "test".into(),
         name: "test".into(),
+        path: None,
         identity: Identity::File,
         origin: Arc::new(SharedOrigin::default()),
     });
@@ -203,6 +204,7 @@ fn run_framed(stages: &[PlannedStage], lines: &[Vec<u8>], lines_each: usize) -> 
     let partition = Arc::new(PartitionId {
         key: "test".into(),
         name: "test".into(),
+        path: None,
         identity: Identity::Container,
         origin: Arc::new(SharedOrigin::default()),
     });

@@ -104,6 +104,7 @@ fn feed(parse: &Parse, text: &[u8], how: Feed<'_>) -> Vec<Event> {
     let partition = Arc::new(PartitionId {
         key: "test".into(),
         name: "test".into(),
+        path: None,
         identity: Identity::File,
         origin: Arc::new(SharedOrigin::default()),
     });
@@ -196,6 +197,7 @@ fn decoded(parse: &Parse, text: &[u8], head: usize, lines: usize) -> Vec<Event> 
     let partition = Arc::new(PartitionId {
         key: "test".into(),
         name: "test".into(),
+        path: None,
         identity: Identity::File,
         origin: Arc::new(SharedOrigin::default()),
     });

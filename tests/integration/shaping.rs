@@ -247,3 +247,64 @@ fn masking_a_field_leaves_no_original_under_another_name() {
     let events = shape(line, "- set: { msg: upper(msg), target: upper(target), host: upper(host) }");
     assert_eq!(events, [json!({"message": "ONE", "logger": "DB", "host": "WEB", "deployment": "app"})]);
 }
+
+#[test]
+fn a_body_has_typed_values_and_the_whole_event() {
+    let (web, dir) = (MockServer::start(|_| HttpReply::status(200)), test_dir());
+    let line = r#"{"time":"2026-01-27T16:47:00.5Z","msg":"a\"b","n":7,"user":{"id":18446744073709551615}}"#;
+    write_file(dir.path(), "in.log", format!("{line}\n"));
+    let body = "{ time: '{epoch:json}', values: ['{n:json}', '{user:json}', '{message:json}', '{no:json}'], event: '{*:json}' }";
+    let stages =
+        "[ parse: auto, set: { epoch: float(timestamp), copy: user.id }, rename: { user.id: moved } ]";
+    let pipeline = format!(
+        "{SOURCE}\nstages: {stages}\nsinks: {{ out: {{ http: {{ url: '{}', body: {body} }} }} }}",
+        web.url()
+    );
+    run(dir.path(), &pipeline).args(["--once"]).output().assert_code(0);
+    let sent: Value = serde_json::from_slice(&web.requests()[0].body).unwrap();
+    assert_eq!(json!([sent["time"], sent["values"]]), json!([1_769_532_420.5, [7, {}, "a\"b", null]]));
+    assert_eq!(json!([sent["event"]["copy"], sent["event"]["moved"]]), json!([u64::MAX, u64::MAX]));
+    run(dir.path(), &pipeline.replace("'{n:json}'", "'n={n:json}'"))
+        .output()
+        .assert_code(78)
+        .assert_stderr_contains("whole string");
+}
+
+#[test]
+fn a_record_that_starts_with_log_keeps_its_members() {
+    let line = r#"{"log":"paid","stream":"stdout","time":"2026-01-27T16:47:00Z","kubernetes":{"app.kubernetes.io/name":"a"}}"#;
+    let events = shape(line, "- dedot: {}");
+    assert_eq!(
+        json!([events[0]["message"], events[0]["kubernetes"]]),
+        json!(["paid", { "app_kubernetes_io/name": "a" }])
+    );
+}
+
+#[test]
+fn a_zone_name_in_a_time_is_read() {
+    let zones = ["CEST", "UTC", "+03", "America/New_York", "CST"]
+        .map(|zone| json!({ "at": format!("2026-06-01 12:00 {zone}") }).to_string());
+    let events = shape(&zones.join("\n"), r#"- set: { hour: 'format_time(time(at, "%F %R %Z"), "%H")' }"#);
+    assert_eq!(column(&events, "hour"), json!(["10", "12", "09", "16", null]));
+}
+
+#[test]
+fn each_stream_can_join_lines_in_its_own_way() {
+    let dir = test_dir();
+    let lines = ["stdout F a", "stderr F 1", "stdout F b", "stderr F 2", "stderr F 3", "stdout F a"];
+    write_file(
+        dir.path(),
+        "in.log",
+        lines.map(|line| format!("2026-01-27T16:47:30.124550668Z {line}\n")).concat(),
+    );
+    let stage = "{ when: 'stream == \"stdout\"', stages: [ parse: { multiline: { start: a } } ], else: [ parse: { multiline: { lines: 2 } } ] }";
+    let pipeline =
+        format!("{SOURCE}\nstages: [ {stage} ]\nsinks: {{ out: {{ console: {{ format: json }} }} }}");
+    let mut messages = run(dir.path(), &pipeline).args(["--once"]).output().assert_code(0).messages();
+    messages.sort();
+    assert_eq!(messages, ["1\n2", "3", "a", "a\nb"]);
+    run(dir.path(), &pipeline.replace("stream ==", "message =="))
+        .output()
+        .assert_code(78)
+        .assert_stderr_contains("cannot join lines");
+}

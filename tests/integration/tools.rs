@@ -185,6 +185,7 @@ fn feed_to(extract: &dyn DynScan, input: &[u8], how: Feed<'_>, visit: &mut dyn F
     let partition = Arc::new(PartitionId {
         key: "test".into(),
         name: "test".into(),
+        path: None,
         identity: Identity::File,
         origin: SharedOrigin::new(Origin {
             deployment: how.deployment.map(str::to_owned),

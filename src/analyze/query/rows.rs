@@ -176,7 +176,7 @@ pub(super) fn next_batch(
     const MAX_ROWS: usize = 1024;
     const MAX_TEXT: usize = 1 << 20;
     let (key, name, origin) = (String::new(), String::new(), SharedOrigin::new(Origin::default()));
-    let partition = PartitionId { key, name, identity: Identity::Stream, origin };
+    let partition = PartitionId { key, name, path: None, identity: Identity::Stream, origin };
     let mut batch = Batch::new(Arc::new(partition), Text::default());
     let keys: Vec<_> = names.iter().map(|name| batch.text.push(name.as_bytes())).collect();
     for (position, row) in rows.take(MAX_ROWS) {

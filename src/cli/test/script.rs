@@ -155,7 +155,8 @@ impl ScriptedLog {
     fn open(self, number: usize, senders: &[SourceSender]) -> PartitionSender {
         let name = self.origin.deployment.clone().unwrap_or_else(|| "input".into());
         let origin = SharedOrigin::new(self.origin);
-        let partition = PartitionId { key: number.to_string(), name, identity: Identity::Stream, origin };
+        let partition =
+            PartitionId { key: number.to_string(), name, path: None, identity: Identity::Stream, origin };
         let start = PartitionStart { decoder: self.decoder, saved: None, seq: 0, start: Value::Null };
         senders[self.source].open(partition, start).run_inline()
     }

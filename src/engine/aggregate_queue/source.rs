@@ -115,6 +115,7 @@ impl QueueSource {
         let partition = PartitionId {
             key,
             name: String::new(),
+            path: None,
             identity: Identity::Record,
             origin: SharedOrigin::new(Origin::default()),
         };

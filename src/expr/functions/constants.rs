@@ -69,7 +69,7 @@ impl CompiledArguments {
                 self.time_format = Some(items.ok_or_else(|| invalid("a time format", help))?);
             }
             ConstantKind::Zone => {
-                let help = "UTC, +02:00 or a name such as Europe/Berlin";
+                let help = "UTC, Local, +02:00 or a name such as Europe/Berlin";
                 self.zone = Some(DefaultZone::parse(text).ok_or_else(|| invalid("a time zone", help))?);
             }
             ConstantKind::Networks => {

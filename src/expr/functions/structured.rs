@@ -1,17 +1,44 @@
 //! Functions that read JSON, URLs and IP addresses.
 
 use core::net::{IpAddr, SocketAddr};
+use std::collections::HashSet;
 
 use url::{Url, form_urlencoded};
 
 use super::Invocation;
 use crate::event::{Value, json};
 use crate::expr::json_builder::JsonBuilder;
-use crate::expr::value::{plain, within_limit};
+use crate::expr::value::{elements, plain, within_limit};
 
 pub(super) fn parse_json<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
     let text = call.text(0).trim_ascii();
     if json::is_value(text) { plain(Value::Json(text), out) } else { None }
+}
+
+/// The last of equal names wins, and a missing value sets nothing.
+pub(super) fn object<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
+    let (mut members, mut name) = (Vec::new(), Vec::new());
+    if let Value::Json(old @ [b'{', ..]) = call.values[2] {
+        json::members(old, |member| {
+            members.push((
+                Value::Escaped(&old[member.key.0..member.key.1]),
+                &old[member.value.0..member.value.1],
+            ));
+        });
+    }
+    let new = elements(call.values[0])?.zip(elements(call.values[1])?);
+    members
+        .extend(new.filter(|(_, value)| *value != b"null").map(|(name, value)| (Value::Json(name), value)));
+    let (mut unique, mut seen) = (Vec::new(), HashSet::new());
+    for (key, value) in members.into_iter().rev() {
+        let Value::Text(key) = plain(key, &mut name)? else { return None };
+        if seen.insert(key.to_vec()) {
+            unique.push((key.to_vec(), value));
+        }
+    }
+    let mut object = JsonBuilder::object(out);
+    unique.iter().rev().try_for_each(|(key, value)| object.insert(key, Value::Json(value)))?;
+    Some(object.finish())
 }
 
 /// User and password are left out, so that they are not copied into a field.

@@ -1,6 +1,6 @@
 //! Functions that parse and format times.
 
-use chrono::format::{Item, Parsed};
+use chrono::format::{Fixed, Item, Parsed, parse_and_remainder};
 use chrono::{DateTime, Datelike, FixedOffset};
 
 use super::Invocation;
@@ -26,7 +26,7 @@ pub(super) fn parse<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<V
     let (row, read_at) = (call.event.row(), call.event.batch.read_at);
     let near = [row.timestamp, row.engine_time].into_iter().find(|time| *time != NO_TIME).unwrap_or(read_at);
     let time = match &call.compiled.time_format {
-        Some(items) => parse_formatted(text, items, near)?,
+        Some(items) => parse_formatted(text, items, near, call.compiled.zone)?,
         None => timestamp::parse_time(text.as_bytes())
             .or_else(|| timestamp::parse_epoch_text(text.as_bytes()))
             .or_else(|| parse_short(text))?,
@@ -55,10 +55,47 @@ fn local(nanos: Nanos) -> Option<LineTime> {
     nanos.checked_abs()?.checked_add(DAY).map(|_| LineTime::Local(nanos))
 }
 
+/// Reads all of `text`. Returns the name that `%Z` matched, which chrono would skip.
+fn read_items<'t>(parsed: &mut Parsed, mut text: &'t str, items: &[Item<'_>]) -> Option<Option<&'t str>> {
+    let mut name = None;
+    for (at, item) in items.iter().enumerate() {
+        let after_comma = text.strip_prefix(',').unwrap_or_default();
+        let digits = after_comma.bytes().take_while(u8::is_ascii_digit).count();
+        let expects_comma =
+            || matches!(items.get(at + 1), Some(Item::OwnedLiteral(next)) if next.starts_with(','));
+        text = match item {
+            Item::Fixed(Fixed::TimezoneName) => {
+                let (word, rest) = text.split_at(zone_length(text));
+                name = Some(word);
+                rest
+            }
+            // Python and log4j write a comma before the fraction.
+            Item::Fixed(Fixed::Nanosecond) if digits > 0 && !expects_comma() => {
+                let (digits, rest) = after_comma.split_at(digits);
+                parse_and_remainder(parsed, &format!(".{digits}"), [item].into_iter()).ok()?;
+                rest
+            }
+            _ => parse_and_remainder(parsed, text, [item].into_iter()).ok()?,
+        };
+    }
+    text.is_empty().then_some(name)
+}
+
+/// The length of the zone at the start of `text`: `CEST`, `+03`, `GMT+05:30`, `America/Port-au-Prince`.
+fn zone_length(text: &str) -> usize {
+    let word = text.find(|c: char| !c.is_ascii_alphanumeric() && !"/_+-:".contains(c)).unwrap_or(text.len());
+    text[..word].trim_end_matches(['-', ':']).len()
+}
+
 /// Parses text in a time format. Without a year, the date is the latest one up to a day after `near`.
-fn parse_formatted(text: &str, items: &[Item<'_>], near: Nanos) -> Option<LineTime> {
+fn parse_formatted(
+    text: &str,
+    items: &[Item<'_>],
+    near: Nanos,
+    zone: Option<DefaultZone>,
+) -> Option<LineTime> {
     let mut parsed = Parsed::new();
-    chrono::format::parse(&mut parsed, text, items.iter()).ok()?;
+    let zone_name = read_items(&mut parsed, text, items)?;
     if let Some(seconds) = parsed.timestamp() {
         return seconds
             .checked_mul(SECOND)?
@@ -76,9 +113,14 @@ fn parse_formatted(text: &str, items: &[Item<'_>], near: Nanos) -> Option<LineTi
         let is_last_year = (parsed.month()?, parsed.day()?) > (latest.month(), latest.day());
         parsed.set_year(i64::from(latest.year()) - i64::from(is_last_year)).ok()?;
     }
-    match parsed.offset() {
-        Some(_) => parsed.to_datetime().ok()?.timestamp_nanos_opt().map(LineTime::Known),
-        None => local(parsed.to_naive_datetime_with_offset(0).ok()?.and_utc().timestamp_nanos_opt()?),
+    if parsed.offset().is_some() {
+        return parsed.to_datetime().ok()?.timestamp_nanos_opt().map(LineTime::Known);
+    }
+    let nanos = parsed.to_naive_datetime_with_offset(0).ok()?.and_utc().timestamp_nanos_opt()?;
+    let time = local(nanos)?;
+    match zone_name {
+        Some(name) => Some(LineTime::Known(DefaultZone::from_name(name, zone, nanos)?.to_utc(nanos, near))),
+        None => Some(time),
     }
 }
 

@@ -9,7 +9,8 @@ use memchr::memchr;
 
 use super::partial_lines::SourceRecord;
 use super::{
-    ContainerLogState, first_record_start, record_position, restore_text, row, take_text, truncated_len,
+    ContainerLogState, file_offset, first_record_start, record_position, restore_text, row, take_text,
+    truncated_len,
 };
 use crate::event::time::{TimeReader, parse_rfc3339};
 use crate::event::{Batch, FlushReason, Nanos, OutputStream, RowFlags, Span};
@@ -19,12 +20,18 @@ use crate::input::Decoder;
 #[derive(Debug)]
 pub struct Cri {
     max_len: usize,
+    is_verbatim: bool,
 }
 
 impl Cri {
     /// Creates a decoder that truncates records to `max_len` bytes.
     pub fn new(max_len: usize) -> Cri {
-        Cri { max_len }
+        Cri { max_len, is_verbatim: false }
+    }
+
+    /// Creates a decoder whose records are the whole lines.
+    pub(super) fn verbatim(max_len: usize) -> Cri {
+        Cri { max_len, is_verbatim: true }
     }
 }
 
@@ -78,10 +85,12 @@ impl Cri {
         state.last_time = time;
         let ordinal = state.ordinals.next(stream, time);
         let position = record_position(batch, at, ordinal, seq);
-        let partial = found.as_ref().is_some_and(|f| f.partial);
+        let offset = file_offset(batch, at);
+        let (partial, text_start) =
+            found.as_ref().filter(|_| !self.is_verbatim).map_or((false, 0), |f| (f.partial, f.text_start));
         // Strip a terminal's carriage return only at the end of a full line.
         let mut length = if partial { line.len() } else { line.strip_suffix(b"\r").unwrap_or(line).len() };
-        let from = found.as_ref().map_or(0, |f| f.text_start).min(length);
+        let from = text_start.min(length);
         let mut flags = RowFlags::default();
         if length > self.max_len {
             length = truncated_len(line, self.max_len).max(from);
@@ -92,11 +101,12 @@ impl Cri {
         batch.counts.misframed += u64::from(found.is_none());
         if flags.has(RowFlags::TRUNCATED) || (!partial && state.parts.is_idle(stream)) {
             let mut row = row(span, time, stream, seq, position);
-            row.flags = flags;
+            (row.flags, row.offset) = (flags, offset);
             batch.rows.push(row);
             return;
         }
-        let part = SourceRecord { bytes: &line[from..length], span, time, stream, seq, position, partial };
+        let part =
+            SourceRecord { bytes: &line[from..length], span, time, stream, seq, position, offset, partial };
         state.parts.push(batch, &part, self.max_len, |_| true);
     }
 }

@@ -45,6 +45,15 @@ impl Framing {
         }
     }
 
+    /// Creates a decoder whose records are the whole lines. Its saved state and ids are those of [`Framing::decoder`].
+    pub fn verbatim_decoder(self, max_len: usize) -> Arc<dyn DynDecoder> {
+        match self {
+            Framing::Docker => Arc::new(JsonFile::verbatim(max_len)),
+            Framing::Cri => Arc::new(Cri::verbatim(max_len)),
+            Framing::Lines(_) => Arc::new(LineDecoder::plain(max_len)),
+        }
+    }
+
     /// Whether records carry an engine time and a stream, so that ids need no offset.
     pub fn has_engine_time(self) -> bool {
         matches!(self, Framing::Docker | Framing::Cri)

@@ -74,7 +74,8 @@ impl DockerStream {
             batch.rows.push(row);
             return;
         }
-        let part = SourceRecord { bytes: text, span, time, stream, seq, position, partial };
+        let part =
+            SourceRecord { bytes: text, span, time, stream, seq, position, offset: None.into(), partial };
         state.parts.push(batch, &part, self.max_len, |first| self.until_newline || first == time);
     }
 }

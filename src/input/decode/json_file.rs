@@ -18,11 +18,12 @@ use string_scan::{has_unicode_escapes, scan_string};
 
 use super::partial_lines::SourceRecord;
 use super::{
-    ContainerLogState, first_record_start, record_position, restore_text, row, take_text, truncated_len,
+    ContainerLogState, file_offset, first_record_start, record_position, restore_text, row, take_text,
+    truncated_len,
 };
 use crate::event::json::{self, JsonType};
 use crate::event::time::{TimeReader, parse_rfc3339};
-use crate::event::{Batch, FlushReason, Nanos, OutputStream, RowFlags, Span, escape};
+use crate::event::{Batch, FlushReason, Nanos, OutputStream, Row, RowFlags, Span, escape};
 use crate::input::Decoder;
 
 /// Decoded length at which Docker splits a line (`defaultBufSize` of its copier).
@@ -32,12 +33,18 @@ pub(super) const SPLIT_LEN: usize = 16 * 1024;
 #[derive(Debug)]
 pub struct JsonFile {
     max_len: usize,
+    is_verbatim: bool,
 }
 
 impl JsonFile {
     /// Creates a decoder that truncates records to `max_len` bytes.
     pub fn new(max_len: usize) -> JsonFile {
-        JsonFile { max_len }
+        JsonFile { max_len, is_verbatim: false }
+    }
+
+    /// Creates a decoder whose records are the whole lines.
+    pub(super) fn verbatim(max_len: usize) -> JsonFile {
+        JsonFile { max_len, is_verbatim: true }
     }
 }
 
@@ -111,12 +118,18 @@ impl JsonFile {
         batch.unicode_escapes |= found.unicode_escapes;
         let ordinal = state.ordinals.next(found.stream, found.time);
         let position = record_position(batch, at, ordinal, seq);
+        let offset = file_offset(batch, at);
+        if self.is_verbatim {
+            let span = Span::in_buf(at, at + line.strip_suffix(b"\r").unwrap_or(line).len());
+            batch.unicode_escapes = true;
+            return batch.rows.push(Row { offset, ..row(span, found.time, found.stream, seq, position) });
+        }
         let (from, to) = found.log;
         let (length, whole) = without_newline(&line[from..to]);
         let span = Span::in_buf(at + from, at + from + length).escaped(true);
         let partial = !whole && length >= SPLIT_LEN && decoded_length(&line[from..to]) >= SPLIT_LEN;
         if !partial && state.parts.is_idle(found.stream) {
-            let mut row = row(span, found.time, found.stream, seq, position);
+            let mut row = Row { offset, ..row(span, found.time, found.stream, seq, position) };
             if !wanted {
                 row.flags.set(RowFlags::PREFILTER_MISS);
             }
@@ -124,8 +137,16 @@ impl JsonFile {
             return;
         }
         let bytes = &line[from..from + length];
-        let part =
-            SourceRecord { bytes, span, time: found.time, stream: found.stream, seq, position, partial };
+        let part = SourceRecord {
+            bytes,
+            span,
+            time: found.time,
+            stream: found.stream,
+            seq,
+            position,
+            offset,
+            partial,
+        };
         state.parts.push(batch, &part, self.max_len, |time| time == found.time);
     }
 
@@ -150,7 +171,7 @@ impl JsonFile {
         }
         batch.counts.misframed += 1;
         let mut row = row(Span::in_buf(at, at + length), state.last_time, OutputStream::None, seq, position);
-        row.flags = flags;
+        (row.flags, row.offset) = (flags, file_offset(batch, at));
         batch.rows.push(row);
     }
 }
@@ -232,14 +253,14 @@ fn is_string_body(line: &[u8], from: usize, to: usize) -> bool {
 
 /// Parses a line as general JSON; the reference implementation. Returns `None` if it is not a json-file line.
 ///
-/// `time` is required; `log` (an empty line if missing) and `stream` are optional. Other keys are ignored. The last of
-/// duplicate keys wins, as in Go.
+/// `time` is required; `log` (an empty line if missing), `stream` and `attrs` are optional. Docker writes no other key,
+/// so a line with one is a program's record. The last of duplicate keys wins, as in Go.
 fn parse_slow(line: &[u8]) -> Option<JsonFileLine> {
     if std::str::from_utf8(line).is_err() {
         return None;
     }
     let (mut log, mut stream, mut time) = (Some((0, 0)), Some(OutputStream::None), None);
-    let mut scratch = Vec::new();
+    let (mut scratch, mut has_other_key) = (Vec::new(), false);
     let end = json::members(line, |member| {
         scratch.clear();
         escape::unescape_into(&line[member.key.0..member.key.1], &mut scratch);
@@ -261,11 +282,12 @@ fn parse_slow(line: &[u8]) -> Option<JsonFileLine> {
                 }
             }
             b"time" => time = parse_rfc3339(&unescape_string(line, inside, member.kind)),
-            _ => {}
+            b"attrs" => {}
+            _ => has_other_key = true,
         }
     })?;
     let blank = line[end..].iter().all(|b| matches!(b, b' ' | b'\t' | b'\r'));
-    if !blank {
+    if !blank || has_other_key {
         return None;
     }
     let log: (usize, usize) = log?;

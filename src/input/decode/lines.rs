@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::prefix::{LinePrefix, PrefixLayout, PrefixNaming, owner_of_pod};
 use super::template_of;
-use super::{restore_text, row, take_text, truncated_len};
+use super::{file_offset, restore_text, row, take_text, truncated_len};
 use crate::event::time::TimeReader;
 use crate::event::{
     Batch, EventKey, FlushReason, Identity, NO_TIME, Nanos, Origin, OutputStream, RowFlags, SharedOrigin,
@@ -132,7 +132,8 @@ impl Decoder for LineDecoder {
         batch.date_orders = self.date_orders;
         let text = take_text(batch);
         let buf = text.buf();
-        let mut layout = if self.layout == PrefixLayout::default() { state.detected } else { self.layout };
+        let is_detected = self.layout == PrefixLayout::default() && self.detect_lines > 0;
+        let mut layout = if is_detected { state.detected } else { self.layout };
         let first_row = batch.rows.len();
         let mut at = 0;
         while at < buf.len() {
@@ -178,7 +179,7 @@ impl Decoder for LineDecoder {
             };
             let mut row =
                 row(Span::in_buf(at + from, at + length), state.last_time, OutputStream::None, seq, position);
-            row.origin = origin;
+            (row.origin, row.offset) = (origin, file_offset(batch, at));
             row.flags = flags;
             batch.rows.push(row);
             at = end + 1;

@@ -9,7 +9,9 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
 use crate::event::escape::unescape_into;
-use crate::event::{Batch, EventKey, FlushReason, Nanos, OutputStream, RowFlags, SECOND, Span};
+use crate::event::{
+    Batch, EventKey, FileOffset, FlushReason, Nanos, OutputStream, Row, RowFlags, SECOND, Span,
+};
 
 /// Timeout after which a partial line is flushed, so that it is visible if the program stalls mid-line. The same as for
 /// multiline records joined by time.
@@ -28,6 +30,7 @@ struct PartialLine {
     time: Nanos,
     seq: u64,
     position: u64,
+    offset: FileOffset,
     seed: u128,
     records: u32,
     /// The record length limit was reached.
@@ -43,6 +46,7 @@ pub(super) struct SourceRecord<'a> {
     pub(super) stream: OutputStream,
     pub(super) seq: u64,
     pub(super) position: u64,
+    pub(super) offset: FileOffset,
     /// The line continues in the next record.
     pub(super) partial: bool,
 }
@@ -81,7 +85,10 @@ impl PartialLines {
             *slot = Some(PartialLine::new(part, batch.seeds[0]));
             return;
         }
-        batch.rows.push(super::row(part.span, part.time, part.stream, part.seq, part.position));
+        batch.rows.push(Row {
+            offset: part.offset,
+            ..super::row(part.span, part.time, part.stream, part.seq, part.position)
+        });
     }
 
     pub(super) fn flush(&mut self, batch: &mut Batch, now: Nanos, reason: FlushReason) {
@@ -127,6 +134,7 @@ impl PartialLine {
             time: part.time,
             seq: part.seq,
             position: part.position,
+            offset: part.offset,
             seed,
             records: 1,
             truncated: false,
@@ -157,7 +165,7 @@ impl PartialLine {
     fn emit(self, batch: &mut Batch, stream: OutputStream, incomplete: bool) {
         let span = batch.text.push(&self.bytes).escaped(self.escaped);
         let mut row = super::row(span, self.time, stream, self.seq, self.position);
-        row.records = self.records;
+        (row.records, row.offset) = (self.records, self.offset);
         if self.truncated {
             row.flags.set(RowFlags::TRUNCATED);
             batch.counts.truncated += 1;
@@ -182,6 +190,7 @@ impl PartialLine {
             "time": self.time,
             "seq": self.seq,
             "place": self.position,
+            "offset": self.offset,
             "seed": format!("{:032x}", self.seed),
             "records": self.records,
             "full": self.truncated,
@@ -195,6 +204,7 @@ impl PartialLine {
             time: saved["time"].as_i64()?,
             seq: saved["seq"].as_u64()?,
             position: saved["place"].as_u64()?,
+            offset: saved["offset"].as_u64().into(),
             seed: u128::from_str_radix(saved["seed"].as_str()?, 16).ok()?,
             records: u32::try_from(saved["records"].as_u64()?).ok()?,
             truncated: saved["full"].as_bool()?,

@@ -9,6 +9,7 @@ fn partition(identity: Identity) -> Arc<PartitionId> {
     Arc::new(PartitionId {
         key: "test/one".to_owned(),
         name: "one".to_owned(),
+        path: None,
         identity,
         origin: SharedOrigin::new(Origin::default()),
     })

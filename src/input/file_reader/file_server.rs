@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::clock::SystemClock;
 use super::descriptors::DescriptorLimits;
 use super::file_events::{DirWatcher, WakeReason, Waker};
-use super::file_target::FileTarget;
+use super::file_target::{FileTarget, ReadOptions};
 use super::tail::{ReadStep, Tail, TailContext, read_parts};
 use super::{dir_index, rotated_files};
 use crate::event::FlushReason;
@@ -81,6 +81,11 @@ pub(crate) trait PathsProvider: Send {
     /// The path for a saved partition key and position.
     fn path_of(&self, key: &str, position: &serde_json::Value) -> Option<PathBuf>;
 
+    /// How to read the files.
+    fn options(&self) -> ReadOptions {
+        ReadOptions::default()
+    }
+
     /// Receives the handle that wakes the reader when there may be new paths.
     fn set_waker(&mut self, _waker: Waker) {}
 
@@ -101,7 +106,7 @@ pub(crate) fn run(
     shutdown: Shutdown,
     handle: &Handle,
 ) -> Result<(), SourceError> {
-    let cx = TailContext::new(sender, &SystemClock, mode, max_len);
+    let cx = TailContext::new(sender, &SystemClock, mode, max_len).with_options(provider.options());
     serve(provider, description, &cx, mode.from_now, shutdown, handle)
 }
 

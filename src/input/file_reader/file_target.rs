@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -11,6 +12,7 @@ use super::file_position::{FilePosition, file_seed};
 use super::gaps::{Gap, GapReport};
 use super::resume::{self, PendingFile};
 use super::run_boundaries::RunBoundaries;
+use crate::config::units::Interval;
 use crate::event::{Nanos, SharedOrigin};
 use crate::input::decode::Framing;
 use crate::telemetry::Progress;
@@ -51,10 +53,37 @@ pub(crate) struct ContainerLog {
     pub(crate) gaps: Option<UnboundedSender<GapReport>>,
 }
 
+/// The settings that apply to all files of a source.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ReadOptions {
+    /// Keep each line whole, with its framing or prefix.
+    pub(crate) verbatim: bool,
+    /// Skip the content of files that were not modified for this long when they are first found.
+    pub(crate) ignore_older: Option<Duration>,
+}
+
+impl ReadOptions {
+    /// Takes the values of a source's settings. An age of zero means no limit.
+    pub(crate) fn new(verbatim: bool, ignore_older: Option<Interval>) -> ReadOptions {
+        ReadOptions { verbatim, ignore_older: ignore_older.map(|age| age.0).filter(|age| !age.is_zero()) }
+    }
+}
+
 impl FileTarget {
     /// The files to read if the log was never read.
-    pub(super) fn initial_files(&self, from_now: bool) -> VecDeque<PendingFile> {
-        resume::initial_files(&self.path, self.backlog.as_deref(), from_now)
+    pub(super) fn initial_files(
+        &self,
+        from_now: bool,
+        ignore_older: Option<Duration>,
+    ) -> VecDeque<PendingFile> {
+        let is_old = |path: &Path| {
+            let age = || path.metadata().ok()?.modified().ok()?.elapsed().ok();
+            ignore_older.is_some_and(|limit| age().is_some_and(|age| age > limit))
+        };
+        let mut files =
+            resume::initial_files(&self.path, self.backlog.as_deref(), from_now || is_old(&self.path));
+        files.retain(|file| file.path == *self.path || !is_old(&file.path));
+        files
     }
 
     /// The container's id seed, if records in this framing are identified by engine time.

@@ -27,7 +27,7 @@ use super::clock::Clock;
 use super::date_probes::date_orders;
 use super::file_owners::{Claim, FileOwners, renamed_key};
 use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition, Fingerprint, has_time};
-use super::file_target::FileTarget;
+use super::file_target::{FileTarget, ReadOptions};
 use super::gaps::Gap;
 use super::known_paths::KnownPaths;
 use super::open_file::{OpenFile, SNIFF_BYTES, change_times};
@@ -90,6 +90,7 @@ pub(super) struct TailContext<'a> {
     pub(super) once: bool,
     live: bool,
     max_len: usize,
+    options: ReadOptions,
     machine: String,
     pub(super) owners: FileOwners,
     pub(super) known_paths: KnownPaths,
@@ -98,6 +99,11 @@ pub(super) struct TailContext<'a> {
 }
 
 impl<'a> TailContext<'a> {
+    /// Sets the source's options.
+    pub(super) fn with_options(self, options: ReadOptions) -> Self {
+        TailContext { options, ..self }
+    }
+
     /// Creates the context of a source whose lines are cut at `max_len` bytes.
     pub(super) fn new(sender: &'a SourceSender, clock: &'a dyn Clock, mode: RunMode, max_len: usize) -> Self {
         let (RunMode { once, live, .. }, (owners, known_paths)) = (mode, Default::default());
@@ -107,6 +113,7 @@ impl<'a> TailContext<'a> {
             once,
             live,
             max_len,
+            options: ReadOptions::default(),
             machine: machine_id(),
             owners,
             known_paths,
@@ -303,7 +310,7 @@ impl Tail {
         let saved = cx.sender.resume(&target.key);
         let mut tail = Tail::empty(target, cx);
         let Some(mut saved) = saved else {
-            tail.files = tail.target.initial_files(from_now);
+            tail.files = tail.target.initial_files(from_now, cx.options.ignore_older);
             return tail;
         };
         tail.convert_api_position(&mut saved, cx);
@@ -311,7 +318,7 @@ impl Tail {
         let Ok(mut position) = serde_json::from_value::<FilePosition>(saved.position.get()) else {
             // No usable position was saved, so read from the start and number the records above all saved ones. The
             // exception is a checkpoint that holds only flush records after the start.
-            tail.files = tail.target.initial_files(false);
+            tail.files = tail.target.initial_files(false, None);
             let beginning = saved.is_beginning();
             let seq = if beginning { 0 } else { max_seq };
             tail.partition = PartitionState::resuming(beginning.then_some(saved), seq, false);
@@ -727,7 +734,7 @@ impl Tail {
                 saved.position = position.to_json().into();
             }
             None => {
-                let gap = Gap::new(0, Some(&streams), &self.target.initial_files(false));
+                let gap = Gap::new(0, Some(&streams), &self.target.initial_files(false, None));
                 if gap.is_empty() {
                     tracing::info!(container = name, "log file is readable again; reading it from the start");
                 } else {
@@ -978,12 +985,17 @@ impl Tail {
         let partition = PartitionId {
             key: self.target.key.to_string(),
             name: self.target.name.to_string(),
+            path: Some(self.target.path.clone()),
             identity: if engine { Identity::Container } else { Identity::File },
             origin: self.target.origin.clone(),
         };
         let start = self.state.open().map_or(Value::Null, |open| open.position.to_json());
-        let decoder = format
-            .sampling_decoder(cx.max_len, || date_orders(self.state.open_mut().map(|open| &mut open.file)));
+        let decoder = match cx.options.verbatim {
+            true => format.verbatim_decoder(cx.max_len),
+            false => format.sampling_decoder(cx.max_len, || {
+                date_orders(self.state.open_mut().map(|open| &mut open.file))
+            }),
+        };
         let decoder = match self.target.container.as_ref().and_then(|log| log.since) {
             Some(since) => SinceFilter::wrap(decoder, since),
             None => decoder,

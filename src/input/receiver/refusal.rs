@@ -36,7 +36,8 @@ impl Refusal {
         Refusal::new(StatusCode::TOO_MANY_REQUESTS, message)
     }
 
-    pub(super) fn unavailable(message: &str) -> Refusal {
+    /// The events were not delivered, and the client should repeat them.
+    pub fn unavailable(message: &str) -> Refusal {
         Refusal::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
@@ -61,7 +62,7 @@ impl Refusal {
     }
 
     /// Adds the request to the counter of its reason.
-    pub(super) fn count(&self) {
+    pub fn count(&self) {
         match self.status.as_u16() {
             400 | 408 | 415 => RECEIVE.unreadable.add(1),
             401 => RECEIVE.unauthorized.add(1),

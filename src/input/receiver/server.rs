@@ -182,12 +182,17 @@ fn permits_for(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(1024).max(1)).unwrap_or(u32::MAX)
 }
 
-/// Checks the bearer token. Compares every byte, so that timing does not reveal which one differs.
+/// Checks the bearer token.
 fn is_allowed(headers: &HeaderMap, token: &str) -> bool {
     let Some(given) = headers.get(AUTHORIZATION) else { return false };
     let given = given.as_bytes();
     let Some((scheme, given)) = given.split_at_checked(7) else { return false };
     let given = given.trim_ascii();
-    let differs = given.iter().zip(token.as_bytes()).fold(0, |differs, (a, b)| differs | (a ^ b));
-    scheme.eq_ignore_ascii_case(b"bearer ") && given.len() == token.len() && differs == 0
+    scheme.eq_ignore_ascii_case(b"bearer ") && is_same_secret(given, token.as_bytes())
+}
+
+/// Compares every byte, so that timing does not reveal which one differs.
+pub fn is_same_secret(given: &[u8], expected: &[u8]) -> bool {
+    let differs = given.iter().zip(expected).fold(0, |differs, (a, b)| differs | (a ^ b));
+    given.len() == expected.len() && differs == 0
 }

@@ -112,6 +112,7 @@ impl PartitionOrigins {
         Some(PartitionId {
             key: partition.key.clone(),
             name: entry.name.clone(),
+            path: partition.path.clone(),
             identity: partition.identity,
             origin,
         })
@@ -152,6 +153,7 @@ mod tests {
         PartitionId {
             key: id.into(),
             name: name.into(),
+            path: None,
             identity: Identity::Container,
             origin: SharedOrigin::new(origin),
         }

@@ -33,6 +33,7 @@ fn open(sender: &SourceSender, name: &str) -> PartitionSender {
     let partition = PartitionId {
         key: name.into(),
         name: name.into(),
+        path: None,
         identity: Identity::Container,
         origin: SharedOrigin::new(Origin::default()),
     };

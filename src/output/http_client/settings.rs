@@ -53,6 +53,8 @@ pub struct AuthSettings {
     pub user: Option<String>,
     /// Password. Use `${NAME}` to read it from a variable.
     pub password: Option<MaskedText>,
+    /// User and password as one text: `USER:PASSWORD`.
+    pub basic: Option<MaskedText>,
     /// Token, sent as `Authorization: Bearer TOKEN`.
     pub bearer: Option<MaskedText>,
     /// API key, sent as `Authorization: ApiKey KEY`. An Elasticsearch `ID:KEY` pair is base64-encoded automatically.
@@ -85,7 +87,10 @@ fn connect_timeout() -> Interval {
 impl AuthSettings {
     /// The values to mask in messages.
     pub(super) fn secrets(&self) -> impl Iterator<Item = &str> {
-        [&self.password, &self.bearer, &self.api_key].into_iter().flatten().map(|secret| secret.0.as_str())
+        [&self.password, &self.basic, &self.bearer, &self.api_key]
+            .into_iter()
+            .flatten()
+            .map(|secret| secret.0.as_str())
     }
 
     /// Validates the settings and builds the authentication header.
@@ -95,7 +100,8 @@ impl AuthSettings {
             diags.error(settings.range_at(&["auth", key]), message, "here", help);
             None
         };
-        let methods = [self.user.is_some(), self.bearer.is_some(), self.api_key.is_some()];
+        let methods =
+            [self.user.is_some(), self.basic.is_some(), self.bearer.is_some(), self.api_key.is_some()];
         match methods.iter().filter(|is_set| **is_set).count() {
             0 => {
                 return report(
@@ -125,6 +131,12 @@ impl AuthSettings {
             }
             let password = self.password.as_ref().map_or("", |secret| &secret.0);
             return Some((AUTHORIZATION, basic(user, password)));
+        }
+        if let Some(MaskedText(pair)) = &self.basic {
+            return match pair.split_once(':') {
+                Some((user, password)) => Some((AUTHORIZATION, basic(user, password))),
+                None => report("basic", "expected a user and a password", "write USER:PASSWORD"),
+            };
         }
         if let Some(MaskedText(token)) = &self.bearer {
             return match sensitive_header(&format!("Bearer {token}")) {

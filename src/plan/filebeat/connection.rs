@@ -1,5 +1,8 @@
 //! Translates the hosts, TLS and SASL settings that inputs and outputs share.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+
 use crate::config::document::Node;
 
 use super::setting::Setting;
@@ -23,6 +26,24 @@ pub(super) fn hosts(section: &Setting, complete: impl Fn(&str, &str) -> String) 
         }
     }
     Some(list(hosts))
+}
+
+/// The Elasticsearch address in an Elastic Cloud id: `NAME:` and Base64 of `HOST[:PORT]$ELASTICSEARCH[:PORT]$KIBANA`.
+pub(super) fn cloud_endpoint(id: &Setting) -> Option<Node> {
+    let decode = || {
+        let encoded = id.resolved().rsplit(':').next()?.trim_end_matches('=');
+        let decoded = String::from_utf8(STANDARD_NO_PAD.decode(encoded).ok()?).ok()?;
+        let mut parts = decoded
+            .split('$')
+            .map(|part| part.split_once(':').map_or((part, None), |(name, port)| (name, Some(port))));
+        let ((host, shared_port), (name, port)) = (parts.next()?, parts.next()?);
+        Some(format!("https://{name}.{host}:{}", port.or(shared_port).unwrap_or("443")))
+    };
+    let endpoint = decode();
+    if endpoint.is_none() {
+        id.error("not an Elastic Cloud id", "copy the whole id from the deployment's page");
+    }
+    Some(list([id.locate(text(endpoint?))]))
 }
 
 /// The enabled `ssl` section, which Filebeat 1 calls `tls`.

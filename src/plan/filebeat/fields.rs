@@ -40,9 +40,22 @@ pub(super) struct FieldSet {
     pub is_open: bool,
     /// Some JSON was decoded, at the top level or into a field.
     pub has_json: bool,
+    /// A reference to any other field is an error, because it would decide which containers are read.
+    is_strict: bool,
 }
 
 impl FieldSet {
+    /// The facts about a container that autodiscover provides.
+    pub fn of_container() -> FieldSet {
+        let names = ["container.id", "container.name", "container.image.name", "container.labels"];
+        FieldSet { names: names.map(str::to_owned).into(), is_strict: true, ..FieldSet::default() }
+    }
+
+    /// Exactly these fields.
+    pub fn only(names: BTreeSet<String>) -> FieldSet {
+        FieldSet { names, ..FieldSet::default() }
+    }
+
     /// Adds a field and returns its name in mcpp.
     pub fn add(&mut self, name: &str) -> String {
         self.names.insert(name.to_owned());
@@ -70,7 +83,12 @@ impl FieldSet {
 
     /// Every name that the field may have in mcpp.
     pub fn mcpp_names(&self, name: &str) -> Vec<String> {
-        self.label(name).map_or_else(|| vec![self.mcpp_name(name)], label_spellings)
+        match self.label(name) {
+            Some(label) => label_spellings(label),
+            // This name covers the built-in field and the record's.
+            None if name == "stream" => vec![name.to_owned()],
+            None => vec![self.mcpp_name(name)],
+        }
     }
 
     /// Whether decoded JSON may have left a value of this name among the record's own fields.
@@ -94,11 +112,32 @@ impl FieldSet {
         nested.chain((self.is_open || self.is_known(name)).then(|| name.to_owned())).collect()
     }
 
+    /// Like [`FieldSet::subtree`], for a value that moves. A decoded `log` is a line, not the object with the file's metadata.
+    pub fn movable_subtree(&self, name: &str) -> Vec<String> {
+        if name == "log" && self.is_open { vec![name.to_owned()] } else { self.subtree(name) }
+    }
+
+    /// Warns if a setting names a field that neither mcpp nor Filebeat would have here.
+    pub fn check_exists(&self, field: &Setting) {
+        #[rustfmt::skip]
+        const METADATA: [&str; 18] = [
+            "@metadata", "@timestamp", "agent", "beat", "cloud", "docker", "ecs", "host", "input", "kubernetes", "log", "offset", 
+            "prospector", "container", "source", "stream", "tags", "type",
+        ];
+        let name = field.text();
+        if self.subtree(name).is_empty()
+            && !name.split('.').next().is_some_and(|root| METADATA.contains(&root))
+        {
+            report_absent(name, field);
+        }
+    }
+
     /// The expression for a field's value. If no event has the field, reports that at `setting`.
     pub fn read(&self, name: &str, setting: &Setting) -> Option<String> {
         let name = match name {
+            "agent.version" => return Some(quote(beats::VERSION)),
             _ if self.is_known(name) => name,
-            "agent.version" | "beat.version" | "@metadata.version" => return Some(quote(beats::VERSION)),
+            "beat.version" | "@metadata.version" => return Some(quote(beats::VERSION)),
             "@metadata.beat" => return Some(quote(beats::DEFAULT_BEAT)),
             "host.hostname" | "agent.hostname" | "beat.hostname" | "beat.name" => "host.name",
             "docker.container.image" => "container.image.name",
@@ -110,7 +149,8 @@ impl FieldSet {
             return Some(format!("({})", all.join(" ?? ")));
         }
         let shown = name.escape_debug();
-        if !self.is_known(name) && UNAVAILABLE.iter().any(|start| name.starts_with(start)) {
+        if !self.is_known(name) && (self.is_strict || UNAVAILABLE.iter().any(|start| name.starts_with(start)))
+        {
             setting.error(
                 &format!("mcpp does not provide `{shown}` here"),
                 "use a field listed in docs/migrate.md",
@@ -119,13 +159,15 @@ impl FieldSet {
             return Some(reference(&self.mcpp_name(name)));
         } else if name != "tags" {
             // Filebeat's default file tests `tags` without setting any.
-            setting.warn(
-                &format!("no event has a field `{shown}` here"),
-                "set or decode it in an earlier processor",
-            );
+            report_absent(name, setting);
         }
         None
     }
+}
+
+fn report_absent(name: &str, setting: &Setting) {
+    let message = format!("no event has a field `{}` here", name.escape_debug());
+    setting.warn(&message, "set or decode it in an earlier processor");
 }
 
 /// The possible field names of a label whose first underscores may stand for dots.

@@ -1,20 +1,29 @@
 //! Translates Filebeat's inputs to sources with their own stages.
 
-use crate::config::Size;
 use crate::config::document::Node;
 use crate::config::pipeline_file::is_name_char;
+use crate::event::is_container_id;
 
 use super::condition::Predicate;
+use super::line_options::{LineOptions, LineSource};
+use super::modules::Fileset;
 use super::patterns::{glob_from_regex, regex_from_go};
 use super::setting::Setting;
 use super::stage_list::StageList;
-use super::tree::{flag, list, map, quote, text};
+use super::tree::{flag, list, map, text};
 use super::{connection, processors};
 
 const TYPES: [&str; 7] = ["container", "docker", "filestream", "http_endpoint", "kafka", "log", "stdin"];
 
 /// The field with the source's name, for inputs that choose their own index or ingest pipeline.
 pub(super) const INPUT_FIELD: &str = "@metadata.input";
+
+/// The version of the Elastic Common Schema that Filebeat 8 and 9 state.
+const ECS_VERSION: &str = "8.0.0";
+
+/// The fields of `enrich: { agent: true }`.
+const AGENT_FIELDS: [&str; 6] =
+    ["agent.type", "agent.version", "agent.name", "agent.hostname", "agent.id", "agent.ephemeral_id"];
 
 /// The settings of a source.
 type SourceSettings = Vec<(&'static str, Option<Node>)>;
@@ -25,47 +34,67 @@ pub(super) struct FilebeatInput<'a> {
     /// The source's name, under which positions are saved. It does not depend on the order of the inputs.
     pub name: String,
     ty: &'a str,
-    /// The kind of source.
+    /// The kind of source; `docker` for an input of autodiscover.
     kind: &'static str,
-    parsers: Vec<(&'a str, &'a Setting)>,
+    lines: LineOptions<'a>,
+    fileset: Option<Fileset<'a>>,
 }
 
 impl<'a> FilebeatInput<'a> {
     /// Returns `None` for a disabled or unsupported input.
     pub fn new(section: &'a Setting) -> Option<FilebeatInput<'a>> {
-        if !section.is_enabled() {
-            return None;
-        }
-        let ty = section.get("type").or_else(|| section.get("input_type")).map_or("log", Setting::resolved);
-        if !TYPES.contains(&ty) {
+        section.is_enabled().then(|| FilebeatInput::read(section, None, false))?
+    }
+
+    /// The input of a module's fileset, or of autodiscover, or both.
+    pub fn read(
+        section: &'a Setting,
+        fileset: Option<Fileset<'a>>,
+        is_discovered: bool,
+    ) -> Option<FilebeatInput<'a>> {
+        let default = if is_discovered { "container" } else { "log" };
+        let given = section.get("type").or_else(|| section.get("input_type"));
+        let ty = given.map_or(default, Setting::resolved);
+        if !TYPES.contains(&ty) || is_discovered && matches!(ty, "stdin" | "kafka" | "http_endpoint") {
             section.mark_read();
-            let help = crate::config::suggest::help(ty, TYPES).unwrap_or_default();
-            section.warn("this input is not carried over: its type is not supported", &help);
+            let help = match is_discovered {
+                true => "autodiscover reads the container's log; write `type: container`".to_owned(),
+                false => crate::config::suggest::help(ty, TYPES).unwrap_or_default(),
+            };
+            given.unwrap_or(section).error("this type of input is not supported", &help);
             return None;
         }
-        let parsers: Vec<_> = section.items_at("parsers").into_iter().flat_map(Setting::entries).collect();
-        let paths = section.items_at("paths");
-        let reads_docker =
-            !paths.is_empty() && paths.iter().all(|path| path.text().contains("/docker/containers/"));
-        let kind = match ty {
-            "stdin" => "stdin",
-            "kafka" => "kafka",
-            "http_endpoint" => "http",
-            "log" | "filestream" if !reads_docker && parsers.iter().all(|(name, _)| *name != "container") => {
-                "file"
+        let paths: Vec<&str> =
+            section.items_at("paths").into_iter().map(Setting::text_with_container_values).collect();
+        let line_source = match ty {
+            "http_endpoint" => LineSource::Requests,
+            "kafka" => LineSource::Records,
+            "container" | "docker" => LineSource::Containers,
+            _ if is_discovered => LineSource::DiscoveredFiles,
+            // Both kinds of source give the same events, but save positions under different keys.
+            _ if !paths.is_empty() && paths.iter().all(|path| path.contains("/docker/containers/")) => {
+                LineSource::DockerFiles
             }
+            _ => LineSource::Files,
+        };
+        let lines = LineOptions::new(section, ty, line_source, fileset.as_ref().and_then(Fileset::multiline));
+        let kind = match (ty, lines.source) {
+            _ if is_discovered => "docker",
+            ("stdin", _) => "stdin",
+            (_, LineSource::Records) => "kafka",
+            (_, LineSource::Requests) => "http",
+            (_, LineSource::Files) => "file",
             _ => "container_files",
         };
-        let name = match (section.text_at("id").filter(|id| !id.is_empty()), paths.first()) {
-            (Some(id), _) => {
-                id.chars().map(|c| if is_name_char(c) && c != '.' { c } else { '_' }).take(56).collect()
-            }
-            (None, Some(path)) => {
-                format!("{ty}-{:06x}", xxhash_rust::xxh3::xxh3_64(path.text().as_bytes()) >> 40)
-            }
-            (None, None) => ty.to_owned(),
+        let name = match (section.get("id").map(Setting::text_with_container_values), paths.first(), &fileset)
+        {
+            _ if is_discovered => "autodiscover".to_owned(),
+            (Some(id), ..) if !id.is_empty() => as_name(id),
+            (.., Some(fileset)) => as_name(&fileset.dataset()),
+            (_, Some(path), _) => format!("{ty}-{:06x}", xxhash_rust::xxh3::xxh3_64(path.as_bytes()) >> 40),
+            _ => ty.to_owned(),
         };
-        Some(FilebeatInput { section, name, ty, kind, parsers })
+        Some(FilebeatInput { section, name, ty, kind, lines, fileset })
     }
 
     /// The setting that makes the input start at the end, if any.
@@ -81,24 +110,59 @@ impl<'a> FilebeatInput<'a> {
         self.section.get("index").or(self.section.get("pipeline")).is_some()
     }
 
+    /// The condition for the stream that it reads.
+    pub fn stream(&self) -> Predicate {
+        self.lines.stream()
+    }
+
     /// Returns the source, and adds its fields to those of the shared stages.
     pub fn translate(&self, root: &Setting, shared: &mut StageList) -> Node {
+        let out = self.stages(root);
+        shared.fields.merge(out.fields);
+        self.section.locate(map([(self.kind, map(self.settings(root))), ("stages", list(out.stages))]))
+    }
+
+    /// The stages that turn the source's lines into this input's events.
+    pub fn stages(&self, root: &Setting) -> StageList {
         let mut out = StageList::default();
         out.fields.names.extend(["@timestamp", "message"].map(str::to_owned));
-        if self.kind == "container_files" {
-            out.fields.names.extend(["stream", "container.id", "container.name"].map(str::to_owned));
+        if matches!(self.kind, "container_files" | "docker") || self.finds_docker_metadata(root) {
+            out.fields.names.extend(["container.id", "container.name"].map(str::to_owned));
         }
-        self.read_records(&mut out);
+        self.lines.translate(&mut out);
         self.add_metadata(root, &mut out);
-        let settings = self.settings(&mut out);
+        self.filter_by_path(&mut out);
         out.add_fields_and_tags(root);
         out.add_fields_and_tags(self.section);
         processors::translate(self.section.items_at("processors"), &mut out);
-        shared.fields.merge(out.fields);
-        self.section.locate(map([(self.kind, map(settings)), ("stages", list(out.stages))]))
+        if self.kind == "docker" {
+            self.check_reads_container_log();
+        }
+        let is_detected = |name: &str| name == "plain" || name.to_lowercase().starts_with("utf");
+        if let Some(encoding) =
+            self.section.get("encoding").filter(|name| self.kind != "kafka" && !is_detected(name.resolved()))
+        {
+            encoding.refuse("mcpp reads UTF-8 and UTF-16; convert the logs");
+        }
+        out
     }
 
-    fn settings(&self, out: &mut StageList) -> SourceSettings {
+    fn reads_files(&self) -> bool {
+        matches!(self.kind, "file" | "container_files" | "docker")
+    }
+
+    /// Whether `add_docker_metadata` applies to files that may be in a directory named after a container.
+    fn finds_docker_metadata(&self, root: &Setting) -> bool {
+        let may_be_in_container = |path: &&Setting| {
+            path.text().split('/').rev().skip(1).any(|dir| dir.contains(['*', '$']) || is_container_id(dir))
+        };
+        let processors = [root, self.section].map(|owner| owner.get("processors"));
+        self.kind == "file"
+            && processors.iter().flatten().any(|list| list.contains_key("add_docker_metadata"))
+            && self.section.items_at("paths").iter().any(may_be_in_container)
+    }
+
+    fn settings(&self, root: &Setting) -> SourceSettings {
         let section = self.section;
         let mut settings = match self.kind {
             "stdin" => Vec::new(),
@@ -108,31 +172,36 @@ impl<'a> FilebeatInput<'a> {
                 let group = section.require("group_id").map(Setting::to_text_node);
                 return [connection::kafka(section), vec![("topics", topics), ("group", group)]].concat();
             }
-            _ => vec![("paths", self.paths()), ("exclude", Some(self.excluded_files(out)))],
+            _ => {
+                let globs = self.excluded_files().into_iter().filter_map(|(_, glob)| glob);
+                let globs = globs.chain(self.fileset.as_ref().map(|_| "*.gz".to_owned()));
+                vec![
+                    ("paths", self.paths()),
+                    ("exclude", Some(list(globs.map(text)))),
+                    ("ignore_older", section.get("ignore_older").map(Setting::to_duration_node)),
+                    ("docker_metadata", self.finds_docker_metadata(root).then(|| flag(true))),
+                ]
+            }
         };
-        let is_detected = |name: &str| name == "plain" || name.to_lowercase().starts_with("utf");
-        if let Some(encoding) = section.get("encoding").filter(|name| !is_detected(name.resolved())) {
-            encoding.refuse("mcpp reads UTF-8 and UTF-16; convert the logs");
-        }
-        settings.push(("longest_line", Some(self.max_bytes())));
+        settings.push(("verbatim", self.lines.is_verbatim().then(|| flag(true))));
+        settings.push(("longest_line", Some(self.lines.max_bytes())));
         settings
     }
 
-    /// The size limit of a line or record, within the range that sources accept.
-    fn max_bytes(&self) -> Node {
-        let limit = self.section.get("max_bytes").or_else(|| self.section.get("message_max_bytes"));
-        let Some(limit) = limit else { return text("10MiB") };
-        let Ok(bytes) = limit.resolved().parse::<u64>() else { return limit.to_text_node() };
-        let allowed = Size(bytes.clamp(128 << 10, 64 << 20));
-        if allowed.0 != bytes {
-            limit.warn(&format!("the limit becomes {allowed}"), "use a value from 128KiB to 64MiB");
-        }
-        text(format!("{}B", allowed.0))
+    fn accept_file_options(&self) {
+        let paths = ["symlinks", "prospector.scanner.symlinks", "combine_partial", "format", "cri"];
+        self.section.accept(&paths);
+        self.section.accept(&["containers.combine_partial", "containers.cri"]);
     }
 
     fn paths(&self) -> Option<Node> {
         let section = self.section;
-        section.accept(&["symlinks", "prospector.scanner.symlinks", "combine_partial", "format", "cri"]);
+        self.accept_file_options();
+        if let Some(fileset) =
+            self.fileset.as_ref().filter(|_| self.ty != "docker" && section.get("paths").is_none())
+        {
+            return fileset.paths();
+        }
         if self.ty != "docker" {
             return section.require("paths").map(text_list);
         }
@@ -146,111 +215,45 @@ impl<'a> FilebeatInput<'a> {
         Some(section.get("containers.path").unwrap_or(ids).locate(paths))
     }
 
-    /// Returns globs for the excluded file names. Patterns that may match a directory also filter by path.
-    fn excluded_files(&self, out: &mut StageList) -> Node {
+    /// Refuses paths other than those of the discovered container's own log, which the source finds by itself.
+    fn check_reads_container_log(&self) {
+        self.accept_file_options();
+        self.section.accept(&["containers.path"]);
+        for path in
+            ["paths", "containers.paths", "containers.ids"].map(|key| self.section.items_at(key)).concat()
+        {
+            if !path.text_with_container_values().contains("container.id}") {
+                path.refuse(
+                    "autodiscover reads the container's own log; list other files in `filebeat.inputs`",
+                );
+            }
+        }
+    }
+
+    /// The patterns of excluded files, each with a glob for the file's name if one is equivalent.
+    fn excluded_files(&self) -> Vec<(&Setting, Option<String>)> {
+        let keys = ["exclude_files", "containers.exclude_files", "prospector.scanner.exclude_files"];
+        let with_glob = |pattern: &'a Setting| {
+            let glob = glob_from_regex(&regex_from_go(pattern.text()));
+            (pattern, glob.filter(|glob| glob.starts_with('*') && !glob.contains('/')))
+        };
+        keys.into_iter().flat_map(|key| self.section.items_at(key)).map(with_glob).collect()
+    }
+
+    /// Filters by the patterns of excluded files that may match a directory.
+    fn filter_by_path(&self, out: &mut StageList) {
+        if !self.reads_files() {
+            return;
+        }
         if let Some(included) =
             self.section.get("prospector.scanner.include_files").filter(|all| !all.is_empty())
         {
             included.refuse("select the files with `paths` and `exclude_files`");
         }
-        let mut globs = Vec::new();
-        for pattern in ["exclude_files", "prospector.scanner.exclude_files"]
-            .map(|key| self.section.items_at(key))
-            .concat()
-        {
-            let glob = glob_from_regex(&regex_from_go(pattern.text()));
-            let glob = glob.filter(|glob| glob.starts_with('*') && !glob.contains('/'));
-            if self.kind == "file" && glob.as_ref().is_none_or(|glob| glob[1..].contains('*')) {
+        for (pattern, glob) in self.excluded_files() {
+            if glob.is_none_or(|glob| glob[1..].contains('*')) {
                 out.filter(Predicate::matches("log.file.path", pattern).negate(), pattern);
-            } else if glob.is_none() {
-                pattern.refuse(
-                    "match the file name with text, `.*` and `$`, or use `drop_event` on `container.name`",
-                );
             }
-            globs.extend(glob.map(text));
-        }
-        list(globs)
-    }
-
-    fn parser(&self, name: &str) -> Option<&'a Setting> {
-        self.parsers.iter().find(|(parser, _)| *parser == name).map(|(_, options)| *options)
-    }
-
-    /// Joins, decodes and filters lines.
-    fn read_records(&self, out: &mut StageList) {
-        for (name, options) in &self.parsers {
-            let is_first = self.parser(name).is_some_and(|first| std::ptr::eq(first, *options));
-            if *name == "include_message" {
-                options.refuse("list its patterns in `include_lines`");
-            } else if !is_first || !matches!(*name, "container" | "multiline" | "ndjson") {
-                options.skip("the supported parsers are `container`, `multiline` and `ndjson`, once each");
-            }
-        }
-        let json = self.json_options();
-        let message_key = json
-            .and_then(|(options, _)| options.text_at("message_key"))
-            .filter(|_| !self.sees_docker_wrapper());
-        let joins_first = self
-            .parsers
-            .iter()
-            .find(|(name, _)| *name != "container")
-            .is_some_and(|(name, _)| *name == "multiline");
-        let rule = match self.parser("multiline").or_else(|| self.section.get("multiline")) {
-            Some(options) if message_key.is_some() && !joins_first => {
-                options.skip("lines cannot be joined after JSON decoding; each object stays one event");
-                None
-            }
-            options => options.and_then(multiline_rule),
-        };
-        let rule = rule.unwrap_or_else(|| text("off"));
-        out.push(
-            "parse",
-            map([("format", text("text")), ("multiline", rule), ("max_record", self.max_bytes())]),
-        );
-        out.filter(
-            Predicate::all([Predicate::Expression("message != \"\"".into()), self.stream()]),
-            self.section,
-        );
-        let line = message_key.map(|key| format!("(parse_json(message)[{}] ?? message)", quote(key)));
-        for (key, includes) in [("include_lines", true), ("exclude_lines", false)] {
-            let Some(patterns) = self.section.get(key).filter(|all| !all.is_empty()) else { continue };
-            let matches = |pattern| Predicate::matches(line.as_deref().unwrap_or("message"), pattern);
-            let any = Predicate::any(patterns.items().into_iter().map(matches));
-            out.filter(if includes { any } else { any.negate() }, patterns);
-        }
-        match json {
-            Some((options, target)) if self.sees_docker_wrapper() => out.add_docker_wrapper(target, options),
-            Some((options, target)) => out.decode_json("message", target, true, options),
-            None => {}
-        }
-    }
-
-    /// Whether Filebeat would see Docker's JSON wrapper, which the source removes.
-    fn sees_docker_wrapper(&self) -> bool {
-        self.kind == "container_files"
-            && matches!(self.ty, "log" | "filestream")
-            && self.parser("container").is_none()
-    }
-
-    /// The options and the target of JSON decoding.
-    fn json_options(&self) -> Option<(&'a Setting, &'a str)> {
-        if self.kind == "http" {
-            return Some((self.section, self.section.text_at("prefix").unwrap_or("json").trim_matches('.')));
-        }
-        let (options, target) = match self.parser("ndjson") {
-            Some(options) => (options, options.text_at("target").unwrap_or_default()),
-            None => (self.section.get("json")?, "json"),
-        };
-        Some((options, if options.is_on("keys_under_root") { "" } else { target }))
-    }
-
-    fn stream(&self) -> Predicate {
-        let options = self.parser("container").unwrap_or(self.section);
-        options.accept(&["format"]);
-        let stream = options.get(if self.ty == "docker" { "containers.stream" } else { "stream" });
-        match stream.and_then(|stream| stream.choose(&["all", "stdout", "stderr"].map(|name| (name, name)))) {
-            None | Some("all") => Predicate::Constant(true),
-            Some(name) => Predicate::Expression(format!("stream == {}", quote(name))),
         }
     }
 
@@ -259,39 +262,40 @@ impl<'a> FilebeatInput<'a> {
         let constants = [
             ("input.type", Some(text(self.ty))),
             ("agent.type", Some(text("filebeat"))),
+            ("agent.name", root.text_node_at("name")),
             ("host.name", root.text_node_at("name")),
+            ("ecs.version", Some(text(ECS_VERSION))),
             ("type", self.section.text_node_at("document_type")),
             (INPUT_FIELD, self.has_routing().then(|| text(&self.name))),
         ];
-        let constants = map(constants
-            .into_iter()
-            .filter_map(|(name, value)| value.map(|value| (out.fields.add(name), value))));
-        let mut enable = |name, is_wanted: bool| is_wanted.then(|| out.fields.add(name)).map(|_| flag(true));
-        let (host, path) =
-            (enable("host.name", root.get("name").is_none()), enable("log.file.path", self.kind == "file"));
-        out.push("enrich", map([("host", host), ("path", path), ("fields", Some(constants))]));
-        out.set([("agent.name", "host")]);
+        let constants = constants.into_iter().filter_map(|(name, value)| Some((name, value?)));
+        let constants = constants.chain(self.fileset.iter().flat_map(Fileset::fields));
+        let mut settings =
+            vec![("fields", map(constants.map(|(name, value)| (out.fields.add(name), value))))];
+        let options: [(&str, &[&str], bool); 5] = [
+            ("agent", &AGENT_FIELDS, true),
+            ("host", &["host.name"], root.get("name").is_none()),
+            ("path", &["log.file.path"], self.reads_files()),
+            ("offset", &["log.offset"], self.reads_files()),
+            ("image", &["container.image.name"], self.kind == "docker"),
+        ];
+        for (option, names, _) in options.into_iter().filter(|(.., is_wanted)| *is_wanted) {
+            out.fields.names.extend(names.iter().map(|name| (*name).to_owned()));
+            settings.push((option, flag(true)));
+        }
+        if self.kind == "docker" {
+            settings.push(("labels_into", text(out.fields.add("docker.container.labels"))));
+        }
+        out.push("enrich", map(settings));
     }
+}
+
+fn as_name(id: &str) -> String {
+    id.chars().map(|c| if is_name_char(c) && c != '.' { c } else { '_' }).take(56).collect()
 }
 
 fn text_list(setting: &Setting) -> Node {
     list(setting.items().into_iter().map(Setting::to_text_node))
-}
-
-fn multiline_rule(options: &Setting) -> Option<Node> {
-    if options.text_at("type").is_some_and(|ty| ty != "pattern") {
-        options.skip("use `type: pattern`; without it, each line is one event");
-        return None;
-    }
-    let is_after = options.get("match").and_then(|side| side.choose(&[("after", true), ("before", false)]));
-    let rule = match (options.is_on("negate"), is_after.unwrap_or(true)) {
-        (true, true) => "start",
-        (false, true) => "continuation",
-        (true, false) => "end",
-        (false, false) => "unfinished",
-    };
-    let pattern = options.require("pattern")?;
-    Some(pattern.locate(map([(rule, text(regex_from_go(pattern.text())))])))
 }
 
 fn http_endpoint(section: &Setting) -> SourceSettings {

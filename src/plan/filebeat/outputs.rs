@@ -1,6 +1,6 @@
 //! Translates Filebeat's output to sinks: one for each index, ingest pipeline or topic rule.
 
-use crate::config::document::Node;
+use crate::config::document::{Node, NodeValue};
 use crate::config::suggest;
 use crate::output::beats;
 
@@ -21,13 +21,18 @@ type SinkSettings = Vec<(&'static str, Option<Node>)>;
 
 /// Returns the sinks of an output by name. Appends the stages that route events to `out`.
 pub(super) fn translate(
+    root: &Setting,
     kind: &str,
     section: &Setting,
     inputs: &[FilebeatInput<'_>],
     out: &mut StageList,
 ) -> Vec<(String, Node)> {
     let (settings, routes) = match kind {
-        "elasticsearch" => (elasticsearch(section), index_routes(section, inputs, out)),
+        "elasticsearch" => {
+            let routes =
+                index_routes(section, inputs, out).into_iter().map(|route| with_template(route, root));
+            (elasticsearch(section, root.get("cloud")), routes.collect())
+        }
         "logstash" => (logstash(section), vec![Route::always("beat", section.text_node_at("index"))]),
         "kafka" => (kafka(section, out), topic_routes(section, out)),
         "file" => (file(section), vec![codec(section, out)]),
@@ -84,7 +89,7 @@ fn forward_routing(inputs: &[FilebeatInput<'_>], out: &mut StageList) {
         let mut then = out.branch();
         for (key, field) in [("index", "@metadata.raw_index"), ("pipeline", "@metadata.pipeline")] {
             match input.section.get(key) {
-                Some(name) if name.text().contains("%{") => {
+                Some(name) if name.has_container_values() || name.text().contains("%{") => {
                     name.skip("only a fixed name can be passed on in `@metadata`")
                 }
                 Some(name) => then.set([(field, quote(name.text()))]),
@@ -103,29 +108,33 @@ fn delivery(kind: &str, section: &Setting) -> Option<Node> {
     let settings = [
         ("events", count("bulk_max_size")),
         ("in_flight", if kind == "kafka" { None } else { count("worker").or_else(|| count("workers")) }),
-        ("timeout", section.get("timeout").filter(|_| kind != "logstash").map(duration)),
-        ("retry_most", section.get("backoff.max").map(duration)),
+        ("timeout", section.get("timeout").filter(|_| kind != "logstash").map(Setting::to_duration_node)),
+        ("retry_most", section.get("backoff.max").map(Setting::to_duration_node)),
     ];
     settings.iter().any(|(_, value)| value.is_some()).then(|| map(settings))
 }
 
-/// A duration, which is in seconds unless it has a unit.
-fn duration(setting: &Setting) -> Node {
-    let unit = if setting.resolved().parse::<f64>().is_ok() { "s" } else { "" };
-    setting.locate(text(format!("{}{unit}", setting.text())))
-}
-
-fn elasticsearch(section: &Setting) -> SinkSettings {
+fn elasticsearch(section: &Setting, cloud: Option<&Setting>) -> SinkSettings {
     section.accept(&["allow_older_versions", "loadbalance"]);
     let (protocol, path) = (section.text_at("protocol").unwrap_or("http"), section.text_at("path"));
-    let endpoints = connection::hosts(section, |host, value| endpoint(host, value, protocol, path));
     let credential =
         |key| section.get(key).filter(|value| value.if_resolved() != Some("")).map(Setting::to_text_node);
-    let auth = [
+    let from_cloud = |key| cloud?.get(key).filter(|value| value.if_resolved() != Some(""));
+    let endpoints = match from_cloud("id") {
+        Some(id) => {
+            section.accept(&["hosts"]);
+            connection::cloud_endpoint(id)
+        }
+        None => connection::hosts(section, |host, value| endpoint(host, value, protocol, path)),
+    };
+    let mut auth = vec![
         ("user", credential("username")),
         ("password", credential("password")),
         ("api_key", credential("api_key")),
     ];
+    if let Some(pair) = from_cloud("auth") {
+        auth = vec![("basic", Some(pair.to_text_node()))];
+    }
     vec![
         ("endpoints", endpoints),
         ("format", Some(text("beats"))),
@@ -134,6 +143,28 @@ fn elasticsearch(section: &Setting) -> SinkSettings {
         ("proxy", section.text_node_at("proxy_url")),
         ("compression", section.int_at("compression_level").filter(|level| *level > 0).map(|_| text("gzip"))),
     ]
+}
+
+/// Asks for an index template if Filebeat's own would cover the route's index.
+fn with_template(mut route: Route, root: &Setting) -> Route {
+    let own = format!("filebeat-{}", beats::VERSION);
+    let is_custom =
+        root.flag_at("setup.template.enabled") != Some(false) && !root.is_on("setup.template.json.enabled");
+    let custom = root.text_at("setup.template.pattern").filter(|_| is_custom).map(|pattern| {
+        let pattern = ["%{[agent.version]}", "%{[beat.version]}"]
+            .iter()
+            .fold(pattern.to_owned(), |text, name| text.replace(name, beats::VERSION));
+        pattern.split(['*', '%']).next().unwrap_or_default().to_lowercase()
+    });
+    let is_covered =
+        route.settings.iter().any(|(key, index)| match index.as_ref().map(|index| &index.value) {
+            Some(NodeValue::Text { text, .. }) if *key == "index" => {
+                custom.iter().chain([&own]).any(|start| text.starts_with(start) && !start.is_empty())
+            }
+            _ => false,
+        });
+    route.settings.push(("template", is_covered.then(|| flag(true))));
+    route
 }
 
 /// Completes a host with Filebeat's default scheme, port and path. `value` is `host` with its variables resolved.
@@ -189,15 +220,15 @@ fn logstash(section: &Setting) -> SinkSettings {
         ("hosts", connection::hosts(section, |host, _| host.to_owned())),
         ("balance", section.flag_at("loadbalance").map(flag)),
         ("compression_level", section.int_at("compression_level").map(int)),
-        ("io_timeout", section.get("timeout").map(duration)),
+        ("io_timeout", section.get("timeout").map(Setting::to_duration_node)),
         ("tls", connection::client_tls(section)),
     ]
 }
 
 fn kafka(section: &Setting, out: &mut StageList) -> SinkSettings {
-    if let Some(acks) = section.get("required_acks").filter(|acks| acks.resolved() != "-1") {
-        acks.skip("mcpp always waits for all in-sync replicas");
-    }
+    // mcpp waits for all in-sync replicas, and spreads records without a key.
+    let tuning = ["required_acks", "partition.round_robin", "partition.random", "compression_level"];
+    tuning.into_iter().filter_map(|key| section.get(key)).for_each(Setting::ignore);
     let key = section
         .get("key")
         .map_or(Route::always("key", Some(text(""))), |key| Route::from_format("key", key, out));

@@ -35,6 +35,25 @@ pub(super) fn regex_from_go(pattern: &str) -> String {
     TOKEN.replace_all(pattern, convert).into_owned()
 }
 
+/// The name and the default of a `${data.NAME:default}`.
+pub(super) type ContainerValue<'a> = (&'a str, Option<&'a str>);
+
+/// Splits text at the values of a discovered container. Each literal but the last is followed by a value.
+pub(super) fn split_container_values(mut text: &str) -> Vec<(&str, Option<ContainerValue<'_>>)> {
+    let mut parts = Vec::new();
+    while let Some((literal, (inside, rest))) =
+        text.split_once("$${data.").and_then(|(literal, after)| Some((literal, after.split_once('}')?)))
+    {
+        parts.push((
+            literal,
+            Some(inside.split_once(':').map_or((inside, None), |(name, default)| (name, Some(default)))),
+        ));
+        text = rest;
+    }
+    parts.push((text, None));
+    parts
+}
+
 /// The glob for a regular expression that consists of literals, `.`, `.*` and anchors.
 pub(super) fn glob_from_regex(pattern: &str) -> Option<String> {
     let hir = regex_syntax::parse(pattern).ok()?;
@@ -87,11 +106,13 @@ pub(super) fn time_format(layout: &str) -> String {
         format.push_str(code);
         rest = &rest[part.len()..];
         if code == "%S" {
-            // Go accepts a fraction after the seconds even if the layout has none.
+            // Go accepts a fraction after the seconds, with a dot or a comma, even if the layout has none.
             let fraction = rest.strip_prefix(['.', ',']).unwrap_or_default();
             let digits = fraction.len() - fraction.trim_start_matches(['0', '9']).len();
-            format +=
-                &if digits > 0 && rest.starts_with(',') { format!(",%{digits}f") } else { "%.f".to_owned() };
+            // More digits follow in a layout such as `05.01.2006`.
+            let digits =
+                if fraction[digits..].starts_with(|c: char| c.is_ascii_digit()) { 0 } else { digits };
+            format += if digits == 0 && rest.starts_with('.') { "" } else { "%.f" };
             rest = if digits > 0 { &fraction[digits..] } else { rest };
         }
     }
@@ -103,6 +124,8 @@ pub(super) struct Tokenizer<'a> {
     pub regex: String,
     /// The parts of each key's value, in order.
     pub keys: BTreeMap<&'a str, Vec<TokenPart<'a>>>,
+    /// For each `%{&key}`, the group with the field's name and the one with its value.
+    pub pairs: Vec<[String; 2]>,
 }
 
 /// One `%{key}`.
@@ -118,24 +141,35 @@ pub(super) struct TokenPart<'a> {
 impl Tokenizer<'_> {
     /// Parses a tokenizer. The error is a remedy.
     pub fn parse(mut text: &str) -> Result<Tokenizer<'_>, &'static str> {
-        let (mut tokenizer, mut groups) = (Tokenizer { regex: "(?s)^".into(), keys: BTreeMap::new() }, 0);
-        let mut is_padded = false;
+        let (mut tokenizer, mut groups) =
+            (Tokenizer { regex: "(?s)^".into(), keys: BTreeMap::new(), pairs: Vec::new() }, 0);
+        let (mut is_padded, mut named, mut indirect) = (false, BTreeMap::new(), Vec::new());
         while let Some((literal, rest)) = text.split_once("%{") {
             let (key, rest) = rest.split_once('}').ok_or("close each `%{` with `}`")?;
             let delimiter = regex::escape(literal);
             tokenizer.regex += &if is_padded { format!("(?:{delimiter})+") } else { delimiter };
             (text, is_padded) = (rest, key.ends_with("->"));
             let key = key.trim_end_matches("->");
-            if key.starts_with(['&', '*']) || key.contains('#') {
-                return Err("the key modifiers `&`, `*` and `#` are not supported; use plain keys");
-            }
-            let value = if rest.is_empty() { ".*" } else { ".*?" };
-            if key.is_empty() || key.starts_with('?') {
-                tokenizer.regex += value;
+            let fixed =
+                key.rsplit_once('#').and_then(|(key, length)| Some((key, length.parse::<u16>().ok()?)));
+            let (key, value) = match fixed {
+                Some((key, length)) => (key, format!(".{{{length}}}")),
+                None => (key, if rest.is_empty() { ".*" } else { ".*?" }.to_owned()),
+            };
+            if key.is_empty() {
+                tokenizer.regex += &value;
                 continue;
             }
             groups += 1;
             tokenizer.regex += &format!("(?P<f{groups}>{value})");
+            if let Some(name) = key.strip_prefix('&') {
+                indirect.push((name, format!("f{groups}")));
+                continue;
+            }
+            named.insert(key.trim_start_matches(['*', '?']), format!("f{groups}"));
+            if key.starts_with(['*', '?']) {
+                continue;
+            }
             let (key, ty) = key.split_once('|').unwrap_or((key, "string"));
             let (key, order) =
                 key.rsplit_once('/').and_then(|(key, n)| Some((key, n.parse().ok()?))).unwrap_or((key, 0));
@@ -148,6 +182,11 @@ impl Tokenizer<'_> {
         }
         tokenizer.regex += &regex::escape(text);
         tokenizer.keys.values_mut().for_each(|parts| parts.sort_by_key(|part| part.order));
-        if groups == 0 { Err("name at least one key, as in `%{level} %{text}`") } else { Ok(tokenizer) }
+        for (name, value) in indirect {
+            let name = named.get(name).ok_or("give each `%{&key}` a `%{*key}` with the field's name")?;
+            tokenizer.pairs.push([name.clone(), value]);
+        }
+        let is_empty = tokenizer.keys.is_empty() && tokenizer.pairs.is_empty();
+        if is_empty { Err("name at least one key, as in `%{level} %{text}`") } else { Ok(tokenizer) }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::config::suggest;
+use crate::event::field::RECORD_PREFIX;
 
 use super::condition::Predicate;
 use super::fields::{DECODED_MESSAGE, FieldSet, nested_name, reference};
@@ -74,7 +75,10 @@ fn translate_one(name: &str, options: &Setting, out: &mut StageList) {
         let names = PROCESSORS.iter().map(|(name, _)| *name).chain(["drop_event"]);
         return match suggest::near_miss(name, names).filter(|near| strsim::osa_distance(name, near) <= 2) {
             Some(near) => options.refuse(&format!("did you mean `{near}`?")),
-            None if only_adds_fields(name) => options.skip("events lack the fields that it adds"),
+            None if only_adds_fields(name) => {
+                options.mark_read();
+                options.note(&format!("`{}` is not carried over, so events lack its fields", name.escape_debug()));
+            }
             None => options.refuse("it may remove or mask data; delete it, import the file, and add a stage such as `set` or `redact`"),
         };
     };
@@ -90,7 +94,8 @@ fn only_adds_fields(name: &str) -> bool {
 }
 
 fn add_host_metadata(options: &Setting, out: &mut StageList) -> Option<()> {
-    options.warn("only the host's name is carried over", "add other facts about the host with `add_fields`");
+    options.accept(&["netinfo", "cache"]);
+    options.note("`add_host_metadata` adds only the host's name");
     out.fields.add("host.name");
     out.push("enrich", map([("host", flag(true))]));
     out.set([("host.hostname", "host")]);
@@ -112,8 +117,7 @@ fn add_kubernetes_metadata(options: &Setting, out: &mut StageList) -> Option<()>
     const FILE_NAME: &str = "^([^_]+)_([^_]+)_(.+)-[0-9a-f]{64}$";
     options.mark_read();
     if out.fields.names.contains("container.name") {
-        let message = "only the names of pod, namespace and container are carried over";
-        options.warn(message, "mcpp does not query the API server; add other facts with `add_fields`");
+        options.note("`add_kubernetes_metadata` adds only the names of pod, namespace and container");
         let names = [
             ("pod.name", "pod.name", 1),
             ("namespace", "pod.namespace", 2),
@@ -146,6 +150,10 @@ fn add_tags(options: &Setting, out: &mut StageList) -> Option<()> {
 
 fn drop_fields(options: &Setting, out: &mut StageList) -> Option<()> {
     let fields = options.require("fields")?.items();
+    fields
+        .iter()
+        .filter(|field| !field.text().starts_with('/'))
+        .for_each(|field| out.fields.check_exists(field));
     if fields.iter().any(|field| field.text() == "message")
         && (out.fields.names.remove(DECODED_MESSAGE) || out.fields.is_open)
     {
@@ -162,7 +170,6 @@ fn remove(fields: Vec<&Setting>, out: &mut StageList) {
             // Filebeat never removes these.
             "@timestamp" | "type" => {}
             "message" => out.clear_message(),
-            "stream" => field.warn("`stream` cannot be removed", "remove it at the destination"),
             name if name.starts_with('/') => field.refuse("list the names instead of a regular expression"),
             name => {
                 for name in out.fields.subtree(name) {
@@ -186,7 +193,12 @@ fn remove_if_set(field: &Setting, copy: &str, out: &mut StageList) {
 }
 
 fn include_fields(options: &Setting, out: &mut StageList) -> Option<()> {
-    let mut listed: Vec<&str> = options.require("fields")?.items().into_iter().map(Setting::text).collect();
+    let fields = options.require("fields")?.items();
+    fields.iter().for_each(|field| out.fields.check_exists(field));
+    let mut listed: Vec<&str> = fields.into_iter().map(Setting::text).collect();
+    if !listed.contains(&"stream") && !out.fields.subtree("stream").is_empty() {
+        out.push("drop", text("stream"));
+    }
     if !listed.contains(&"message") {
         out.clear_message();
     } else if out.fields.names.contains(DECODED_MESSAGE) {
@@ -195,14 +207,14 @@ fn include_fields(options: &Setting, out: &mut StageList) -> Option<()> {
     let names = listed.into_iter().chain(["@timestamp", "@metadata", "message", "type"]);
     let retained: BTreeSet<String> = names.flat_map(|name| out.fields.subtree(name)).collect();
     out.push("keep", list(retained.iter().flat_map(|name| out.fields.mcpp_names(name)).map(text)));
-    out.fields = FieldSet { names: retained, ..FieldSet::default() };
+    out.fields = FieldSet::only(retained);
     Some(())
 }
 
 fn rename(options: &Setting, out: &mut StageList) -> Option<()> {
     for pair in options.require("fields")?.items() {
         let (from, to) = (pair.require("from")?, pair.require("to")?.text());
-        let names = out.fields.subtree(from.text());
+        let names = out.fields.movable_subtree(from.text());
         if names.is_empty()
             || out.fields.label(from.text()).is_some()
             || matches!(from.text(), "message" | "stream" | "@timestamp")
@@ -212,9 +224,14 @@ fn rename(options: &Setting, out: &mut StageList) -> Option<()> {
             continue;
         }
         // A nested field may be stored inside its parent or beside it, so it moves first.
+        let has_members = names.len() > 1;
         for name in names {
-            let old = out.fields.mcpp_name(&name);
-            out.fields.names.remove(&name);
+            let mut old = out.fields.mcpp_name(&name);
+            // Without the prefix, a field that no event has is reported during the run.
+            let is_optional = options.is_on("ignore_missing") || name == from.text() && has_members;
+            if !out.fields.names.remove(&name) && is_optional && old == name {
+                old.insert_str(0, RECORD_PREFIX);
+            }
             let new = out.fields.add(&name.replacen(from.text(), to, 1));
             out.push("rename", pair.locate(map([(old, text(new))])));
         }
@@ -231,13 +248,13 @@ fn copy_fields(options: &Setting, out: &mut StageList) -> Option<()> {
 
 /// Copies a field with the fields nested in it.
 fn copy(from: &Setting, to: &str, out: &mut StageList) {
-    let mut names = out.fields.subtree(from.text());
+    let mut names = out.fields.movable_subtree(from.text());
     if names.is_empty() {
         names.push(from.text().to_owned());
     }
     for name in names {
         if let Some(value) = out.fields.read(&name, from) {
-            out.set([(name.replacen(from.text(), to, 1), value)]);
+            out.set([(name.replacen(from.text(), to, 1), format!("({value})"))]);
         }
     }
 }
@@ -308,14 +325,14 @@ fn dissect(options: &Setting, out: &mut StageList) -> Option<()> {
     let pattern = options.require("tokenizer")?;
     let tokenizer = Tokenizer::parse(pattern.text()).inspect_err(|help| pattern.refuse(help)).ok()?;
     let source = out.fields.read(field, options)?;
+    let group = |name: &str| match &trim {
+        Some(trim) => format!("replace_regex({GROUPS}.{name}, {trim}, \"\")"),
+        None => format!("{GROUPS}.{name}"),
+    };
     let mut values = Vec::new();
     for (key, parts) in &tokenizer.keys {
-        let mut terms = Vec::new();
-        for part in parts {
-            let group = format!("{GROUPS}.{}", part.group);
-            let trimmed = trim.as_ref().map(|trim| format!("replace_regex({group}, {trim}, \"\")"));
-            terms.extend([quote(part.separator), trimmed.unwrap_or(group)]);
-        }
+        let terms: Vec<String> =
+            parts.iter().flat_map(|part| [quote(part.separator), group(&part.group)]).collect();
         let value = terms[1..].join(" + ");
         match TYPES.iter().find(|(ty, _)| *ty == parts[0].ty) {
             Some((_, "text")) => values.push((nested_name(prefix, key), value)),
@@ -329,11 +346,33 @@ fn dissect(options: &Setting, out: &mut StageList) -> Option<()> {
         map([("field", text(source.trim_matches('`'))), ("regex", regex), ("into", text(GROUPS))]),
     );
     let (mut matched, mut failed) = (out.branch(), out.branch());
-    matched.set(values);
+    if !tokenizer.pairs.is_empty() {
+        let [names, values] = [0, 1]
+            .map(|side| tokenizer.pairs.iter().map(|pair| group(&pair[side])).collect::<Vec<_>>().join(", "));
+        add_named_values(prefix, &format!("[{names}], [{values}]"), &mut matched);
+    }
+    if !values.is_empty() {
+        matched.set(values);
+    }
     matched.push("drop", text(GROUPS));
     failed.set([("log.flags", r#"["dissect_parsing_error"]"#)]);
     out.push_when(Predicate::Expression(format!("exists({})", reference(GROUPS))), matched, failed);
     Some(())
+}
+
+/// Adds fields whose names are in the text. `lists` are the arguments of `object`.
+fn add_named_values(prefix: &str, lists: &str, out: &mut StageList) {
+    const PAIRS: &str = "dissect_pairs";
+    out.fields.has_json = true;
+    if !prefix.is_empty() {
+        let old = out.fields.may_be_decoded(prefix).then(|| reference(&out.fields.mcpp_name(prefix)));
+        let old = old.map(|old| format!(", {old} ?? \"\"")).unwrap_or_default();
+        return out.set([(prefix, format!("object({lists}{old})"))]);
+    }
+    out.push("set", map([(PAIRS, text(format!("object({lists})")))]));
+    out.push("parse", map([("field", text(PAIRS)), ("format", text("json")), ("into", text("record"))]));
+    out.push("drop", text(PAIRS));
+    out.fields.is_open = true;
 }
 
 /// The quoted regular expression for the characters that `dissect` trims.

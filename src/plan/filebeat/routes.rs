@@ -9,6 +9,7 @@ use regex::Regex;
 use crate::config::document::Node;
 
 use super::condition::Predicate;
+use super::fields::FieldSet;
 use super::patterns::constant_regex;
 use super::setting::Setting;
 use super::stage_list::StageList;
@@ -33,7 +34,9 @@ impl Route {
     pub fn from_format(key: &'static str, format: &Setting, out: &mut StageList) -> Route {
         static TOKEN: LazyLock<Regex> = LazyLock::new(|| constant_regex(r"(?s)[$%]\{[^{}]*\}|[^$%]+|."));
         let (mut template, mut required) = (String::new(), Vec::new());
-        for token in TOKEN.find_iter(format.text()).map(|token| token.as_str()) {
+        let written = if key == "index" { format.text_with_container_values() } else { format.text() };
+        let written = written.replace("$${data.", "%{data.");
+        for token in TOKEN.find_iter(&written).map(|token| token.as_str()) {
             template += &match token.strip_prefix("%{").map(|inside| inside.trim_end_matches('}')) {
                 Some(_) if key == "pipeline" => {
                     format.refuse(
@@ -66,7 +69,11 @@ impl Route {
 fn placeholder(inside: &str, format: &Setting, required: &mut Vec<Predicate>, out: &mut StageList) -> String {
     let (name, default) =
         inside.split_once(':').map_or((inside, None), |(name, default)| (name, Some(default)));
-    let Some(mut value) = out.fields.read(&name.trim_matches(['[', ']']).replace("][", "."), format) else {
+    let value = match name.strip_prefix("data.") {
+        Some(name) => FieldSet::of_container().read(name, format),
+        None => out.fields.read(&name.trim_matches(['[', ']']).replace("][", "."), format),
+    };
+    let Some(mut value) = value else {
         required.push(Predicate::Constant(default.is_some()));
         return default.unwrap_or_default().to_owned();
     };

@@ -7,40 +7,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::config::document::{DEPTH, Node, NodeValue};
-use crate::config::expand::VariableLookup;
 use crate::config::{Diags, suggest};
 
 use super::tree;
-use super::variables::VariableText;
+use super::variables::{ReferenceScope, VariableText};
 
-/// Help for settings that are not carried over, by the start of their key.
-const REMEDIES: &[(&[&str], &str)] = &[
-    (&["logging"], "mcpp logs to stderr; set the level with `--log`"),
-    (
-        &["setup", "ilm", "template"],
-        "templates, policies and dashboards that Filebeat installed stay in place",
-    ),
-    (&["monitoring", "xpack", "http"], "`mcpp run --api ADDRESS` serves health and metrics"),
-    (&["registry", "path"], "mcpp saves its own positions; choose the directory with `--data-dir`"),
-    (&["modules"], "add a `filestream` input for the files of each enabled module"),
-    (&["autodiscover"], "add a `container` input, or select containers by label with mcpp's `docker` source"),
-    (&["queue"], "import the file, then set `memory:` or `spool:`"),
-    (&["ignore_older", "ignore_inactive"], "old files are read too; exclude them, or set `tail_files: true`"),
-    (&["max_lines", "timeout"], "mcpp applies its own limit; see docs/migrate.md"),
-    (
-        &[
-            "close",
-            "clean",
-            "scan_",
-            "check_",
-            "harvester",
-            "backoff",
-            "max_backoff",
-            "max_retries",
-            "file_identity",
-        ],
-        "mcpp needs no such tuning; remove it",
-    ),
+/// Help for settings that are not carried over, by their key.
+const REMEDIES: &[(&str, &str)] = &[
+    ("http", "`mcpp run --api ADDRESS` serves health and metrics"),
+    ("ignore_inactive", "set `tail_files: true` or `ignore_older`"),
+];
+
+/// Keys that tune Filebeat itself, so that running without them needs no action. A final `_` stands for any ending.
+#[rustfmt::skip]
+const IGNORED: &[&str] = &[
+    "backoff", "backoff_", "broker_timeout", "bulk_flush_frequency", "channel_buffer_size", "check_interval", "clean_",
+    "cleanup_timeout", "close", "close_", "file_identity", "fingerprint", "force_close_files", "harvester_", "idle_", "ilm",
+    "init", "keep_alive", "logging", "max_backoff", "max_procs", "max_retries", "metadata", "monitoring",
+    "overwrite_pipelines", "path", "pipelining", "preset", "publish_async", "queue", "queue_size", "recursive_glob", "registry",
+    "registry_", "scan_frequency", "seccomp", "shutdown_timeout", "slow_start", "spool_size", "take_over", "template",
+    "timeout", "ttl", "xpack",
 ];
 
 #[derive(Default)]
@@ -64,21 +50,41 @@ pub(super) struct Setting {
     value_range: Range<usize>,
     value: SettingValue,
     is_read: Cell<bool>,
+    /// The pipeline runs without it, and that needs no action.
+    is_ignored: Cell<bool>,
     /// The keys that the translation looked for, as candidates for spelling suggestions.
     expected: RefCell<BTreeSet<&'static str>>,
     diags: RefCell<Diags>,
 }
 
 impl Setting {
-    pub fn from_document(root: &Node, variables: VariableLookup<'_>) -> Setting {
+    pub fn from_document(root: &Node, scope: &ReferenceScope<'_>) -> Setting {
         let mut setting =
             Setting { name: "filebeat".into(), range: root.range.clone(), ..Setting::default() };
-        setting.merge(root, "", variables, 0);
+        setting.merge(root, "", scope, 0);
         setting.is_read.set(true);
+        if scope.is_exhausted() {
+            setting.error("references to other settings copy more than 256KiB", "write the values out");
+        }
         setting
     }
 
-    fn merge(&mut self, node: &Node, prefix: &str, variables: VariableLookup<'_>, depth: usize) {
+    /// Excludes a setting that another one refers to from the list of unread ones.
+    pub fn mark_referenced(&self, path: &str) {
+        self.is_read.set(true);
+        let (key, rest) = path.split_once('.').unwrap_or((path, ""));
+        match self.children().into_iter().find(|(name, _)| *name == key) {
+            Some((_, child)) => child.mark_referenced(rest),
+            None => self.mark_read(),
+        }
+    }
+
+    fn merge(&mut self, node: &Node, prefix: &str, scope: &ReferenceScope<'_>, depth: usize) {
+        if let NodeValue::Text { text, .. } = &node.value
+            && let Some(collection) = scope.collection(text).filter(|_| depth < DEPTH)
+        {
+            return self.merge(collection, prefix, scope, depth + 1);
+        }
         self.value_range = node.range.clone();
         self.value = match &node.value {
             NodeValue::Null => return,
@@ -87,7 +93,7 @@ impl Setting {
             }
             NodeValue::Map(entries) => {
                 for (key, range, value) in entries {
-                    self.merge_entry((key, range, value), prefix, variables, depth);
+                    self.merge_entry((key, range, value), prefix, scope, depth);
                 }
                 return;
             }
@@ -96,14 +102,14 @@ impl Setting {
                 let item = |node: &Node| {
                     let mut item =
                         Setting { name: self.name.clone(), range: node.range.clone(), ..Setting::default() };
-                    item.merge(node, "", variables, depth + 1);
+                    item.merge(node, "", scope, depth + 1);
                     item
                 };
                 SettingValue::List(items.iter().map(item).collect())
             }
-            NodeValue::Text { text, .. } => SettingValue::Scalar(VariableText::parse(text, variables), None),
+            NodeValue::Text { text, .. } => SettingValue::Scalar(VariableText::parse(text, scope), None),
             other => SettingValue::Scalar(
-                VariableText::parse(&node.to_json().to_string(), variables),
+                VariableText::parse(&node.to_json().to_string(), scope),
                 Some(other.clone()),
             ),
         };
@@ -113,7 +119,7 @@ impl Setting {
         &mut self,
         entry: (&str, &Range<usize>, &Node),
         prefix: &str,
-        variables: VariableLookup<'_>,
+        scope: &ReferenceScope<'_>,
         depth: usize,
     ) {
         let (path, range, value) = entry;
@@ -133,8 +139,8 @@ impl Setting {
             ..Setting::default()
         });
         match rest {
-            "" => child.merge(value, &prefix, variables, depth + 1),
-            _ => child.merge_entry((rest, range, value), &prefix, variables, depth + 1),
+            "" => child.merge(value, &prefix, scope, depth + 1),
+            _ => child.merge_entry((rest, range, value), &prefix, scope, depth + 1),
         }
     }
 
@@ -145,6 +151,10 @@ impl Setting {
 
     pub fn is_null(&self) -> bool {
         matches!(self.value, SettingValue::Null)
+    }
+
+    pub fn is_list(&self) -> bool {
+        matches!(self.value, SettingValue::List(_))
     }
 
     /// Whether the setting has no items or entries.
@@ -225,7 +235,32 @@ impl Setting {
 
     /// The text, with references to variables.
     pub fn text(&self) -> &str {
+        if self.has_container_values() {
+            let help =
+                "autodiscover's values can be used in `paths`, `fields`, `tags` and `index` of its inputs";
+            self.error("`${data.…}` is not supported here", help);
+        }
+        self.text_with_container_values()
+    }
+
+    /// Whether the text has a `${data.…}`.
+    pub fn has_container_values(&self) -> bool {
+        matches!(&self.value, SettingValue::Scalar(text, _) if text.has_container_values)
+    }
+
+    /// Like [`Setting::text`], with `$${data.…}` for each value of a discovered container.
+    pub fn text_with_container_values(&self) -> &str {
         self.scalar().map_or("", |text| &text.written)
+    }
+
+    /// Whether it or a setting in it has an error.
+    pub fn has_errors(&self) -> bool {
+        self.diags.borrow().has_errors() || self.children().into_iter().any(|(_, child)| child.has_errors())
+    }
+
+    /// Whether this key occurs at any depth.
+    pub fn contains_key(&self, key: &str) -> bool {
+        self.children().into_iter().any(|(name, child)| name == key || child.contains_key(key))
     }
 
     pub fn text_at(&self, path: &'static str) -> Option<&str> {
@@ -235,11 +270,11 @@ impl Setting {
     /// The text with the values of variables, which must not appear in messages.
     pub fn resolved(&self) -> &str {
         let Some(text) = self.scalar() else { return "" };
-        if let Some(name) = text.unset.as_ref().map(|name| name.escape_debug()) {
-            self.error(
-                &format!("the variable {name} is not set"),
-                &format!("set it, or write ${{{name}:default}}"),
-            );
+        if let Some((name, message)) = &text.unset {
+            let name = name.escape_debug();
+            let help = message.as_ref().map(|message| message.replace(char::is_control, " "));
+            let help = help.unwrap_or_else(|| format!("set it, or write ${{{name}:default}}"));
+            self.error(&format!("the variable {name} is not set"), &help);
         }
         &text.resolved
     }
@@ -293,7 +328,7 @@ impl Setting {
         match &self.value {
             SettingValue::Null => tree::node(NodeValue::Null),
             SettingValue::Scalar(_, Some(value)) => tree::node(value.clone()),
-            SettingValue::Scalar(..) => self.to_text_node(),
+            SettingValue::Scalar(text, None) => self.locate(tree::text(&text.written)),
             SettingValue::List(_) => tree::list(self.items().into_iter().map(Setting::to_node)),
             SettingValue::Map(_) => {
                 tree::map(self.entries().into_iter().map(|(key, child)| (key, child.to_node())))
@@ -303,6 +338,12 @@ impl Setting {
 
     pub fn to_text_node(&self) -> Node {
         self.locate(tree::text(self.text()))
+    }
+
+    /// A duration, which is in seconds unless it has a unit.
+    pub fn to_duration_node(&self) -> Node {
+        let unit = if self.resolved().parse::<f64>().is_ok() { "s" } else { "" };
+        self.locate(tree::text(format!("{}{unit}", self.text())))
     }
 
     pub fn text_node_at(&self, path: &'static str) -> Option<Node> {
@@ -330,6 +371,17 @@ impl Setting {
 
     pub fn warn(&self, message: &str, help: &str) {
         self.diags.borrow_mut().warning(self.range.clone(), message, "here", Some(help.into()));
+    }
+
+    /// Reports a difference that needs no action.
+    pub fn note(&self, message: &str) {
+        self.diags.borrow_mut().note(self.range.clone(), message);
+    }
+
+    /// Lists this setting among those that need no action.
+    pub fn ignore(&self) {
+        self.mark_read();
+        self.is_ignored.set(true);
     }
 
     /// Warns that the pipeline runs without this setting.
@@ -360,26 +412,46 @@ impl Setting {
         }
     }
 
-    /// Moves the findings to `diags`, with a warning for each setting that was not read.
-    pub fn report(&self, diags: &mut Diags) {
+    /// Moves the findings about files to `diags`, with a warning for each setting that was not read, and one for all
+    /// those that need no action.
+    pub fn report_files<'a>(files: impl IntoIterator<Item = &'a Setting>, diags: &mut Diags) {
+        let mut ignored = Vec::new();
+        files.into_iter().for_each(|file| file.report(&mut ignored, diags));
+        ignored.sort_by_key(|(_, setting)| setting.range.start);
+        let mut seen = BTreeSet::new();
+        let names: Vec<&str> = ignored.iter().map(|(key, _)| *key).filter(|key| seen.insert(*key)).collect();
+        if let Some((_, first)) = ignored.first() {
+            diags.note(
+                first.range.clone(),
+                format!("ignored, and no action is needed: {}", names.join(", ").escape_debug()),
+            );
+        }
+    }
+
+    fn report<'a>(&'a self, ignored: &mut Vec<(&'a str, &'a Setting)>, diags: &mut Diags) {
         let has_error = self.diags.borrow().has_errors();
         diags.findings.append(&mut self.diags.borrow_mut().findings);
         for (key, child) in self.children() {
-            let remedy =
-                REMEDIES.iter().find(|(starts, _)| starts.iter().any(|start| key.starts_with(start)));
             if !child.is_read.get() {
                 child.mark_read();
-                match (suggest::near_miss(key, self.expected.borrow().iter().copied()), remedy) {
-                    (Some(near), _) => child.skip(&format!("did you mean `{near}`?")),
+                let is_named = |name: &&str| *name == key || name.ends_with('_') && key.starts_with(name);
+                match suggest::near_miss(key, self.expected.borrow().iter().copied()) {
+                    Some(near) if !IGNORED.contains(&key) || key == "path" => {
+                        child.skip(&format!("did you mean `{near}`?"))
+                    }
                     // The translation stopped at the error, so unread settings may be valid.
-                    _ if has_error => {}
-                    (None, Some((_, help))) => child.skip(help),
-                    (None, None) => {
-                        child.skip("mcpp has no such setting here; docs/migrate.md lists the supported ones")
+                    _ if has_error || key.starts_with("x-") => {}
+                    _ if child.is_null() || IGNORED.iter().any(is_named) => child.ignore(),
+                    _ => {
+                        let remedy = REMEDIES.iter().find(|(name, _)| *name == key).map(|(_, help)| *help);
+                        child.skip(remedy.unwrap_or(
+                            "mcpp has no such setting here; docs/migrate.md lists the supported ones",
+                        ));
                     }
                 }
             }
-            child.report(diags);
+            ignored.extend(child.is_ignored.get().then_some((key, child)));
+            child.report(ignored, diags);
         }
     }
 }

@@ -4,6 +4,7 @@ use crate::config::document::Node;
 
 use super::condition::Predicate;
 use super::fields::{DECODED_MESSAGE, FieldSet, nested_name, reference};
+use super::patterns::split_container_values;
 use super::setting::Setting;
 use super::tree::{list, map, quote, text};
 
@@ -72,8 +73,10 @@ impl StageList {
         let (mut constants, mut replaced) = (Vec::new(), Vec::new());
         for (name, value) in values.leaves().into_iter().filter(|(_, value)| !value.is_empty()) {
             match nested_name(prefix, &name).as_str() {
-                "message" => self.set([("message", quote(value.text()))]),
                 "tags" => self.add_tags("tags", value),
+                name if name == "message" || value.has_container_values() => {
+                    self.set([(name, text_expression(value))])
+                }
                 name => {
                     replaced.extend(self.fields.may_be_decoded(name).then(|| text(format!("record.{name}"))));
                     constants.push((self.fields.add(name), value.to_node()));
@@ -89,7 +92,7 @@ impl StageList {
     }
 
     pub fn add_tags(&mut self, target: &str, tags: &Setting) {
-        let tags: Vec<String> = tags.items().into_iter().map(|tag| quote(tag.text())).collect();
+        let tags: Vec<String> = tags.items().into_iter().map(text_expression).collect();
         let existing = match self.fields.subtree(target).is_empty() {
             true => String::new(),
             false => format!("({} ?? []) + ", reference(&self.fields.mcpp_name(target))),
@@ -100,8 +103,12 @@ impl StageList {
     /// Applies `fields`, `fields_under_root` and `tags` of an input or of the whole file.
     pub fn add_fields_and_tags(&mut self, section: &Setting) {
         let prefix = if section.is_on("fields_under_root") { "" } else { "fields" };
-        if let Some(fields) = section.get("fields") {
-            self.add_constants(prefix, fields);
+        match section.get("fields") {
+            Some(fields) if fields.is_list() => {
+                fields.skip("Filebeat ignores a list here too; remove each `-`")
+            }
+            Some(fields) => self.add_constants(prefix, fields),
+            None => {}
         }
         if let Some(tags) = section.get("tags") {
             self.add_tags("tags", tags);
@@ -164,4 +171,19 @@ impl StageList {
         let needs_no_test = Predicate::Constant(valid.stages.len() == 1 && invalid.stages.is_empty());
         self.push_when(Predicate::any([needs_no_test, Predicate::Expression(is_object)]), valid, invalid);
     }
+}
+
+/// The expression for a text that may have values of a discovered container.
+pub(super) fn text_expression(setting: &Setting) -> String {
+    let mut terms = Vec::new();
+    for (literal, value) in split_container_values(setting.text_with_container_values()) {
+        terms.push(quote(literal));
+        if let Some((name, default)) = value {
+            let field = FieldSet::of_container().read(name, setting).unwrap_or_else(|| quote(""));
+            terms.push(
+                default.map_or_else(|| field.clone(), |default| format!("({field} ?? {})", quote(default))),
+            );
+        }
+    }
+    terms.join(" + ")
 }

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::patterns::{Tokenizer, glob_from_regex, regex_from_go, time_format};
-use super::variables::VariableText;
+use super::variables::{ReferenceScope, VariableText};
 use crate::config::report::ReportStyle;
 use crate::config::{Diags, document};
 use crate::plan::{CheckOptions, PipelineText, Plan};
@@ -55,14 +55,14 @@ fn hosts_get_defaults_and_variables_stay_references() {
         "http://${NO:-d:2}",
     ];
     assert_eq!(sink["endpoints"], json!(endpoints));
-    assert_eq!(sink["auth"]["password"], "${PASS}");
+    assert_eq!(sink["auth"]["password"], "${PASS:?set it}");
 }
 
 #[test]
 fn problems_are_reported_with_their_line() {
     for (line, expected) in [
         ("procesors: []", "warning `procesors` is not carried over did you mean `processors`?"),
-        ("setup.kibana.host: x", "warning `setup` is not carried over"),
+        ("setup.kibana.host: x", "warning ignored, and no action is needed: setup"),
         ("processors: [script: { source: x }]", "error `script` cannot be carried over"),
         ("processors: [truncate_fields.max_bytes: 9]", "error `truncate_fields` cannot be carried over"),
         ("processors: [add_cloud_metadata: ~]", "warning `add_cloud_metadata` is not carried over"),
@@ -88,7 +88,26 @@ fn problems_are_reported_with_their_line() {
         ),
         ("processors: [drop_event.when.regexp.message: '(']", "error not a regular expression"),
         ("processors: [dissect.tokenizer: '%{a']", "error `dissect.tokenizer` cannot be carried over"),
-        ("filebeat.prospectors: [type: journald]", "warning this input is not carried over"),
+        ("filebeat.prospectors: [type: journald]", "error this type of input is not supported"),
+        ("filebeat.modules: [module: cisco]", "error `module` cannot be carried over list its filesets"),
+        ("filebeat.autodiscover.providers: [type: kubernetes]", "error this provider is not supported"),
+        ("filebeat.autodiscover.providers: [type: docker]", "error this provider reads no container"),
+        (
+            "filebeat.autodiscover.providers: [{ type: docker, hints.default_config.paths: [/a.log] }]",
+            "error `hints.default_config.paths` cannot be carried over",
+        ),
+        (
+            "filebeat.autodiscover.providers: [{ type: docker, templates: [{ condition.equals.port: 80, config: [{}] }] }]",
+            "error mcpp does not provide `port`",
+        ),
+        ("processors: [drop_fields.fields: [agent.build, pin]]", "warning no event has a field `pin`"),
+        (
+            "processors: [dissect.tokenizer: '%{&a} %{b}']",
+            "error `dissect.tokenizer` cannot be carried over give each",
+        ),
+        ("fields: [app: shop]", "warning `fields` is not carried over Filebeat ignores a list"),
+        ("name: ${data.container.id}", "error `${data.…}` is not supported here"),
+        ("name: ${UNSET:?see the wiki}", "error the variable UNSET is not set see the wiki"),
         ("filebeat.prospectors: [{ type: http_endpoint, basic_auth: true }]", "error `basic_auth` cannot"),
         ("filebeat: { inputs: [] }", "error `filebeat.inputs` is set twice"),
         ("fields: [a]", "error expected a map in `fields`"),
@@ -105,6 +124,61 @@ fn problems_are_reported_with_their_line() {
 }
 
 #[test]
+fn settings_that_need_no_action_share_one_line() {
+    let input = "{ type: stdin, scan_frequency: 1s, close_inactive: 1m, backoff: 1s }";
+    let text = format!(
+        "setup.template.settings.index.codec: x\nlogging.level: info\nfilebeat.inputs: [{input}]\noutput.console:\n\
+         filebeat.config.modules: {{ path: none/*.yml, reload.enabled: false }}\nqueue.mem.events: 1\nx-anchors: 1"
+    );
+    let report = Plan::from_text("filebeat.yml", &text, &options()).report.to_text(ReportStyle::default());
+    let names = "setup, logging, scan_frequency, close_inactive, backoff, modules, queue";
+    assert_eq!(report, format!("  ⚠ filebeat.yml:1: ignored, and no action is needed: {names}\n1 warning\n"));
+}
+
+#[test]
+fn references_name_other_settings() {
+    let text = "search: { hosts: [a.test, '${HOST}'], user: u }\nname: ${name:n}\nfields.app: shop\n\
+                output.elasticsearch: { hosts: '${search.hosts}', username: '${search.user}', index: '${fields.app}-${name}-${no.such:x}' }";
+    let sink = &imported(&format!("{STDIN}{text}"))["sinks"]["elasticsearch"]["elasticsearch"];
+    assert_eq!(sink["endpoints"], json!(["http://a.test:9200", "http://${HOST}:9200"]));
+    assert_eq!(json!([sink["auth"]["user"], sink["index"]]), json!(["u", "shop-${name:-n}-x"]));
+    for value in [r#""X X X X X X X X X X""#, r#"["X", "X", "X", "X", "X", "X", "X", "X", "X", "X"]"#] {
+        let level = |n: usize| format!("l{n}: {}\n", value.replace('X', &format!("${{l{}}}", n + 1)));
+        let found =
+            findings(&format!("{STDIN}output.console:\nl7: [x]\n{}", (0..7).map(level).collect::<String>()));
+        assert!(found.iter().any(|line| line.contains("copy more than")), "{found:?}");
+    }
+}
+
+#[test]
+fn a_cloud_id_gives_the_endpoint() {
+    // eu.example.test:9243$search$kibana
+    let cloud = "cloud.id: shop:ZXUuZXhhbXBsZS50ZXN0OjkyNDMkc2VhcmNoJGtpYmFuYQ==\ncloud.auth: u:${PASS}";
+    for output in ["", "output.elasticsearch.hosts: [localhost]"] {
+        let sink = &imported(&format!("{STDIN}{cloud}\n{output}"))["sinks"]["elasticsearch"]["elasticsearch"];
+        assert_eq!(sink["endpoints"], json!(["https://search.eu.example.test:9243"]));
+        assert_eq!(sink["auth"], json!({ "basic": "u:${PASS}" }));
+    }
+    assert!(findings(&format!("{STDIN}cloud.id: shop"))[0].contains("not an Elastic Cloud id"));
+}
+
+#[test]
+fn a_template_is_installed_where_filebeat_has_one() {
+    for (index, setup, is_installed) in [
+        ("filebeat-%{[agent.version]}-%{+yyyy}", "enabled: false", true),
+        ("shop-%{+yyyy}", "", false),
+        ("shop-%{+yyyy}", "pattern: shop-*", true),
+        ("shop-%{+yyyy}", "pattern: shop-*, enabled: false", false),
+    ] {
+        let text = format!(
+            "{STDIN}output.elasticsearch: {{ hosts: h, index: '{index}' }}\nsetup.template: {{ {setup} }}"
+        );
+        let sink = &imported(&text)["sinks"]["elasticsearch"]["elasticsearch"];
+        assert_eq!(sink["template"] == true, is_installed, "{index} {setup}");
+    }
+}
+
+#[test]
 fn tab_after_an_unquoted_value_is_reported_on_its_own_line() {
     let found = findings("filebeat.inputs:\n- type: log\n\tpaths: [a]\n");
     assert_eq!(found, ["3 error a tab in the indentation indent with spaces"]);
@@ -112,11 +186,7 @@ fn tab_after_an_unquoted_value_is_reported_on_its_own_line() {
 
 #[test]
 fn findings_do_not_quote_credentials() {
-    for line in [
-        "monitoring.elasticsearch.password: sésame",
-        "setup.kibana.host: http://u:sésame@h",
-        "\tpassword: 'sésame'",
-    ] {
+    for line in ["http.password: sésame", "http.host: http://u:sésame@h", "\tpassword: 'sésame'"] {
         let checked = Plan::from_text("filebeat.yml", &format!("{STDIN}output.console:\n{line}"), &options());
         let report = checked.report.to_text(ReportStyle::default());
         assert!(report.contains("*******") && !report.contains("sésame"), "{report}");
@@ -139,7 +209,7 @@ fn go_patterns_are_converted() {
         assert_eq!(glob_from_regex(regex).as_deref(), glob);
     }
     assert_eq!(time_format("2006-01-02T15:04:05.999Z07:00"), "%Y-%m-%dT%H:%M:%S%.f%#z");
-    assert_eq!(time_format("Jan _2 15:04:05,000"), "%b %e %H:%M:%S,%3f");
+    assert_eq!(time_format("Jan _2 15:04:05,000"), "%b %e %H:%M:%S%.f");
 }
 
 #[test]
@@ -155,7 +225,8 @@ proptest! {
     fn converters_accept_any_text(text in r"(%\{|\$\{|\\Q|05|->|[}{\[\]\\$:+?/|.,*éa0-]){0,16}") {
         glob_from_regex(&regex_from_go(&text));
         time_format(&text);
-        let parsed = VariableText::parse(&text, &variable);
+        let root = super::tree::map([("a", super::tree::text(&text))]);
+        let parsed = VariableText::parse(&text, &ReferenceScope::new(&root, &variable));
         assert!(text.contains("${") || parsed.written == text);
         if let Ok(tokenizer) = Tokenizer::parse(&text) {
             regex_syntax::parse(&tokenizer.regex).unwrap();

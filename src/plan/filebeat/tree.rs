@@ -6,6 +6,19 @@ use serde::{Serialize, Serializer};
 
 use crate::config::document::{Node, NodeValue};
 
+/// Maximum number of values in one file: room for several hundred inputs.
+pub(super) const MAX_VALUES: usize = 5_000;
+
+/// The number of values in a tree that have no members.
+pub(super) fn count_values(node: &Node) -> usize {
+    let nested: usize = match &node.value {
+        NodeValue::List(items) => items.iter().map(count_values).sum(),
+        NodeValue::Map(entries) => entries.iter().map(|(_, _, value)| count_values(value)).sum(),
+        _ => 0,
+    };
+    nested.max(1)
+}
+
 /// A node without a location; see [`locate`].
 pub(super) fn node(value: NodeValue) -> Node {
     Node { value, range: 0..0 }

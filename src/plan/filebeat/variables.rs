@@ -1,38 +1,101 @@
-//! Rewrites Filebeat's `${VAR:default}` references in mcpp's syntax.
+//! Rewrites Filebeat's `${NAME:default}` references in mcpp's syntax.
 //!
-//! References stay references, so an imported file contains no value from the environment.
+//! * A name is another setting if the file has one, and otherwise a variable.
+//! * References to variables stay references, so an imported file contains no value from the environment.
+//! * `${data.…}` is a value of a discovered container, and stays as it is.
 
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+
+use crate::config::document::{Node, NodeValue};
 use crate::config::expand::VariableLookup;
 
-/// Maximum nesting of references in defaults.
+/// Maximum nesting of references.
 const MAX_DEPTH: usize = 8;
 
-/// A scalar with variables.
+/// Maximum total size of the settings that references copy, in bytes. References to references grow exponentially.
+const MAX_COPIED: usize = 256 << 10;
+
+/// The values that references can name.
+pub(super) struct ReferenceScope<'a> {
+    root: &'a Node,
+    variables: VariableLookup<'a>,
+    copied: Cell<usize>,
+    /// The settings that were named.
+    pub referenced: RefCell<BTreeSet<String>>,
+}
+
+impl<'a> ReferenceScope<'a> {
+    pub fn new(root: &'a Node, variables: VariableLookup<'a>) -> ReferenceScope<'a> {
+        ReferenceScope { root, variables, copied: Cell::new(0), referenced: RefCell::default() }
+    }
+
+    /// Whether references were left unresolved because they copy too much.
+    pub fn is_exhausted(&self) -> bool {
+        self.copied.get() > MAX_COPIED
+    }
+
+    /// The list or map that a text consisting of one reference names.
+    pub fn collection(&self, text: &str) -> Option<&'a Node> {
+        let name = text.strip_prefix("${")?.strip_suffix('}')?.split(':').next()?;
+        self.copy(name, true)
+    }
+
+    fn copy(&self, name: &str, is_collection: bool) -> Option<&'a Node> {
+        let is_wanted =
+            |node: &&Node| matches!(node.value, NodeValue::List(_) | NodeValue::Map(_)) == is_collection;
+        let node = find(self.root, name).filter(|node| !self.is_exhausted() && is_wanted(node))?;
+        self.copied.set(self.copied.get() + node.to_json().to_string().len());
+        self.referenced.borrow_mut().insert(name.to_owned());
+        Some(node)
+    }
+}
+
+/// The value at a dotted path, whether the keys are nested or have dots.
+fn find<'a>(node: &'a Node, path: &str) -> Option<&'a Node> {
+    let descend = |key: &str, child: &'a Node| match path.strip_prefix(key)? {
+        "" => Some(child).filter(|child| child.value != NodeValue::Null),
+        rest => find(child, rest.strip_prefix('.')?),
+    };
+    match &node.value {
+        NodeValue::Map(entries) => entries.iter().find_map(|(key, _, child)| descend(key, child)),
+        NodeValue::List(items) => {
+            let index = path.split('.').next()?;
+            descend(index, items.get(index.parse::<usize>().ok()?)?)
+        }
+        _ => None,
+    }
+}
+
+/// A scalar with references.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct VariableText {
     /// The text in mcpp's syntax.
     pub written: String,
     /// The text with the current values, for settings that decide the pipeline's structure.
     pub resolved: String,
-    /// A variable that has neither a value nor a default.
-    pub unset: Option<String>,
+    /// A variable that has neither a value nor a default, and the file's message for that case.
+    pub unset: Option<(String, Option<String>)>,
+    /// Whether it names a value of a discovered container.
+    pub has_container_values: bool,
 }
 
 impl VariableText {
-    pub fn parse(text: &str, variables: VariableLookup<'_>) -> VariableText {
+    pub fn parse(text: &str, scope: &ReferenceScope<'_>) -> VariableText {
         let mut parsed = VariableText::default();
-        parsed.push_text(text, variables, 0);
+        parsed.push_text(text, scope, &[]);
         parsed
     }
 
-    fn push_text(&mut self, mut text: &str, variables: VariableLookup<'_>, depth: usize) {
-        while let Some((before, after)) = text.split_once("${").filter(|_| depth < MAX_DEPTH) {
+    /// `open` has the names whose value or default is being read.
+    fn push_text(&mut self, mut text: &str, scope: &ReferenceScope<'_>, open: &[&str]) {
+        while let Some((before, after)) = text.split_once("${").filter(|_| open.len() < MAX_DEPTH) {
             let Some(end) = closing_brace(after) else { break };
             if before.ends_with('$') {
                 self.push_literal(&text[..before.len() + "${}".len() + end]);
             } else {
                 self.push_literal(before);
-                self.push_reference(&after[..end], variables, depth);
+                self.push_reference(&after[..end], scope, open);
             }
             text = &after[end + 1..];
         }
@@ -44,25 +107,39 @@ impl VariableText {
         self.resolved.push_str(text);
     }
 
-    fn push_reference(&mut self, inside: &str, variables: VariableLookup<'_>, depth: usize) {
-        let (name, default) = match inside.split_once(':') {
-            Some((name, message)) if message.starts_with('?') => (name, None),
-            Some((name, default)) => (name, Some(default.strip_prefix('-').unwrap_or(default))),
-            None => (inside, None),
+    fn push_reference(&mut self, inside: &str, scope: &ReferenceScope<'_>, open: &[&str]) {
+        let (name, default, message) = match inside.split_once(':') {
+            Some((name, message)) if message.starts_with('?') => (name, None, Some(&message[1..])),
+            Some((name, default)) => (name, Some(default.strip_prefix('-').unwrap_or(default)), None),
+            None => (inside, None, None),
         };
+        let nested = [open, &[name]].concat();
         if matches!(name, "path.config" | "path.home") {
             return self.push_literal(".");
+        } else if name.starts_with("data.") {
+            self.has_container_values = true;
+            return self.push_literal(&format!("$${{{inside}}}"));
+        } else if let Some(setting) = (!open.contains(&name)).then(|| scope.copy(name, false)).flatten() {
+            return match &setting.value {
+                NodeValue::Text { text, .. } => self.push_text(text, scope, &nested),
+                _ => self.push_literal(&setting.to_json().to_string()),
+            };
         }
-        let value = variables(name).filter(|value| !value.is_empty() || default.is_none());
-        match default {
-            Some(default) if !default.contains("${") => self.written += &format!("${{{name}:-{default}}}"),
-            // mcpp's defaults cannot contain references.
-            Some(default) if value.is_none() => return self.push_text(default, variables, depth + 1),
+        let value = (scope.variables)(name).filter(|value| !value.is_empty() || default.is_none());
+        match (default, message) {
+            // mcpp's defaults cannot contain references, nor its names dots.
+            (Some(default), _) if value.is_none() && (default.contains("${") || name.contains('.')) => {
+                return self.push_text(default, scope, &nested);
+            }
+            (Some(default), _) if !default.contains("${") => {
+                self.written += &format!("${{{name}:-{default}}}")
+            }
+            (_, Some(message)) => self.written += &format!("${{{name}:?{message}}}"),
             _ => self.written += &format!("${{{name}}}"),
         }
         match value.as_deref().or(default) {
             Some(value) => self.resolved.push_str(value),
-            None => self.unset = Some(name.to_owned()),
+            None => self.unset = Some((name.to_owned(), message.map(str::to_owned))),
         }
     }
 }

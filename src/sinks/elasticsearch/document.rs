@@ -4,6 +4,7 @@
 //!   built-in field's always goes into the `record` object, so that a name has the same meaning in every document.
 //! * `ecs`: nested per the Elastic Common Schema, using the names in the field table. Record fields go under
 //!   `mcp.fields`.
+//! * In both, an [`EcsName`] is written under its name instead.
 //! * Keys are unique, keys that an index would reject are rewritten, and dots in label names become `_`.
 //! * A built-in field has the same type in all documents.
 
@@ -52,6 +53,15 @@ pub(super) struct EcsField {
     pub(super) key: &'static str,
     pub(super) field: Option<Field>,
     pub(super) children: Vec<EcsField>,
+}
+
+/// A field that a stage has given a name from the schema.
+#[derive(Debug)]
+pub(super) struct EcsName {
+    pub(super) field: Field,
+    pub(super) name: &'static str,
+    /// The built-in field that has this name in the document, and whose value it replaces.
+    pub(super) replaces: Option<Field>,
 }
 
 /// The schema as a tree, built from the field table.
@@ -116,10 +126,11 @@ impl NameInfo for DocumentKey {
 }
 
 /// Appends an event as a document line. An event without a time gets `now`.
-pub fn encode(
+pub(super) fn encode(
     event: &Event<'_>,
     id: EventId,
     format: DocumentFormat,
+    ecs_names: &[EcsName],
     now: impl Fn() -> Nanos,
     out: &mut Vec<u8>,
 ) {
@@ -130,8 +141,17 @@ pub fn encode(
     let time = [row.timestamp, row.engine_time].into_iter().find(|time| *time != NO_TIME).unwrap_or_else(now);
     let start = out.len();
     CACHES.with_borrow_mut(|caches| {
-        let mut writer =
-            DocumentWriter { event, batch: event.batch, row, id, time, caches, lossy: false, used: 0 };
+        let mut writer = DocumentWriter {
+            event,
+            batch: event.batch,
+            row,
+            id,
+            time,
+            ecs_names,
+            caches,
+            lossy: false,
+            used: 0,
+        };
         if format == DocumentFormat::Flat { writer.write_flat(out) } else { writer.write_ecs(out) }
     });
     // Every member starts with a comma; replace the first one with the opening brace.
@@ -145,6 +165,7 @@ struct DocumentWriter<'a> {
     row: &'a Row,
     id: EventId,
     time: Nanos,
+    ecs_names: &'a [EcsName],
     caches: &'a mut DocumentCaches,
     /// Some text was not UTF-8.
     lossy: bool,
@@ -167,9 +188,10 @@ impl<'a> DocumentWriter<'a> {
         if self.row.flags.has(RowFlags::TRUNCATED) {
             out.extend_from_slice(b",\"cut\":true");
         }
+        self.write_ecs_names(out);
         let (mut taken, mut record) = (Vec::new(), Vec::new());
-        for (field, _) in self.batch.columns().iter().filter(|(field, _)| field.known().is_none()) {
-            let value = self.batch.assigned_value(self.event.index, *field);
+        for field in self.stage_fields() {
+            let value = self.batch.assigned_value(self.event.index, field);
             if value != Value::Missing {
                 let name = DocumentField::new(sanitize_key(field.name()), DocumentFormat::Flat);
                 self.write_member(&name.key, value, if name.in_record { &mut record } else { &mut *out });
@@ -198,11 +220,9 @@ impl<'a> DocumentWriter<'a> {
             }
             self.write_ecs_node(part, out);
         }
-        for (field, _) in self.batch.columns() {
-            let name = field.name();
-            if field.known().is_none() && is_allowed_at_top_level(name) {
-                self.write_member(name, self.batch.assigned_value(self.event.index, *field), out);
-            }
+        self.write_ecs_names(out);
+        for field in self.stage_fields().filter(|field| is_allowed_at_top_level(field.name())) {
+            self.write_member(field.name(), self.batch.assigned_value(self.event.index, field), out);
         }
         let object = begin_object("mcp", out);
         for part in schema().iter().filter(|part| part.key == "mcp").flat_map(|part| &part.children) {
@@ -213,9 +233,9 @@ impl<'a> DocumentWriter<'a> {
         }
         let fields = begin_object("fields", out);
         let mut taken = Vec::new();
-        for (field, _) in self.batch.columns() {
-            let (name, value) = (field.name(), self.batch.assigned_value(self.event.index, *field));
-            if field.known().is_none() && !is_allowed_at_top_level(name) && value != Value::Missing {
+        for field in self.stage_fields() {
+            let (name, value) = (field.name(), self.batch.assigned_value(self.event.index, field));
+            if !is_allowed_at_top_level(name) && value != Value::Missing {
                 self.write_member(&sanitize_key(name), value, out);
                 taken.push(DocumentField::new(sanitize_key(name), DocumentFormat::Ecs));
             }
@@ -228,9 +248,34 @@ impl<'a> DocumentWriter<'a> {
         end_object(object, out);
     }
 
+    /// The columns that are neither built in nor an [`EcsName`].
+    fn stage_fields(&self) -> impl Iterator<Item = Field> + use<'a> {
+        let (fields, ecs_names) = (self.batch.columns().iter().map(|(field, _)| *field), self.ecs_names);
+        fields.filter(move |field| {
+            field.known().is_none() && ecs_names.iter().all(|other| other.field != *field)
+        })
+    }
+
+    fn write_ecs_names(&mut self, out: &mut Vec<u8>) {
+        for named in self.ecs_names.iter().filter(|named| named.replaces.is_none()) {
+            self.write_member(named.name, self.ecs_value(named), out);
+        }
+    }
+
+    fn ecs_value(&self, named: &EcsName) -> Value<'a> {
+        match self.batch.value_named(self.event.index, named.field, named.name) {
+            Value::Duration(nanos) if named.name == "event.duration" => Value::Int(nanos),
+            value => value,
+        }
+    }
+
     fn write_ecs_node(&mut self, part: &EcsField, out: &mut Vec<u8>) {
         if let Some(field) = part.field {
-            self.write_builtin(field, |out| write_key(part.key, out), false, out);
+            let named = self.ecs_names.iter().find(|named| named.replaces == Some(field));
+            match named.map(|named| self.ecs_value(named)).filter(|value| !is_absent(*value)) {
+                Some(value) => self.write_member(part.key, value, out),
+                None => self.write_builtin(field, |out| write_key(part.key, out), false, out),
+            }
             return;
         }
         let object = begin_object(part.key, out);
@@ -295,7 +340,10 @@ impl<'a> DocumentWriter<'a> {
         }
         let (DocumentCaches { times, names, .. }, text) = (&mut *self.caches, self.batch.text.view());
         for (at, pair) in self.batch.record_fields(self.row).iter().enumerate() {
-            let key = names.last_key(at).map(|id| &names[id].info);
+            let key = names.last_key(at).map(|id| &names[id]);
+            let key = key
+                .filter(|key| self.ecs_names.iter().all(|named| named.name != &*key.name))
+                .map(|key| &key.info);
             let Some(key) = key.filter(|key| self.used & key.built_in == 0) else { continue };
             let out = if key.in_record && format == DocumentFormat::Flat { &mut *record } else { &mut *out };
             if let Cell::Duration(nanos) = pair.value {
@@ -345,7 +393,8 @@ impl<'a> DocumentWriter<'a> {
         let mut names: HashSet<DocumentField<'_>> = HashSet::with_capacity(keys.len());
         for (pair, key) in pairs.iter().zip(&keys).rev() {
             let at = KNOWN.iter().position(|known| known.json == key);
-            if !seen.insert(key) || at.is_some_and(|at| self.used & (1 << at) != 0) {
+            let is_written = self.ecs_names.iter().any(|named| named.name == key);
+            if is_written || !seen.insert(key) || at.is_some_and(|at| self.used & (1 << at) != 0) {
                 continue;
             }
             let plain = sanitize_key(key);
@@ -493,7 +542,7 @@ fn is_below(path: &str, parent: &str) -> bool {
 }
 
 /// Whether two names are equal, or one is nested under the other.
-fn overlap(a: &str, b: &str) -> bool {
+pub(super) fn overlap(a: &str, b: &str) -> bool {
     a.as_bytes().first() == b.as_bytes().first() && (a == b || is_below(a, b) || is_below(b, a))
 }
 
@@ -501,7 +550,7 @@ fn overlap(a: &str, b: &str) -> bool {
 const MAX_PATH_SEGMENTS: usize = 16;
 
 /// Whether an index accepts the key as a path.
-fn is_path(key: &str) -> bool {
+pub(super) fn is_path(key: &str) -> bool {
     key.split('.').all(|part| !part.trim().is_empty()) && key.split('.').nth(MAX_PATH_SEGMENTS).is_none()
 }
 
@@ -571,7 +620,7 @@ mod tests {
             for event in batch.alive().map(|index| Event { batch: &batch, index }) {
                 let [cached, plain] = [true, false].map(|is_cached| {
                     let (row, id, caches) = (event.row(), event.id(), &mut caches);
-                    let mut writer = DocumentWriter { event: &event, batch: &batch, row, id, time: 0, caches, lossy: false, used };
+                    let mut writer = DocumentWriter { event: &event, batch: &batch, row, id, time: 0, ecs_names: &[], caches, lossy: false, used };
                     let (mut out, mut record) = (Vec::new(), Vec::new());
                     match is_cached {
                         true => writer.write_record_fields(format, &taken, &mut out, &mut record),

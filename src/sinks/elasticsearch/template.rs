@@ -186,7 +186,7 @@ fn add_missing(properties: &mut Value, ours: &Value) {
 }
 
 /// The name of the template for a pattern.
-fn name(pattern: &str) -> String {
+pub(super) fn name(pattern: &str) -> String {
     let name: String = pattern.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect();
     format!("mcpp-{}", name.trim_matches('-'))
 }

@@ -29,7 +29,7 @@ fn documents(sample: &TestBatch, shape: DocumentFormat) -> Vec<Value> {
     for index in 0..sample.batch.rows.len() {
         let event = Event { batch: &sample.batch, index };
         let mut out = Vec::new();
-        document::encode(&event, event.id(), shape, || TIME, &mut out);
+        document::encode(&event, event.id(), shape, &[], || TIME, &mut out);
         let value: Value =
             serde_json::from_slice(&out).unwrap_or_else(|e| panic!("{e}: {}", String::from_utf8_lossy(&out)));
         // Parsing keeps the last duplicate, so the reserialized text would have fewer keys.

@@ -1,6 +1,7 @@
 //! JSON bodies in a shape that the user gives.
 //!
-//! * Every string is a template, and its expansion is escaped, so no event can change the shape.
+//! * Every string is a template, and its expansion is escaped, so no event can change the shape. The string
+//!   `{NAME:json}` stands for one JSON value instead.
 //! * Frames reach the spool and dead letters, so they contain `${NAME}` in place of a variable's value. The frame's
 //!   header lists these references as pairs of offsets; log text that looks like one is not replaced.
 
@@ -10,10 +11,11 @@ use crate::config::document::{Node, NodeValue};
 use crate::config::variables::{TextPart, to_parts};
 use crate::config::{Diags, Settings};
 use crate::event::escape::{escape_into, unescape_into};
-use crate::event::{Event, Field, Schema};
-use crate::output::Chunk;
+use crate::event::{Event, Field, Schema, Value};
+use crate::output::event_fields::is_absent;
 use crate::output::network_sink::RequestFrame;
 use crate::output::template::{Template, TemplatePiece, write_field};
+use crate::output::{Chunk, ndjson};
 
 /// Size of a reference in a header: its start and end in the body, each a little-endian `u32`.
 const REFERENCE_LEN: usize = 8;
@@ -32,7 +34,17 @@ enum BodyPiece {
     /// Constant text inside a string.
     Text(TextPart),
     Field(Field),
+    /// A field with its type.
+    Value(Field),
+    /// The whole event as an object.
+    Event,
 }
+
+/// Ends the name of a field that keeps its type.
+const JSON_SUFFIX: &str = ":json";
+
+/// The name of the whole event.
+const EVENT: &str = "*";
 
 impl BodyTemplate {
     /// Compiles the value of the setting.
@@ -81,8 +93,24 @@ impl BodyTemplate {
             }
             NodeValue::Text { text, .. } => {
                 let Some(template) = Template::from_setting(text, value, &[], diags) else { return };
-                self.add_string(&template);
-                self.templates.push((template, value.node.clone()));
+                let is_typed = |field: Field| field.name().ends_with(JSON_SUFFIX) || field.name() == EVENT;
+                match template.as_field().and_then(|field| field.name().strip_suffix(JSON_SUFFIX)) {
+                    Some(EVENT) => self.pieces.push(BodyPiece::Event),
+                    Some(name) => {
+                        self.pieces.push(BodyPiece::Value(Field::named(name)));
+                        let plain = Template::from_setting(&format!("{{{name}}}"), value, &[], diags);
+                        self.templates.extend(plain.map(|plain| (plain, value.node.clone())));
+                    }
+                    None if template.fields().any(|(field, _)| is_typed(field)) => {
+                        let help =
+                            Some("write \"{NAME:json}\" or \"{*:json}\" without other text".to_owned());
+                        diags.error(value.range(), "a JSON value must be the whole string", "here", help);
+                    }
+                    None => {
+                        self.add_string(&template);
+                        self.templates.push((template, value.node.clone()));
+                    }
+                }
             }
             _ => self.add_json(&value.node.to_json().to_string()),
         }
@@ -115,8 +143,11 @@ impl BodyTemplate {
         }
     }
 
-    pub(super) fn fields(&self) -> impl Iterator<Item = Field> {
-        self.templates.iter().flat_map(|(template, _)| template.fields()).map(|(field, _)| field)
+    /// The fields that the body contains; `None` if it has the whole event.
+    pub(super) fn fields(&self) -> Option<impl Iterator<Item = Field>> {
+        let fields =
+            self.templates.iter().flat_map(|(template, _)| template.fields()).map(|(field, _)| field);
+        (!self.pieces.iter().any(|piece| matches!(piece, BodyPiece::Event))).then_some(fields)
     }
 
     /// Appends an event's header and body line, and returns the length of the header.
@@ -131,6 +162,22 @@ impl BodyTemplate {
                     header.extend(((bytes.len() - start) as u32).to_le_bytes());
                     escape_into(setting.as_bytes(), bytes);
                     header.extend(((bytes.len() - start) as u32).to_le_bytes());
+                }
+                BodyPiece::Event => {
+                    ndjson::encode(event, Some(event.id()), bytes);
+                    bytes.pop();
+                }
+                BodyPiece::Value(field) => {
+                    let id;
+                    let value = match *field {
+                        Field::ID => {
+                            id = ndjson::hex_digits(event.id());
+                            Value::Text(&id)
+                        }
+                        Field::TIMESTAMP => Value::Time(event.row().written_time()),
+                        field => event.batch.value(event.index, field),
+                    };
+                    ndjson::value(if is_absent(value) { Value::Missing } else { value }, bytes);
                 }
                 BodyPiece::Field(field) => {
                     scratch.clear();

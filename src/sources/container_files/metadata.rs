@@ -36,6 +36,11 @@ pub(super) fn from_path(path: &Path) -> ContainerInfo {
     ContainerInfo { key, origin }
 }
 
+/// The metadata of the Docker container in whose directory `path` is.
+pub(in crate::sources) fn docker_origin(path: &Path) -> Option<Origin> {
+    Some(from_docker_config(path, container_id(path)?).origin)
+}
+
 /// The container id in the file name (`ID-json.log`) or in the nearest directory name.
 fn container_id(path: &Path) -> Option<&str> {
     let name = path.file_name()?.to_str()?;
@@ -55,26 +60,35 @@ fn from_docker_config(path: &Path, id: &str) -> ContainerInfo {
             Value::Null
         }
     };
-    let name =
-        config["Name"].as_str().map(|name| name.trim_start_matches('/')).filter(|name| !name.is_empty());
     let labels: Vec<(String, String)> = config["Config"]["Labels"]
         .as_object()
         .into_iter()
         .flatten()
         .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())))
         .collect();
+    let origin = container_origin(id, config["Name"].as_str(), config["Config"]["Image"].as_str(), labels);
+    ContainerInfo { key: id.to_owned(), origin }
+}
+
+/// The origin of a Docker container's lines.
+pub(in crate::sources) fn container_origin(
+    id: &str,
+    name: Option<&str>,
+    image: Option<&str>,
+    labels: Vec<(String, String)>,
+) -> Origin {
+    let name = name.map(|name| name.trim_start_matches('/')).filter(|name| !name.is_empty());
     let labelled = labels.iter().find(|(key, value)| key == "template" && !value.is_empty());
     let template = labelled.map(|(_, value)| value.clone());
-    let origin = Origin {
+    Origin {
         template: template.or_else(|| name.and_then(template_of).map(str::to_owned)),
         // Fall back to the short id.
-        deployment: Some(name.unwrap_or(&id[..12]).to_owned()),
+        deployment: Some(name.or(id.get(..12)).unwrap_or(id).to_owned()),
         container: Some(id.to_owned()),
-        image: config["Config"]["Image"].as_str().map(str::to_owned),
+        image: image.map(str::to_owned),
         is_one_call: crate::platform::deployment::is_one_call(name.unwrap_or_default(), &labels, None),
         labels,
-    };
-    ContainerInfo { key: id.to_owned(), origin }
+    }
 }
 
 /// `…/NAMESPACE_POD_UID/CONTAINER/RESTART.log`

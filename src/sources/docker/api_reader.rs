@@ -268,6 +268,7 @@ impl ApiReader {
         let partition = PartitionId {
             key: container.id.clone(),
             name: container.name.clone(),
+            path: None,
             identity: Identity::Container,
             origin: SharedOrigin::new(container.to_origin()),
         };

@@ -217,6 +217,7 @@ async fn forward(source: &SourceSender, open: &mut OpenPartitions, record: Lifec
             let partition = PartitionId {
                 key,
                 name: lifecycle_name(&record.name),
+                path: None,
                 identity: Identity::Container,
                 origin: SharedOrigin::new(origin),
             };

@@ -949,6 +949,7 @@ impl Supervisor {
         let partition = PartitionId {
             key: id.to_owned(),
             name,
+            path: None,
             identity: Identity::Container,
             origin: SharedOrigin::new(origin.clone()),
         };

@@ -475,7 +475,8 @@ impl GroupMember {
                 None
             }
         };
-        let partition = PartitionId { key, name, identity: Identity::Record, origin: self.origin.clone() };
+        let partition =
+            PartitionId { key, name, path: None, identity: Identity::Record, origin: self.origin.clone() };
         let opened = PartitionStart {
             decoder: Arc::new(RecordDecoder::new(self.max_record_bytes)),
             saved: saved.map(Box::new),

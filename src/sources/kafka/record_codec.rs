@@ -267,6 +267,7 @@ mod tests {
         let partition = PartitionId {
             key: "k".into(),
             name: "k".into(),
+            path: None,
             identity: Identity::Record,
             origin: Arc::default(),
         };

@@ -2,8 +2,12 @@ use super::*;
 use crate::input::file_reader::tests::run_with;
 
 fn read(input: &'static [u8], id: Option<&str>) -> crate::input::file_reader::tests::Observed {
-    let stdin =
-        Stdin { id: id.map(str::to_owned), deployment: Some("demo".to_owned()), max_line_bytes: 128 << 10 };
+    let stdin = Stdin {
+        id: id.map(str::to_owned),
+        deployment: Some("demo".to_owned()),
+        verbatim: false,
+        max_line_bytes: 128 << 10,
+    };
     run_with(move |emit, shutdown, handle| stdin.read(input, emit, false, &shutdown, &handle))
 }
 
@@ -67,8 +71,12 @@ fn ids_are_independent_of_read_sizes() {
         }
     }
     let text = b"one\ntwo\nthree\nthree\nfour\nfive\nsix\n";
-    let stdin =
-        Stdin { id: Some("x".to_owned()), deployment: Some("demo".to_owned()), max_line_bytes: 128 << 10 };
+    let stdin = Stdin {
+        id: Some("x".to_owned()),
+        deployment: Some("demo".to_owned()),
+        verbatim: false,
+        max_line_bytes: 128 << 10,
+    };
     let slowly =
         run_with(move |emit, shutdown, handle| stdin.read(SlowReader(text), emit, false, &shutdown, &handle));
     let ids = |seen: crate::input::file_reader::tests::Observed| {

@@ -31,8 +31,13 @@ impl Lines {
 
     fn batch(&self, from: usize, to: usize) -> Batch {
         let origin = SharedOrigin::new(Origin { deployment: Some("demo".into()), ..Origin::default() });
-        let partition =
-            PartitionId { key: "t/p".into(), name: "p".into(), identity: Identity::Stream, origin };
+        let partition = PartitionId {
+            key: "t/p".into(),
+            name: "p".into(),
+            path: None,
+            identity: Identity::Stream,
+            origin,
+        };
         let mut batch = Batch::new(Arc::new(partition), Text::default());
         for (at, (time, line)) in self.rows.iter().enumerate().take(to).skip(from) {
             let raw = batch.text.push(line.as_bytes());
@@ -1024,6 +1029,7 @@ fn service_name_applies_only_without_a_known_deployment() {
         batch.partition = Arc::new(PartitionId {
             key: "t/p".into(),
             name: format!("/logs/{file}.log"),
+            path: None,
             identity: Identity::File,
             origin,
         });

@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::event::escape::unescape_into;
-use crate::event::{Batch, EventKey, Field, NO_TIME, Nanos, Row, StageState, Value};
+use crate::event::{Batch, Event, EventKey, Field, NO_TIME, Nanos, Row, StageState, Value};
 
 /// Format version of the saved state.
 const VERSION: u64 = 1;
@@ -71,10 +71,12 @@ impl<'a> KeyHasher<'a> {
         let mut hasher = Xxh3::new();
         let mut any = self.fields.is_empty();
         for field in self.fields {
-            let value = batch.value(row, *field);
-            any |= value != Value::Missing;
             self.scratch.clear();
-            write_value(value, &mut self.scratch);
+            match *field {
+                Field::ID => self.scratch.extend(Event { batch, index: row }.id().0.to_le_bytes()),
+                field => write_value(batch.value(row, field), &mut self.scratch),
+            }
+            any |= !self.scratch.is_empty();
             hasher.update(&(self.scratch.len() as u64).to_le_bytes());
             hasher.update(&self.scratch);
         }

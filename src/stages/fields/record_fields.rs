@@ -88,10 +88,10 @@ fn as_cell(text: &[u8], object: Span, m: JsonMember) -> Cell {
         json::JsonType::Object | json::JsonType::Array => Cell::Json(object.slice(start, end)),
         json::JsonType::Null => Cell::Missing,
         json::JsonType::Bool => Cell::Bool(&text[start..end] == b"true"),
-        json::JsonType::Number => match json::parse_number(&text[start..end]) {
+        json::JsonType::Number => match json::as_value(text, m) {
             Value::Int(n) => Cell::Int(n),
             Value::Float(n) => Cell::Float(n),
-            _ => Cell::Missing,
+            _ => Cell::Json(object.slice(start, end)),
         },
     }
 }

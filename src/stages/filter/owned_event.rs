@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use serde::{Deserialize, Serialize};
 
 use crate::event::{
-    Batch, Cell, Column, Constant, EventKey, Field, Level, Nanos, Origin, OutputStream, RecordField, Row,
-    RowFlags, SharedOrigin, Span,
+    Batch, Cell, Column, Constant, EventKey, Field, FileOffset, Level, Nanos, Origin, OutputStream,
+    RecordField, Row, RowFlags, SharedOrigin, Span,
 };
 
 /// A self-contained event. Its serde form is the saved format.
@@ -25,6 +25,8 @@ pub struct OwnedEvent {
     /// Its key within the partition.
     pub key: EventKey,
     place: u64,
+    #[serde(default)]
+    offset: FileOffset,
     records: u32,
     flags: u16,
     stream: OutputStream,
@@ -130,6 +132,7 @@ impl OwnedEvent {
             timestamp: row.timestamp,
             key: row.key,
             place: row.position,
+            offset: row.offset,
             records: row.records,
             flags: row.flags.bits(),
             stream: row.stream,
@@ -210,6 +213,7 @@ impl OwnedEvent {
             timestamp: self.timestamp,
             key: self.key,
             position: self.place,
+            offset: self.offset,
             records: self.records,
             fields_start: rest_at,
             fields_len: self.pairs.len() as u16,

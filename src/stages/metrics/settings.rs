@@ -339,6 +339,15 @@ impl MeterSettings {
                 let message = format!("`{label}` is of type {ty}: every event would create its own series");
                 let help = Some("remove it".into());
                 diags.error(labels.range(settings, &path, number), message, "unsuitable as a label", help);
+            } else if Field::named(label) == Field::ID {
+                let help = Some("remove it, or write `record.id` for a record's own field".into());
+                let range = labels.range(settings, &path, number);
+                diags.warning(
+                    range,
+                    "the event's `id` is unique, so this label stays empty",
+                    "has no effect",
+                    help,
+                );
             }
         }
     }

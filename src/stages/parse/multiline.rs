@@ -268,6 +268,8 @@ impl<'a> MultilineBatch<'a> {
         };
         let mut joins = false;
         let mut cut = false;
+        let flushes =
+            open.live && self.parse.flush_pattern.as_ref().is_some_and(|pattern| pattern.is_match(&view));
         if open.live {
             let last = open.last_time;
             let distance = if time == NO_TIME || last == NO_TIME { 0 } else { time.saturating_sub(last) };
@@ -275,6 +277,7 @@ impl<'a> MultilineBatch<'a> {
             if distance <= join_timeout(last) || distance == 0 {
                 let immediate = distance <= SAME_WRITE_WINDOW;
                 joins = match &self.parse.line_pattern {
+                    Some(_) if flushes => true,
                     Some(pattern) => {
                         self.parse.multiline.joins(pattern, &view)
                             && !(row.raw.is_escaped()
@@ -316,8 +319,10 @@ impl<'a> MultilineBatch<'a> {
                 (joins, cut) = (false, true);
             }
         }
-        let ends =
-            self.parse.line_pattern.as_ref().is_some_and(|pattern| self.parse.multiline.ends(pattern, &view));
+        let ends = self.parse.line_pattern.as_ref().is_some_and(|pattern| {
+            let number = if joins { open.line_count() + 1 } else { 1 };
+            flushes || self.parse.multiline.ends(pattern, &view, number)
+        });
         if joins {
             if open.buffered.is_none() && open.lines.is_empty() {
                 open.lines.push(open.row.raw);
@@ -672,6 +677,7 @@ impl MultilineBatch<'_> {
             timestamp: buffered.timestamp,
             key: buffered.key,
             position: buffered.position,
+            offset: buffered.offset,
             records: open.records,
             seed: seed.min(usize::from(u16::MAX)) as u16,
             stream: self.state.slots[slot].stream,
@@ -730,6 +736,8 @@ impl MultilineBatch<'_> {
                         pieces: vec![first.into()],
                         key: row.key,
                         position: row.position,
+                        offset: row.offset,
+                        lines: 1,
                         seed: self.batch.seeds[usize::from(row.seed)],
                         engine_time: row.engine_time,
                         timestamp: row.timestamp,
@@ -754,6 +762,7 @@ impl MultilineBatch<'_> {
                     push_plain(text, *line, &mut more);
                 }
                 buffered.push(more);
+                buffered.lines += open.lines.len() as u32;
                 buffered.seen_at = self.now;
             }
             buffered.cut |= open.row.flags.has(RowFlags::TRUNCATED) && buffered.key == open.row.key;

@@ -46,7 +46,7 @@ pub struct ParseOptions {
     /// With `field`: store the result as one object under this name, or with `record` as the record's own fields.
     /// Default: merge it into the event, including time, level and message.
     pub into: Option<String>,
-    /// Time zone for timestamps without one: `UTC`, `+02:00` or a name such as `Europe/Berlin`. Default: `UTC`, unless
+    /// Time zone for timestamps without one: `UTC`, `Local`, `+02:00` or a name such as `Europe/Berlin`. Default: `UTC`, unless
     /// the container engine's timestamps indicate another offset.
     pub timezone: Option<String>,
     /// Order of the parts of a date such as `03/04/2026`. Default: the order that the log's other dates show.
@@ -54,8 +54,11 @@ pub struct ParseOptions {
     /// Maximum size of a joined record. Default: `1MiB`. Longer records are split, marked and counted.
     pub max_record: Option<Size>,
     /// How to join lines into records. A map gives one regular expression: for a record's first line (`start`), its
-    /// other lines (`continuation`), its last line (`end`), or the lines before its last (`unfinished`).
+    /// other lines (`continuation`), its last line (`end`), or the lines before its last (`unfinished`). Or it gives
+    /// the number of `lines` that every record has.
     pub multiline: Option<Multiline>,
+    /// With a map in `multiline`: a line that matches this regular expression is appended to the record and ends it.
+    pub flush_pattern: Option<String>,
 }
 
 /// Order of the parts of a date.
@@ -86,6 +89,8 @@ pub enum Multiline {
     End(String),
     /// Append the next line to each line that matches this regular expression.
     Unfinished(String),
+    /// End a record after this many lines.
+    Lines(#[schemars(range(min = 1, max = 10_000))] u32),
 }
 
 impl Multiline {
@@ -97,6 +102,7 @@ impl Multiline {
             Multiline::Continuation(pattern) => Some(("continuation", pattern)),
             Multiline::End(pattern) => Some(("end", pattern)),
             Multiline::Unfinished(pattern) => Some(("unfinished", pattern)),
+            Multiline::Lines(_) => Some(("lines", "")),
         }
     }
 
@@ -115,9 +121,10 @@ impl Multiline {
         matches!(self, Multiline::Start(pattern) if pattern.contains(r"\\"))
     }
 
-    /// Whether a custom rule ends the record after a line.
-    pub(super) fn ends(&self, pattern: &Regex, line: &[u8]) -> bool {
+    /// Whether a custom rule ends the record after a line, which is its `number`th.
+    pub(super) fn ends(&self, pattern: &Regex, line: &[u8], number: u32) -> bool {
         match self {
+            Multiline::Lines(count) => number >= *count,
             Multiline::End(_) => pattern.is_match(line),
             Multiline::Unfinished(_) => !pattern.is_match(line),
             _ => false,

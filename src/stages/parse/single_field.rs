@@ -65,7 +65,19 @@ pub(super) fn build(
         );
         return None;
     };
-    for key in ["multiline", "max_record"].into_iter().filter(|key| settings.node.get(key).is_some()) {
+    if field == Field::ID {
+        let help = Some("write `record.id` for a record's own field".into());
+        diags.warning(
+            settings.range_at(&["field"]),
+            "the event's `id` has nothing to parse",
+            "has no effect",
+            help,
+        );
+    }
+    for key in ["multiline", "flush_pattern", "max_record"]
+        .into_iter()
+        .filter(|key| settings.node.get(key).is_some())
+    {
         let help = Some("move it to the `parse` that reads the lines".into());
         diags.error(
             settings.key_at(&[key]),

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::continuation::ContinuationState;
 use crate::event::time_resolution::ZoneState;
-use crate::event::{EventKey, Nanos, Origin, OutputStream, SharedOrigin, StageState, escape};
+use crate::event::{EventKey, FileOffset, Nanos, Origin, OutputStream, SharedOrigin, StageState, escape};
 
 /// Maximum number of (origin, stream) pairs tracked per partition.
 pub const MAX_SLOTS: usize = 1024;
@@ -49,6 +49,8 @@ pub struct OpenRecordState {
     pub key: EventKey,
     /// Source position of its first record.
     pub position: u64,
+    /// File offset of its first record.
+    pub offset: FileOffset,
     /// Seed of the event id.
     pub seed: u128,
     /// Engine time of its first record.
@@ -59,6 +61,8 @@ pub struct OpenRecordState {
     pub last_time: Nanos,
     /// Records joined so far.
     pub records: u32,
+    /// Lines joined so far. A line that the container engine split has several records.
+    pub lines: u32,
     /// One of its records was truncated.
     pub cut: bool,
     /// Its first record is a fragment that awaits its continuation.
@@ -202,6 +206,10 @@ struct SavedOpenRecord {
     first: u32,
     key: EventKey,
     place: u64,
+    #[serde(default)]
+    offset: FileOffset,
+    #[serde(default)]
+    lines: u32,
     seed: String,
     engine_time: Nanos,
     timestamp: Nanos,
@@ -279,6 +287,8 @@ impl SavedOpenRecord {
             first: record.first_len,
             key: record.key,
             place: record.position,
+            offset: record.offset,
+            lines: record.lines,
             seed: format!("{:x}", record.seed),
             engine_time: record.engine_time,
             timestamp: record.timestamp,
@@ -309,6 +319,8 @@ impl SavedOpenRecord {
             first_len: self.first,
             key: self.key,
             position: self.place,
+            offset: self.offset,
+            lines: self.lines.max(1),
             seed: u128::from_str_radix(&self.seed, 16).map_err(|e| format!("parse: seed: {e}"))?,
             engine_time: self.engine_time,
             timestamp: self.timestamp,

@@ -26,6 +26,7 @@ fn batch_of(lines: &[Line<'_>], seq: u64) -> Batch {
     let partition = Arc::new(PartitionId {
         key: "p".into(),
         name: "p".into(),
+        path: None,
         identity: Identity::Container,
         origin: Arc::new(SharedOrigin::default()),
     });
@@ -370,7 +371,7 @@ fn export_is_detected_by_its_format() {
     let is_export = |line: &str, identity: Identity| {
         let mut batch = batch_of(&[(NO_TIME, OutputStream::None, line)], 0);
         let (key, name, origin) = ("p".into(), "p".into(), Arc::default());
-        batch.partition = Arc::new(PartitionId { key, name, identity, origin });
+        batch.partition = Arc::new(PartitionId { key, name, path: None, identity, origin });
         let parse = Parse::default();
         parse.apply(&mut parse.new_state(), &mut batch, 0);
         let row = batch.rows[0];

@@ -79,8 +79,13 @@ impl Source for Script {
                     seq,
                     start: json!({ "step": 0, "offset": 0 }),
                 };
-                let partition =
-                    PartitionId { name: key.clone(), key, identity: Identity::File, origin: Arc::default() };
+                let partition = PartitionId {
+                    name: key.clone(),
+                    key,
+                    path: None,
+                    identity: Identity::File,
+                    origin: Arc::default(),
+                };
                 open.push((sender.open(partition, opened), steps, step, offset));
             }
             sender.ready();

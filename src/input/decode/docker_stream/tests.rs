@@ -41,6 +41,7 @@ fn rows(decoder: &dyn DynDecoder, batches: &[Vec<u8>]) -> Vec<Seen> {
     let partition = Arc::new(PartitionId {
         key: String::new(),
         name: String::new(),
+        path: None,
         identity: Identity::Container,
         origin: Arc::default(),
     });
@@ -147,6 +148,7 @@ fn partial_line_from_the_file_continues_via_the_api() {
         let partition = Arc::new(PartitionId {
             key: String::new(),
             name: String::new(),
+            path: None,
             identity: Identity::Container,
             origin: Arc::default(),
         });

@@ -7,6 +7,9 @@ use serde_json::Value;
 /// Oracle for the slow path: parses a line with `serde_json` and chrono.
 fn reference(line: &[u8]) -> Option<(Vec<u8>, OutputStream, Nanos)> {
     let value: serde_json::Map<String, Value> = serde_json::from_slice(line).ok()?;
+    if value.keys().any(|key| !matches!(key.as_str(), "log" | "stream" | "time" | "attrs")) {
+        return None;
+    }
     let text = |key: &str| match value.get(key) {
         None | Some(Value::Null) => Some(None),
         Some(Value::String(text)) => Some(Some(text.clone())),

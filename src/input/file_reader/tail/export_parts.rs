@@ -50,6 +50,7 @@ impl Tail {
         cx: &TailContext<'_>,
     ) -> Option<Vec<ExportPart>> {
         let is_splittable = !cx.sender.part_lanes().is_empty()
+            && !cx.options.verbatim
             && self.files.is_empty()
             && self.format == Some(Framing::Lines(Default::default()));
         let open = self.state.open_mut().filter(|open| is_splittable && open.file.is_plain())?;

@@ -12,7 +12,12 @@ pub(super) fn follow(dir: &Path, pattern: &str, saved: HashMap<String, SavedPart
     let (given, patterns) = (Settings { node: &node(&paths(&[pattern])), dir }, [pattern.to_owned()]);
     let paths =
         PathPatterns::from_settings(&given, &mut Diags::default(), ("paths", &patterns), ("exclude", &[]));
-    let provider = Box::new(GlobPaths { paths: paths.unwrap(), deployment: None });
+    let provider = Box::new(GlobPaths {
+        paths: paths.unwrap(),
+        deployment: None,
+        docker_metadata: false,
+        options: Default::default(),
+    });
     let clock = Arc::<clock::TestClock>::default();
     let readers_clock = clock.clone();
     let read = move |sender: SourceSender, shutdown: Shutdown, handle: tokio::runtime::Handle| {

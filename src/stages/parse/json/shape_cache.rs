@@ -232,6 +232,7 @@ mod tests {
         let partition = PartitionId {
             key: String::new(),
             name: String::new(),
+            path: None,
             identity: Identity::Container,
             origin: Arc::default(),
         };

@@ -38,6 +38,12 @@ pub(super) struct OpenRecord {
 }
 
 impl OpenRecord {
+    /// The number of lines joined so far.
+    pub(super) fn line_count(&self) -> u32 {
+        let in_batch = self.lines.len() as u32;
+        self.buffered.as_ref().map_or(in_batch.max(1), |earlier| earlier.lines + in_batch)
+    }
+
     /// Starts a record with `row`, which has index `input_row` in the input batch.
     #[inline(always)]
     pub(super) fn begin(&mut self, input_row: u32, row: &Row, state: ContinuationState, hit: bool) {

@@ -13,7 +13,8 @@ const CALL: &str = r#"{"timestamp":"2026-03-09T02:00:01.123456000Z","level":"INF
 fn file_batch<S: AsRef<[u8]>>(lines: &[S]) -> Batch {
     let mut batch = testing::batch(lines);
     let (key, name) = ("export".to_owned(), "export".to_owned());
-    batch.partition = Arc::new(PartitionId { key, name, identity: Identity::File, origin: Arc::default() });
+    batch.partition =
+        Arc::new(PartitionId { key, name, path: None, identity: Identity::File, origin: Arc::default() });
     batch.origins = vec![Arc::default()];
     batch
 }

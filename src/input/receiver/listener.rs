@@ -1,0 +1,72 @@
+//! The settings that every listening source has: `listen`, `tls` and `max_body`.
+
+use std::net::SocketAddr;
+
+use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
+
+use super::tls::{self, ServerTlsSettings};
+use crate::config::units::{self, Size};
+use crate::config::{Diags, Settings};
+use crate::input::{RunMode, SourceError, SourceSender};
+
+/// Valid settings, not yet listening.
+pub struct Listener {
+    /// The address as it was written.
+    pub name: String,
+    address: SocketAddr,
+    /// Terminates TLS, if that is configured.
+    pub tls: Option<TlsAcceptor>,
+    /// Maximum size of a request, in bytes.
+    pub max_body: usize,
+}
+
+impl Listener {
+    /// Validates the settings and loads the certificate. Errors point to their location in `given`.
+    pub fn build(
+        listen: &str,
+        tls: Option<&ServerTlsSettings>,
+        max_body: Size,
+        given: &Settings<'_>,
+        diags: &mut Diags,
+    ) -> Option<Listener> {
+        let address = units::parse_listen(listen);
+        if address.is_none() {
+            let help = Some("write an address and a port, such as 127.0.0.1:8686".to_owned());
+            let message = format!("`{listen}` is not a valid listen address");
+            diags.error(given.range_at(&["listen"]), message, "this", help);
+        }
+        let max_body = usize::try_from(max_body.0).unwrap_or(usize::MAX);
+        if !(1..=256 << 20).contains(&max_body) {
+            let help = Some("use a size up to 256MiB".to_owned());
+            diags.error(given.range_at(&["max_body"]), "invalid maximum body size", "out of range", help);
+            return None;
+        }
+        let tls = match tls {
+            Some(tls) => Some(tls::load(tls, given, diags)?),
+            None => None,
+        };
+        Some(Listener { name: listen.to_owned(), address: address?, tls, max_body })
+    }
+
+    /// Starts to listen for the source `kind`, unless this is a one-off run.
+    pub async fn bind(
+        &self,
+        kind: &str,
+        sender: &SourceSender,
+        mode: RunMode,
+    ) -> Result<Option<TcpListener>, SourceError> {
+        if mode.once {
+            tracing::warn!(
+                "not listening on {}: the {kind} source has nothing to read in a one-off run",
+                self.name
+            );
+            return Ok(None);
+        }
+        let failed = |cause| SourceError::Read { name: self.name.clone(), cause };
+        let listener = TcpListener::bind(self.address).await.map_err(failed)?;
+        tracing::info!("listening on {}", listener.local_addr().map_err(failed)?);
+        sender.ready();
+        Ok(Some(listener))
+    }
+}
