@@ -3,6 +3,7 @@
 pub mod container_files;
 pub mod docker;
 pub mod file;
+pub mod forward;
 pub mod http;
 #[cfg(feature = "kafka")]
 pub mod kafka;
@@ -21,6 +22,7 @@ pub const KINDS: &[SourceKind] = &[
     stdin::KIND,
     http::KIND,
     otlp::KIND,
+    forward::KIND,
 ];
 
 /// Kinds that this binary was built without.

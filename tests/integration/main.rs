@@ -28,6 +28,7 @@ mod fields;
 mod filebeat;
 mod filebeat_autodiscover;
 mod flood;
+mod forward_source;
 mod generated_docs;
 mod growing;
 mod health;

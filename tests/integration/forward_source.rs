@@ -1,0 +1,192 @@
+//! The `forward` source: Docker's log driver, acks, the shared key, and clients that misbehave.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::harness::mock_server::{HttpReply, MockServer};
+use crate::harness::services::{docker, unique};
+use crate::harness::{Process, TestDir, export, mcpp, test_dir, wait_for, wait_until, write_file};
+
+struct Server {
+    address: String,
+    process: Process,
+    dir: TestDir,
+}
+
+impl Server {
+    fn start(settings: &str, sink: &str) -> Server {
+        let (dir, address) =
+            (test_dir(), TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string());
+        let text = format!(
+            "sources: {{ in: {{ forward: {{ listen: '{address}', {settings} }} }} }}\n\
+             stages: [ parse: auto, extract: tools ]\nsinks: {{ out: {{ {sink} }} }}\nshutdown: 1s"
+        );
+        write_file(dir.path(), "p.yaml", text);
+        let process = mcpp(["run", "p.yaml", "--data-dir", "data"]).current_dir(dir.path()).start();
+        let server = Server { address, process, dir };
+        server.connect();
+        server
+    }
+
+    fn with_file(settings: &str) -> Server {
+        Server::start(settings, "file: { path: out }")
+    }
+
+    fn connect(&self) -> TcpStream {
+        let stream = wait_for("the server", || TcpStream::connect(&self.address).ok());
+        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        stream
+    }
+
+    /// Sends bytes on a new connection and returns everything that the server answers.
+    fn exchange(&self, bytes: &[u8]) -> Vec<u8> {
+        let (mut stream, mut answer) = (self.connect(), Vec::new());
+        // The server may have closed the connection already.
+        let _ = stream.write_all(bytes).and_then(|()| stream.shutdown(std::net::Shutdown::Write));
+        let _ = stream.read_to_end(&mut answer);
+        answer
+    }
+
+    fn stored(&self) -> Vec<Value> {
+        export::read(&self.dir.path().join("out"))
+    }
+}
+
+fn text(text: impl AsRef<[u8]>) -> Vec<u8> {
+    [&[0xdb][..], &(text.as_ref().len() as u32).to_be_bytes(), text.as_ref()].concat()
+}
+
+/// A compressed chunk of lines that asks for an ack.
+fn chunk(id: &str, lines: &[&str]) -> Vec<u8> {
+    let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    for line in lines {
+        packed
+            .write_all(&[vec![0x92, 0xce, 0x69, 0x78, 0xec, 0x04, 0x81], text("log"), text(line)].concat())
+            .unwrap();
+    }
+    let options = [vec![0x82], text("chunk"), text(id), text("compressed"), text("gzip")].concat();
+    [vec![0x93], text("app"), text(packed.finish().unwrap()), options].concat()
+}
+
+fn ack(id: &str) -> Vec<u8> {
+    [b"\x81\xa3ack", &[0xa0 + id.len() as u8][..], id.as_bytes()].concat()
+}
+
+#[test]
+fn dockers_log_driver_delivers_records_with_their_container() {
+    let script = r#"printf 'Traceback (most recent call last):\n  File "a.py", line 1\nKeyError: 1\n' >&2
+        echo 'tool_call: search'; printf '{"msg":"long","text":"%s"}\n' "$(head -c 40000 /dev/zero | tr '\0' x)"; exec sleep 600"#;
+    for acks in [false, true] {
+        let server = Server::with_file("");
+        let options = [
+            format!("fluentd-address={}", server.address),
+            format!("fluentd-request-ack={acks}"),
+            format!("fluentd-async={acks}"),
+            "labels=template".into(),
+        ];
+        let builder = docker()
+            .shell(unique("forward"), script)
+            .label("template", "demo")
+            .option("--log-driver=fluentd");
+        let container = options
+            .iter()
+            .fold(builder, |builder, option| builder.option(format!("--log-opt={option}")))
+            .start();
+        // With acks, the lines of the traceback stay apart.
+        wait_until("all records", || server.stored().len() == if acks { 5 } else { 3 });
+        let events = server.stored();
+        let find = |start: &str| {
+            events.iter().find(|event| event["message"].as_str().unwrap().starts_with(start)).unwrap()
+        };
+        assert_eq!(find("long")["text"], "x".repeat(40_000));
+        assert_eq!(find("Traceback")["message"].as_str().unwrap().lines().count(), if acks { 1 } else { 3 });
+        let call = find("tool_call");
+        assert_eq!(
+            json!([call["deployment"], call["container"], call["template"], call["stream"], call["tool"]]),
+            json!([container.name(), container.id(), "demo", "stdout", "search"])
+        );
+        server.process.stop().assert_code(0);
+    }
+}
+
+#[test]
+fn an_acked_chunk_is_stored_and_a_repeated_one_has_the_same_ids() {
+    let server = Server::with_file("");
+    let large = "x".repeat(200_000);
+    for (id, stored) in [("a", 2), ("a", 4), ("b", 6)] {
+        assert_eq!(server.exchange(&chunk(id, &["INFO one", &large])), ack(id));
+        assert_eq!(server.stored().len(), stored);
+    }
+    let ids: Vec<Value> = server.stored().iter().map(|event| event["id"].clone()).collect();
+    assert!(ids[..2] == ids[2..4] && ids[0] != ids[1] && ids[0] != ids[4], "{ids:?}");
+}
+
+#[test]
+fn a_chunk_that_is_not_delivered_gets_no_ack() {
+    let web = MockServer::start(|_| HttpReply::status(503));
+    let server = Server::start("timeout: 1s", &format!("http: {{ url: '{}' }}, spool: false", web.url()));
+    assert_eq!(server.exchange(&chunk("a", &["one"])), b"");
+    server.process.stop().assert_stderr_contains("has to send it again");
+}
+
+#[test]
+fn bad_clients_lose_their_connection_and_nothing_else() {
+    let server = Server::with_file("max_body: 64KiB, timeout: 2s");
+    let plain = [vec![0x93], text("app"), vec![1, 0x81], text("log"), text("before")].concat();
+    let mut stalled = server.connect();
+    stalled.write_all(&plain[..8]).unwrap();
+    let endless = [&[0x92, 0xa1, b'a', 0xdd, 0xff, 0xff, 0xff, 0xff][..], &[0xc0; 100_000]].concat();
+    for bad in [&b"POST / HTTP/1.1\r\n\r\n"[..], &endless, &chunk("a", &[&"x".repeat(70_000)]), &plain[..8]] {
+        assert_eq!(server.exchange(&[&plain, bad].concat()), b"");
+    }
+    assert_eq!(server.exchange(&chunk("b", &["good"])), ack("b"));
+    assert_eq!(stalled.read(&mut [0]).unwrap(), 0);
+    assert_eq!(server.stored().len(), 5);
+    let output = server.process.stop().assert_code(0);
+    for part in ["expected a message", "exceeds the limit of 64KiB", "in the middle", "longer than `timeout`"]
+    {
+        assert!(output.stderr.contains(part), "{part}: {}", output.stderr);
+    }
+}
+
+#[test]
+fn lines_without_acks_are_delivered_at_shutdown() {
+    let server = Server::with_file("");
+    let mut stream = server.connect();
+    let line = |n: usize| [vec![0x93], text("app"), vec![0, 0x81], text("log"), text(n.to_string())].concat();
+    stream.write_all(&(0..1000).flat_map(line).collect::<Vec<u8>>()).unwrap();
+    wait_until("the first line", || !server.stored().is_empty());
+    let Server { process, dir, .. } = server;
+    process.stop().assert_code(0);
+    let messages: Vec<Value> =
+        export::read(&dir.path().join("out")).iter().map(|event| event["message"].clone()).collect();
+    assert_eq!(messages, (0..1000).map(|n| n.to_string()).collect::<Vec<_>>());
+}
+
+#[test]
+fn only_a_client_with_the_shared_key_is_served() {
+    let server = Server::with_file("shared_key: hunter2");
+    for (key, is_accepted) in [("hunter2", true), ("hunter3", false)] {
+        let (mut stream, mut helo, mut answer) = (server.connect(), [0; 47], Vec::new());
+        stream.read_exact(&mut helo).unwrap();
+        let sign = |name: &[u8]| -> String {
+            let hash = ring::digest::digest(
+                &ring::digest::SHA512,
+                &[b"salt", name, &helo[14..30], key.as_bytes()].concat(),
+            );
+            hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+        };
+        let ping = ["PING", "client", "salt", &sign(b"client"), "", ""].map(text).concat();
+        stream.write_all(&[vec![0x96], ping, chunk("a", &[key])].concat()).unwrap();
+        let _ = stream.shutdown(std::net::Shutdown::Write).and_then(|()| stream.read_to_end(&mut answer));
+        assert_eq!(answer.ends_with(&[sign(b"mcpp").into_bytes(), ack("a")].concat()), is_accepted);
+    }
+    server.exchange(&chunk("a", &["no handshake"]));
+    server.exchange(&[vec![0x93], text("app"), text("x".repeat(100_000))].concat());
+    assert_eq!(server.stored().len(), 1);
+    let output = server.process.stop().assert_stderr_contains("does not have the `shared_key`");
+    assert!(!output.stderr.contains("exceeds"), "{}", output.stderr);
+}
