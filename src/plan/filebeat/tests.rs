@@ -110,7 +110,7 @@ fn problems_are_reported_with_their_line() {
         ("name: ${UNSET:?see the wiki}", "error the variable UNSET is not set see the wiki"),
         ("filebeat.prospectors: [{ type: http_endpoint, basic_auth: true }]", "error `basic_auth` cannot"),
         ("filebeat: { inputs: [] }", "error `filebeat.inputs` is set twice"),
-        ("fields: [a]", "error expected a map in `fields`"),
+        ("fields: a", "error expected a map in `fields`"),
         ("fields.a: ${UNSET}", "error the variable UNSET is not set"),
         ("\tname: a", "error a tab in the indentation"),
         (format!("{}a: 1", "a.".repeat(100)).as_str(), "warning `a` is not carried over"),
