@@ -239,7 +239,7 @@ impl EngineWatch {
     pub fn stop(&self, client: Client, id: String) -> BoxFuture<'static, Result<(), ClientError>> {
         let shared = self.shared.clone();
         Box::pin(async move {
-            client.stop(&id).await?;
+            client.stop(&id, None).await?;
             let now = shared.now();
             shared.update(&id, |known| known.stopped_at = Some(now));
             Ok(())

@@ -50,6 +50,16 @@ impl TlsFiles {
 }
 
 impl Address {
+    /// Whether the engine is on this machine.
+    pub fn is_local(&self) -> bool {
+        match self {
+            Address::Unix(_) => true,
+            Address::Tcp { host, .. } | Address::Tls { host, .. } => {
+                host.parse::<std::net::IpAddr>().map_or(host == "localhost", |ip| ip.is_loopback())
+            }
+        }
+    }
+
     /// Parses `unix:///path`, `/path`, `tcp://host:port`, `host:port`, `http://…` or `https://…`. If `tls` is set, a
     /// TCP address uses TLS. The error is a user-facing message.
     pub fn parse(text: &str, tls: Option<TlsFiles>) -> Result<Address, String> {

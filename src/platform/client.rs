@@ -12,6 +12,7 @@ mod chunked;
 mod connect;
 mod error;
 mod response;
+mod transfers;
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,6 +36,9 @@ const MAX_API_VERSION: ApiVersion = ApiVersion { major: 1, minor: 47 };
 
 /// Size limit for `/version` and `/info` responses.
 const MAX_INFO_BYTES: usize = 1 << 20;
+
+/// Size limit for a list. Ten thousand fully labelled containers use a tenth of it.
+pub(super) const MAX_LIST_BYTES: usize = 256 << 20;
 
 /// Size limit for an error body.
 const MAX_ERROR_BYTES: usize = 16 << 10;
@@ -201,6 +205,14 @@ impl Client {
         let response = self.get(path, ReadTimeout::Enabled).await?.error_for_status().await?;
         let (resource, host) = (response.body.resource.clone(), response.body.host.clone());
         decode(&response.read_all(limit).await?, &host, &resource)
+    }
+
+    /// Fetches the description of a container, image, network or volume; `None` if it does not exist.
+    pub async fn describe(&self, path: &str) -> Result<Option<serde_json::Value>, ClientError> {
+        match self.get_json(path, MAX_LIST_BYTES).await {
+            Err(ClientError::NotFound { .. }) => Ok(None),
+            other => other.map(Some),
+        }
     }
 
     /// Fetches information about the engine's host.

@@ -11,11 +11,8 @@ use std::net::IpAddr;
 use crate::event::{Nanos, Origin, SECOND, template_of, time};
 
 use super::api_types::{ContainerDetails, ContainerSummary, PortBinding, PortSummary};
-use super::client::{Client, ClientError, percent_encode};
+use super::client::{Client, ClientError, MAX_LIST_BYTES, percent_encode};
 use super::events::ContainerEvent;
-
-/// Size limit for the container list. Ten thousand fully labelled containers use a tenth of it.
-const MAX_LIST_BYTES: usize = 256 << 20;
 
 /// Size limit for an inspect response.
 const MAX_INSPECT_BYTES: usize = 8 << 20;
@@ -566,7 +563,8 @@ impl Deployment {
             open_stdin: inspected.config.open_stdin.unwrap_or(false),
             auto_remove: host.auto_remove.unwrap_or(false),
             log_driver: host.log_config.driver,
-            log_rotates_at: log_option("max-size").and_then(parse_size),
+            // It is safer to expect a rotation too early.
+            log_rotates_at: log_option("max-size").and_then(|size| parse_size(size, 1000)),
             log_max_files: log_option("max-file").and_then(|files| files.parse().ok()),
             log_compress: log_option("compress").map(|flag| flag.starts_with(['t', 'T', '1'])),
             // Podman does not report its log file in `LogPath`.
@@ -627,21 +625,20 @@ fn parse_time(text: &str) -> Option<Nanos> {
     time::parse_rfc3339(text.as_bytes())
 }
 
-/// Parses a Docker size: `1048576`, `10m`, `1.5g`, `20MB`.
-fn parse_size(text: &str) -> Option<u64> {
+/// Parses a Docker size: `1048576`, `10m`, `1.5g`, `20MB`. Its `k` is `base`: 1000 for logs, and 1024 for memory.
+pub fn parse_size(text: &str, base: u16) -> Option<u64> {
     let text = text.trim().to_ascii_lowercase();
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let power = match text[digits.len()..].chars().next() {
-        None | Some('b') => 0,
-        Some('k') => 1,
-        Some('m') => 2,
-        Some('g') => 3,
-        Some('t') => 4,
-        Some(_) => return None,
+    let power = match text[digits.len()..].trim_end_matches('b').trim_end_matches('i') {
+        "" => 0,
+        "k" => 1,
+        "m" => 2,
+        "g" => 3,
+        "t" => 4,
+        _ => return None,
     };
     let number: f64 = digits.trim_end().parse().ok()?;
-    // Use 1000 rather than 1024: it is safer to expect a rotation too early.
-    let size = number * 1000f64.powi(power);
+    let size = number * f64::from(base).powi(power);
     (size >= 1.0).then_some(size as u64)
 }
 

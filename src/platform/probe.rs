@@ -100,14 +100,11 @@ impl Prober {
     }
 
     fn from_address(engine: &Address, timeout: Duration) -> Result<Prober, McpError> {
-        let (host, is_local) = match engine {
-            Address::Unix(_) => ("127.0.0.1", true),
-            Address::Tcp { host, .. } | Address::Tls { host, .. } => {
-                let is_own = host.parse::<IpAddr>().map_or(host == "localhost", |ip| ip.is_loopback());
-                (host.as_str(), is_own)
-            }
+        let host = match engine {
+            Address::Unix(_) => "127.0.0.1",
+            Address::Tcp { host, .. } | Address::Tls { host, .. } => host,
         };
-        Ok(Prober { http: mcp::client()?, host: host.to_owned(), is_local, timeout })
+        Ok(Prober { http: mcp::client()?, host: host.to_owned(), is_local: engine.is_local(), timeout })
     }
 
     /// Lists a deployment's tools and returns the URL that responded. `endpoint` overrides the label [`LABEL`]. Both

@@ -26,20 +26,39 @@ impl Client {
         path: &str,
         request: impl AsyncFnOnce(Docker) -> Result<T, Error>,
     ) -> Result<T, ClientError> {
+        let (host, resource, after) = (self.address().to_string(), path.to_owned(), self.timeouts.read);
+        let exchange = tokio::time::timeout(after, self.exchange(path, MAX_RESPONSE_BYTES, request));
+        exchange.await.unwrap_or(Err(ClientError::Timeout { host, resource, after }))
+    }
+
+    /// Makes one request whose body or response is streamed, and may have any size and duration.
+    pub(super) async fn stream_with_bollard<T>(
+        &self,
+        path: &str,
+        request: impl AsyncFnOnce(Docker) -> Result<T, Error>,
+    ) -> Result<T, ClientError> {
+        self.exchange(path, u64::MAX, request).await
+    }
+
+    async fn exchange<T>(
+        &self,
+        path: &str,
+        limit: u64,
+        request: impl AsyncFnOnce(Docker) -> Result<T, Error>,
+    ) -> Result<T, ClientError> {
         let socket: Box<dyn Socket> = match self.inner.dialer.dial(self.timeouts.connect).await? {
             EngineConnection::Unix(stream) => Box::new(stream),
             EngineConnection::Tcp(stream) => Box::new(stream),
             EngineConnection::Tls(stream) => stream,
         };
-        let exchange = async { request(self.bollard_over(socket).await?).await };
-        let (host, resource, after) = (self.address().to_string(), path.to_owned(), self.timeouts.read);
-        let Ok(result) = tokio::time::timeout(after, exchange).await else {
-            return Err(ClientError::Timeout { host, resource, after });
-        };
+        let result = async { request(self.bollard_over(socket, limit).await?).await }.await;
+        let (host, resource) = (self.address().to_string(), path.to_owned());
         result.map_err(|error| match error {
             Error::DockerResponseServerError { status_code, message } => {
                 ClientError::from_status(host, resource, status_code, message)
             }
+            // The engine has sent its status before it fails.
+            Error::DockerStreamError { error } => ClientError::from_status(host, resource, 500, error),
             Error::IOError { .. } | Error::HyperResponseError { .. } => {
                 ClientError::Disconnected { host, resource, cause: io::Error::other(error) }
             }
@@ -47,12 +66,12 @@ impl Client {
         })
     }
 
-    async fn bollard_over(&self, socket: Box<dyn Socket>) -> Result<Docker, Error> {
+    async fn bollard_over(&self, socket: Box<dyn Socket>, limit: u64) -> Result<Docker, Error> {
         let (reader, writer) = tokio::io::split(socket);
-        let socket = TokioIo::new(tokio::io::join(reader.take(MAX_RESPONSE_BYTES), writer));
+        let socket = TokioIo::new(tokio::io::join(reader.take(limit), writer));
         let (sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
         // The task ends when the sender and the response are dropped.
-        tokio::spawn(connection);
+        tokio::spawn(connection.with_upgrades());
         let (sender, api) = (Mutex::new(sender), self.api());
         let transport = move |mut request: BollardRequest| {
             // bollard builds an absolute URL without the API version.
