@@ -4,10 +4,13 @@ mod alert_files;
 pub mod alerts;
 pub mod analyze;
 pub mod analyze_performance;
+pub mod backup;
 pub mod benchmark;
+mod changes;
 pub mod check;
 pub mod completions;
 pub mod dashboard;
+pub mod deploy;
 mod deployments;
 pub mod dlq;
 pub mod doctor;
@@ -26,12 +29,14 @@ pub mod overview;
 mod progress;
 pub mod query;
 pub mod relay;
+pub mod restore;
 mod rules_files;
 pub mod run;
 mod run_report;
 mod signals;
 pub mod spool;
 pub mod status;
+pub mod stop;
 pub mod tap;
 mod terminal;
 pub mod test;
@@ -142,6 +147,14 @@ enum CliCommand {
     Monitor(Box<monitor::MonitorArgs>),
     /// Show the current alerts, or check, test and export rules.
     Alerts(Box<alerts::AlertsArgs>),
+    /// Start a server from a template or an image, and wait until it answers.
+    Deploy(Box<deploy::DeployArgs>),
+    /// Stop deployments gracefully.
+    Stop(stop::StopArgs),
+    /// Write the settings of deployments, and optionally their data, to an archive.
+    Backup(backup::BackupArgs),
+    /// Create deployments and their data from a backup.
+    Restore(restore::RestoreArgs),
     /// List, show, replay or purge dead letters.
     Dlq(dlq::DlqArgs),
     /// Inspect events spooled to disk.
@@ -272,6 +285,10 @@ fn dispatch(cli: Cli) -> CommandResult {
         Some(CliCommand::Proxy(args)) => relay::proxy(&args),
         Some(CliCommand::Monitor(args)) => monitor::run(&args),
         Some(CliCommand::Alerts(args)) => alerts::run(&args),
+        Some(CliCommand::Deploy(args)) => deploy::run(&args),
+        Some(CliCommand::Stop(args)) => stop::run(&args),
+        Some(CliCommand::Backup(args)) => backup::run(&args),
+        Some(CliCommand::Restore(args)) => restore::run(&args),
         Some(CliCommand::Dlq(args)) => dlq::run(&args),
         Some(CliCommand::Spool(args)) => spool::run(&args),
         Some(CliCommand::Healthcheck(args)) => healthcheck::run(&args),

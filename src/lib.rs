@@ -11,7 +11,8 @@
 //!
 //! [`activity`] counts the tool calls among those events, [`fleet`] watches the containers, and [`health`] judges
 //! both. [`alerts`] evaluates rules over them, and sends notifications. [`analyze`] answers questions about recorded
-//! logs. [`relay`] runs between a client and its server, and logs the calls of a server that does not.
+//! logs. [`relay`] runs between a client and its server, and logs the calls of a server that does not. [`deploy`] starts,
+//! backs up and restores the servers.
 //!
 //! The modules are public only for the project's tests and benchmarks. They are not a library interface and may change
 //! in any release.
@@ -23,6 +24,7 @@ pub mod analyze;
 pub mod checkpoint;
 pub mod cli;
 pub mod config;
+pub mod deploy;
 pub mod engine;
 pub mod event;
 pub mod expr;

@@ -10,6 +10,7 @@ const LAYERS: &[&[&str]] = &[
     &["cli"],
     &["analyze"],
     &["fleet"],
+    &["deploy"],
     &["engine"],
     &["plan"],
     &["alerts", "relay"],

@@ -411,7 +411,8 @@ fn replace_with(path: &Path, write: impl FnOnce(&mut BufWriter<File>) -> io::Res
     Ok(())
 }
 
-fn sync_parent_dir(path: &Path) -> io::Result<()> {
+/// Makes the creation or renaming of a file durable.
+pub fn sync_parent_dir(path: &Path) -> io::Result<()> {
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
 }

@@ -3,6 +3,8 @@
 //! * `--since` is `MCPP_SINCE` in every command that has it. The values of `--format` differ by command, so each
 //!   command has its own variable: `MCPP_LOGS_FORMAT`. So has `--log FILE`, because `MCPP_LOG` is a level, and
 //!   `benchmark --tool`, because a filter for `logs` must not allow calls.
+//! * So have the flags of commands that change deployments, except those that name the engine or the data directory:
+//!   `MCPP_ALL` for `logs` must not stop every server.
 //! * Booleans accept the usual spellings: `1`, `true`, `yes`, `on`.
 //! * Multiple values are separated by newlines, because other separators may occur in paths and headers.
 
@@ -14,16 +16,22 @@ use clap::{Arg, ArgAction, Command};
 
 /// Binds an environment variable to every flag of a command and its subcommands.
 pub(super) fn bind(command: Command, prefix: &str) -> Command {
+    let makes_changes = matches!(command.get_name(), "deploy" | "stop" | "backup" | "restore");
     let command = command.mut_args(|arg| match arg.get_long() {
         Some(long) if !matches!(long, "help" | "version") => {
+            // The id of `deploy --engine` is `host`, like that of `--host` elsewhere.
+            let is_shared = matches!(arg.get_id().as_str(), "host" | "backend" | "data_dir");
+            let long = if is_shared && makes_changes { arg.get_id().as_str() } else { long };
             let is_own = long == "format"
+                || makes_changes && !is_shared
                 || [super::relay::LOG_FILE, super::benchmark::CALLED_TOOL].contains(&arg.get_id().as_str());
             let prefix = if is_own { prefix } else { "MCPP_" };
             let variable = format!("{prefix}{}", upper_snake_case(long));
             let arg = arg.env(variable).hide_env_values(true);
             match arg.get_action() {
                 ArgAction::SetTrue => arg.value_parser(BoolishValueParser::new()),
-                ArgAction::Append => arg.value_delimiter('\n'),
+                // A value of `--env` may have several lines.
+                ArgAction::Append if !makes_changes => arg.value_delimiter('\n'),
                 _ => arg,
             }
         }

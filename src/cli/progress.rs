@@ -46,14 +46,7 @@ pub(super) fn show(all: Vec<Arc<Progress>>) -> Option<ProgressLine> {
             }
             let known = all.iter().all(|progress| progress.read.backlog_unknown.get() == 0);
             let total = if known { all.iter().map(|progress| progress.read.backlog.get()).sum() } else { 0 };
-            let style = if total > 0 {
-                "{bytes} of {total_bytes}, {binary_bytes_per_sec}, {eta} left {wide_bar}"
-            } else {
-                "{bytes}, {binary_bytes_per_sec}"
-            };
-            if let Ok(style) = ProgressStyle::with_template(style) {
-                bar.set_style(style);
-            }
+            bar.set_style(style(total));
             bar.set_length(total);
             bar.set_position(all.iter().map(|progress| progress.bytes.get()).sum());
             (terminal.has_status_line, terminal.bar) = (true, true);
@@ -68,6 +61,15 @@ pub(super) fn show(all: Vec<Arc<Progress>>) -> Option<ProgressLine> {
         terminal.bar = false;
     });
     Some(ProgressLine { done, thread: thread.ok() })
+}
+
+/// The style of a bar that counts bytes. `total` is 0 if it is unknown.
+pub(super) fn style(total: u64) -> ProgressStyle {
+    let template = match total {
+        0 => "{bytes}, {binary_bytes_per_sec}",
+        _ => "{bytes} of {total_bytes}, {binary_bytes_per_sec}, {eta} left {wide_bar}",
+    };
+    ProgressStyle::with_template(template).expect("the template is valid")
 }
 
 impl Drop for ProgressLine {

@@ -156,12 +156,17 @@ pub(super) fn parse_interval(text: &str) -> Result<Duration, String> {
     Interval::parse(text).map(|interval| interval.0)
 }
 
-/// Parses bare seconds or a duration with a unit. The minimum is the sampling time of one second.
+/// Parses bare seconds or a duration with a unit.
+pub(super) fn parse_seconds(text: &str) -> Result<Duration, String> {
+    match text.parse::<f64>() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).map_err(|_| "invalid duration".to_owned()),
+        Err(_) => parse_interval(text),
+    }
+}
+
+/// Like [`parse_seconds`]. The minimum is the sampling time of one second.
 pub(super) fn parse_refresh(text: &str) -> Result<Duration, String> {
-    let time = match text.parse::<f64>() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds).map_err(|_| "invalid duration".to_owned())?,
-        Err(_) => parse_interval(text)?,
-    };
+    let time = parse_seconds(text)?;
     if time < Duration::from_secs(1) {
         return Err("must be at least one second, the sampling time".to_owned());
     }

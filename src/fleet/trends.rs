@@ -3,3 +3,4 @@
 pub mod recorder;
 pub mod sample;
 pub mod store;
+pub mod usage;

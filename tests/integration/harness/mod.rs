@@ -18,6 +18,7 @@ pub mod receivers;
 pub mod scrape;
 pub mod search;
 pub mod services;
+pub mod site;
 pub mod tmux;
 pub mod writer;
 

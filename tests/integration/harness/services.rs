@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 /// A static busybox with its applets, in Docker and in Podman.
 pub const BUSYBOX: &str = "mcpp-test/busybox";
 
-/// Python with FastMCP 2, 3 and 4 in `/opt/fastmcp2/bin/python` and so on; in Docker only.
+/// Python with FastMCP 2, 3 and 4 in `/opt/fastmcp2/bin/python` and so on, in both engines.
 pub const FASTMCP: &str = "mcpp-test/fastmcp";
 
 /// Label on every test container. `docker ps --filter label=mcpp.test` lists the leftovers of killed tests.

@@ -1,0 +1,239 @@
+//! `mcpp deploy`: starts a server from a template or an image.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::Value;
+
+use super::changes::{self, launched_text, plan_text};
+use super::engine_flags::{EngineBackend, EngineFlags};
+use super::status::parse_seconds;
+use super::{CommandError, CommandResult, DONE, existing_data_dir, fail, print_notice, usage};
+use crate::deploy::configuration::{self, ConfigValues};
+use crate::deploy::limits::NANO_CPU_STEP;
+use crate::deploy::new_deployment::{DeployRequest, template_name_of};
+use crate::deploy::spec::{Limits, check_name};
+use crate::deploy::template::TemplateDirs;
+use crate::fleet::trends;
+use crate::output::human::blank_controls;
+use crate::platform::deployment::parse_size;
+
+const EXAMPLES: &str = "\
+Examples:
+  mcpp deploy demo --config hello_from=mcpp --dry-run
+  mcpp deploy demo --memory 512m --cpu 0.5 --optimize
+  mcpp deploy --image example.com/search:2 --name search --port 8000 --env API_TOKEN
+
+Templates come from $MCP_CUSTOM_TEMPLATES_DIR, then from an installed mcp-platform. The command ends when the server
+answers tools/list. Otherwise it shows the last log lines, removes what it made, and exits with 1.";
+
+/// The smallest memory limit that Docker accepts.
+const MIN_MEMORY: u64 = 6 << 20;
+
+/// Arguments of `mcpp deploy`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct DeployArgs {
+    /// The template to deploy.
+    #[arg(value_name = "TEMPLATE", required_unless_present = "image", value_parser = check_name)]
+    template: Option<String>,
+    /// Run this image instead of the template's. It needs no template.
+    #[arg(long)]
+    image: Option<String>,
+    /// Name the container. Default: mcp-TEMPLATE-DATE-TIME-ID.
+    #[arg(long, value_parser = check_name)]
+    name: Option<String>,
+    /// Read the template's settings from a JSON or YAML file.
+    #[arg(long, short = 'f', value_name = "FILE")]
+    config_file: Option<PathBuf>,
+    /// Set one of the template's settings; repeatable.
+    #[arg(long, short, value_name = "NAME=VALUE")]
+    config: Vec<String>,
+    /// Set an environment variable, or with only NAME pass on mcpp's own; repeatable.
+    #[arg(long, short, value_name = "NAME=VALUE")]
+    env: Vec<String>,
+    /// Set OVERRIDE_NAME, which the platform's servers apply to their template; repeatable.
+    #[arg(long = "override", short, value_name = "NAME=VALUE")]
+    overrides: Vec<String>,
+    /// Mount paths of the host: '{"HOST": "INSIDE"}' or '["PATH"]'. Add `:ro` to INSIDE for a read-only mount.
+    #[arg(long, short, value_name = "JSON", value_parser = parse_volumes)]
+    volumes: Vec<VolumeList>,
+    /// Publish the port on this address of the host.
+    #[arg(long = "host", value_name = "IP", default_value = "0.0.0.0", value_parser = parse_address)]
+    address: IpAddr,
+    /// Publish the server on this port. PORT:INSIDE also names the port on which it listens. Default: the template's.
+    #[arg(long, short, value_name = "PORT[:INSIDE]", value_parser = parse_ports)]
+    port: Option<(u16, Option<u16>)>,
+    /// Use this transport instead of the template's: http, streamable-http or sse.
+    #[arg(long, short)]
+    transport: Option<String>,
+    /// Look for the server at this path instead of /mcp.
+    #[arg(long, value_name = "/PATH", value_parser = parse_path)]
+    url: Option<String>,
+    /// Limit memory, without swap: 512m, 2g.
+    #[arg(long, value_name = "SIZE", value_parser = parse_memory)]
+    memory: Option<u64>,
+    /// Limit CPU to this many cores: 0.5.
+    #[arg(long, alias = "cpus", value_name = "CORES", value_parser = parse_cpus)]
+    cpu: Option<u64>,
+    /// Take the limits that are not given from the template's recorded usage.
+    #[arg(long)]
+    optimize: bool,
+    /// Read the usage for --optimize from this data directory of `mcpp run`.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Fail instead of pulling a missing image.
+    #[arg(long)]
+    no_pull: bool,
+    /// Wait this long for the server to answer.
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_seconds)]
+    timeout: Duration,
+    /// Print the plan, and change nothing.
+    #[arg(long, short = 'x')]
+    dry_run: bool,
+    /// Container engine address, which other commands take as --host.
+    #[arg(long = "engine", value_name = "ADDRESS")]
+    host: Option<String>,
+    /// Use only this kind of container engine.
+    #[arg(long, value_enum)]
+    backend: Option<EngineBackend>,
+}
+
+/// Paths of the host, each with its path inside.
+type VolumeList = Vec<(String, String)>;
+
+fn parse_volumes(text: &str) -> Result<VolumeList, String> {
+    let pair = |host: &str, inside: &Value| {
+        Some((host.to_owned(), inside.as_str()?.to_owned())).filter(|_| !host.is_empty())
+    };
+    let pairs = match serde_json::from_str(text) {
+        Ok(Value::Object(all)) => all.iter().map(|(host, inside)| pair(host, inside)).collect(),
+        Ok(Value::Array(all)) => all.iter().map(|path| pair(path.as_str()?, path)).collect(),
+        _ => None,
+    };
+    pairs.ok_or_else(|| r#"write '{"/host/path": "/path/inside"}' or '["/path"]'"#.to_owned())
+}
+
+fn parse_address(text: &str) -> Result<IpAddr, String> {
+    let parsed = if text == "localhost" { "127.0.0.1" } else { text }.parse();
+    parsed.map_err(|_| "write an IP address of the host; --engine names the container engine".to_owned())
+}
+
+fn parse_ports(text: &str) -> Result<(u16, Option<u16>), String> {
+    let port = |text: &str| {
+        text.parse().ok().filter(|port| *port > 0).ok_or("write a port from 1 to 65535, or PORT:INSIDE")
+    };
+    match text.split_once(':') {
+        Some((host, inside)) => Ok((port(host)?, Some(port(inside)?))),
+        None => Ok((port(text)?, None)),
+    }
+}
+
+fn parse_path(text: &str) -> Result<String, String> {
+    if text.starts_with('/') { Ok(text.to_owned()) } else { Err("write a path such as /api/mcp".to_owned()) }
+}
+
+fn parse_memory(text: &str) -> Result<u64, String> {
+    let bytes = parse_size(text, 1024).filter(|bytes| (MIN_MEMORY..1 << 60).contains(bytes));
+    bytes.ok_or_else(|| "write a size of at least 6m, such as 512m or 2g".to_owned())
+}
+
+fn parse_cpus(text: &str) -> Result<u64, String> {
+    let nano_cpus = text.parse::<f64>().ok().map(|cores| (cores * 1e9).round() as u64);
+    nano_cpus
+        .filter(|nano| (NANO_CPU_STEP..1 << 60).contains(nano))
+        .ok_or_else(|| "write 0.01 or more cores, such as 0.5".to_owned())
+}
+
+/// Splits the values of a flag. No message quotes one, since it may be a secret.
+fn parse_pairs(flag: &str, values: &[String]) -> Result<Vec<(String, String)>, CommandError> {
+    let parse = |(at, value): (usize, &String)| {
+        let inherited = || Some((value.clone(), std::env::var(value).ok().filter(|_| flag == "--env")?));
+        let pair =
+            value.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())).or_else(inherited);
+        pair.filter(|(name, _)| !name.is_empty() && !name.contains(char::is_whitespace)).ok_or_else(|| {
+            let other = if flag == "--env" { ", or the NAME of a variable that is set" } else { "" };
+            usage(&format!("{flag} number {}: write NAME=VALUE{other}", at + 1))
+        })
+    };
+    values.iter().enumerate().map(parse).collect()
+}
+
+impl DeployArgs {
+    fn to_request(&self) -> Result<DeployRequest, CommandError> {
+        let failed = |why: String| fail(&blank_controls(&why));
+        let values = ConfigValues {
+            config: parse_pairs("--config", &self.config)?,
+            env: parse_pairs("--env", &self.env)?,
+            overrides: parse_pairs("--override", &self.overrides)?,
+            file: self
+                .config_file
+                .as_deref()
+                .map(configuration::read_file)
+                .transpose()
+                .map_err(failed)?
+                .unwrap_or_default(),
+        };
+        let dirs = TemplateDirs::current();
+        let (template_name, template) = match &self.template {
+            Some(name) => (name.clone(), dirs.read(name).map_err(failed)?),
+            None => (template_name_of(self.image.as_deref().unwrap_or_default()).to_owned(), None),
+        };
+        match (&template, &self.image) {
+            (None, None) => return Err(failed(dirs.describe_missing(&template_name))),
+            (None, Some(_)) if self.template.is_some() => {
+                print_notice(&format!(
+                    "there is no template '{template_name}', so it only names the deployment"
+                ));
+            }
+            _ => {}
+        }
+        let network = std::env::var("MCP_PLATFORM_NETWORK_NAME").ok().filter(|name| !name.is_empty());
+        let network = check_name(network.as_deref().unwrap_or("mcp-platform"));
+        let data_dir = self.optimize.then(|| existing_data_dir(self.data_dir.as_deref())).transpose()?;
+        Ok(DeployRequest {
+            usage: data_dir.map(|dir| trends::usage::of_template(&dir, &template_name)),
+            template_name,
+            template: template.unwrap_or_default(),
+            image: self.image.clone(),
+            name: self.name.clone(),
+            values,
+            volumes: self.volumes.concat(),
+            address: Some(self.address.to_string())
+                .filter(|address| address != "0.0.0.0")
+                .unwrap_or_default(),
+            port: self.port.map(|(host, _)| host),
+            container_port: self.port.and_then(|(_, inside)| inside),
+            transport: self.transport.clone(),
+            path: self.url.clone(),
+            network: network.map_err(|why| failed(format!("MCP_PLATFORM_NETWORK_NAME: {why}")))?,
+            limits: Limits { memory: self.memory, nano_cpus: self.cpu },
+            may_pull: !self.no_pull,
+        })
+    }
+}
+
+/// Plans the deployment, and prints or applies the plan.
+pub fn run(args: &DeployArgs) -> CommandResult {
+    let request = args.to_request()?;
+    changes::run(
+        &EngineFlags { host: args.host.clone(), backend: args.backend },
+        args.dry_run,
+        async |deployer| {
+            let mut plan = deployer.plan_deployment(&request).await?;
+            if !args.dry_run && !plan.pulls.is_empty() {
+                // The image names its port, and the engine may change during a long pull.
+                deployer.pull_all(&plan).await?;
+                plan = deployer.plan_deployment(&request).await?;
+            }
+            plan.notes.iter().for_each(|note| deployer.reporter.notice(note));
+            let output = match args.dry_run {
+                true => plan_text(&plan),
+                false => launched_text(&deployer.apply(&plan, None, args.timeout).await?),
+            };
+            Ok((output, DONE))
+        },
+    )
+}

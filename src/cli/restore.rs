@@ -1,0 +1,109 @@
+//! `mcpp restore`: creates deployments and their data from a backup.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use super::changes::{self, launched_text, plan_text};
+use super::engine_flags::EngineFlags;
+use super::status::parse_seconds;
+use super::terminal::terminal_width;
+use super::{CommandError, CommandResult, DONE, FAILED};
+use crate::deploy::DeployError;
+use crate::deploy::restore::{Recovered, RestoreOptions};
+use crate::deploy::secrets::mask;
+use crate::deploy::template::custom_dir;
+use crate::output::human::table::{TableCell, framed};
+
+const EXAMPLES: &str = "\
+Examples:
+  mcpp restore backup-20250127.tar.gz --dry-run
+  mcpp restore backup-20250127.tar.gz demo-prod --force
+  mcpp restore --disaster-recovery --cluster-config
+
+The whole archive is verified first. If a deployment then fails to start, every change is undone, except with
+--disaster-recovery.";
+
+/// Arguments of `mcpp restore`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct RestoreArgs {
+    /// The backup. Default with --disaster-recovery: the newest intact backup of everything, among ~/.mcp/backups and
+    /// ./backup-*.tar.gz.
+    #[arg(value_name = "FILE", required_unless_present = "disaster_recovery")]
+    file: Option<PathBuf>,
+    /// Restore only these deployments.
+    #[arg(value_name = "NAME")]
+    names: Vec<String>,
+    /// Replace containers of the same names, and existing data. That data is moved aside, not deleted.
+    #[arg(long)]
+    force: bool,
+    /// Use existing data instead of the backup's.
+    #[arg(long)]
+    keep_data: bool,
+    /// Keep what runs, restore the rest, and continue after a failure.
+    #[arg(long)]
+    disaster_recovery: bool,
+    /// Also restore the custom templates and the subnets of networks.
+    #[arg(long)]
+    cluster_config: bool,
+    /// Wait this long for each server to answer.
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_seconds)]
+    timeout: Duration,
+    /// Verify the backup and print the plan, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    engine: EngineFlags,
+}
+
+/// Verifies the backup, and prints or applies the plan.
+pub fn run(args: &RestoreArgs) -> CommandResult {
+    let options = RestoreOptions {
+        names: args.names.clone(),
+        force: args.force,
+        keeps_data: args.keep_data,
+        is_disaster_recovery: args.disaster_recovery,
+        with_cluster_config: args.cluster_config,
+        templates_dir: custom_dir(),
+    };
+    changes::run(&args.engine, args.dry_run, async |deployer| {
+        let archive = match &args.file {
+            Some(path) => deployer.verify(path).await?,
+            None => deployer.find_newest().await?,
+        };
+        deployer.reporter.notice(&format!(
+            "using {}, made at {:.19}Z",
+            archive.path.display(),
+            archive.manifest.created
+        ));
+        if args.disaster_recovery && !args.dry_run {
+            let (recovered, data_error) = deployer.recover_disaster(&archive, &options, args.timeout).await?;
+            return Ok(report(recovered, data_error));
+        }
+        let (plan, problems) = deployer.plan_restore(&archive, &options, &[]).await?.into_single();
+        if !problems.is_empty() && !args.disaster_recovery {
+            return Err(DeployError::Refused(problems).into());
+        }
+        plan.notes.iter().chain(&problems).for_each(|note| deployer.reporter.notice(note));
+        if args.dry_run {
+            return Ok((plan_text(&plan), if problems.is_empty() { DONE } else { FAILED }));
+        }
+        Ok((launched_text(&deployer.apply(&plan, Some(&archive), args.timeout).await?), DONE))
+    })
+}
+
+/// Prints the errors of a disaster recovery, and returns its table and exit code.
+fn report(recovered: Vec<Recovered>, data_error: Option<DeployError>) -> (String, u8) {
+    let mut code = data_error.map_or(DONE, |error| CommandError::from(error).print());
+    let mut rows = Vec::new();
+    for Recovered { name, outcome } in recovered {
+        let state = outcome.unwrap_or_else(|error| {
+            code = CommandError::from(error).print();
+            "is missing; see the error above".to_owned()
+        });
+        rows.push(vec![TableCell::new(&name), TableCell::new(&mask(&state))]);
+    }
+    (framed(&["Deployment", "State"], &rows, &[1], terminal_width(), false), code)
+}

@@ -1,0 +1,127 @@
+//! `mcpp stop`: stops deployments gracefully.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use clap::Args;
+use futures_util::StreamExt as _;
+
+use super::engine_flags::{self, EngineFlags};
+use super::status::parse_seconds;
+use super::{CommandResult, DONE, FAILED, deployments, fail, print, print_notice};
+use crate::config::units::Interval;
+use crate::output::human::blank_controls;
+
+use crate::platform::{Client, ClientError, Deployment};
+
+const EXAMPLES: &str = "\
+Examples:
+  mcpp stop demo-prod
+  mcpp stop --template demo --remove
+  mcpp stop --all --force
+
+A server receives SIGTERM, and is killed after the timeout. Its container and its log stay unless --remove is given.";
+
+/// The exit code of a process that received SIGKILL.
+const KILLED: i64 = 137;
+
+/// The number of containers that are stopped at once.
+const CONCURRENCY: usize = 64;
+
+/// Arguments of `mcpp stop`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct StopArgs {
+    /// Deployment names, globs, ids or templates, or `all`.
+    #[arg(value_name = "NAME", required_unless_present_any = ["all", "template"])]
+    names: Vec<String>,
+    /// Stop every MCP deployment.
+    #[arg(long, conflicts_with_all = ["names", "template"])]
+    all: bool,
+    /// Stop the deployments of this template.
+    #[arg(long)]
+    template: Option<String>,
+    /// Kill a server that has not exited after this time.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_seconds)]
+    timeout: Duration,
+    /// Also remove the containers and their logs. Their data stays.
+    #[arg(long)]
+    remove: bool,
+    /// Do not ask before stopping several deployments.
+    #[arg(long)]
+    force: bool,
+    /// List the deployments, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    engine: EngineFlags,
+}
+
+/// Stops the deployments, and prints a line for each.
+pub fn run(args: &StopArgs) -> CommandResult {
+    // Signals keep their default action: the engine completes a stop that has begun.
+    engine_flags::runtime()?.block_on(async {
+        let client = args.engine.connect().await?;
+        let mut targets = args.names.clone();
+        targets.extend(args.template.iter().map(|template| format!("template:{template}")));
+        let mut chosen =
+            deployments::select(&client, if targets == ["all"] { &[] } else { &targets }).await?;
+        chosen.retain(|one| one.state.is_active() || args.remove);
+        let names: Vec<String> = chosen.iter().map(|one| blank_controls(&one.name)).collect();
+        let verb = if args.remove { "stop and remove" } else { "stop" };
+        if chosen.is_empty() {
+            print_notice("no selected deployment is running");
+            return Ok(DONE);
+        }
+        if args.dry_run {
+            return Ok(print(&names.iter().map(|name| format!("would {verb} {name}\n")).collect::<String>()));
+        }
+        if chosen.len() > 1 && !args.force && !confirm(&format!("{verb} {}?", names.join(", "))) {
+            return Err(fail(&format!("nothing was stopped; add --force to {verb} {}", names.join(", "))));
+        }
+        let stops = futures_util::stream::iter(&chosen).map(|one| stop(&client, one, args));
+        let (mut stops, mut code) =
+            (stops.buffered(CONCURRENCY).zip(futures_util::stream::iter(names)), DONE);
+        while let Some((result, name)) = stops.next().await {
+            match result {
+                Ok(outcome) => code = code.max(print(&format!("{name} {outcome}\n"))),
+                Err(error) => {
+                    print_notice(&blank_controls(&format!("cannot {verb} {name}: {error}")));
+                    code = FAILED;
+                }
+            }
+        }
+        Ok(code)
+    })
+}
+
+/// Asks on a terminal; elsewhere the answer is no.
+fn confirm(question: &str) -> bool {
+    let (stdin, mut answer) = (std::io::stdin(), String::new());
+    if !stdin.is_terminal() {
+        return false;
+    }
+    eprint!("{question} [y/N] ");
+    stdin.read_line(&mut answer).is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+}
+
+async fn stop(client: &Client, one: &Deployment, args: &StopArgs) -> Result<String, ClientError> {
+    let stopped = async {
+        client.stop(&one.id, Some(args.timeout)).await?;
+        let was_killed = one.state.is_active() && client.inspect(&one.id).await?.exit_code == Some(KILLED);
+        if args.remove {
+            client.remove(&one.id, false).await?;
+        }
+        let how = format!("; it ignored SIGTERM for {}, and was killed", Interval(args.timeout));
+        Ok(format!(
+            "is {}{}",
+            if args.remove { "removed" } else { "stopped" },
+            if was_killed { &how } else { "" }
+        ))
+    };
+    match stopped.await {
+        // It was started with `--rm`.
+        Err(ClientError::NotFound { .. }) => Ok("is removed".to_owned()),
+        other => other,
+    }
+}

@@ -1,0 +1,151 @@
+//! Deploys, backs up and restores MCP servers.
+//!
+//! * Deciding changes nothing. [`new_deployment`] and [`restore`] turn a request and the [`engine_state`] into a
+//!   [`plan::Plan`], which a dry run prints.
+//! * The [`executor`] applies a plan in one [`transaction`]: after a failure, Ctrl-C or a kill, every step is undone.
+//! * Data is never overwritten in place. A restore fills a new directory or volume, and keeps the old one.
+//!
+//! The data path does not use this module.
+
+pub mod archive;
+pub mod backup;
+mod config_schema;
+pub mod configuration;
+pub mod engine_state;
+pub mod executor;
+pub mod host;
+pub mod image;
+mod journal;
+pub mod limits;
+pub mod manifest;
+mod mount_data;
+pub mod new_deployment;
+pub mod plan;
+mod readiness;
+pub mod restore;
+pub mod secrets;
+pub mod spec;
+pub mod template;
+pub mod transaction;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use crate::platform::{Client, ClientError};
+
+/// Why a command did not finish.
+#[derive(Debug, thiserror::Error)]
+pub enum DeployError {
+    /// The request cannot be carried out, for each of these reasons. Nothing was changed.
+    #[error("{}", .0.join("; "))]
+    Refused(Vec<String>),
+    /// A step failed.
+    #[error("{0}")]
+    Failed(String),
+    /// A server exited or did not answer.
+    #[error("{why}")]
+    NotReady {
+        /// The server, what happened, and the remedy.
+        why: String,
+        /// Its last log lines.
+        log: Vec<String>,
+    },
+    /// A signal arrived.
+    #[error("interrupted")]
+    Interrupted,
+}
+
+impl DeployError {
+    fn refused(reason: impl Into<String>) -> DeployError {
+        DeployError::Refused(vec![reason.into()])
+    }
+
+    /// A failed request. `action` completes "cannot …".
+    fn from_engine(action: &str, error: &ClientError) -> DeployError {
+        let cause = error.message().map_or_else(|| error.to_string(), str::to_owned);
+        DeployError::Failed(format!("cannot {action}: {cause}"))
+    }
+
+    /// A failed file operation. `verb` completes "cannot … PATH".
+    fn from_file(verb: &str, path: &Path, cause: &io::Error) -> DeployError {
+        let remedy = match cause.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                "; free some space, or choose another disk"
+            }
+            _ => "",
+        };
+        DeployError::Failed(format!("cannot {verb} {}: {cause}{remedy}", path.display()))
+    }
+}
+
+impl From<ClientError> for DeployError {
+    fn from(error: ClientError) -> DeployError {
+        DeployError::Failed(error.to_string())
+    }
+}
+
+/// Receives what a command has to tell while it works. Texts may contain secrets; see [`secrets::mask`].
+pub trait Reporter: Send + Sync {
+    /// A step begins, or something needs the user's attention.
+    fn notice(&self, text: &str);
+    /// The current step has transferred `done` bytes. `total` is 0 if it is unknown.
+    fn progress(&self, done: u64, total: u64);
+}
+
+/// The container engine, its machine, and the user of a command.
+#[derive(Clone)]
+pub struct Deployer {
+    /// The container engine.
+    pub client: Client,
+    /// Its machine.
+    pub host: host::Host,
+    /// Receives notices and progress.
+    pub reporter: Arc<dyn Reporter>,
+    /// Becomes `true` when the command has to end.
+    pub stop: watch::Receiver<bool>,
+}
+
+impl Deployer {
+    /// Cancels `work` at a signal. Requests that create something must not be cancelled, since their result would be
+    /// unknown.
+    async fn interruptible<T>(
+        &self,
+        work: impl Future<Output = Result<T, DeployError>>,
+    ) -> Result<T, DeployError> {
+        let mut stop = self.stop.clone();
+        tokio::select! {
+            biased;
+            Ok(_) = stop.wait_for(|stop| *stop) => Err(DeployError::Interrupted),
+            done = work => done,
+        }
+    }
+
+    fn check_interrupted(&self) -> Result<(), DeployError> {
+        if *self.stop.borrow() { Err(DeployError::Interrupted) } else { Ok(()) }
+    }
+
+    /// Runs work on an archive in a thread. It reports its position, which fails after a signal.
+    fn in_thread<T: Send + 'static>(
+        &self,
+        total: u64,
+        work: impl FnOnce(archive::Progress<'_>) -> T + Send + 'static,
+    ) -> impl Future<Output = T> {
+        let deployer = self.clone();
+        let thread = tokio::task::spawn_blocking(move || {
+            work(&|done| {
+                deployer.reporter.progress(done, total);
+                deployer.check_interrupted().map_err(io::Error::other)
+            })
+        });
+        async { thread.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic())) }
+    }
+}
+
+/// Eight random hex digits, which make a name unique.
+fn random_suffix() -> String {
+    use std::hash::BuildHasher as _;
+    format!("{:08x}", std::hash::RandomState::new().hash_one(std::process::id()) as u32)
+}

@@ -1,0 +1,255 @@
+//! Writes a backup of deployments.
+//!
+//! * The file has a temporary name until it is complete, and only its owner may read it.
+//! * Data that several deployments mount is stored once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+
+use super::archive::ArchiveWriter;
+use super::engine_state::EngineState;
+use super::host::resolve_links;
+use super::image::{self, split_reference};
+use super::manifest::{Manifest, NetworkSpec, Section, VERSION, VolumeSpec};
+use super::mount_data::{self, SectionInput};
+use super::spec::{ContainerSpec, DEFAULT_BRIDGE, MountSource, Readiness, texts};
+use super::{DeployError, Deployer};
+use crate::checkpoint::data_dir::sync_parent_dir;
+use crate::event::time::{to_rfc3339, unix_now};
+use crate::platform::Deployment;
+use crate::platform::client::percent_encode;
+use crate::platform::deployment::ContainerState;
+use crate::platform::probe::Prober;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The number of containers that are described at once.
+const CONCURRENCY: usize = 16;
+
+/// What to back up.
+pub struct BackupRequest {
+    /// The deployments.
+    pub deployments: Vec<Deployment>,
+    /// Whether they are all that the engine has.
+    pub is_of_everything: bool,
+    /// The directory of custom templates, if it belongs in the backup.
+    pub templates: Option<PathBuf>,
+    /// Whether to store the data of mounts.
+    pub includes_data: bool,
+    /// Whether to freeze the containers that use the data meanwhile.
+    pub pauses: bool,
+    /// The file to write or replace.
+    pub output: PathBuf,
+}
+
+/// A finished backup.
+pub struct BackupSummary {
+    /// The number of deployments.
+    pub deployments: usize,
+    /// The total size of the mounts' files.
+    pub data_bytes: u64,
+    /// The size of the file.
+    pub size: u64,
+}
+
+impl Deployer {
+    /// Writes a backup, or leaves nothing behind.
+    pub async fn backup(&self, request: &BackupRequest) -> Result<BackupSummary, DeployError> {
+        let output = &resolve_links(&self.host.to_absolute(&request.output.to_string_lossy()));
+        if output.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+            return Err(DeployError::refused(format!(
+                "{} is not a file; name one with --output",
+                output.display()
+            )));
+        }
+        let manifest = self.interruptible(self.describe_all(request)).await?;
+        let (state, mut inputs, mut users) =
+            (EngineState::read(&self.client).await?, Vec::new(), BTreeMap::new());
+        for section in &manifest.sections {
+            let (input, source) = match section {
+                Section::Templates(path) => (SectionInput::Directory(path), &MountSource::Path(path.clone())),
+                Section::Mount(source) => (SectionInput::Mount(source, image_for(source, &manifest)), source),
+            };
+            if matches!(source, MountSource::Path(dir) if output.starts_with(resolve_links(dir))) {
+                return Err(DeployError::refused(format!(
+                    "the backup cannot be inside {source}; choose another --output"
+                )));
+            }
+            let sharing =
+                state.containers.iter().filter(|one| one.mounts.iter().any(|mount| source.contains(mount)));
+            users.extend(sharing.clone().filter(|one| one.is_running).map(|one| (&one.name, &one.id)));
+            let others = sharing.filter(|one| manifest.containers.iter().all(|spec| spec.name != one.name));
+            let others: Vec<&str> = others.map(|one| one.name.as_str()).collect();
+            if !others.is_empty() {
+                self.reporter.notice(&format!("{source} also holds the data of {}", others.join(", ")));
+            }
+            inputs.push(input);
+        }
+        self.transaction(async |transaction| {
+            let failed = |cause| DeployError::from_file("write", output, &cause);
+            transaction.create_directory(output.parent().unwrap_or(Path::new("/")))?;
+            let temporary = transaction.temporary_beside(output)?;
+            let file = File::options().write(true).create_new(true).mode(0o600).open(&temporary);
+            let mut writer = file.and_then(|file| ArchiveWriter::new(file, &manifest)).map_err(failed)?;
+            for (name, id) in users.into_iter().filter(|_| request.pauses) {
+                if self.client.inspect(id).await?.state == ContainerState::Running {
+                    transaction.pause(id, name).await?;
+                }
+            }
+            let mut data_bytes = 0;
+            for input in inputs {
+                let is_mount = matches!(input, SectionInput::Mount(..));
+                let summary;
+                (writer, summary) = mount_data::save(transaction, writer, input, output).await?;
+                data_bytes += if is_mount { summary.bytes } else { 0 };
+            }
+            let size = writer.finish().map_err(failed)?;
+            std::fs::rename(&temporary, output).and_then(|()| sync_parent_dir(output)).map_err(failed)?;
+            Ok(BackupSummary { deployments: manifest.containers.len(), data_bytes, size })
+        })
+        .await
+    }
+
+    async fn describe_all(&self, request: &BackupRequest) -> Result<Manifest, DeployError> {
+        let mut manifest = Manifest {
+            version: VERSION,
+            created: to_rfc3339(unix_now()),
+            is_of_everything: request.is_of_everything,
+            home: self.host.home.clone(),
+            ..Manifest::default()
+        };
+        let prober = Prober::new(&self.client, PROBE_TIMEOUT)
+            .map_err(|error| DeployError::Failed(error.to_string()))?;
+        let specs =
+            futures_util::stream::iter(&request.deployments).map(|one| self.describe_container(one, &prober));
+        for spec in specs.buffered(CONCURRENCY).collect::<Vec<_>>().await {
+            manifest.containers.extend(spec?);
+        }
+        if manifest.containers.is_empty() {
+            return Err(DeployError::refused("there is no deployment to back up; see `mcpp list`"));
+        }
+        if self.host.is_local {
+            resolve_inner_links(&mut manifest.containers);
+        }
+        let describe = async |kind: &str, name: &str| {
+            self.client
+                .describe(&format!("/{kind}/{}", percent_encode(name)))
+                .await
+                .map(Option::unwrap_or_default)
+        };
+        let mut sources = BTreeSet::new();
+        for spec in &manifest.containers {
+            for name in spec.networks.iter().map(|network| &network.name) {
+                if name != DEFAULT_BRIDGE && !manifest.networks.contains_key(name) {
+                    manifest
+                        .networks
+                        .insert(name.clone(), NetworkSpec::from_engine(&describe("networks", name).await?));
+                }
+            }
+            sources.extend(spec.mounts.iter().map(|mount| &mount.source));
+        }
+        // A path sorts directly before those below it.
+        for source in sources {
+            let is_foreign = match source {
+                MountSource::Path(path) => {
+                    self.host.is_system_path(path) || self.host.is_local && is_special(path)
+                }
+                MountSource::Volume(name) => {
+                    let volume = VolumeSpec::from_engine(&describe("volumes", name).await?);
+                    manifest.volumes.entry(name.clone()).or_insert(volume).is_external()
+                }
+            };
+            let is_covered =
+                matches!(manifest.sections.last(), Some(Section::Mount(last)) if last.contains(source));
+            match (request.includes_data && !is_covered, is_foreign) {
+                (true, true) => self
+                    .reporter
+                    .notice(&format!("{source} is not included, because it is not only a deployment's data")),
+                (true, false) => manifest.sections.push(Section::Mount(source.clone())),
+                (false, _) => {}
+            }
+        }
+        let templates = request.templates.iter().filter(|dir| dir.is_dir());
+        manifest
+            .sections
+            .extend(templates.map(|dir| Section::Templates(self.host.to_absolute(&dir.to_string_lossy()))));
+        let local: BTreeSet<&str> = manifest
+            .containers
+            .iter()
+            .filter(|spec| spec.image.digest.is_none())
+            .map(|spec| &*spec.image.reference)
+            .collect();
+        for image in local {
+            self.reporter.notice(&format!(
+                "the image {image} is not included, and no registry has it; keep a copy with `docker save`"
+            ));
+        }
+        Ok(manifest)
+    }
+
+    /// Returns `None` for a container that exists only until it exits.
+    async fn describe_container(
+        &self,
+        one: &Deployment,
+        prober: &Prober,
+    ) -> Result<Option<ContainerSpec>, DeployError> {
+        let described =
+            self.client.describe(&format!("/containers/{}/json", percent_encode(&one.id))).await?;
+        let Some(described) = described.filter(|found| found["HostConfig"]["AutoRemove"] != true) else {
+            if !one.is_one_call() {
+                self.reporter
+                    .notice(&format!("{} is not included, because it is removed when it exits", one.name));
+            }
+            return Ok(None);
+        };
+        // A restore demands no more of a server than it does today.
+        let readiness = match one.state.is_active() {
+            true if prober.list_tools(one, None).await.is_ok() => Readiness::ListsTools,
+            true => Readiness::Runs,
+            false => Readiness::Created,
+        };
+        let mut spec = ContainerSpec::from_engine(&described, readiness);
+        let id = spec.image.id.clone().unwrap_or_default();
+        let mut digests =
+            texts(&image::describe(&self.client, &id).await?.unwrap_or_default()["RepoDigests"]);
+        // Podman gives an image that it has built a digest too.
+        digests.retain(|digest| !digest.starts_with("localhost/"));
+        let repository = split_reference(&spec.image.reference).0;
+        let own = digests.iter().find(|digest| split_reference(digest).0 == repository);
+        spec.image.digest = own.or(digests.first()).cloned();
+        Ok(Some(spec))
+    }
+}
+
+/// Replaces a mounted link inside another mount with its target, because the outer mount has only the link.
+fn resolve_inner_links(specs: &mut [ContainerSpec]) {
+    let all: BTreeSet<MountSource> =
+        specs.iter().flat_map(|spec| &spec.mounts).map(|mount| mount.source.clone()).collect();
+    for mount in specs.iter_mut().flat_map(|spec| &mut spec.mounts) {
+        let MountSource::Path(path) = &mut mount.source else { continue };
+        let target = resolve_links(path);
+        let mut outer =
+            path.ancestors().skip(1).filter(|dir| all.contains(&MountSource::Path(dir.to_path_buf())));
+        if outer.any(|dir| !target.starts_with(resolve_links(dir))) {
+            *path = target;
+        }
+    }
+}
+
+/// Whether a path is a socket, a device or a pipe.
+fn is_special(path: &Path) -> bool {
+    path.metadata().is_ok_and(|metadata| !metadata.is_dir() && !metadata.is_file())
+}
+
+/// The image of a container that mounts `source`.
+fn image_for<'a>(source: &MountSource, manifest: &'a Manifest) -> &'a str {
+    let user =
+        manifest.containers.iter().find(|spec| spec.mounts.iter().any(|mount| mount.source == *source));
+    user.and_then(|spec| spec.image.id.as_deref())
+        .expect("a section belongs to a container, whose image has an id")
+}

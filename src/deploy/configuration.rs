@@ -1,0 +1,240 @@
+//! Turns a template's settings and the user's values into variables, mounts and arguments, as the platform does.
+//!
+//! Later sources win: the template's variables, its defaults, the configuration file, `--config`, `--env`, `--override`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::config_schema::{self, parse_bool};
+use super::secrets;
+use super::template::{Property, Template, to_variable_text};
+use crate::config::diagnostic::Severity;
+use crate::config::source_files::read_text;
+use crate::config::{Diags, document, suggest};
+
+/// Keys that stand for one of the platform's variables.
+const RESERVED: [&str; 5] = ["transport", "log_level", "read_only_mode", "port", "host"];
+
+/// Further paths in a configuration file at which the platform finds a property.
+const FILE_PATHS: [(&str, &[&str]); 8] = [
+    ("log_level", &["logging.level", "log.level"]),
+    ("enable_audit_logging", &["logging.enableAudit", "logging.audit", "log.audit"]),
+    ("read_only_mode", &["security.readOnly", "security.readonly", "readonly"]),
+    ("max_file_size", &["security.maxFileSize", "limits.maxFileSize", "performance.maxFileSize"]),
+    ("allowed_directories", &["security.allowedDirs", "security.directories", "paths.allowed"]),
+    ("exclude_patterns", &["security.excludePatterns", "security.exclude", "filters.exclude"]),
+    ("max_concurrent_operations", &["performance.maxConcurrentOperations", "limits.concurrent"]),
+    ("timeout_ms", &["performance.timeoutMs", "performance.timeout", "limits.timeout"]),
+];
+
+/// The values that the user gives, as pairs of name and value.
+#[derive(Clone, Default)]
+pub struct ConfigValues {
+    /// The contents of `--config-file`.
+    pub file: Value,
+    /// `--config`
+    pub config: Vec<(String, String)>,
+    /// `--env`
+    pub env: Vec<(String, String)>,
+    /// `--override`
+    pub overrides: Vec<(String, String)>,
+}
+
+/// What a container receives.
+#[derive(Default)]
+pub(super) struct Configuration {
+    pub variables: BTreeMap<String, String>,
+    pub secret_variables: BTreeSet<String>,
+    /// Paths of the host, each with `INSIDE` or `INSIDE:OPTIONS`.
+    pub mounts: Vec<(String, String)>,
+    pub arguments: Vec<String>,
+    pub notes: Vec<String>,
+    pub problems: Vec<String>,
+}
+
+/// Reads a configuration file in JSON or YAML. The error quotes none of its values.
+pub fn read_file(path: &Path) -> Result<Value, String> {
+    let (name, mut diags) = (path.display(), Diags::default());
+    let no_settings = || format!("{name} has no settings; write one `name: value` per line");
+    let text = std::fs::File::open(path)
+        .and_then(read_text)
+        .map_err(|cause| format!("cannot read {name}: {cause}"))?;
+    if text.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#')) {
+        return Err(no_settings());
+    }
+    let root = document::parse(&text, 0, &mut diags).map(|root| root.to_json());
+    if let Some(error) = diags.findings.iter().find(|finding| finding.severity == Severity::Error) {
+        let line = text.bytes().take(error.range.start).filter(|byte| *byte == b'\n').count() + 1;
+        let help = error.help.as_ref().map(|help| format!("; {help}")).unwrap_or_default();
+        return Err(format!("{name}:{line}: {}{help}", error.message));
+    }
+    root.filter(Value::is_object).ok_or_else(no_settings)
+}
+
+fn default_text(property: &Property) -> Option<String> {
+    match &property.default {
+        Value::Null => None,
+        // As Python writes them, which the platform's servers expect.
+        Value::Bool(true) => Some("True".to_owned()),
+        Value::Bool(false) => Some("False".to_owned()),
+        other => Some(to_variable_text(other, property.separator())),
+    }
+}
+
+impl Configuration {
+    /// `to_absolute` resolves a path of the host.
+    pub fn new(
+        template: &Template,
+        values: &ConfigValues,
+        to_absolute: impl Fn(&str) -> String,
+    ) -> Configuration {
+        let mut all = Configuration::default();
+        let fixed = template.environment_variables.iter().flatten();
+        all.variables.extend(fixed.map(|(name, value)| (name.clone(), to_variable_text(value, ","))));
+        let defaults =
+            template.properties().filter_map(|(name, one)| Some((one.variable(name), default_text(one)?)));
+        all.variables.extend(defaults);
+        all.add_file(template, &values.file);
+        values.config.iter().for_each(|(key, value)| all.add_setting(template, key, value));
+        all.variables.extend(values.env.iter().cloned());
+        for key in RESERVED {
+            if let Some(value) = all.variables.remove(key) {
+                all.variables.insert(format!("MCP_{}", key.to_uppercase()), value);
+            }
+        }
+        all.variables
+            .extend(values.overrides.iter().map(|(key, value)| (format!("OVERRIDE_{key}"), value.clone())));
+        all.find_secrets(template);
+        all.problems.extend(config_schema::validate(template, &all.variables));
+        template.properties().for_each(|(name, property)| all.take_paths(name, property, &to_absolute));
+        all
+    }
+
+    fn add_file(&mut self, template: &Template, file: &Value) {
+        let mut used = Vec::new();
+        for (name, property) in template.properties() {
+            let mut words = name.split('_');
+            let first = words.next().unwrap_or_default().to_owned();
+            let camel = words.fold(first, |all, word| {
+                let mut letters = word.chars();
+                all + &letters
+                    .next()
+                    .map(char::to_uppercase)
+                    .into_iter()
+                    .flatten()
+                    .chain(letters)
+                    .collect::<String>()
+            });
+            let mut paths =
+                Vec::from_iter([name.to_owned()].into_iter().chain(property.file_mapping.clone()));
+            paths.extend(
+                FILE_PATHS
+                    .iter()
+                    .filter(|(own, _)| *own == name)
+                    .flat_map(|(_, all)| *all)
+                    .map(|path| (*path).to_owned()),
+            );
+            paths.extend(
+                [name, &camel]
+                    .iter()
+                    .flat_map(|name| ["config", "settings", "options"].map(|top| format!("{top}.{name}"))),
+            );
+            let find = |path: &str| {
+                file.get(path).or_else(|| path.split('.').try_fold(file, |value, key| value.get(key)))
+            };
+            if let Some(value) = paths.iter().filter_map(|path| find(path)).find(|value| !value.is_null()) {
+                self.variables.insert(property.variable(name), to_variable_text(value, property.separator()));
+            }
+            used.extend(paths);
+        }
+        let mut pending =
+            Vec::from_iter(file.as_object().into_iter().flatten().map(|(key, value)| (key.clone(), value)));
+        while let Some((path, value)) = pending.pop() {
+            match value.as_object() {
+                _ if used.contains(&path) => {}
+                Some(members) => {
+                    pending.extend(members.iter().map(|(key, value)| (format!("{path}.{key}"), value)))
+                }
+                None => {
+                    let near = suggest::near_miss(&path, used.iter().map(String::as_str));
+                    let help = near.map(|near| format!("; did you mean `{near}`?")).unwrap_or_default();
+                    self.notes.push(format!(
+                        "the template has no setting `{path}`, so the file's value is ignored{help}"
+                    ));
+                }
+            }
+        }
+    }
+
+    /// Applies `--config`, whose key is a property, its variable, or `category__name`.
+    fn add_setting(&mut self, template: &Template, key: &str, value: &str) {
+        let (first, last) = (key.split("__").next().unwrap_or(key), key.rsplit("__").next().unwrap_or(key));
+        let names = [key.to_owned(), key.replace("__", "_"), format!("{first}_{last}"), last.to_owned()];
+        let find = |wanted: &String| {
+            template.properties().find(|(name, one)| name == wanted || one.variable(name) == *wanted)
+        };
+        let Some((name, property)) = names.iter().find_map(find) else {
+            let near = suggest::near_miss(key, template.properties().map(|(name, _)| name));
+            if let Some(near) = near.filter(|_| !RESERVED.contains(&key)) {
+                self.notes.push(format!(
+                    "the template has no setting `{key}`, so it becomes a variable; did you mean `{near}`?"
+                ));
+            }
+            self.variables.insert(key.to_owned(), value.to_owned());
+            return;
+        };
+        let flag = parse_bool(value).filter(|_| property.has_type("boolean"));
+        self.variables
+            .insert(property.variable(name), flag.map_or_else(|| value.to_owned(), |flag| flag.to_string()));
+    }
+
+    fn find_secrets(&mut self, template: &Template) {
+        for (variable, value) in &self.variables {
+            let is_secret = match template.properties().find(|(name, one)| one.variable(name) == *variable) {
+                Some((_, one)) if one.volume_mount => false,
+                Some((_, one)) if one.sensitive => true,
+                Some((_, one)) if !one.choices.is_empty() || one.has_type("boolean") => false,
+                Some((name, _)) if secrets::is_secret(name, value) => true,
+                _ => secrets::is_secret(variable, value),
+            };
+            if is_secret {
+                secrets::register(value);
+                self.secret_variables.insert(variable.clone());
+            }
+        }
+    }
+
+    /// Turns the value of a property into mounts, arguments or both, if the template asks for that.
+    fn take_paths(&mut self, name: &str, property: &Property, to_absolute: impl Fn(&str) -> String) {
+        let variable = property.variable(name);
+        let Some(value) =
+            self.variables.get(&variable).filter(|_| property.volume_mount || property.command_arg)
+        else {
+            return;
+        };
+        let is_separator =
+            |c: char| c.is_whitespace() || property.has_type("array") && property.separator().contains(c);
+        let mut words: Vec<String> =
+            value.split(is_separator).filter(|word| !word.is_empty()).map(str::to_owned).collect();
+        for word in words.iter_mut().filter(|_| property.volume_mount) {
+            let (host, inside) = match word.split_once(':') {
+                Some((host, inside)) => (to_absolute(host), inside.to_owned()),
+                None => (to_absolute(word), format!("/mnt{}", to_absolute(word))),
+            };
+            *word = inside.split(':').next().unwrap_or_default().to_owned();
+            self.mounts.push((host, inside));
+        }
+        if !property.command_arg {
+            self.variables.insert(
+                variable,
+                words.join(if property.has_type("array") { property.separator() } else { " " }),
+            );
+            return;
+        }
+        self.arguments.extend(words);
+        self.variables.remove(&variable);
+        self.variables.extend(default_text(property).map(|default| (variable, default)));
+    }
+}

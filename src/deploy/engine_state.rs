@@ -1,0 +1,105 @@
+//! What exists in the container engine when a plan is made.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::host::Host;
+use super::spec::{DEFAULT_BRIDGE, MountSource, PortSpec, elements, text, texts};
+use crate::platform::deployment::ContainerState;
+use crate::platform::{Client, ClientError};
+
+/// The containers, networks and volumes of an engine, and its defaults.
+#[derive(Clone, Debug, Default)]
+pub struct EngineState {
+    pub(super) containers: Vec<ExistingContainer>,
+    pub(super) networks: BTreeSet<String>,
+    pub(super) volumes: BTreeSet<String>,
+    pub(super) cpus: Option<u64>,
+    pub(super) log_driver: String,
+}
+
+/// A container of the engine.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ExistingContainer {
+    /// Its id.
+    pub id: String,
+    /// Its name.
+    pub name: String,
+    /// Whether it has processes, or is about to restart.
+    pub is_running: bool,
+    pub(super) image_id: String,
+    ports: Vec<PortSpec>,
+    pub(super) mounts: Vec<MountSource>,
+}
+
+impl EngineState {
+    /// Asks the engine.
+    pub async fn read(client: &Client) -> Result<EngineState, ClientError> {
+        let list = async |path| client.describe(path).await.map(Option::unwrap_or_default);
+        let (containers, networks, volumes, info) = tokio::try_join!(
+            list("/containers/json?all=1"),
+            list("/networks"),
+            list("/volumes"),
+            client.info()
+        )?;
+        let names = |all: &Value| elements(all).iter().map(|one| text(&one["Name"])).collect::<BTreeSet<_>>();
+        Ok(EngineState {
+            containers: elements(&containers).iter().map(ExistingContainer::from_engine).collect(),
+            networks: names(&networks).into_iter().chain([DEFAULT_BRIDGE.to_owned()]).collect(),
+            volumes: names(&volumes["Volumes"]),
+            cpus: info.cpus.and_then(|count| u64::try_from(count).ok()).filter(|count| *count > 0),
+            log_driver: info.log_driver.unwrap_or_default(),
+        })
+    }
+
+    pub(super) fn container(&self, name: &str) -> Option<&ExistingContainer> {
+        self.containers.iter().find(|container| container.name == name)
+    }
+
+    /// Names what occupies a port: a container, or "another program". The containers in `leaving` do not count.
+    pub(super) fn port_holder(&self, port: &PortSpec, host: &Host, leaving: &[&str]) -> Option<String> {
+        let is_all = |address: &str| matches!(address, "" | "0.0.0.0" | "::");
+        let overlaps = |other: &PortSpec| {
+            (other.host_port, &other.protocol) == (port.host_port, &port.protocol)
+                && (other.address == port.address || is_all(&other.address) || is_all(&port.address))
+        };
+        if port.host_port == 0 {
+            return None;
+        }
+        match self
+            .containers
+            .iter()
+            .find(|container| container.is_running && container.ports.iter().any(overlaps))
+        {
+            Some(container) => (!leaving.contains(&container.name.as_str())).then(|| container.name.clone()),
+            None => (port.protocol == "tcp" && host.is_listening(&port.address, port.host_port))
+                .then(|| "another program".to_owned()),
+        }
+    }
+}
+
+impl ExistingContainer {
+    fn from_engine(listed: &Value) -> ExistingContainer {
+        let number = |value: &Value| u16::try_from(value.as_u64()?).ok();
+        let port = |port: &Value| {
+            Some(PortSpec {
+                address: text(&port["IP"]),
+                host_port: number(&port["PublicPort"])?,
+                container_port: number(&port["PrivatePort"])?,
+                protocol: text(&port["Type"]),
+            })
+        };
+        let names = texts(&listed["Names"]);
+        // Legacy links add names such as `/other/alias`.
+        let name = names.iter().map(|name| name.trim_start_matches('/')).find(|name| !name.contains('/'));
+        ExistingContainer {
+            id: text(&listed["Id"]),
+            name: name.unwrap_or_default().to_owned(),
+            is_running: ContainerState::parse(&text(&listed["State"])).is_active(),
+            image_id: text(&listed["ImageID"]),
+            ports: elements(&listed["Ports"]).iter().filter_map(port).collect(),
+            mounts: elements(&listed["Mounts"]).iter().filter_map(MountSource::from_engine).collect(),
+        }
+    }
+}

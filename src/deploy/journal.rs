@@ -1,0 +1,295 @@
+//! The undo log of a transaction: a file in `~/.mcp/pending`, locked while its command runs.
+//!
+//! * A step is recorded before it is taken, so undoing must accept that it never happened.
+//! * Undoing twice is harmless: each step recognises what it made, by id, inode or label.
+//! * An unlocked journal belongs to a command that was killed. Its changes are undone, unless its servers were being
+//!   started and may be in use: they have restored data, or an hour has passed. Its work is then completed.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::spec::elements;
+use super::{DeployError, Deployer, random_suffix};
+use crate::checkpoint::data_dir::create_private_dir;
+use crate::platform::ClientError;
+use crate::platform::client::percent_encode;
+
+/// The label with the id of the transaction that created a volume.
+pub(super) const TRANSACTION_LABEL: &str = "mcpp.transaction";
+
+/// After this time, a server or data that a killed command put in place may be in use.
+const UNDO_WITHIN: Duration = Duration::from_secs(3600);
+
+/// A step that reverses a change, or cleans up after a commit.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Undo {
+    /// `id` may be a name that is unique to the transaction.
+    RemoveContainer {
+        id: String,
+        with_volumes: bool,
+    },
+    Rename {
+        id: String,
+        name: String,
+    },
+    Start {
+        id: String,
+    },
+    Stop {
+        id: String,
+    },
+    Unpause {
+        id: String,
+    },
+    /// Removes a network that has no container.
+    RemoveNetwork {
+        name: String,
+    },
+    RemoveVolume {
+        name: String,
+        transaction: String,
+    },
+    RemoveEmptyDirectory {
+        path: PathBuf,
+    },
+    /// Removes a file or directory whose name is unique to the transaction.
+    RemoveTemporary {
+        path: PathBuf,
+    },
+    /// Moves the file with this inode.
+    Move {
+        from: PathBuf,
+        to: PathBuf,
+        inode: u64,
+    },
+}
+
+/// A line of the journal.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Record {
+    /// The first line: the container engine's address.
+    Engine(String),
+    Undo(Undo),
+    /// Only starts remain. These steps complete the transaction without waiting for the servers.
+    Launch(Vec<Undo>),
+    /// The transaction has failed.
+    Abort,
+    /// The transaction has succeeded, and these steps replace all earlier ones.
+    Commit(Vec<Undo>),
+}
+
+pub(super) struct Journal {
+    pub id: String,
+    path: PathBuf,
+    file: File,
+    steps: Vec<Undo>,
+}
+
+impl Journal {
+    pub fn create(deployer: &Deployer) -> Result<Journal, DeployError> {
+        let (id, dir) = (random_suffix(), deployer.host.pending_dir());
+        let path = dir.join(format!("{id}.ndjson"));
+        let open = || {
+            create_private_dir(&dir)?;
+            let file = File::options().append(true).create_new(true).mode(0o600).open(&path)?;
+            file.lock().map(|()| file)
+        };
+        let file = open().map_err(|cause| DeployError::from_file("create", &path, &cause))?;
+        let mut journal = Journal { id, path, file, steps: Vec::new() };
+        journal
+            .append(&Record::Engine(deployer.client.address().to_string()))
+            .inspect_err(|_| journal.delete())?;
+        Ok(journal)
+    }
+
+    fn append(&mut self, record: &Record) -> Result<(), DeployError> {
+        let line = serde_json::to_string(record).map_err(io::Error::from);
+        let written = line.and_then(|line| self.file.write_all((line + "\n").as_bytes()));
+        written
+            .and_then(|()| self.file.sync_data())
+            .map_err(|cause| DeployError::from_file("write", &self.path, &cause))
+    }
+
+    fn delete(&self) {
+        if let Err(cause) = fs::remove_file(&self.path) {
+            tracing::warn!("cannot remove {}: {cause}", self.path.display());
+        }
+    }
+
+    pub fn record(&mut self, step: Undo) -> Result<(), DeployError> {
+        self.steps.push(step.clone());
+        self.append(&Record::Undo(step))
+    }
+
+    /// Records how to complete the transaction after a kill. The steps are taken last first.
+    pub fn launch(&mut self, completion: Vec<Undo>) -> Result<(), DeployError> {
+        self.append(&Record::Launch(completion))
+    }
+
+    /// Withdraws [`Journal::launch`].
+    pub fn abort(&mut self) {
+        if let Err(error) = self.append(&Record::Abort) {
+            tracing::debug!(%error, "cannot mark the journal");
+        }
+    }
+
+    /// Replaces the steps with those that clean up after a success.
+    pub fn commit(&mut self, cleanup: Vec<Undo>) -> Result<(), DeployError> {
+        self.append(&Record::Commit(cleanup.clone()))?;
+        self.steps = cleanup;
+        Ok(())
+    }
+
+    /// Takes the steps, last first, and deletes the journal. It stays if a container cannot be removed.
+    pub async fn finish(self, deployer: &Deployer) {
+        for step in self.steps.iter().rev() {
+            match step.run(deployer).await {
+                Ok(()) | Err(ClientError::NotFound { .. }) => {}
+                Err(error) if error.message().is_some() && !matches!(step, Undo::RemoveContainer { .. }) => {
+                    deployer.reporter.notice(&format!("cannot clean up: {error}"));
+                }
+                Err(error) => {
+                    let next = "the next `mcpp deploy`, `backup` or `restore` tries again";
+                    return deployer.reporter.notice(&format!("cannot clean up: {error}; {next}"));
+                }
+            }
+        }
+        self.delete();
+    }
+
+    /// Finishes the journals that killed commands have left for this engine.
+    pub async fn recover(deployer: &Deployer) {
+        for entry in fs::read_dir(deployer.host.pending_dir()).into_iter().flatten().flatten() {
+            if let Some(journal) = Journal::open_abandoned(entry.path(), deployer) {
+                journal.finish(deployer).await;
+            }
+        }
+    }
+
+    /// Returns the journal with its remaining steps, unless its command runs or it is for another engine.
+    fn open_abandoned(path: PathBuf, deployer: &Deployer) -> Option<Journal> {
+        let (mut file, mut text) = (File::open(&path).ok()?, Vec::new());
+        file.try_lock().ok()?;
+        // Its command may have deleted it meanwhile.
+        let metadata = file.metadata().ok().filter(|metadata| metadata.nlink() > 0)?;
+        file.read_to_end(&mut text).ok()?;
+        // The step of a cut line was not taken.
+        let mut records =
+            text.split(|byte| *byte == b'\n').map_while(|line| serde_json::from_slice(line).ok());
+        if !matches!(records.next()?, Record::Engine(address) if address == deployer.client.address().to_string())
+        {
+            return None;
+        }
+        let (mut steps, mut completion) = (Vec::new(), None);
+        for record in records {
+            match record {
+                Record::Undo(step) => steps.push(step),
+                Record::Launch(remaining) => completion = Some(remaining),
+                Record::Abort | Record::Engine(_) => completion = None,
+                Record::Commit(steps) => return Some(Journal { id: String::new(), path, file, steps }),
+            }
+        }
+        let is_old = metadata.modified().ok()?.elapsed().is_ok_and(|age| age > UNDO_WITHIN);
+        let has_data = steps.iter().any(|step| matches!(step, Undo::Move { .. } | Undo::RemoveVolume { .. }));
+        if let Some(steps) = completion.filter(|_| is_old || has_data) {
+            deployer.reporter.notice(
+                "completing the work of a command that was killed; check its servers with `mcpp status`",
+            );
+            return Some(Journal { id: String::new(), path, file, steps });
+        }
+        deployer.reporter.notice("undoing the changes of a command that was killed");
+        for step in steps.clone().iter().filter(|_| is_old) {
+            let Undo::Move { from, to, .. } = step else { continue };
+            let count = steps.len();
+            steps.retain(|step| !matches!(step, Undo::RemoveTemporary { path } if path == to));
+            if steps.len() < count {
+                deployer.reporter.notice(&format!(
+                    "what it restored as {} is kept as {}",
+                    from.display(),
+                    to.display()
+                ));
+            }
+        }
+        Some(Journal { id: String::new(), path, file, steps })
+    }
+}
+
+/// Renames a file or directory, unless the new name exists.
+pub(super) fn rename_to_new(from: &Path, to: &Path) -> io::Result<()> {
+    if to.symlink_metadata().is_ok() {
+        Err(io::ErrorKind::AlreadyExists.into())
+    } else {
+        fs::rename(from, to)
+    }
+}
+
+impl Undo {
+    async fn run(&self, deployer: &Deployer) -> Result<(), ClientError> {
+        let client = &deployer.client;
+        let describe = async |kind: &str, name: &str, suffix: &str| {
+            client
+                .describe(&format!("/{kind}/{}{suffix}", percent_encode(name)))
+                .await
+                .map(Option::unwrap_or_default)
+        };
+        let check_file = |action: String, result: io::Result<()>| {
+            if let Some(cause) = result.err().filter(|cause| cause.kind() != io::ErrorKind::NotFound) {
+                deployer.reporter.notice(&format!("cannot {action}: {cause}; do that as root"));
+            }
+        };
+        match self {
+            Undo::RemoveContainer { id, with_volumes } => client.remove(id, *with_volumes).await?,
+            Undo::Rename { id, name } => {
+                if describe("containers", id, "/json").await?["Name"] != format!("/{name}") {
+                    client.rename(id, name).await?;
+                }
+            }
+            Undo::Start { id } => client.start(id).await?,
+            Undo::Stop { id } => client.stop(id, Some(Duration::from_secs(1))).await?,
+            Undo::Unpause { id } => {
+                if describe("containers", id, "/json").await?["State"]["Paused"] == true {
+                    client.unpause(id).await?;
+                }
+            }
+            Undo::RemoveNetwork { name } => {
+                let filters = percent_encode(&json!({ "network": [name] }).to_string());
+                if elements(&describe("containers", "json", &format!("?all=1&filters={filters}")).await?)
+                    .is_empty()
+                {
+                    client.remove_network(name).await?;
+                }
+            }
+            Undo::RemoveVolume { name, transaction } => {
+                if describe("volumes", name, "").await?["Labels"][TRANSACTION_LABEL] == *transaction {
+                    client.remove_volume(name).await?;
+                }
+            }
+            // A directory with files stays.
+            Undo::RemoveEmptyDirectory { path } => drop(fs::remove_dir(path)),
+            Undo::RemoveTemporary { path } => {
+                let is_directory = path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir());
+                check_file(
+                    format!("remove {}", path.display()),
+                    if is_directory { fs::remove_dir_all(path) } else { fs::remove_file(path) },
+                );
+            }
+            Undo::Move { from, to, inode } => {
+                if from.symlink_metadata().is_ok_and(|metadata| metadata.ino() == *inode) {
+                    check_file(
+                        format!("move {} back to {}", from.display(), to.display()),
+                        rename_to_new(from, to),
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+}

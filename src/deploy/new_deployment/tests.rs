@@ -1,0 +1,151 @@
+use serde_json::Value;
+
+use super::*;
+
+const TEMPLATE_JSON: &str = r#"{
+    "docker_image": "example/shop", "docker_tag": 2,
+    "transport": { "default": "http", "supported": ["http", "sse", "stdio"], "port": "7071" },
+    "ports": { "9000": 9001, "7070": 7071 },
+    "environment_variables": { "GREETING": "fixed", "N": 1 },
+    "config_schema": {
+        "properties": {
+            "greeting": { "type": "string", "default": "two words", "required": false },
+            "log_level": { "type": "string", "enum": ["info", "debug"], "env_mapping": "MCP_LOG_LEVEL" },
+            "read_only": { "type": "boolean", "default": true },
+            "max_rows": { "type": "integer", "minimum": 1, "file_mapping": "query.rows" },
+            "tags": { "type": "array", "items": { "type": "integer" }, "default": [1, 2] },
+            "pin": { "type": "string", "pattern": "^[0-9]+$", "sensitive": true },
+            "auth_mode": { "enum": ["open", "pin"], "default": "open" },
+            "roots": { "type": "string", "volume_mount": true, "command_arg": true },
+            "extra": { "type": "string", "command_arg": true },
+            "key_file": { "type": "string", "volume_mount": true }
+        },
+        "anyOf": [{ "if": { "properties": { "auth_mode": { "const": "pin" } } }, "then": { "required": ["pin"] } }, { "if": false }]
+    }
+}"#;
+
+fn pairs(text: &str) -> Vec<(String, String)> {
+    let pair = |pair: &str| pair.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
+    text.split(';').filter_map(pair).collect()
+}
+
+fn request(file: Value, config: &str, env: &str) -> DeployRequest {
+    DeployRequest {
+        template_name: "shop".into(),
+        template: Template::parse(TEMPLATE_JSON).unwrap(),
+        values: ConfigValues { file, config: pairs(config), env: pairs(env), overrides: Vec::new() },
+        may_pull: true,
+        ..DeployRequest::default()
+    }
+}
+
+fn plan_with(request: &DeployRequest, image: &ImageFacts) -> Result<Plan, String> {
+    let host = Host { home: "/home/a".into(), own_home: "/home/a".into(), is_local: false };
+    request
+        .to_plan(request.image_reference()?, image, &EngineState::default(), &host)
+        .map_err(|error| error.to_string())
+}
+
+fn plan(request: &DeployRequest) -> Result<Plan, String> {
+    plan_with(request, &ImageFacts::default())
+}
+
+#[test]
+fn later_sources_of_a_value_win() {
+    for (file, config, env, variable, expected) in [
+        (json!(null), "", "", "GREETING", "two words"),
+        (json!(null), "", "", "READ_ONLY", "True"),
+        (json!(null), "", "", "TAGS", "1,2"),
+        (json!({ "greeting": "file" }), "", "", "GREETING", "file"),
+        (json!({ "greeting": "file" }), "greeting=flag", "", "GREETING", "flag"),
+        (json!({ "greeting": "file" }), "GREETING=flag", "GREETING=a=b", "GREETING", "a=b"),
+        (json!({ "logging": { "level": "debug" } }), "", "", "MCP_LOG_LEVEL", "debug"),
+        (json!({ "settings": { "maxRows": 5 } }), "", "", "MAX_ROWS", "5"),
+        (json!({ "query": { "rows": 6 } }), "", "", "MAX_ROWS", "6"),
+        (json!(null), "security__read_only=No", "", "READ_ONLY", "false"),
+        (json!(null), "other=x", "", "other", "x"),
+        (json!(null), "read_only_mode=1", "", "MCP_READ_ONLY_MODE", "1"),
+        (json!(null), "", "MCP_PORT=1", "MCP_PORT", "7071"),
+    ] {
+        let plan = plan(&request(file, config, env)).unwrap();
+        assert_eq!(plan.containers[0].variables[variable], expected, "{config} {env}");
+        assert_eq!(plan.notes, [""; 0]);
+    }
+    let notes = plan(&request(json!({ "max_row": 1 }), "greting=x", "")).unwrap().notes.join("\n");
+    assert!(
+        notes.contains("did you mean `max_rows`") && notes.contains("did you mean `greeting`"),
+        "{notes}"
+    );
+}
+
+#[test]
+fn a_value_that_breaks_the_schema_is_named_but_not_quoted() {
+    for (config, expected) in [
+        ("max_rows=abc", "`max_rows` must be of type integer"),
+        ("max_rows=0", "`max_rows` must be at least 1"),
+        ("log_level=abc", "`log_level` must be one of \"info\", \"debug\""),
+        ("read_only=abc", "`read_only` must be of type boolean"),
+        ("tags=1,abc", "`tags` must be of type integer"),
+        ("pin=abc", "`pin` must match ^[0-9]+$"),
+        ("auth_mode=pin", "`pin` is missing"),
+        ("roots=/a:relative", "at 'relative'; write /PATH"),
+    ] {
+        let error = plan(&request(json!(null), config, "")).err().unwrap_or_default();
+        assert!(error.contains(expected) && !error.contains("abc"), "{config}: {error}");
+    }
+    let plan =
+        plan(&request(json!(null), "auth_mode=pin;pin=1234;key_file=/k", "DB_PASSWORD=x;USE_TOKEN=true"))
+            .unwrap();
+    assert_eq!(Vec::from_iter(plan.secret_variables), ["DB_PASSWORD", "PIN"]);
+}
+
+#[test]
+fn settings_become_mounts_and_arguments() {
+    let mut request =
+        request(json!(null), "roots=/srv/a ~/b:/b:ro;extra=-x y;key_file=/srv/x/../key.json", "");
+    request.volumes = pairs("/own=/data/");
+    let body = plan(&request).unwrap().containers[0].to_create_body();
+    let binds = [
+        "/home/a/.mcp/logs:/logs",
+        "/srv/a:/mnt/srv/a",
+        "/home/a/b:/b:ro",
+        "/srv/key.json:/mnt/srv/key.json",
+        "/own:/data",
+    ];
+    assert_eq!(
+        json!([body["HostConfig"]["Binds"], body["Cmd"]]),
+        json!([binds, ["/mnt/srv/a", "/b", "-x", "y"]])
+    );
+    let variables = body["Env"].to_string();
+    assert!(variables.contains("KEY_FILE=/mnt/srv/key.json") && !variables.contains("ROOTS"), "{variables}");
+}
+
+#[test]
+fn the_published_port_leads_to_the_servers() {
+    let ports = |request: &DeployRequest, exposed_port| {
+        let spec =
+            plan_with(request, &ImageFacts { is_present: true, exposed_port }).unwrap().containers.remove(0);
+        assert_eq!(spec.variables["MCP_PORT"], spec.ports[0].container_port.to_string());
+        spec.ports.iter().map(|port| (port.host_port, port.container_port)).collect::<Vec<_>>()
+    };
+    let shop = || request(json!(null), "", "");
+    assert_eq!(ports(&shop(), Some(1)), [(7070, 7071), (9000, 9001)]);
+    assert_eq!(ports(&DeployRequest { port: Some(80), ..shop() }, None)[0], (80, 7071));
+    let bare = || DeployRequest { template: Template::default(), image: Some("a".into()), ..shop() };
+    assert_eq!([ports(&bare(), None), ports(&bare(), Some(3000))], [[(8080, 8080)], [(3000, 3000)]]);
+    assert_eq!(
+        ports(&DeployRequest { port: Some(1), container_port: Some(2), ..bare() }, Some(3000)),
+        [(1, 2)]
+    );
+    assert_eq!(plan(&shop()).unwrap().pulls[0].reference, "example/shop:2");
+}
+
+#[test]
+fn only_a_supported_transport_with_a_port_is_deployed() {
+    let with = |transport: &str| {
+        plan(&DeployRequest { transport: Some(transport.into()), ..request(json!(null), "", "") })
+    };
+    assert_eq!(with("sse").unwrap().containers[0].readiness, Readiness::AnswersHttp);
+    assert!(with("stdio").err().unwrap().ends_with("with --transport http"));
+    assert!(with("grpc").err().unwrap().ends_with("expected one of: http, sse"));
+}

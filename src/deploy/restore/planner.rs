@@ -1,0 +1,452 @@
+//! Decides what a restore does with each deployment and each section of a backup.
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Access, access};
+
+use crate::config::suggest;
+use crate::deploy::archive::Archive;
+use crate::deploy::engine_state::EngineState;
+use crate::deploy::host::{Host, has_data, resolve_links};
+use crate::deploy::image::{self, Pull};
+use crate::deploy::manifest::{NetworkSpec, Section};
+use crate::deploy::plan::{DataRestore, Plan};
+use crate::deploy::spec::{ContainerSpec, MountSource, Readiness, text};
+use crate::deploy::{DeployError, Deployer, secrets};
+
+/// How to restore.
+#[derive(Clone, Debug, Default)]
+pub struct RestoreOptions {
+    /// The deployments to restore; all if empty.
+    pub names: Vec<String>,
+    /// Replace containers and data.
+    pub force: bool,
+    /// Leave existing data in place.
+    pub keeps_data: bool,
+    /// Leave running containers in place, and existing data unless `force` is set.
+    pub is_disaster_recovery: bool,
+    /// Also restore the custom templates and the subnets of networks.
+    pub with_cluster_config: bool,
+    /// The directory for custom templates, if it differs from the backup's.
+    pub templates_dir: Option<PathBuf>,
+}
+
+/// What happens to a deployment.
+pub enum Decision {
+    /// It is created or started.
+    Apply(Box<Plan>),
+    /// It stays in this state.
+    Keep(&'static str),
+    /// It cannot be restored, for these reasons.
+    Refuse(Vec<String>),
+}
+
+/// The decisions for a whole backup.
+pub struct RestorePlan {
+    /// Restores the data and the templates.
+    pub data: Plan,
+    /// Why sections cannot be restored.
+    pub data_problems: Vec<String>,
+    /// The decision for each deployment, by name.
+    pub deployments: Vec<(String, Decision)>,
+}
+
+impl RestorePlan {
+    /// Returns one plan with all possible changes, and the reasons against the others.
+    pub fn into_single(self) -> (Plan, Vec<String>) {
+        let (mut all, mut problems) = (self.data, Vec::new());
+        for (name, decision) in self.deployments {
+            match decision {
+                Decision::Apply(plan) => all.extend(*plan),
+                Decision::Keep(state) => all.notes.push(format!("{name} {state}")),
+                Decision::Refuse(reasons) => problems.extend(reasons),
+            }
+        }
+        for problem in self.data_problems {
+            if !problems.contains(&problem) {
+                problems.push(problem);
+            }
+        }
+        (all, problems)
+    }
+}
+
+struct Planner<'a> {
+    archive: &'a Archive,
+    options: &'a RestoreOptions,
+    host: &'a Host,
+    state: EngineState,
+    /// The local time, which names replaced data.
+    stamp: String,
+}
+
+impl Deployer {
+    /// Plans a restore. `failed_pulls` has the references that cannot be pulled, each with the reason.
+    pub async fn plan_restore(
+        &self,
+        archive: &Archive,
+        options: &RestoreOptions,
+        failed_pulls: &[(String, String)],
+    ) -> Result<RestorePlan, DeployError> {
+        let (state, stamp) =
+            (EngineState::read(&self.client).await?, chrono::Local::now().format("%Y%m%d-%H%M%S"));
+        let planner = Planner { archive, options, host: &self.host, state, stamp: stamp.to_string() };
+        let (specs, mut deployments) = (planner.selected()?, Vec::new());
+        let names: Vec<&str> = specs.iter().map(|spec| spec.name.as_str()).collect();
+        for spec in &specs {
+            let mut decision = planner.decide(spec, &names);
+            if let Decision::Apply(plan) = &mut decision
+                && let Some(problem) = self.provide_image(plan, failed_pulls).await?
+            {
+                decision = Decision::Refuse(vec![problem]);
+            }
+            deployments.push((spec.name.clone(), decision));
+        }
+        let mut plan = RestorePlan { data: Plan::default(), data_problems: Vec::new(), deployments };
+        planner.add_data(&specs, &mut plan);
+        for container in std::mem::take(&mut plan.data.restarted) {
+            // Stopping would remove it.
+            if self
+                .client
+                .inspect(&container.id)
+                .await
+                .is_ok_and(|one| one.details.is_some_and(|details| !details.auto_remove))
+            {
+                plan.data.restarted.push(container);
+            } else {
+                plan.data.notes.push(format!("{} sees the previous data until it exits", container.name));
+            }
+        }
+        let is_restored =
+            |source: &MountSource| plan.data.data.iter().any(|data| data.target.contains(&resolved(source)));
+        let mut planned_volumes = BTreeSet::from_iter(plan.data.volumes.keys().cloned());
+        for (_, decision) in &mut plan.deployments {
+            let Decision::Apply(own) = decision else { continue };
+            let specs = own.containers.clone();
+            let problems: Vec<_> =
+                specs.iter().flat_map(|spec| own.provide_paths(spec, &self.host, is_restored)).collect();
+            if !problems.is_empty() {
+                *decision = Decision::Refuse(problems);
+                continue;
+            }
+            // The data's plan comes first, so it creates what several deployments may share.
+            let volumes = std::mem::take(&mut own.volumes);
+            for (name, volume) in volumes.into_iter().filter(|(name, _)| planned_volumes.insert(name.clone()))
+            {
+                if !volume.is_external() {
+                    plan.data
+                        .notes
+                        .push(format!("the backup has no data for the volume {name}, so it starts empty"));
+                }
+                plan.data.volumes.insert(name, volume);
+            }
+            for path in std::mem::take(&mut own.directories) {
+                if plan.data.directories.insert(path.clone()) {
+                    plan.data
+                        .notes
+                        .push(format!("the backup has no data for {}, so it starts empty", path.display()));
+                }
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Chooses the image of the plan's container: the one that it ran, else the one that has its name. Returns why there
+    /// is none.
+    async fn provide_image(
+        &self,
+        plan: &mut Plan,
+        failed_pulls: &[(String, String)],
+    ) -> Result<Option<String>, DeployError> {
+        let Some(ContainerSpec { name, image, .. }) = plan.containers.first_mut() else { return Ok(None) };
+        let find = async |reference: &str| {
+            image::describe(&self.client, reference).await.map(|found| found.map(|image| text(&image["Id"])))
+        };
+        let named = find(&image.reference).await?;
+        if named.is_some() && named == image.id {
+            return Ok(None);
+        }
+        for exact in image.digest.iter().chain(&image.id) {
+            if find(exact).await?.is_some() {
+                image.reference = exact.clone();
+                return Ok(None);
+            }
+        }
+        let failure = failed_pulls.iter().find(|(reference, _)| Some(reference) == image.digest.as_ref());
+        match (image.digest.clone().filter(|_| failure.is_none()), named) {
+            (Some(digest), named) => {
+                let is_tag = !image.reference.contains('@') && !image.reference.starts_with("sha256:");
+                let tag_as = (named.is_none() && is_tag).then(|| image::with_tag(&image.reference, "latest"));
+                image.reference = tag_as.clone().unwrap_or_else(|| digest.clone());
+                plan.pulls.push(Pull { reference: digest, tag_as });
+            }
+            (None, Some(_)) => {
+                plan.notes.push(format!("{name} gets another build of {} than it had", image.reference))
+            }
+            (None, None) => {
+                let missing = format!(
+                    "the image {} of {name} is missing, and no registry had it; build or load it",
+                    image.reference
+                );
+                return Ok(Some(failure.map_or(missing, |(_, why)| why.clone())));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Follows links, so that data lands where a link points to.
+fn resolved(source: &MountSource) -> MountSource {
+    match source {
+        MountSource::Path(path) => MountSource::Path(resolve_links(path)),
+        volume => volume.clone(),
+    }
+}
+
+impl Planner<'_> {
+    /// Moves a path of the backup's home directory into `home`.
+    fn map_path(&self, path: &Path, home: &Path) -> PathBuf {
+        let old = &self.archive.manifest.home;
+        let rest = path.strip_prefix(old).ok().filter(|_| old.parent().is_some());
+        rest.map_or_else(|| path.to_owned(), |rest| home.iter().chain(rest).collect())
+    }
+
+    fn map_source(&self, source: &MountSource) -> MountSource {
+        match source {
+            MountSource::Path(path) => MountSource::Path(self.map_path(path, &self.host.home)),
+            volume => volume.clone(),
+        }
+    }
+
+    /// The containers to restore, adapted to this machine.
+    fn selected(&self) -> Result<Vec<ContainerSpec>, DeployError> {
+        let (mut specs, names) = (self.archive.manifest.containers.clone(), &self.options.names);
+        if let Some(name) = names.iter().find(|name| specs.iter().all(|spec| spec.name != **name)) {
+            let help = suggest::help(name, specs.iter().map(|spec| spec.name.as_str())).unwrap_or_default();
+            return Err(DeployError::refused(format!("the backup has no deployment '{name}'; {help}")));
+        }
+        specs.retain(|spec| names.is_empty() || names.contains(&spec.name));
+        for spec in &mut specs {
+            spec.mounts.iter_mut().for_each(|mount| mount.source = self.map_source(&mount.source));
+            spec.rotate_log(&self.state.log_driver);
+            let variables = spec.variables.iter().filter(|(name, value)| secrets::is_secret(name, value));
+            variables.for_each(|(_, value)| secrets::register(value));
+        }
+        Ok(specs)
+    }
+
+    /// Decides on a container, apart from its image and data. `all` names every container of the restore.
+    fn decide(&self, spec: &ContainerSpec, all: &[&str]) -> Decision {
+        let RestoreOptions { force, is_disaster_recovery, with_cluster_config, .. } = *self.options;
+        let (name, manifest, mut plan, mut problems) =
+            (&spec.name, &self.archive.manifest, Plan::default(), Vec::new());
+        match self.state.container(name) {
+            Some(existing) if is_disaster_recovery && existing.is_running => {
+                return Decision::Keep("runs, and is kept");
+            }
+            Some(existing) if force => plan.replaced.push(existing.clone()),
+            Some(_) if is_disaster_recovery && spec.readiness == Readiness::Created => {
+                return Decision::Keep("is stopped, as it was");
+            }
+            Some(existing) if is_disaster_recovery => {
+                return Decision::Apply(Box::new(Plan { restarted: vec![existing.clone()], ..plan }));
+            }
+            Some(_) => problems.push(format!("a container {name} exists; add --force to replace it")),
+            None => {}
+        }
+        let leaving = if is_disaster_recovery { &[] } else { all };
+        for port in spec.ports.iter().filter(|_| spec.readiness != Readiness::Created) {
+            if let Some(holder) = self.state.port_holder(port, self.host, leaving) {
+                problems.push(format!(
+                    "{name} needs port {}, which {holder} uses; stop that first",
+                    port.host_port
+                ));
+            }
+        }
+        for network in spec.networks.iter().filter(|network| !self.state.networks.contains(&network.name)) {
+            let saved = manifest.networks.get(&network.name).cloned().unwrap_or_default();
+            // A fixed address needs its subnet.
+            let mut attachments = manifest.containers.iter().flat_map(|other| &other.networks);
+            let keeps_ranges = with_cluster_config
+                || attachments.any(|one| one.name == network.name && !one.addresses.is_empty());
+            let ranges = if keeps_ranges { saved.ranges.clone() } else { Vec::new() };
+            plan.networks.insert(network.name.clone(), NetworkSpec { ranges, ..saved });
+        }
+        for mount in &spec.mounts {
+            if let MountSource::Volume(volume) = &mount.source
+                && !self.state.volumes.contains(volume)
+            {
+                plan.volumes
+                    .insert(volume.clone(), manifest.volumes.get(volume).cloned().unwrap_or_default());
+            }
+        }
+        // A backup does not know which variables a template marks as sensitive.
+        plan.secret_variables.extend(spec.variables.keys().cloned());
+        plan.hides_arguments = true;
+        plan.containers.push(spec.clone());
+        if problems.is_empty() { Decision::Apply(Box::new(plan)) } else { Decision::Refuse(problems) }
+    }
+
+    /// Plans the sections of the containers that do not run yet, and refuses the containers whose data cannot be restored.
+    fn add_data(&self, specs: &[ContainerSpec], plan: &mut RestorePlan) {
+        for (index, (section, summary)) in
+            self.archive.manifest.sections.iter().zip(&self.archive.sections).enumerate()
+        {
+            let source = match section {
+                _ if summary.entries == 0 => continue,
+                Section::Mount(source) => self.map_source(source),
+                Section::Templates(_) if !self.options.with_cluster_config => continue,
+                Section::Templates(path) => MountSource::Path(match &self.options.templates_dir {
+                    Some(dir) => self.host.to_absolute(&dir.to_string_lossy()),
+                    None => self.map_path(path, &self.host.own_home),
+                }),
+            };
+            let is_mount = matches!(section, Section::Mount(_));
+            let (mut users, mut image) = (Vec::new(), None);
+            for (spec, (_, decision)) in specs.iter().zip(&mut plan.deployments) {
+                let own_image = match (&*decision, self.state.container(&spec.name)) {
+                    _ if !is_mount || !spec.mounts.iter().any(|mount| source.contains(&mount.source)) => {
+                        continue;
+                    }
+                    (Decision::Apply(own), _) if !own.containers.is_empty() => {
+                        &own.containers[0].image.reference
+                    }
+                    (Decision::Apply(_) | Decision::Keep(_), Some(existing)) if !existing.is_running => {
+                        &existing.image_id
+                    }
+                    // Its data's problems are reported together with its own.
+                    (Decision::Refuse(_), _) if !self.options.is_disaster_recovery => &spec.image.reference,
+                    _ => continue,
+                };
+                image.get_or_insert_with(|| own_image.clone());
+                users.push(decision);
+            }
+            let target = resolved(&source);
+            if is_mount && users.is_empty()
+                || plan.data.data.iter().any(|other| other.target.contains(&target))
+            {
+                continue;
+            }
+            if let Some(inner) = plan.data.data.iter().find(|other| target.contains(&other.target)) {
+                plan.data_problems
+                    .push(format!("cannot restore both {target} and {}, which is inside it", inner.target));
+                continue;
+            }
+            let data = DataRestore {
+                section: index,
+                summary: *summary,
+                target,
+                previous: None,
+                replaces_data: false,
+                image,
+            };
+            match self.decide_data(data, &mut plan.data) {
+                Ok(None) => {}
+                Ok(Some(volume)) => {
+                    let specs = users.into_iter().flat_map(|decision| match decision {
+                        Decision::Apply(own) => own.containers.as_mut_slice(),
+                        _ => &mut [],
+                    });
+                    let mounts =
+                        specs.flat_map(|spec| &mut spec.mounts).filter(|mount| mount.source == source);
+                    mounts.for_each(|mount| mount.source = MountSource::Volume(volume.clone()));
+                }
+                Err(problem) if !is_mount || !self.options.is_disaster_recovery => {
+                    plan.data_problems.push(problem)
+                }
+                Err(problem) => {
+                    users.into_iter().for_each(|decision| *decision = Decision::Refuse(vec![problem.clone()]))
+                }
+            }
+        }
+    }
+
+    /// Adds a section to `plan`, unless existing data stays. Returns the volume that receives it, if any.
+    fn decide_data(&self, mut data: DataRestore, plan: &mut Plan) -> Result<Option<String>, String> {
+        let RestoreOptions { force, keeps_data, is_disaster_recovery, .. } = *self.options;
+        let target = data.target.clone();
+        let (exists, is_occupied) = match &target {
+            MountSource::Path(_) if data.image.is_some() && !self.host.is_local => {
+                return match keeps_data {
+                    true => Ok(None),
+                    false => Err(format!(
+                        "cannot restore {target} from here; run this on the engine's machine, or add --keep-data"
+                    )),
+                };
+            }
+            MountSource::Path(path) => (path.exists(), has_data(path)),
+            MountSource::Volume(name) => {
+                (self.state.volumes.contains(name), self.state.volumes.contains(name))
+            }
+        };
+        let users = self.state.containers.iter().filter(|container| {
+            container.is_running && container.mounts.iter().any(|mount| target.contains(&resolved(mount)))
+        });
+        let is_in_use = users.clone().next().is_some();
+        if exists && !data.summary.has_data() && !(force && is_occupied) {
+            return Ok(None);
+        }
+        if is_occupied && (keeps_data || is_disaster_recovery && (is_in_use || !force)) {
+            plan.notes.push(format!("{target} keeps its present data"));
+            return Ok(None);
+        }
+        if is_occupied && !force {
+            return Err(format!("{target} has data; add --force to replace it, or --keep-data to use it"));
+        }
+        let volume = match &target {
+            MountSource::Path(path) => {
+                self.check_replaceable(path)?;
+                let mut previous = path.clone().into_os_string();
+                previous.push(format!(".before-restore-{}", self.stamp));
+                (data.previous, data.replaces_data) = (exists.then(|| previous.into()), is_occupied);
+                if let Some(previous) = data.previous.as_ref().filter(|_| is_occupied) {
+                    plan.notes.push(format!("the present data of {target} moves to {}", previous.display()));
+                }
+                // A running container would keep the old directory.
+                let known = plan.restarted.clone();
+                plan.restarted.extend(users.filter(|container| !known.contains(container)).cloned());
+                None
+            }
+            MountSource::Volume(name) => {
+                let new = if exists { format!("{name}-{}", self.stamp) } else { name.clone() };
+                if exists {
+                    plan.notes
+                        .push(format!("{target} stays as it is, and the restored deployments use {new}"));
+                }
+                plan.volumes.insert(
+                    new.clone(),
+                    self.archive.manifest.volumes.get(name).cloned().unwrap_or_default(),
+                );
+                data.target = MountSource::Volume(new.clone());
+                Some(new)
+            }
+        };
+        if data.image.is_none() && self.options.templates_dir.is_none() {
+            plan.notes.push(format!("set MCP_CUSTOM_TEMPLATES_DIR={target} to use the templates"));
+        }
+        plan.data.push(data);
+        Ok(volume)
+    }
+
+    /// Checks that a new directory or file can be renamed to `path`.
+    fn check_replaceable(&self, path: &Path) -> Result<(), String> {
+        let (name, parent) =
+            (path.display(), path.ancestors().skip(1).find(|dir| dir.exists()).unwrap_or(path));
+        let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
+        if self.host.is_system_path(path) {
+            return Err(format!(
+                "cannot restore {name}: it is not only a deployment's data; add --keep-data"
+            ));
+        }
+        if path.is_dir() && device(path) != device(parent) {
+            return Err(format!(
+                "cannot replace {name}, which is a mount point; make it a link to a directory on that disk"
+            ));
+        }
+        access(parent, Access::WRITE_OK).map_err(|_| {
+            format!("cannot restore {name}: run this as a user who may write to {}", parent.display())
+        })
+    }
+}

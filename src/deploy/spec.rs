@@ -1,0 +1,364 @@
+//! Everything that is needed to create a container. Plans and backups share this description.
+//!
+//! Its JSON form is part of the backup format.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+/// The container engine's own network, which always exists.
+pub(super) const DEFAULT_BRIDGE: &str = "bridge";
+
+/// A container.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct ContainerSpec {
+    /// Its name.
+    pub name: String,
+    /// Its image.
+    pub image: ImageSpec,
+    /// Environment variables, which may be secret.
+    pub variables: BTreeMap<String, String>,
+    /// The words after the entry point. If there are none, the image's apply.
+    pub arguments: Vec<String>,
+    /// Its labels.
+    pub labels: BTreeMap<String, String>,
+    /// Published ports.
+    pub ports: Vec<PortSpec>,
+    /// Host paths and volumes.
+    pub mounts: Vec<MountSpec>,
+    /// Its networks, the primary one first. Empty for a network mode such as `host`.
+    pub networks: Vec<NetworkAttachment>,
+    /// Memory and CPU limits.
+    pub limits: Limits,
+    /// The state in which it counts as deployed.
+    pub readiness: Readiness,
+    /// All other settings, as in the body of the engine's request `/containers/create`.
+    pub settings: Map<String, Value>,
+}
+
+/// An image.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageSpec {
+    /// The name that the container is created from, with a tag or digest.
+    pub reference: String,
+    /// The id that a backed-up container ran.
+    pub id: Option<String>,
+    /// `REPOSITORY@sha256:…`, if that image came from a registry.
+    pub digest: Option<String>,
+}
+
+/// A published port.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PortSpec {
+    /// The host's address; empty for all of them.
+    pub address: String,
+    /// The host's port; 0 lets the engine choose at each start.
+    pub host_port: u16,
+    /// The port inside the container.
+    pub container_port: u16,
+    /// `tcp` or `udp`.
+    pub protocol: String,
+}
+
+/// A host path or volume in a container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MountSpec {
+    /// What is mounted.
+    pub source: MountSource,
+    /// The path inside the container.
+    pub target: String,
+    /// `ro`, SELinux's `z` or `Z`, and a propagation such as `rslave`.
+    pub options: Vec<String>,
+    /// The part of a volume that is mounted, if not all.
+    pub subpath: Option<String>,
+}
+
+/// Where a mount's data is stored.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MountSource {
+    /// A directory or file of the engine's machine.
+    Path(PathBuf),
+    /// A volume of the engine.
+    Volume(String),
+}
+
+/// A container's place in a network.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkAttachment {
+    /// The network's name.
+    pub name: String,
+    /// The container's further host names in it.
+    pub aliases: Vec<String>,
+    /// Its fixed addresses, as in `IPAMConfig` of the engine's API.
+    pub addresses: Map<String, Value>,
+}
+
+/// Resource limits; `None` is unlimited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Limits {
+    /// Memory in bytes.
+    pub memory: Option<u64>,
+    /// Billionths of a CPU.
+    pub nano_cpus: Option<u64>,
+}
+
+/// The state in which a container counts as deployed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Readiness {
+    /// It exists, and is not started.
+    Created,
+    /// It has run for a moment.
+    Runs,
+    /// Its port answers HTTP.
+    AnswersHttp,
+    /// It answers `tools/list`.
+    #[default]
+    ListsTools,
+}
+
+impl MountSource {
+    /// Converts an element of `Mounts` in the engine's description of a container.
+    pub(super) fn from_engine(mount: &Value) -> Option<MountSource> {
+        match mount["Type"].as_str()? {
+            "bind" => Some(MountSource::Path(mount["Source"].as_str()?.into())),
+            "volume" => Some(MountSource::Volume(mount["Name"].as_str()?.to_owned())),
+            _ => None,
+        }
+    }
+
+    /// Whether `other` is this source or a path below it.
+    pub(super) fn contains(&self, other: &MountSource) -> bool {
+        match (self, other) {
+            (MountSource::Path(own), MountSource::Path(other)) => other.starts_with(own),
+            _ => self == other,
+        }
+    }
+
+    /// An element of `HostConfig.Mounts`.
+    pub(super) fn to_engine(&self, target: &str, is_read_only: bool) -> Value {
+        let kind = if matches!(self, MountSource::Path(_)) { "bind" } else { "volume" };
+        json!({ "Type": kind, "Source": self.to_name(), "Target": target, "ReadOnly": is_read_only })
+    }
+
+    fn to_name(&self) -> String {
+        match self {
+            MountSource::Path(path) => path.display().to_string(),
+            MountSource::Volume(name) => name.clone(),
+        }
+    }
+}
+
+impl fmt::Display for MountSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = if matches!(self, MountSource::Volume(_)) { "volume " } else { "" };
+        write!(f, "{kind}{}", self.to_name())
+    }
+}
+
+impl NetworkAttachment {
+    pub(super) fn to_endpoint(&self) -> Value {
+        json!({ "Aliases": (!self.aliases.is_empty()).then_some(&self.aliases), "IPAMConfig": (!self.addresses.is_empty()).then_some(&self.addresses) })
+    }
+}
+
+impl ContainerSpec {
+    /// The body of the request that creates it in its primary network.
+    pub(super) fn to_create_body(&self) -> Value {
+        let mut body = Value::Object(self.settings.clone());
+        let mut host = Value::Object(object(&body["HostConfig"]));
+        let (mut exposed, mut bindings) = (object(&body["ExposedPorts"]), BTreeMap::<_, Vec<Value>>::new());
+        for port in &self.ports {
+            let key = format!("{}/{}", port.container_port, port.protocol);
+            let number = if port.host_port == 0 { String::new() } else { port.host_port.to_string() };
+            exposed.insert(key.clone(), json!({}));
+            bindings.entry(key).or_default().push(json!({ "HostIp": port.address, "HostPort": number }));
+        }
+        let (mut binds, mut mounts) = (Vec::new(), elements(&host["Mounts"]).to_vec());
+        for MountSpec { source, target, options, subpath } in &self.mounts {
+            // Only `Binds` has SELinux's options, and only `Mounts` allows a colon or a subpath.
+            if source.to_name().contains(':') || target.contains(':') || subpath.is_some() {
+                let mut mount = source.to_engine(target, options.iter().any(|option| option == "ro"));
+                mount["VolumeOptions"] = json!(subpath.as_ref().map(|path| json!({ "Subpath": path })));
+                mounts.push(mount);
+            } else {
+                binds.push(
+                    format!("{}:{target}:{}", source.to_name(), options.join(","))
+                        .trim_end_matches(':')
+                        .to_owned(),
+                );
+            }
+        }
+        (host["Binds"], host["Mounts"], host["PortBindings"]) =
+            (json!(binds), json!(mounts), json!(bindings));
+        (host["Memory"], host["NanoCpus"]) = (json!(self.limits.memory), json!(self.limits.nano_cpus));
+        if host["MemorySwap"].is_null() {
+            // Docker would allow as much again in swap.
+            host["MemorySwap"] = json!(self.limits.memory);
+        }
+        if let Some(network) = self.networks.first() {
+            host["NetworkMode"] = json!(network.name);
+            body["NetworkingConfig"] = json!({ "EndpointsConfig": { &network.name: network.to_endpoint() } });
+        }
+        if !self.arguments.is_empty() {
+            body["Cmd"] = json!(self.arguments);
+        }
+        body["Env"] = self.variables.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        (body["Image"], body["Labels"]) = (json!(self.image.reference), json!(self.labels));
+        (body["ExposedPorts"], body["HostConfig"]) = (Value::Object(exposed), host);
+        body
+    }
+
+    /// Limits the size of the log, unless its driver or its options do. `driver` is the engine's default.
+    pub(super) fn rotate_log(&mut self, driver: &str) {
+        let Value::Object(host) = self.settings.entry("HostConfig").or_insert_with(|| json!({})) else {
+            return;
+        };
+        let log = host.get("LogConfig").unwrap_or(&Value::Null);
+        let (driver, mut options) = (log["Type"].as_str().unwrap_or(driver), object(&log["Config"]));
+        if matches!(driver, "json-file" | "k8s-file") && !options.contains_key("max-size") {
+            options.extend([("max-size".into(), json!("50m")), ("max-file".into(), json!("5"))]);
+            host.insert("LogConfig".into(), json!({ "Type": "json-file", "Config": options }));
+        }
+    }
+
+    /// Converts the engine's description of a container, without what belongs only to that instance.
+    pub(super) fn from_engine(described: &Value, readiness: Readiness) -> ContainerSpec {
+        let (mut config, mut host) = (object(&described["Config"]), object(&described["HostConfig"]));
+        let id = text(&described["Id"]);
+        let is_own_id = |name: &str| name.len() == 12 && id.starts_with(name);
+        let take = |from: &mut Map<String, Value>, key: &str| from.remove(key).unwrap_or_default();
+        let variables = texts(&take(&mut config, "Env"));
+        let variables = variables.iter().filter_map(|line| line.split_once('='));
+        let mut spec = ContainerSpec {
+            name: text(&described["Name"]).trim_start_matches('/').to_owned(),
+            image: ImageSpec {
+                reference: text(&take(&mut config, "Image")),
+                id: Some(text(&described["Image"])),
+                digest: None,
+            },
+            variables: variables
+                .filter(|(name, value)| *name != "HOSTNAME" || !is_own_id(value))
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
+            arguments: texts(&take(&mut config, "Cmd")),
+            labels: serde_json::from_value(take(&mut config, "Labels")).unwrap_or_default(),
+            ports: ports_from_engine(&take(&mut host, "PortBindings")),
+            mounts: elements(&described["Mounts"])
+                .iter()
+                .filter_map(|mount| mount_from_engine(mount, described))
+                .collect(),
+            networks: Vec::new(),
+            limits: Limits {
+                memory: take(&mut host, "Memory").as_u64().filter(|bytes| *bytes > 0),
+                nano_cpus: take(&mut host, "NanoCpus").as_u64().filter(|cpus| *cpus > 0),
+            },
+            readiness,
+            settings: Map::new(),
+        };
+        spec.mounts.sort_by(|a, b| a.target.cmp(&b.target));
+        let mode = text(&described["HostConfig"]["NetworkMode"]);
+        if !matches!(mode.as_str(), "host" | "none") {
+            for (name, endpoint) in object(&described["NetworkSettings"]["Networks"]) {
+                let name = if name == "podman" { DEFAULT_BRIDGE.to_owned() } else { name };
+                let mut aliases = texts(&endpoint["Aliases"]);
+                aliases.retain(|alias| !is_own_id(alias) && name != DEFAULT_BRIDGE);
+                let mut addresses = object(&endpoint["IPAMConfig"]);
+                addresses.retain(|_, address| is_set(address));
+                spec.networks.push(NetworkAttachment { name, aliases, addresses });
+            }
+            spec.networks.sort_by_key(|network| network.name != mode);
+        }
+        config.retain(|key, value| is_set(value) && (key != "Hostname" || !is_own_id(&text(value))));
+        config.insert("HostConfig".into(), portable_host_settings(host, spec.limits));
+        ContainerSpec { settings: config, ..spec }
+    }
+}
+
+fn ports_from_engine(bindings: &Value) -> Vec<PortSpec> {
+    let mut ports = Vec::new();
+    for (key, all) in object(bindings) {
+        let (port, protocol) = key.split_once('/').unwrap_or((&key, "tcp"));
+        let Ok(container_port) = port.parse() else { continue };
+        ports.extend(elements(&all).iter().map(|binding| PortSpec {
+            address: text(&binding["HostIp"]),
+            host_port: text(&binding["HostPort"]).parse().unwrap_or(0),
+            container_port,
+            protocol: protocol.to_owned(),
+        }));
+    }
+    ports
+}
+
+fn mount_from_engine(mount: &Value, container: &Value) -> Option<MountSpec> {
+    let (source, target) = (MountSource::from_engine(mount)?, text(&mount["Destination"]));
+    let mut options = Vec::from_iter((mount["RW"] == false).then(|| "ro".to_owned()));
+    if matches!(source, MountSource::Path(_)) {
+        options.extend(
+            text(&mount["Mode"]).split(',').filter(|option| matches!(*option, "z" | "Z")).map(str::to_owned),
+        );
+        options.extend(
+            Some(text(&mount["Propagation"])).filter(|mode| !matches!(mode.as_str(), "" | "rprivate")),
+        );
+    }
+    let requested = elements(&container["HostConfig"]["Mounts"]).iter().find(|one| one["Target"] == *target);
+    let subpath = requested.map(|one| text(&one["VolumeOptions"]["Subpath"])).filter(|path| !path.is_empty());
+    Some(MountSpec { source, target, options, subpath })
+}
+
+/// Removes what the spec has elsewhere, and what an engine reports but does not accept.
+fn portable_host_settings(mut host: Map<String, Value>, limits: Limits) -> Value {
+    host.retain(|key, value| match key.as_str() {
+        "Binds" | "VolumesFrom" | "ContainerIDFile" | "ConsoleSize" | "MaskedPaths" | "ReadonlyPaths"
+        | "Links" => false,
+        "CpuPeriod" | "CpuQuota" => limits.nano_cpus.is_none(),
+        "Runtime" => *value != "oci" && *value != "runc",
+        "PidMode" | "UTSMode" => *value != "private" && is_set(value),
+        "MemorySwappiness" => value.is_u64(),
+        _ => is_set(value),
+    });
+    if let Some(Value::Array(mounts)) = host.get_mut("Mounts") {
+        mounts.retain(|mount| mount["Type"] != "bind" && mount["Type"] != "volume");
+    }
+    for limit in host.get_mut("Ulimits").and_then(Value::as_array_mut).into_iter().flatten() {
+        if let Some(name) = limit.get_mut("Name") {
+            *name = json!(text(name).trim_start_matches("RLIMIT_").to_lowercase());
+        }
+    }
+    Value::Object(host)
+}
+
+fn is_set(value: &Value) -> bool {
+    !value.is_null() && *value != ""
+}
+
+/// A string of the engine's JSON; empty if it is missing.
+pub(super) fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+/// A list of the engine's JSON, which writes `null` for an empty one.
+pub(super) fn elements(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+pub(super) fn texts(value: &Value) -> Vec<String> {
+    elements(value).iter().map(text).collect()
+}
+
+pub(super) fn object(value: &Value) -> Map<String, Value> {
+    value.as_object().cloned().unwrap_or_default()
+}
+
+/// Checks the name of a container, network or volume.
+pub fn check_name(name: &str) -> Result<String, String> {
+    let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.len() <= 200
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+    let rule = "use up to 200 letters, digits, `_`, `.` and `-`, and start with a letter or digit";
+    if is_valid { Ok(name.to_owned()) } else { Err(format!("'{name:.200}' is not a valid name; {rule}")) }
+}
