@@ -78,19 +78,19 @@ pub fn run(args: &RestoreArgs) -> CommandResult {
             archive.path.display(),
             archive.manifest.created
         ));
-        if args.disaster_recovery && !args.dry_run {
+        if args.dry_run {
+            let (plan, problems) = deployer.plan_restore(&archive, &options, &[]).await?.into_single();
+            if !problems.is_empty() && !args.disaster_recovery {
+                return Err(DeployError::Refused(problems).into());
+            }
+            plan.notes.iter().chain(&problems).for_each(|note| deployer.reporter.notice(note));
+            return Ok((plan_text(&plan), if problems.is_empty() { DONE } else { FAILED }));
+        }
+        if args.disaster_recovery {
             let (recovered, data_error) = deployer.recover_disaster(&archive, &options, args.timeout).await?;
             return Ok(report(recovered, data_error));
         }
-        let (plan, problems) = deployer.plan_restore(&archive, &options, &[]).await?.into_single();
-        if !problems.is_empty() && !args.disaster_recovery {
-            return Err(DeployError::Refused(problems).into());
-        }
-        plan.notes.iter().chain(&problems).for_each(|note| deployer.reporter.notice(note));
-        if args.dry_run {
-            return Ok((plan_text(&plan), if problems.is_empty() { DONE } else { FAILED }));
-        }
-        Ok((launched_text(&deployer.apply(&plan, Some(&archive), args.timeout).await?), DONE))
+        Ok((launched_text(&deployer.restore(&archive, &options, args.timeout).await?), DONE))
     })
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::archive::Archive;
+use super::executor::Launched;
 use super::plan::Plan;
 use super::{DeployError, Deployer};
 pub use planner::{Decision, RestoreOptions, RestorePlan};
@@ -57,6 +58,41 @@ impl Deployer {
         )))
     }
 
+    /// Pulls the missing images, and plans again with those that are there.
+    async fn pull_and_plan(
+        &self,
+        plan: &Plan,
+        archive: &Archive,
+        options: &RestoreOptions,
+    ) -> Result<RestorePlan, DeployError> {
+        let mut failed_pulls = Vec::new();
+        for pull in &plan.pulls {
+            match self.pull(pull).await {
+                Err(DeployError::Failed(why)) => failed_pulls.push((pull.reference.clone(), why)),
+                other => other?,
+            }
+        }
+        self.plan_restore(archive, options, &failed_pulls).await
+    }
+
+    /// Restores all deployments or none.
+    pub async fn restore(
+        &self,
+        archive: &Arc<Archive>,
+        options: &RestoreOptions,
+        timeout: Duration,
+    ) -> Result<Vec<Launched>, DeployError> {
+        let (mut plan, mut problems) = self.plan_restore(archive, options, &[]).await?.into_single();
+        if problems.is_empty() && !plan.pulls.is_empty() {
+            (plan, problems) = self.pull_and_plan(&plan, archive, options).await?.into_single();
+        }
+        if !problems.is_empty() {
+            return Err(DeployError::Refused(problems));
+        }
+        plan.notes.iter().for_each(|note| self.reporter.notice(note));
+        self.apply(&plan, Some(archive), timeout).await
+    }
+
     /// Restores as many deployments as possible. Also returns the error of the data, if any.
     pub async fn recover_disaster(
         &self,
@@ -64,19 +100,9 @@ impl Deployer {
         options: &RestoreOptions,
         timeout: Duration,
     ) -> Result<(Vec<Recovered>, Option<DeployError>), DeployError> {
-        // The data is written through an image, so the plan is made again once the images are known to be there.
-        let mut failed_pulls = Vec::new();
-        for (_, decision) in self.plan_restore(archive, options, &[]).await?.deployments {
-            let Decision::Apply(plan) = decision else { continue };
-            for pull in plan.pulls {
-                match self.pull(&pull).await {
-                    Err(DeployError::Failed(why)) => failed_pulls.push((pull.reference, why)),
-                    other => other?,
-                }
-            }
-        }
+        let (first, _) = self.plan_restore(archive, options, &[]).await?.into_single();
         let RestorePlan { data, data_problems, deployments } =
-            self.plan_restore(archive, options, &failed_pulls).await?;
+            self.pull_and_plan(&first, archive, options).await?;
         let apply = async |plan: &Plan| {
             plan.notes.iter().for_each(|note| self.reporter.notice(note));
             self.apply(plan, Some(archive), timeout).await

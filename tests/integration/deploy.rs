@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::harness::services::{docker, host, podman};
+use crate::harness::services::{BUSYBOX, docker, host, podman};
 use crate::harness::site::Site;
 use crate::harness::{require_failpoints, wait_until, write_file};
 
@@ -211,7 +211,7 @@ fn images_are_pulled_with_stored_credentials_and_restored_by_digest() {
     write_file(dir, "registry.yaml", config);
     let mut registry = Command::new(host("MCPP_TEST_REGISTRY"));
     registry.args(["serve", "registry.yaml"]).current_dir(dir).stdout(Stdio::null()).stderr(Stdio::null());
-    let _registry = Registry(registry.spawn().unwrap());
+    let registry = Registry(registry.spawn().unwrap());
     wait_until("the registry", || TcpStream::connect(address).is_ok());
     // user:plum-secret
     write_file(
@@ -243,6 +243,13 @@ fn images_are_pulled_with_stored_credentials_and_restored_by_digest() {
         .assert_code(0)
         .assert_stderr_contains("@sha256:");
     assert_eq!(facts(&site.container()), before);
-    site.engine.cli(["tag", &image, &site.image()]);
+
+    // Without the registry, an image of the same name has to do.
+    drop(registry);
+    site.wipe();
+    site.engine.cli(["rmi", &image]);
+    site.mcpp("restore b.tar.gz").output().assert_code(1).assert_stderr_contains("cannot pull");
+    site.engine.cli(["tag", BUSYBOX, &image]);
+    site.mcpp("restore b.tar.gz").output().assert_code(0).assert_stderr_contains("another build");
     site.engine.cli(["rmi", &image]);
 }
