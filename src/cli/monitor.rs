@@ -20,7 +20,7 @@ use super::{CommandError, CommandResult, FAILED, fail, in_background, required_d
 use crate::engine::{self, EngineOptions};
 use crate::fleet::log_reader::docker_source;
 use crate::fleet::monitor::{self, MonitorOptions};
-use crate::metrics::self_metrics;
+
 use crate::plan::Plan;
 use crate::telemetry::{Progress, error_chain};
 
@@ -60,7 +60,7 @@ pub struct MonitorArgs {
 
 /// Runs until a signal arrives.
 pub fn run(args: &MonitorArgs) -> CommandResult {
-    self_metrics::record_start_time();
+    crate::event::time::process_start();
     args.engine.to_choice()?;
     let dir = required_data_dir(args.data_dir.as_deref())?;
     let (sender, receiver) = mpsc::channel();

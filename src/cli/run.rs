@@ -11,7 +11,6 @@ use super::{
     BAD_FILE, CommandError, CommandResult, DONE, UNDELIVERED, check, print_notice, required_data_dir,
 };
 use crate::config::source_files::SourceFile;
-use crate::metrics::self_metrics;
 use crate::plan::{self, CheckedPipeline, PipelineText, Plan};
 use api::RunningPipelines;
 use pipelines::PipelineStarter;
@@ -59,7 +58,7 @@ pub struct RunArgs {
 
 /// Runs until the sources end or a signal arrives.
 pub fn run(args: &RunArgs) -> CommandResult {
-    self_metrics::record_start_time();
+    crate::event::time::process_start();
     let (mut documents, plans) = load(&args.files)?;
     let keeps_state = args.data_dir.is_some() || !(args.once || args.dry_run);
     let data_dir = keeps_state.then(|| required_data_dir(args.data_dir.as_deref())).transpose()?;

@@ -1,5 +1,6 @@
 //! Timestamps as nanoseconds since the Unix epoch, with RFC 3339 parsing and formatting.
 
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chrono::{DateTime, Datelike, Timelike};
@@ -25,6 +26,17 @@ pub fn nanos(duration: Duration) -> Nanos {
 pub fn unix_now() -> Nanos {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_nanos()).unwrap_or(Nanos::MAX)
+}
+
+/// The time of the first call, which a long-running command makes when it starts.
+pub fn process_start() -> Nanos {
+    static STARTED: LazyLock<Nanos> = LazyLock::new(unix_now);
+    *STARTED
+}
+
+/// The system's current offset from UTC, in seconds.
+pub fn local_offset() -> i32 {
+    chrono::Local::now().offset().local_minus_utc()
 }
 
 /// Formats UTC timestamps, caching the last second.

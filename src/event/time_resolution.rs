@@ -126,7 +126,7 @@ impl DefaultZone {
         let name = std::env::var("TZ").ok().or_else(|| iana_time_zone::get_timezone().ok());
         match name.and_then(|name| name.trim_start_matches(':').parse().ok()) {
             Some(zone) => DefaultZone::Named(zone),
-            None => DefaultZone::Fixed(chrono::Local::now().offset().local_minus_utc()),
+            None => DefaultZone::Fixed(super::time::local_offset()),
         }
     }
 

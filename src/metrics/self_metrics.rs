@@ -2,10 +2,11 @@
 //!
 //! A branch's counters are read together at a batch boundary, so that they balance in every scrape.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use super::catalog::{MetricInfo, lookup};
 use super::{MetricLabel, MetricValue, MetricsSnapshot, Series};
+use crate::event::time::process_start;
 use crate::telemetry::health::SinkHealth;
 use crate::telemetry::receive_counters::RECEIVE;
 use crate::telemetry::{BranchSnapshot, Progress};
@@ -39,7 +40,7 @@ enum CounterReader {
 /// All internal metrics and their readers, in output order.
 const READERS: &[(&MetricInfo, CounterReader)] = &[
     (lookup("mcpp_build_info"), CounterReader::Process(|| 1.0)),
-    (lookup("mcpp_start_time_seconds"), CounterReader::Process(|| *STARTED)),
+    (lookup("mcpp_start_time_seconds"), CounterReader::Process(|| process_start() as f64 / 1e9)),
     (lookup("mcpp_pipeline_read_bytes_total"), CounterReader::Pipeline(|progress| progress.bytes.get())),
     (lookup("mcpp_pipeline_read_records_total"), CounterReader::Pipeline(|progress| progress.records.get())),
     (
@@ -140,13 +141,6 @@ const READERS: &[(&MetricInfo, CounterReader)] = &[
     ),
     (lookup("mcpp_spool_lost_events_total"), CounterReader::Health(|health| health.spool_lost.get() as f64)),
 ];
-
-static STARTED: LazyLock<f64> = LazyLock::new(|| crate::event::unix_now() as f64 / 1e9);
-
-/// Records the process start time.
-pub fn record_start_time() {
-    LazyLock::force(&STARTED);
-}
 
 /// Returns a snapshot of all internal metrics.
 pub fn snapshot(observed: &[ObservedPipeline]) -> MetricsSnapshot {

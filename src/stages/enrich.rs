@@ -4,7 +4,6 @@
 //! * Lookup files are read when the pipeline is checked, so errors in them are reported before it runs.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
 use serde_json::Value as Json;
 
@@ -12,9 +11,7 @@ use crate::config::{Diags, Settings};
 use crate::event::batch::is_core;
 use crate::event::escape::escape_into;
 use crate::event::partition::Origin;
-use crate::event::{
-    Batch, Cell, Column, Constant, Field, FieldType, Nanos, Presence, Schema, Value, unix_now,
-};
+use crate::event::{Batch, Cell, Column, Constant, Field, FieldType, Presence, Schema, Value, time};
 
 use super::fields::field_writer::FieldWriter;
 use super::{Map, Stage, StageKind, dedot};
@@ -125,7 +122,6 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
 }
 
 fn agent_fields(host: &str) -> Vec<(Field, Constant)> {
-    static STARTED: LazyLock<Nanos> = LazyLock::new(unix_now);
     let uuid = |text: &str| {
         let digits = format!("{:032x}", xxhash_rust::xxh3::xxh3_128(text.as_bytes()));
         [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &digits[part]).join("-")
@@ -136,7 +132,7 @@ fn agent_fields(host: &str) -> Vec<(Field, Constant)> {
         ("agent.name", host),
         ("agent.hostname", host),
         ("agent.id", &uuid(host)),
-        ("agent.ephemeral_id", &uuid(&format!("{host} {}", *STARTED))),
+        ("agent.ephemeral_id", &uuid(&format!("{host} {}", time::process_start()))),
     ];
     fields.map(|(name, value)| (Field::named(name), Constant::Text(value.into()))).into()
 }

@@ -24,7 +24,7 @@ fn failpoints() -> Vec<String> {
     // Network sink failpoints need such a sink. Reconnects are tested with a dedicated container engine, since the
     // shared one must keep running.
     let tested_elsewhere = |point: &String| {
-        let kinds = ["kafka-", "deliver-", "spool-", "notify-"];
+        let kinds = ["kafka-", "deliver-", "spool-", "notify-", "transaction-"];
         kinds.iter().any(|kind| point.starts_with(kind)) || point == "docker-engine-back"
     };
     found.into_iter().filter(|point| !tested_elsewhere(point)).collect()

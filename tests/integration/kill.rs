@@ -15,8 +15,9 @@ const SHUTDOWN_FAILPOINTS: &[&str] = &["lanes-done", "sinks-done"];
 fn failpoints() -> Vec<String> {
     let found = crate::harness::failpoints();
     // Container engine, Kafka and network sink failpoints are covered by tests/integration/docker_kill.rs, tests/integration/kafka.rs and
-    // tests/integration/delivery_kill.rs; those of notifications by tests/integration/notify_incidents.rs.
-    let elsewhere = ["docker-", "kafka-", "deliver-", "spool-", "notify-"];
+    // tests/integration/delivery_kill.rs; those of notifications by tests/integration/notify_incidents.rs, and
+    // those of transactions by tests/integration/deploy.rs.
+    let elsewhere = ["docker-", "kafka-", "deliver-", "spool-", "notify-", "transaction-"];
     found.into_iter().filter(|point| !elsewhere.iter().any(|prefix| point.starts_with(prefix))).collect()
 }
 
