@@ -1,0 +1,29 @@
+# Forward the node's pod logs to an HTTP server, and expose their tool metrics on port 9598.
+# kustomization.yaml sets LOGS_URL, and daemonset.yaml the other variables.
+name: kubernetes                      # positions are saved under this name
+memory: 64MiB                         # events in flight; keep it well below the container's limit
+
+sources:
+  pods:
+    container_files:
+      paths: ["/var/log/pods/*/*/*.log"]
+      exclude: ["/var/log/pods/${POD_NAMESPACE:-mcpp}_mcpp-*/mcpp/*"]   # mcpp's own log
+
+stages:
+  - parse: auto                       # find time, level, message and fields
+  - extract: tools                    # tool calls, errors and durations
+  - redact: {}                        # mask keys, tokens and passwords
+  - enrich:
+      labels: true                    # namespace, pod and container
+      fields: { node: "${NODE_NAME:-unknown}" }
+
+sinks:
+  logs:
+    http:
+      url: ${LOGS_URL:?set it in kustomization.yaml}
+      # auth: { bearer: "${LOGS_TOKEN}" }   # a key of the Secret mcpp
+      compression: gzip
+    spool: { max_size: 512MiB }       # buffer on the node's disk during outages
+  scrape:
+    stages: [ { metrics: { labels: [io.kubernetes.pod.namespace] } } ]
+    prometheus: { listen: "0.0.0.0:9598" }
