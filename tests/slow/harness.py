@@ -1,0 +1,144 @@
+"""The base class of the slow tests. Each test has its own name, HOME, network and images, and removes them."""
+
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+import uuid
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeVar
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parent.parent
+TOOLS = ROOT / "target/slow"
+MCPP = os.environ["MCPP"]
+BUSYBOX, FASTMCP, HAPROXY = "mcpp-test/busybox", "mcpp-test/fastmcp", "mcpp-test/haproxy"
+PYTHON = "/opt/fastmcp4/bin/python"
+# Seconds after which a wait fails. It only ends a test that hangs.
+PATIENCE = 600
+# Options of a network on which ports can be published, but servers cannot call out.
+NO_MASQUERADING = {"com.docker.network.bridge.enable_ip_masquerade": "false"}
+
+T = TypeVar("T")
+
+
+def run(*command: object, env: dict[str, str] | None = None, stdin: str = "") -> str:
+    """Returns the standard output of a command that must succeed."""
+    words = [str(word) for word in command]
+    done = subprocess.run(words, env=env, input=stdin, capture_output=True, text=True, timeout=PATIENCE, check=False)
+    if done.returncode != 0:
+        raise AssertionError(f"{' '.join(words)} exited with {done.returncode}:\n{done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def until(description: str, condition: Callable[[], T | None], patience: float = PATIENCE) -> T:
+    """Returns the condition's first true value."""
+    limit = time.monotonic() + patience
+    while not (value := condition()):
+        if time.monotonic() > limit:
+            raise AssertionError(f"waited {patience} s for {description}")
+        time.sleep(1)
+    return value
+
+
+def report(text: str) -> None:
+    """Prints a figure that decides nothing."""
+    print(f"\n    {text}", end=" ", file=sys.stderr, flush=True)
+
+
+def free_port() -> int:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return int(probe.getsockname()[1])
+
+
+def conda_program(name: str) -> str:
+    """Installs a program from conda-forge into target/, and returns its path."""
+    program = TOOLS / name / "bin" / name
+    if not program.exists():
+        run("micromamba", "create", "--quiet", "--yes", "--prefix", TOOLS / name, "--channel", "conda-forge", name)
+    return str(program)
+
+
+class Case(unittest.TestCase):
+    def setUp(self) -> None:
+        # A test that runs again inside the cluster keeps the name of its images.
+        self.name = os.environ.get("CLUSTER_TEST") or "slow" + uuid.uuid4().hex[:8]
+        self.network = f"{self.name}-net"
+        self.dir = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="mcpp-slow-")))
+        (self.dir / "home").mkdir()
+        self.env = {
+            name: value
+            for name, value in os.environ.items()
+            if not name.startswith(("MCPP_", "MCP_", "XDG_", "HOST_HOME")) and not name.lower().endswith("_proxy")
+        }
+        self.env.update(
+            HOME=str(self.dir / "home"),
+            MCP_CUSTOM_TEMPLATES_DIR=str(self.dir / "templates"),
+            MCP_PLATFORM_NETWORK_NAME=self.network,
+            MCPP_BALANCER_IMAGE=HAPROXY,
+        )
+
+    def mcpp(self, *arguments: object) -> str:
+        return run(MCPP, *arguments, env=self.env)
+
+    def write(self, name: str, text: str) -> Path:
+        path = self.dir / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+        return path
+
+    def image(self, role: str) -> str:
+        return f"localhost/{self.name}-{role}:1"
+
+    def build_image(self, role: str, dockerfile: str) -> str:
+        """Builds an image from the files in the test's directory `role`."""
+        # A label after FROM keeps tests from sharing layers, and marks the image's containers.
+        labelled = dockerfile.replace("\n", f"\nLABEL slow-test={self.name}\n", 1)
+        context = self.write(f"{role}/Dockerfile", labelled).parent
+        run("docker", "build", "--quiet", "--network=none", "--tag", self.image(role), context)
+        self.addCleanup(run, "docker", "rmi", self.image(role))
+        return self.image(role)
+
+    def build_server_image(self) -> str:
+        self.write("server/server.py", (HERE / "server.py").read_text())
+        return self.build_image(
+            "server",
+            f"FROM {FASTMCP}\nCOPY server.py /srv/\nENV FASTMCP_CHECK_FOR_UPDATES=off\nEXPOSE 8000\n"
+            f'CMD ["{PYTHON}", "/srv/server.py"]\n',
+        )
+
+    def create_network(self) -> None:
+        options = [f"--opt={name}={value}" for name, value in NO_MASQUERADING.items()]
+        run("docker", "network", "create", *options, self.network)
+        self.addCleanup(run, "docker", "network", "rm", self.network)
+        self.addCleanup(self.remove_containers)
+
+    def remove_containers(self) -> None:
+        filters = (f"label=mcpp.group={self.name}", f"label=slow-test={self.name}", f"network={self.network}")
+        ids = {one for each in filters for one in run("docker", "ps", "--all", "--quiet", "--filter", each).split()}
+        if ids:
+            run("docker", "rm", "--force", "--volumes", *ids)
+
+
+class ClusterCase(Case):
+    """Builds images with Docker, then runs the test in a second process, inside the namespaces of `cluster`."""
+
+    def build_images(self) -> list[str]:
+        raise NotImplementedError
+
+    def in_cluster(self, test: Callable[[], None]) -> None:
+        if "CLUSTER_TEST" in os.environ:
+            test()
+            return
+        pause = self.build_image("pause", f'FROM {BUSYBOX}\nCMD ["sleep", "2147483647"]\n')
+        archive = self.dir / "images.tar"
+        run("docker", "save", "--output", archive, pause, *self.build_images())
+        env = {**os.environ, "CLUSTER_TEST": self.name, "PAUSE_IMAGE": pause}
+        command = [str(HERE / "cluster"), str(archive), sys.executable, "-m", "unittest", "--quiet", self.id()]
+        status = subprocess.run(command, env=env, cwd=HERE, check=False).returncode
+        self.assertEqual(status, 0, "the test failed inside the cluster; see its output above")
