@@ -16,6 +16,7 @@ pub mod notify;
 pub mod promql;
 pub mod rule;
 mod rule_groups;
+pub mod scale_query;
 pub mod series_store;
 pub mod settings;
 pub mod status;

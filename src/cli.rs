@@ -30,6 +30,7 @@ mod progress;
 pub mod query;
 pub mod relay;
 pub mod restore;
+pub mod rollouts;
 mod rules_files;
 pub mod run;
 mod run_report;
@@ -147,8 +148,12 @@ enum CliCommand {
     Monitor(Box<monitor::MonitorArgs>),
     /// Show the current alerts, or check, test and export rules.
     Alerts(Box<alerts::AlertsArgs>),
-    /// Start a server from a template or an image, and wait until it answers.
+    /// Start a server or a group of replicas, and wait until it answers.
     Deploy(Box<deploy::DeployArgs>),
+    /// Give all of a group's traffic to its canary or its idle colour.
+    Promote(rollouts::PromoteArgs),
+    /// End a group's canary, or else return to its previous version.
+    Rollback(rollouts::RollbackArgs),
     /// Stop deployments gracefully.
     Stop(stop::StopArgs),
     /// Write the settings of deployments, and optionally their data, to an archive.
@@ -178,6 +183,8 @@ impl CliCommand {
             | CliCommand::List(_)
             | CliCommand::Metrics(_)
             | CliCommand::Doctor(_)
+            | CliCommand::Deploy(_)
+            | CliCommand::Promote(_)
             | CliCommand::AnalyzePerformance(_) => {
                 "warn,mcpp::sources=error,mcpp::engine=error,mcpp::stages=error"
             }
@@ -286,6 +293,8 @@ fn dispatch(cli: Cli) -> CommandResult {
         Some(CliCommand::Monitor(args)) => monitor::run(&args),
         Some(CliCommand::Alerts(args)) => alerts::run(&args),
         Some(CliCommand::Deploy(args)) => deploy::run(&args),
+        Some(CliCommand::Promote(args)) => rollouts::promote(&args),
+        Some(CliCommand::Rollback(args)) => rollouts::rollback(&args),
         Some(CliCommand::Stop(args)) => stop::run(&args),
         Some(CliCommand::Backup(args)) => backup::run(&args),
         Some(CliCommand::Restore(args)) => restore::run(&args),

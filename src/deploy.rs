@@ -3,6 +3,7 @@
 //! * Deciding changes nothing. [`new_deployment`] and [`restore`] turn a request and the [`engine_state`] into a
 //!   [`plan::Plan`], which a dry run prints.
 //! * The [`executor`] applies a plan in one [`transaction`]: after a failure, Ctrl-C or a kill, every step is undone.
+//! * A [`group`] has replicas behind a balancer, and plans of its own. [`render`] writes files for other programs instead.
 //! * Data is never overwritten in place. A restore fills a new directory or volume, and keeps the old one.
 //!
 //! The data path does not use this module.
@@ -13,6 +14,8 @@ mod config_schema;
 pub mod configuration;
 pub mod engine_state;
 pub mod executor;
+pub mod group;
+pub mod group_lock;
 pub mod host;
 pub mod image;
 mod journal;
@@ -21,7 +24,8 @@ pub mod manifest;
 mod mount_data;
 pub mod new_deployment;
 pub mod plan;
-mod readiness;
+pub mod readiness;
+pub mod render;
 pub mod restore;
 pub mod secrets;
 pub mod spec;
@@ -37,7 +41,7 @@ use tokio::sync::watch;
 use crate::platform::{Client, ClientError};
 
 /// Why a command did not finish.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum DeployError {
     /// The request cannot be carried out, for each of these reasons. Nothing was changed.
     #[error("{}", .0.join("; "))]
@@ -53,6 +57,9 @@ pub enum DeployError {
         /// Its last log lines.
         log: Vec<String>,
     },
+    /// Another command has this group's lock.
+    #[error("another command is changing the group {0}; wait until it has ended")]
+    Busy(String),
     /// A signal arrived.
     #[error("interrupted")]
     Interrupted,
@@ -106,9 +113,23 @@ pub struct Deployer {
     pub reporter: Arc<dyn Reporter>,
     /// Becomes `true` when the command has to end.
     pub stop: watch::Receiver<bool>,
+    /// Whether it works for a monitor. It then yields to other commands, and keeps no journal: a group's state reveals
+    /// the leftovers of a kill.
+    pub is_unattended: bool,
 }
 
 impl Deployer {
+    /// A deployer for work on existing groups, which needs no file of the host, and ignores signals.
+    pub fn for_groups(client: Client, reporter: Arc<dyn Reporter>, is_unattended: bool) -> Deployer {
+        let stop = watch::channel(false).1;
+        Deployer { client, host: host::Host::default(), reporter, stop, is_unattended }
+    }
+
+    /// A failure that a container's last log lines may explain.
+    async fn with_log(&self, container: &str, why: String) -> DeployError {
+        DeployError::NotReady { why, log: self.client.last_lines(container, readiness::LOG_LINES).await }
+    }
+
     /// Cancels `work` at a signal. Requests that create something must not be cancelled, since their result would be
     /// unknown.
     async fn interruptible<T>(
@@ -121,6 +142,14 @@ impl Deployer {
             Ok(_) = stop.wait_for(|stop| *stop) => Err(DeployError::Interrupted),
             done = work => done,
         }
+    }
+
+    async fn pause(&self, time: std::time::Duration) -> Result<(), DeployError> {
+        self.interruptible(async {
+            tokio::time::sleep(time).await;
+            Ok(())
+        })
+        .await
     }
 
     fn check_interrupted(&self) -> Result<(), DeployError> {

@@ -4,6 +4,7 @@ pub mod benchmark;
 pub mod command_flags;
 pub mod data_dirs;
 pub mod exporter;
+pub mod group_calls;
 pub mod health_tracker;
 pub mod log_reader;
 pub mod monitor;

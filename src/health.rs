@@ -4,6 +4,7 @@
 //! [`Severity`] maps a finding to the words of `mcpp status`, the metrics, the dashboard and the alerts.
 //! `docs/health.md` states the rules.
 
+pub mod canary;
 pub mod container_metrics;
 mod container_rules;
 pub mod containers;
@@ -13,8 +14,10 @@ pub mod disk_rules;
 mod engine_poll;
 mod facts;
 mod finding;
+mod group_rules;
 mod outages;
 mod restarts;
+pub mod scaling;
 mod settings;
 mod state;
 #[cfg(test)]

@@ -11,6 +11,7 @@ pub mod deployment;
 pub mod discovery;
 pub mod docker_context;
 pub mod events;
+pub mod group;
 mod lenient;
 pub mod liveness;
 pub mod mcp;

@@ -38,6 +38,8 @@ pub(super) enum DefaultRule {
     /// The part of `Blind` that applies with `defaults: false`.
     ReceiverFailing,
     OutOfMemory,
+    ReplicasMissing,
+    CanaryFailing,
     /// The part of `HealthCritical` that applies without `actions`.
     HealthCheck,
     HealthCritical,
@@ -68,6 +70,8 @@ impl DefaultRule {
                 // A file that turns off the rules about failed containers gets no others in their place.
                 all.out_of_memory.unwrap_or(all.crash_loop.get().is_some()).then_some(Self::OutOfMemory),
                 all.down.get().filter(|_| actions.is_none()).map(|_| Self::HealthCheck),
+                all.replicas_missing.unwrap_or(all.down.get().is_some()).then_some(Self::ReplicasMissing),
+                all.canary_failing.unwrap_or(all.down.get().is_some()).then_some(Self::CanaryFailing),
                 all.not_answering.get().map(Self::NotAnswering),
                 all.tool_failing.get().map(Self::ToolFailing),
                 all.slower.get().map(Self::Slower),
@@ -99,6 +103,8 @@ impl DefaultRule {
             Self::CoverageLost(_) => "coverage_lost",
             Self::Blind(_) | Self::ReceiverFailing => "mcpp_blind",
             Self::OutOfMemory => "out_of_memory",
+            Self::ReplicasMissing => "replicas_missing",
+            Self::CanaryFailing => "canary_failing",
             Self::HealthCheck | Self::HealthCritical => "health_critical",
             Self::HealthWarning => "health_warning",
             Self::RestartsExhausted => "restarts_exhausted",
@@ -130,7 +136,11 @@ impl DefaultRule {
             }
             Self::NotAnswering(_) | Self::HealthCritical => hang,
             Self::Blind(_) | Self::ReceiverFailing => blind::detection_time(alert),
-            Self::Down(_) | Self::HealthCheck | Self::LogDisk => 0,
+            Self::Down(_)
+            | Self::HealthCheck
+            | Self::LogDisk
+            | Self::ReplicasMissing
+            | Self::CanaryFailing => 0,
             // These compare with the lost history, so only a call ends them.
             Self::Silent(_) | Self::CoverageLost(_) => {
                 let history = facts.state.history.services.get(&Service::from_labels(&alert.labels));
@@ -166,6 +176,8 @@ impl DefaultRule {
             Self::Slower(_)
             | Self::CoverageLost(_)
             | Self::LogDisk
+            | Self::ReplicasMissing
+            | Self::CanaryFailing
             | Self::Blind(_)
             | Self::ReceiverFailing => None,
             _ => deployments::resolution(self, instance, facts),

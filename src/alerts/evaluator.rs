@@ -23,7 +23,9 @@ use super::handoff::Parcel;
 use super::instances::{Instance, Instances, Round, Transition};
 use super::known_metrics::{is_polled, uses_log_clock};
 use super::notify::ReceiverFailure;
+use super::promql::Query;
 use super::rule::Rule;
+use super::scale_query;
 use super::series_store::{Retention, SeriesStore};
 use super::settings::FailureAction;
 use super::tool_series;
@@ -34,6 +36,7 @@ use crate::event::{MINUTE, Nanos, SECOND, nanos};
 use crate::health::{EnginePoll, Facts, HealthSettings, HealthState, container_metrics};
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
+use crate::platform::group::{GroupStatus, ScaleTrigger, managed_groups};
 use crate::platform::status_collector::DeploymentStatus;
 use crate::telemetry::read_counters::GapCause;
 
@@ -94,6 +97,8 @@ pub struct Decisions {
     pub transitions: Vec<Transition>,
     /// Containers to restart once the state is saved.
     pub restarts: Vec<Restart>,
+    /// Whether each scale trigger in PromQL holds, by the index of its engine and the name of its group.
+    pub scale_queries: BTreeMap<(usize, String), bool>,
 }
 
 /// The state that survives a restart of mcpp. Times are 0 before their first event.
@@ -180,17 +185,37 @@ pub struct Evaluator {
     observed_since: Nanos,
     /// The latest time and the text of each problem.
     problems: BTreeMap<String, (Nanos, String)>,
+    /// The scale triggers of the polled groups, by their text.
+    scale_queries: BTreeMap<String, Query>,
+}
+
+/// How long each series is needed for these queries.
+fn retention<'a>(queries: impl Iterator<Item = &'a Query>) -> Retention {
+    let mut retention = Retention::new();
+    queries.for_each(|query| query.extend_retention(&mut retention));
+    // A rule on the log clock reads wall-clock series in the past.
+    let margin = Duration::from_nanos((MAX_LAG + MAX_WAIT).unsigned_abs());
+    retention.values_mut().for_each(|time| *time += margin);
+    retention
+}
+
+/// The groups with a scale trigger in PromQL, each with the index of its engine and the trigger's text.
+fn scaled_groups(seen: &Observations) -> impl Iterator<Item = (usize, &GroupStatus, &String)> {
+    let statuses =
+        seen.engines.iter().enumerate().flat_map(|(at, poll)| poll.statuses.iter().map(move |one| (at, one)));
+    statuses.filter(|(_, one)| one.deployment.is_balancer()).filter_map(|(at, one)| {
+        let group = one.group.as_deref()?;
+        let ScaleTrigger::Query(text) = group.state.policy.as_ref()?.scale_trigger.as_ref()? else {
+            return None;
+        };
+        Some((at, group, text))
+    })
 }
 
 impl Evaluator {
     /// Continues from `state`, without the alerts of rules that were removed. `host` becomes a label.
     pub fn new(config: Arc<AlertsConfig>, mut state: EvaluatorState, host: Option<String>) -> Evaluator {
-        let mut retention = Retention::new();
-        config.rules.iter().filter_map(Rule::query).for_each(|query| query.extend_retention(&mut retention));
-        // A rule on the log clock reads wall-clock series in the past.
-        let margin = Duration::from_nanos((MAX_LAG + MAX_WAIT).unsigned_abs());
-        retention.values_mut().for_each(|time| *time += margin);
-        state.store.set_retention(retention);
+        state.store.set_retention(retention(config.rules.iter().filter_map(Rule::query)));
         let (mut names, mut defaults) = (config.rule_names(), config.default_rules());
         if config.defaults.get().is_none() && names.insert(DefaultRule::ReceiverFailing.name()) {
             defaults.push(DefaultRule::ReceiverFailing);
@@ -217,6 +242,7 @@ impl Evaluator {
             unobserved: Unobserved::default(),
             observed_since: 0,
             problems: BTreeMap::new(),
+            scale_queries: BTreeMap::new(),
         }
     }
 
@@ -255,10 +281,55 @@ impl Evaluator {
         self.state.gaps.extend(seen.gaps.iter().map(|(cause, log)| (*cause, (seen.now, log.clone()))));
         self.observe_containers(seen);
         let mut decisions = Decisions { restarts: self.decide_restarts(seen), ..Decisions::default() };
+        self.load_scale_queries(seen);
         self.sample_gauges(seen);
         self.advance_log_clock(seen, &mut decisions.transitions);
         decisions.transitions.extend(self.evaluate(Pass::Wall, seen.now, seen));
+        let holds = |(at, group, text): (usize, &GroupStatus, &String)| {
+            Some((
+                (at, group.name.clone()),
+                self.scale_query_holds(group, self.scale_queries.get(text)?, seen.now)?,
+            ))
+        };
+        decisions.scale_queries = scaled_groups(seen).filter_map(holds).collect();
         decisions
+    }
+
+    /// Compiles the groups' triggers, and keeps their series. A poll may miss a group, so its series stay for a while.
+    fn load_scale_queries(&mut self, seen: &Observations) {
+        let texts: BTreeSet<&String> = scaled_groups(seen).map(|(.., text)| text).collect();
+        if texts.iter().any(|text| !self.scale_queries.contains_key(*text)) {
+            self.scale_queries = texts
+                .into_iter()
+                .filter_map(|text| Some((text.clone(), scale_query::compile(text).ok()?)))
+                .collect();
+            let queries = self.config.rules.iter().filter_map(Rule::query).chain(self.scale_queries.values());
+            self.state.store.set_retention(retention(queries));
+        }
+    }
+
+    /// Whether a trigger has a result that is not about another template; `None` if it cannot be evaluated.
+    fn scale_query_holds(&self, group: &GroupStatus, query: &Query, wall_clock: Nanos) -> Option<bool> {
+        let on_log_clock = query.selectors().iter().any(|one| uses_log_clock(&one.metric));
+        let now = if on_log_clock { self.state.log_clock } else { wall_clock };
+        let (store, enrich) = (&self.state.store, &|labels: &Labels| self.enrich(labels));
+        let input = RuleInput {
+            now,
+            store,
+            store_time: now + self.state.store_offset,
+            events: &self.state.events,
+            enrich,
+        };
+        let is_own =
+            |labels: Labels| labels.get("template").is_none_or(|template| *template == group.state.template);
+        Some(input.samples(query).ok()?.iter().any(|sample| is_own(self.enrich(&sample.labels))))
+    }
+
+    /// The series that rules and scale triggers read.
+    fn metrics(&self) -> impl Iterator<Item = &str> {
+        let of_triggers =
+            self.scale_queries.values().flat_map(Query::selectors).map(|one| one.metric.as_str());
+        self.config.rules.iter().flat_map(Rule::metrics).chain(of_triggers)
     }
 
     /// The windows that the log clock has not reached. A backtest puts its recording here.
@@ -322,7 +393,9 @@ impl Evaluator {
             return Vec::new();
         };
         let (mut budgets, mut restarts) = (Vec::new(), Vec::new());
-        for (one, health) in self.facts(seen.now, seen).health() {
+        // A group's keeper replaces its containers.
+        let all = self.facts(seen.now, seen).health().into_iter();
+        for (one, health) in all.filter(|(one, _)| managed_groups([&one.status.deployment]).is_empty()) {
             let (mut budget, is_failing) = (one.record.budget, one.needs_restart());
             // A slow health check must not count as a recovery.
             let is_known = one.status.deployment.details.is_some() && (is_failing || !one.is_unconfirmed());
@@ -344,7 +417,7 @@ impl Evaluator {
     }
 
     fn sample_gauges(&mut self, seen: &Observations) {
-        if self.config.rules.iter().flat_map(Rule::metrics).all(uses_log_clock) {
+        if self.metrics().all(uses_log_clock) {
             return;
         }
         let mut all = tool_series::gauges(&self.state.health.activity);
@@ -397,6 +470,7 @@ impl Evaluator {
 
     /// Moves the log clock to `time`, and applies the windows up to it. A late event counts in its own window.
     pub(super) fn close_windows(&mut self, time: Nanos) {
+        let needs_counters = self.metrics().any(uses_log_clock);
         let state = &mut self.state;
         let late = std::mem::replace(&mut state.log_clock, time) - MAX_COUNTER_DELAY;
         if let Some((_, emitter)) = state.upcoming.traffic.first().filter(|(end, _)| *end <= late) {
@@ -417,7 +491,7 @@ impl Evaluator {
             state.events.entry(condition.fingerprint).or_default().expire(time - condition.within);
         }
         state.health.advance(time, &self.settings);
-        if self.config.rules.iter().flat_map(Rule::metrics).any(uses_log_clock) {
+        if needs_counters {
             state
                 .store
                 .append_from_zero(time + state.store_offset, &tool_series::counters(&state.health.activity));

@@ -99,6 +99,7 @@ fn difference(rule: DefaultRule) -> Option<&'static str> {
         DefaultRule::HealthCheck => "also fires for a crash loop or a hang",
         DefaultRule::CoverageLost(_) => "also fires without traffic",
         DefaultRule::LogDisk => "omitted; use node_exporter's file system metrics",
+        DefaultRule::ReplicasMissing | DefaultRule::CanaryFailing => "omitted; only mcpp reads groups",
         DefaultRule::RestartsExhausted => "omitted; only mcpp restarts containers",
         _ => return None,
     })
@@ -160,7 +161,11 @@ fn translate(rule: DefaultRule) -> Vec<ExportedRule> {
             ("warning", "mcp_deployment_status == 0.5".to_owned(), Duration::from_secs(60), "health warning")
         }
         DefaultRule::Blind(limits) => return blind(limits),
-        DefaultRule::LogDisk | DefaultRule::RestartsExhausted | DefaultRule::ReceiverFailing => {
+        DefaultRule::LogDisk
+        | DefaultRule::RestartsExhausted
+        | DefaultRule::ReceiverFailing
+        | DefaultRule::ReplicasMissing
+        | DefaultRule::CanaryFailing => {
             return Vec::new();
         }
     };

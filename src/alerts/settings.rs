@@ -214,6 +214,10 @@ pub struct DefaultRules {
     pub(super) down: Toggle<Down>,
     /// A running server was recently killed for lack of memory. By default it is on if `crash_loop` is.
     pub(super) out_of_memory: Option<bool>,
+    /// A group has lacked live replicas for a minute. By default it is on if `down` is.
+    pub(super) replicas_missing: Option<bool>,
+    /// A canary was taken out of traffic. By default it is on if `down` is.
+    pub(super) canary_failing: Option<bool>,
     pub(super) not_answering: Toggle<NotAnswering>,
     pub(super) tool_failing: Toggle<ToolFailing>,
     pub(super) slower: Toggle<Slower>,

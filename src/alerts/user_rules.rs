@@ -55,7 +55,7 @@ impl RuleInput<'_> {
         Ok(samples.into_iter().map(|sample| (sample.labels, sample.value)).collect())
     }
 
-    fn samples(&self, query: &Query) -> Result<Vec<Sample>, EvalError> {
+    pub fn samples(&self, query: &Query) -> Result<Vec<Sample>, EvalError> {
         query.eval_with(self.store, self.store_time, &|deployment| {
             let mut labels = (self.enrich)(&[("deployment".to_owned(), deployment.to_owned())].into());
             labels.retain(|name, _| !deployment.is_empty() && DEPLOYMENT_LABELS.contains(&name.as_str()));

@@ -1,4 +1,4 @@
-//! What `deploy`, `backup` and `restore` share: their runtime, notices, progress, plans and errors.
+//! What the commands that change deployments share: their runtime, notices, progress, plans and errors.
 //!
 //! Every text passes [`secrets::mask`].
 
@@ -10,10 +10,10 @@ use tokio::sync::watch;
 
 use super::engine_flags::{self, EngineFlags};
 use super::{CommandError, CommandResult, FAILED, INTERRUPTED, fail, print, print_notice, signals};
-use crate::deploy::executor::Launched;
 use crate::deploy::host::Host;
 use crate::deploy::limits::format_cpus;
 use crate::deploy::plan::Plan;
+use crate::deploy::readiness::Launched;
 use crate::deploy::secrets::{self, mask, mask_value};
 use crate::deploy::spec::{ContainerSpec, Readiness};
 use crate::deploy::{DeployError, Deployer, Reporter};
@@ -25,7 +25,7 @@ const MAX_LINE_CHARS: usize = 500;
 
 /// Prints notices to stderr, with a progress bar below the last one if that is a terminal.
 #[derive(Default)]
-struct Terminal(Mutex<Option<ProgressBar>>);
+pub(super) struct Terminal(Mutex<Option<ProgressBar>>);
 
 impl Terminal {
     fn clear(&self) {
@@ -64,7 +64,7 @@ pub(super) fn run(
         let host = Host::current(client.address().is_local()).map_err(|why| fail(&why))?;
         let (sender, stop) = watch::channel(false);
         signals::listen(sender, INTERRUPTED)?;
-        let deployer = Deployer { client, host, reporter: terminal.clone(), stop };
+        let deployer = Deployer { client, host, reporter: terminal.clone(), stop, is_unattended: false };
         if !is_dry_run {
             deployer.recover().await;
         }
@@ -83,6 +83,7 @@ impl From<DeployError> for CommandError {
                 CommandError::new(FAILED, reasons.iter().map(|reason| mask(reason)))
             }
             DeployError::Failed(why) => fail(&mask(&why)),
+            DeployError::Busy(_) => fail(&mask(&error.to_string())),
             DeployError::Interrupted => {
                 CommandError::new(INTERRUPTED, ["interrupted; unfinished changes are undone"])
             }
@@ -100,8 +101,8 @@ pub(super) fn launched_text(all: &[Launched]) -> String {
     all.iter().map(|one| mask(&format!("{} {}", one.name, one.state)) + "\n").collect()
 }
 
-/// The output of `--dry-run`.
-pub(super) fn plan_text(plan: &Plan) -> String {
+/// The output of `--dry-run`. `later` are the steps after the containers have started.
+pub(super) fn plan_text(plan: &Plan, later: &[String]) -> String {
     let mut steps = Vec::from_iter(plan.pulls.iter().map(|pull| format!("pull {}", pull.reference)));
     steps.extend(plan.networks.keys().map(|name| format!("create the network {name}")));
     steps.extend(plan.volumes.keys().map(|name| format!("create the volume {name}")));
@@ -125,6 +126,7 @@ pub(super) fn plan_text(plan: &Plan) -> String {
         let verb = if spec.readiness == Readiness::Created { "create" } else { "start" };
         text += &format!("{verb} {}\n{}", spec.name, pairs(container_rows(spec, plan), "  "));
     }
+    text.extend(later.iter().map(|step| mask(step) + "\n"));
     text + "This is a dry run: nothing was changed.\n"
 }
 

@@ -1,23 +1,31 @@
-//! `mcpp deploy`: starts a server from a template or an image.
+//! `mcpp deploy`: starts a server or a group from a template or an image, or renders it as a file.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use serde_json::Value;
 
 use super::changes::{self, launched_text, plan_text};
 use super::engine_flags::{EngineBackend, EngineFlags};
-use super::status::parse_seconds;
-use super::{CommandError, CommandResult, DONE, existing_data_dir, fail, print_notice, usage};
+use super::rollouts::RolloutFlags;
+use super::{
+    BAD_FILE, CommandError, CommandResult, DONE, check, existing_data_dir, fail, print, print_notice, usage,
+};
+use crate::deploy::Deployer;
 use crate::deploy::configuration::{self, ConfigValues};
+use crate::deploy::group::ha_config::{self, HaConfig};
+use crate::deploy::group::{GroupRequest, MAX_REPLICAS, Strategy, split_colour};
+use crate::deploy::host::Host;
 use crate::deploy::limits::NANO_CPU_STEP;
 use crate::deploy::new_deployment::{DeployRequest, template_name_of};
+use crate::deploy::render::{RenderTarget, Rendered, render};
+use crate::deploy::secrets::mask;
 use crate::deploy::spec::{Limits, check_name};
 use crate::deploy::template::TemplateDirs;
 use crate::fleet::trends;
 use crate::output::human::blank_controls;
+use crate::plan::files::read_file;
 use crate::platform::deployment::parse_size;
 
 const EXAMPLES: &str = "\
@@ -25,9 +33,16 @@ Examples:
   mcpp deploy demo --config hello_from=mcpp --dry-run
   mcpp deploy demo --memory 512m --cpu 0.5 --optimize
   mcpp deploy --image example.com/search:2 --name search --port 8000 --env API_TOKEN
+  mcpp deploy demo --strategy rolling --instances 3
+  mcpp deploy demo --name demo-green
+  mcpp deploy demo --canary 10%
+  mcpp deploy demo --ha-config ha-config.yaml --render kubernetes
 
 Templates come from $MCP_CUSTOM_TEMPLATES_DIR, then from an installed mcp-platform. The command ends when the server
 answers tools/list. Otherwise it shows the last log lines, removes what it made, and exits with 1.";
+
+/// The balancer's image, unless `MCPP_BALANCER_IMAGE` names another.
+const BALANCER_IMAGE: &str = "docker.io/library/haproxy:3.0";
 
 /// The smallest memory limit that Docker accepts.
 const MIN_MEMORY: u64 = 6 << 20;
@@ -42,7 +57,7 @@ pub struct DeployArgs {
     /// Run this image instead of the template's. It needs no template.
     #[arg(long)]
     image: Option<String>,
-    /// Name the container. Default: mcp-TEMPLATE-DATE-TIME-ID.
+    /// Name the container or the group. GROUP-blue or GROUP-green is a colour of a group.
     #[arg(long, value_parser = check_name)]
     name: Option<String>,
     /// Read the template's settings from a JSON or YAML file.
@@ -60,10 +75,11 @@ pub struct DeployArgs {
     /// Mount paths of the host: '{"HOST": "INSIDE"}' or '["PATH"]'. Add `:ro` to INSIDE for a read-only mount.
     #[arg(long, short, value_name = "JSON", value_parser = parse_volumes)]
     volumes: Vec<VolumeList>,
-    /// Publish the port on this address of the host.
-    #[arg(long = "host", value_name = "IP", default_value = "0.0.0.0", value_parser = parse_address)]
-    address: IpAddr,
-    /// Publish the server on this port. PORT:INSIDE also names the port on which it listens. Default: the template's.
+    /// Publish the port on this address of the host. Default: the group's, else 0.0.0.0.
+    #[arg(long = "host", value_name = "IP", value_parser = parse_address)]
+    address: Option<IpAddr>,
+    /// Publish the server on this port. PORT:INSIDE also names the port on which it listens. Default: the group's,
+    /// else the template's.
     #[arg(long, short, value_name = "PORT[:INSIDE]", value_parser = parse_ports)]
     port: Option<(u16, Option<u16>)>,
     /// Use this transport instead of the template's: http, streamable-http or sse.
@@ -87,18 +103,58 @@ pub struct DeployArgs {
     /// Fail instead of pulling a missing image.
     #[arg(long)]
     no_pull: bool,
-    /// Wait this long for the server to answer.
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_seconds)]
-    timeout: Duration,
-    /// Print the plan, and change nothing.
-    #[arg(long, short = 'x')]
-    dry_run: bool,
+    #[command(flatten)]
+    rollout: RolloutFlags,
     /// Container engine address, which other commands take as --host.
     #[arg(long = "engine", value_name = "ADDRESS")]
     host: Option<String>,
     /// Use only this kind of container engine.
     #[arg(long, value_enum)]
     backend: Option<EngineBackend>,
+    /// Print a file for this program, and change nothing.
+    #[arg(long, value_enum, conflicts_with_all = ["canary", "dry_run"])]
+    render: Option<RenderFlag>,
+    #[command(flatten)]
+    group: GroupFlags,
+}
+
+/// The flags that make a group.
+#[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Groups")]
+struct GroupFlags {
+    /// Run replicas behind a balancer, and replace them without losing a call: rolling.
+    #[arg(long, value_parser = parse_strategy)]
+    strategy: Option<String>,
+    /// Run this many replicas. Default: the group's, else 1.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_REPLICAS)))]
+    instances: Option<u16>,
+    /// Give one more replica, with this version, a share of the new sessions: 10%.
+    #[arg(long, value_name = "PERCENT", value_parser = parse_percent, conflicts_with_all = ["strategy", "instances", "ha_config"])]
+    canary: Option<f64>,
+    /// Balance, scale and repair the replicas as this YAML file says. `mcpp monitor` has to run.
+    #[arg(long, value_name = "FILE")]
+    ha_config: Option<PathBuf>,
+    /// Deploy a version that removes a tool in use, or a canary with other protocol versions.
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum RenderFlag {
+    /// Deployment, Service, autoscaler and disruption budget.
+    Kubernetes,
+    /// A file for `docker compose`.
+    Compose,
+}
+
+fn parse_strategy(text: &str) -> Result<String, String> {
+    let others = "write rolling; for the others, use --canary 10% or --name GROUP-blue";
+    if text == "rolling" { Ok(text.to_owned()) } else { Err(others.to_owned()) }
+}
+
+fn parse_percent(text: &str) -> Result<f64, String> {
+    let percent = text.strip_suffix('%').unwrap_or(text).trim().parse().ok();
+    percent.filter(|percent| (1.0..=99.0).contains(percent)).ok_or_else(|| "write 1% to 99%".to_owned())
 }
 
 /// Paths of the host, each with its path inside.
@@ -201,7 +257,9 @@ impl DeployArgs {
             name: self.name.clone(),
             values,
             volumes: self.volumes.concat(),
-            address: Some(self.address.to_string())
+            address: self
+                .address
+                .map(|address| address.to_string())
                 .filter(|address| address != "0.0.0.0")
                 .unwrap_or_default(),
             port: self.port.map(|(host, _)| host),
@@ -211,29 +269,102 @@ impl DeployArgs {
             network: network.map_err(|why| failed(format!("MCP_PLATFORM_NETWORK_NAME: {why}")))?,
             limits: Limits { memory: self.memory, nano_cpus: self.cpu },
             may_pull: !self.no_pull,
+            balancer_replaces: None,
         })
     }
+
+    /// Returns `None` for a plain deployment.
+    fn to_group_request(&self, template: &str) -> Result<Option<GroupRequest>, CommandError> {
+        let GroupFlags { strategy, instances, canary, ha_config, .. } = &self.group;
+        let name = self.name.as_deref().unwrap_or(template);
+        let is_rolling = strategy.is_some() || instances.is_some();
+        let colour = self.name.as_deref().and_then(split_colour);
+        if colour.is_some() && (is_rolling || canary.is_some() || ha_config.is_some()) {
+            return Err(usage(&format!(
+                "{name} is a colour, which is one container; name the group without it"
+            )));
+        }
+        let strategy = match (colour, canary, ha_config.as_deref().map(read_ha_config).transpose()?) {
+            (Some(_), ..) => Strategy::Colour(name.to_owned()),
+            (_, Some(percent), _) => Strategy::Canary(*percent),
+            (.., Some(HaConfig { has_balancer: false, .. })) if is_rolling => {
+                return Err(usage(
+                    "--strategy and --instances need the load balancer; enable it in the file",
+                ));
+            }
+            (.., Some(HaConfig { has_balancer: false, .. })) => {
+                print_notice(
+                    "without a load balancer this is a plain deployment, and `failover` has no effect",
+                );
+                return Ok(None);
+            }
+            (.., None) if !is_rolling => return Ok(None),
+            (.., config) => {
+                Strategy::Rolling { instances: *instances, policy: config.map(|config| config.policy) }
+            }
+        };
+        let image = std::env::var("MCPP_BALANCER_IMAGE").ok().filter(|image| !image.is_empty());
+        Ok(Some(GroupRequest {
+            name: check_name(colour.unwrap_or(name)).map_err(|why| usage(&why))?,
+            strategy,
+            has_address: self.address.is_some(),
+            balancer_image: image.unwrap_or_else(|| BALANCER_IMAGE.to_owned()),
+        }))
+    }
+}
+
+fn read_ha_config(path: &Path) -> Result<HaConfig, CommandError> {
+    let file = read_file(path).map_err(|error| fail(&check::describe(&error)))?;
+    let (config, report) = ha_config::parse(&file.name, &file.text);
+    check::print_report(&report);
+    config.ok_or(CommandError::reported(BAD_FILE))
 }
 
 /// Plans the deployment, and prints or applies the plan.
 pub fn run(args: &DeployArgs) -> CommandResult {
     let request = args.to_request()?;
-    changes::run(
-        &EngineFlags { host: args.host.clone(), backend: args.backend },
-        args.dry_run,
-        async |deployer| {
-            let mut plan = deployer.plan_deployment(&request).await?;
-            if !args.dry_run && !plan.pulls.is_empty() {
-                // The image names its port, and the engine may change during a long pull.
-                deployer.pull_all(&plan).await?;
-                plan = deployer.plan_deployment(&request).await?;
-            }
-            plan.notes.iter().for_each(|note| deployer.reporter.notice(note));
-            let output = match args.dry_run {
-                true => plan_text(&plan),
-                false => launched_text(&deployer.apply(&plan, None, args.timeout).await?),
-            };
-            Ok((output, DONE))
-        },
-    )
+    let group = args.to_group_request(&request.template_name)?;
+    if let Some(target) = args.render {
+        let target = match target {
+            RenderFlag::Kubernetes => RenderTarget::Kubernetes,
+            RenderFlag::Compose => RenderTarget::Compose,
+        };
+        let host = Host::current(false).map_err(|why| fail(&why))?;
+        let Rendered { text, notes } = render(target, &request, group.as_ref(), &host, args.rollout.drain)?;
+        notes.iter().for_each(|note| print_notice(&mask(note)));
+        return Ok(print(&text));
+    }
+    let (engine, flags) = (EngineFlags { host: args.host.clone(), backend: args.backend }, &args.rollout);
+    changes::run(&engine, flags.dry_run, async |deployer| {
+        let Some(wanted) = &group else { return deploy_plain(deployer, &request, flags).await };
+        if !flags.dry_run {
+            // A long pull must not hold the lock.
+            let group = deployer.find_group(&wanted.name).await?;
+            deployer
+                .pull_all(&deployer.plan_version(&request, wanted, group.as_ref()).await?.changes)
+                .await?;
+        }
+        let (group, lock) = flags.open(deployer, &wanted.name).await?;
+        let rollout = deployer.plan_version(&request, wanted, group.as_ref()).await?;
+        flags.finish(deployer, &engine.to_choice()?, (rollout, lock), args.group.force).await
+    })
+}
+
+async fn deploy_plain(
+    deployer: &Deployer,
+    request: &DeployRequest,
+    flags: &RolloutFlags,
+) -> Result<(String, u8), CommandError> {
+    let mut plan = deployer.plan_deployment(request).await?;
+    if !flags.dry_run && !plan.pulls.is_empty() {
+        // The image names its port, and the engine may change during a long pull.
+        deployer.pull_all(&plan).await?;
+        plan = deployer.plan_deployment(request).await?;
+    }
+    plan.notes.iter().for_each(|note| deployer.reporter.notice(note));
+    let output = match flags.dry_run {
+        true => plan_text(&plan, &[]),
+        false => launched_text(&deployer.apply(&plan, None, flags.timeout).await?),
+    };
+    Ok((output, DONE))
 }

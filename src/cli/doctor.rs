@@ -116,6 +116,13 @@ async fn diagnose_text(
 async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, CommandError> {
     let client = args.engine.connect().await?;
     let mut chosen = deployments::select(&client, &args.names).await?;
+    // A balancer's calls count for its replicas.
+    let groups: Vec<String> = chosen
+        .iter()
+        .filter(|one| one.slot().is_some())
+        .filter_map(|one| one.group().map(str::to_owned))
+        .collect();
+    chosen.retain(|one| !one.is_balancer() || groups.iter().all(|group| one.group() != Some(group)));
     for one in &mut chosen {
         // Not fatal: a container that was just removed may still have logged something.
         if let Err(error) = client.inspect_into(one, false).await {

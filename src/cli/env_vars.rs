@@ -16,7 +16,8 @@ use clap::{Arg, ArgAction, Command};
 
 /// Binds an environment variable to every flag of a command and its subcommands.
 pub(super) fn bind(command: Command, prefix: &str) -> Command {
-    let makes_changes = matches!(command.get_name(), "deploy" | "stop" | "backup" | "restore");
+    let makes_changes =
+        matches!(command.get_name(), "deploy" | "promote" | "rollback" | "stop" | "backup" | "restore");
     let command = command.mut_args(|arg| match arg.get_long() {
         Some(long) if !matches!(long, "help" | "version") => {
             // The id of `deploy --engine` is `host`, like that of `--host` elsewhere.

@@ -84,7 +84,7 @@ pub fn run(args: &RestoreArgs) -> CommandResult {
                 return Err(DeployError::Refused(problems).into());
             }
             plan.notes.iter().chain(&problems).for_each(|note| deployer.reporter.notice(note));
-            return Ok((plan_text(&plan), if problems.is_empty() { DONE } else { FAILED }));
+            return Ok((plan_text(&plan, &[]), if problems.is_empty() { DONE } else { FAILED }));
         }
         if args.disaster_recovery {
             let (recovered, data_error) = deployer.recover_disaster(&archive, &options, args.timeout).await?;

@@ -20,6 +20,7 @@ use crate::event::{Nanos, nanos};
 use crate::fleet::health_tracker::{CallVisibility, HealthTracker};
 use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::health::thresholds::{CrashLoop, NotAnswering};
+use crate::health::wording::count;
 use crate::health::{DeploymentHealth, HealthLevel, Thresholds};
 use crate::output::human;
 use crate::output::human::table::{Colour, TableCell, framed, pairs, wrap};
@@ -341,7 +342,10 @@ impl<'a> StatusView<'a> {
 
     /// Renders the hint for deployments whose logs show no tool calls, if there are any.
     fn visibility_hint(&self, statuses: &[DeploymentHealth]) -> String {
-        let servers = statuses.iter().map(|one| &one.deployment).filter(|one| one.proxy_for.is_none());
+        let servers = statuses
+            .iter()
+            .map(|one| &one.deployment)
+            .filter(|one| one.proxy_for.is_none() && one.group().is_none());
         let invisible = servers.filter(|one| self.invisible.contains(&one.id));
         let subject = match invisible.collect::<Vec<_>>()[..] {
             [] => return String::new(),
@@ -449,6 +453,14 @@ fn recent_calls(status: &DeploymentHealth) -> Option<String> {
     Some(parts.join(", "))
 }
 
+/// Formats a container's place in its group: `demo: canary 10%, 4 sessions`.
+pub(super) fn group(status: &DeploymentHealth) -> Option<String> {
+    let (one, name) = (&status.deployment, status.deployment.group()?);
+    let Some(group) = &status.group else { return Some(name.to_owned()) };
+    let share = group.share_of(one).map(|share| format!(" {share:.0}%")).unwrap_or_default();
+    Some(format!("{name}: {}{share}, {}", group.role_of(one), count(group.sessions_of(one), "session")))
+}
+
 /// Renders one row per deployment, followed by any problems.
 pub(super) fn to_table(
     all: &[DeploymentHealth],
@@ -458,6 +470,10 @@ pub(super) fn to_table(
     colours: bool,
 ) -> String {
     let mut header = vec!["Deployment", "Template", "Status"];
+    let has_groups = !detail.health_only && all.iter().any(|seen| seen.deployment.group().is_some());
+    if has_groups {
+        header.push("Group");
+    }
     if !detail.health_only {
         header.push("Resource Usage");
     }
@@ -481,6 +497,9 @@ pub(super) fn to_table(
                 TableCell::new(one.template.as_deref().unwrap_or_default()),
                 TableCell::coloured(humanize::level(seen.health.level()), colour_of(seen.health.level())),
             ];
+            if has_groups {
+                row.push(TableCell::new(&group(seen).unwrap_or_default()));
+            }
             if !detail.health_only {
                 row.push(TableCell::new(&resources(seen, limits)));
             }
@@ -571,6 +590,7 @@ pub(super) fn to_facts(status: &DeploymentHealth, detailed: bool) -> Vec<(&'stat
         rows.extend(value.filter(|value| !value.is_empty()).map(|value| (name, value)));
     };
     add("Template", one.template.clone());
+    add("Group", group(status));
     let uptime = status.uptime().map(|time| format!(", up {}", human::time_span(time)));
     add("State", Some(format!("{}{}", one.state_name(), uptime.unwrap_or_default())));
     add("Image", one.image.clone());

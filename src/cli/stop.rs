@@ -1,16 +1,23 @@
 //! `mcpp stop`: stops deployments gracefully.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 use futures_util::StreamExt as _;
+use futures_util::future::join_all;
 
+use super::changes::Terminal;
 use super::engine_flags::{self, EngineFlags};
 use super::status::parse_seconds;
 use super::{CommandResult, DONE, FAILED, deployments, fail, print, print_notice};
 use crate::config::units::Interval;
+use crate::deploy::Deployer;
+use crate::deploy::group::find_balancer;
 use crate::output::human::blank_controls;
+use crate::platform::group::managed_groups;
 
 use crate::platform::{Client, ClientError, Deployment};
 
@@ -20,7 +27,8 @@ Examples:
   mcpp stop --template demo --remove
   mcpp stop --all --force
 
-A server receives SIGTERM, and is killed after the timeout. Its container and its log stay unless --remove is given.";
+A server receives SIGTERM, and is killed after the timeout. Its container and its log stay unless --remove is given.
+A group's name, its template or its balancer stops the whole group.";
 
 /// The exit code of a process that received SIGKILL.
 const KILLED: i64 = 137;
@@ -32,7 +40,7 @@ const CONCURRENCY: usize = 64;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct StopArgs {
-    /// Deployment names, globs, ids or templates, or `all`.
+    /// Deployment names, globs, ids, templates or groups, or `all`.
     #[arg(value_name = "NAME", required_unless_present_any = ["all", "template"])]
     names: Vec<String>,
     /// Stop every MCP deployment.
@@ -66,7 +74,26 @@ pub fn run(args: &StopArgs) -> CommandResult {
         targets.extend(args.template.iter().map(|template| format!("template:{template}")));
         let mut chosen =
             deployments::select(&client, if targets == ["all"] { &[] } else { &targets }).await?;
-        chosen.retain(|one| one.state.is_active() || args.remove);
+        let list = async || client.containers(false).await.map_err(|error| fail(&error.to_string()));
+        let all = list().await?;
+        let mut groups = managed_groups(&all);
+        groups.retain(|group| match find_balancer(group, &all) {
+            Some(balancer) => chosen.iter().any(|one| one.id == balancer.id),
+            // No target selects a standby.
+            None => {
+                targets.is_empty()
+                    || targets.iter().any(|target| target == group || target == "all")
+                    || chosen.iter().any(|one| one.group() == Some(group))
+            }
+        });
+        let is_in_group = |one: &Deployment| one.group().is_some_and(|group| groups.contains(group));
+        let is_due = |one: &Deployment| one.state.is_active() || args.remove;
+        chosen.retain(|one| !is_in_group(one));
+        chosen.extend(all.into_iter().filter(is_in_group));
+        chosen.retain(is_due);
+        chosen.sort_by(|a, b| a.name.cmp(&b.name));
+        let units: BTreeSet<&str> =
+            chosen.iter().map(|one| one.group().filter(|_| is_in_group(one)).unwrap_or(&one.id)).collect();
         let names: Vec<String> = chosen.iter().map(|one| blank_controls(&one.name)).collect();
         let verb = if args.remove { "stop and remove" } else { "stop" };
         if chosen.is_empty() {
@@ -76,18 +103,32 @@ pub fn run(args: &StopArgs) -> CommandResult {
         if args.dry_run {
             return Ok(print(&names.iter().map(|name| format!("would {verb} {name}\n")).collect::<String>()));
         }
-        if chosen.len() > 1 && !args.force && !confirm(&format!("{verb} {}?", names.join(", "))) {
+        if units.len() > 1 && !args.force && !confirm(&format!("{verb} {}?", names.join(", "))) {
             return Err(fail(&format!("nothing was stopped; add --force to {verb} {}", names.join(", "))));
         }
-        let stops = futures_util::stream::iter(&chosen).map(|one| stop(&client, one, args));
-        let (mut stops, mut code) =
-            (stops.buffered(CONCURRENCY).zip(futures_util::stream::iter(names)), DONE);
-        while let Some((result, name)) = stops.next().await {
-            match result {
-                Ok(outcome) => code = code.max(print(&format!("{name} {outcome}\n"))),
-                Err(error) => {
-                    print_notice(&blank_controls(&format!("cannot {verb} {name}: {error}")));
-                    code = FAILED;
+        // The locks keep a monitor from replacing the replicas. A stop is urgent, so it also works without them.
+        let deployer = Deployer::for_groups(client.clone(), Arc::new(Terminal::default()), false);
+        let _locks = join_all(groups.iter().map(|group| deployer.lock_group(group))).await;
+        if !groups.is_empty() {
+            chosen.retain(|one| !is_in_group(one));
+            chosen.extend(list().await?.into_iter().filter(|one| is_in_group(one) && is_due(one)));
+        }
+        // Balancers come last: they pass on the last responses, and a monitor starts one whose replicas run.
+        chosen.sort_by_key(|one| (one.is_balancer(), one.name.clone()));
+        let (servers, balancers) = chosen.split_at(chosen.partition_point(|one| !one.is_balancer()));
+        let mut code = DONE;
+        for part in [servers, balancers] {
+            let stops =
+                futures_util::stream::iter(part).map(async |one| (one, stop(&client, one, args).await));
+            let mut stops = stops.buffered(CONCURRENCY);
+            while let Some((one, result)) = stops.next().await {
+                let name = blank_controls(&one.name);
+                match result {
+                    Ok(outcome) => code = code.max(print(&format!("{name} {outcome}\n"))),
+                    Err(error) => {
+                        print_notice(&blank_controls(&format!("cannot {verb} {name}: {error}")));
+                        code = FAILED;
+                    }
                 }
             }
         }

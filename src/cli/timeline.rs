@@ -62,6 +62,9 @@ impl TimelineFormat {
             MonitorEvent::Restart { at, event, deployment, text } => {
                 self.print_entry(at, event, "on_failure", text, json!({ "deployment": deployment }));
             }
+            MonitorEvent::Group { at, event, group, text } => {
+                self.print_entry(at, event, group, text, json!({ "group": group }));
+            }
             // A process that seems to monitor and does not is worse than one that its supervisor restarts.
             MonitorEvent::Panicked => std::process::exit(fail("the monitor panicked").print().into()),
         })

@@ -76,6 +76,8 @@ pub(super) async fn find_server(
 ) -> Result<(Deployment, String, ToolListing), CommandError> {
     let chosen = deployments::select(client, &[name.to_owned()]).await?;
     let mut running: Vec<_> = chosen.iter().filter(|one| one.state == ContainerState::Running).collect();
+    // A group's clients use its balancer.
+    running.sort_by_key(|one| !one.is_balancer());
     let first = running.first().copied().or(chosen.first());
     let mut one = first.ok_or_else(|| fail(&format!("'{name}' is mcpp itself")))?;
     let prober = Prober::new(client, timeout).map_err(|error| fail(&error.to_string()))?;

@@ -125,8 +125,8 @@ impl Deployer {
         };
         let prober = Prober::new(&self.client, PROBE_TIMEOUT)
             .map_err(|error| DeployError::Failed(error.to_string()))?;
-        let specs =
-            futures_util::stream::iter(&request.deployments).map(|one| self.describe_container(one, &prober));
+        let deployments = self.with_whole_groups(&request.deployments).await?;
+        let specs = futures_util::stream::iter(&deployments).map(|one| self.describe_container(one, &prober));
         for spec in specs.buffered(CONCURRENCY).collect::<Vec<_>>().await {
             manifest.containers.extend(spec?);
         }
@@ -192,6 +192,22 @@ impl Deployer {
         Ok(manifest)
     }
 
+    /// Completes the groups of `chosen`. Each follows its balancer, through which a restore may have to reach the replicas.
+    async fn with_whole_groups(&self, chosen: &[Deployment]) -> Result<Vec<Deployment>, DeployError> {
+        let groups: BTreeSet<&str> = chosen.iter().filter_map(Deployment::group).collect();
+        let mut all = self.client.containers(false).await?;
+        all.retain(|one| one.group().is_some_and(|group| groups.contains(group)));
+        all.sort_by_key(|one| (one.group().map(str::to_owned), !one.is_balancer(), one.name.clone()));
+        // Compose has written the files of its groups' balancers, and creates them again.
+        for group in
+            all.iter().filter(|one| one.is_balancer() && one.project.is_some()).filter_map(Deployment::group)
+        {
+            self.reporter.notice(&format!("the group {group} is not included, because Compose manages it"));
+        }
+        all.retain(|one| one.project.is_none());
+        Ok(chosen.iter().filter(|one| one.group().is_none()).cloned().chain(all).collect())
+    }
+
     /// Returns `None` for a container that exists only until it exits.
     async fn describe_container(
         &self,
@@ -209,11 +225,14 @@ impl Deployer {
         };
         // A restore demands no more of a server than it does today.
         let readiness = match one.state.is_active() {
-            true if prober.list_tools(one, None).await.is_ok() => Readiness::ListsTools,
+            true if !one.is_balancer() && prober.list_tools(one, None).await.is_ok() => Readiness::ListsTools,
             true => Readiness::Runs,
             false => Readiness::Created,
         };
         let mut spec = ContainerSpec::from_engine(&described, readiness);
+        if one.is_balancer() {
+            spec.group_state = Some(self.download_state(one).await?.to_line());
+        }
         let id = spec.image.id.clone().unwrap_or_default();
         let mut digests =
             texts(&image::describe(&self.client, &id).await?.unwrap_or_default()["RepoDigests"]);

@@ -7,7 +7,8 @@ use serde_json::Value;
 use super::host::Host;
 use super::spec::{DEFAULT_BRIDGE, MountSource, PortSpec, elements, text, texts};
 use crate::platform::deployment::ContainerState;
-use crate::platform::{Client, ClientError};
+use crate::platform::group::{GROUP, SLOT};
+use crate::platform::{Client, ClientError, Deployment};
 
 /// The containers, networks and volumes of an engine, and its defaults.
 #[derive(Clone, Debug, Default)]
@@ -28,6 +29,8 @@ pub struct ExistingContainer {
     pub name: String,
     /// Whether it has processes, or is about to restart.
     pub is_running: bool,
+    pub(super) group: Option<String>,
+    pub(super) is_replica: bool,
     pub(super) image_id: String,
     ports: Vec<PortSpec>,
     pub(super) mounts: Vec<MountSource>,
@@ -80,6 +83,13 @@ impl EngineState {
 }
 
 impl ExistingContainer {
+    /// The same container, without its ports and mounts.
+    pub(super) fn of(container: &Deployment) -> ExistingContainer {
+        let (id, name, is_running) =
+            (container.id.clone(), container.name.clone(), container.state.is_active());
+        ExistingContainer { id, name, is_running, ..ExistingContainer::default() }
+    }
+
     fn from_engine(listed: &Value) -> ExistingContainer {
         let number = |value: &Value| u16::try_from(value.as_u64()?).ok();
         let port = |port: &Value| {
@@ -97,6 +107,8 @@ impl ExistingContainer {
             id: text(&listed["Id"]),
             name: name.unwrap_or_default().to_owned(),
             is_running: ContainerState::parse(&text(&listed["State"])).is_active(),
+            group: listed["Labels"][GROUP].as_str().map(str::to_owned),
+            is_replica: listed["Labels"][SLOT].is_string(),
             image_id: text(&listed["ImageID"]),
             ports: elements(&listed["Ports"]).iter().filter_map(port).collect(),
             mounts: elements(&listed["Mounts"]).iter().filter_map(MountSource::from_engine).collect(),

@@ -2,6 +2,7 @@
 //!
 //! Pulls and data, which take long, come before anything that runs is touched.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,17 +10,47 @@ use futures_util::future::try_join_all;
 
 use super::archive::Archive;
 use super::plan::Plan;
-use super::readiness::wait_until_ready;
-use super::spec::Readiness;
+use super::readiness::{Launched, wait_until_ready};
+use super::spec::{ContainerSpec, Readiness};
+use super::transaction::Transaction;
 use super::{DeployError, Deployer, mount_data};
+use crate::platform::group::balancer_name;
 
-/// A container that has reached its planned state.
-#[derive(Clone, Debug)]
-pub struct Launched {
-    /// Its name.
-    pub name: String,
-    /// That state, in words: `serves 3 tools at http://…`.
-    pub state: String,
+impl Transaction<'_> {
+    /// Creates the networks and directories of a plan.
+    pub(super) async fn prepare(&mut self, plan: &Plan) -> Result<(), DeployError> {
+        for (name, network) in &plan.networks {
+            self.create_network(name, network).await?;
+        }
+        plan.directories.iter().try_for_each(|path| self.create_directory(path))
+    }
+
+    /// Starts the created containers with these `ids`, and waits until all have reached their planned state.
+    pub(super) async fn start_all(
+        &mut self,
+        specs: &[ContainerSpec],
+        ids: &[String],
+        timeout: Duration,
+    ) -> Result<Vec<Launched>, DeployError> {
+        let (deployer, created) = (self.deployer, specs.iter().zip(ids));
+        for (spec, id) in created.clone().filter(|(spec, _)| spec.readiness != Readiness::Created) {
+            deployer.reporter.notice(&format!("starting {}", spec.name));
+            self.start(id, &spec.name).await?;
+            if let Some(group) = spec.group().filter(|_| spec.group_state.is_some()) {
+                self.locks.push(deployer.lock_group(group).await?);
+            }
+        }
+        let listed = deployer.client.containers(false).await?;
+        let ready = created.map(|(spec, id)| {
+            wait_until_ready(
+                &deployer.client,
+                spec,
+                listed.iter().find(|container| container.id == *id),
+                timeout,
+            )
+        });
+        deployer.interruptible(try_join_all(ready)).await
+    }
 }
 
 impl Deployer {
@@ -51,6 +82,12 @@ impl Deployer {
                 Some(archive) => mount_data::stage(transaction, archive, &plan.data).await?,
                 None => Vec::new(),
             };
+            let touched = plan.replaced.iter().chain(&plan.restarted).filter_map(|one| one.group.as_deref());
+            for group in BTreeSet::from_iter(touched) {
+                if self.client.inspect(&balancer_name(group)).await.is_ok_and(|one| one.has_processes()) {
+                    transaction.locks.push(self.lock_group(group).await?);
+                }
+            }
             for container in &plan.replaced {
                 transaction.set_aside(container).await?;
             }
@@ -63,21 +100,10 @@ impl Deployer {
             for spec in &plan.containers {
                 ids.push(transaction.create(spec).await?);
             }
-            let created = plan.containers.iter().zip(&ids);
-            let started = created.clone().filter(|(spec, _)| spec.readiness != Readiness::Created);
-            transaction
-                .launch(started.clone().map(|(_, id)| id).chain(plan.restarted.iter().map(|one| &one.id)))?;
-            for (spec, id) in started {
-                self.reporter.notice(&format!("starting {}", spec.name));
-                transaction.start(id, &spec.name).await?;
-            }
-            let listed = self.client.containers(false).await?;
-            let ready = created.map(async |(spec, id)| {
-                let container = listed.iter().find(|container| container.id == *id);
-                let state = wait_until_ready(&self.client, spec, container, timeout).await?;
-                Ok(Launched { name: spec.name.clone(), state })
-            });
-            let launched = self.interruptible(try_join_all(ready)).await?;
+            let started =
+                plan.containers.iter().zip(&ids).filter(|(spec, _)| spec.readiness != Readiness::Created);
+            transaction.launch(started.map(|(_, id)| id).chain(plan.restarted.iter().map(|one| &one.id)))?;
+            let launched = transaction.start_all(&plan.containers, &ids, timeout).await?;
             // Last, because undoing would discard what they write.
             for container in &plan.restarted {
                 transaction.start(&container.id, &container.name).await?;

@@ -3,7 +3,7 @@
 //! * A step is recorded before it is taken, so undoing must accept that it never happened.
 //! * Undoing twice is harmless: each step recognises what it made, by id, inode or label.
 //! * An unlocked journal belongs to a command that was killed. Its changes are undone, unless its servers were being
-//!   started and may be in use: they have restored data, or an hour has passed. Its work is then completed.
+//!   started and may be in use: they have restored data, a balancer names them, or an hour has passed. Its work is then completed.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -80,6 +80,8 @@ enum Record {
     Undo(Undo),
     /// Only starts remain. These steps complete the transaction without waiting for the servers.
     Launch(Vec<Undo>),
+    /// Like `Launch`, and other commands may build on the result at once, so it is never undone after a kill.
+    Handover(Vec<Undo>),
     /// The transaction has failed.
     Abort,
     /// The transaction has succeeded, and these steps replace all earlier ones.
@@ -88,14 +90,17 @@ enum Record {
 
 pub(super) struct Journal {
     pub id: String,
-    path: PathBuf,
-    file: File,
+    /// `None` if the steps are only in memory.
+    file: Option<(PathBuf, File)>,
     steps: Vec<Undo>,
 }
 
 impl Journal {
     pub fn create(deployer: &Deployer) -> Result<Journal, DeployError> {
         let (id, dir) = (random_suffix(), deployer.host.pending_dir());
+        if deployer.is_unattended {
+            return Ok(Journal { id, file: None, steps: Vec::new() });
+        }
         let path = dir.join(format!("{id}.ndjson"));
         let open = || {
             create_private_dir(&dir)?;
@@ -103,7 +108,7 @@ impl Journal {
             file.lock().map(|()| file)
         };
         let file = open().map_err(|cause| DeployError::from_file("create", &path, &cause))?;
-        let mut journal = Journal { id, path, file, steps: Vec::new() };
+        let mut journal = Journal { id, file: Some((path, file)), steps: Vec::new() };
         journal
             .append(&Record::Engine(deployer.client.address().to_string()))
             .inspect_err(|_| journal.delete())?;
@@ -111,16 +116,17 @@ impl Journal {
     }
 
     fn append(&mut self, record: &Record) -> Result<(), DeployError> {
+        let Some((path, file)) = &mut self.file else { return Ok(()) };
         let line = serde_json::to_string(record).map_err(io::Error::from);
-        let written = line.and_then(|line| self.file.write_all((line + "\n").as_bytes()));
-        written
-            .and_then(|()| self.file.sync_data())
-            .map_err(|cause| DeployError::from_file("write", &self.path, &cause))
+        let written = line.and_then(|line| file.write_all((line + "\n").as_bytes()));
+        written.and_then(|()| file.sync_data()).map_err(|cause| DeployError::from_file("write", path, &cause))
     }
 
     fn delete(&self) {
-        if let Err(cause) = fs::remove_file(&self.path) {
-            tracing::warn!("cannot remove {}: {cause}", self.path.display());
+        if let Some((path, _)) = &self.file
+            && let Err(cause) = fs::remove_file(path)
+        {
+            tracing::warn!("cannot remove {}: {cause}", path.display());
         }
     }
 
@@ -134,7 +140,12 @@ impl Journal {
         self.append(&Record::Launch(completion))
     }
 
-    /// Withdraws [`Journal::launch`].
+    /// Like [`Journal::launch`], for changes that are always completed.
+    pub fn hand_over(&mut self, completion: Vec<Undo>) -> Result<(), DeployError> {
+        self.append(&Record::Handover(completion))
+    }
+
+    /// Withdraws [`Journal::launch`] and [`Journal::hand_over`].
     pub fn abort(&mut self) {
         if let Err(error) = self.append(&Record::Abort) {
             tracing::debug!(%error, "cannot mark the journal");
@@ -188,22 +199,25 @@ impl Journal {
         {
             return None;
         }
-        let (mut steps, mut completion) = (Vec::new(), None);
+        let (mut steps, mut completion, mut is_handed_over) = (Vec::new(), None, false);
         for record in records {
             match record {
                 Record::Undo(step) => steps.push(step),
                 Record::Launch(remaining) => completion = Some(remaining),
+                Record::Handover(remaining) => (completion, is_handed_over) = (Some(remaining), true),
                 Record::Abort | Record::Engine(_) => completion = None,
-                Record::Commit(steps) => return Some(Journal { id: String::new(), path, file, steps }),
+                Record::Commit(steps) => {
+                    return Some(Journal { id: String::new(), file: Some((path, file)), steps });
+                }
             }
         }
         let is_old = metadata.modified().ok()?.elapsed().is_ok_and(|age| age > UNDO_WITHIN);
         let has_data = steps.iter().any(|step| matches!(step, Undo::Move { .. } | Undo::RemoveVolume { .. }));
-        if let Some(steps) = completion.filter(|_| is_old || has_data) {
+        if let Some(steps) = completion.filter(|_| is_old || has_data || is_handed_over) {
             deployer.reporter.notice(
                 "completing the work of a command that was killed; check its servers with `mcpp status`",
             );
-            return Some(Journal { id: String::new(), path, file, steps });
+            return Some(Journal { id: String::new(), file: Some((path, file)), steps });
         }
         deployer.reporter.notice("undoing the changes of a command that was killed");
         for step in steps.clone().iter().filter(|_| is_old) {
@@ -218,7 +232,7 @@ impl Journal {
                 ));
             }
         }
-        Some(Journal { id: String::new(), path, file, steps })
+        Some(Journal { id: String::new(), file: Some((path, file)), steps })
     }
 }
 

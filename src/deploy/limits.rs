@@ -15,7 +15,7 @@ const MIN_NANO_CPUS: u64 = 100_000_000;
 pub const NANO_CPU_STEP: u64 = 10_000_000;
 
 /// What the deployments of a template have used.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct RecordedUsage {
     /// The number of minutes with a sample.
     pub minutes: usize,

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::image::check_reference;
 use super::spec::{ContainerSpec, MountSource, check_name, elements, text};
+use crate::platform::group::GroupState;
 
 /// The version of the backup format that this release writes.
 pub const VERSION: u64 = 1;
@@ -145,6 +146,9 @@ impl Manifest {
         let networks = containers.clone().flat_map(|spec| &spec.networks).map(|network| &network.name);
         for name in containers.clone().map(|spec| &spec.name).chain(networks) {
             check_name(name)?;
+        }
+        for state in containers.clone().filter_map(|spec| spec.group_state.as_ref()) {
+            GroupState::from_line(state)?;
         }
         for image in containers.clone().map(|spec| &spec.image) {
             [&image.reference]

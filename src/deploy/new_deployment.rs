@@ -11,12 +11,13 @@ use super::manifest::NetworkSpec;
 use super::plan::Plan;
 use super::spec::{
     ContainerSpec, ImageSpec, Limits, MountSource, MountSpec, NetworkAttachment, PortSpec, Readiness,
-    elements, object, text,
+    elements, object, platform_labels, text,
 };
 use super::template::{Template, to_variable_text};
 use super::{DeployError, Deployer, random_suffix};
 use crate::config::suggest;
-use crate::platform::deployment::TEMPLATE;
+
+use crate::platform::group::balancer_name;
 use crate::platform::probe;
 
 /// The port inside the container if nothing names one.
@@ -26,7 +27,7 @@ const DEFAULT_PORT: u16 = 8080;
 const TRANSPORTS: [&str; 3] = ["http", "streamable-http", "sse"];
 
 /// What to deploy.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct DeployRequest {
     /// The template's name, which becomes the label `template`.
     pub template_name: String,
@@ -58,6 +59,8 @@ pub struct DeployRequest {
     pub usage: Option<RecordedUsage>,
     /// Whether a missing image may be pulled.
     pub may_pull: bool,
+    /// For a replica: the containers whose ports its balancer may take. It publishes only the server's port.
+    pub balancer_replaces: Option<Vec<String>>,
 }
 
 /// What the engine knows of the image.
@@ -71,6 +74,11 @@ struct ImageFacts {
 /// The name of the template that stands for a bare image: `search` for `example.com/team/search:2`.
 pub fn template_name_of(image: &str) -> &str {
     split_reference(image).0.rsplit('/').next().unwrap_or(image)
+}
+
+/// A new name in the platform's style.
+pub(super) fn generated_name(template: &str) -> String {
+    format!("mcp-{template}-{}-{}", chrono::Local::now().format("%m%d-%H%M%S"), random_suffix())
 }
 
 impl Deployer {
@@ -91,6 +99,15 @@ impl Deployer {
 }
 
 impl DeployRequest {
+    /// Plans the deployment for an unknown engine on another machine.
+    pub(super) fn to_portable_plan(&self, host: &Host) -> Result<Plan, DeployError> {
+        let (reference, image) = (
+            self.image_reference().map_err(DeployError::refused)?,
+            ImageFacts { is_present: true, exposed_port: None },
+        );
+        self.to_plan(reference, &image, &EngineState::default(), &Host { is_local: false, ..host.clone() })
+    }
+
     fn image_reference(&self) -> Result<String, String> {
         let tag = self.template.docker_tag.as_ref().map(|tag| to_variable_text(tag, ""));
         let reference = match (&self.image, &self.template.docker_image) {
@@ -121,17 +138,16 @@ impl DeployRequest {
                 host.to_absolute(path).display().to_string()
             });
         let mut plan = Plan { secret_variables, notes, ..Plan::default() };
-        let name = self.name.clone().unwrap_or_else(|| {
-            format!(
-                "mcp-{}-{}-{}",
-                self.template_name,
-                chrono::Local::now().format("%m%d-%H%M%S"),
-                random_suffix()
-            )
-        });
+        let name = self.name.clone().unwrap_or_else(|| generated_name(&self.template_name));
         if state.container(&name).is_some() {
             problems.push(format!(
                 "a container {name} exists; choose another --name, or run `mcpp stop --remove {name}`"
+            ));
+        }
+        let group = self.name.as_ref().unwrap_or(&self.template_name);
+        if self.balancer_replaces.is_none() && state.container(&balancer_name(group)).is_some() {
+            plan.notes.push(format!(
+                "this is a deployment beside the group {group}, which --strategy rolling would update"
             ));
         }
         match (image.is_present, self.may_pull) {
@@ -159,8 +175,15 @@ impl DeployRequest {
         let configured_port = variables.get("MCP_PORT").and_then(|port| port.parse().ok());
         let mut ports =
             self.choose_ports(configured_port.or(image.exposed_port)).map_err(DeployError::refused)?;
+        if self.balancer_replaces.is_some() {
+            let omitted = ports.drain(1..).map(|port| port.container_port);
+            plan.notes.extend(omitted.map(|port| {
+                format!("port {port} is not published, because a balancer has only the server's")
+            }));
+        }
+        let leaving: Vec<&str> = self.balancer_replaces.iter().flatten().map(String::as_str).collect();
         for (at, port) in ports.iter_mut().enumerate() {
-            let Some(holder) = state.port_holder(port, host, &[]) else { continue };
+            let Some(holder) = state.port_holder(port, host, &leaving) else { continue };
             let busy = format!("port {} is used by {holder}", port.host_port);
             if at == 0 && self.port.is_some() {
                 problems.push(format!("{busy}; choose another --port"));
@@ -175,14 +198,15 @@ impl DeployRequest {
             ("MCP_PORT", &ports[0].container_port.to_string()),
         ];
         variables.extend(fixed.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        let labels = [(TEMPLATE, &*self.template_name), ("managed-by", "mcp-template")];
-        let labels = labels.into_iter().chain(self.path.as_deref().map(|path| (probe::LABEL, path)));
+        let mut labels = platform_labels(&self.template_name);
+        labels.extend(self.path.clone().map(|path| (probe::LABEL.to_owned(), path)));
         let mut spec = ContainerSpec {
             name,
             image: ImageSpec { reference, ..ImageSpec::default() },
             variables,
             arguments,
-            labels: labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            labels,
+            group_state: None,
             ports,
             mounts: self.choose_mounts(&mounts, host, &mut problems),
             networks: vec![NetworkAttachment { name: self.network.clone(), ..NetworkAttachment::default() }],

@@ -75,6 +75,12 @@ impl Plan {
         self.notes.extend(other.notes);
     }
 
+    /// Hides the variables and arguments of a copied container, because no template says which are sensitive.
+    pub(super) fn hide_settings_of(&mut self, spec: &ContainerSpec) {
+        self.secret_variables.extend(spec.variables.keys().cloned());
+        self.hides_arguments = true;
+    }
+
     /// Plans the missing directories of a container, except those that `is_restored`. Returns a message for each other
     /// missing path: the engine would create a directory there, even in place of a file.
     pub(super) fn provide_paths(

@@ -1,14 +1,17 @@
 //! Waits until a new container has reached its planned state.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::DeployError;
+
 use super::spec::{ContainerSpec, Readiness};
 use crate::config::units::Interval;
+use crate::health::wording::count;
 use crate::platform::deployment::ContainerState;
-use crate::platform::mcp::McpError;
+use crate::platform::mcp::{McpError, ToolListing};
 use crate::platform::probe::{ProbeError, Prober};
 use crate::platform::{Client, ClientError, Deployment};
 
@@ -20,27 +23,40 @@ const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// The timeout of the first probe. It doubles whenever it expires.
 const FIRST_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-const LOG_LINES: usize = 20;
+pub(super) const LOG_LINES: usize = 20;
 
-/// Returns the container's state in words. `listed` is its entry in the engine's list.
+/// A container that has reached its planned state.
+#[derive(Clone, Debug)]
+pub struct Launched {
+    /// Its name.
+    pub name: String,
+    /// That state, in words: `serves 3 tools at http://…`.
+    pub state: String,
+    /// Its tools, if they were checked.
+    pub listing: Option<Arc<ToolListing>>,
+}
+
+/// `listed` is the container's entry in the engine's list. If that is inspected, its earlier restarts are no failure.
 pub(super) async fn wait_until_ready(
     client: &Client,
     spec: &ContainerSpec,
     listed: Option<&Deployment>,
     timeout: Duration,
-) -> Result<String, DeployError> {
+) -> Result<Launched, DeployError> {
     let (name, began, mut probe_timeout) = (&spec.name, Instant::now(), FIRST_PROBE_TIMEOUT);
     let removed = || DeployError::Failed(format!("{name} was removed while it started"));
     let mut container = listed.ok_or_else(removed)?.clone();
+    let restarts = container.details.as_ref().and_then(|details| details.restarts).unwrap_or(0);
+    let reached = |state: String| Launched { name: name.clone(), state, listing: None };
     if spec.readiness == Readiness::Created {
-        return Ok("is created and stopped, as it was".to_owned());
+        return Ok(reached("is created and stopped, as it was".to_owned()));
     }
     let why = loop {
         match client.inspect_into(&mut container, false).await {
             Err(ClientError::NotFound { .. }) => return Err(removed()),
             other => other?,
         }
-        if let Some(why) = describe_exit(&container) {
+        if let Some(why) = describe_exit(&container, restarts) {
             break format!("{name} {why}");
         }
         let prober =
@@ -51,46 +67,45 @@ pub(super) async fn wait_until_ready(
         };
         let tried = match probed {
             Ok((url, listing)) => {
-                let count = listing.tools.len();
-                return Ok(format!("serves {count} tool{} at {url}", if count == 1 { "" } else { "s" }));
+                let state = format!("serves {} at {url}", count(listing.tools.len() as u64, "tool"));
+                return Ok(Launched { listing: Some(Arc::new(listing)), ..reached(state) });
             }
             Err(ProbeError::AllFailed(tried)) => tried,
             Err(error @ ProbeError::InvalidEndpoint) => {
                 return Err(DeployError::Failed(format!("{name}: {error}")));
             }
             Err(_) if began.elapsed() < SETTLE_TIME => Vec::new(),
-            Err(_) if spec.readiness == Readiness::Runs => return Ok("runs".to_owned()),
+            Err(_) if spec.readiness == Readiness::Runs => return Ok(reached("runs".to_owned())),
             Err(_) => {
-                return Ok(
-                    "runs; its tools are not checked, because its port is not reachable from here".to_owned()
-                );
+                return Ok(reached(
+                    "runs; its tools are not checked, because its port is not reachable from here".to_owned(),
+                ));
             }
         };
         for attempt in &tried {
             match &attempt.error {
                 McpError::Status { status, .. } if matches!(status.as_u16(), 401 | 403) => {
-                    return Ok(format!(
+                    return Ok(reached(format!(
                         "answers at {}; its tools are not checked, because it needs credentials",
                         attempt.url
-                    ));
+                    )));
                 }
                 McpError::Status { status, .. }
                     if spec.readiness == Readiness::AnswersHttp && !status.is_server_error() =>
                 {
                     let base = attempt.url.trim_end_matches('/').trim_end_matches("/mcp");
-                    return Ok(format!("answers at {base}; its tools are not checked, because it uses SSE"));
+                    return Ok(reached(format!(
+                        "answers at {base}; its tools are not checked, because it uses SSE"
+                    )));
                 }
                 _ => {}
             }
         }
         let remaining = timeout.saturating_sub(began.elapsed());
         if let Some(first) = tried.first().filter(|_| remaining.is_zero()) {
-            let remedy = match (&first.error, spec.ports.first()) {
-                (McpError::Unreachable(_), Some(port)) => {
-                    format!(
-                        "it has to listen on 0.0.0.0:{}; if it starts slowly, raise --timeout",
-                        port.container_port
-                    )
+            let remedy = match (&first.error, spec.endpoint()) {
+                (McpError::Unreachable(_), Some((port, _))) => {
+                    format!("it has to listen on 0.0.0.0:{port}; if it starts slowly, raise --timeout")
                 }
                 (error, _) if error.is_wrong_path() => {
                     "if it serves another path, name that with --url".to_owned()
@@ -111,9 +126,9 @@ pub(super) async fn wait_until_ready(
 }
 
 /// Says how a container has ended, even if its restart policy has started it again.
-fn describe_exit(container: &Deployment) -> Option<String> {
+fn describe_exit(container: &Deployment, earlier_restarts: u64) -> Option<String> {
     let details = container.details.as_deref()?;
-    if container.state == ContainerState::Running && details.restarts.unwrap_or(0) == 0 {
+    if container.state == ContainerState::Running && details.restarts.unwrap_or(0) <= earlier_restarts {
         return None;
     }
     Some(match container.exit_code.filter(|code| *code != 0) {

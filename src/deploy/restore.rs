@@ -10,9 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::archive::Archive;
-use super::executor::Launched;
 use super::plan::Plan;
+use super::readiness::Launched;
+use super::spec::Readiness;
 use super::{DeployError, Deployer};
+use crate::platform::group::{GroupState, Role};
 pub use planner::{Decision, RestoreOptions, RestorePlan};
 
 /// What became of a deployment in a disaster recovery.
@@ -90,7 +92,29 @@ impl Deployer {
             return Err(DeployError::Refused(problems));
         }
         plan.notes.iter().for_each(|note| self.reporter.notice(note));
-        self.apply(&plan, Some(archive), timeout).await
+        let launched = self.apply(&plan, Some(archive), timeout).await?;
+        self.wait_for_groups(archive, launched.iter().map(|one| &one.name).collect(), timeout).await;
+        Ok(launched)
+    }
+
+    /// Waits until the balancers have put these restored containers in rotation, as far as they are live replicas.
+    async fn wait_for_groups(&self, archive: &Archive, restored: Vec<&String>, timeout: Duration) {
+        let specs = &archive.manifest.containers;
+        let runs = |name: &String| {
+            specs.iter().any(|one| one.name == *name && one.readiness == Readiness::ListsTools)
+        };
+        for spec in specs.iter().filter(|spec| spec.readiness != Readiness::Created) {
+            let state = spec.group_state.as_deref().and_then(|line| GroupState::from_line(line).ok());
+            let Some((group, state)) = spec.group().zip(state) else { continue };
+            let live =
+                state.with_role(Role::Live).filter(|one| restored.contains(&&one.name) && runs(&one.name));
+            let live: Vec<_> = live.cloned().collect();
+            if !live.is_empty()
+                && let Err(error) = self.wait_for_rotation(group, &live, timeout).await
+            {
+                self.reporter.notice(&error.to_string());
+            }
+        }
     }
 
     /// Restores as many deployments as possible. Also returns the error of the data, if any.
@@ -108,25 +132,44 @@ impl Deployer {
             self.apply(plan, Some(archive), timeout).await
         };
         let data_error = apply(&data).await.err();
+        let lacks_data = |plan: &Plan| {
+            let mut mounts = plan.containers.iter().flat_map(|spec| &spec.mounts);
+            data_error.is_some()
+                && mounts.any(|mount| data.data.iter().any(|one| one.target.contains(&mount.source)))
+        };
+        let group_of =
+            |name: &str| archive.manifest.containers.iter().find(|spec| spec.name == name)?.group();
         let mut all = Vec::new();
-        for (name, decision) in deployments {
+        // A group returns as a whole, or a monitor would take its missing replicas for removed.
+        for unit in deployments.chunk_by(|(a, _), (b, _)| group_of(a).is_some() && group_of(a) == group_of(b))
+        {
             self.check_interrupted()?;
-            let lacks_data = |plan: &Plan| {
-                let mut mounts = plan.containers.iter().flat_map(|spec| &spec.mounts);
-                data_error.is_some()
-                    && mounts.any(|mount| data.data.iter().any(|one| one.target.contains(&mount.source)))
+            let plans = unit.iter().filter_map(|(_, decision)| match decision {
+                Decision::Apply(plan) => Some(Plan::clone(plan)),
+                _ => None,
+            });
+            let whole = plans.reduce(|mut whole, plan| {
+                whole.extend(plan);
+                whole
+            });
+            let result = match whole {
+                Some(plan) if lacks_data(&plan) => Err(DeployError::refused("its data is not restored")),
+                Some(plan) => apply(&plan).await,
+                None => Ok(Vec::new()),
             };
-            let outcome = match decision {
-                Decision::Keep(state) => Ok(state.to_owned()),
-                Decision::Refuse(problems) => Err(DeployError::Refused(problems)),
-                Decision::Apply(plan) if lacks_data(&plan) => {
-                    Err(DeployError::refused("its data is not restored"))
-                }
-                Decision::Apply(plan) => apply(&plan)
-                    .await
-                    .map(|mut launched| launched.pop().map_or("is started again".into(), |one| one.state)),
-            };
-            all.push(Recovered { name, outcome });
+            self.wait_for_groups(archive, result.iter().flatten().map(|one| &one.name).collect(), timeout)
+                .await;
+            for (name, decision) in unit {
+                let outcome = match decision {
+                    Decision::Keep(state) => Ok((*state).to_owned()),
+                    Decision::Refuse(problems) => Err(DeployError::Refused(problems.clone())),
+                    Decision::Apply(_) => result.as_ref().map_err(DeployError::clone).map(|launched| {
+                        let own = launched.iter().find(|one| one.name == *name);
+                        own.map_or("is started again".into(), |one| one.state.clone())
+                    }),
+                };
+                all.push(Recovered { name: name.clone(), outcome });
+            }
         }
         self.check_interrupted()?;
         Ok((all, data_error.or((!data_problems.is_empty()).then_some(DeployError::Refused(data_problems)))))

@@ -1,5 +1,7 @@
 //! Keeps the secrets of deployments out of plans, messages and quoted log lines.
 
+use std::collections::BTreeMap;
+
 use crate::config::secret_masking;
 use crate::output::human::blank_controls;
 use crate::stages::redact::mask_text;
@@ -17,6 +19,11 @@ pub(super) fn register(value: &str) {
     std::iter::once(value)
         .chain(value.lines().map(str::trim))
         .for_each(|text| secret_masking::add(text, true));
+}
+
+/// Registers the variables that look like secrets.
+pub(super) fn register_variables(variables: &BTreeMap<String, String>) {
+    variables.iter().filter(|(name, value)| is_secret(name, value)).for_each(|(_, value)| register(value));
 }
 
 /// Hides registered secrets and control characters.

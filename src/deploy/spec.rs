@@ -9,6 +9,10 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use crate::platform::deployment::TEMPLATE;
+use crate::platform::group::GROUP;
+use crate::platform::probe;
+
 /// The container engine's own network, which always exists.
 pub(super) const DEFAULT_BRIDGE: &str = "bridge";
 
@@ -37,6 +41,9 @@ pub struct ContainerSpec {
     pub readiness: Readiness,
     /// All other settings, as in the body of the engine's request `/containers/create`.
     pub settings: Map<String, Value>,
+    /// For a balancer: the first line of its configuration, which has the group's state and that format's version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group_state: Option<String>,
 }
 
 /// An image.
@@ -166,7 +173,28 @@ impl NetworkAttachment {
     }
 }
 
+/// The labels by which the platform and mcpp recognise a deployment.
+pub(super) fn platform_labels(template: &str) -> BTreeMap<String, String> {
+    [(TEMPLATE, template), ("managed-by", "mcp-template")]
+        .map(|(key, value)| (key.into(), value.into()))
+        .into()
+}
+
 impl ContainerSpec {
+    /// The name of its group.
+    pub(super) fn group(&self) -> Option<&str> {
+        self.labels.get(GROUP).map(String::as_str)
+    }
+
+    /// The port on which its server listens, and its path if that is not the default.
+    pub(super) fn endpoint(&self) -> Option<(u16, &str)> {
+        let label = self.labels.get(probe::LABEL).map_or("", String::as_str);
+        let (port, path) = probe::split_endpoint(label).unwrap_or_default();
+        let published = |port: &u16| self.ports.iter().any(|one| one.container_port == *port);
+        let configured = self.variables.get("MCP_PORT").and_then(|port| port.parse().ok()).filter(published);
+        Some((port.or(configured).or(self.ports.first().map(|one| one.container_port))?, path))
+    }
+
     /// The body of the request that creates it in its primary network.
     pub(super) fn to_create_body(&self) -> Value {
         let mut body = Value::Object(self.settings.clone());
@@ -259,6 +287,7 @@ impl ContainerSpec {
             },
             readiness,
             settings: Map::new(),
+            group_state: None,
         };
         spec.mounts.sort_by(|a, b| a.target.cmp(&b.target));
         let mode = text(&described["HostConfig"]["NetworkMode"]);

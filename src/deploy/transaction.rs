@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use super::engine_state::ExistingContainer;
+use super::group_lock::GroupLock;
 use super::journal::{Journal, TRANSACTION_LABEL, Undo, rename_to_new};
 use super::manifest::{NetworkSpec, VolumeSpec};
 use super::spec::{ContainerSpec, MountSource};
 use super::{DeployError, Deployer};
 use crate::platform::client::percent_encode;
+
 use crate::telemetry::failpoint;
 
 /// The subnets that the platform tries for its network.
@@ -22,6 +24,8 @@ pub(super) struct Transaction<'a> {
     pub deployer: &'a Deployer,
     journal: Journal,
     cleanup: Vec<Undo>,
+    /// The locks of the groups that it changes, which keep monitors away until it has ended.
+    pub locks: Vec<GroupLock>,
 }
 
 impl Deployer {
@@ -35,10 +39,14 @@ impl Deployer {
         &self,
         work: impl AsyncFnOnce(&mut Transaction<'_>) -> Result<T, DeployError>,
     ) -> Result<T, DeployError> {
-        let mut transaction =
-            Transaction { deployer: self, journal: Journal::create(self)?, cleanup: Vec::new() };
+        let mut transaction = Transaction {
+            deployer: self,
+            journal: Journal::create(self)?,
+            cleanup: Vec::new(),
+            locks: Vec::new(),
+        };
         let result = work(&mut transaction).await;
-        let Transaction { mut journal, cleanup, .. } = transaction;
+        let Transaction { mut journal, cleanup, locks: _locks, .. } = transaction;
         failpoint::point("transaction-worked");
         let result = result.and_then(|value| journal.commit(cleanup).map(|()| value));
         if result.is_err() {
@@ -147,6 +155,9 @@ impl Transaction<'_> {
         let with_volumes = !spec.mounts.iter().any(|mount| matches!(mount.source, MountSource::Volume(_)));
         let id = self.create_unnamed(&spec.name, spec.to_create_body(), with_volumes).await?;
         self.record(Undo::RemoveContainer { id: id.clone(), with_volumes })?;
+        if let Some((group, state)) = spec.group().zip(spec.group_state.as_ref()) {
+            self.deployer.install_state(&id, group, state).await?;
+        }
         let named = self.deployer.client.rename(&id, &spec.name).await;
         named.map_err(|error| DeployError::from_engine(&format!("create {}", spec.name), &error))?;
         for network in spec.networks.iter().skip(1) {
@@ -163,6 +174,13 @@ impl Transaction<'_> {
     pub fn launch<'i>(&mut self, ids: impl Iterator<Item = &'i String>) -> Result<(), DeployError> {
         let starts = ids.map(|id| Undo::Start { id: id.clone() });
         self.journal.launch(self.cleanup.iter().cloned().chain(starts).collect())
+    }
+
+    /// Announces that only this balancer remains to be started. Its state names the new replicas, so a monitor may remove
+    /// the old ones.
+    pub fn hand_over(&mut self, id: &str) -> Result<(), DeployError> {
+        self.journal
+            .hand_over(self.cleanup.iter().cloned().chain([Undo::Start { id: id.to_owned() }]).collect())
     }
 
     pub async fn start(&mut self, id: &str, name: &str) -> Result<(), DeployError> {
@@ -189,9 +207,14 @@ impl Transaction<'_> {
     pub async fn set_aside(&mut self, container: &ExistingContainer) -> Result<(), DeployError> {
         let ExistingContainer { id, name, .. } = container;
         self.stop(container).await?;
-        self.record(Undo::Rename { id: id.clone(), name: name.clone() })?;
         self.cleanup.push(Undo::RemoveContainer { id: id.clone(), with_volumes: false });
-        let renamed = self.deployer.client.rename(id, &format!("{name}.replaced-{}", self.journal.id)).await;
+        self.rename(id, name, &format!("{name}.replaced-{}", self.journal.id)).await
+    }
+
+    /// Gives the container `name` another name.
+    pub async fn rename(&mut self, id: &str, name: &str, to: &str) -> Result<(), DeployError> {
+        self.record(Undo::Rename { id: id.to_owned(), name: name.to_owned() })?;
+        let renamed = self.deployer.client.rename(id, to).await;
         renamed.map_err(|error| DeployError::from_engine(&format!("rename {name}"), &error))
     }
 

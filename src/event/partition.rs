@@ -71,6 +71,8 @@ pub struct SharedOrigin {
     pub json: Vec<u8>,
     /// When the log must not count tool calls. Set only on [`PartitionId::origin`], and never saved.
     pub observed: ObservedElsewhere,
+    /// For a balancer's log: the existing replicas that its call lines may name. Likewise never saved.
+    pub replicas: Vec<Origin>,
 }
 
 impl SharedOrigin {
@@ -86,8 +88,17 @@ impl SharedOrigin {
 
     /// Renders the origin of a log whose tool calls may be observed elsewhere.
     pub fn with_observed(origin: Origin, observed: ObservedElsewhere) -> Arc<SharedOrigin> {
+        SharedOrigin::with_replicas(origin, observed, Vec::new())
+    }
+
+    /// The same for a log that may be a balancer's.
+    pub fn with_replicas(
+        origin: Origin,
+        observed: ObservedElsewhere,
+        replicas: Vec<Origin>,
+    ) -> Arc<SharedOrigin> {
         let json = origin.to_json_members();
-        Arc::new(SharedOrigin { origin, json, observed })
+        Arc::new(SharedOrigin { origin, json, observed, replicas })
     }
 }
 

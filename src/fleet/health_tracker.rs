@@ -54,7 +54,12 @@ impl SharedCounts {
 
     /// Creates a sink that counts events of any age in windows of length `step`.
     pub fn recording(settings: &HealthSettings, step: Nanos) -> SharedCounts {
-        let counter = ActivityCounter::new(step, None, &settings.team_label);
+        SharedCounts::recording_until(settings, step, None)
+    }
+
+    /// The same without the records that the container engine has received from `end` on.
+    pub fn recording_until(settings: &HealthSettings, step: Nanos, end: Option<Nanos>) -> SharedCounts {
+        let counter = ActivityCounter::new(step, None, &settings.team_label).until(end);
         SharedCounts { counter: Arc::new(counter), counts: Arc::default() }
     }
 

@@ -1,7 +1,8 @@
-//! The thread that evaluates a pipeline's rules: observe, evaluate, save, notify, restart.
+//! The thread that evaluates a pipeline's rules: observe, evaluate, save, notify, restart. It also keeps up groups.
 //!
 //! A full disk or a stalled pipeline does not stop it, because it has to report them.
 
+mod keeper;
 mod poller;
 
 use std::collections::BTreeSet;
@@ -55,6 +56,17 @@ pub enum MonitorEvent<'a> {
         /// The container's name.
         deployment: &'a str,
         /// The reason, and any error.
+        text: &'a str,
+    },
+    /// A change to a group.
+    Group {
+        /// Local time.
+        at: Nanos,
+        /// `upkeep`, `upkeep_failed` or `would_change`.
+        event: &'static str,
+        /// The group's name.
+        group: &'a str,
+        /// The change, or the error.
         text: &'a str,
     },
     /// The monitor has ended after a panic.
@@ -127,10 +139,11 @@ pub fn start(
         can_save: true,
         logged_problems: BTreeSet::new(),
     };
+    let is_dry_run = options.dry_run;
     let work = async move || {
         let (config, report) = (evaluation.alerts.config.clone(), evaluation.report.clone());
         let pollers: Vec<_> = engines.into_iter().map(|engine| Poller::start(engine, &config)).collect();
-        let polls = join_all(pollers.iter().map(|poller| poller.run(report.clone())));
+        let polls = join_all(pollers.iter().map(|poller| poller.run(report.clone(), is_dry_run)));
         let Err(_) = AssertUnwindSafe(join(polls, evaluation.run(&pollers))).catch_unwind().await;
         report(MonitorEvent::Panicked);
     };
@@ -204,6 +217,10 @@ impl EvaluationLoop {
             gaps: self.pipeline.progress.read.new_gaps(&mut self.gaps),
         };
         let decisions = self.evaluator.step(&seen, parcel);
+        for (at, poller) in pollers.iter().enumerate() {
+            let own = decisions.scale_queries.iter().filter(|((engine, _), _)| *engine == at);
+            poller.scale_queries.replace(own.map(|((_, group), holds)| (group.clone(), *holds)).collect());
+        }
         let alerts: Vec<_> =
             self.evaluator.to_notify().into_iter().map(|alert| self.flags.apply(alert)).collect();
         self.save_and_notify(seen.now, &alerts);

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use crate::event::{BoxFuture, Nanos, nanos, unix_now};
 use crate::health::{EnginePoll, Thresholds};
 use crate::platform::discovery::EngineChoice;
+use crate::platform::group::GroupStatus;
 use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::{DeploymentStatus, RunMeasurements, StatusCollector};
@@ -91,6 +92,8 @@ pub struct EngineState {
     pub error: Option<String>,
     /// The selected containers by id.
     pub containers: BTreeMap<String, WatchedContainer>,
+    /// Their groups whose balancers answer, by name.
+    pub groups: BTreeMap<String, Arc<GroupStatus>>,
     /// See [`EnginePoll::log_bytes`].
     pub log_bytes: HashMap<String, u64>,
     /// See [`EnginePoll::disks`].
@@ -220,7 +223,11 @@ impl EngineWatch {
         if !poll.has_succeeded() {
             return poll;
         }
-        let statuses: Vec<_> = state.current().map(|known| known.to_status(now)).collect();
+        let with_group = |known: &WatchedContainer| {
+            let group = known.deployment.group().and_then(|name| state.groups.get(name)).cloned();
+            DeploymentStatus { group, ..known.to_status(now) }
+        };
+        let statuses: Vec<_> = state.current().map(with_group).collect();
         EnginePoll {
             omits_stops: state
                 .client

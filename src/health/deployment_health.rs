@@ -57,6 +57,7 @@ impl<'a> Facts<'a> {
                 container.is_running() && last >= finding.since
             };
             let mut findings = container.findings();
+            findings.extend(container.group_finding());
             findings.extend(
                 tools.get(&container.record.service).into_iter().flatten().filter(contributes).cloned(),
             );

@@ -34,6 +34,10 @@ pub enum Rule {
     Silent,
     /// A redeployed template has stopped logging calls or durations.
     CoverageLost,
+    /// A group has fewer live replicas in rotation than it should.
+    ReplicasMissing,
+    /// A canary was taken out of traffic.
+    CanaryFailing,
     /// Logs fill their file system.
     LogDisk,
     /// The container engine is unreachable.
@@ -54,6 +58,8 @@ impl Rule {
             Rule::Slower => "slower",
             Rule::Silent => "silent",
             Rule::CoverageLost => "coverage_lost",
+            Rule::ReplicasMissing => "replicas_missing",
+            Rule::CanaryFailing => "canary_failing",
             Rule::LogDisk => "log_disk",
             Rule::Blind => "mcpp_blind",
         }

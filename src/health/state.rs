@@ -138,6 +138,7 @@ impl HealthState {
         // A stdio tool has a new container for each call.
         let all = polls.iter().flat_map(|poll| &poll.statuses);
         let all = all.filter(|one| !one.deployment.is_stand_in() && !details_of(one).serves_one_client());
+        let all = all.filter(|one| !one.deployment.is_balancer());
         let mut all: Vec<_> =
             all.filter_map(|one| Some((&self.containers.get(&one.deployment.id)?.service, one))).collect();
         all.sort_by_key(|(_, one)| one.deployment.created);

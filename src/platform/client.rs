@@ -11,6 +11,7 @@ mod bollard_transport;
 mod chunked;
 mod connect;
 mod error;
+mod exec;
 mod response;
 mod transfers;
 
@@ -27,6 +28,7 @@ use connect::Dialer;
 pub(super) use connect::tls_config;
 pub use error::ClientError;
 pub(crate) use error::{ENGINE_TLS, describe_io_error};
+pub use exec::{Exec, Shell};
 
 /// Oldest supported API version.
 const MIN_API_VERSION: ApiVersion = ApiVersion { major: 1, minor: 24 };

@@ -60,7 +60,7 @@ pub struct Deployment {
     /// The command line in the container list, split at white space. [`Details`] has the exact words.
     pub command: CommandLine,
     /// The other deployment whose tool calls this container reports: the `--as NAME` of its `mcpp proxy` or
-    /// `mcpp wrap` (or `MCPP_AS`, once it is inspected), or else its label `mcpp.as`.
+    /// `mcpp wrap` (or `MCPP_AS`, once it is inspected), or else its label `mcpp.as`. For a balancer, its group.
     pub proxy_for: Option<String>,
     /// Labels in the engine's order.
     pub labels: Vec<(String, String)>,
@@ -513,7 +513,8 @@ impl Deployment {
             let mut variables = self.details.iter().flat_map(|details| &details.variables);
             from_flag.or_else(|| variables.find(|(key, _)| key == AS_VARIABLE).map(|(_, name)| name.as_str()))
         });
-        let name = from_relay.or_else(|| self.label(AS_LABEL))?;
+        let name =
+            from_relay.or_else(|| self.label(AS_LABEL)).or(self.group().filter(|_| self.is_balancer()))?;
         (!name.is_empty() && name != self.name).then(|| name.to_owned())
     }
 

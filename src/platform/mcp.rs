@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue};
@@ -23,6 +24,7 @@ use crate::lexer::sse::{EventParser, EventPart};
 
 use super::address::TlsFiles;
 use super::client::{describe_io_error, tls_config};
+use super::group::Tunnel;
 use super::lenient;
 
 /// The newest protocol version that begins with a handshake.
@@ -81,6 +83,8 @@ pub struct McpEndpoint {
     host: Option<HeaderValue>,
     /// Whether requests use [`STATELESS_PROTOCOL`].
     is_stateless: bool,
+    /// Stays open for as long as `client` needs it.
+    tunnel: Option<Arc<Tunnel>>,
 }
 
 /// A server's name and version.
@@ -206,6 +210,13 @@ impl McpError {
             || is_stateless && matches!(self, McpError::Status { status: StatusCode::NOT_FOUND, .. })
     }
 
+    /// Whether the connection failed without an answer from the address, so that there may be no route to it.
+    pub(super) fn may_lack_route(&self) -> bool {
+        let refusal =
+            describe_io_error(&io::ErrorKind::ConnectionRefused.into(), crate::net::tls::NO_SETTINGS);
+        matches!(self, McpError::Unreachable(why) if *why != refusal)
+    }
+
     /// Whether another path of the same server may be the right one.
     pub fn is_wrong_path(&self) -> bool {
         let McpError::Status { status, .. } = self else { return false };
@@ -215,8 +226,12 @@ impl McpError {
 
 /// An HTTP client for any number of servers. It ignores proxy environment variables.
 pub fn client() -> Result<Client, McpError> {
+    build_client(http_defaults::client())
+}
+
+fn build_client(builder: reqwest::ClientBuilder) -> Result<Client, McpError> {
     let tls = tls_config(&TlsFiles::default()).map_err(McpError::Unreachable)?;
-    let built = http_defaults::client()
+    let built = builder
         .no_proxy()
         .http1_only()
         .connect_timeout(CONNECT_TIMEOUT)
@@ -239,8 +254,13 @@ pub async fn list_tools(
     let ports = url.port_or_known_default().into_iter().chain(container_port);
     let hosts = ports.map(|port| format!("localhost:{port}")).chain(["localhost".to_owned()]);
     let mut hosts = hosts.flat_map(HeaderValue::try_from).collect::<Vec<_>>().into_iter();
-    let mut endpoint =
-        McpEndpoint { client: client.clone(), url: url.clone(), host: None, is_stateless: false };
+    let mut endpoint = McpEndpoint {
+        client: client.clone(),
+        url: url.clone(),
+        host: None,
+        is_stateless: false,
+        tunnel: None,
+    };
     loop {
         let mut session = McpSession::new(&endpoint);
         let listed = timeout_at(deadline, session.list()).await.unwrap_or(Err(McpError::Timeout));
@@ -250,6 +270,18 @@ pub async fn list_tools(
             _ => return listed,
         }
     }
+}
+
+/// Like [`list_tools`], with all connections through a tunnel.
+pub(super) async fn list_tools_through(
+    tunnel: &Arc<Tunnel>,
+    url: &Url,
+    deadline: Instant,
+) -> Result<ToolListing, McpError> {
+    let client = build_client(http_defaults::client().unix_socket(tunnel.socket()))?;
+    let mut listing = list_tools(&client, url, None, deadline).await?;
+    listing.endpoint.tunnel = Some(tunnel.clone());
+    Ok(listing)
 }
 
 /// A sequence of requests to one server. Its methods have no timeout, and may be cancelled.
@@ -300,6 +332,8 @@ struct DiscoverResult {
     server: Option<ServerInfo>,
     #[serde(rename = "_meta", deserialize_with = "lenient::value")]
     meta: ResultMeta,
+    #[serde(rename = "supportedVersions", deserialize_with = "lenient::texts")]
+    versions: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -366,6 +400,14 @@ impl McpSession {
         let result: CallResult =
             self.call("tools/call", json!({ "name": name, "arguments": arguments })).await?;
         Ok(result.failure())
+    }
+
+    /// The sorted protocol versions that `server/discover` offers; `None` if the server refuses that request.
+    pub async fn discover(&mut self) -> Option<Vec<String>> {
+        self.endpoint.is_stateless = true;
+        let DiscoverResult { mut versions, .. } = self.call("server/discover", json!({})).await.ok()?;
+        versions.sort();
+        Some(versions)
     }
 
     async fn initialize(&mut self) -> Result<InitializeResult, McpError> {

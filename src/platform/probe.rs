@@ -3,9 +3,11 @@
 //! * An explicit endpoint has no fallback. Without one, all ports are probed concurrently and the first valid MCP
 //!   response wins.
 //! * Each port is tried at its published address, then at the container's IP, which only the engine's host can reach.
+//! * A replica that has no route from here is reached through its balancer.
 //! * One timeout covers the whole probe.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -18,6 +20,7 @@ use crate::config::http_defaults::without_secrets;
 use super::address::Address;
 use super::client::Client;
 use super::deployment::{ContainerState, Deployment};
+use super::group::Tunnel;
 use super::mcp::{self, McpError, ToolListing};
 
 /// Label that sets a deployment's endpoint; see [`Prober::list_tools`] for the syntax.
@@ -44,6 +47,8 @@ pub struct Prober {
     /// Whether that host is this machine.
     is_local: bool,
     timeout: Duration,
+    /// The connection for tunnels.
+    engine: Option<Client>,
 }
 
 /// The result of a successful probe.
@@ -96,7 +101,7 @@ struct ProbeTargets {
 impl Prober {
     /// Creates a prober. `timeout` applies to each deployment.
     pub fn new(engine: &Client, timeout: Duration) -> Result<Prober, McpError> {
-        Prober::from_address(engine.address(), timeout)
+        Ok(Prober { engine: Some(engine.clone()), ..Prober::from_address(engine.address(), timeout)? })
     }
 
     fn from_address(engine: &Address, timeout: Duration) -> Result<Prober, McpError> {
@@ -104,7 +109,13 @@ impl Prober {
             Address::Unix(_) => "127.0.0.1",
             Address::Tcp { host, .. } | Address::Tls { host, .. } => host,
         };
-        Ok(Prober { http: mcp::client()?, host: host.to_owned(), is_local: engine.is_local(), timeout })
+        Ok(Prober {
+            http: mcp::client()?,
+            host: host.to_owned(),
+            is_local: engine.is_local(),
+            timeout,
+            engine: None,
+        })
     }
 
     /// Lists a deployment's tools and returns the URL that responded. `endpoint` overrides the label [`LABEL`]. Both
@@ -118,7 +129,8 @@ impl Prober {
             return Err(ProbeError::NotRunning(deployment.state_name().to_owned()));
         }
         let until = Instant::now() + self.timeout;
-        let targets = self.targets(deployment, endpoint.or_else(|| deployment.label(LABEL)))?;
+        let endpoint = endpoint.or_else(|| deployment.label(LABEL));
+        let targets = self.targets(deployment, endpoint)?;
         let mut probes: FuturesUnordered<_> = targets
             .ports
             .iter()
@@ -131,7 +143,42 @@ impl Prober {
                 Err(failed) => tried.extend(failed),
             }
         }
+        if tried.iter().all(|address| address.error.may_lack_route())
+            && let Some(result) = self.probe_replica(deployment, &targets.paths, until).await
+        {
+            return result.map_err(|failed| ProbeError::AllFailed(vec![failed]));
+        }
         if tried.is_empty() { Err(ProbeError::NoPort) } else { Err(ProbeError::AllFailed(tried)) }
+    }
+
+    /// Probes a replica through its balancer; `None` for other containers.
+    async fn probe_replica(
+        &self,
+        replica: &Deployment,
+        paths: &[String],
+        until: Instant,
+    ) -> Option<Result<(String, ToolListing), FailedAddress>> {
+        let port = split_endpoint(replica.label(LABEL)?).ok()?.0?;
+        let tunnel = Tunnel::open(self.engine.as_ref()?, replica, port)?.map(Arc::new);
+        let mut failed = None;
+        for path in paths.iter().filter(|path| !path.is_empty()) {
+            let (url, shown) =
+                (format!("http://localhost:{port}{path}"), format!("http://{}:{port}{path}", replica.name));
+            let listed = match &tunnel {
+                Ok(tunnel) => mcp::list_tools_through(tunnel, &Url::parse(&url).ok()?, until).await,
+                Err(cause) => {
+                    Err(McpError::Unreachable(format!("cannot create a temporary socket: {cause}")))
+                }
+            };
+            match listed {
+                Ok(listing) => return Some(Ok((shown, listing))),
+                Err(error) if error.is_wrong_path() => {
+                    failed = failed.or(Some(FailedAddress { url: shown, error }));
+                }
+                Err(error) => return Some(Err(FailedAddress { url: shown, error })),
+            }
+        }
+        failed.map(Err)
     }
 
     /// Measures `mcp_deployment_tools` and `mcp_deployment_probe_seconds`. `None` if the deployment is not running or
@@ -193,16 +240,7 @@ impl Prober {
             let url = url.filter(Url::has_host).ok_or(ProbeError::InvalidEndpoint)?;
             return Ok(ProbeTargets { ports: vec![vec![url.into()]], paths: vec![String::new()] });
         }
-        let (port, path) = match endpoint.strip_prefix(':') {
-            Some(rest) => {
-                let (port, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-                (Some(port.parse::<u16>().map_err(|_| ProbeError::InvalidEndpoint)?), path)
-            }
-            None => (None, endpoint),
-        };
-        if !path.is_empty() && !path.starts_with('/') {
-            return Err(ProbeError::InvalidEndpoint);
-        }
+        let (port, path) = split_endpoint(endpoint)?;
         let paths =
             if path.is_empty() { DEFAULT_PATHS.map(str::to_owned).to_vec() } else { vec![path.to_owned()] };
         let mut ports: Vec<u16> = Vec::new();
@@ -243,6 +281,18 @@ impl Prober {
         }
         all
     }
+}
+
+/// Splits `:PORT`, `:PORT/PATH` or `/PATH`.
+pub fn split_endpoint(endpoint: &str) -> Result<(Option<u16>, &str), ProbeError> {
+    let (port, path) = match endpoint.strip_prefix(':') {
+        Some(rest) => {
+            let (port, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+            (Some(port.parse().map_err(|_| ProbeError::InvalidEndpoint)?), path)
+        }
+        None => (None, endpoint),
+    };
+    if path.is_empty() || path.starts_with('/') { Ok((port, path)) } else { Err(ProbeError::InvalidEndpoint) }
 }
 
 /// The container port that is published at the port of `url`.

@@ -3,6 +3,7 @@
 //! * NAME is a Compose service of the proxy's project, or else a container name.
 //! * A proxy is selected with its targets, and stays selected.
 //! * Its log has the origin of one target. Without a target, it keeps the last one's origin, or else takes only NAME.
+//! * A group's balancer is a proxy for its replicas. Its log keeps its own origin, and each call line names its replica.
 //! * It observes its targets from its creation to its latest exit. A proxy that is not selected observes nothing.
 //!
 //! The caller supplies container lists, inspections and events; this module performs no I/O.
@@ -42,6 +43,8 @@ struct ProxyLink {
     origin: Origin,
     /// Ids of the targets.
     targets: Vec<String>,
+    /// Their origins, if the proxy is a balancer.
+    replicas: Vec<Origin>,
     /// When the proxy observed them; `None` if it never started.
     period: Option<Range<Nanos>>,
 }
@@ -159,6 +162,7 @@ impl ProxyLinks {
         }
         let first = targets.iter().map(|target| &self.containers[&target.id]).min_by_key(|one| one.rank());
         let origin = match (first, previous) {
+            _ if proxy.is_balancer() => proxy.to_origin(),
             (Some(target), _) => target.deployment.to_origin(),
             (None, Some(previous)) => previous.origin.clone(),
             (None, None) => alias.to_origin(),
@@ -166,6 +170,11 @@ impl ProxyLinks {
         Some(ProxyLink {
             origin,
             targets: targets.iter().map(|target| target.id.clone()).collect(),
+            replicas: targets
+                .iter()
+                .filter(|_| proxy.is_balancer())
+                .map(|target| target.to_origin())
+                .collect(),
             period: container.until.map(|until| proxy.created.unwrap_or(Nanos::MIN)..until),
         })
     }
@@ -187,6 +196,11 @@ impl ProxyLinks {
         let has_observer = !periods.is_empty();
         periods.extend(self.containers.get(id).into_iter().flat_map(|one| one.past_periods.clone()));
         ObservedElsewhere { periods, has_observer }
+    }
+
+    /// The origins of a selected balancer's replicas.
+    pub fn replicas_of(&self, id: &str) -> Vec<Origin> {
+        self.links.get(id).map(|link| link.replicas.clone()).unwrap_or_default()
     }
 }
 

@@ -1,9 +1,10 @@
 //! Selects deployments by name, id, template, label and project.
 //!
-//! * An exact name takes precedence over an id, and an id over a template. Names never match by prefix.
-//! * A target may be qualified: `name:github`, `id:3f4e5d`, `template:github`.
+//! * An exact name takes precedence over an id, an id over a template, and a template over a group. Names never match by
+//!   prefix.
+//! * A target may be qualified: `name:github`, `id:3f4e5d`, `template:github`, `group:github`.
 //! * Targets and `--all` form a union. Labels and projects filter it, or select on their own.
-//! * This process's own container is never selected.
+//! * This process's own container is never selected, and neither is a group's standby.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -73,12 +74,16 @@ pub fn is_mcp(deployment: &Deployment) -> bool {
         || deployment.label("mcpp.collect") == Some("true")
 }
 
-/// The containers behind a proxy: the Compose service in its project that it names, or else the container of that name.
+/// The containers behind a proxy: a balancer's replicas, the Compose service in its project that it names, or else the
+/// container of that name.
 pub fn proxied_by<'a>(
     proxy: &Deployment,
     all: impl Iterator<Item = &'a Deployment> + Clone,
 ) -> Vec<&'a Deployment> {
     let Some(name) = &proxy.proxy_for else { return Vec::new() };
+    if proxy.is_balancer() {
+        return all.filter(|one| one.group() == Some(name) && one.slot().is_some()).collect();
+    }
     let is_replica = |one: &&Deployment| one.project == proxy.project && one.service.as_ref() == Some(name);
     let replicas: Vec<&Deployment> = all.clone().filter(is_replica).collect();
     if replicas.is_empty() { all.filter(|one| one.name == *name).collect() } else { replicas }
@@ -91,7 +96,8 @@ enum Target {
     Glob(glob::Pattern),
     Id(String),
     Template(String),
-    /// Unresolved: matches a name, template or id.
+    Group(String),
+    /// Unresolved: matches a name, template, group or id.
     Unresolved(String),
 }
 
@@ -102,6 +108,7 @@ impl fmt::Display for Target {
             Target::Name(name) => write!(f, "name:{name}"),
             Target::Id(start) => write!(f, "id:{start}"),
             Target::Template(template) => write!(f, "template:{template}"),
+            Target::Group(group) => write!(f, "group:{group}"),
             Target::Glob(pattern) => write!(f, "{pattern}"),
             Target::Unresolved(word) => f.write_str(word),
         }
@@ -116,6 +123,7 @@ impl Target {
             "name" => Some(Target::Name(word.to_owned())),
             "id" => Some(Target::Id(word.to_ascii_lowercase())),
             "template" => Some(Target::Template(word.to_owned())),
+            "group" => Some(Target::Group(word.to_owned())),
             _ => None,
         }
     }
@@ -126,8 +134,10 @@ impl Target {
             Target::Glob(pattern) => pattern.matches(&deployment.name),
             Target::Id(start) => deployment.id.starts_with(start.as_str()),
             Target::Template(template) => deployment.template.as_ref() == Some(template),
+            Target::Group(group) => deployment.group() == Some(group),
             Target::Unresolved(word) => {
                 deployment.name == *word
+                    || deployment.group() == Some(word)
                     || deployment.template.as_ref() == Some(word)
                     || word.len() >= 12 && is_hex(word) && deployment.id.starts_with(word.as_str())
             }
@@ -168,9 +178,11 @@ impl ResolvedSelection {
         self.targets.iter().map(Target::to_string).collect()
     }
 
-    /// Whether a deployment is excluded, or is this process's own container.
+    /// Whether a deployment is excluded, is a standby, or is this process's own container.
     pub fn excludes(&self, deployment: &Deployment) -> bool {
-        self_container::is_own(&deployment.id) || self.exclude.iter().any(|target| target.matches(deployment))
+        self_container::is_own(&deployment.id)
+            || deployment.is_standby()
+            || self.exclude.iter().any(|target| target.matches(deployment))
     }
 
     /// Whether a deployment is selected. Also valid for deployments that appear later.
@@ -289,6 +301,9 @@ fn look_up(text: &str, all: &[Deployment]) -> Result<Target, UnmatchedTarget> {
     if all.iter().any(|deployment| deployment.template.as_deref() == Some(text)) {
         return Ok(Target::Template(text.to_owned()));
     }
+    if all.iter().any(|deployment| deployment.group() == Some(text)) {
+        return Ok(Target::Group(text.to_owned()));
+    }
     if let Some(pattern) = to_glob(text).filter(|pattern| all.iter().any(|d| pattern.matches(&d.name))) {
         return Ok(Target::Glob(pattern));
     }
@@ -315,7 +330,7 @@ fn look_up(text: &str, all: &[Deployment]) -> Result<Target, UnmatchedTarget> {
     }
     let names = all.iter().filter(|d| !self_container::is_own(&d.id)).flat_map(|d| {
         let template = d.template.as_deref();
-        template.into_iter().chain([d.name.as_str()])
+        template.into_iter().chain(d.group()).chain([d.name.as_str()])
     });
     let similar: BTreeSet<&str> = match suggest::near_miss(text, names.clone()) {
         Some(near) => BTreeSet::from([near]),

@@ -4,15 +4,18 @@
 //! containers of a template become its stand-in.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::event::{DAY, Nanos, SECOND, time, unix_now};
 
-use super::client::{Client, ClientError, Timeouts};
+use super::client::{Client, ClientError, Shell, Timeouts};
 use super::deployment::Deployment;
 use super::events::ContainerEvent;
+use super::group::{GroupStatus, managed_groups};
 use super::liveness::{Liveness, ProbeLimits};
 use super::probe::{Probe, ProbeError, Prober};
 use super::recent_events::RecentEvents;
@@ -63,6 +66,8 @@ pub struct DeploymentStatus {
     pub events: RecentEvents,
     /// Start of the first unanswered probe, once their number has reached the threshold.
     pub unresponsive_since: Option<Nanos>,
+    /// Its group, if it has one whose balancer answers.
+    pub group: Option<Arc<GroupStatus>>,
     /// Collection time by the engine's clock, in ns since the epoch.
     pub at: Nanos,
 }
@@ -85,6 +90,7 @@ impl DeploymentStatus {
             usage,
             samples,
             events,
+            group: None,
             at,
         }
     }
@@ -141,11 +147,15 @@ impl StatusCollector {
         let mut events: HashMap<String, RecentEvents> = HashMap::new();
         let history =
             self.read_events(EVENT_HISTORY, |event| events.entry(event.id.clone()).or_default().add(event));
+        let names = managed_groups(&listed);
+        let groups = join_all(names.iter().map(async |name| self.read_group(name, &mut None).await));
         let measured = stream::iter(listed).map(|one| self.measure(one, probes, sizes));
-        let ((), measured) = tokio::join!(history, measured.buffered(MAX_CONCURRENCY).collect::<Vec<_>>());
+        let ((), groups, measured) =
+            tokio::join!(history, groups, measured.buffered(MAX_CONCURRENCY).collect::<Vec<_>>());
         let to_status = |(one, run): (Deployment, RunMeasurements)| {
             let events = events.remove(&one.id).unwrap_or_default();
-            DeploymentStatus::new(one, run, events, self.now())
+            let group = groups.iter().flatten().find(|group| one.group() == Some(&group.name)).cloned();
+            DeploymentStatus { group, ..DeploymentStatus::new(one, run, events, self.now()) }
         };
         let mut all: Vec<_> = measured.into_iter().flatten().map(to_status).collect();
         // Only stand-ins can repeat a name, and a container keeps its own.
@@ -154,6 +164,14 @@ impl StatusCollector {
         all.retain(|one| !one.deployment.is_stand_in() || names.insert(one.deployment.name.clone()));
         all.sort_by(|a, b| a.deployment.name.cmp(&b.deployment.name));
         all
+    }
+
+    /// Asks a group's balancer, which may not run.
+    pub async fn read_group(&self, name: &str, shell: &mut Option<Shell>) -> Option<Arc<GroupStatus>> {
+        let status = tokio::time::timeout(TIMEOUTS.read, GroupStatus::read_again(&self.client, name, shell))
+            .await
+            .ok()?;
+        status.inspect_err(|cause| tracing::info!(%cause, "cannot get a group's status")).ok().map(Arc::new)
     }
 
     async fn measure(

@@ -55,8 +55,8 @@ pub struct DockerSettings {
     /// Implied if nothing else is selected.
     #[serde(default)]
     pub all: bool,
-    /// Container names, globs such as `mcp-*`, ids of at least twelve digits, or templates. Use a prefix to match only
-    /// one kind: `name:github`, `id:3f4e5d`, `template:github`.
+    /// Container names, globs such as `mcp-*`, ids of at least twelve digits, templates or groups. Use a prefix to match only
+    /// one kind: `name:github`, `id:3f4e5d`, `template:github`, `group:github`.
     #[serde(default)]
     pub targets: Vec<String>,
     /// Read only containers with all of these labels: a map (an empty value matches any value), or a list of

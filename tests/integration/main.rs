@@ -32,6 +32,7 @@ mod filebeat_autodiscover;
 mod flood;
 mod forward_source;
 mod generated_docs;
+mod groups;
 mod growing;
 mod health;
 mod hosts;

@@ -3,12 +3,15 @@
 use super::{DefaultRule, RuleFacts};
 use crate::alerts::alert::{Alert, Labels};
 use crate::alerts::instances::{Instance, Violation};
-use crate::event::{DAY, MINUTE, nanos};
+use crate::event::{DAY, MINUTE, Nanos, nanos};
 use crate::health::containers::{Container, ExitCause, REMOVED_AFTER_CRASH, is_successor};
 use crate::health::wording::{argument, count, past_time};
 use crate::health::{EnginePoll, Facts, Finding, Health, HealthLevel, Rule, Severity};
 use crate::output::human::time_span;
 use crate::platform::select::Selection;
+
+/// How long a group may lack a replica, because the monitor usually replaces it sooner.
+const REPLACEMENT_TIME: Nanos = MINUTE;
 
 pub(super) fn evaluate(rule: DefaultRule, facts: &RuleFacts<'_>) -> Vec<Violation> {
     let checks =
@@ -89,6 +92,20 @@ impl ContainerCheck<'_> {
                 let is_stopping = container.record.exit_cause == ExitCause::Requested;
                 let found = facts.to_violation(&Finding { severity: Severity::Down, ..finding.clone() });
                 (found, finding.severity != Severity::Down || is_hung || is_stopping)
+            }
+            DefaultRule::ReplicasMissing => {
+                let found = facts.to_violation(self.health.of(Rule::ReplicasMissing)?);
+                let resolved = format!(
+                    "{}: all live replicas are in rotation, or the group is stopped.",
+                    container.record.name
+                );
+                (Violation { pending_for: REPLACEMENT_TIME, ..found.annotate("resolved", resolved) }, false)
+            }
+            DefaultRule::CanaryFailing => {
+                let group = argument(container.status.deployment.group()?).unwrap_or("GROUP");
+                let found = facts.to_violation(self.health.of(Rule::CanaryFailing)?);
+                let found = found.annotate("see", format!("mcpp promote {group} --dry-run"));
+                (found.annotate("resolved", format!("{group}: the canary has ended.")), false)
             }
             DefaultRule::HealthCritical => self.health_critical()?,
             DefaultRule::HealthWarning => self.health_warning()?,

@@ -30,6 +30,7 @@ struct Host {
     lag: Nanos,
     transitions: Vec<Transition>,
     restarts: Vec<Nanos>,
+    scale_queries: Vec<bool>,
 }
 
 impl Host {
@@ -50,6 +51,7 @@ impl Host {
             lag: 0,
             transitions: Vec::new(),
             restarts: Vec::new(),
+            scale_queries: Vec::new(),
         };
         host.wait(1);
         host
@@ -106,6 +108,7 @@ impl Host {
             Parcel { id: now, counts: std::mem::take(&mut self.counts), read_until: Some(now - self.lag) };
         let decisions = self.evaluator.step(&self.seen, Some(parcel));
         self.transitions.extend(decisions.transitions);
+        self.scale_queries = decisions.scale_queries.into_values().collect();
         self.restarts.extend(decisions.restarts.iter().map(|_| now));
     }
 
@@ -720,5 +723,27 @@ fn after_lost_state_a_server_is_down_until_it_runs() {
         assert_eq!((host.wait(60).as_str(), host.transitions.len()), ("down", 0));
         host.seen.engines[0].statuses = vec![running("web", "github:1.8", host.seen.now)];
         assert_eq!(host.wait(1), "");
+    }
+}
+
+#[test]
+fn a_group_scales_by_promql_and_reports_missing_replicas() {
+    use crate::platform::group::{BALANCER, GROUP, GroupState, Policy};
+    let (mut host, query) = (Host::new("{}"), "sum by (template) (rate(mcp_tool_calls_total[1m])) > 1");
+    let policy = Policy { scale_trigger: Some(ScaleTrigger::Query(query.into())), ..Policy::fixed(1) };
+    let join = |template: &str, host: &mut Host| {
+        let state = GroupState {
+            template: template.into(),
+            instances: 1,
+            policy: Some(policy.clone()),
+            ..GroupState::default()
+        };
+        host.container().group = Some(Arc::new(GroupStatus { state, ..GroupStatus::default() }));
+    };
+    host.container().deployment.labels.extend([(GROUP.into(), "g".into()), (BALANCER.into(), "true".into())]);
+    for (template, calls, holds) in [("github", 5, false), ("github", 30, true), ("other", 30, false)] {
+        join(template, &mut host);
+        assert_eq!(host.run(2, |host| host.calls(calls, 0)), "replicas_missing");
+        assert_eq!(host.scale_queries, [holds], "{template} {calls}");
     }
 }

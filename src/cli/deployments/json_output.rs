@@ -83,20 +83,21 @@ pub(in crate::cli) fn nested(
         backend_type: engine.client.product().as_str(),
     };
     object! {
-        deployment_id: Quoted(&one.name),
-        host: one.host.as_ref().map(Quoted),
-        template: object! { name: Quoted(template(one)) },
-        status: object! {
-            health: observed.health.level().as_str(),
-            state: Quoted(one.state_name()),
-            uptime_seconds: uptime_seconds(observed),
-            reasons: non_empty(observed.health.reasons().into_iter().map(Quoted)),
-            #[serde(flatten)] runs: (!detail.health_only).then_some(runs),
-            #[serde(flatten)] times: detail.detailed.then_some(times),
-        },
-        probe: observed.probe.as_ref().map(probe),
-        #[serde(flatten)] figures: (!detail.health_only).then_some(figures),
-    }
+            deployment_id: Quoted(&one.name),
+            host: one.host.as_ref().map(Quoted),
+            template: object! { name: Quoted(template(one)) },
+            status: object! {
+                health: observed.health.level().as_str(),
+                state: Quoted(one.state_name()),
+                uptime_seconds: uptime_seconds(observed),
+                reasons: non_empty(observed.health.reasons().into_iter().map(Quoted)),
+                #[serde(flatten)] runs: (!detail.health_only).then_some(runs),
+                #[serde(flatten)] times: detail.detailed.then_some(times),
+            },
+            group: group(observed),
+    probe: observed.probe.as_ref().map(probe),
+            #[serde(flatten)] figures: (!detail.health_only).then_some(figures),
+        }
 }
 
 fn container(observed: &DeploymentHealth, is_detailed: bool) -> impl Serialize {
@@ -123,6 +124,20 @@ fn container(observed: &DeploymentHealth, is_detailed: bool) -> impl Serialize {
         cpu_percent: usage.and_then(|usage| usage.cpu_percent).map(decimal),
         #[serde(flatten)] more: is_detailed.then_some(more),
     }
+}
+
+fn group(observed: &DeploymentHealth) -> Option<impl Serialize> {
+    let (one, status) = (&observed.deployment, observed.group.as_deref());
+    let slot = status.and_then(|status| status.slots.get(&status.state.member(one)?.slot));
+    Some(object! {
+        name: Quoted(one.group()?),
+        role: status.map(|status| status.role_of(one)),
+        revision: one.revision(),
+        weight: slot.map(|slot| slot.weight),
+        share_percent: status.and_then(|status| status.share_of(one)).map(decimal),
+        in_rotation: slot.map(|slot| slot.is_up),
+        sessions: status.map(|status| status.sessions_of(one)),
+    })
 }
 
 fn tool_calls(calls: &RecentCalls) -> impl Serialize {

@@ -8,13 +8,14 @@ use rustix::fs::{Access, access};
 
 use crate::config::suggest;
 use crate::deploy::archive::Archive;
-use crate::deploy::engine_state::EngineState;
+use crate::deploy::engine_state::{EngineState, ExistingContainer};
 use crate::deploy::host::{Host, has_data, resolve_links};
 use crate::deploy::image::{self, Pull};
 use crate::deploy::manifest::{NetworkSpec, Section};
 use crate::deploy::plan::{DataRestore, Plan};
 use crate::deploy::spec::{ContainerSpec, MountSource, Readiness, text};
 use crate::deploy::{DeployError, Deployer, secrets};
+use crate::platform::group::balancer_name;
 
 /// How to restore.
 #[derive(Clone, Debug, Default)]
@@ -223,18 +224,32 @@ impl Planner<'_> {
     /// The containers to restore, adapted to this machine.
     fn selected(&self) -> Result<Vec<ContainerSpec>, DeployError> {
         let (mut specs, names) = (self.archive.manifest.containers.clone(), &self.options.names);
-        if let Some(name) = names.iter().find(|name| specs.iter().all(|spec| spec.name != **name)) {
+        let is_named = |spec: &ContainerSpec, name: &String| spec.name == *name || spec.group() == Some(name);
+        if let Some(name) = names.iter().find(|name| !specs.iter().any(|spec| is_named(spec, name))) {
             let help = suggest::help(name, specs.iter().map(|spec| spec.name.as_str())).unwrap_or_default();
             return Err(DeployError::refused(format!("the backup has no deployment '{name}'; {help}")));
         }
-        specs.retain(|spec| names.is_empty() || names.contains(&spec.name));
+        let named = specs.iter().filter(|spec| names.iter().any(|name| is_named(spec, name)));
+        let groups: BTreeSet<String> = named.filter_map(ContainerSpec::group).map(str::to_owned).collect();
+        let is_in_group = |spec: &ContainerSpec| spec.group().is_some_and(|group| groups.contains(group));
+        specs.retain(|spec| names.is_empty() || names.contains(&spec.name) || is_in_group(spec));
         for spec in &mut specs {
             spec.mounts.iter_mut().for_each(|mount| mount.source = self.map_source(&mount.source));
             spec.rotate_log(&self.state.log_driver);
-            let variables = spec.variables.iter().filter(|(name, value)| secrets::is_secret(name, value));
-            variables.for_each(|(_, value)| secrets::register(value));
+            secrets::register_variables(&spec.variables);
         }
         Ok(specs)
+    }
+
+    /// The existing containers of a container's group, unless they are those of the backup. The group's state names its
+    /// replicas, so old and new ones cannot be mixed.
+    fn changed_group(&self, spec: &ContainerSpec, all: &[&str]) -> Vec<&ExistingContainer> {
+        let Some(group) = spec.group() else { return Vec::new() };
+        let present: Vec<_> =
+            self.state.containers.iter().filter(|one| one.group.as_deref() == Some(group)).collect();
+        let saved = self.archive.manifest.containers.iter().filter(|one| one.group() == Some(group)).count();
+        let is_same = present.len() == saved && present.iter().all(|one| all.contains(&one.name.as_str()));
+        if is_same { Vec::new() } else { present }
     }
 
     /// Decides on a container, apart from its image and data. `all` names every container of the restore.
@@ -242,7 +257,30 @@ impl Planner<'_> {
         let RestoreOptions { force, is_disaster_recovery, with_cluster_config, .. } = *self.options;
         let (name, manifest, mut plan, mut problems) =
             (&spec.name, &self.archive.manifest, Plan::default(), Vec::new());
-        match self.state.container(name) {
+        let (is_balancer, present) = (spec.group_state.is_some(), self.changed_group(spec, all));
+        let can_serve = present.iter().any(|one| one.is_replica)
+            && spec.group().is_some_and(|group| self.state.container(&balancer_name(group)).is_some());
+        if is_disaster_recovery && can_serve && (!force || present.iter().any(|one| one.is_running)) {
+            let stopped =
+                present.into_iter().filter(|one| !one.is_running && (one.is_replica || one.name == *name));
+            plan.restarted
+                .extend(stopped.filter(|_| is_balancer && spec.readiness != Readiness::Created).cloned());
+            return match plan.restarted.is_empty() {
+                true => Decision::Keep("is left out, because its group has changed since the backup"),
+                false => Decision::Apply(Box::new(plan)),
+            };
+        }
+        let replaces_group = !present.is_empty() && (force || is_disaster_recovery);
+        if is_balancer && replaces_group {
+            plan.replaced.extend(present.iter().copied().cloned());
+        } else if let Some(one) = present.iter().find(|one| is_balancer && !all.contains(&one.name.as_str()))
+        {
+            problems.push(format!(
+                "the group of {name} has the container {}; add --force to replace it",
+                one.name
+            ));
+        }
+        match self.state.container(name).filter(|one| !(replaces_group && present.contains(one))) {
             Some(existing) if is_disaster_recovery && existing.is_running => {
                 return Decision::Keep("runs, and is kept");
             }
@@ -256,9 +294,10 @@ impl Planner<'_> {
             Some(_) => problems.push(format!("a container {name} exists; add --force to replace it")),
             None => {}
         }
-        let leaving = if is_disaster_recovery { &[] } else { all };
+        let mut leaving = if is_disaster_recovery { Vec::new() } else { all.to_vec() };
+        leaving.extend(present.iter().filter(|_| replaces_group).map(|one| one.name.as_str()));
         for port in spec.ports.iter().filter(|_| spec.readiness != Readiness::Created) {
-            if let Some(holder) = self.state.port_holder(port, self.host, leaving) {
+            if let Some(holder) = self.state.port_holder(port, self.host, &leaving) {
                 problems.push(format!(
                     "{name} needs port {}, which {holder} uses; stop that first",
                     port.host_port
@@ -282,9 +321,7 @@ impl Planner<'_> {
                     .insert(volume.clone(), manifest.volumes.get(volume).cloned().unwrap_or_default());
             }
         }
-        // A backup does not know which variables a template marks as sensitive.
-        plan.secret_variables.extend(spec.variables.keys().cloned());
-        plan.hides_arguments = true;
+        plan.hide_settings_of(spec);
         plan.containers.push(spec.clone());
         if problems.is_empty() { Decision::Apply(Box::new(plan)) } else { Decision::Refuse(problems) }
     }

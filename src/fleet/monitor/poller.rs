@@ -1,14 +1,20 @@
-//! Supplies the evaluation with the polls of one container engine, and restarts containers between them.
+//! Supplies the evaluation with the polls of one container engine, and restarts containers between them. Each
+//! poll also starts the [keepers](super::keeper) of groups.
 //!
 //! Polling is independent of evaluation, so a hanging engine delays no alert.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::rc::Rc;
 
+use futures_util::StreamExt as _;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::keeper::{Keeper, PollContext, watched_groups};
 use super::{MonitorEvent, MonitorReporter};
 use crate::alerts::config::AlertsConfig;
 use crate::alerts::evaluator::Restart;
@@ -23,6 +29,9 @@ use crate::platform::select::{ResolvedSelection, Selection};
 pub(super) struct Poller {
     /// The latest poll whose measurements are complete.
     pub latest: RefCell<EnginePoll>,
+    /// The latest results of the groups' triggers in PromQL.
+    pub scale_queries: RefCell<BTreeMap<String, bool>>,
+    engine: EngineChoice,
     watch: EngineWatch,
     restarts: RefCell<Vec<Restart>>,
     wake: Notify,
@@ -44,11 +53,11 @@ impl Poller {
         probes.interval = probes.interval.min(refresh * 3 / 2);
         let (limits, probes) = (config.health_settings().limits, config.needs_probes().then_some(probes));
         let watch = EngineWatch::start(
-            engine,
+            engine.clone(),
             WatchSettings { limits, probes, ..WatchSettings::new(refresh, selects) },
         );
-        let (restarts, wake) = Default::default();
-        Poller { latest: RefCell::new(watch.to_poll()), watch, restarts, wake }
+        let (restarts, wake, scale_queries) = Default::default();
+        Poller { latest: RefCell::new(watch.to_poll()), scale_queries, engine, watch, restarts, wake }
     }
 
     /// Queues a restart.
@@ -57,14 +66,31 @@ impl Poller {
         self.wake.notify_one();
     }
 
-    pub async fn run(&self, report: MonitorReporter) -> Infallible {
-        let mut after = None;
+    pub async fn run(&self, report: MonitorReporter, is_dry_run: bool) -> Infallible {
+        let (mut after, mut working) = (None, FuturesUnordered::new());
+        // A keeper is `None` while it works.
+        let mut keepers: BTreeMap<String, Option<Keeper>> = BTreeMap::new();
         loop {
             tokio::select! {
                 began = self.watch.wait_for_poll(after) => {
                     after = began;
-                    self.latest.replace(self.watch.to_poll());
+                    let poll = self.watch.to_poll();
+                    self.latest.replace(poll.clone());
+                    let Some(client) = self.watch.state().client.clone().filter(|_| poll.has_succeeded()) else { continue };
+                    let (groups, queries) = (watched_groups(&poll), self.scale_queries.borrow().clone());
+                    let (engine, report) = (self.engine.clone(), report.clone());
+                    let context = Rc::new(PollContext { engine, client, poll, queries, report, is_dry_run });
+                    keepers.retain(|name, keeper| groups.contains(name) || keeper.is_none());
+                    for name in groups {
+                        let (context, entry) = (context.clone(), keepers.entry(name.clone()));
+                        let Some(mut keeper) = entry.or_insert_with(|| Some(Keeper::default())).take() else { continue };
+                        working.push(async move {
+                            keeper.step(&name, &context).await;
+                            (name, keeper)
+                        });
+                    }
                 }
+                Some((name, keeper)) = working.next() => drop(keepers.insert(name, Some(keeper))),
                 () = self.wake.notified() => {
                     join_all(self.restarts.take().iter().map(|restart| self.restart(restart, &report))).await;
                     // A poll during a restart shows a stop by request, or the failure once more.

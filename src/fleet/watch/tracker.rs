@@ -21,9 +21,11 @@ use super::event_log::EventLog;
 use super::{WatchContext, WatchedContainer, log_disk};
 use crate::event::{DAY, Nanos, unix_now};
 use crate::platform::address::Address;
+use crate::platform::client::Shell;
 use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::{self, Environment};
 use crate::platform::events::{ContainerAction, ContainerEvent};
+use crate::platform::group::managed_groups;
 use crate::platform::probe::Prober;
 use crate::platform::resource_usage::{UsageSample, UsageSampler};
 use crate::platform::status_collector::{EVENT_HISTORY, MAX_CONCURRENCY, RunMeasurements, StatusCollector};
@@ -69,6 +71,8 @@ struct ContainerTracker {
     /// Containers without an event since their last inspection.
     inspected: HashSet<String>,
     measurements: HashMap<String, Measurements>,
+    /// The reading of each group's status, by name.
+    groups: HashMap<String, (Measurement, Arc<Mutex<Option<Shell>>>)>,
     /// By template, with the time of its latest call.
     stand_ins: HashMap<String, (Nanos, Deployment)>,
     sample_permits: Arc<Semaphore>,
@@ -132,6 +136,7 @@ impl ContainerTracker {
             events: EventLog::default(),
             inspected: HashSet::new(),
             measurements: HashMap::new(),
+            groups: HashMap::new(),
             stand_ins: HashMap::new(),
             sample_permits: Arc::new(Semaphore::new(MAX_CONCURRENCY)),
             size_permits: Arc::new(Semaphore::new(if settings.is_live {
@@ -265,6 +270,10 @@ impl ContainerTracker {
             for known in state.containers.values().filter(|known| !known.deployment.is_stand_in()) {
                 self.measure(known, began, ids.len() as u32);
             }
+            let groups = managed_groups(state.containers.values().map(|known| &*known.deployment));
+            state.groups.retain(|name, _| groups.contains(name));
+            self.groups.retain(|name, _| groups.contains(name));
+            groups.into_iter().for_each(|name| self.read_group(name, began));
         });
         Ok(())
     }
@@ -299,6 +308,20 @@ impl ContainerTracker {
                 }
             }
         }
+    }
+
+    /// Starts reading a group's status, if that is due.
+    fn read_group(&mut self, name: String, began: Instant) {
+        let (engine, shared) = (self.engine.clone(), self.shared.clone());
+        let (reading, shell) = self.groups.entry(name.clone()).or_default();
+        let shell = shell.clone();
+        reading.start_if_due((&self.shared, began), self.shared.settings.refresh, async move {
+            let status = engine.read_group(&name, &mut *shell.lock().await).await;
+            shared.state.send_modify(|state| match status {
+                Some(status) => drop(state.groups.insert(name, status)),
+                None => drop(state.groups.remove(&name)),
+            });
+        });
     }
 
     /// Starts the measurements of a container that are due. `count` is the number of containers.

@@ -116,6 +116,7 @@ pub(super) fn for_container(
     }];
     all.push(change.dockerfile());
     all.extend(change.sidecar());
+    all.extend(change.balancer());
     // A desktop client starts such a container with `docker run -i --rm`, or a server in it with `docker exec`.
     if proxy.map_or(details.auto_remove, |ports| ports.is_assumed) {
         all.push(client(&deployment.name, installation));
@@ -161,6 +162,18 @@ fn how_to_read(installation: &Installation) -> String {
 }
 
 impl ContainerChange<'_> {
+    /// A group of one, for a deployment that `mcpp deploy` can adopt.
+    fn balancer(&self) -> Option<Fix> {
+        let one = self.deployment;
+        let is_adoptable = one.label("managed-by") == Some("mcp-template") && one.project.is_none();
+        let template = one.template.as_deref().filter(|_| is_adoptable && self.details.publishes_ports)?;
+        let description =
+            "deploy it behind a balancer, which logs every call; add the settings that it was deployed with";
+        let line = shell_line(["mcpp", "deploy", template, "--instances", "1"]);
+        let is_streamable = !matches!(self.details.transport.as_deref(), Some("sse" | "stdio"));
+        is_streamable.then(|| complete_fix("balancer", PasteTarget::Run, description, &line))
+    }
+
     /// The arguments of mcpp, up to the server's command.
     fn relay(&self) -> Vec<String> {
         let line = match self.proxy {

@@ -528,7 +528,9 @@ impl Supervisor {
     fn update_origins(&self, id: &str) {
         let Some(known) = self.known.get(id) else { return };
         let (name, own) = (&known.deployment.name, known.deployment.to_origin());
-        let origin = |origin| SharedOrigin::with_observed(origin, self.proxies.observed(id));
+        let origin = |origin| {
+            SharedOrigin::with_replicas(origin, self.proxies.observed(id), self.proxies.replicas_of(id))
+        };
         if self.lifecycle.is_some() {
             self.shared.sender.rename(&lifecycle_key(id), &lifecycle_name(name), origin(own.clone()));
         }

@@ -1,4 +1,4 @@
-//! Reads the call lines that `mcpp wrap` and `mcpp proxy` write, one JSON object each.
+//! Reads the call lines that `mcpp wrap`, `mcpp proxy` and a group's balancer write, one JSON object each.
 //!
 //! * The logger identifies a call line. No other recogniser sees it, because its members may quote any text.
 //! * `mcpp.call` identifies the call, also among several wrappers that write to one file.
@@ -7,6 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::event::{Batch, ErrorClass, Identity, Origin, Row, SharedOrigin, Value, json, template_of};
+
+use crate::platform::group::{BALANCER, is_balancer_origin};
 
 use super::duration::{self, DurationUnit};
 use super::observation::{CallFormat, CallPhase, Observation, Observations, hash};
@@ -48,7 +50,12 @@ pub fn recognise(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool 
             line(CallPhase::End).with_outcome(None).with_duration(millis(b"duration_ms"))
         }
         b"tool call failed" => {
-            let class = ErrorClass::parse(plain(member(record, b"error.type"), &mut Vec::new()));
+            // A balancer logs only the code of a JSON-RPC error.
+            let class =
+                ErrorClass::parse(plain(member(record, b"error.type"), &mut Vec::new())).or_else(|| {
+                    let code = plain(member(record, b"rpc.response.status_code"), &mut Vec::new()).to_vec();
+                    Some(ErrorClass::from_code(str::from_utf8(&code).ok()?.parse().ok()?, b""))
+                });
             line(CallPhase::End)
                 .with_outcome(class.or(Some(ErrorClass::Tool)))
                 .with_duration(millis(b"duration_ms"))
@@ -60,18 +67,31 @@ pub fn recognise(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool 
     true
 }
 
-/// Returns the origin that a call line names with `service.name`, unless its source knows the deployment.
+/// Returns the origin that a call line names with `service.name`, unless its source knows the deployment. A balancer's
+/// line names a replica, or `-` if none was available.
 pub fn named_origin(record: &RecordView<'_>) -> Option<Arc<SharedOrigin>> {
     let origin = &record.batch.origin(record.row).origin;
-    if origin.container.is_some()
-        || origin.deployment.is_some() && !is_named_after_file(record.batch, record.row)
+    let is_balancer = is_balancer_origin(origin);
+    if !is_balancer
+        && (origin.container.is_some()
+            || origin.deployment.is_some() && !is_named_after_file(record.batch, record.row))
     {
         return None;
     }
     let name = String::from_utf8_lossy(plain(member(record, b"service.name"), &mut Vec::new())).into_owned();
-    let template = template_of(&name).map(str::to_owned);
-    (!name.is_empty())
-        .then(|| SharedOrigin::new(Origin { deployment: Some(name), template, ..origin.clone() }))
+    if name.is_empty() || name == "-" {
+        return None;
+    }
+    if !is_balancer {
+        let template = template_of(&name).map(str::to_owned);
+        return Some(SharedOrigin::new(Origin { deployment: Some(name), template, ..origin.clone() }));
+    }
+    let known = record.batch.partition.origin.replicas.iter();
+    let known = known.rev().find(|replica| replica.deployment.as_ref() == Some(&name)).cloned();
+    Some(SharedOrigin::new(known.unwrap_or_else(|| {
+        let labels = origin.labels.iter().filter(|(key, _)| key != BALANCER).cloned().collect();
+        Origin { deployment: Some(name), template: origin.template.clone(), labels, ..Origin::default() }
+    })))
 }
 
 fn is_named_after_file(batch: &Batch, row: &Row) -> bool {

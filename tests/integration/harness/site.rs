@@ -38,17 +38,23 @@ impl Site {
         Site::new(engine, FASTMCP, &["sh", "-c", command])
     }
 
+    /// A site with `replica.py`, which starts at once. Its network exists, as for [`Site::guarded`].
+    pub fn replicas(engine: Engine) -> Site {
+        let site = Site::new(engine, FASTMCP, &["python3", "/tmp/replica.py"]);
+        site.engine.cli(["network", "create", &site.name]);
+        site
+    }
+
     fn new(engine: Engine, base: &str, command: &[&str]) -> Site {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
         let site = Site { engine, dir: test_dir(), name: unique("site"), port };
         let context = test_dir();
-        std::fs::copy(
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/services/server.py"),
-            context.path().join("server.py"),
-        )
-        .unwrap();
+        for file in ["server.py", "replica.py"] {
+            let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/services").join(file);
+            std::fs::copy(source, context.path().join(file)).unwrap();
+        }
         let recipe =
-            format!("FROM {base}\nLABEL site={}\nCOPY server.py /tmp/\nCMD {}", site.name, json!(command));
+            format!("FROM {base}\nLABEL site={}\nCOPY *.py /tmp/\nCMD {}", site.name, json!(command));
         write_file(context.path(), "Dockerfile", recipe);
         site.engine.cli(["build", "--quiet", "--tag", &site.image(), context.path().to_str().unwrap()]);
         std::fs::create_dir(site.home()).unwrap();
@@ -87,6 +93,8 @@ impl Site {
             .env("MCP_CUSTOM_TEMPLATES_DIR", self.dir.path().join("templates").to_str().unwrap())
             .env("MCP_PLATFORM_NETWORK_NAME", &self.name)
             .env("MCPP_DEPLOY_HOST", "127.0.0.1")
+            .env("MCPP_BALANCER_IMAGE", "mcpp-test/haproxy")
+            .env("MCPP_DATA_DIR", self.dir.path().join("data").to_str().unwrap())
     }
 
     /// The containers of its image, with those that copy data, by name.

@@ -12,6 +12,7 @@ use super::pane::{
     Pane, alert_mark, alert_state, call_columns, clock, column, justify, short_time, state, widest,
 };
 use crate::cli::dashboard::controls::{ClickTarget, Controls, ListRow, SortOrder};
+use crate::cli::status::group;
 use crate::fleet::snapshot::{EntryState, FeedLine, Fleet, FleetEntry, ServerSummary};
 use crate::health::wording::count;
 use crate::output::human::{self, UNKNOWN};
@@ -136,7 +137,8 @@ fn usage_text(server: &ServerSummary) -> Span<'static> {
         .calls
         .calls()
         .map_or_else(|| "no calls logged".to_owned(), |calls| count(calls, "call"));
-    format!("{cpu} CPU, {memory}, {calls}").dim()
+    let group = group(&server.status).map(|text| human::blank_controls(&text) + "; ").unwrap_or_default();
+    format!("{group}{cpu} CPU, {memory}, {calls}").dim()
 }
 
 fn fold_line(fleet: &Fleet, is_unfolded: bool, width: usize) -> Line<'static> {

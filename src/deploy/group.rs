@@ -1,0 +1,240 @@
+//! Changes groups: replicas behind a balancer, as [`crate::platform::group`] describes them.
+//!
+//! * A command holds the group's [lock](GroupLock), and plans a [`Rollout`]: the next state, and the replicas that it lacks.
+//! * New replicas start and are checked in a transaction, without traffic. Saving the state is the one step that moves it.
+//! * *Tidying* makes the engine match the saved state. Every command begins with it, and so finishes the work of one that
+//!   was killed.
+
+mod balancer;
+mod drain;
+pub mod ha_config;
+pub(super) mod haproxy;
+pub(super) mod new_version;
+pub(super) mod replica;
+mod rollout;
+mod switch;
+mod tool_changes;
+mod upkeep;
+
+use futures_util::future::join_all;
+
+pub use new_version::{GroupRequest, Strategy, split_colour};
+pub use rollout::{Rollout, RolloutOptions};
+pub use tool_changes::CallsByTool;
+pub use upkeep::Upkeep;
+
+use super::group_lock::GroupLock;
+use super::{DeployError, Deployer};
+use crate::event::{Nanos, unix_now};
+use crate::health::wording::count;
+use crate::platform::group::{GroupState, GroupStatus, Member, Role, balancer_name};
+use crate::platform::{ClientError, Deployment};
+
+/// The greatest number of live replicas. Old and new ones together must fit the balancer's slots.
+pub const MAX_REPLICAS: u16 = 50;
+
+/// A group with its containers, at one moment.
+#[derive(Clone, Debug)]
+pub struct Group {
+    /// Its state. A balancer that does not run has no slots.
+    pub status: GroupStatus,
+    /// Its balancer.
+    pub balancer: Deployment,
+    /// Its other containers.
+    containers: Vec<Deployment>,
+}
+
+/// Returns the balancer of a group among all containers.
+pub fn find_balancer<'a>(group: &str, all: &'a [Deployment]) -> Option<&'a Deployment> {
+    let name = balancer_name(group);
+    all.iter().find(|one| one.name == name && one.is_balancer())
+}
+
+/// Whether any replica of a group runs. A group without one is stopped, unless its balancer runs.
+pub fn has_running_replica(group: &str, all: &[Deployment]) -> bool {
+    all.iter().any(|one| one.group() == Some(group) && one.slot().is_some() && one.has_processes())
+}
+
+impl Group {
+    /// Finds the group's containers among `all`; `None` if its balancer is missing.
+    pub fn assemble(status: GroupStatus, all: &[Deployment]) -> Option<Group> {
+        let balancer = find_balancer(&status.name, all)?.clone();
+        let containers = all.iter().filter(|one| one.group() == Some(&status.name) && one.id != balancer.id);
+        Some(Group { containers: containers.cloned().collect(), balancer, status })
+    }
+
+    /// The container of a replica.
+    pub fn container(&self, member: &Member) -> Option<&Deployment> {
+        self.containers.iter().find(|one| member.is(one))
+    }
+
+    fn is_running(&self, member: &Member) -> bool {
+        self.container(member).is_some_and(|one| one.state.is_active())
+    }
+
+    /// A container that has the settings and the image of a revision.
+    fn source_of(&self, revision: u32) -> Option<&Deployment> {
+        self.containers.iter().find(|one| one.revision() == Some(revision))
+    }
+
+    /// The state without the replicas that were removed or have drained, and a line about each of the latter.
+    fn settled(&self, now: Nanos) -> (GroupState, Vec<String>) {
+        let (mut state, mut notes) = (self.status.state.clone(), Vec::new());
+        state.members.retain(|member| {
+            let Role::Draining { until } = member.role else { return self.container(member).is_some() };
+            let slot = self.status.slots.get(&member.slot).filter(|_| self.is_running(member));
+            let (sessions, requests) = slot.map_or((0, 0), |slot| (slot.sessions, slot.requests));
+            if sessions + requests == 0 {
+                notes.push(format!("removing {}, which has no session", member.name));
+            } else if until.is_some_and(|until| until <= now) {
+                let (sessions, requests) = (count(sessions, "session"), count(requests, "request"));
+                notes.push(format!("removing {}, which cuts {sessions} and {requests}", member.name));
+            } else {
+                return true;
+            }
+            false
+        });
+        if state.with_role(Role::Canary).next().is_none() {
+            state.canary = None;
+        }
+        (state, notes)
+    }
+
+    /// The revisions that need a standby, for a replacement or a rollback after all their replicas are removed.
+    fn kept_revisions(&self) -> impl Iterator<Item = u32> + use<> {
+        self.status.state.live.into_iter().chain(self.status.state.previous)
+    }
+
+    /// The containers to copy, because their revisions lack a standby.
+    fn missing_standbys(&self) -> impl Iterator<Item = &Deployment> {
+        let has_standby =
+            |revision| self.containers.iter().any(|one| one.is_standby() && one.revision() == Some(revision));
+        self.kept_revisions().filter(move |one| !has_standby(*one)).filter_map(|one| self.source_of(one))
+    }
+
+    /// The containers that the state does not need.
+    fn leftovers(&self) -> impl Iterator<Item = &Deployment> {
+        self.containers.iter().filter(|one| match one.is_standby() {
+            true => self.kept_revisions().all(|kept| one.revision() != Some(kept)),
+            false => self.status.state.member(one).is_none(),
+        })
+    }
+
+    /// Whether HAProxy should load other settings. That waits for drains, because it hides the old process's requests.
+    fn needs_reload(&self) -> bool {
+        let state = &self.status.state;
+        !haproxy::has_settings(&self.status)
+            && !state.members.iter().any(|one| matches!(one.role, Role::Draining { until: Some(_) }))
+    }
+
+    fn is_tidy(&self, now: Nanos) -> bool {
+        self.settled(now).0 == self.status.state
+            && haproxy::commands(&self.status, &self.status.state).is_empty()
+            && self.missing_standbys().chain(self.leftovers()).next().is_none()
+            && !self.needs_reload()
+    }
+}
+
+impl Deployer {
+    /// Reads a group, and changes nothing.
+    pub async fn find_group(&self, name: &str) -> Result<Option<Group>, DeployError> {
+        let all = self.client.containers(false).await?;
+        let Some(balancer) = Deployer::managed_balancer(name, &all)? else { return Ok(None) };
+        let status = match balancer.has_processes() {
+            true => self.read_status(name).await?,
+            false => {
+                let state = self.download_state(balancer).await?;
+                GroupStatus { name: name.to_owned(), state, ..GroupStatus::default() }
+            }
+        };
+        Ok(Group::assemble(status, &all))
+    }
+
+    fn managed_balancer<'a>(
+        name: &str,
+        all: &'a [Deployment],
+    ) -> Result<Option<&'a Deployment>, DeployError> {
+        let balancer = find_balancer(name, all);
+        match balancer.and_then(|one| one.project.as_ref()) {
+            Some(project) => Err(DeployError::refused(format!(
+                "the group {name} belongs to the Compose project {project}; change it with `docker compose`"
+            ))),
+            None => Ok(balancer),
+        }
+    }
+
+    /// Takes a group's lock and tidies it. A balancer that does not run is started if any replica runs. Otherwise the group
+    /// is stopped, and has no lock.
+    pub async fn open_group(&self, name: &str) -> Result<Option<(Group, Option<GroupLock>)>, DeployError> {
+        let all = self.client.containers(false).await?;
+        let Some(balancer) = Deployer::managed_balancer(name, &all)? else { return Ok(None) };
+        if !balancer.has_processes() {
+            if !has_running_replica(name, &all) {
+                return Ok(self.find_group(name).await?.map(|group| (group, None)));
+            }
+            self.reporter.notice(&format!("starting {}, which does not run", balancer.name));
+            let started = self.client.start(&balancer.id).await;
+            started.map_err(|error| DeployError::from_engine(&format!("start {}", balancer.name), &error))?;
+        }
+        let lock = self.lock_group(name).await?;
+        Ok(Some((self.tidy(name, &lock).await?, Some(lock))))
+    }
+
+    async fn existing_group(&self, name: &str) -> Result<Group, DeployError> {
+        let removed = || DeployError::Failed(format!("{} was removed; deploy again", balancer_name(name)));
+        self.find_group(name).await?.ok_or_else(removed)
+    }
+
+    /// Makes the balancer and the containers match the saved state, and returns the result.
+    async fn tidy(&self, name: &str, lock: &GroupLock) -> Result<Group, DeployError> {
+        let mut group = self.existing_group(name).await?;
+        // The weights come first: after a kill, a draining replica may still get new sessions.
+        if !haproxy::commands(&group.status, &group.status.state).is_empty() {
+            group.status = self.apply_state(&group.status, &group.status.state, lock).await?;
+        }
+        let (state, notes) = group.settled(unix_now());
+        if state != group.status.state {
+            notes.iter().for_each(|note| self.reporter.notice(note));
+            group.status = self.save_state(&group.status, &state, lock).await?;
+        }
+        let mut is_changed = false;
+        // These failures must not block the group's later changes.
+        for source in group.missing_standbys() {
+            let revision = source.revision().unwrap_or(0);
+            let created = self.transaction(async |transaction| {
+                transaction.create(&replica::into_standby(self.copy_of(source).await?, name, revision)).await
+            });
+            match created.await {
+                Err(DeployError::Failed(why)) => {
+                    self.reporter.notice(&format!("revision {revision} is not kept: {why}"))
+                }
+                other => drop(other?),
+            }
+            is_changed = true;
+        }
+        lock.check()?;
+        let removals = group.leftovers().map(async |one| {
+            let removal = async {
+                if one.state.is_active() {
+                    self.client.stop(&one.id, None).await?;
+                }
+                // A replica may have written to its anonymous volumes.
+                self.client.remove(&one.id, one.is_standby()).await
+            };
+            if let Some(error) =
+                removal.await.err().filter(|error| !matches!(error, ClientError::NotFound { .. }))
+            {
+                self.reporter.notice(&format!("cannot remove {}: {error}", one.name));
+            }
+        });
+        is_changed |= !join_all(removals).await.is_empty();
+        if group.needs_reload() {
+            self.reload(&group.status, lock).await?;
+            is_changed = true;
+        }
+        if is_changed { self.existing_group(name).await } else { Ok(group) }
+    }
+}
+
+#[cfg(test)]
+mod tests;

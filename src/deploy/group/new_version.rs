@@ -1,0 +1,338 @@
+//! Plans the deployment of a new version in a group: rolling, as a colour, or as a canary.
+
+use serde_json::json;
+
+use super::replica::into_standby;
+use super::tool_changes::ToolCheck;
+use super::{Group, Rollout, haproxy, has_running_replica};
+use crate::deploy::engine_state::EngineState;
+use crate::deploy::image::{self, Pull};
+use crate::deploy::new_deployment::DeployRequest;
+use crate::deploy::spec::{ContainerSpec, Readiness, object};
+use crate::deploy::{DeployError, Deployer};
+use crate::event::unix_now;
+use crate::platform::group::{Canary, GroupState, Policy, Role, balancer_name};
+use crate::platform::{Deployment, EngineProduct, probe};
+
+/// The label with a hash of a canary's settings and image.
+const FINGERPRINT: &str = "mcpp.fingerprint";
+
+/// How a new version gets its traffic.
+#[derive(Clone, Debug)]
+pub enum Strategy {
+    /// It replaces all replicas.
+    Rolling {
+        /// The number of replicas, in place of the group's.
+        instances: Option<u16>,
+        /// The policy, in place of the group's.
+        policy: Option<Policy>,
+    },
+    /// It is one container with this name, and idle unless it is the first.
+    Colour(String),
+    /// It is one more replica, with this percentage of the new sessions.
+    Canary(f64),
+}
+
+/// The group to deploy in.
+#[derive(Clone, Debug)]
+pub struct GroupRequest {
+    /// Its name.
+    pub name: String,
+    /// The strategy.
+    pub strategy: Strategy,
+    /// Whether the user has named the published address. Otherwise the group keeps its own.
+    pub has_address: bool,
+    /// The image of a new balancer.
+    pub balancer_image: String,
+}
+
+/// The group's name in `GROUP-blue` or `GROUP-green`.
+pub fn split_colour(name: &str) -> Option<&str> {
+    name.strip_suffix("-blue").or_else(|| name.strip_suffix("-green"))
+}
+
+impl Strategy {
+    /// The number of live replicas after a rolling update of a group in this state.
+    pub(in crate::deploy) fn instances(&self, state: &GroupState) -> Result<u16, DeployError> {
+        let Strategy::Rolling { instances, policy } = self else { return Ok(1) };
+        let wanted =
+            instances.or(policy.as_ref().map(|new| new.min_replicas)).unwrap_or(state.instances.max(1));
+        match policy.as_ref().or(state.policy.as_ref()) {
+            Some(Policy { min_replicas, max_replicas, .. })
+                if !(*min_replicas..=*max_replicas).contains(&wanted) =>
+            {
+                Err(DeployError::refused(format!(
+                    "--instances {wanted} is outside the group's {min_replicas} to {max_replicas} replicas; \
+                     change those with --ha-config"
+                )))
+            }
+            _ => Ok(wanted),
+        }
+    }
+}
+
+/// The plain deployment that a new group takes the place of: the one with its name, or else the template's only one.
+fn find_adopted<'a>(
+    request: &DeployRequest,
+    wanted: &GroupRequest,
+    all: &'a [Deployment],
+) -> Option<&'a Deployment> {
+    let mut plain = all.iter().filter(|one| {
+        one.label("managed-by") == Some("mcp-template")
+            && one.template.as_ref() == Some(&request.template_name)
+            && one.group().is_none()
+            && one.project.is_none()
+            && one.has_processes()
+            && one.ports.iter().any(|port| port.published.is_some())
+            && request.name.as_ref().is_none_or(|name| one.name == *name)
+    });
+    plain.next().filter(|_| plain.next().is_none() && !matches!(wanted.strategy, Strategy::Colour(_)))
+}
+
+/// Refuses a server whose sessions no balancer can follow.
+pub(in crate::deploy) fn check_transport(server: &ContainerSpec) -> Result<(), DeployError> {
+    if server.readiness != Readiness::AnswersHttp {
+        return Ok(());
+    }
+    Err(DeployError::refused(
+        "replicas need streamable HTTP, because SSE has no session header; use --transport http",
+    ))
+}
+
+impl Deployer {
+    /// Plans a new version for `group`, or for a new group.
+    pub async fn plan_version(
+        &self,
+        request: &DeployRequest,
+        wanted: &GroupRequest,
+        group: Option<&Group>,
+    ) -> Result<Rollout, DeployError> {
+        let (all, name, template) =
+            (self.client.containers(false).await?, &wanted.name, &request.template_name);
+        let mut rollout =
+            group.map_or_else(|| Rollout { name: name.clone(), ..Rollout::default() }, Rollout::of);
+        if rollout.after.live.is_none() {
+            rollout.after.template.clone_from(template);
+            rollout.adopted = find_adopted(request, wanted, &all).cloned();
+            // The replicas of a balancer that was removed stay until the new ones serve.
+            let known = all.iter().filter(|one| one.group() == Some(name)).filter_map(Deployment::revision);
+            rollout.after.last_revision = known.max().unwrap_or(0);
+            if rollout.after.last_revision > 0 && group.is_none() && !wanted.has_address {
+                return Err(DeployError::refused(format!(
+                    "the balancer of {name} was removed, with the group's address and policy; give --host, and as needed \
+                     --port, --instances or --ha-config"
+                )));
+            }
+        } else if rollout.after.template != *template {
+            let own = &rollout.after.template;
+            return Err(DeployError::refused(format!(
+                "the group {name} runs the template {own}; choose another --name"
+            )));
+        }
+        let holder = rollout.adopted.as_ref().or(group.map(|group| &group.balancer)).cloned();
+        let present = match &holder {
+            Some(holder) => Some(self.copy_of(holder).await?),
+            None => None,
+        };
+        let replaced =
+            [balancer_name(name)].into_iter().chain(rollout.adopted.iter().map(|one| one.name.clone()));
+        let mut request =
+            DeployRequest { name: None, balancer_replaces: Some(replaced.collect()), ..request.clone() };
+        if let Some(present) = &present {
+            let inside = present.endpoint().map(|(port, _)| port);
+            if let Some(port) = present.ports.iter().find(|port| Some(port.container_port) == inside) {
+                request.port = request.port.or(Some(port.host_port));
+                request.address = if wanted.has_address { request.address } else { port.address.clone() };
+            }
+            request.network =
+                present.networks.first().map_or(request.network, |network| network.name.clone());
+        }
+        rollout.changes = self.plan_deployment(&request).await?;
+        let mut server = rollout.changes.containers.remove(0);
+        check_transport(&server)?;
+        let image = image::describe(&self.client, &server.image.reference).await?.unwrap_or_default();
+        server.image.id = image["Id"].as_str().map(str::to_owned);
+        let volumes = object(&image["Config"]["Volumes"]);
+        let own = volumes
+            .keys()
+            .filter(|path| server.mounts.iter().all(|mount| mount.target != path.trim_end_matches('/')));
+        rollout.changes.notes.extend(
+            own.map(|path| format!("{path} starts empty in each replica; share data with --volumes")),
+        );
+
+        let balancer = haproxy::container(name, template, &wanted.balancer_image, &server);
+        let is_same = |old: &ContainerSpec| {
+            let keeps_path = !matches!(wanted.strategy, Strategy::Rolling { .. })
+                || old.labels.get(probe::LABEL) == balancer.labels.get(probe::LABEL);
+            old.ports == balancer.ports && keeps_path
+        };
+        let is_stopped =
+            group.is_some_and(|group| !group.balancer.has_processes() && !has_running_replica(name, &all));
+        if rollout.after.live.is_none() || is_stopped || !present.as_ref().is_some_and(is_same) {
+            self.plan_balancer(&mut rollout, balancer, request.may_pull).await?;
+        }
+        if let Some(old) = present.as_ref().filter(|_| rollout.adopted.is_some()) {
+            rollout.adopt(old, &wanted.strategy)?;
+        }
+        if let Strategy::Colour(colour) = &wanted.strategy
+            && let Some(other) =
+                all.iter().find(|one| one.name == *colour && (group.is_none() || one.group() != Some(name)))
+        {
+            let name = &other.name;
+            return Err(DeployError::refused(format!(
+                "a container {name} exists; run `mcpp stop --remove {name}`"
+            )));
+        }
+        rollout.add_version(server, &wanted.strategy)?;
+        Ok(rollout)
+    }
+
+    async fn plan_balancer(
+        &self,
+        rollout: &mut Rollout,
+        mut spec: ContainerSpec,
+        may_pull: bool,
+    ) -> Result<(), DeployError> {
+        let reference = spec.image.reference.clone();
+        image::check_reference(&reference)
+            .map_err(|why| DeployError::refused(format!("MCPP_BALANCER_IMAGE: {why}")))?;
+        match (image::describe(&self.client, &reference).await?, may_pull) {
+            (Some(_), _) => {}
+            (None, true) => rollout
+                .changes
+                .pulls
+                .push(Pull { reference: image::with_tag(&reference, "latest"), tag_as: None }),
+            (None, false) => {
+                let remedy = "load it, set MCPP_BALANCER_IMAGE, or leave out --no-pull";
+                return Err(DeployError::refused(format!(
+                    "the engine has no image {reference} for the balancer; {remedy}"
+                )));
+            }
+        }
+        if self.client.product() == EngineProduct::Docker {
+            // Docker would pass the names of dead replicas to outside resolvers.
+            spec.settings["HostConfig"]["Dns"] = json!(["127.0.0.1"]);
+        }
+        spec.rotate_log(&EngineState::read(&self.client).await?.log_driver);
+        if rollout.has_live_replica() && rollout.adopted.is_none() {
+            rollout
+                .changes
+                .notes
+                .push(format!("{} is replaced for its new address, which ends open requests", spec.name));
+        }
+        rollout.balancer = Some(spec);
+        Ok(())
+    }
+}
+
+impl Rollout {
+    /// Makes a plain deployment the group's first revision.
+    fn adopt(&mut self, old: &ContainerSpec, strategy: &Strategy) -> Result<(), DeployError> {
+        let revision = self.next_revision();
+        self.go_live(revision, 1);
+        self.changes.notes.push(format!(
+            "the group {} takes the place of {}; its port changes hands once, which ends its sessions",
+            self.name, old.name
+        ));
+        self.changes.hide_settings_of(old);
+        match strategy {
+            Strategy::Canary(_) => drop(self.add(old, revision, Role::Live, None)?),
+            _ => self.changes.containers.push(into_standby(old.clone(), &self.name, revision)),
+        }
+        Ok(())
+    }
+
+    fn next_revision(&mut self) -> u32 {
+        self.after.last_revision += 1;
+        self.after.last_revision
+    }
+
+    pub(super) fn add_version(
+        &mut self,
+        mut server: ContainerSpec,
+        strategy: &Strategy,
+    ) -> Result<(), DeployError> {
+        let (group, has_live) = (self.name.clone(), self.has_live_replica());
+        let candidate = match strategy {
+            Strategy::Rolling { policy, .. } => {
+                let (instances, revision) = (strategy.instances(&self.after)?, self.next_revision());
+                self.drain(|_| true);
+                self.go_live(revision, instances);
+                self.after.policy = policy.clone().or(self.after.policy.take());
+                let names = (0..instances).map(|_| self.add(&server, revision, Role::Live, None));
+                names.collect::<Result<Vec<_>, _>>()?.remove(0)
+            }
+            Strategy::Colour(name)
+                if has_live && self.after.with_role(Role::Live).any(|one| one.name == *name) =>
+            {
+                let other = if name.ends_with("-blue") { "green" } else { "blue" };
+                return Err(DeployError::refused(format!(
+                    "{name} is live; deploy {group}-{other}, then run `mcpp promote {group}-{other}`"
+                )));
+            }
+            Strategy::Colour(name) => {
+                let revision = self.next_revision();
+                self.drain(|one| one.role != Role::Live || !has_live);
+                if !has_live {
+                    self.go_live(revision, 1);
+                }
+                self.add(&server, revision, if has_live { Role::Idle } else { Role::Live }, Some(name))?
+            }
+            Strategy::Canary(_) if !has_live => {
+                return Err(DeployError::refused(format!(
+                    "a canary needs one live version, and {group} has none; deploy it with --strategy rolling first"
+                )));
+            }
+            Strategy::Canary(percent) => {
+                let settings = serde_json::to_vec(&ContainerSpec { name: String::new(), ..server.clone() });
+                let fingerprint =
+                    format!("{:016x}", xxhash_rust::xxh3::xxh3_64(&settings.unwrap_or_default()));
+                if self.has_canary(&fingerprint) {
+                    self.after.canary.iter_mut().for_each(|canary| canary.percent = *percent);
+                    return Ok(());
+                }
+                server.labels.insert(FINGERPRINT.to_owned(), fingerprint);
+                self.drain(|one| one.role == Role::Canary);
+                self.after.canary = Some(Canary { percent: *percent, since: unix_now(), failure: None });
+                let revision = self.next_revision();
+                self.add(&server, revision, Role::Canary, None)?
+            }
+        };
+        let moves_traffic = !matches!(strategy, Strategy::Colour(_));
+        self.compare_tools(candidate, moves_traffic, matches!(strategy, Strategy::Canary(_)));
+        Ok(())
+    }
+
+    /// The running containers of the version that is live before the rollout.
+    fn live_containers(&self) -> impl Iterator<Item = &Deployment> {
+        let members = self.group.iter().flat_map(|group| {
+            group.status.state.with_role(Role::Live).filter_map(move |member| group.container(member))
+        });
+        members.filter(|one| one.has_processes()).chain(&self.adopted)
+    }
+
+    fn has_live_replica(&self) -> bool {
+        self.live_containers().next().is_some()
+    }
+
+    /// Whether a canary with this fingerprint is in traffic.
+    fn has_canary(&self, fingerprint: &str) -> bool {
+        let Some(group) = self.group.as_ref().filter(|_| self.after.canary_share() > 0.0) else {
+            return false;
+        };
+        let mut containers = self.after.with_role(Role::Canary).filter_map(|member| group.container(member));
+        containers.any(|one| one.has_processes() && one.label(FINGERPRINT) == Some(fingerprint))
+    }
+
+    /// Plans the comparison of a replica's tools with the live ones. `protects_usage` refuses to remove a tool in use.
+    pub(super) fn compare_tools(&mut self, candidate: String, protects_usage: bool, is_mixed: bool) {
+        let log = self.adopted.as_ref().or(self.group.as_ref().map(|group| &group.balancer));
+        let usage_log = log.filter(|_| protects_usage).map(|one| one.id.clone());
+        self.tool_check = Some(ToolCheck {
+            live: self.live_containers().cloned().collect(),
+            candidate,
+            usage_log,
+            is_mixed,
+        });
+    }
+}

@@ -1,0 +1,97 @@
+//! Plans `promote` and `rollback`, which make an existing revision the live one.
+
+use super::{Group, Rollout};
+use crate::deploy::spec::ContainerSpec;
+use crate::deploy::{DeployError, Deployer};
+use crate::platform::group::{Member, Role};
+
+impl Group {
+    /// The canary or idle replica that `target` names. The group's name stands for its canary, or else its idle colour.
+    pub fn promotable(&self, target: &str) -> Result<&Member, DeployError> {
+        let (state, name) = (&self.status.state, &self.status.name);
+        let mut candidates = state.with_role(Role::Canary).chain(state.with_role(Role::Idle));
+        candidates.find(|one| target == name || one.name == target).ok_or_else(|| {
+            DeployError::refused(match state.members.iter().find(|one| one.name == target) {
+                Some(member) => format!("{target} is {} already", member.role.as_str()),
+                None => format!(
+                    "{name} has no canary and no idle colour; deploy one with --canary or --name {name}-green"
+                ),
+            })
+        })
+    }
+}
+
+impl Deployer {
+    /// Plans to give all traffic to the revision of a canary or an idle replica.
+    pub async fn plan_promotion(&self, group: &Group, revision: u32) -> Result<Rollout, DeployError> {
+        let mut rollout = Rollout::of(group);
+        let candidate = rollout.switch_to(group, revision, &self.copy_of_revision(group, revision).await?)?;
+        rollout.compare_tools(candidate, true, false);
+        Ok(rollout)
+    }
+
+    /// Plans to end the canary, or else to return to the previous revision.
+    pub async fn plan_rollback(&self, group: &Group) -> Result<Rollout, DeployError> {
+        let (state, mut rollout) = (&group.status.state, Rollout::of(group));
+        if state.canary.is_some() {
+            rollout.drain(|one| one.role == Role::Canary);
+            return Ok(rollout);
+        }
+        let revision = state.previous.ok_or_else(|| {
+            DeployError::refused(format!("{} has no canary and no previous version", group.status.name))
+        })?;
+        let candidate = rollout.switch_to(group, revision, &self.copy_of_revision(group, revision).await?)?;
+        // A rollback is urgent, so it only reports removed tools.
+        rollout.compare_tools(candidate, false, false);
+        Ok(rollout)
+    }
+
+    pub(super) async fn copy_of_revision(
+        &self,
+        group: &Group,
+        revision: u32,
+    ) -> Result<ContainerSpec, DeployError> {
+        let source = group.source_of(revision).ok_or_else(|| {
+            let name = &group.status.name;
+            DeployError::refused(format!(
+                "every container of revision {revision} of {name} was removed; deploy it again"
+            ))
+        })?;
+        self.copy_of(source).await
+    }
+}
+
+impl Rollout {
+    /// Makes a revision live, with those of its replicas that still serve and with copies of `server`. Returns the name of
+    /// one. If it was idle, the live replicas become idle in turn.
+    pub(super) fn switch_to(
+        &mut self,
+        group: &Group,
+        revision: u32,
+        server: &ContainerSpec,
+    ) -> Result<String, DeployError> {
+        let idle = self.after.with_role(Role::Idle).filter(|one| one.revision == revision).count() as u16;
+        let mut instances = if idle > 0 { idle } else { self.after.instances.max(1) };
+        if let Some(policy) = &self.after.policy {
+            instances = instances.clamp(policy.min_replicas, policy.max_replicas).max(1);
+        }
+        let mut names = Vec::new();
+        for member in &mut self.after.members {
+            let serves =
+                member.revision == revision && group.is_running(member) && group.status.is_up(member);
+            if serves && names.len() < instances.into() {
+                member.role = Role::Live;
+                names.push(member.name.clone());
+            } else if member.role == Role::Live && idle > 0 {
+                member.role = Role::Idle;
+            }
+        }
+        self.drain(|one| !names.contains(&one.name) && (one.role != Role::Idle || one.revision == revision));
+        self.go_live(revision, instances);
+        self.changes.hide_settings_of(server);
+        while names.len() < instances.into() {
+            names.push(self.add(server, revision, Role::Live, None)?);
+        }
+        Ok(names.remove(0))
+    }
+}

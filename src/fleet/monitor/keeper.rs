@@ -1,0 +1,163 @@
+//! Keeps up the groups whose balancers a monitor watches, after each poll.
+//!
+//! * Each group has its own task, so a replica that starts slowly delays neither the polls nor another group.
+//! * A group whose containers are all stopped is left alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{MonitorEvent, MonitorReporter};
+use crate::deploy::group::{Group, Upkeep, find_balancer, has_running_replica};
+
+use crate::deploy::{DeployError, Deployer, Reporter, secrets};
+use crate::event::{Nanos, SECOND, unix_now};
+use crate::fleet::group_calls::CanaryWatch;
+use crate::health::EnginePoll;
+use crate::health::scaling::{Autoscaler, Load};
+use crate::platform::Client;
+use crate::platform::discovery::EngineChoice;
+use crate::platform::group::managed_groups;
+use crate::platform::status_collector::DeploymentStatus;
+
+/// The pause after chores that remain undone. It doubles up to [`MAX_BACKOFF`].
+const FIRST_BACKOFF: Duration = Duration::from_secs(10);
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
+
+/// The time in which a call line reaches the log.
+const LOG_DELAY: Nanos = SECOND;
+
+/// The surroundings of one poll.
+pub(super) struct PollContext {
+    pub engine: EngineChoice,
+    pub client: Client,
+    pub poll: EnginePoll,
+    /// The results of the triggers in PromQL, by group.
+    pub queries: BTreeMap<String, bool>,
+    pub report: MonitorReporter,
+    pub is_dry_run: bool,
+}
+
+/// The memory about one group.
+#[derive(Default)]
+pub(super) struct Keeper {
+    autoscaler: Autoscaler,
+    canary: CanaryWatch,
+    backoff: Option<Backoff>,
+    /// The latest report that would otherwise repeat at every poll.
+    reported: String,
+}
+
+/// The latest attempt. The same chores are tried again only after a pause.
+struct Backoff {
+    chores: Vec<String>,
+    ended: Instant,
+    pause: Duration,
+}
+
+/// The groups to keep up.
+pub(super) fn watched_groups(poll: &EnginePoll) -> BTreeSet<String> {
+    managed_groups(poll.statuses.iter().map(|one| &one.deployment).filter(|one| one.is_balancer()))
+}
+
+struct Timeline {
+    group: String,
+    report: MonitorReporter,
+}
+
+impl Timeline {
+    fn add(&self, event: &'static str, text: &str) {
+        (self.report)(MonitorEvent::Group {
+            at: unix_now(),
+            event,
+            group: &self.group,
+            text: &secrets::mask(text),
+        });
+    }
+}
+
+impl Reporter for Timeline {
+    fn notice(&self, text: &str) {
+        self.add("upkeep", text);
+    }
+
+    fn progress(&self, _: u64, _: u64) {}
+}
+
+impl Keeper {
+    /// Makes the changes that the group needs after this poll.
+    pub async fn step(&mut self, name: &str, context: &PollContext) {
+        let timeline = Arc::new(Timeline { group: name.to_owned(), report: context.report.clone() });
+        let deployer = Deployer::for_groups(context.client.clone(), timeline.clone(), true);
+        let (event, text) = match self.keep_up(name, &deployer, context).await {
+            Ok(chores) => ("would_change", chores.join("; ")),
+            Err(DeployError::Busy(_) | DeployError::Interrupted) => return self.backoff = None,
+            Err(error) => ("upkeep_failed", error.to_string()),
+        };
+        if !text.is_empty() && text != self.reported {
+            timeline.add(event, &text);
+        }
+        self.reported = text;
+    }
+
+    /// Returns the chores that a dry run leaves undone.
+    async fn keep_up(
+        &mut self,
+        name: &str,
+        deployer: &Deployer,
+        context: &PollContext,
+    ) -> Result<Vec<String>, DeployError> {
+        let (all, mut upkeep) = (deployer.client.containers(false).await?, Upkeep::default());
+        let Some(balancer) = find_balancer(name, &all) else { return Ok(Vec::new()) };
+        let chores = if balancer.has_processes() {
+            let polled = context.poll.statuses.iter().find(|one| one.deployment.id == balancer.id);
+            let group = match polled.and_then(|one| one.group.as_deref()) {
+                Some(status) => Group::assemble(status.clone(), &all),
+                None => deployer.find_group(name).await?,
+            };
+            let Some(group) = group else { return Ok(Vec::new()) };
+            upkeep = self.assess(&group, polled, context).await;
+            group.chores(&upkeep, unix_now())
+        } else {
+            Vec::from_iter(has_running_replica(name, &all).then(|| format!("starting {}", balancer.name)))
+        };
+        if context.is_dry_run || chores.is_empty() {
+            self.backoff = None;
+            return Ok(chores);
+        }
+        let pause = match self.backoff.as_ref().filter(|last| last.chores == chores) {
+            Some(last) if last.ended.elapsed() < last.pause => return Ok(Vec::new()),
+            Some(last) => (last.pause * 2).min(MAX_BACKOFF),
+            None => FIRST_BACKOFF,
+        };
+        let result = deployer.keep_up(name, &upkeep).await;
+        self.backoff = Some(Backoff { chores, ended: Instant::now(), pause });
+        result.map(|()| Vec::new())
+    }
+
+    async fn assess(
+        &mut self,
+        group: &Group,
+        balancer: Option<&DeploymentStatus>,
+        context: &PollContext,
+    ) -> Upkeep {
+        let (status, now) = (&group.status, balancer.map_or_else(unix_now, |one| one.at));
+        let load = Load::of(status, &context.poll.statuses, context.queries.get(&status.name).copied());
+        let own = context.poll.statuses.iter().filter(|one| one.deployment.group() == Some(&status.name));
+        let silent = own.filter_map(|one| {
+            let time = Duration::from_nanos((one.at - one.unresponsive_since?).max(0).unsigned_abs());
+            Some((one.deployment.slot().zip(one.deployment.revision())?, time))
+        });
+        let instances = self.autoscaler.step(load, status.state.instances, now);
+        let mut upkeep = Upkeep { instances, worse_canary: None, silent: silent.collect() };
+        if status.state.canary_share() > 0.0 {
+            match self.canary.update(&context.engine, group, Some(now - LOG_DELAY)).await {
+                Ok(revision) => upkeep.worse_canary = revision.zip(self.canary.trial.failure()),
+                Err(why) => tracing::warn!("cannot judge the canary of {}: {why}", status.name),
+            }
+        }
+        upkeep
+    }
+}

@@ -1,0 +1,473 @@
+//! Groups on real container engines, with HAProxy: rolling updates, colours, canaries, the monitor's upkeep and backups.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use serde_json::{Value, json};
+
+use crate::harness::services::{docker, podman};
+use crate::harness::site::Site;
+use crate::harness::{Process, ProcessOutput, require_failpoints, wait_until, write_file};
+
+const HA_CONFIG: &str = "\
+high_availability:
+  load_balancer:
+    enabled: true
+    algorithm: round_robin
+    health_check_interval: 30s
+  replication:
+    min_replicas: 2
+    max_replicas: 5
+    scale_trigger: cpu_usage > 70%
+  failover:
+    enabled: true
+    timeout: 30s
+    max_failures: 3
+";
+
+/// A client's session, which repeats nothing.
+struct Session {
+    port: String,
+    id: String,
+}
+
+impl Session {
+    fn open(site: &Site) -> Result<Session, String> {
+        let mut session = Session { port: site.port.clone(), id: String::new() };
+        let response = session.send("POST", &json!({ "jsonrpc": "2.0", "id": 0, "method": "initialize" }))?;
+        let id = response.lines().find_map(|line| line.strip_prefix("mcp-session-id: "));
+        session.id = id.ok_or(response.clone())?.to_owned();
+        Ok(session)
+    }
+
+    fn send(&self, method: &str, body: &Value) -> Result<String, String> {
+        let (body, mut response) = (body.to_string(), String::new());
+        let session =
+            if self.id.is_empty() { String::new() } else { format!("mcp-session-id: {}\r\n", self.id) };
+        let head = format!("host: localhost\r\nconnection: close\r\n{session}content-length: {}", body.len());
+        let exchange = TcpStream::connect(format!("127.0.0.1:{}", self.port)).and_then(|mut stream| {
+            stream.write_all(format!("{method} /mcp HTTP/1.1\r\n{head}\r\n\r\n{body}").as_bytes())?;
+            stream.read_to_string(&mut response)
+        });
+        exchange.map_err(|error| error.to_string())?;
+        if response.get(9..12) == Some("200") { Ok(response) } else { Err(response) }
+    }
+
+    /// Returns the version and the host name of the replica.
+    fn call(&self, tool: &str) -> Result<(String, String), String> {
+        let request =
+            json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": { "name": tool } });
+        let response = self.send("POST", &request)?;
+        let body: Value =
+            serde_json::from_str(response.rsplit('\n').next().unwrap()).map_err(|_| response.clone())?;
+        let text = body["result"]["content"][0]["text"].as_str().and_then(|text| text.split_once(' '));
+        text.map(|(version, host)| (version.to_owned(), host.to_owned())).ok_or(response)
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        if !self.id.is_empty() {
+            drop(self.send("DELETE", &Value::Null));
+        }
+    }
+}
+
+/// The host names that this many sessions reach, by version.
+#[track_caller]
+fn sample(site: &Site, sessions: usize, tool: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    for _ in 0..sessions {
+        let (version, host) = Session::open(site).unwrap().call(tool).unwrap();
+        all.entry(version).or_default().insert(host);
+    }
+    all
+}
+
+/// The number of replicas that serve each version: `1×3 2×1`. With shares of 10 % or more, chance hides none.
+#[track_caller]
+fn serving(site: &Site) -> String {
+    let all = sample(site, 200, "who").into_iter();
+    all.map(|(version, hosts)| format!("{version}×{}", hosts.len())).collect::<Vec<_>>().join(" ")
+}
+
+/// Runs `work` while clients hold short sessions, and asserts that none of their calls fails.
+fn under_load(site: &Site, work: impl FnOnce()) {
+    let is_done = AtomicBool::new(false);
+    let client = || {
+        while !is_done.load(Ordering::Relaxed) {
+            let session = Session::open(site).unwrap();
+            let first = session.call("who").unwrap();
+            std::thread::sleep(std::time::Duration::from_millis(300));
+            assert_eq!(session.call("who").unwrap(), first);
+        }
+    };
+    std::thread::scope(|scope| {
+        (0..3).for_each(|_| drop(scope.spawn(client)));
+        let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
+        is_done.store(true, Ordering::Relaxed);
+        result.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    });
+}
+
+fn try_deploy(site: &Site, flags: &str) -> ProcessOutput {
+    site.mcpp(&format!("deploy SITE {flags}")).env("MCPP_DEPLOY_TIMEOUT", "4m").output()
+}
+
+#[track_caller]
+fn deploy(site: &Site, flags: &str) -> ProcessOutput {
+    try_deploy(site, flags).assert_code(0)
+}
+
+#[track_caller]
+fn run(site: &Site, line: &str) -> ProcessOutput {
+    site.mcpp(line)
+        .env("MCPP_PROMOTE_TIMEOUT", "4m")
+        .env("MCPP_ROLLBACK_TIMEOUT", "4m")
+        .output()
+        .assert_code(0)
+}
+
+/// The names of the running replicas.
+fn replicas(site: &Site) -> Vec<String> {
+    let all = site.containers().into_iter();
+    let running = all.filter(|(name, one)| one["State"]["Running"] == true && !name.ends_with("-balancer"));
+    running.map(|(name, _)| name.replace("SITE", &site.name)).collect()
+}
+
+fn monitor(site: &Site) -> Process {
+    write_file(site.dir.path(), "alerts.yaml", "evaluation_interval: 2s\n");
+    site.mcpp("monitor SITE --alerts alerts.yaml").start()
+}
+
+#[test]
+fn a_rolling_update_loses_no_call_on_both_engines() {
+    for engine in [docker(), podman()] {
+        let site = Site::replicas(engine);
+        deploy(&site, "--strategy rolling --instances 2");
+        assert_eq!(serving(&site), "1×2");
+        under_load(&site, || {
+            deploy(&site, "--strategy rolling --env VERSION=2");
+        });
+        assert_eq!(serving(&site), "2×2");
+        run(&site, "rollback SITE");
+        assert_eq!(serving(&site), "1×2");
+        // The balancer, the replicas, and a standby for each version.
+        assert_eq!(site.containers().len(), 5, "{:?}", site.containers().keys());
+    }
+}
+
+#[test]
+fn the_documents_lines_run_in_their_order() {
+    let site = Site::replicas(docker());
+    write_file(site.dir.path(), "ha-config.yaml", HA_CONFIG);
+    deploy(&site, "--name SITE-blue");
+    let green = deploy(&site, "--name SITE-green --env VERSION=2");
+    assert!(green.text().contains("-green serves 2 tools at http://127.0.0.1:"), "{}", green.text());
+    assert_eq!(serving(&site), "1×1");
+    try_deploy(&site, "--name SITE-blue").assert_code(1).assert_stderr_contains("-blue is live; deploy");
+    under_load(&site, || {
+        run(&site, "promote SITE-green");
+        assert_eq!(serving(&site), "2×1");
+        deploy(&site, "--name SITE-blue --env VERSION=3");
+        run(&site, "promote SITE");
+        assert_eq!(serving(&site), "3×1");
+        run(&site, "rollback SITE");
+    });
+    assert_eq!(serving(&site), "2×1");
+    assert_eq!(
+        Vec::from_iter(site.containers().into_keys()),
+        ["SITE-balancer", "SITE-blue", "SITE-green", "SITE-revision-2", "SITE-revision-3"]
+    );
+
+    deploy(&site, "--strategy rolling --instances 3 --env VERSION=4");
+    deploy(&site, "--canary 10% --env VERSION=5");
+    assert_eq!(serving(&site), "4×3 5×1");
+    deploy(&site, "--ha-config ha-config.yaml --env VERSION=6");
+    assert_eq!((serving(&site), replicas(&site).len()), ("6×2".to_owned(), 2));
+    try_deploy(&site, "--instances 6").assert_code(1).assert_stderr_contains("outside the group's 2 to 5");
+
+    run(&site, "stop SITE --remove");
+    assert_eq!(site.containers().len(), 0);
+}
+
+#[test]
+fn a_monitor_takes_out_a_canary_whose_one_tool_fails() {
+    let site = Site::replicas(docker());
+    try_deploy(&site, "--canary 10%").assert_code(1).assert_stderr_contains("needs one live version");
+    deploy(&site, "--instances 1");
+    deploy(&site, "--canary 10% --env VERSION=2 --env FAULT=ship");
+    let before = replicas(&site);
+    deploy(&site, "--canary 50% --env VERSION=2 --env FAULT=ship");
+    assert_eq!(replicas(&site), before);
+    sample(&site, 80, "ship");
+    let refused = site.mcpp("promote SITE").output().assert_code(1).assert_stderr_contains("ship fails in");
+    assert!(refused.text().contains("fails more"), "{}", refused.text());
+
+    let monitor = monitor(&site);
+    wait_until("the alert", || monitor.stdout_so_far().contains("[canary_failing]"));
+    assert!(monitor.stop().text().contains("canary taken out of traffic: ship fails in"));
+    assert_eq!(serving(&site), "1×1");
+    run(&site, "rollback SITE");
+    assert_eq!(replicas(&site).len(), 1);
+
+    deploy(&site, "--canary 50% --env VERSION=3");
+    sample(&site, 100, "ship");
+    assert!(run(&site, "promote SITE").text().contains("not worse"));
+    assert_eq!((serving(&site), replicas(&site).len()), ("3×1".to_owned(), 1));
+}
+
+#[test]
+fn a_bad_version_gets_no_traffic_and_leaves_nothing() {
+    let site = Site::replicas(docker());
+    try_deploy(&site, "--instances 2 --env FAULT=exit").assert_code(1);
+    assert_eq!((site.containers().len(), site.files()), (0, Vec::new()));
+    deploy(&site, "--instances 1");
+    sample(&site, 3, "ship");
+    let before = Vec::from_iter(site.containers().into_keys());
+    under_load(&site, || {
+        for (flags, expected) in [
+            ("--instances 2 --env FAULT=exit", "| the licence file is missing"),
+            ("--name SITE-green --env FAULT=hang --timeout 1", "it has to listen on 0.0.0.0:7071"),
+            ("--canary 50% --env FAULT=list --timeout 1", "did not answer tools/list"),
+            ("--instances 1 --env FAULT=health --timeout 15", "GET /health returns 500"),
+            ("--canary 50% --env FAULT=discover", "other protocol versions"),
+            ("--instances 1 --env FAULT=no-ship", "removes the tool ship, which had 3 calls"),
+        ] {
+            try_deploy(&site, &format!("{flags} --env VERSION=2"))
+                .assert_code(1)
+                .assert_stderr_contains(expected);
+            assert_eq!(Vec::from_iter(site.containers().into_keys()), before, "{flags}");
+        }
+    });
+    assert_eq!(serving(&site), "1×1");
+    deploy(&site, "--instances 1 --env FAULT=no-ship --force")
+        .assert_stderr_contains("the tool ship is removed");
+}
+
+#[test]
+fn old_replicas_drain_by_session() {
+    let site = Site::replicas(docker());
+    deploy(&site, "--instances 1");
+    let session = Session::open(&site).unwrap();
+    let update = site.mcpp("deploy SITE --instances 1 --env VERSION=2 --drain 1h --timeout 4m").start();
+    wait_until("the switch", || sample(&site, 1, "who").contains_key("2"));
+    assert_eq!(session.call("who").unwrap().0, "1");
+    // The drain holds no lock, and its replica can return.
+    run(&site, "rollback SITE");
+    update.wait().assert_code(0);
+    assert_eq!((session.call("who").unwrap().0, serving(&site)), ("1".to_owned(), "1×1".to_owned()));
+
+    deploy(&site, "--instances 1 --env VERSION=3 --drain 1").assert_stderr_contains("cuts 1 session");
+    assert!(session.call("who").unwrap_err().contains(" 404 "));
+}
+
+#[test]
+fn a_second_deploy_is_refused_and_a_killed_one_is_finished() {
+    require_failpoints();
+    let site = Site::replicas(docker());
+    deploy(&site, "--instances 1");
+    let stuck = site.mcpp("deploy SITE --instances 1 --env FAULT=hang --timeout 1h").start();
+    wait_until("its replica", || replicas(&site).len() == 2);
+    try_deploy(&site, "--instances 1").assert_code(1).assert_stderr_contains("another command is changing");
+    stuck.kill();
+    under_load(&site, || {
+        for (point, version) in
+            [("transaction-worked", "1"), ("transaction-committed", "1"), ("transaction-saved", "2")]
+        {
+            let deploy =
+                site.mcpp("deploy SITE --instances 1 --env VERSION=2 --timeout 4m").failpoint(point, 1);
+            deploy.output().assert_aborted_at(&format!("{point}:1"));
+            // The monitor has no journal, like a command on another machine.
+            let monitor = monitor(&site);
+            wait_until("the leftovers to go", || replicas(&site).len() == 1);
+            monitor.stop();
+            assert_eq!(serving(&site), format!("{version}×1"), "{point}");
+        }
+    });
+}
+
+#[test]
+fn a_monitor_repairs_a_group_until_it_is_stopped() {
+    let site = Site::replicas(docker());
+    let config = HA_CONFIG.replace("30s", "1s").replace("round_robin", "least_connections");
+    write_file(site.dir.path(), "ha.yaml", config);
+    deploy(&site, "--ha-config ha.yaml");
+    let (monitor, balancer) = (monitor(&site), format!("{}-balancer", site.name));
+    for (verb, victims) in [(&["kill"][..], 1), (&["pause"], 1), (&["rm", "--force"], 2)] {
+        let old = replicas(&site)[..victims].to_vec();
+        site.engine.cli(verb.iter().copied().chain(old.iter().map(String::as_str)));
+        wait_until("the replacement", || {
+            let status = run(&site, "status SITE --format json").json_document();
+            let all = status["deployments"].as_array().into_iter().flatten();
+            let live = all
+                .clone()
+                .filter(|one| one["group"]["role"] == "live" && one["group"]["in_rotation"] == true);
+            all.count() == 3
+                && live.filter(|one| !old.iter().any(|name| one["deployment_id"] == **name)).count() == 2
+        });
+        assert_eq!(serving(&site), "1×2", "{verb:?}");
+    }
+    let session = Session::open(&site).unwrap();
+    site.engine.cli(["kill", &balancer]);
+    wait_until("the balancer", || session.call("who").is_ok());
+    drop(session);
+
+    run(&site, "stop SITE");
+    let output = monitor.stop();
+    assert!(output.text().contains("which has been out of rotation for 1s"), "{}", output.text());
+    assert!(site.containers().values().all(|one| one["State"]["Running"] == false));
+    deploy(&site, "--strategy rolling --env VERSION=2");
+    assert_eq!(serving(&site), "2×2");
+}
+
+#[test]
+fn a_rollback_does_not_wait_for_a_monitors_repair() {
+    let site = Site::replicas(docker());
+    deploy(&site, "--instances 1");
+    deploy(&site, "--instances 1 --env VERSION=2 --env FAULT=later");
+    write_file(&site.home().join("mcp-data"), "hang", "");
+    site.engine.cli(["rm", "--force", &replicas(&site)[0]]);
+    let monitor = monitor(&site);
+    wait_until("the replacement", || replicas(&site).len() == 1);
+    run(&site, "rollback SITE");
+    assert_eq!((serving(&site), replicas(&site).len()), ("1×1".to_owned(), 1));
+    assert!(monitor.stop().text().contains("replacing 1 removed replica"));
+}
+
+#[test]
+fn a_group_of_one_adopts_a_silent_server_and_shows_its_calls() {
+    let site = Site::replicas(docker());
+    deploy(&site, "--env VERSION=0");
+    assert!(run(&site, "doctor SITE").text().contains(&format!("mcpp deploy {} --instances 1", site.name)));
+    deploy(&site, "--instances 1 --env FAULT=ship").assert_stderr_contains("changes hands once");
+    let (replica, session) = (replicas(&site).pop().unwrap(), Session::open(&site).unwrap());
+    for tool in ["who", "who", "ship", "no\"such"] {
+        drop(session.call(tool));
+    }
+    let calls = || {
+        let events = run(&site, &format!("logs {replica} --tools --format json")).json();
+        Vec::from_iter(events.iter().map(|event| json!([event["deployment"], event["tool_error"]])))
+    };
+    wait_until("the calls", || calls().len() == 4);
+    assert_eq!(
+        calls(),
+        [None, None, Some("tool"), Some("invalid_params")].map(|error| json!([replica, error]))
+    );
+    let status = run(&site, &format!("status {replica} --format json")).json_document();
+    let group = &status["group"];
+    assert_eq!(json!([group["role"], group["share_percent"], group["sessions"]]), json!(["live", 100.0, 1]));
+    assert_eq!(status["tool_calls"]["calls"], 4);
+    assert!(!run(&site, "doctor SITE").text().contains("mcpp proxy"));
+
+    // Without a route to the replica, as on Docker Desktop.
+    let isolated = std::process::Command::new("unshare")
+        .args([
+            "--net",
+            env!("CARGO_BIN_EXE_mcpp"),
+            "tools",
+            &replica,
+            "--timeout",
+            "2m",
+            "--host",
+            site.engine.host(),
+        ])
+        .output()
+        .unwrap();
+    assert!(String::from_utf8_lossy(&isolated.stdout).contains("2 tools"), "{isolated:?}");
+
+    drop(session);
+    run(&site, "rollback SITE");
+    assert_eq!(serving(&site), "0×1");
+}
+
+#[test]
+fn a_group_returns_from_a_backup_with_its_roles_and_its_previous_version() {
+    let site = Site::replicas(docker());
+    deploy(&site, "--instances 1");
+    deploy(&site, "--instances 1 --env VERSION=2");
+    deploy(&site, "--canary 50% --env VERSION=3");
+    run(&site, &format!("backup {} --output b.tar.gz", replicas(&site)[0]));
+    site.wipe();
+    run(&site, "restore b.tar.gz --disaster-recovery --timeout 4m");
+    assert!(sample(&site, 1, "who").len() == 1);
+    wait_until("the canary", || serving(&site) == "2×1 3×1");
+
+    deploy(&site, "--instances 1 --env VERSION=4");
+    run(&site, "restore b.tar.gz --disaster-recovery");
+    site.mcpp("restore b.tar.gz").output().assert_code(1).assert_stderr_contains("add --force");
+    assert_eq!(serving(&site), "4×1");
+    run(&site, "restore b.tar.gz SITE --force --timeout 4m");
+    run(&site, "rollback SITE");
+    run(&site, "rollback SITE");
+    assert_eq!((serving(&site), replicas(&site).len()), ("1×1".to_owned(), 1));
+}
+
+#[test]
+fn a_group_moves_to_another_port_and_survives_the_removal_of_its_balancer() {
+    let mut site = Site::replicas(docker());
+    deploy(&site, "--instances 1");
+    site.port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+    deploy(&site, &format!("--instances 1 --env VERSION=2 --port {}", site.port));
+    deploy(&site, "--strategy rolling --env VERSION=3");
+    assert_eq!(serving(&site), "3×1");
+    site.engine.cli(["rm", "--force", &format!("{}-balancer", site.name)]);
+    site.mcpp("rollback SITE").output().assert_code(1).assert_stderr_contains("deploy the group again");
+    deploy(&site, &format!("--instances 1 --env VERSION=4 --port {}", site.port));
+    assert_eq!((serving(&site), site.containers().len()), ("4×1".to_owned(), 3));
+}
+
+/// `mcpp deploy` without a container engine.
+fn without_engine(flags: &str, ha_config: &str) -> ProcessOutput {
+    let dir = crate::harness::test_dir();
+    write_file(dir.path(), "ha.yaml", ha_config);
+    let line = format!("deploy --image example.com/Search_2:1 --engine unix:///missing {flags}");
+    crate::harness::mcpp(line.split_whitespace()).current_dir(dir.path()).env("HOME", "/home/user").output()
+}
+
+#[test]
+fn wrong_flags_and_files_are_refused_before_the_engine_is_asked() {
+    for (flags, expected) in [
+        ("--canary 150%", "write 1% to 99%"),
+        ("--canary 10% --instances 2", "cannot be used with"),
+        ("--instances 0", "1..=50"),
+        ("--strategy blue-green", "--name GROUP-blue"),
+        ("--name a-blue --instances 2", "is a colour"),
+    ] {
+        without_engine(flags, "").assert_code(2).assert_stderr_contains(expected);
+    }
+    for (from, to, expected) in [
+        ("max_failures", "max_failure", "did you mean `max_failures`"),
+        ("min_replicas: 2", "min_replicas: 6", "min_replicas (6) is above max_replicas (5)"),
+        ("max_replicas: 5", "max_replicas: 500", "ha.yaml:8"),
+        ("round_robin", "random", "least_connections"),
+        ("enabled: true", "enabled: false", "several replicas need the load balancer"),
+        ("timeout: 30s", "timeout: 0s", "write 1s to 24h"),
+        ("70%", "0.7", "a percentage"),
+        ("cpu_usage > 70%", "rate(mcp_tool_call_total[1m]) > 5", "did you mean `mcp_tool_calls_total`"),
+    ] {
+        let output = without_engine("--ha-config ha.yaml", &HA_CONFIG.replacen(from, to, 1));
+        output.assert_code(78).assert_stderr_contains(expected);
+    }
+}
+
+/// `tests/run --slow test_render` applies such files.
+#[test]
+fn rendered_files_have_no_secret_and_say_what_they_lack() {
+    let flags =
+        "--ha-config ha.yaml --memory 512m --cpu 0.5 --env API_TOKEN=plum-7731 --env MODE=no --env PRICE=$5";
+    let kubernetes = without_engine(&format!("{flags} --render kubernetes"), HA_CONFIG).assert_code(0);
+    let kubernetes = kubernetes.assert_stderr_contains("not by Mcp-Session-Id");
+    let compose = without_engine(&format!("{flags} --render compose"), HA_CONFIG).assert_code(0);
+    let in_kubernetes =
+        ["name: search-2", "memory: \"512Mi\"", "averageUtilization: 70", "secretKeyRef", "value: \"no\""];
+    let in_compose = ["${API_TOKEN:?", "Search_2-2:", "mem_limit: 536870912", "MODE: \"no\""];
+    for (output, expected) in [(kubernetes, &in_kubernetes[..]), (compose, &in_compose)] {
+        for part in expected.iter().chain(&["\"$$5\""]) {
+            assert!(output.text().contains(part), "{part} is missing in {}", output.text());
+        }
+        assert!(!output.text().contains("plum") && !output.stderr.contains("plum"));
+    }
+}

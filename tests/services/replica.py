@@ -1,0 +1,76 @@
+"""An MCP server with sessions that starts at once. Its tools `who` and `ship` answer with $VERSION and the host name.
+
+FAULT is one of: exit, hang, later (it hangs if /data/hang exists), health (GET fails), list (tools/list fails), ship (that
+tool fails), no-ship (it is removed), discover (the server offers another protocol version).
+"""
+
+import http.server
+import json
+import os
+import signal
+import socket
+import socketserver
+import sys
+import time
+import uuid
+
+FAULT = os.environ.get("FAULT")
+TOOLS = ["who"] if FAULT == "no-ship" else ["who", "ship"]
+SESSIONS = set()
+
+
+def outcome(request):
+    method = request["method"]
+    if method == "initialize":
+        return {"result": {"protocolVersion": "2025-11-25", "capabilities": {"tools": {}}}}
+    if method == "server/discover":
+        return {"result": {"supportedVersions": ["2026-07-28"]}}
+    if method == "tools/list" and FAULT != "list":
+        return {"result": {"tools": [{"name": name, "inputSchema": {"type": "object"}} for name in TOOLS]}}
+    if method == "tools/call" and request["params"]["name"] in TOOLS:
+        text = f"{os.environ.get('VERSION', '1')} {socket.gethostname()}"
+        fails = FAULT == request["params"]["name"]
+        return {"result": {"content": [{"type": "text", "text": text}], "isError": fails}}
+    return {"error": {"code": -32602 if method == "tools/call" else -32603, "message": "no such thing"}}
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def answer(self, status, message=None, session=None):
+        body = json.dumps(message).encode() if message else b""
+        self.send_response(status)
+        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", str(len(body)))
+        if session:
+            self.send_header("Mcp-Session-Id", session)
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_GET(self):
+        self.answer(500 if FAULT == "health" else 404)
+
+    def do_DELETE(self):
+        SESSIONS.discard(self.headers["Mcp-Session-Id"])
+        self.answer(200)
+
+    def do_POST(self):
+        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        session = self.headers["Mcp-Session-Id"]
+        if request["method"] == "initialize":
+            session = uuid.uuid4().hex
+            SESSIONS.add(session)
+        if session not in SESSIONS and (request["method"], FAULT) != ("server/discover", "discover"):
+            self.answer(404 if session else 400)
+        elif "id" in request:
+            self.answer(200, {"jsonrpc": "2.0", "id": request["id"], **outcome(request)}, session)
+        else:
+            self.answer(202)
+
+
+signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+if FAULT == "exit":
+    sys.exit("the licence file is missing")
+if FAULT == "hang" or FAULT == "later" and os.path.exists("/data/hang"):
+    time.sleep(3600)
+socketserver.ThreadingTCPServer.allow_reuse_address = True
+socketserver.ThreadingTCPServer.request_queue_size = 128
+socketserver.ThreadingTCPServer(("0.0.0.0", int(os.environ["MCP_PORT"])), Handler).serve_forever()
