@@ -1,4 +1,16 @@
 //! Alerting: rules turn metrics and events into alerts, and a notifier turns alerts into messages.
+//!
+//! * A plan with alerts has one more branch, `@alerts`: `redact`, then the aggregator `log_counter`, which counts
+//!   events in windows of their own time.
+//! * The counts reach the monitor (`fleet/monitor.rs`) in numbered *parcels*; see `handoff`. A stalled checkpoint
+//!   delays only the rules about logs.
+//! * The monitor feeds these counts and its container polls to the `evaluator`, saves its state, then notifies and
+//!   restarts. `backtest` feeds the evaluator a recording.
+//! * `defaults` adds `for` and precedence to the findings of the health rules.
+//! * For the user's rules, `promql` checks and evaluates conditions over the `series_store`, and `template` expands
+//!   annotations. A query adds the labels `template` and `team` as it reads a series, so stored counters keep their
+//!   identity.
+//! * `notify` sends the messages.
 
 pub mod alert;
 pub mod backtest;

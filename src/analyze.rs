@@ -3,6 +3,10 @@
 //! * No result depends on the order of the records or on the number of lanes.
 //! * A value that the logs cannot show is absent, never 0.
 //! * Memory does not grow with the input. More groups than a limit are refused.
+//!
+//! `analyze` and `query` run the ordinary pipeline into a `SummarySink`; see `collector` and `query`. `report` is the
+//! contract between the findings and the formats. Exports have a fast path (`stages/parse/json/exported.rs`), and a
+//! large one is read in parts (`input/file_reader/tail/export_parts.rs`).
 
 pub mod assertion;
 pub mod baseline;

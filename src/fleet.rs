@@ -1,4 +1,11 @@
 //! The running parts behind the commands: they watch container engines and read logs, and never print.
+//!
+//! `snapshot` supplies the dashboard:
+//!
+//! * Each engine has a `watch`, a `HealthState`, and one redacting pipeline that counts calls and collects the feed of
+//!   errors. Another pipeline follows only the selected server, from before its trouble (`snapshot/log_excerpt.rs`).
+//! * Twice a second, a snapshot applies the new counts and the latest poll, and sorts the findings and the monitors'
+//!   alerts into rows. Durations are merged only for the selected server.
 
 pub mod benchmark;
 pub mod command_flags;

@@ -3,6 +3,15 @@
 //! A [`HealthState`] remembers log counts and container polls. The rules turn them into [`Finding`]s, and
 //! [`Severity`] maps a finding to the words of `mcpp status`, the metrics, the dashboard and the alerts.
 //! `docs/health.md` states the rules.
+//!
+//! ```text
+//! logs ──▶ activity::ActivityCounter ──▶ LogCounts ──┐
+//!                                                    ├─▶ HealthState ──▶ rules ──▶ Findings
+//! container engine ──▶ fleet::watch ──▶ EnginePoll ──┘
+//! ```
+//!
+//! Each view owns a `HealthState`: `fleet/health_tracker.rs` for commands such as `status` and `metrics`, the dashboard
+//! per engine, the trend recorder, and `alerts/evaluator.rs`, which also saves it.
 
 pub mod canary;
 pub mod container_metrics;

@@ -3,6 +3,8 @@
 //! * Counters are updated per batch, never per event.
 //! * Invariant per branch, at every batch boundary:
 //!   `read + made + recovered = delivered + spooled + absorbed + joined + dropped + replayed + dead_lettered + held + left_behind + in_flight`.
+//! * The difference, `unaccounted`, must be 0. Counters are updated under a shared lock and read under an exclusive
+//!   one, so a scrape always sees a boundary.
 
 pub mod failpoint;
 pub mod follow_status;

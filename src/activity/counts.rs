@@ -1,6 +1,7 @@
 //! The facts from logs that rules need, counted in windows of the log's own time.
 //!
-//! Counts merge in any order, and every collection is bounded.
+//! Counts merge in any order, and every collection is bounded. Each merge applies the limits, so that no delta, parcel
+//! or history grows with the number of names.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -2,6 +2,7 @@
 //!
 //! * A restore is one plan, so it succeeds or changes nothing.
 //! * A disaster recovery applies the data, then each deployment on its own, and continues after a failure.
+//! * Data is written under a temporary name, and renamed only after the second pass has verified the checksums again.
 
 mod planner;
 

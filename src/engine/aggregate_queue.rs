@@ -5,9 +5,11 @@
 //! * An event moves from the aggregator to the queue atomically, and is sent only after one checkpoint has saved both.
 //!   It is dequeued once the downstream run has delivered and committed it. So it is emitted once, and a resend after a
 //!   kill has the same content and id.
-//! * Late events take the same path to their sink, whose branch exists only in a downstream run.
+//! * Late events take the same path to their sink, whose branch exists only in a downstream run. They enter their own
+//!   queue in the checkpoint that counts them.
 //! * A full queue stops windows from closing and applies backpressure to sources: see [`AggregateQueue::is_full`].
-//! * Events for a removed sink stay in the checkpoint until a sink has that name again: see [`OrphanedEvents`].
+//! * Events for a removed sink stay in the checkpoint until a sink has that name again: see [`OrphanedEvents`]. Every
+//!   start warns about them.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,12 +1,21 @@
 //! Durable aggregator totals across all lanes.
 //!
-//! * A lane adds each batch to its partition's *delta*, and hands the delta over with each resume point.
+//! * A lane adds each batch to its partition's *delta*, and hands the delta over with each resume point. A large delta
+//!   is handed over immediately, because one second of reading an old log can span many windows.
 //! * The delta is committed to the *total* when its branch's saved position advances to that point, and one file holds
-//!   both. After a kill, exactly the events missing from the total are counted again.
+//!   both. After a kill, exactly the events missing from the total are counted again. During a replay, position and
+//!   total wait until the replay passes the old position.
 //! * One pending delta per partition and aggregator suffices: an aggregator acks a batch as soon as it is opened, so
 //!   its branch is always at the newest resume point. If a receipt is lost, neither delta nor position advances again.
-//! * A total is published to sinks only once it is durable. Without a data directory, and for partitions that cannot be
-//!   replayed, deltas are committed immediately.
+//! * A total is published to sinks only once it is durable, so a published counter never decreases. Without a data
+//!   directory, and for partitions that cannot be replayed, deltas are committed immediately; events in flight at a
+//!   kill are then not counted.
+//! * With `--once` and saved positions, open windows carry over to the next run. Without saved positions, all windows
+//!   close at the end of input.
+//! * Kafka offsets are committed after the total that covers them. A member that regains its partitions resumes
+//!   exactly. If it dies, the next owner recounts the events that were saved but not committed: up to a second, or more
+//!   if another sink was lagging.
+//! * `mcpp metrics` and the trend recorder read a running pipeline's totals from its atomically replaced checkpoint.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};

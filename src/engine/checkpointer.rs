@@ -11,6 +11,10 @@
 //!   committed in that same checkpoint.
 //! * Aggregator deltas are committed as their branches' saved positions advance; see
 //!   [`aggregate_state`](super::aggregate_state).
+//!
+//! A save polls the sinks' state (`Sink::save`), reads the ack trackers, syncs the sinks and replaces the file, in that
+//! order. Positions and stage state are shared JSON text (`RawJson`). A save updates only the partitions that moved,
+//! but writes all, so its interval grows above 5,000 partitions.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::path::Path;

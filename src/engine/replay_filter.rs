@@ -1,4 +1,20 @@
 //! Skips the events that a branch received before the last restart.
+//!
+//! * The source resumes at the saved position, so stages see the same input again. A branch skips an event if its `seq`
+//!   is at most the branch's and its key is not pending. A slow sink thus causes no duplicates in another.
+//! * A *late* key (`EventKey::LATE`) is pending, but blocks neither the position nor later records. It stands for a
+//!   counted tool call that hangs, and may end as lost at any time or never.
+//! * A flush caused by the clock or a container exit cannot be derived from the input, so the lane journals a
+//!   `FlushRecord`. A replay repeats it after the same record with the same time. Records are therefore grouped
+//!   identically, and stages need no replay logic.
+//! * Loki recognises a resent event by its time. For events without one, a replay therefore reuses the journalled time
+//!   at which the lane processed their batch.
+//! * After a gap, old sequence numbers would refer to different records. `PartitionSender::skip_gap` flushes stage
+//!   state and starts a new epoch, numbered above every branch. The API reader detects a missing start from the first
+//!   record's time.
+//! * If saved state is unusable because a stage's settings changed, the partition rewinds to the newest resume point
+//!   before all buffered records, and branches skip nothing: duplicates are preferred to loss. Only an aggregating
+//!   branch keeps its position, because grouping a record differently is better than counting it twice.
 
 use rustc_hash::FxHashSet;
 

@@ -4,6 +4,9 @@
 //! * It applies to the partitions known at startup that have no saved position.
 //!
 //! Records cannot be parsed backwards. A source finds its start with *trials*: runs of the stages over a part of a log.
+//!
+//! `logs --tail` and `--since` set the limit. `input/file_reader/start_search.rs` applies it to files, and
+//! `sources/docker/tail_search.rs` to the API.
 
 use std::sync::Arc;
 

@@ -8,6 +8,8 @@
 //! * A write survives a kill immediately, and a power failure after [`SYNC_INTERVAL`] or [`DeadLetters::sync`].
 //! * Other processes may read the files or rename them for a replay, so each write locks the file and checks that the
 //!   path still refers to it.
+//! * A dead letter stores the encoded frame, so a replay is byte-identical.
+//! * Lanes never wait for a dead letter to be written; a record that panics holds back the checkpoint instead.
 
 use std::collections::HashMap;
 use std::fs::{self, File};

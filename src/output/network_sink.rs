@@ -4,6 +4,9 @@
 //!   handles everything else: batching, retries, concurrency, timeouts, dead letters, spooling and health.
 //! * A request consists of frames of one group, so any part of it can be resent, split off or dead-lettered.
 //! * An ambiguous response is [`RequestError::Retryable`], because a duplicate is better than a loss.
+//! * A request is a list of frame ranges. Nothing is copied until the sink builds the body.
+//! * Routing data (topic, key, index, labels) is in the frame's *header*, which delivery, the spool and dead letters
+//!   treat as opaque.
 
 use std::borrow::Cow;
 use std::sync::Arc;

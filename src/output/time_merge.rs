@@ -14,7 +14,11 @@
 //! * Buffered frames keep their lease, which applies backpressure to a partition that is far ahead and limits memory to
 //!   the budget.
 //! * With more than [`MAX_MERGED_PARTITIONS`] partitions and no window, the merge waits for none of them:
-//!   [`external_sort`] sorts all frames and emits them at the end.
+//!   [`external_sort`] sorts all frames and emits them at the end. Sources then read 512 partitions at a time, which
+//!   bounds memory, open files and connections.
+//!
+//! The window of `logs --follow` is 300 ms. Its sources send `FlushReason::LivePause` after 110 ms, so that `parse`
+//! flushes a record that has just started within the window.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap, VecDeque};

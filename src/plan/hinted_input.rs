@@ -1,4 +1,7 @@
 //! Builds the stage `filebeat_hints`, and during the run the stages for each container's hints.
+//!
+//! Hints are known only when a container appears. Its stages then come from the same translation and type check as
+//! those of the Filebeat file.
 
 use super::filebeat::{hinted_stages, is_restrictive};
 use crate::config::diagnostic::Severity;

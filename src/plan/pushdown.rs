@@ -3,6 +3,17 @@
 //!
 //! * Pushdown never changes the output: every branch would drop a record without the literals anyway.
 //! * A stage that may need every record blocks pushdown, as does a sink that receives every event.
+//!
+//! `mcpp check --explain` lists the literals and levels. A run uses them as follows:
+//!
+//! * The lane searches the whole buffer for the literals before decoding (`event/prefilter_hits.rs`), in the pass that
+//!   finds the line ends (`stages/parse/literal_filter.rs`).
+//! * A line without a match is only framed. `parse` drops it once the next line shows that it has no continuation
+//!   (`stages/parse/multiline.rs`).
+//! * Levels are not searched as literals, because they appear as words, abbreviations and numbers. Instead `parse`
+//!   drops a record of an unwanted level after reading its time and level, before building message and fields. Its
+//!   state and counts are unaffected.
+//! * `set` skips the assignments that nothing uses (`event/demand.rs`).
 
 use std::collections::HashMap;
 

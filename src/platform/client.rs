@@ -5,6 +5,14 @@
 //! * Buffered responses have a size limit; all others are streamed.
 //! * Each request has its own connection, closed when the response is dropped.
 //! * Retries are up to the caller.
+//!
+//! Requests go through bollard (`bollard_transport`), unless a test or measurement rules it out:
+//!
+//! | Request | Own implementation | Reason |
+//! |---|---|---|
+//! | List, inspect, version, info | `api_types` | bollard rejects a response for one unknown state or missing field. |
+//! | Events | `events` | An unknown event type or a malformed line would end bollard's stream. |
+//! | Logs | `response` | The engine writes one HTTP chunk per line. Polling avoids a wake-up for each. |
 
 mod actions;
 mod bollard_transport;

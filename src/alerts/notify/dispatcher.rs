@@ -1,4 +1,4 @@
-//! Decides what to send to one receiver, and when.
+//! Decides what to send to one receiver, and when, by comparing the firing alerts with those it has announced.
 //!
 //! * Every alert that is not silenced is announced and then resolved, even if it ends before its announcement.
 //! * An alert is announced again if it has a later start, because it resolved and fired again, or a new `update`.

@@ -2,6 +2,7 @@
 //!
 //! * Each group has its own task, so a replica that starts slowly delays neither the polls nor another group.
 //! * A group whose containers are all stopped is left alone.
+//! * Changes use the same rollouts as the commands, with the verdicts of `health/canary.rs` and `health/scaling.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

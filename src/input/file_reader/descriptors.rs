@@ -2,6 +2,7 @@
 //!
 //! * Some descriptors are reserved for the checkpoint, the sinks and their connections.
 //! * While few files are open, files at EOF stay open, so that data written just before deletion is still read.
+//! * While many are open, files at EOF are closed until they change.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -2,6 +2,8 @@
 //!
 //! * A file belongs to the partition that opened it first, even after it reaches EOF.
 //! * Renaming a file does not cause it to be read again.
+//! * A log renamed within the patterns keeps a position under `PATH/~INODE`, which also records where that partition
+//!   starts.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet, VecDeque};

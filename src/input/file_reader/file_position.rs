@@ -1,7 +1,7 @@
 //! The checkpointed position of a file reader: which file, and at what offset.
 //!
-//! * A file is identified by device, inode and a fingerprint of its first bytes; a copy or a compressed file by content
-//!   alone.
+//! * A file is identified by device, inode, creation time and a fingerprint of its first bytes; a copy or a compressed
+//!   file by content alone.
 //! * Unwritten zeros (holes, preallocation) do not count as content.
 //! * The id seed is fixed once the first line exists, and does not change when the file moves.
 

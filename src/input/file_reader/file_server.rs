@@ -1,6 +1,8 @@
 //! Reads all files of a source on one thread.
 //!
-//! * A round visits only the tails that are awake, so idle and finished files cost no time.
+//! * A round visits only the tails that are awake, so idle and finished files cost no time. A text file sleeps once its
+//!   lane reports that an idle marker left nothing buffered (`LaneTicket`). A notification or a staggered poll wakes
+//!   it.
 //! * Every loop over the files checks for shutdown.
 
 use std::collections::HashMap;

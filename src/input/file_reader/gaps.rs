@@ -1,4 +1,8 @@
 //! Gap reporting for log data that was removed before it could be read.
+//!
+//! * A gap's size is a lower bound. While a tail reads a renamed file it notes the successor, whose size counts if it
+//!   is removed before it is opened. A partly read file was at least as large as the rotation size.
+//! * A gap's time range runs from the last record read to the first one available.
 
 use std::collections::VecDeque;
 use std::path::Path;

@@ -1,4 +1,9 @@
 //! A queue that passes container starts and exits from the source to the file reader.
+//!
+//! * The reader ends its batch at the exit time and sends `FlushReason::ContainerExit`, as the API reader does. Records
+//!   of two runs are therefore not joined, however late they are read.
+//! * For a log read afterwards, the container engine knows only the boundary before the latest run. Both readers flush
+//!   there, so unfinished tool calls of the earlier run end as lost instead of running forever.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -10,6 +10,7 @@
 //! * Records have the ids they would have had without the rename.
 //! * If the source's patterns match the new name, or the file gets its old name back, it is pinned: it is followed for
 //!   as long as it exists, and its position is saved so that it is not re-read as a new file.
+//! * Any other renamed file is followed until it has been idle for five minutes.
 
 use std::collections::{HashSet, VecDeque};
 use std::fs;

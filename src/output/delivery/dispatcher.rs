@@ -8,6 +8,26 @@
 //! * With one request in flight, events of a group keep their order, except for canaries and suspects.
 //!
 //! The dispatcher has no clock and performs no I/O.
+//!
+//! # Blame
+//!
+//! * **The destination**, after a failure without other evidence. The queue spills and backs off, and groups take
+//!   turns. `RequestError::Denied` (credentials, missing target) backs off longer.
+//! * **A group**, if another group succeeds, or the response has an error for each of the group's events. The group
+//!   gets its own queue, dispatcher and spool.
+//! * **An event that the server rejects.** It becomes a dead letter. A request that is rejected as a whole is bisected.
+//! * **An event whose request fails three times** while another succeeds. The request is bisected, and the event is
+//!   retried as a *suspect*. By default it becomes a dead letter after 10 attempts over 5 minutes.
+//!
+//! # Probes
+//!
+//! * A group that has not failed is sent during the backoff.
+//! * The oldest spooled event of another group is sent once every group in memory has failed. No backlog moves before
+//!   it succeeds, so an outage stays in the main queue.
+//! * A new request takes the place of one that has failed twice, unless delivery is ordered.
+//! * A later event, the *canary*, is sent right after a failure, if no concurrent request can show the difference: once
+//!   after server errors have narrowed a request to one event, and in ordered delivery after each failure, by default
+//!   from 15 seconds on.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::{Duration, Instant};

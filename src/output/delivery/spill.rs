@@ -1,4 +1,9 @@
 //! Moves a delivery queue's events to the spool and back into memory.
+//!
+//! * A healthy sink bypasses the spool; batches beyond its part of `memory` wait for room.
+//! * An error, or an event that is unacked for one second, spills all unacked events in order. New events then go
+//!   through the spool until it is empty.
+//! * In-flight requests continue, and ack their spool entry instead of their receipt.
 
 use crate::telemetry::error_chain;
 use std::collections::VecDeque;

@@ -2,12 +2,12 @@
 //!
 //! * Segments are append-only files named after the number of their first entry. An entry contains one batch: length,
 //!   CRC32C and frames. A partial last entry left by a kill is truncated.
-//! * A damaged entry is logged and skipped, and its events are counted as lost. Later entries stay readable: if a
-//!   length is wrong, opening the spool searches for the next intact entry.
-//! * Entries may be acknowledged in any order; all entries below the cursor are. A segment is deleted once the cursor
-//!   has passed it. The cursor is written on every advance and synced periodically. After a kill only in-flight events
-//!   are resent; after a power failure a few more entries are, with the same ids. Acks beyond the cursor are persisted
-//!   too.
+//! * A damaged entry is logged and skipped, and its events are counted as lost. Later entries stay readable: the
+//!   payload implies the length too, and if that fails, opening the spool searches for the next intact entry.
+//! * Entries may be acknowledged in any order; all entries below the cursor are. A segment is deleted once all its
+//!   entries are acknowledged. The cursor is written on every advance and synced periodically. After a kill only
+//!   in-flight events are resent; after a power failure a few more entries are, with the same ids. Acks beyond the
+//!   cursor are persisted too.
 //! * Data from [`Spool::append`] is durable after [`Spool::sync`].
 //!
 //! All I/O in this module is blocking.

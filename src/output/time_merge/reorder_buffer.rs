@@ -1,6 +1,7 @@
 //! Restores the read order of one partition's frames.
 //!
-//! * A lane buffers a record that may continue, so later records of other streams can overtake it. They wait here.
+//! * A lane buffers a record that may continue, so later records of other streams can overtake it. The lane reports the
+//!   first buffered record, and later ones wait here, so that order and `--tail` match `docker logs`.
 //! * A record moves back by at most [`MAX_REORDER_DISTANCE`] records; if it arrives later, it goes before the frames
 //!   that are still buffered. This bounds the buffer and makes the order independent of chunk boundaries.
 //! * An event derived from a much older record keeps its arrival position.

@@ -8,13 +8,31 @@
 //!
 //! * An engine sends the log as of the request, then starts following. Docker before version 23 omits lines written in
 //!   between if the container has exited by then. For a large backlog, the reader therefore opens a standby response at
-//!   the end of the log, reads the backlog, and then continues with the standby.
+//!   the end of the log, reads the backlog, and then continues with the standby. If the two do not overlap, it requests
+//!   everything in one response.
 //! * Those versions also skip the final read when a followed container exits. The reader therefore requests the tail
 //!   immediately: an auto-removed container still exists for a few milliseconds. A force-removed one accepts no
 //!   requests, so a standby stays open until the container is known to log little (see [`super::standby`]).
 //! * An engine loses its position when following a log through many rotations. The reader then polls instead, if
 //!   the engine keeps enough rotated text for that. Otherwise it keeps following, and probes for the log's last record to
 //!   detect a follower that has stalled or skipped a file.
+//!
+//! # Rotation
+//!
+//! A blocked follower loses its position, so a rotated log gets no standby. If its container is removed, the reader
+//! reports the missing part; a record newer than the response proves that the engine was following.
+//!
+//! A follower drains a rotated file and then opens the current one, so it skips a file if it lags by two rotations.
+//! Before version 23 it may also stall, and it usually sends the first lines of a new file twice. A request sees only
+//! the `max-file` - 1 rotated files, so the remedy after a rotation depends on their total size:
+//!
+//! * With 512 KiB or more, the reader ends the response, polls while the volume is high, and counts the omitted lines.
+//! * With less, as with `max-size` alone, polling would lose more than following, so the response stays open. The
+//!   reader *probes* with `tail=1`, up to four times a second. If the response skips the probed record, that is a gap.
+//!   If it does not reach that record and is idle for a second, the reader requests the log again.
+//!
+//! Before version 23, a follower stalls at most rotations of a small compressed log, so the reader polls such a log
+//! whenever it grows.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

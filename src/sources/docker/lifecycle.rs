@@ -4,6 +4,7 @@
 //! * The partition is retired with its container. The time of its last event remains in the checkpoint, so that a restart
 //!   does not request that event again.
 //! * Event ids derive from the container, the engine time and the action, so they are stable across replays.
+//! * The events have the field `event.kind`, and `parse` leaves them unchanged.
 
 use std::collections::HashMap;
 use std::sync::Arc;

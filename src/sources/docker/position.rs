@@ -1,4 +1,11 @@
 //! A container's resume position, shared by the file and API readers.
+//!
+//! * Both readers identify a record by container, stream, time and its ordinal among the lines of that stream with the
+//!   same time.
+//! * With `read: auto`, a container read through the API switches to its file if that is readable at the next start
+//!   (`input/file_reader/seek_record.rs`). Switches are counted.
+//! * A position records whether the container had exited and was fully read. If not, and the container is missing at
+//!   the next start, the source reports a gap and flushes its stage state.
 
 use serde_json::{Value, json};
 

@@ -5,6 +5,8 @@
 //!   open from the start, and for as long as the container logs heavily.
 //! * The cost to the engine is bounded: two responses per container with a few thousand records each, none for long
 //!   lines, and only a few containers at a time.
+//! * The reader reopens the standby every 16 MiB, and joins it at the end. If too little was unread to block the
+//!   engine, it reports a possible loss.
 
 use std::time::Duration;
 

@@ -9,6 +9,7 @@
 //!   they are delivered.
 //! * A proxy is read with the container behind it. Both partitions get their origins from [`ProxyLinks`] before their
 //!   first batch, and again whenever a link changes.
+//! * A renamed container keeps its partition, positions and ids. Later batches carry the new name.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs::File;

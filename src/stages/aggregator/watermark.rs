@@ -9,6 +9,9 @@
 //!   clock.
 //! * A partition whose events have had no timestamps for a while does not block it either.
 //! * If all partitions are idle, the watermark follows the most advanced one.
+//! * An open but unread partition blocks all windows.
+//! * A partition's watermark is saved with its position. An event without a time counts at the partition's latest
+//!   preceding time, across batches and restarts.
 
 use std::collections::HashMap;
 

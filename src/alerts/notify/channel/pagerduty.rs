@@ -1,7 +1,8 @@
 //! PagerDuty's Events API v2.
 //!
-//! An incident keeps the title of its first event. The title therefore names one alert, and the dispatcher replaces the
-//! incident when that alert ends before the others.
+//! Alerts announced together form an incident, whose key is the `dedup_key`. An incident keeps the title of its first
+//! event. The title therefore names one alert, and the dispatcher replaces the incident when that alert ends before the
+//! others.
 
 use std::collections::BTreeMap;
 
