@@ -3,7 +3,7 @@
 #   docker build -f packaging/Dockerfile -t mcpp .
 #
 # See packaging/compose.yaml for how it is run.
-FROM rust:1-bookworm AS build
+FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends cmake g++ pkg-config libssl-dev
 WORKDIR /src
 COPY . .
@@ -13,6 +13,7 @@ FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libssl3 \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --system --uid 10001 --create-home --home-dir /var/lib/mcpp mcpp
+COPY LICENSE THIRD-PARTY-NOTICES /usr/share/doc/mcpp/
 COPY --from=build /src/target/release/mcpp /usr/local/bin/mcpp
 USER 10001
 # Positions, spool and dead letters. Without a volume here they are deleted with the container.
