@@ -1,8 +1,9 @@
 # Runs mcpp next to the containers that it reads.
 #
-#   DOCKER_GID=$(stat -c %g /var/run/docker.sock) docker compose -f packaging/compose.yaml up -d
+#   export ELASTIC_URL=http://HOST:9200 DOCKER_GID=$(stat -c %g /var/run/docker.sock)
+#   docker compose -f packaging/compose.yaml up -d
 #
-# The pipeline is pipelines/sidecar.yaml; set its ELASTIC_URL here or in the environment.
+# The pipeline is pipelines/sidecar.yaml. To try mcpp without Elasticsearch or OpenSearch, use packaging/demo/compose.yaml.
 services:
   mcpp:
     build: { context: .., dockerfile: packaging/Dockerfile }
@@ -15,7 +16,7 @@ services:
     # The socket's group. Socket access is equivalent to root; see docs/containers.md to restrict it.
     group_add: ["${DOCKER_GID:-999}"]
     environment:
-      ELASTIC_URL: ${ELASTIC_URL:-http://elasticsearch:9200}
+      ELASTIC_URL: ${ELASTIC_URL:?set it to the address of Elasticsearch or OpenSearch, such as http://HOST:9200}
     volumes:
       - ../pipelines/sidecar.yaml:/etc/mcpp/pipeline.yaml:ro
       - /var/run/docker.sock:/var/run/docker.sock:ro

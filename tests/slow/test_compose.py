@@ -1,0 +1,103 @@
+"""Runs the compose files of packaging/ with Docker Compose. Only their images are replaced, by local ones."""
+
+import json
+import re
+import shutil
+import subprocess
+import urllib.request
+from pathlib import Path
+
+from harness import (
+    BUSYBOX,
+    FASTMCP,
+    MCPP,
+    NO_MASQUERADING,
+    PYTHON,
+    ROOT,
+    Case,
+    conda_program,
+    free_port,
+    run,
+    until,
+)
+
+PACKAGING = ROOT / "packaging"
+DEMO = PACKAGING / "demo"
+
+
+class ShippedCompose(Case):
+    def compose(self, file: Path) -> list[str]:
+        return [conda_program("docker-compose"), "--project-name", self.name, "--file", str(file)]
+
+    def build_mcpp_image(self) -> str:
+        """Builds the final stage of packaging/Dockerfile, on busybox with this machine's libraries."""
+        context = self.dir / "mcpp"
+        for library in re.findall(r"(/\S+) \(0x", run("ldd", MCPP)):
+            copy = context / "root" / library.lstrip("/")
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(library, copy)
+        run("strip", "-o", context / "mcpp", MCPP)
+        for name in ("LICENSE", "THIRD-PARTY-NOTICES"):
+            shutil.copy(ROOT / name, context)
+        text = (PACKAGING / "Dockerfile").read_text()
+        rest = text[text.index("COPY LICENSE") :].replace("--from=build /src/target/release/", "")
+        return self.build_image("mcpp", f"FROM {BUSYBOX}\nENV PATH=/usr/local/bin:/bin\nCOPY root /\n{rest}")
+
+    def build_demo_image(self) -> str:
+        """Builds the demo's Dockerfile on the test image, which has the same version of FastMCP."""
+        shutil.copytree(DEMO, self.dir / "demo")
+        _, install = (DEMO / "Dockerfile").read_text().split("RUN pip install --no-cache-dir ")
+        requirement, rest = install.split("\n", 1)
+        self.assertIn(requirement, (ROOT / "tests/services/fastmcp4.txt").read_text().split())
+        return self.build_image("demo", f"FROM {FASTMCP}\nENV PATH={Path(PYTHON).parent}:$PATH\n{rest}")
+
+    def test_sidecar_requires_the_address_of_elasticsearch(self) -> None:
+        command = [*self.compose(PACKAGING / "compose.yaml"), "config"]
+        self.env.pop("ELASTIC_URL", None)
+        refused = subprocess.run(command, env=self.env, capture_output=True, text=True, check=False)
+        self.assertNotEqual(refused.returncode, 0)
+        self.assertRegex(refused.stderr, "ELASTIC_URL .* set it to the address of Elasticsearch or OpenSearch")
+
+        accepted = run(*command, env={**self.env, "ELASTIC_URL": "http://search:9200"})
+        self.assertIn("ELASTIC_URL: http://search:9200", accepted)
+
+    def test_demo_prints_and_counts_calls_and_failures(self) -> None:
+        port = free_port()
+        env = {**self.env, "METRICS_PORT": str(port)}
+        compose = self.compose(DEMO / "compose.yaml")
+        images = {PACKAGING / "Dockerfile": self.build_mcpp_image(), DEMO / "Dockerfile": self.build_demo_image()}
+        services = json.loads(run(*compose, "config", "--format", "json", env=env))["services"]
+        local = {
+            "services": {
+                name: {"image": images[Path(service["build"]["context"], service["build"]["dockerfile"])]}
+                for name, service in services.items()
+            },
+            "networks": {"default": {"driver_opts": NO_MASQUERADING}},
+        }
+        compose += ["--file", str(self.write("local.json", json.dumps(local)))]
+        published = [one["host_ip"] for service in services.values() for one in service.get("ports", [])]
+        self.assertEqual(published, ["127.0.0.1"])
+
+        output = self.dir / "output"
+        self.addCleanup(run, *compose, "down", "--volumes", "--timeout", 1, env=env)
+        with output.open("w") as file:
+            up = subprocess.Popen([*compose, "up", "--no-build", "--pull", "never"], env=env, stdout=file, stderr=file)
+        self.addCleanup(up.wait)
+        self.addCleanup(up.terminate)
+
+        def printed_failure() -> bool:
+            self.assertIsNone(up.poll(), output.read_text())
+            self.assertNotIn("exited with code", output.read_text())
+            return "card declined" in output.read_text()
+
+        until("a failed call in the output of `up`", printed_failure)
+        for call in ("✓ search", "✓ get_price", "✓ charge_card", "✗ charge_card"):
+            self.assertIn(call, output.read_text())
+
+        def tools(metric: str) -> set[str]:
+            with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as response:
+                text = response.read().decode()
+            return set(re.findall(rf'^{metric}{{deployment="{self.name}-shop-1",tool="(\w+)"}} [1-9]', text, re.MULTILINE))
+
+        self.assertEqual(until("a counted failure", lambda: tools("mcp_tool_errors_total")), {"charge_card"})
+        self.assertEqual(tools("mcp_tool_calls_total"), {"search", "get_price", "charge_card"})
