@@ -99,11 +99,12 @@ impl Deployer {
 }
 
 impl DeployRequest {
-    /// Plans the deployment for an unknown engine on another machine.
+    /// Plans the deployment for an unknown engine on another machine. The image's port is unknown, so the published
+    /// one stands for it.
     pub(super) fn to_portable_plan(&self, host: &Host) -> Result<Plan, DeployError> {
         let (reference, image) = (
             self.image_reference().map_err(DeployError::refused)?,
-            ImageFacts { is_present: true, exposed_port: None },
+            ImageFacts { is_present: true, exposed_port: self.port },
         );
         self.to_plan(reference, &image, &EngineState::default(), &Host { is_local: false, ..host.clone() })
     }

@@ -456,13 +456,18 @@ fn wrong_flags_and_files_are_refused_before_the_engine_is_asked() {
 /// `tests/run --slow test_render` applies such files.
 #[test]
 fn rendered_files_have_no_secret_and_say_what_they_lack() {
-    let flags =
-        "--ha-config ha.yaml --memory 512m --cpu 0.5 --env API_TOKEN=plum-7731 --env MODE=no --env PRICE=$5";
+    let flags = "--ha-config ha.yaml --port 8000 --memory 512m --cpu 0.5 --env API_TOKEN=plum-7731 --env MODE=no --env PRICE=$5";
     let kubernetes = without_engine(&format!("{flags} --render kubernetes"), HA_CONFIG).assert_code(0);
     let kubernetes = kubernetes.assert_stderr_contains("not by Mcp-Session-Id");
     let compose = without_engine(&format!("{flags} --render compose"), HA_CONFIG).assert_code(0);
-    let in_kubernetes =
-        ["name: search-2", "memory: \"512Mi\"", "averageUtilization: 70", "secretKeyRef", "value: \"no\""];
+    let in_kubernetes = [
+        "name: search-2",
+        "memory: \"512Mi\"",
+        "averageUtilization: 70",
+        "secretKeyRef",
+        "targetPort: 8000",
+        "value: \"no\"",
+    ];
     let in_compose = ["${API_TOKEN:?", "Search_2-2:", "mem_limit: 536870912", "MODE: \"no\""];
     for (output, expected) in [(kubernetes, &in_kubernetes[..]), (compose, &in_compose)] {
         for part in expected.iter().chain(&["\"$$5\""]) {
