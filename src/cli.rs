@@ -18,6 +18,7 @@ pub mod engine_flags;
 mod env_vars;
 mod error;
 pub mod healthcheck;
+mod help;
 pub mod import;
 pub mod init;
 pub mod inputs;
@@ -74,14 +75,14 @@ const EXAMPLES: &str = "\
 Examples:
   mcpp logs --all --follow
   mcpp status --watch
-  mcpp run pipeline.yaml
+  mcpp init opensearch > mcpp.yaml && mcpp run
 
 Flags fall back to environment variables: MCPP_SINCE for --since, MCPP_LOGS_FORMAT for --format of `mcpp logs`.
 Enable a switch with 1, true, yes or on; separate multiple values with newlines.";
 
 /// Collect, filter and forward the logs of containerised MCP servers.
 #[derive(Debug, Parser)]
-#[command(name = "mcpp", version, disable_help_subcommand = true, max_term_width = 100, after_help = EXAMPLES)]
+#[command(name = "mcpp", version,  max_term_width = 100, after_help = EXAMPLES)]
 struct Cli {
     #[command(flatten)]
     global: GlobalArgs,
@@ -104,11 +105,11 @@ struct GlobalArgs {
 
 #[derive(Debug, Subcommand)]
 enum CliCommand {
-    /// Show logs from containers, files or standard input, filtered and merged in time order.
+    /// Show, filter and follow the logs of containers or files.
     Logs(Box<logs::LogsArgs>),
     /// Report on the tools, errors and exits in exported or live logs.
     Analyze(Box<analyze::AnalyzeArgs>),
-    /// Filter, group and sort the records of files or deployments with a query.
+    /// Filter, group and sort log records with a query.
     Query(Box<query::QueryArgs>),
     /// Print a ready-made pipeline file.
     Init(init::InitArgs),
@@ -134,17 +135,17 @@ enum CliCommand {
     Tools(tools::ToolsArgs),
     /// Print deployment and tool metrics, or serve them to Prometheus.
     Metrics(Box<metrics::MetricsArgs>),
-    /// Check whether deployments log tool calls, errors and durations, and suggest fixes.
+    /// Check whether logs show tool calls, and suggest fixes.
     Doctor(doctor::DoctorArgs),
-    /// Find a deployment's slow tools and tight CPU or memory limits, and suggest changes.
+    /// Find a deployment's slow tools and tight limits.
     AnalyzePerformance(analyze_performance::PerformanceArgs),
-    /// Call a deployment's named or read-only tools repeatedly, and measure them.
+    /// Measure repeated calls of a deployment's tools.
     Benchmark(benchmark::BenchmarkArgs),
     /// Run a stdio server and log each of its tool calls.
     Wrap(relay::WrapArgs),
     /// Forward HTTP to a server and log each of its tool calls.
     Proxy(Box<relay::ProxyArgs>),
-    /// Evaluate alert rules, send notifications and restart failed deployments.
+    /// Evaluate alert rules, notify, and repair deployments.
     Monitor(Box<monitor::MonitorArgs>),
     /// Show the current alerts, or check, test and export rules.
     Alerts(Box<alerts::AlertsArgs>),
@@ -156,7 +157,7 @@ enum CliCommand {
     Rollback(rollouts::RollbackArgs),
     /// Stop deployments gracefully.
     Stop(stop::StopArgs),
-    /// Write the settings of deployments, and optionally their data, to an archive.
+    /// Write deployments and their data to an archive.
     Backup(backup::BackupArgs),
     /// Create deployments and their data from a backup.
     Restore(restore::RestoreArgs),
@@ -308,7 +309,7 @@ fn dispatch(cli: Cli) -> CommandResult {
 
 /// Builds the clap command, with an `MCPP_` variable for every flag.
 pub fn command() -> Command {
-    env_vars::bind(Cli::command(), "MCPP_")
+    help::lay_out(env_vars::bind(Cli::command(), "MCPP_"))
 }
 
 /// Initialises mcpp's own log: one line per entry on stderr.

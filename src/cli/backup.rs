@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::deployments::selection::SelectionFlags;
 use super::engine_flags::EngineFlags;
 use super::{CommandResult, DONE, changes, deployments};
 use crate::deploy::backup::BackupRequest;
@@ -21,9 +22,11 @@ The archive has the deployments' secrets, so only its owner may read it. It has 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct BackupArgs {
-    /// Deployment names, globs, ids or templates. Default: every deployment, and the custom templates.
-    #[arg(value_name = "NAME")]
+    /// Deployment names, patterns, ids, templates or groups. Default: every deployment, and the custom templates.
+    #[arg(value_name = "TARGET")]
     names: Vec<String>,
+    #[command(flatten)]
+    selection: SelectionFlags,
     /// Also store the files of the deployments' mounts and volumes.
     #[arg(long)]
     include_data: bool,
@@ -40,10 +43,12 @@ pub struct BackupArgs {
 /// Writes the backup and prints its name.
 pub fn run(args: &BackupArgs) -> CommandResult {
     changes::run(&args.engine, false, async |deployer| {
+        let selection = args.selection.to_selection(&args.names);
+        let is_of_everything = selection.all && selection.labels.is_empty() && selection.projects.is_empty();
         let request = BackupRequest {
-            deployments: deployments::select(&deployer.client, &args.names).await?,
-            is_of_everything: args.names.is_empty(),
-            templates: custom_dir().filter(|_| args.names.is_empty()),
+            deployments: deployments::select_by(&deployer.client, &selection).await?.1,
+            is_of_everything,
+            templates: custom_dir().filter(|_| is_of_everything),
             includes_data: args.include_data,
             pauses: args.pause,
             output: args.output.clone().unwrap_or_else(|| deployer.host.new_backup_path()),

@@ -18,6 +18,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::alert_files::AlertFiles;
 use super::deployments::engines::{EngineSetFlags, all_containers};
+use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
 use super::status::{parse_interval, parse_refresh};
 use super::terminal::{ColorFlag, has_colour};
 use super::{CommandError, CommandResult, data_dirs, deployments, engine_flags, fail, usage};
@@ -28,7 +29,7 @@ use crate::fleet::snapshot::log_excerpt::ExcerptReader;
 use crate::fleet::snapshot::{EngineReaders, Fleet, FleetScope, monitors};
 use crate::fleet::watch::{ProbeSettings, WatchSettings};
 use crate::health::HealthSettings;
-use crate::platform::select::{LabelFilter, Selection};
+use crate::platform::select::Selection;
 use crate::stages::redact::mask_text;
 use controls::{ContainerRequest, Controls, Effect, Notice, Operation, SortOrder};
 use screen::{Screen, ScreenEvent};
@@ -57,12 +58,10 @@ Press ? for the keys, and q to quit.";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct DashboardArgs {
-    /// Deployment names, name patterns, ids, or templates. Default: all MCP deployments.
-    #[arg(value_name = "TARGET")]
+    #[arg(value_name = "TARGET", help = TARGETS_HELP)]
     targets: Vec<String>,
-    /// Select containers with this label: KEY=VALUE, or KEY for any value. If repeated, all must match.
-    #[arg(long, value_name = "KEY=VALUE")]
-    label: Vec<String>,
+    #[command(flatten)]
+    selection: SelectionFlags,
     /// Seconds between refreshes. Exits and log lines appear at once.
     #[arg(long, value_name = "N", default_value = "5", value_parser = parse_refresh)]
     refresh: Duration,
@@ -102,8 +101,9 @@ impl DashboardArgs {
         let is_target =
             |name: &String| ["deployment", "template"].iter().any(|key| alert.label(key) == Some(name));
         let team = alert.label("team").map(|team| format!("{team_label}={team}"));
-        (self.targets.is_empty() || self.targets.iter().any(is_target))
-            && self.label.iter().all(|label| Some(label) == team.as_ref())
+        (self.selection.all || self.targets.is_empty() || self.targets.iter().any(is_target))
+            && self.selection.project.is_empty()
+            && self.selection.label.iter().all(|label| Some(label) == team.as_ref())
     }
 }
 
@@ -134,11 +134,9 @@ async fn start_readers(
     settings: &HealthSettings,
 ) -> Result<Vec<EngineReaders>, CommandError> {
     let engines = args.engine.list().await?;
-    let (targets, labels) = (args.targets.clone(), LabelFilter::parse_all(&args.label));
-    let mut selection = Selection { targets, labels, allow_unmatched_globs: true, ..Selection::default() };
-    selection.all = selection.is_empty();
+    let selection = Selection { allow_unmatched_globs: true, ..args.selection.to_selection(&args.targets) };
     let selection = deployments::resolve(&selection, &all_containers(&engines))?;
-    let targets = selection.to_targets();
+    let source = args.selection.to_source(&selection.to_targets());
     let watch = WatchSettings {
         limits: settings.limits,
         probes: (!args.no_probe).then(ProbeSettings::default),
@@ -147,7 +145,7 @@ async fn start_readers(
         ..WatchSettings::new(args.refresh, move |one| selection.matches(one))
     };
     let since = unix_now().saturating_sub(nanos(args.history)).max(0);
-    let scope = FleetScope { watch, targets: &targets, labels: &args.label, since };
+    let scope = FleetScope { watch, source, since };
     let started = engines.into_iter().map(|one| EngineReaders::start(one.name, one.choice, &scope, settings));
     Ok(started.collect::<Result<_, _>>()?)
 }

@@ -112,7 +112,7 @@ pub struct DeployArgs {
     #[arg(long, value_enum)]
     backend: Option<EngineBackend>,
     /// Print a file for this program, and change nothing.
-    #[arg(long, value_enum, conflicts_with_all = ["canary", "dry_run"])]
+    #[arg(long, value_enum, value_name = "PROGRAM", conflicts_with_all = ["canary", "dry_run"])]
     render: Option<RenderFlag>,
     #[command(flatten)]
     group: GroupFlags,
@@ -120,7 +120,7 @@ pub struct DeployArgs {
 
 /// The flags that make a group.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Groups")]
+
 struct GroupFlags {
     /// Run replicas behind a balancer, and replace them without losing a call: rolling.
     #[arg(long, value_parser = parse_strategy)]

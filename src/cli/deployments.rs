@@ -6,6 +6,7 @@
 pub(super) mod engines;
 pub(super) mod humanize;
 pub(super) mod json_output;
+pub mod selection;
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use super::{CommandError, FAILED, fail};
 use crate::platform::probe::Prober;
 use crate::platform::select::{ResolvedSelection, Selection, is_mcp};
 use crate::platform::{Client, Deployment};
+use selection::SelectionFlags;
 
 /// Output format for deployments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -29,12 +31,7 @@ pub enum DeploymentFormat {
 
 /// Returns the deployments matching `targets` (all MCP deployments if empty), sorted by name.
 pub(super) async fn select(client: &Client, targets: &[String]) -> Result<Vec<Deployment>, CommandError> {
-    Ok(select_by(client, &to_selection(targets)).await?.1)
-}
-
-/// Selects `targets`, or all MCP deployments if there are none.
-pub(super) fn to_selection(targets: &[String]) -> Selection {
-    Selection { all: targets.is_empty(), targets: targets.to_vec(), ..Selection::default() }
+    Ok(select_by(client, &SelectionFlags::default().to_selection(targets)).await?.1)
 }
 
 /// Selects deployments by a full selection. Also returns the resolved selection, for matching containers that appear

@@ -6,6 +6,7 @@ use chrono::DateTime;
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::deployments::selection::SelectionFlags;
 use super::deployments::{self, DeploymentFormat};
 use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour};
@@ -40,9 +41,11 @@ also shows no signals. Logs are never modified.";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct DoctorArgs {
-    /// Deployment names, ids, their prefixes, or templates; `-` reads standard input. Default: all MCP deployments.
-    #[arg(value_name = "DEPLOYMENT")]
+    /// Deployment names, patterns, ids, templates or groups; `-` reads standard input. Default: all MCP deployments.
+    #[arg(value_name = "TARGET")]
     pub names: Vec<String>,
+    #[command(flatten)]
+    selection: SelectionFlags,
     /// Read these files instead of deployments, in the formats of `mcpp logs`. Quote globs.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub file: Vec<String>,
@@ -71,7 +74,7 @@ pub fn run(args: &DoctorArgs) -> CommandResult {
 
 async fn show(args: &DoctorArgs) -> CommandResult {
     let reads_stdin = args.names.iter().any(|name| name == "-");
-    let reports = match (args.names.len(), args.file.is_empty()) {
+    let reports = match (args.names.len() + usize::from(!args.selection.is_empty()), args.file.is_empty()) {
         (1, true) if reads_stdin => diagnose_text(json!({ "stdin": {} }), "stdin", args).await?,
         (0, false) => {
             let source = json!({ "file": { "paths": args.file, "follow": false } });
@@ -115,7 +118,7 @@ async fn diagnose_text(
 /// Inspects the selected deployments and reads their logs.
 async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, CommandError> {
     let client = args.engine.connect().await?;
-    let mut chosen = deployments::select(&client, &args.names).await?;
+    let mut chosen = deployments::select_by(&client, &args.selection.to_selection(&args.names)).await?.1;
     // A balancer's calls count for its replicas.
     let groups: Vec<String> = chosen
         .iter()

@@ -5,6 +5,8 @@
 //!   `benchmark --tool`, because a filter for `logs` must not allow calls.
 //! * So have the flags of commands that change deployments, except those that name the engine or the data directory:
 //!   `MCPP_ALL` for `logs` must not stop every server.
+//! * So have the selection flags of `list`, `status` and `doctor`, and `--all` and `--project` of `dashboard` and `monitor`:
+//!   a variable for `logs` must not change which servers these report.
 //! * Booleans accept the usual spellings: `1`, `true`, `yes`, `on`.
 //! * Multiple values are separated by newlines, because other separators may occur in paths and headers.
 
@@ -18,6 +20,8 @@ use clap::{Arg, ArgAction, Command};
 pub(super) fn bind(command: Command, prefix: &str) -> Command {
     let makes_changes =
         matches!(command.get_name(), "deploy" | "promote" | "rollback" | "stop" | "backup" | "restore");
+    let is_watch = matches!(command.get_name(), "dashboard" | "monitor");
+    let lists_fleet = is_watch || matches!(command.get_name(), "list" | "status" | "doctor");
     let command = command.mut_args(|arg| match arg.get_long() {
         Some(long) if !matches!(long, "help" | "version") => {
             // The id of `deploy --engine` is `host`, like that of `--host` elsewhere.
@@ -25,6 +29,8 @@ pub(super) fn bind(command: Command, prefix: &str) -> Command {
             let long = if is_shared && makes_changes { arg.get_id().as_str() } else { long };
             let is_own = long == "format"
                 || makes_changes && !is_shared
+                || lists_fleet && ["all", "project"].contains(&long)
+                || lists_fleet && long == "label" && !is_watch
                 || [super::relay::LOG_FILE, super::benchmark::CALLED_TOOL].contains(&arg.get_id().as_str());
             let prefix = if is_own { prefix } else { "MCPP_" };
             let variable = format!("{prefix}{}", upper_snake_case(long));

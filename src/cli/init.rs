@@ -33,6 +33,13 @@ const PIPELINES: &[(&str, &str)] = embed![
     "http-forward",
     "tool-metrics",
     "otlp-metrics",
+    "container-files",
+    "kafka-agent",
+    "kafka-aggregator",
+    "sidecar",
+    "quickstart-docker",
+    "tail-all-errors",
+    "tail-all-errors-docker",
 ];
 
 /// Arguments of `mcpp init`.

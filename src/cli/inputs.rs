@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
 use super::deployments::engines::EngineSetFlags;
+use super::deployments::selection::SelectionFlags;
 use super::logs::{LogsArgs, LogsEnvironment};
 use super::run_report::{explain_empty_period, report};
 use super::{CommandError, DONE, FAILED, INTERRUPTED, USAGE, check, fail, progress, signals, usage};
@@ -24,15 +25,9 @@ pub struct InputFlags {
     /// Files, directories, quoted globs, deployment names or templates. `-` reads standard input.
     #[arg(value_name = "FILE|DIR|NAME|-")]
     pub inputs: Vec<String>,
-    /// Read all MCP deployments.
-    #[arg(long)]
-    pub all: bool,
-    /// Select containers with this label: KEY=VALUE, or KEY for any value. If repeated, all must match.
-    #[arg(long, value_name = "KEY=VALUE")]
-    pub label: Vec<String>,
-    /// Select containers of this Compose project.
-    #[arg(long, value_name = "NAME")]
-    pub project: Vec<String>,
+    /// Deployment selection.
+    #[command(flatten)]
+    pub selection: SelectionFlags,
     /// Container engine selection.
     #[command(flatten)]
     pub engine: EngineSetFlags,
@@ -91,10 +86,7 @@ impl InputFlags {
 
     /// Whether containers are read.
     pub(super) fn reads_deployments(&self) -> bool {
-        self.all
-            || !self.label.is_empty()
-            || !self.project.is_empty()
-            || self.inputs.iter().any(|input| input != "-" && !is_path(input))
+        !self.selection.is_empty() || self.inputs.iter().any(|input| input != "-" && !is_path(input))
     }
 
     /// Whether standard input is read: if it is named, or is a pipe or file and nothing else is named.
@@ -105,20 +97,22 @@ impl InputFlags {
 
     /// The inputs as the user has named them.
     pub(super) fn describe(&self) -> String {
-        let named = self.inputs.iter().chain(&self.label).chain(&self.project).filter(|input| *input != "-");
-        let others = [(self.all, "all deployments"), (self.reads_stdin(), "standard input")];
+        let named = self
+            .inputs
+            .iter()
+            .chain(&self.selection.label)
+            .chain(&self.selection.project)
+            .filter(|input| *input != "-");
+        let others = [(self.selection.all, "all deployments"), (self.reads_stdin(), "standard input")];
         let others = others.into_iter().filter_map(|(is_read, name)| is_read.then_some(name));
         Vec::from_iter(named.map(String::as_str).chain(others)).join(", ")
     }
 
     /// Flags that read all of another path in the same way.
     pub(super) fn for_other_file(&self, path: String) -> InputFlags {
-        let (label, project) = (Vec::new(), Vec::new());
         InputFlags {
             inputs: vec![path],
-            all: false,
-            label,
-            project,
+            selection: SelectionFlags::default(),
             since: None,
             until: None,
             ..self.clone()
@@ -148,9 +142,7 @@ impl InputFlags {
         let (paths, targets): (Vec<_>, Vec<_>) = named.cloned().partition(|input| is_path(input));
         let mut args = LogsArgs {
             targets,
-            all: self.all,
-            label: self.label.clone(),
-            project: self.project.clone(),
+            selection: self.selection.clone(),
             engine: self.engine.clone(),
             events: true,
             strict: true,

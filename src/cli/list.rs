@@ -6,6 +6,7 @@ use futures_util::{StreamExt as _, stream};
 
 use super::deployments::engines::{EngineSetFlags, ListedEngine, all_containers, print_result};
 use super::deployments::json_output::{DetailLevel, EngineStatuses};
+use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
 use super::deployments::{self, DeploymentFormat, humanize, json_output};
 use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
@@ -37,6 +38,10 @@ Examples:
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ListArgs {
+    #[arg(value_name = "TARGET", help = TARGETS_HELP)]
+    targets: Vec<String>,
+    #[command(flatten)]
+    selection: SelectionFlags,
     /// Also show health, CPU and memory usage. Sampling takes two seconds.
     #[arg(long)]
     pub status: bool,
@@ -87,7 +92,8 @@ async fn with_policies(client: &Client, mut all: Vec<Deployment>) -> Vec<Deploym
 
 async fn list(args: &ListArgs) -> CommandResult {
     let engines = args.engine.list().await?;
-    let choice = deployments::resolve(&deployments::to_selection(&[]), &all_containers(&engines))?;
+    let choice =
+        deployments::resolve(&args.selection.to_selection(&args.targets), &all_containers(&engines))?;
     if args.status {
         return Ok(print_result(&render_statuses(args, &engines, &choice).await, &engines));
     }

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
 use super::deployments::engines::EngineSetFlags;
+use super::deployments::selection::SelectionFlags;
 use super::run_report::{explain_empty_period, report};
 use super::terminal::ColorFlag;
 use super::{
@@ -23,7 +24,7 @@ use crate::config::{Diags, Settings};
 use crate::engine::{self, EngineOptions};
 use crate::event::{Level, Nanos, time, unix_now};
 use crate::plan::{self, Plan};
-use crate::platform::select::{LabelFilter, Selection};
+use crate::platform::select::Selection;
 use crate::stages::filter::Filter;
 use crate::telemetry::{Progress, error_chain};
 
@@ -74,21 +75,15 @@ const LINES_AND_FAILURES: &str = "(not event.kind == \"tool_call\") or exists(to
 #[derive(Clone, Debug, Default, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct LogsArgs {
-    /// Deployment names, name patterns, ids, or templates (all their deployments). `-` reads standard input.
+    /// Deployment names, patterns, ids, templates or groups. `-` reads standard input.
     #[arg(value_name = "TARGET")]
     pub targets: Vec<String>,
-    /// Read all MCP deployments: containers labelled managed-by=mcp-template, template, or mcpp.collect=true.
-    #[arg(long)]
-    pub all: bool,
     /// Follow new records, including those of new deployments.
     #[arg(long, short)]
     pub follow: bool,
-    /// Select containers with this label: KEY=VALUE, or KEY for any value. If repeated, all must match.
-    #[arg(long, value_name = "KEY=VALUE")]
-    pub label: Vec<String>,
-    /// Select containers of this Compose project.
-    #[arg(long, value_name = "NAME")]
-    pub project: Vec<String>,
+    /// Deployment selection.
+    #[command(flatten)]
+    pub selection: SelectionFlags,
     /// Container engine selection.
     #[command(flatten)]
     pub engine: EngineSetFlags,
@@ -396,10 +391,7 @@ impl LogsArgs {
     /// Returns the input that the flags select. The error is a usage message.
     fn input(&self) -> Result<LogInput, String> {
         let dash = self.is_piped();
-        let engine = self.all
-            || self.targets.iter().any(|target| target != "-")
-            || !self.label.is_empty()
-            || !self.project.is_empty();
+        let engine = !self.selection.is_empty() || self.targets.iter().any(|target| target != "-");
         match (dash, !self.file.is_empty(), engine) {
             (true, true, _) => Err("`-` and --file cannot be read together".to_owned()),
             (true, _, true) => Err("`-` and deployments cannot be read together".to_owned()),
@@ -654,24 +646,17 @@ impl LogsArgs {
     }
 
     fn to_selection(&self) -> Selection {
-        Selection {
-            all: self.all,
-            targets: self.targets.clone(),
-            labels: LabelFilter::parse_all(&self.label),
-            projects: self.project.clone(),
-            exclude: Vec::new(),
-            allow_unmatched_globs: self.follow,
-        }
+        Selection { allow_unmatched_globs: self.follow, ..self.selection.to_named(&self.targets) }
     }
 
     /// Builds the `docker` source settings for the selected containers.
     fn to_docker(&self) -> Map<String, Value> {
         let mut settings = Map::new();
         let mut put = |key: &str, value: Value| drop(settings.insert(key.to_owned(), value));
-        put("all", json!(self.all));
+        put("all", json!(self.selection.all));
         put("targets", json!(self.targets));
-        put("labels", json!(self.label));
-        put("projects", json!(self.project));
+        put("labels", json!(self.selection.label));
+        put("projects", json!(self.selection.project));
         put("events", json!(self.events));
         put("read", json!(self.read.as_str()));
         settings
@@ -688,7 +673,7 @@ impl LogsArgs {
     /// Returns the message shown once no deployment is left to follow.
     fn waiting_message(&self) -> &'static str {
         let is_id = |target: &String| target.starts_with("id:");
-        if self.all || self.targets.is_empty() {
+        if self.selection.all || self.targets.is_empty() {
             "waiting for new deployments; press Ctrl-C to exit"
         } else if self.targets.iter().all(is_id) {
             "no other container can have that id; press Ctrl-C to exit"

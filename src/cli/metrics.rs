@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use serde_json::json;
 
+use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
 use super::engine_flags::{self, EngineFlags};
 use super::run_report::report;
 use super::status::parse_interval;
@@ -25,7 +25,7 @@ use crate::fleet::tool_metrics::ToolsByDeployment;
 use crate::fleet::watch::ProbeSettings;
 use crate::health::{Thresholds, container_metrics};
 use crate::metrics::ExpositionFormat;
-use crate::platform::select::{LabelFilter, Selection};
+use crate::platform::select::Selection;
 use crate::platform::status_collector::StatusCollector;
 use render::MetricsView;
 
@@ -52,18 +52,10 @@ the samples for a week, unless `trends:` in its file overrides that.";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct MetricsArgs {
-    /// Deployment names, name patterns, ids, or templates. Default: all MCP deployments.
-    #[arg(value_name = "TARGET")]
-    pub targets: Vec<String>,
-    /// Include all MCP deployments in addition to the named ones.
-    #[arg(long)]
-    pub all: bool,
-    /// Select containers with this label: KEY=VALUE, or KEY for any value. If repeated, all must match.
-    #[arg(long, value_name = "KEY=VALUE")]
-    pub label: Vec<String>,
-    /// Select containers of this Compose project.
-    #[arg(long, value_name = "NAME")]
-    pub project: Vec<String>,
+    #[arg(value_name = "TARGET", help = TARGETS_HELP)]
+    targets: Vec<String>,
+    #[command(flatten)]
+    selection: SelectionFlags,
     /// Output format. Default: table on a terminal, else prometheus.
     #[arg(long, visible_alias = "output", value_enum)]
     pub format: Option<MetricsOutput>,
@@ -101,14 +93,7 @@ pub enum MetricsOutput {
 
 impl MetricsArgs {
     fn to_selection(&self) -> Selection {
-        let named = Selection {
-            all: self.all,
-            targets: self.targets.clone(),
-            labels: LabelFilter::parse_all(&self.label),
-            projects: self.project.clone(),
-            ..Selection::default()
-        };
-        Selection { all: named.all || named.is_empty(), ..named }
+        self.selection.to_selection(&self.targets)
     }
 
     /// Parses `--since`.
@@ -139,7 +124,7 @@ async fn serve(args: &MetricsArgs, listen: SocketAddr) -> CommandResult {
     let since = args.start_time()?.unwrap_or(unix_now());
     let (engine, wanted) = (args.engine.to_choice()?, args.to_selection());
     let (selection, existing) = deployments::select_by(&args.engine.connect().await?, &wanted).await?;
-    let settings = json!({ "targets": selection.to_targets(), "all": wanted.all, "labels": args.label, "projects": args.project });
+    let settings = args.selection.to_source(&selection.to_targets());
     let (source, probes) =
         (docker_source(&engine, Some(since), settings), args.probe.then(ProbeSettings::default));
     let exporter = Exporter { listen, engine, selection, source, since, probes, notify: print_notice };

@@ -12,6 +12,7 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use super::alert_files::{AlertFiles, counting_plan};
+use super::deployments::selection::SelectionFlags;
 use super::engine_flags::EngineFlags;
 use super::run_report::report;
 use super::signals::{self, RunSignal};
@@ -37,12 +38,11 @@ The default rules need no file. SIGHUP reloads the files if they are valid.";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct MonitorArgs {
-    /// Names, globs, ids or templates. Default: `deployments` in the files, else all MCP deployments.
+    /// Deployment names, patterns, ids, templates or groups. Default: `deployments` in the files, else all MCP deployments.
     #[arg(value_name = "TARGET")]
     pub targets: Vec<String>,
-    /// Monitor only containers with this label: KEY=VALUE or KEY; repeatable.
-    #[arg(long, value_name = "LABEL")]
-    pub label: Vec<String>,
+    #[command(flatten)]
+    selection: SelectionFlags,
     #[command(flatten)]
     files: AlertFiles,
     /// Print the messages and restarts instead of performing them, and save no state.
@@ -80,9 +80,12 @@ impl MonitorArgs {
         if !self.targets.is_empty() {
             config.deployments.clone_from(&self.targets);
         }
+        let mut settings = self.selection.to_source(&config.deployments);
+        if self.selection.all {
+            config.deployments.clear();
+        }
         // Existing logs provide the history at the first start.
-        let settings =
-            json!({ "targets": config.deployments, "labels": self.label, "events": true, "since": "7d" });
+        (settings["events"], settings["since"]) = (json!(true), json!("7d"));
         let mut plan = counting_plan(&docker_source(&self.engine.to_choice()?, None, settings))?;
         plan.add_alerts(config, false);
         Ok(plan)

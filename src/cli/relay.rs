@@ -80,7 +80,7 @@ pub struct ProxyArgs {
     /// checks Host and Origin itself.
     #[arg(long, value_name = "HOST")]
     host_header: Option<Authority>,
-    /// With --host-header, also accept this domain name in Host and Origin.
+    /// Also accept this domain name in Host and Origin. It needs --host-header.
     #[arg(long, value_name = "HOST", requires = "host_header")]
     allow_host: Vec<Authority>,
     #[command(flatten)]

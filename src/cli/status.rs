@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use futures_util::future::{join_all, try_join_all};
-use serde_json::json;
+
 use tokio::time::Instant;
 use unicode_width::UnicodeWidthStr;
 
 use super::deployments::engines::{EngineSetFlags, ListedEngine, all_containers, print_result};
 use super::deployments::json_output::{self, DetailLevel, EngineStatuses, each_status};
+use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
 use super::deployments::{self, humanize};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandError, CommandResult, DONE, engine_flags, fail, print_notice};
@@ -55,9 +56,10 @@ The worst finding determines health:
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct StatusArgs {
-    /// Deployment names, ids, their prefixes, or templates. Default: all MCP deployments.
-    #[arg(value_name = "NAME")]
-    pub names: Vec<String>,
+    #[arg(value_name = "TARGET", help = TARGETS_HELP)]
+    names: Vec<String>,
+    #[command(flatten)]
+    selection: SelectionFlags,
     /// Refresh continuously until q or Ctrl-C is pressed.
     #[arg(long, short)]
     pub watch: bool,
@@ -90,7 +92,7 @@ pub struct StatusArgs {
 
 /// Health thresholds.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Health")]
+
 struct HealthLimits {
     /// Warn above this percentage of a deployment's CPU limit.
     #[arg(long, value_name = "PERCENT", default_value = "60")]
@@ -188,7 +190,7 @@ pub fn run(args: &StatusArgs) -> CommandResult {
 
 async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
     let mut engines = args.engine.list().await?;
-    let selection = deployments::to_selection(&args.names);
+    let selection = args.selection.to_selection(&args.names);
     let choice = deployments::resolve(&selection, &all_containers(&engines))?;
     let mut calls: Vec<EngineCalls> = engines.iter().map(|_| EngineCalls::default()).collect();
     if !args.watch {
@@ -239,7 +241,7 @@ async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
 }
 
 fn start_watch(args: &StatusArgs, engine: &ListedEngine, choice: &ResolvedSelection) -> EngineWatch {
-    let selections = [choice.clone(), deployments::to_selection(&args.names).to_matcher()];
+    let selections = [choice.clone(), args.selection.to_selection(&args.names).to_matcher()];
     let settings = WatchSettings {
         limits: args.limits.to_thresholds(),
         probes: args.probe.then_some(ProbeSettings { timeout: args.probe_timeout, interval: Duration::ZERO }),
@@ -301,7 +303,7 @@ impl EngineCalls {
                 return HealthTracker::read(&engine.choice, &chosen, limits, None);
             }
             let targets = [choice.to_targets(), args.names.clone()].concat();
-            let selection = json!({ "all": args.names.is_empty(), "targets": targets });
+            let selection = args.selection.to_source(&targets);
             HealthTracker::follow(&engine.choice, &chosen, limits, selection)
         })
     }

@@ -10,6 +10,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 
 use super::changes::Terminal;
+use super::deployments::selection::SelectionFlags;
 use super::engine_flags::{self, EngineFlags};
 use super::status::parse_seconds;
 use super::{CommandResult, DONE, FAILED, deployments, fail, print, print_notice};
@@ -40,14 +41,13 @@ const CONCURRENCY: usize = 64;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct StopArgs {
-    /// Deployment names, globs, ids, templates or groups, or `all`.
-    #[arg(value_name = "NAME", required_unless_present_any = ["all", "template"])]
+    /// Deployment names, patterns, ids, templates or groups, or `all`.
+    #[arg(value_name = "TARGET", required_unless_present_any = ["all", "template", "label", "project"], conflicts_with = "all")]
     names: Vec<String>,
-    /// Stop every MCP deployment.
-    #[arg(long, conflicts_with_all = ["names", "template"])]
-    all: bool,
+    #[command(flatten)]
+    selection: SelectionFlags,
     /// Stop the deployments of this template.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "all")]
     template: Option<String>,
     /// Kill a server that has not exited after this time.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_seconds)]
@@ -72,8 +72,11 @@ pub fn run(args: &StopArgs) -> CommandResult {
         let client = args.engine.connect().await?;
         let mut targets = args.names.clone();
         targets.extend(args.template.iter().map(|template| format!("template:{template}")));
-        let mut chosen =
-            deployments::select(&client, if targets == ["all"] { &[] } else { &targets }).await?;
+        let mut selection = args.selection.to_named(&targets);
+        if targets == ["all"] {
+            (selection.all, selection.targets) = (true, Vec::new());
+        }
+        let mut chosen = deployments::select_by(&client, &selection).await?.1;
         let list = async || client.containers(false).await.map_err(|error| fail(&error.to_string()));
         let all = list().await?;
         let mut groups = managed_groups(&all);
@@ -81,8 +84,9 @@ pub fn run(args: &StopArgs) -> CommandResult {
             Some(balancer) => chosen.iter().any(|one| one.id == balancer.id),
             // No target selects a standby.
             None => {
-                targets.is_empty()
-                    || targets.iter().any(|target| target == group || target == "all")
+                selection.labels.is_empty()
+                    && selection.projects.is_empty()
+                    && (selection.all || targets.contains(group))
                     || chosen.iter().any(|one| one.group() == Some(group))
             }
         });

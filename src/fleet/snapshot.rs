@@ -30,11 +30,10 @@ use log_line::{LineKind, LogFollower, LogLine};
 use monitors::FiringAlert;
 
 /// The servers and the data that the snapshots cover.
-pub(crate) struct FleetScope<'a> {
+pub(crate) struct FleetScope {
     pub(crate) watch: WatchSettings,
-    /// The targets and labels of a `docker` source that select the same servers.
-    pub(crate) targets: &'a [String],
-    pub(crate) labels: &'a [String],
+    /// The settings of a `docker` source that select the same servers.
+    pub(crate) source: serde_json::Value,
     /// The start of the logs.
     pub(crate) since: Nanos,
 }
@@ -55,12 +54,12 @@ impl EngineReaders {
     pub(crate) fn start(
         name: Option<String>,
         choice: EngineChoice,
-        scope: &FleetScope<'_>,
+        scope: &FleetScope,
         settings: &HealthSettings,
     ) -> Result<EngineReaders, LogReadError> {
         let counts = SharedCounts::new(settings, SHOWN.sums.max(settings.limits.tool_rule_window()), None);
         let (store, sink) = (EngineFeed::default(), Some(counts.clone()));
-        let feed = LogFollower::start(store, sink, &choice, scope.targets, scope.labels, scope.since)?;
+        let feed = LogFollower::start(store, sink, &choice, scope.source.clone(), scope.since)?;
         let watch = EngineWatch::start(choice.clone(), scope.watch.clone());
         Ok(EngineReaders { name, choice, watch, feed, counts, health: HealthState::default() })
     }

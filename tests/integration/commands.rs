@@ -46,34 +46,15 @@ fn mcpp_alone_prints_one_screen() {
 }
 
 #[test]
-fn every_command_has_help_with_examples() {
-    let help = mcpp(["--help"]).output().assert_code(0).assert_no_stderr();
-    let text = help.text().to_owned();
-    let commands = text.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let names: Vec<&str> = commands
-        .take_while(|line| !line.trim().is_empty())
-        .filter(|line| line.starts_with("  ") && !line.starts_with("   "))
-        .map(|line| line.split_whitespace().next().unwrap())
-        .collect();
-    for expected in ["logs", "run", "check", "completions", "man"] {
-        assert!(names.contains(&expected), "{names:?}");
-    }
-    assert!(text.contains("Examples:\n  mcpp logs"), "{text}");
-    for name in names {
-        let help = mcpp([name, "--help"]).output().assert_code(0).assert_no_stderr();
-        let example = format!("mcpp {name}");
-        let found = help.text().split_once("Examples:").is_some_and(|(_, rest)| rest.contains(&example));
-        assert!(found, "{}", help.text());
-    }
-}
-
-#[test]
 fn every_flag_has_a_variable() {
     let help = mcpp(["logs", "--help"]).output().assert_code(0);
     for flag in ["since", "tail", "filter", "where", "level", "grep", "exclude", "tool", "logs_format", "utc"]
     {
         let variable = format!("[env: MCPP_{}]", flag.to_uppercase());
-        assert!(help.text().contains(&variable), "{variable} is not in the help");
+        assert!(
+            help.text().split_whitespace().collect::<Vec<_>>().join(" ").contains(&variable),
+            "{variable} is not in the help"
+        );
     }
     let dir = crate::harness::test_dir();
     let [weather, _] = logs(dir.path());

@@ -42,7 +42,10 @@ fn conflicting_inputs_are_rejected() {
 fn targets_become_a_source_and_fail_on_a_sink() {
     let logs = LogsArgs {
         targets: vec!["github".into()],
-        label: vec!["a=b=c".into(), "d".into(), "a=x".into()],
+        selection: SelectionFlags {
+            label: vec!["a=b=c".into(), "d".into(), "a=x".into()],
+            ..SelectionFlags::default()
+        },
         follow: true,
         reorder: "1s".into(),
         fail_on: Some("level >= ERROR".into()),

@@ -106,8 +106,8 @@ pub(crate) struct ExcerptReader {
 impl ExcerptReader {
     pub(crate) fn start(engine: &EngineChoice, range: ExcerptRange) -> Option<ExcerptReader> {
         let store = LogExcerpt { id: range.id.clone(), ..LogExcerpt::new(range.trouble) };
-        let targets = [log_target(&range.id)];
-        let follower = LogFollower::start(store, None, engine, &targets, &[], range.since).ok()?;
+        let source = serde_json::json!({ "targets": [log_target(&range.id)] });
+        let follower = LogFollower::start(store, None, engine, source, range.since).ok()?;
         Some(ExcerptReader { range, follower })
     }
 

@@ -98,20 +98,16 @@ pub(crate) struct LogFollower<S> {
 }
 
 impl<S: LogStore> LogFollower<S> {
-    /// Follows the logs of the `targets` that have `labels`, with secrets masked. They also feed `counts`.
+    /// Follows the logs that the settings `source` of a `docker` source select, with secrets masked. They also feed `counts`.
     pub(crate) fn start(
         store: S,
         counts: Option<SharedCounts>,
         engine: &EngineChoice,
-        targets: &[String],
-        labels: &[String],
+        mut source: serde_json::Value,
         since: Nanos,
     ) -> Result<Self, LogReadError> {
-        let source = docker_source(
-            engine,
-            Some(since),
-            json!({ "targets": targets, "labels": labels, "events": true }),
-        );
+        source["events"] = json!(true);
+        let source = docker_source(engine, Some(since), source);
         let store = Arc::new(Mutex::new(store));
         Ok(LogFollower {
             _pipeline: LogRequest::new("dashboard", source)

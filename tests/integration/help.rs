@@ -1,0 +1,97 @@
+//! Holds the help texts. `MCPP_BLESS=1 tests/run help::` regenerates `fixtures/help/`.
+
+use std::fs;
+
+use crate::harness::mcpp;
+
+/// The lines of a screen with 100 columns.
+const SCREEN: usize = 52;
+
+/// The words of every command below `command`.
+fn paths(command: &clap::Command) -> Vec<Vec<String>> {
+    let below = command
+        .get_subcommands()
+        .flat_map(|one| paths(one).into_iter().map(|rest| [vec![one.get_name().to_owned()], rest].concat()));
+    [Vec::new()].into_iter().chain(below).collect()
+}
+
+fn help(words: &[String], flag: &str) -> String {
+    let output = mcpp(words.iter().map(String::as_str).chain([flag])).env("COLUMNS", "100").output();
+    output.assert_code(0).assert_no_stderr().text().to_owned()
+}
+
+#[test]
+fn help_texts_match_their_snapshots() {
+    for (file, flag) in [("short.txt", "-h"), ("long.txt", "--help")] {
+        let texts = paths(&mcpp::cli::command()).into_iter().map(|words| {
+            let text: String =
+                help(&words, flag).lines().map(|line| line.trim_end().to_owned() + "\n").collect();
+            format!("$ {} {flag}\n{text}\n", [vec!["mcpp".to_owned()], words].concat().join(" "))
+        });
+        let (wanted, path) = (texts.collect::<String>(), format!("fixtures/help/{file}"));
+        if std::env::var_os("MCPP_BLESS").is_some() {
+            fs::write(&path, &wanted).unwrap();
+        }
+        assert!(
+            fs::read_to_string(&path).unwrap() == wanted,
+            "{path} is out of date: MCPP_BLESS=1 tests/run help::"
+        );
+    }
+}
+
+#[test]
+fn short_help_fits_a_screen_and_the_help_command_has_the_rest() {
+    for words in paths(&mcpp::cli::command()) {
+        let (short, long) = (help(&words, "-h"), help(&words, "--help"));
+        assert!(short.lines().count() <= SCREEN && !short.contains("[env:"), "{short}");
+        let by_command = mcpp(["help"]).args(&words).env("COLUMNS", "100").output().assert_code(0);
+        assert_eq!(by_command.text(), long);
+        if let [name] = &words[..] {
+            let examples = long.split_once("Examples:").map(|(_, rest)| rest);
+            assert!(examples.is_some_and(|text| text.contains(&format!("mcpp {name}"))), "{long}");
+        }
+    }
+}
+
+#[test]
+fn commands_with_several_targets_share_the_selection_flags() {
+    let root = mcpp::cli::command();
+    for name in [
+        "logs",
+        "analyze",
+        "query",
+        "list",
+        "status",
+        "dashboard",
+        "metrics",
+        "doctor",
+        "monitor",
+        "stop",
+        "backup",
+    ] {
+        let longs: Vec<_> =
+            root.find_subcommand(name).unwrap().get_arguments().filter_map(clap::Arg::get_long).collect();
+        assert!(
+            ["all", "label", "project", "host", "backend"].iter().all(|flag| longs.contains(flag)),
+            "{name}: {longs:?}"
+        );
+    }
+    let (engine, mark) = (crate::harness::services::docker(), crate::harness::services::unique("mark"));
+    let [own, other] = ["a", "b"].map(|team| {
+        engine.shell(format!("{mark}-{team}"), "echo ready; sleep 600").label(&mark, team).start()
+    });
+    for command in ["list --format json", "status --format json", "doctor --format json", "stop --dry-run"] {
+        let line = format!("{command} --label {mark}=a --host {}", engine.host());
+        let output = mcpp(line.split(' ')).output().assert_code(0);
+        assert!(
+            output.text().contains(own.name()) && !output.text().contains(other.name()),
+            "{command}: {}",
+            output.text()
+        );
+    }
+    // A variable for `logs` does not narrow the commands that show the whole fleet.
+    let listed = mcpp(["list", other.name(), "--format", "json", "--host", engine.host()]);
+    assert!(
+        listed.env("MCPP_LABEL", &format!("{mark}=a")).output().assert_code(0).text().contains(other.name())
+    );
+}
