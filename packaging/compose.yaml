@@ -13,7 +13,7 @@ services:
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
-    # The socket's group. Socket access is equivalent to root; see docs/containers.md to restrict it.
+    # The socket's group. Socket access is equivalent to root; see docs/security.md to restrict it.
     group_add: ["${DOCKER_GID:-999}"]
     environment:
       ELASTIC_URL: ${ELASTIC_URL:?set it to the address of Elasticsearch or OpenSearch, such as http://HOST:9200}

@@ -59,7 +59,7 @@ pub struct Sasl {
 }
 
 /// SASL mechanisms.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, Deserialize, JsonSchema)]
 pub enum Mechanism {
     /// Sends the password in clear text; use it only with TLS.
     #[serde(rename = "plain")]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use crate::config::units::{Interval, Size};
 use crate::net::backoff::full_jitter;
 
-/// Batching and retry settings of a network sink. Defaults depend on the kind of sink. Failed requests are retried
-/// until they succeed; permanently rejected events become dead letters.
+/// Batching and retry settings of a network sink. The [defaults](#delivery-defaults) depend on the kind
+/// of sink. Failed requests are retried until they succeed; permanently rejected events become dead letters.
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
 )]

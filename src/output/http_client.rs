@@ -30,7 +30,7 @@ pub mod settings;
 pub(crate) mod tls;
 
 pub use super::request_body::RequestBody;
-pub use compression::Compression;
+pub use compression::{Compression, GzipOrNone};
 pub use endpoint::EndpointAddress;
 pub use secrets::ResponseSecrets;
 pub use settings::{AuthSettings, ConnectionSettings, TlsSettings};

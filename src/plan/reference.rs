@@ -1,5 +1,6 @@
 //! Generates the component reference and the pipeline file's JSON Schema from the types' doc comments.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde_json::{Map, Value, json};
@@ -138,37 +139,56 @@ fn prefix_refs(value: &mut Value, prefix: &str) {
     }
 }
 
-/// Renders the Markdown reference: top-level settings, then every kind of source, stage and sink, then the functions.
-pub fn reference() -> String {
-    let kinds = kinds();
-    let mut out = String::from(
+/// Renders the Markdown reference, as the name and the generated part of each page in `docs/`.
+pub fn pages() -> [(&'static str, String); 5] {
+    let (kinds, mut run, mut functions) = (kinds(), String::new(), String::new());
+    run.push_str(
         "## Settings of the run\n\nAt the top of the file, beside `sources`, `stages` and `sinks`.\n\n",
     );
-    let run = schemars::schema_for!(RunOptions).to_value();
-    write_settings(&mut out, &run, &run);
-    let lists = [("Source", &kinds.sources), ("Stage", &kinds.stages), ("Sink", &kinds.sinks)];
-    for (category, list) in lists {
-        let _ = writeln!(out, "## {category}s\n");
-        out.push_str("| kind | what it does |\n| --- | --- |\n");
-        for kind in list {
-            let anchor = format!("{}-{}", category.to_lowercase(), kind.name);
-            let _ = writeln!(out, "| [`{}`](#{anchor}) | {} |", kind.name, cell(kind.summary));
-        }
-        out.push('\n');
-        for kind in list {
-            write_kind(&mut out, category, kind);
-        }
-    }
-    out.push_str("### Beside a sink's kind\n\n`stages:` lists stages that apply only to this sink.\n\n");
+    let options = schemars::schema_for!(RunOptions).to_value();
+    write_settings(&mut run, &options, &options, &[]);
+    write_functions(&mut functions);
+    let mut sinks = kinds_page("Sink", &kinds.sinks);
+    sinks.push_str("## Beside a sink's kind\n\n`stages:` lists stages that apply only to this sink.\n\n");
     for key in &kinds.sink_options {
         let schema = (key.schema)().to_value();
         let text = schema["description"].as_str().map_or_else(|| capitalize(key.summary), one_line);
-        let _ = writeln!(out, "#### `{}`\n\n{text}\n", key.name);
-        write_settings(&mut out, &schema, &schema);
+        let _ = writeln!(sinks, "### `{}`\n\n{text}\n", key.name);
+        write_settings(&mut sinks, &schema, &schema, &[]);
     }
-    write_functions(&mut out);
-    while out.ends_with("\n\n") {
-        out.pop();
+    let pages = [
+        ("pipeline.md", run),
+        ("expressions.md", functions),
+        ("sources.md", kinds_page("Source", &kinds.sources)),
+        ("stages.md", kinds_page("Stage", &kinds.stages)),
+        ("sinks.md", sinks),
+    ];
+    pages.map(|(name, text)| (name, text.trim_end().to_owned() + "\n"))
+}
+
+/// The table of some kinds, a section for each, and once the nested settings that several of them have.
+fn kinds_page(category: &str, kinds: &[ComponentKind]) -> String {
+    let mut out = String::from(
+        "## Kinds\n\nA setting without a default is off or unset.\n\n| kind | what it does |\n| --- | --- |\n",
+    );
+    let mut users: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for kind in kinds {
+        let anchor = format!("{}-{}", category.to_lowercase(), kind.name);
+        let _ = writeln!(out, "| [`{}`](#{anchor}) | {} |", kind.name, cell(kind.summary));
+        let schema = (kind.schema)().to_value();
+        for (name, property) in schema["properties"].as_object().into_iter().flatten() {
+            users.entry(nested(name, property, &schema)).or_default().push(format!("`{}`", kind.name));
+        }
+    }
+    out.push('\n');
+    users.retain(|text, kinds| !text.is_empty() && kinds.len() > 1);
+    let shared: Vec<&String> = users.keys().collect();
+    kinds.iter().for_each(|kind| write_kind(&mut out, category, kind, &shared));
+    if !users.is_empty() {
+        out.push_str("## Shared settings\n\n");
+    }
+    for (text, kinds) in &users {
+        out.push_str(&text.replacen(':', &format!(" of {}:", kinds.join(", ")), 1));
     }
     out
 }
@@ -184,8 +204,8 @@ fn write_functions(out: &mut String) {
     }
 }
 
-fn write_kind(out: &mut String, category: &str, kind: &ComponentKind) {
-    let _ = writeln!(out, "### {category} `{}`\n", kind.name);
+fn write_kind(out: &mut String, category: &str, kind: &ComponentKind, shared: &[&String]) {
+    let _ = writeln!(out, "## {category} `{}`\n", kind.name);
     let schema = (kind.schema)().to_value();
     match schema["description"].as_str() {
         Some(text) => {
@@ -195,11 +215,11 @@ fn write_kind(out: &mut String, category: &str, kind: &ComponentKind) {
             let _ = writeln!(out, "{}.\n", capitalize(kind.summary));
         }
     }
-    write_settings(out, &schema, &schema);
+    write_settings(out, &schema, &schema, shared);
 }
 
-/// Writes the table of a map's settings, or one section per alternative.
-fn write_settings(out: &mut String, schema: &Value, root: &Value) {
+/// Writes the table of a map's settings, or one section per alternative. It links to the `shared` nested tables.
+fn write_settings(out: &mut String, schema: &Value, root: &Value, shared: &[&String]) {
     let schema = resolve(schema, root);
     let alternatives = alternatives(schema);
     if !alternatives.is_empty() {
@@ -208,7 +228,7 @@ fn write_settings(out: &mut String, schema: &Value, root: &Value) {
             let text = alternative["description"].as_str().or(own["description"].as_str()).unwrap_or("");
             if own.get("properties").is_some() {
                 let _ = writeln!(out, "As a map. {}\n", one_line(text));
-                write_settings(out, own, root);
+                write_settings(out, own, root, shared);
             } else {
                 let _ = writeln!(out, "As {}. {}\n", describe(own, root), one_line(text));
             }
@@ -239,16 +259,19 @@ fn write_settings(out: &mut String, schema: &Value, root: &Value) {
         {
             text = format!("{text} Default: `{}`.", unquoted(default));
         }
+        if shared.contains(&&nested(name, property, root)) {
+            text += " See [shared settings](#shared-settings).";
+        }
         let _ = writeln!(out, "| `{name}` | {} | {} |", cell(&describe(property, root)), cell(text.trim()));
     }
     out.push('\n');
-    for (name, property) in properties {
-        write_nested(out, name, property, root);
-    }
+    let tables = properties.iter().map(|(name, property)| nested(name, property, root));
+    out.extend(tables.filter(|text| !shared.contains(&text)));
 }
 
-/// Writes the tables of a setting's nested maps.
-fn write_nested(out: &mut String, name: &str, property: &Value, root: &Value) {
+/// The tables of a setting's nested maps.
+fn nested(name: &str, property: &Value, root: &Value) -> String {
+    let mut out = String::new();
     let own = resolve(property, root);
     let mut maps: Vec<(&Value, &str)> = Vec::new();
     for candidate in std::iter::once(own).chain(alternatives(own)) {
@@ -267,8 +290,9 @@ fn write_nested(out: &mut String, name: &str, property: &Value, root: &Value) {
         if let Some(text) = map["description"].as_str().filter(|text| text.contains("\n\n")) {
             let _ = writeln!(out, "{}\n", text.trim());
         }
-        write_settings(out, map, root);
+        write_settings(&mut out, map, root, &[]);
     }
+    out
 }
 
 fn alternatives(schema: &Value) -> Vec<&Value> {

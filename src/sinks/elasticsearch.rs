@@ -21,7 +21,7 @@ use crate::event::{BoxFuture, Event, Field, Schema};
 use crate::output::delivery::DeliveryOptions;
 use crate::output::event_fields::check_time_is_kept;
 use crate::output::http_client::{
-    Compression, ConnectionSettings, EndpointAddress, HttpClient, RequestBody, endpoint,
+    Compression, ConnectionSettings, EndpointAddress, GzipOrNone, HttpClient, RequestBody, endpoint,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::{AnySink, Chunk, ChunkResult, FrameResult, Rejection, SendError, SinkKind};
@@ -99,8 +99,9 @@ pub struct ElasticsearchSettings {
     /// Discover the cluster's other nodes and send to them too.
     #[serde(default)]
     pub sniff: bool,
-    /// Request body compression: `none` or `gzip`.
+    /// Request body compression.
     #[serde(default)]
+    #[schemars(with = "GzipOrNone")]
     pub compression: Compression,
     /// How to connect.
     #[serde(flatten)]
@@ -112,7 +113,9 @@ fn index_name() -> String {
 }
 
 /// The bulk operation used for documents.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Operation {
     /// Store the document unless its id already exists.
@@ -166,9 +169,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let mut report = |key: &str, message: &str, help: &str| {
         diags.error(given.range_at(&[key]), message, "here", Some(help.to_owned()));
     };
-    if settings.compression == Compression::Zstd {
-        report("compression", "Elasticsearch and OpenSearch do not support Zstandard", "use gzip");
-    }
+
     if settings.operation == Operation::Index && settings.data_stream {
         report("operation", "data streams support only the create operation", "use create");
     }

@@ -104,7 +104,7 @@ pub struct KafkaSettings {
 }
 
 /// How the partition of a record is computed from its key. Records without a key are spread over all partitions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Partitioner {
     /// CRC-32 of the key, the default of librdkafka, and so of Vector, Fluent Bit and Confluent's clients for Go, Python and .NET.
@@ -115,7 +115,7 @@ pub enum Partitioner {
 }
 
 /// Compression codec.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum KafkaCompression {
     /// No compression.

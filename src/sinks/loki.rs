@@ -22,7 +22,9 @@ use crate::lexer::short_text::PaddedText;
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::event_fields::check_time_is_kept;
-use crate::output::http_client::{Compression, ConnectionSettings, EndpointAddress, HttpClient, RequestBody};
+use crate::output::http_client::{
+    Compression, ConnectionSettings, EndpointAddress, GzipOrNone, HttpClient, RequestBody,
+};
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::template::Template;
@@ -124,8 +126,9 @@ pub struct LokiSettings {
     /// Request encoding.
     #[serde(default)]
     pub encoding: PushEncoding,
-    /// Compression of JSON requests: `none` or `gzip`. Protobuf is always compressed with snappy.
+    /// Compression of JSON requests. Protobuf is always compressed with snappy.
     #[serde(default)]
+    #[schemars(with = "GzipOrNone")]
     pub compression: Compression,
     /// How to connect.
     #[serde(flatten)]
@@ -137,7 +140,9 @@ fn message() -> String {
 }
 
 /// Request encoding.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum PushEncoding {
     /// Snappy-compressed protobuf: the cheapest for both sides.
@@ -195,16 +200,12 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let mut report = |key: &str, message: &str, help: &str| {
         diags.error(given.range_at(&[key]), message, "here", Some(help.to_owned()));
     };
-    match (settings.encoding, settings.compression) {
-        (_, Compression::Zstd) => report("compression", "Loki does not support Zstandard", "use gzip"),
-        (PushEncoding::Protobuf, Compression::Gzip) => {
-            report(
-                "compression",
-                "protobuf is already compressed with snappy",
-                "remove this setting, or use encoding: json",
-            );
-        }
-        _ => {}
+    if (settings.encoding, settings.compression) == (PushEncoding::Protobuf, Compression::Gzip) {
+        report(
+            "compression",
+            "protobuf is already compressed with snappy",
+            "remove this setting, or use encoding: json",
+        );
     }
     let client = HttpClient::from_settings(&settings.connection, given, diags);
     if diags.has_errors_after(before) {

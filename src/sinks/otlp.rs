@@ -42,7 +42,9 @@ pub const KIND: SinkKind = SinkKind {
 };
 
 /// The OpenTelemetry signal to send.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum OtlpSignal {
     /// Every event as a log record.
@@ -118,7 +120,9 @@ fn gzip() -> Compression {
 }
 
 /// Transport protocol, named as in `OTEL_EXPORTER_OTLP_PROTOCOL`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
 pub enum OtlpProtocol {
     /// Protobuf over HTTP/1.1.
     #[default]

@@ -56,7 +56,9 @@ impl Default for SummarySettings {
 }
 
 /// How a summary is printed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum SummaryFormat {
     /// Human-readable columns.

@@ -72,7 +72,7 @@ pub struct DockerSettings {
     /// Address of the container engine, such as `unix:///var/run/docker.sock` or `tcp://machine:2376`. Defaults to
     /// `DOCKER_HOST`, then the Docker context, then the standard Docker and Podman sockets.
     pub host: Option<String>,
-    /// Use only a container engine of this kind.
+    /// Use only a container engine of this kind. Default: either.
     pub backend: Option<DockerBackend>,
     /// Also emit container lifecycle events (start, exit, out of memory, restart, health, gaps), identified by
     /// `event.kind`.
@@ -128,7 +128,7 @@ pub enum DockerBackend {
 }
 
 /// How container logs are read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ReadMethod {
     /// From the log file if it is readable, otherwise through the API.

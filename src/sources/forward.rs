@@ -43,7 +43,7 @@ pub const KIND: SourceKind = SourceKind {
 
 /// Receives events in Fluentd's forward protocol, plain or compressed with gzip or zstd:
 ///
-/// ```sh
+/// ```console
 /// docker run --log-driver fluentd --log-opt fluentd-address=127.0.0.1:24224 --log-opt fluentd-async=true IMAGE
 /// fluent-bit -i tail -p path=app.log -o forward://127.0.0.1:24224 -p require_ack_response=true
 /// ```

@@ -51,7 +51,7 @@ pub const KIND: SourceKind = SourceKind {
 /// compressed with gzip or zstd. Metrics are accepted and discarded. To make FastMCP 3 or later, or the Python SDK 2,
 /// send a span for each tool call:
 ///
-/// ```sh
+/// ```console
 /// pip install 'opentelemetry-distro>=0.60b0' opentelemetry-exporter-otlp
 /// OTEL_SERVICE_NAME=shop OTEL_EXPORTER_OTLP_ENDPOINT=http://HOST:4317 opentelemetry-instrument python server.py
 /// ```

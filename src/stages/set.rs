@@ -35,7 +35,7 @@ thread_local! {
     static SCRATCH: RefCell<(EvalScratch, Vec<u8>)> = RefCell::default();
 }
 
-/// Maps field names to [expressions](#computed-values), for example
+/// Maps field names to [expressions](expressions.md#computed-values), for example
 /// `set: { status_class: floor(status / 100), team: labels.team ?? "unknown" }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct SetSettings(BTreeMap<String, SetValue>);

@@ -28,7 +28,8 @@ pub const KIND: StageKind = StageKind {
     build: filter::KIND.build,
 };
 
-/// Selects events by a condition; see [Conditional stages and routes](#conditional-stages-and-routes). As a stage, it has
+/// Selects events by a condition; see [Conditional stages and routes](stages.md#conditional-stages-and-routes).
+/// As a stage, it has
 /// `stages` or `else` beside it, for example `when: level < INFO, stages: [ { sample: { rate: 0.1 } } ]`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(untagged)]

@@ -5,12 +5,13 @@
 use std::fmt::Write;
 use std::fs;
 
+use mcpp::config::{Interval, Size};
 use mcpp::metrics::catalog::{CONTAINERS, INTERNAL, MetricInfo, TOOLS};
 use mcpp::metrics::unit_of;
+use mcpp::output::AnySink;
 use mcpp::plan::{CheckOptions, Plan, reference};
 use mcpp::stages::extract::program_catalog;
 
-const PAGE: &str = "docs/pipeline.md";
 const SCHEMA: &str = "docs/pipeline.schema.json";
 const MARK: &str = "<!-- the rest is generated: MCPP_BLESS=1 tests/run generated_docs:: -->\n";
 
@@ -22,7 +23,7 @@ Every metric that mcpp exposes. This page is generated from `src/metrics/catalog
 Names are the same in Prometheus text, OpenMetrics, protobuf (with native histograms) and `prometheus_remote_write`.
 
 Labels without a value are omitted. A series with an unknown value is omitted too, never reported as 0. Define custom metrics with the
-[`metrics` stage](pipeline.md).
+[`metrics` stage](stages.md#stage-metrics).
 ";
 
 /// Sections of the metrics page: title, where the metrics are exposed, and their entries.
@@ -44,16 +45,77 @@ fn bless() -> bool {
     std::env::var_os("MCPP_BLESS").is_some()
 }
 
+/// The defaults of `delivery`, as each kind of network sink reports them.
+fn delivery_defaults() -> String {
+    let mut table = String::from(
+        "\n## Delivery defaults\n\n| sink | `events` | `bytes` | `linger` | `in_flight` | `timeout` | `retry_most` |\n\
+         |---|---|---|---|---|---|---|\n",
+    );
+    for (name, sink) in [
+        ("`elasticsearch`", "elasticsearch: { endpoints: ['http://a'] }"),
+        ("`http`", "http: { url: 'http://a' }"),
+        ("`http` with `format: event`", "http: { url: 'http://a', format: event }"),
+        ("`kafka`", "kafka: { brokers: ['a:9092'], topic: t }"),
+        ("`logstash`; with `balance`, `in_flight` is the number of hosts", "logstash: { hosts: ['a:5044'] }"),
+        ("`loki`", "loki: { url: 'http://a' }"),
+        ("`otlp`", "otlp: { url: 'http://a' }"),
+    ] {
+        let text = format!("sources: {{ a: {{ stdin: {{}} }} }}\nsinks: {{ b: {{ {sink} }} }}\n");
+        let checked = Plan::from_text("example.yaml", &text, &CheckOptions::default());
+        let plan = checked.plan.unwrap_or_else(|| panic!("{}", checked.report.to_text(Default::default())));
+        let AnySink::Network(sink) = &plan.branches[0].sink else { panic!("{name} is no network sink") };
+        let own = sink.delivery();
+        let (events, bytes, in_flight) = (own.events, Size(own.bytes as u64), own.in_flight);
+        let [linger, timeout, most] = [own.linger, own.timeout, own.max_backoff].map(Interval);
+        writeln!(table, "| {name} | {events} | {bytes} | {linger} | {in_flight} | {timeout} | {most} |")
+            .unwrap();
+    }
+    table
+}
+
 #[test]
 fn reference_matches_the_types() {
-    let page = fs::read_to_string(PAGE).unwrap();
-    let at = page.find(MARK).expect("the page contains the marker") + MARK.len();
-    let wanted = format!("{}\n{}", &page[..at], reference::reference());
-    if bless() {
-        fs::write(PAGE, wanted).unwrap();
-        return;
+    for (name, generated) in reference::pages() {
+        let path = format!("docs/{name}");
+        let (page, more) = (fs::read_to_string(&path).unwrap(), (name == "sinks.md").then(delivery_defaults));
+        let at = page.find(MARK).expect("the page contains the marker") + MARK.len();
+        let wanted = format!("{}\n{generated}{}", &page[..at], more.unwrap_or_default());
+        if bless() {
+            fs::write(&path, wanted).unwrap();
+        } else {
+            assert!(page == wanted, "{path} is out of date: MCPP_BLESS=1 tests/run generated_docs::");
+        }
     }
-    assert!(page == wanted, "{PAGE} is out of date: MCPP_BLESS=1 tests/run generated_docs::");
+}
+
+#[test]
+fn every_setting_with_choices_shows_its_default() {
+    let pages = reference::pages().map(|(_, text)| text).concat();
+    let is_choice = |values: &str| values.split(", ").all(|value| value.starts_with('`'));
+    let rows = pages.lines().filter_map(|line| {
+        line.strip_prefix("| `")?.split_once("` | ")?.1.split_once(" | ").map(|row| (line, row.0))
+    });
+    let choices: Vec<&str> =
+        rows.filter(|(_, values)| values.contains(", ") && is_choice(values)).map(|(line, _)| line).collect();
+    let silent: Vec<_> =
+        choices.iter().filter(|line| !line.contains("efault") && !line.contains("**Required.**")).collect();
+    assert!(choices.len() > 50 && silent.is_empty(), "{silent:#?}");
+}
+
+#[test]
+fn a_sink_accepts_only_the_compressions_that_its_server_reads() {
+    for (sink, is_valid) in [
+        ("elasticsearch: { endpoints: ['http://a']", false),
+        ("loki: { url: 'http://a'", false),
+        ("http: { url: 'http://a'", true),
+    ] {
+        let text = format!(
+            "sources: {{ a: {{ stdin: {{}} }} }}\nsinks: {{ b: {{ {sink}, compression: zstd }} }} }}\n"
+        );
+        let checked = Plan::from_text("example.yaml", &text, &CheckOptions::default());
+        let report = checked.report.to_text(Default::default());
+        assert_eq!((checked.plan.is_some(), report.contains("gzip")), (is_valid, !is_valid), "{report}");
+    }
 }
 
 #[test]
@@ -116,11 +178,16 @@ fn every_schema_reference_resolves() {
     check(&schema, &schema);
 }
 
+/// The parts of the reference that are not generated.
+fn written_pages() -> String {
+    let read = |name| fs::read_to_string(format!("docs/{name}")).unwrap();
+    reference::pages().map(|(name, _)| read(name).split(MARK).next().unwrap().to_owned()).concat()
+}
+
 /// Examples in the manual that start with `sources:` or a comment are complete pipelines.
 #[test]
 fn manual_examples_are_valid() {
-    let page = fs::read_to_string(PAGE).unwrap();
-    let written = page.split(MARK).next().unwrap();
+    let written = written_pages();
     let mut count = 0;
     for block in written.split("```yaml\n").skip(1) {
         let text = block.split("```").next().unwrap();
@@ -136,7 +203,7 @@ fn manual_examples_are_valid() {
 
 #[test]
 fn manual_expressions_are_valid() {
-    let page = fs::read_to_string(PAGE).unwrap();
+    let page = written_pages();
     let mut count = 0;
     for block in page.split("```text\n").skip(1) {
         for line in block.split("```").next().unwrap().lines().filter(|line| line.starts_with("> ")) {

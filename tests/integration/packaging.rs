@@ -30,6 +30,9 @@ fn dockerfile() -> String {
 }
 
 fn build_image(engine: &Engine, dir: &Path) -> String {
+    for name in ["LICENSE", "THIRD-PARTY-NOTICES"] {
+        std::fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join(name), dir.join(name)).unwrap();
+    }
     let image = unique("mcpp-test-image");
     let built = engine.client(["build", "--network=none", "--tag", &image, "."]).current_dir(dir).output();
     let built = built.unwrap();

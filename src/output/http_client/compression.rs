@@ -3,7 +3,9 @@
 use super::{RequestBody, gzip};
 
 /// Compression of request bodies.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Compression {
     /// No compression.
@@ -13,6 +15,16 @@ pub enum Compression {
     Gzip,
     /// Zstandard: faster and smaller, if the server supports it.
     Zstd,
+}
+
+/// The schema of a [`Compression`] for a server that has no Zstandard.
+#[derive(schemars::JsonSchema)]
+#[schemars(rename_all = "snake_case")]
+pub enum GzipOrNone {
+    /// No compression.
+    None,
+    /// gzip.
+    Gzip,
 }
 
 impl Compression {

@@ -24,7 +24,9 @@ use crate::output::ndjson::write_key;
 use crate::output::{beats, ndjson};
 
 /// Document layout.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum DocumentFormat {
     /// The keys of the NDJSON export, and `@timestamp`.

@@ -183,7 +183,6 @@ fn invalid_settings_are_reported_with_their_location() {
         ("endpoints: [localhost]", "localhost", "must start with http://"),
         ("endpoints: [http://a]\nindex: Logs", "L", "cannot contain `L`"),
         ("endpoints: [http://a]\nindex: 'a-%{[x]}'", "%{[x]}", "field as {x}"),
-        ("endpoints: [http://a]\ncompression: zstd", "zstd", "Zstandard"),
         ("endpoints: [http://a]\nindex: a\ndata_stream: true\noperation: index", "index", "only the create"),
         ("endpoints: [http://a]\ndata_stream: true\nindex: a-%Y", "a-%Y", "rolls over"),
         ("endpoints: [http://a]\ntemplate: true\nindex: '{deployment}'", "'{deployment}'", "every index"),

@@ -139,7 +139,6 @@ fn settings_that_loki_would_reject_fail_validation() {
         ("{ url: 'http://a', labels: { a: '{id}' } }", "a new stream"),
         ("{ url: 'http://a', labels: { a: '{level' } }", "not closed"),
         ("{ url: 'http://a', compression: gzip }", "snappy"),
-        ("{ url: 'http://a', encoding: json, compression: zstd }", "Zstandard"),
         ("{ url: 'http://a', format: text }", "unknown format"),
         ("{ url: 'http://a', tenant: '{' }", "not closed"),
     ] {

@@ -1,0 +1,243 @@
+//! Runs the commands of the README and of every page in `docs/`, and checks their links.
+//!
+//! * An `sh` block has to succeed on any machine.
+//! * A `console` block needs a container engine, a server or data. Its commands run without those, so they may fail or
+//!   wait, but mcpp has to accept their flags and files. The tests of each feature have the real parts.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use crate::harness::write_file;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+/// Every page, with its path from the root.
+fn pages() -> Vec<(PathBuf, String)> {
+    let docs = fs::read_dir(Path::new(ROOT).join("docs")).unwrap();
+    let docs = docs.map(|entry| Path::new("docs").join(entry.unwrap().file_name()));
+    let all = docs.filter(|path| path.extension().is_some_and(|end| end == "md")).chain(["README.md".into()]);
+    all.map(|path| (path.clone(), page(path))).collect()
+}
+
+fn page(path: impl AsRef<Path>) -> String {
+    fs::read_to_string(Path::new(ROOT).join(path)).unwrap()
+}
+
+/// The code blocks of a language.
+fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
+    let fenced = page.split("```").skip(1).step_by(2);
+    fenced.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
+}
+
+/// Runs a block verbatim. `target/debug/mcpp` and `mcpp` resolve to the already built binary under test.
+fn run(block: &str, dir: &Path) -> (bool, String, String) {
+    let binary = env!("CARGO_BIN_EXE_mcpp");
+    for (link, to) in [("fixtures", "fixtures"), ("pipelines", "pipelines")] {
+        let link = dir.join(link);
+        if !link.exists() {
+            std::os::unix::fs::symlink(Path::new(ROOT).join(to), link).unwrap();
+        }
+    }
+    let debug = dir.join("target/debug");
+    fs::create_dir_all(&debug).unwrap();
+    if !debug.join("mcpp").exists() {
+        std::os::unix::fs::symlink(binary, debug.join("mcpp")).unwrap();
+        fs::write(debug.join("cargo"), "#!/bin/sh\n[ \"$*\" = \"build --locked --no-default-features\" ]\n")
+            .unwrap();
+        let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+        fs::set_permissions(debug.join("cargo"), mode).unwrap();
+    }
+    let path = format!("{}:{}", debug.display(), std::env::var("PATH").unwrap_or_default());
+    let output = Command::new("bash")
+        .args(["-euo", "pipefail", "-c", block])
+        .current_dir(dir)
+        .env("PATH", path)
+        .env("TZ", "UTC")
+        .env("HOME", dir)
+        .env("MCPP_DATA_DIR", dir.join("state"))
+        .env("MCP_CUSTOM_TEMPLATES_DIR", dir.join("templates"))
+        .env("OUTPUT", dir.join("export.ndjson"))
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
+    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+    (output.status.success(), text(output.stdout), text(output.stderr))
+}
+
+/// A directory with the files that the pages' commands name. Those that a page shows come from it.
+fn workplace() -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let shown = |path: &str, language: &str| blocks(&page(path), language)[0].to_owned();
+    let template = dir.path().join("templates/demo");
+    fs::create_dir_all(&template).unwrap();
+    fs::create_dir(dir.path().join("state")).unwrap();
+    write_file(&template, "template.json", r#"{ "docker_image": "example.com/demo" }"#);
+    write_file(dir.path(), "ha-config.yaml", shown("docs/rollouts.md", "yaml"));
+    write_file(dir.path(), "alert-config.json", shown("docs/notifications.md", "json"));
+    for (name, fixture) in [
+        ("alerts.yaml", "fixtures/alerts/alerts.yaml"),
+        ("health-check.json", "fixtures/alerts/health-check.json"),
+        ("filebeat.yml", "fixtures/filebeat/platform.yml"),
+        ("pipeline.yaml", "pipelines/sidecar.yaml"),
+    ] {
+        write_file(dir.path(), name, page(fixture));
+    }
+    dir
+}
+
+#[test]
+fn the_readme_is_short_and_its_first_block_shows_the_servers_and_their_tools() {
+    let readme = page("README.md");
+    assert!(readme.lines().count() <= 150);
+    let (good, stdout, stderr) = run(blocks(&readme, "sh")[0], workplace().path());
+    assert!(good, "{stderr}");
+    for word in ["read_file", "slow_query", "calls", "errors", "p50", "p95", "quota exceeded"] {
+        assert!(stdout.contains(word), "{word} is not in\n{stdout}");
+    }
+}
+
+#[test]
+fn the_readme_quotes_real_output() {
+    let (readme, dir) = (page("README.md"), workplace());
+    let pipeline = blocks(&readme, "yaml")[0];
+    write_file(dir.path(), "good.yaml", pipeline);
+    write_file(dir.path(), "bad.yaml", pipeline.replace("500ms", "\"slow\""));
+    let analysis = blocks(&readme, "sh")[1];
+    let (good, stdout, stderr) =
+        run(&format!("mcpp check good.yaml pipelines/*.yaml; ! mcpp check bad.yaml; {analysis}"), dir.path());
+    assert!(good, "{stderr}");
+    for line in blocks(&readme, "text")[1..].concat().lines() {
+        assert!(stdout.contains(line) || stderr.contains(line), "{line} is not in\n{stdout}{stderr}");
+    }
+}
+
+#[test]
+fn every_sh_block_succeeds() {
+    let mut count = 0;
+    for (path, text) in pages() {
+        // The README's last block runs these tests.
+        for block in
+            blocks(&text, "sh").into_iter().filter(|block| *block != "tests/services/up && tests/run\n")
+        {
+            let (good, _, stderr) = run(block, workplace().path());
+            assert!(good, "{}: {block}\n{stderr}", path.display());
+            count += 1;
+        }
+    }
+    assert!(count >= 8);
+}
+
+/// Only mcpp runs, without a network or an engine, and records each exit code.
+const ISOLATED: &str = r#"
+set +eu +o pipefail
+export SLACK_URL=https://a/b PAGERDUTY_KEY=k SMTP_PASSWORD=p HEARTBEAT_URL=https://a/c API_TOKEN=t TOKEN=t
+export DOCKER_HOST=unix:///missing
+binary=$(command -v mcpp) unshare=$(command -v unshare) timeout=$(command -v timeout) tools=$PATH
+mcpp() { PATH=$tools "$unshare" --net "$timeout" --kill-after 30 2 "$binary" "$@"; echo "$? mcpp $*" >>codes; }
+command_not_found_handle() { :; }
+PATH=/missing
+"#;
+
+#[test]
+fn mcpp_accepts_the_commands_of_every_console_block() {
+    let (mut count, mut wrong) = (0, Vec::new());
+    for (path, text) in pages() {
+        for block in blocks(&text, "console").into_iter().filter(|block| block.contains("mcpp ")) {
+            let has_prompts = block.starts_with("$ ");
+            let lines = block
+                .lines()
+                .filter_map(|line| if has_prompts { line.strip_prefix("$ ") } else { Some(line) });
+            let (dir, script) = (workplace(), lines.collect::<Vec<_>>().join("\n"));
+            let (_, _, stderr) = run(&format!("{ISOLATED}{script}\nwait"), dir.path());
+            for line in fs::read_to_string(dir.path().join("codes")).unwrap_or_default().lines() {
+                count += 1;
+                // 124 is `timeout`'s, for a command that waits.
+                let is_accepted = matches!(line.split(' ').next(), Some("0" | "1" | "124"));
+                // The dashboard looks for a terminal after it has read its flags.
+                let lacks_terminal = line.starts_with("2 mcpp dashboard")
+                    && stderr.lines().all(|line| line.contains("needs a terminal"));
+                if !is_accepted && !lacks_terminal {
+                    wrong.push(format!("{}: {line}\n{stderr}", path.display()));
+                }
+            }
+        }
+    }
+    assert!(count >= 70 && wrong.is_empty(), "{count} commands\n{}", wrong.join("\n"));
+}
+
+/// The anchor that GitHub gives a heading.
+fn anchor(heading: &str) -> String {
+    let kept =
+        heading.trim_start_matches('#').trim().chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
+    kept.collect::<String>().to_lowercase().replace(' ', "-")
+}
+
+#[test]
+fn links_resolve_and_reach_every_page() {
+    let (readme, mut broken) = (page("README.md"), Vec::new());
+    for (path, text) in pages().into_iter().chain([("CONTRIBUTING.md".into(), page("CONTRIBUTING.md"))]) {
+        assert!(
+            path.ends_with("README.md") || readme.contains(&format!("({})", path.display())),
+            "{}",
+            path.display()
+        );
+        let prose: String = text.split("```").step_by(2).collect();
+        for link in prose
+            .split("](")
+            .skip(1)
+            .filter_map(|rest| rest.split(')').next())
+            .filter(|link| !link.contains("://"))
+        {
+            let (file, wanted) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
+            let has_anchor =
+                || page(&target).lines().any(|line| line.starts_with('#') && anchor(line) == wanted);
+            if !Path::new(ROOT).join(&target).exists() || !wanted.is_empty() && !has_anchor() {
+                broken.push(format!("{}: {link}", path.display()));
+            }
+        }
+    }
+    assert_eq!(broken, [""; 0]);
+}
+
+/// Every test that docs/reliability.md mentions exists.
+#[test]
+fn every_fault_has_its_test() {
+    let page = fs::read_to_string(Path::new(ROOT).join("docs/reliability.md")).unwrap();
+    let mut found = 0;
+    for command in page.split('`').filter_map(|part| part.strip_prefix("tests/run ")) {
+        let (file, name) = command.split_once("::").unwrap();
+        let tests = fs::read_to_string(Path::new(ROOT).join(format!("tests/integration/{file}.rs"))).unwrap();
+        assert!(tests.contains(&format!("\nfn {name}")), "no test {name} in tests/integration/{file}.rs");
+        found += 1;
+    }
+    assert!(found >= 20);
+}
+
+/// Follows the tutorial that shows a container's error in OpenSearch. Uses the test server, because the image may be
+/// unavailable.
+#[test]
+fn opensearch_tutorial_finds_the_error() {
+    let (engine, search) = (crate::harness::services::docker(), crate::harness::search::opensearch());
+    let (indices, name) = (search.indices("readme"), crate::harness::services::unique("readme"));
+    let text = page("docs/forwarding.md");
+    let block = blocks(&text, "console")[1];
+    let (server, steps) = block.split_once('\n').unwrap();
+    assert!(server.starts_with("docker run -d --name opensearch -p 9200:9200 "), "{server}");
+    let steps = steps
+        .replace("localhost:9200", search.url().trim_start_matches("http://"))
+        .replace("mcp-platform", &indices.name)
+        .replace("--name demo", &format!("--name {name} --network none"))
+        .replace(" busybox ", &format!(" {} ", crate::harness::services::BUSYBOX));
+    let surroundings =
+        [("DOCKER_HOST", engine.host()), ("ELASTICSEARCH", search.url()), ("INDEX", &indices.name)];
+    let exports: String =
+        surroundings.iter().map(|(key, value)| format!("export {key}='{value}'\n")).collect();
+    let directory = tempfile::tempdir().unwrap();
+    let (good, stdout, stderr) = run(&format!("{exports}{steps}"), directory.path());
+    engine.try_cli(["rm", "--force", &name]);
+    assert!(good, "{stdout}{stderr}");
+    let (_, found) = stdout.rsplit_once("\"hits\"").unwrap();
+    assert!(found.contains("disk is full") && !found.contains("ready"), "{stdout}");
+}
