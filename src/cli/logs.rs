@@ -60,9 +60,9 @@ Examples:
   mcpp logs --all --follow --redact --to https://logs.example.com/mcp-platform
   kubectl logs --prefix --timestamps -l app=mcp | mcpp logs - --level warn -C 2";
 
-/// Matches tool events, with or without a tool name.
+/// Matches tool events, with or without a tool name. It is joined to other conditions with `and`.
 const TOOL_EVENTS: &str =
-    "exists(tool.name) or exists(tool.call) or exists(tool.error) or exists(tool.duration)";
+    "(exists(tool.name) or exists(tool.call) or exists(tool.error) or exists(tool.duration))";
 
 /// Matches log lines and container events. Excludes emitted tool call events, which have no line and appear only once
 /// the call is known to be over.

@@ -171,6 +171,10 @@ fn filters_select_records() {
         ),
         (&["--tool", "list_files"], &["Tool 'list_files'"]),
         (&["--tools"], &["tool_call", "Tool 'read_file' completed", "Tool 'list_files'"]),
+        (&["--tools", "--level", "error"], &["Tool 'list_files'"]),
+        (&["--tools", "--tool", "list_files"], &["Tool 'list_files'"]),
+        (&["--tools", "--grep", "completed"], &["Tool 'read_file' completed"]),
+        (&["--tools", "--where", "tool.duration > 500ms or ms > 1000"], &["Tool 'read_file' completed"]),
         (&["--since", "2026-01-27T16:47:06Z"], &["upstream back", "idle"]),
         (&["--until", "2026-01-27T16:47:01Z"], &["started", "tool_call"]),
         (
