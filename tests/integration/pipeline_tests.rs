@@ -35,6 +35,16 @@ fn documented_example_passes_and_fails_as_shown() {
 }
 
 #[test]
+fn a_duration_is_expected_with_a_unit_or_in_milliseconds() {
+    let head = HEAD.replace("{ parse: auto }", "{ parse: auto }, { extract: tools }");
+    for (duration, code) in [("1.2s", 0), ("1200ms", 0), ("1200", 0), ("1.3s", 1)] {
+        let expect = format!("{{ out: [{{ tool.duration: {duration} }}] }}");
+        let input = "'level=info msg=done tool=search duration_ms=1200'";
+        run(&format!("{head}- {{ name: t, input: {input}, expect: {expect} }}"), &[]).assert_code(code);
+    }
+}
+
+#[test]
 fn each_difference_is_reported_once() {
     for (expected, part) in [
         ("[b]", "event 1 is unexpected"),

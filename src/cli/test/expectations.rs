@@ -154,7 +154,11 @@ fn diff_fields(expected: &Map<String, Value>, event: &CapturedEvent) -> String {
         let key = KNOWN.iter().find(|known| known.name == name.as_str() && !known.json.is_empty());
         let actual = lookup(event, key.map_or(name.as_str(), |known| known.json)).unwrap_or(&Value::Null);
         let is_time = name == "timestamp" || name == "window.end";
-        if !(is_equal(wanted, actual) || is_time && is_same_time(wanted, actual)) {
+        let is_duration = key.is_some_and(|known| known.json.ends_with("_ms"));
+        if !(is_equal(wanted, actual)
+            || is_time && is_same_time(wanted, actual)
+            || is_duration && is_same_duration(wanted, actual))
+        {
             diff += &format!("\n- {name}: {wanted}\n+ {name}: {actual}");
         }
     }
@@ -187,6 +191,12 @@ fn is_equal(a: &Value, b: &Value) -> bool {
 fn is_same_time(a: &Value, b: &Value) -> bool {
     let time = |value: &Value| units::parse_time(value.as_str()?, true);
     time(a).is_some() && time(a) == time(b)
+}
+
+/// Whether a duration with a unit, as in expressions, is NDJSON's number of milliseconds.
+fn is_same_duration(written: &Value, millis: &Value) -> bool {
+    let nanos = written.as_str().and_then(units::parse_duration_nanos);
+    nanos.zip(millis.as_f64()).is_some_and(|(nanos, millis)| nanos as f64 == (millis * 1e6).round())
 }
 
 /// Describes the difference from the samples in Prometheus's text format, if there is one.
