@@ -147,9 +147,14 @@ impl DeployRequest {
         }
         let group = self.name.as_ref().unwrap_or(&self.template_name);
         if self.balancer_replaces.is_none() && state.container(&balancer_name(group)).is_some() {
-            plan.notes.push(format!(
-                "this is a deployment beside the group {group}, which --strategy rolling would update"
-            ));
+            match self.name {
+                Some(_) => problems.push(format!(
+                    "{group} is a group; update it with --strategy rolling, or choose another --name"
+                )),
+                None => plan.notes.push(format!(
+                    "this is a deployment beside the group {group}, which --strategy rolling would update"
+                )),
+            }
         }
         match (image.is_present, self.may_pull) {
             (true, _) => {}

@@ -343,6 +343,9 @@ fn a_group_of_one_adopts_a_silent_server_and_shows_its_calls() {
     deploy(&site, "--env VERSION=0");
     assert!(run(&site, "doctor SITE").text().contains(&format!("mcpp deploy {} --instances 1", site.name)));
     deploy(&site, "--instances 1 --env FAULT=ship").assert_stderr_contains("changes hands once");
+    let beside =
+        site.mcpp(&format!("deploy --image {} --name SITE --no-pull", crate::harness::services::BUSYBOX));
+    beside.output().assert_code(1).assert_stderr_contains("is a group; update it with --strategy rolling");
     let (replica, session) = (replicas(&site).pop().unwrap(), Session::open(&site).unwrap());
     for tool in ["who", "who", "ship", "no\"such"] {
         drop(session.call(tool));

@@ -71,8 +71,8 @@ struct ContainerTracker {
     /// Containers without an event since their last inspection.
     inspected: HashSet<String>,
     measurements: HashMap<String, Measurements>,
-    /// The reading of each group's status, by name.
-    groups: HashMap<String, (Measurement, Arc<Mutex<Option<Shell>>>)>,
+    /// By group name.
+    groups: HashMap<String, GroupReading>,
     /// By template, with the time of its latest call.
     stand_ins: HashMap<String, (Nanos, Deployment)>,
     sample_permits: Arc<Semaphore>,
@@ -86,6 +86,13 @@ struct Measurements {
     usage: Measurement,
     probe: Measurement,
     size: Measurement,
+}
+
+/// The reading of a group's status, and the shell in its balancer that readings share.
+#[derive(Default)]
+struct GroupReading {
+    reading: Measurement,
+    shell: Arc<Mutex<Option<Shell>>>,
 }
 
 /// A task that polls repeat, one at a time.
@@ -313,7 +320,7 @@ impl ContainerTracker {
     /// Starts reading a group's status, if that is due.
     fn read_group(&mut self, name: String, began: Instant) {
         let (engine, shared) = (self.engine.clone(), self.shared.clone());
-        let (reading, shell) = self.groups.entry(name.clone()).or_default();
+        let GroupReading { reading, shell } = self.groups.entry(name.clone()).or_default();
         let shell = shell.clone();
         reading.start_if_due((&self.shared, began), self.shared.settings.refresh, async move {
             let status = engine.read_group(&name, &mut *shell.lock().await).await;
