@@ -15,7 +15,7 @@ mod targets;
     after_help = "Examples:\n  mcpp completions bash > /etc/bash_completion.d/mcpp\n  mcpp completions zsh > ~/.zfunc/_mcpp"
 )]
 pub struct CompletionsArgs {
-    /// Shell to generate completions for.
+    /// The shell.
     shell: Shell,
     /// Print the names and templates of the deployments, for the completion scripts.
     #[arg(long, hide = true)]

@@ -2,6 +2,7 @@
 //!
 //! The comment of a flag is its text in `--help`. `-h` shows the start of that text, and omits the rare flags.
 
+use clap::builder::PossibleValue;
 use clap::{Arg, Command};
 
 /// The commands by task.
@@ -11,8 +12,14 @@ const TASKS: [(&str, &[&str]); 6] = [
     ("Watch servers", &["list", "status", "dashboard", "tools", "metrics", "monitor", "alerts"]),
     ("See and tune tool calls", &["doctor", "wrap", "proxy", "analyze-performance", "benchmark"]),
     ("Deploy servers", &["deploy", "promote", "rollback", "stop", "backup", "restore"]),
-    ("Other", &["dlq", "spool", "healthcheck", "list-deployments", "completions", "man"]),
+    (OTHER, &["dlq", "spool", "healthcheck", "list-deployments", "completions", "man"]),
 ];
+
+/// The commands that `-h` only names.
+const OTHER: &str = "Other";
+
+/// The start of a help template.
+const INTRODUCTION: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
 
 /// The headings in their order: the commands that have one (all if none are named), its title, and its flags. A flag
 /// stands under the first heading that names it.
@@ -66,18 +73,26 @@ const SHORT_EXAMPLES: usize = 3;
 /// Lays out the help of `mcpp` and all its commands.
 pub(super) fn lay_out(root: Command) -> Command {
     let width = root.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);
-    let mut list = String::new();
+    let style = *root.get_styles().get_header();
+    let (mut short, mut long) = (String::new(), String::new());
     for (task, names) in TASKS {
-        let style = root.get_styles().get_header();
-        list += &format!("{style}{task}:{style:#}\n");
+        let mut group = format!("\n {style}{task}{style:#}");
         for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
             let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-            list += &format!("  {:width$}  {about}\n", command.get_name());
+            group += &format!("\n  {:width$}  {about}", command.get_name());
         }
+        long += &group;
+        short +=
+            &if task == OTHER { format!("\n {style}{task}{style:#}: {}", names.join(", ")) } else { group };
     }
-    let template =
-        format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}{{options}}{{after-help}}");
-    lay_out_command(root, "mcpp").help_template(template).mut_args(|arg| arg.help_heading(None))
+    let heading = format!("{style}Commands:{style:#}");
+    lay_out_command(root, "mcpp")
+        .before_help(format!("{heading}{short}"))
+        .before_long_help(format!("{heading}{long}"))
+        .help_template(format!(
+            "{INTRODUCTION}{{before-help}}{style}Options:{style:#}\n{{options}}{{after-help}}"
+        ))
+        .mut_args(|arg| arg.help_heading(None))
 }
 
 fn lists(words: &str, word: &str) -> bool {
@@ -118,9 +133,27 @@ fn lay_out_command(mut command: Command, path: &str) -> Command {
         let short = examples.map(|line| format!("{line}\n")).collect::<String>() + "\n" + &more;
         command = command.after_help(short).after_long_help(unwrap_paragraphs(&text));
     }
+    if let Some(template) = choice_template(&command) {
+        command = command.help_template(template);
+    }
     command.mut_subcommands(|below| {
         let path = format!("{path} {}", below.get_name());
         lay_out_command(below, &path)
+    })
+}
+
+/// Keeps an only argument on one line with its choices, where scripts look for them. `--help` would spread them over four.
+fn choice_template(command: &Command) -> Option<String> {
+    let [arg] = command.get_positionals().collect::<Vec<_>>()[..] else { return None };
+    let choices = arg.get_possible_values();
+    let choices: Vec<_> = choices.iter().map(PossibleValue::get_name).collect();
+    let (name, text) = (arg.get_value_names()?.first()?, arg.get_help()?);
+    let style = command.get_styles().get_header();
+    (!choices.is_empty()).then(|| {
+        let line = format!("<{name}>  {text} [possible values: {}]", choices.join(", "));
+        format!(
+            "{INTRODUCTION}{style}Arguments:{style:#}\n  {line}\n\n{style}Options:{style:#}\n{{options}}{{after-help}}"
+        )
     })
 }
 

@@ -57,8 +57,8 @@ pub const KIND: SinkKind = SinkKind {
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FileSettings {
-    /// The file to write. No other sink may write it and no source may read it. Rotated files are named `PATH.1`,
-    /// `PATH.2`, …
+    /// The file to write, without placeholders. No other sink may write it and no source may read it. Rotated files are
+    /// named `PATH.1`, `PATH.2`, …
     pub path: String,
     /// Line format: `json` (one object per line),
     /// `beats` (JSON in Filebeat's layout), `raw` (the record as it was read), or a template such as
@@ -115,7 +115,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         return None;
     }
     if let Some(part) = placeholder(&given.text_at(&["path"], &settings.path).with_dates()) {
-        let help = "give each deployment a sink with a `filter`; `rotate: { interval: 1d }` starts a new file each day";
+        let help = "give each deployment a sink with a `when`; `rotate: { interval: 1d }` starts a new file each day";
         let message = "the file path does not support placeholders";
         diags.error(given.range_in(&["path"], part), message, "not expanded", Some(help.to_owned()));
         return None;
