@@ -42,7 +42,7 @@ also shows no signals. Logs are never modified.";
 #[command(after_help = EXAMPLES)]
 pub struct DoctorArgs {
     /// Deployment names, patterns, ids, templates or groups; `-` reads standard input. Default: all MCP deployments.
-    #[arg(value_name = "TARGET")]
+    #[arg(value_name = "DEPLOYMENT")]
     pub names: Vec<String>,
     #[command(flatten)]
     selection: SelectionFlags,

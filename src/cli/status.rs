@@ -56,7 +56,7 @@ The worst finding determines health:
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct StatusArgs {
-    #[arg(value_name = "TARGET", help = TARGETS_HELP)]
+    #[arg(value_name = "NAME", help = TARGETS_HELP)]
     names: Vec<String>,
     #[command(flatten)]
     selection: SelectionFlags,
