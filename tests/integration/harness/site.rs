@@ -58,6 +58,7 @@ impl Site {
         write_file(context.path(), "Dockerfile", recipe);
         site.engine.cli(["build", "--quiet", "--tag", &site.image(), context.path().to_str().unwrap()]);
         std::fs::create_dir(site.home()).unwrap();
+        std::fs::create_dir(site.dir.path().join("data")).unwrap();
         site.write_template(json!({}));
         site
     }
