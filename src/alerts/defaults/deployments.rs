@@ -8,6 +8,7 @@ use crate::health::containers::{Container, ExitCause, REMOVED_AFTER_CRASH, is_su
 use crate::health::wording::{argument, count, past_time};
 use crate::health::{EnginePoll, Facts, Finding, Health, HealthLevel, Rule, Severity};
 use crate::output::human::time_span;
+use crate::platform::deployment::ContainerState;
 use crate::platform::select::Selection;
 
 /// How long a group may lack a replica, because the monitor usually replaces it sooner.
@@ -208,7 +209,11 @@ pub(super) fn is_still_down(alert: &Alert, facts: &Facts<'_>) -> bool {
 pub(super) fn resolution(rule: DefaultRule, instance: &Instance, facts: &RuleFacts<'_>) -> Option<String> {
     let name = instance.alert.labels.get("deployment")?;
     let mut containers = facts.containers.iter().map(|(container, _)| container);
-    let outcome = match (containers.find(|one| one.record.name == *name), rule) {
+    // A poll may meet a container in the middle of its removal.
+    let container = containers
+        .find(|one| one.record.name == *name)
+        .filter(|one| one.status.deployment.state != ContainerState::Removing);
+    let outcome = match (container, rule) {
         (None, _) => "was removed",
         (Some(container), _) if container.is_stopped_by_request() => "was stopped by request",
         (Some(container), _) if !container.is_running() => "has stopped running",

@@ -495,6 +495,18 @@ fn a_crashed_server_that_the_engine_removes_is_down_until_it_has_a_successor() {
 }
 
 #[test]
+fn an_alert_that_ends_during_a_removal_says_so() {
+    let mut host = Host::new("deployments: [web]\nactions: { on_failure: restart, max_restarts: 0 }");
+    host.events("die:1");
+    assert_eq!(host.wait(1), "restarts_exhausted");
+    host.container().deployment.state = ContainerState::Removing;
+    host.wait(1);
+    let texts = host.transitions.iter().filter_map(|one| one.alert.annotation("resolved"));
+    let texts: Vec<_> = texts.collect();
+    assert!(texts.iter().any(|text| text.starts_with("web: was removed after")), "{texts:?}");
+}
+
+#[test]
 fn giving_up_restarts_does_not_mute_a_later_problem() {
     let mut host = Host::new("deployments: [web]\nactions: { on_failure: restart, max_restarts: 0 }");
     host.events("die:1");
