@@ -1,6 +1,7 @@
 //! Container engine client: HTTP/1.1 over a unix socket, TCP or TLS.
 //!
-//! * The API version is negotiated once from `/version`: the newest that both sides support.
+//! * `/_ping` shows whether an engine is alive, because a busy engine still answers it at once.
+//! * The API version is negotiated once: the newest that both sides support.
 //! * Connecting has a timeout. So does reading, except for followed responses.
 //! * Buffered responses have a size limit; all others are streamed.
 //! * Each request has its own connection, closed when the response is dropped.
@@ -37,12 +38,16 @@ pub(super) use connect::tls_config;
 pub use error::ClientError;
 pub(crate) use error::{ENGINE_TLS, describe_io_error};
 pub use exec::{Exec, Shell};
+use response::Head;
 
 /// Oldest supported API version.
 const MIN_API_VERSION: ApiVersion = ApiVersion { major: 1, minor: 24 };
 
 /// Newest API version with known response formats.
 const MAX_API_VERSION: ApiVersion = ApiVersion { major: 1, minor: 47 };
+
+/// Maximum wait for `/_ping`; short because a user is waiting.
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Size limit for `/version` and `/info` responses.
 const MAX_INFO_BYTES: usize = 1 << 20;
@@ -138,9 +143,43 @@ pub struct Client {
 
 struct ClientState {
     dialer: Dialer,
+    identity: Identity,
+}
+
+/// An engine's product and version, and the negotiated API version.
+struct Identity {
     product: EngineProduct,
     version: String,
     api: ApiVersion,
+}
+
+impl Identity {
+    /// Reads Podman's headers. Its `/version` queries the package manager and every container, which takes half a second
+    /// on an idle host. Returns `None` for other engines, and if negotiating needs the engine's oldest API version.
+    fn of_podman(head: Head) -> Option<Identity> {
+        let api = ApiVersion::parse(&head.api_version?)?;
+        let identity = Identity { product: EngineProduct::Podman, version: head.podman_version?, api };
+        (MIN_API_VERSION..=MAX_API_VERSION).contains(&api).then_some(identity)
+    }
+
+    /// Requests `/version`.
+    async fn request(dialer: &Dialer, timeouts: Timeouts) -> Result<Identity, ClientError> {
+        let response =
+            request(dialer, timeouts, "/version", ReadTimeout::Enabled).await?.error_for_status().await?;
+        let (resource, host) = (response.body.resource.clone(), response.body.host.clone());
+        let info: VersionInfo = decode(&response.read_all(MAX_INFO_BYTES).await?, &host, &resource)?;
+        let Some(theirs) = info.api_version.as_deref().and_then(ApiVersion::parse) else {
+            let why = "the API version is missing".to_owned();
+            return Err(ClientError::InvalidResponse { host, resource, why });
+        };
+        let min_api = info.min_api_version.as_deref().and_then(ApiVersion::parse).unwrap_or(MIN_API_VERSION);
+        let Some(api) = negotiate_version(theirs, min_api) else {
+            return Err(ClientError::Version { host, theirs, oldest: MIN_API_VERSION });
+        };
+        let podman = info.components.iter().filter_map(|c| c.name.as_deref()).any(|n| n.contains("Podman"));
+        let product = if podman { EngineProduct::Podman } else { EngineProduct::Docker };
+        Ok(Identity { product, version: info.version.unwrap_or_default(), api })
+    }
 }
 
 impl fmt::Debug for Client {
@@ -153,29 +192,20 @@ impl Client {
     /// Connects and negotiates the API version. Like all requests, this needs a tokio runtime.
     pub async fn connect(address: &Address, timeouts: Timeouts) -> Result<Client, ClientError> {
         let dialer = Dialer::new(address)?;
-        let response =
-            request(&dialer, timeouts, "/version", ReadTimeout::Enabled).await?.error_for_status().await?;
-        let (resource, host) = (response.body.resource.clone(), response.body.host.clone());
-        let info: VersionInfo = decode(&response.read_all(MAX_INFO_BYTES).await?, &host, &resource)?;
-        let invalid = |why: &str| ClientError::InvalidResponse { host, resource, why: why.to_owned() };
-        let api = info.api_version.as_deref().and_then(ApiVersion::parse);
-        let Some(api) = api else { return Err(invalid("the API version is missing")) };
-        let min_api = info.min_api_version.as_deref().and_then(ApiVersion::parse).unwrap_or(MIN_API_VERSION);
-        let Some(api) = negotiate_version(api, min_api) else {
-            return Err(ClientError::Version {
-                host: address.to_string(),
-                theirs: api,
-                oldest: MIN_API_VERSION,
-            });
+        let brief = Timeouts { read: timeouts.read.min(PING_TIMEOUT), ..timeouts };
+        let from_ping = match request(&dialer, brief, "/_ping", ReadTimeout::Enabled).await {
+            Ok(response) => Identity::of_podman(response.head),
+            Err(error @ (ClientError::Unreachable { .. } | ClientError::Timeout { .. })) => {
+                return Err(error);
+            }
+            // A filtering proxy may close the connection and still allow `/version`.
+            Err(_) => None,
         };
-        let podman = info.components.iter().filter_map(|c| c.name.as_deref()).any(|n| n.contains("Podman"));
-        let inner = ClientState {
-            dialer,
-            product: if podman { EngineProduct::Podman } else { EngineProduct::Docker },
-            version: info.version.unwrap_or_default(),
-            api,
+        let identity = match from_ping {
+            Some(identity) => identity,
+            None => Identity::request(&dialer, timeouts).await?,
         };
-        Ok(Client { inner: Arc::new(inner), timeouts })
+        Ok(Client { inner: Arc::new(ClientState { dialer, identity }), timeouts })
     }
 
     /// Returns the client with different timeouts.
@@ -190,23 +220,23 @@ impl Client {
 
     /// Docker or Podman.
     pub fn product(&self) -> EngineProduct {
-        self.inner.product
+        self.inner.identity.product
     }
 
     /// The engine's version, such as `20.10.24`.
     pub fn version(&self) -> &str {
-        &self.inner.version
+        &self.inner.identity.version
     }
 
     /// The negotiated API version.
     pub fn api(&self) -> ApiVersion {
-        self.inner.api
+        self.inner.identity.api
     }
 
     /// Requests a path without the version prefix, such as `/containers/ID/logs?stdout=1`. The response may have any
     /// status; see [`Response::error_for_status`].
     pub async fn get(&self, path: &str, wait: ReadTimeout) -> Result<Response, ClientError> {
-        let path = format!("/v{}{path}", self.inner.api);
+        let path = format!("/v{}{path}", self.inner.identity.api);
         request(&self.inner.dialer, self.timeouts, &path, wait).await
     }
 
@@ -273,8 +303,8 @@ async fn request(
     let Some(result) = with_timeout(read_timeout, response::get(connection, path)).await else {
         return Err(ClientError::Timeout { host, resource, after: timeouts.read });
     };
-    let (status, stream) = result.map_err(|cause| ClientError::from_http(&host, path, cause))?;
-    Ok(Response { status, body: ResponseBody { stream, read_timeout, host, resource } })
+    let (head, stream) = result.map_err(|cause| ClientError::from_http(&host, path, cause))?;
+    Ok(Response { head, body: ResponseBody { stream, read_timeout, host, resource } })
 }
 
 /// Waits for at most `limit`, if there is one.
@@ -287,19 +317,23 @@ async fn with_timeout<T>(limit: Option<Duration>, future: impl Future<Output = T
 
 /// A response from the container engine.
 pub struct Response {
-    /// The HTTP status.
-    pub status: u16,
+    head: Head,
     /// The response body.
     pub body: ResponseBody,
 }
 
 impl Response {
+    /// The HTTP status.
+    pub fn status(&self) -> u16 {
+        self.head.status
+    }
+
     /// Turns a non-2xx response into the matching error, with the engine's message.
     pub async fn error_for_status(self) -> Result<Response, ClientError> {
-        if (200..300).contains(&self.status) {
+        if (200..300).contains(&self.status()) {
             return Ok(self);
         }
-        let (status, host, resource) = (self.status, self.body.host.clone(), self.body.resource.clone());
+        let (status, host, resource) = (self.status(), self.body.host.clone(), self.body.resource.clone());
         let text = self.read_start(MAX_ERROR_BYTES).await;
         let api_error: ApiError = serde_json::from_slice(&text).unwrap_or_default();
         let message = api_error.message.unwrap_or_else(|| String::from_utf8_lossy(&text).trim().to_owned());

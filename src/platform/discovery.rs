@@ -13,8 +13,8 @@ use super::address::{Address, TlsFiles};
 use super::client::{Client, ClientError, EngineProduct, Timeouts};
 use super::docker_context;
 
-/// Timeouts for probing a candidate; short because a user is waiting.
-const PROBE_TIMEOUTS: Timeouts = Timeouts { connect: Duration::from_secs(2), read: Duration::from_secs(5) };
+/// Connect timeout for a candidate; short because a user is waiting.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The user's choice of container engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -219,7 +219,7 @@ pub async fn find(choice: &EngineChoice, env: &Environment) -> Result<Client, No
                 continue;
             }
         };
-        match Client::connect(&address, PROBE_TIMEOUTS).await {
+        match Client::connect(&address, Timeouts { connect: CONNECT_TIMEOUT, ..Timeouts::default() }).await {
             Ok(client) => {
                 let product = client.product();
                 match choice.product {
@@ -243,7 +243,7 @@ fn describe_failure(address: &Address, error: &ClientError) -> FailedCandidate {
         why,
         advice: advice.map(str::to_owned),
     };
-    let podman = matches!(address, Address::Unix(path) if path.ends_with("podman/podman.sock"));
+    let podman = matches!(address, Address::Unix(path) if path.ends_with("podman.sock"));
     let rootless = matches!(address, Address::Unix(path) if path.starts_with("/run/user"));
     let is_machine = |path: &str| {
         path.contains("/podman/machine/") || path.contains("/podman/") && path.ends_with("-api.sock")
@@ -269,7 +269,8 @@ fn describe_failure(address: &Address, error: &ClientError) -> FailedCandidate {
             tried(why, Some(advice))
         }
         ClientError::Timeout { after, .. } => {
-            tried(format!("connected, but no response within {} s", after.as_secs()), Some(start))
+            let why = format!("connected, but no response within {} s", after.as_secs());
+            tried(why, Some("check the engine's log and load, and restart it if it hangs"))
         }
         ClientError::InvalidResponse { why, .. } => tried(format!("not a container engine: {why}"), None),
         ClientError::Disconnected { .. } => tried("connection closed unexpectedly".to_owned(), Some(start)),

@@ -15,7 +15,7 @@ use tokio_stream::StreamExt as _;
 use crate::harness::mock_engine::{self, MockEngine, Reply};
 use crate::harness::{Mcpp, ProcessOutput, mcpp, wait_until};
 use mcpp::platform::address::{Address, TlsFiles};
-use mcpp::platform::client::{ReadTimeout, Timeouts};
+use mcpp::platform::client::{EngineProduct, ReadTimeout, Timeouts};
 use mcpp::platform::events::ContainerAction;
 use mcpp::platform::{Client, ClientError};
 use serde_json::{Value, json};
@@ -115,7 +115,62 @@ fn non_engine_server_is_reported() {
 #[test]
 fn unresponsive_server_times_out() {
     let engine = MockEngine::start(|_| Reply::Hang(Vec::new()));
-    run(&engine, &["list"]).assert_code(1).assert_stderr_contains("no response within 5 s");
+    run(&engine, &["list"])
+        .assert_code(1)
+        .assert_stderr_contains("no response within 5 s")
+        .assert_stderr_contains("restart it if it hangs");
+}
+
+#[test]
+fn busy_engine_that_answers_pings_is_waited_for() {
+    let engine = MockEngine::with_containers(json!([container("aa11", "mcp-a", "a")]), |path| match path {
+        "/_ping" => Some(Reply::Json(200, json!("OK"))),
+        "/version" => {
+            std::thread::sleep(Duration::from_secs(6));
+            None
+        }
+        _ => None,
+    });
+    assert!(run(&engine, &["list"]).assert_code(0).text().contains("mcp-a"));
+}
+
+#[test]
+fn proxy_that_refuses_pings_works() {
+    for refusal in ["HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n", ""] {
+        let engine = MockEngine::with_containers(json!([container("aa11", "mcp-a", "a")]), move |path| {
+            (path == "/_ping").then(|| Reply::Bytes(refusal.into()))
+        });
+        assert!(run(&engine, &["list"]).assert_code(0).assert_no_stderr().text().contains("mcp-a"));
+    }
+}
+
+#[test]
+fn podman_is_asked_for_its_version_only_if_its_api_is_unknown() {
+    for (api, requests) in [("1.41", &["/_ping"][..]), ("1.99", &["/_ping", "/version"])] {
+        let engine = MockEngine::start(move |path| match path {
+            "/_ping" => Reply::Bytes(
+                format!("HTTP/1.1 200 OK\r\nApi-Version: {api}\r\nLibpod-Api-Version: 9.1.0\r\n\r\nOK")
+                    .into(),
+            ),
+            _ => Reply::Json(
+                200,
+                json!({ "Version": "9.1.0", "ApiVersion": api, "Components": [{ "Name": "Podman Engine" }] }),
+            ),
+        });
+        let client = connect(&engine);
+        assert_eq!((client.product(), client.version()), (EngineProduct::Podman, "9.1.0"));
+        assert_eq!(engine.requests(), requests);
+    }
+}
+
+#[test]
+fn podman_names_the_same_versions_in_its_headers_and_its_description() {
+    let address = Address::parse(crate::harness::services::podman().host(), None).unwrap();
+    let client = block_on(Client::connect(&address, Timeouts::default())).unwrap();
+    let described = block_on(client.describe("/version")).unwrap().unwrap();
+    assert_eq!(client.product(), EngineProduct::Podman);
+    assert_eq!(described["Version"], client.version());
+    assert_eq!(described["ApiVersion"], client.api().to_string());
 }
 
 #[test]
@@ -178,7 +233,7 @@ fn api_version_is_negotiated() {
         });
         run(&engine, &["list"]).assert_code(0).assert_no_stderr();
         let requested = engine.requests();
-        assert!(requested[1].starts_with(spoken), "{requested:?}");
+        assert!(requested[2].starts_with(spoken), "{requested:?}");
     }
 }
 
@@ -192,7 +247,7 @@ fn error_statuses_are_distinguished() {
     for status in [404, 409, 501, 500, 304] {
         let path = format!("/containers/{status}/logs?stdout=1");
         let answer = block_on(client.get(&path, ReadTimeout::Enabled)).unwrap();
-        assert_eq!(answer.status, status);
+        assert_eq!(answer.status(), status);
         let error = block_on(answer.error_for_status()).err().unwrap();
         let right = match status {
             404 => matches!(error, ClientError::NotFound { .. }),

@@ -76,8 +76,17 @@ enum BodyFraming {
     Connection,
 }
 
-/// Sends a GET request. Returns the status and the body stream once the headers have arrived.
-pub(super) async fn get(mut connection: EngineConnection, path: &str) -> io::Result<(u16, BodyStream)> {
+/// The status line and the headers that describe the engine.
+pub(super) struct Head {
+    pub(super) status: u16,
+    /// `Api-Version`: the engine's newest API version.
+    pub(super) api_version: Option<String>,
+    /// `Libpod-Api-Version`, which only Podman sends.
+    pub(super) podman_version: Option<String>,
+}
+
+/// Sends a GET request. Returns once the headers have arrived.
+pub(super) async fn get(mut connection: EngineConnection, path: &str) -> io::Result<(Head, BodyStream)> {
     // Engines ignore the host header, but HTTP requires it.
     let request = format!(
         "GET {path} HTTP/1.1\r\nhost: engine\r\nuser-agent: mcpp/{}\r\nconnection: close\r\n\r\n",
@@ -89,12 +98,12 @@ pub(super) async fn get(mut connection: EngineConnection, path: &str) -> io::Res
         if read_once(&mut connection, |piece| buffered.extend_from_slice(piece)).await? == 0 {
             return Err(ErrorKind::UnexpectedEof.into());
         }
-        if let Some((status, framing, length)) = parse_headers(&buffered)? {
+        if let Some((head, framing, length)) = parse_headers(&buffered)? {
             buffered.drain(..length);
             let framed = FramedBody { ended: framing == BodyFraming::Length(0), framing, writes: 0 };
             let transport = Transport::Registered(connection);
             return Ok((
-                status,
+                head,
                 BodyStream {
                     transport,
                     framed,
@@ -114,25 +123,30 @@ fn invalid_data(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io:
     io::Error::new(ErrorKind::InvalidData, why)
 }
 
-/// Returns the status, body framing and header length, or `None` if the headers are incomplete.
-fn parse_headers(bytes: &[u8]) -> io::Result<Option<(u16, BodyFraming, usize)>> {
+/// Returns the head, body framing and header length, or `None` if the headers are incomplete.
+fn parse_headers(bytes: &[u8]) -> io::Result<Option<(Head, BodyFraming, usize)>> {
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
-    let mut head = httparse::Response::new(&mut headers);
-    let httparse::Status::Complete(length) = head.parse(bytes).map_err(invalid_data)? else {
+    let mut parsed = httparse::Response::new(&mut headers);
+    let httparse::Status::Complete(length) = parsed.parse(bytes).map_err(invalid_data)? else {
         return Ok(None);
     };
-    let status = head.code.unwrap_or_default();
+    let status = parsed.code.unwrap_or_default();
     if status < 200 {
         // Skip the informational response.
         let rest = parse_headers(&bytes[length..])?;
-        return Ok(rest.map(|(status, framing, more)| (status, framing, length + more)));
+        return Ok(rest.map(|(head, framing, more)| (head, framing, length + more)));
     }
+    let text = |name: &str| {
+        let header = parsed.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
+        Some(String::from_utf8_lossy(header.value.trim_ascii()).into_owned())
+    };
+    let head = Head { status, api_version: text("api-version"), podman_version: text("libpod-api-version") };
     if matches!(status, 204 | 304) {
         // These have no body, regardless of `Content-Length`.
-        return Ok(Some((status, BodyFraming::Length(0), length)));
+        return Ok(Some((head, BodyFraming::Length(0), length)));
     }
     let mut framing = BodyFraming::Connection;
-    for header in head.headers.iter() {
+    for header in parsed.headers.iter() {
         let value = header.value.trim_ascii();
         if header.name.eq_ignore_ascii_case("transfer-encoding") && value.eq_ignore_ascii_case(b"chunked") {
             framing = BodyFraming::Chunks(ChunkState::default());
@@ -144,7 +158,7 @@ fn parse_headers(bytes: &[u8]) -> io::Result<Option<(u16, BodyFraming, usize)>> 
                 BodyFraming::Length(length.ok_or_else(|| invalid_data("Content-Length is not a number"))?);
         }
     }
-    Ok(Some((status, framing, length)))
+    Ok(Some((head, framing, length)))
 }
 
 /// Reads once and passes the data to `on_data`. Returns 0 at EOF. Cancel safe.

@@ -4,7 +4,7 @@ use std::os::unix::net::UnixStream;
 use super::*;
 
 /// Responds to a request by writing `pieces` in order, then closes the connection.
-async fn respond_with(pieces: Vec<Vec<u8>>) -> io::Result<(u16, BodyStream)> {
+async fn respond_with(pieces: Vec<Vec<u8>>) -> io::Result<(Head, BodyStream)> {
     let (ours, mut theirs) = UnixStream::pair().unwrap();
     ours.set_nonblocking(true).unwrap();
     std::thread::spawn(move || {
@@ -20,11 +20,11 @@ async fn respond_with(pieces: Vec<Vec<u8>>) -> io::Result<(u16, BodyStream)> {
 }
 
 async fn read_all(pieces: &[&str]) -> io::Result<(u16, String)> {
-    let (status, mut stream) =
+    let (head, mut stream) =
         respond_with(pieces.iter().map(|piece| piece.as_bytes().to_vec()).collect()).await?;
     let mut text = Vec::new();
     while stream.read(&mut text).await? {}
-    Ok((status, String::from_utf8(text).unwrap()))
+    Ok((head.status, String::from_utf8(text).unwrap()))
 }
 
 #[tokio::test]
