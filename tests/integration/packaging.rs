@@ -184,10 +184,16 @@ impl StaticImage {
     fn build(engine: Engine) -> StaticImage {
         let (dir, text) = (test_dir(), shipped("Dockerfile.static"));
         let (_, last) = text.rsplit_once("\nFROM ").unwrap();
-        let last =
-            last.replace("--from=build /src/target/static/", "").replace("--from=build /etc/ssl/certs/", "");
+        let last = last.replace("--from=build /src/target/static/", "").replace("--from=build ", "");
         write_file(dir.path(), "Dockerfile", format!("FROM {last}"));
-        write_file(dir.path(), "ca-certificates.crt", "");
+        for path in [
+            "etc/ssl/certs/ca-certificates.crt",
+            "usr/share/doc/libc6/copyright",
+            "usr/share/common-licenses/LGPL-2.1",
+        ] {
+            std::fs::create_dir_all(dir.path().join(path).parent().unwrap()).unwrap();
+            write_file(dir.path(), path, "");
+        }
         std::fs::copy(&*STATIC_MCPP, dir.path().join("mcpp")).unwrap();
         let name = build_image(&engine, dir.path());
         engine.cli(["network", "create", "--internal", &name]);
