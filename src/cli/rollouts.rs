@@ -126,7 +126,7 @@ fn group_text(group: &Group) -> String {
     let (name, state) = (&group.status.name, &group.status.state);
     let published = group.balancer.ports.iter().find_map(|port| port.published.as_ref());
     let place = published.map(|(address, port)| match address.as_str() {
-        "" | "0.0.0.0" | "::" => format!(" on port {port}"),
+        "" | "0.0.0.0" | "::" => format!(" on port {port} of all addresses"),
         address => format!(" on port {port} of {address}"),
     });
     let replicas = match Vec::from_iter(state.with_role(Role::Live))[..] {

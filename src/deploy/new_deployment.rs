@@ -94,7 +94,14 @@ impl Deployer {
             is_present: described.is_some(),
             exposed_port: exposed.first().copied().filter(|_| exposed.len() == 1),
         };
-        request.to_plan(reference, &image, &EngineState::read(&self.client).await?, &self.host)
+        let mut plan =
+            request.to_plan(reference, &image, &EngineState::read(&self.client).await?, &self.host)?;
+        let is_open = plan.containers.iter().flat_map(|one| &one.ports).any(|port| port.address.is_empty());
+        if is_open && request.balancer_replaces.is_none() {
+            plan.notes
+                .push("the port is published on all addresses; --host 127.0.0.1 keeps it local".to_owned());
+        }
+        Ok(plan)
     }
 }
 

@@ -33,7 +33,11 @@ pub fn facts(container: &Value) -> Value {
 fn the_documents_lines_run_with_fastmcp_on_both_engines() {
     for engine in [docker(), podman()] {
         let site = Site::fastmcp(engine);
-        site.mcpp("deploy SITE --dry-run").output().assert_code(0);
+        for (address, is_open) in [("127.0.0.1", false), ("0.0.0.0", true)] {
+            let planned =
+                site.mcpp(&format!("deploy SITE --dry-run --host {address}")).output().assert_code(0);
+            assert_eq!(planned.stderr.contains("published on all addresses"), is_open, "{}", planned.stderr);
+        }
         assert!(
             site.containers().is_empty()
                 && !site.has_network()
