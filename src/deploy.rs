@@ -36,6 +36,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use tokio::sync::watch;
 
 use crate::platform::{Client, ClientError};
@@ -141,6 +142,26 @@ impl Deployer {
             biased;
             Ok(_) = stop.wait_for(|stop| *stop) => Err(DeployError::Interrupted),
             done = work => done,
+        }
+    }
+
+    /// Runs `work` with a deployer that also stops when `event` happens. `work` can then undo its changes.
+    pub async fn until<T>(
+        &self,
+        event: impl Future<Output = ()>,
+        work: impl AsyncFnOnce(&Deployer) -> T,
+    ) -> T {
+        let (sender, stop) = watch::channel(false);
+        let interrupt = async {
+            drop(self.interruptible(event.map(Ok)).await);
+            sender.send_replace(true);
+            std::future::pending().await
+        };
+        let deployer = Deployer { stop, ..self.clone() };
+        tokio::select! {
+            biased;
+            never = interrupt => never,
+            done = work(&deployer) => done,
         }
     }
 

@@ -313,6 +313,10 @@ fn a_monitor_repairs_a_group_until_it_is_stopped() {
     let session = Session::open(&site).unwrap();
     site.engine.cli(["kill", &balancer]);
     wait_until("the balancer", || session.call("who").is_ok());
+    let workers = "for p in /proc/[0-9]*; do [ $p != /proc/1 ] && grep -qsx haproxy $p/comm && kill -STOP ${p#/proc/}; done; :";
+    site.engine.cli(["exec", &balancer, "sh", "-c", workers]);
+    wait_until("the restart", || monitor.stdout_so_far().contains("-balancer, which does not answer"));
+    wait_until("the restarted balancer", || session.call("who").is_ok());
     drop(session);
 
     run(&site, "stop SITE");
@@ -335,6 +339,22 @@ fn a_rollback_does_not_wait_for_a_monitors_repair() {
     run(&site, "rollback SITE");
     assert_eq!((serving(&site), replicas(&site).len()), ("1×1".to_owned(), 1));
     assert!(monitor.stop().text().contains("replacing 1 removed replica"));
+}
+
+#[test]
+fn a_canary_is_judged_while_a_replacement_does_not_start() {
+    let site = Site::replicas(docker());
+    deploy(&site, "--instances 2 --env FAULT=later");
+    let victim = replicas(&site).pop().unwrap();
+    deploy(&site, "--canary 50% --env VERSION=2 --env FAULT=ship");
+    write_file(&site.home().join("mcp-data"), "hang", "");
+    site.engine.cli(["rm", "--force", &victim]);
+    let monitor = monitor(&site);
+    wait_until("the replacement", || replicas(&site).len() == 3);
+    sample(&site, 80, "ship");
+    wait_until("the alert", || monitor.stdout_so_far().contains("[canary_failing]"));
+    assert_eq!(serving(&site), "1×1");
+    monitor.stop();
 }
 
 #[test]

@@ -8,7 +8,9 @@ use crate::config::Interval;
 use crate::deploy::{DeployError, Deployer};
 use crate::event::Nanos;
 use crate::health::wording::count;
-use crate::platform::group::{Member, Role};
+use crate::platform::Deployment;
+use crate::platform::deployment::ContainerState;
+use crate::platform::group::{GroupStatus, Member, Role};
 
 /// How long a new replica may take to answer. No user waits for it, and the machine may be overloaded.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
@@ -66,6 +68,11 @@ impl Group {
         ))
     }
 
+    /// Whether the group has a canary that keeps its traffic.
+    pub fn canary_stays(&self, upkeep: &Upkeep) -> bool {
+        self.status.state.canary_share() > 0.0 && self.canary_failure(upkeep).is_none()
+    }
+
     pub(super) fn repairs(&self, upkeep: &Upkeep) -> Repairs {
         let (state, policy) = (&self.status.state, self.status.state.effective_policy());
         let instances =
@@ -119,7 +126,24 @@ impl Group {
 }
 
 impl Deployer {
-    /// Makes the changes that a group needs. Returns [`DeployError::Busy`] at once if another command has it.
+    /// Whether a balancer hangs: it runs, has not answered probes for its group's failover time, and does not answer on its
+    /// runtime API either. Hung replicas alone leave that API working.
+    pub async fn is_hung(&self, group: &str, balancer: &Deployment, silent_for: Duration) -> bool {
+        let Ok(state) = self.download_state(balancer).await else { return false };
+        balancer.state == ContainerState::Running
+            && state.effective_policy().failover_after.is_some_and(|timeout| silent_for >= timeout.0)
+            && GroupStatus::read(&self.client, group).await.is_err()
+    }
+
+    /// Restarts a balancer that [hangs](Deployer::is_hung). Sessions survive that.
+    pub async fn restart_balancer(&self, balancer: &Deployment) -> Result<(), DeployError> {
+        self.reporter.notice(&format!("restarting {}, which does not answer", balancer.name));
+        let restarted = self.client.restart(&balancer.id).await;
+        restarted.map_err(|error| DeployError::from_engine(&format!("restart {}", balancer.name), &error))
+    }
+
+    /// Makes the changes that a group needs. Returns [`DeployError::Busy`] at once if another command has it. The start of
+    /// new replicas ends at [`Deployer::stop`], and when another command takes the lock.
     pub async fn keep_up(&self, name: &str, upkeep: &Upkeep) -> Result<(), DeployError> {
         let Some((mut group, Some(lock))) = self.open_group(name).await? else { return Ok(()) };
         if let Some((member, why)) = group.canary_failure(upkeep) {
@@ -153,9 +177,13 @@ impl Deployer {
         }
         let options = RolloutOptions { timeout: READY_TIMEOUT, drain: None, force: false };
         // The version stays the same, so no tools are compared.
-        let yielding = Deployer { stop: lock.is_lost.clone(), ..self.clone() };
-        let launched = yielding
-            .roll_out(&rollout, Some(lock), options, async |_: &str, _| Ok(Default::default()))
+        let no_calls = async |_: &str, _| Ok(Default::default());
+        let mut is_lost = lock.is_lost.clone();
+        let must_yield = async { drop(is_lost.wait_for(|is_lost| *is_lost).await) };
+        let launched = self
+            .until(must_yield, async |deployer| {
+                deployer.roll_out(&rollout, Some(lock), options, no_calls).await
+            })
             .await?;
         launched.iter().for_each(|one| self.reporter.notice(&format!("{} is live", one.name)));
         Ok(())

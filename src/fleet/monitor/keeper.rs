@@ -1,6 +1,7 @@
 //! Keeps up the groups whose balancers a monitor watches, after each poll.
 //!
 //! * Each group has its own task, so a replica that starts slowly delays neither the polls nor another group.
+//! * A canary that turns out worse interrupts the start of a replica, because that can hold the group's lock for minutes.
 //! * A group whose containers are all stopped is left alone.
 //! * Changes use the same rollouts as the commands, with the verdicts of `health/canary.rs` and `health/scaling.rs`.
 
@@ -12,9 +13,8 @@ use tokio::time::Instant;
 
 use super::{MonitorEvent, MonitorReporter};
 use crate::deploy::group::{Group, Upkeep, find_balancer, has_running_replica};
-
 use crate::deploy::{DeployError, Deployer, Reporter, secrets};
-use crate::event::{Nanos, SECOND, unix_now};
+use crate::event::{Nanos, SECOND, nanos, unix_now};
 use crate::fleet::group_calls::CanaryWatch;
 use crate::health::EnginePoll;
 use crate::health::scaling::{Autoscaler, Load};
@@ -26,6 +26,9 @@ use crate::platform::status_collector::DeploymentStatus;
 /// The pause after chores that remain undone. It doubles up to [`MAX_BACKOFF`].
 const FIRST_BACKOFF: Duration = Duration::from_secs(10);
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
+
+/// How often a canary is judged during other chores.
+const CANARY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The time in which a call line reaches the log.
 const LOG_DELAY: Nanos = SECOND;
@@ -112,15 +115,24 @@ impl Keeper {
     ) -> Result<Vec<String>, DeployError> {
         let (all, mut upkeep) = (deployer.client.containers(false).await?, Upkeep::default());
         let Some(balancer) = find_balancer(name, &all) else { return Ok(Vec::new()) };
-        let chores = if balancer.has_processes() {
-            let polled = context.poll.statuses.iter().find(|one| one.deployment.id == balancer.id);
+        let polled = context.poll.statuses.iter().find(|one| one.deployment.id == balancer.id);
+        let is_hung = match polled.filter(|one| one.group.is_none()).and_then(silent_for) {
+            Some(time) => deployer.is_hung(name, balancer, time).await,
+            None => false,
+        };
+        let mut on_trial = None;
+        let chores = if is_hung {
+            vec![format!("restarting {}", balancer.name)]
+        } else if balancer.has_processes() {
             let group = match polled.and_then(|one| one.group.as_deref()) {
                 Some(status) => Group::assemble(status.clone(), &all),
                 None => deployer.find_group(name).await?,
             };
             let Some(group) = group else { return Ok(Vec::new()) };
             upkeep = self.assess(&group, polled, context).await;
-            group.chores(&upkeep, unix_now())
+            let chores = group.chores(&upkeep, unix_now());
+            on_trial = Some(group).filter(|group| group.canary_stays(&upkeep));
+            chores
         } else {
             Vec::from_iter(has_running_replica(name, &all).then(|| format!("starting {}", balancer.name)))
         };
@@ -133,7 +145,12 @@ impl Keeper {
             Some(last) => (last.pause * 2).min(MAX_BACKOFF),
             None => FIRST_BACKOFF,
         };
-        let result = deployer.keep_up(name, &upkeep).await;
+        let result = if is_hung {
+            deployer.restart_balancer(balancer).await
+        } else {
+            let verdict = self.await_worse_canary(on_trial.as_ref(), polled, context);
+            deployer.until(verdict, async |deployer| deployer.keep_up(name, &upkeep).await).await
+        };
         self.backoff = Some(Backoff { chores, ended: Instant::now(), pause });
         result.map(|()| Vec::new())
     }
@@ -148,17 +165,51 @@ impl Keeper {
         let load = Load::of(status, &context.poll.statuses, context.queries.get(&status.name).copied());
         let own = context.poll.statuses.iter().filter(|one| one.deployment.group() == Some(&status.name));
         let silent = own.filter_map(|one| {
-            let time = Duration::from_nanos((one.at - one.unresponsive_since?).max(0).unsigned_abs());
-            Some((one.deployment.slot().zip(one.deployment.revision())?, time))
+            Some((one.deployment.slot().zip(one.deployment.revision())?, silent_for(one)?))
         });
         let instances = self.autoscaler.step(load, status.state.instances, now);
-        let mut upkeep = Upkeep { instances, worse_canary: None, silent: silent.collect() };
-        if status.state.canary_share() > 0.0 {
-            match self.canary.update(&context.engine, group, Some(now - LOG_DELAY)).await {
-                Ok(revision) => upkeep.worse_canary = revision.zip(self.canary.trial.failure()),
-                Err(why) => tracing::warn!("cannot judge the canary of {}: {why}", status.name),
+        Upkeep {
+            instances,
+            silent: silent.collect(),
+            worse_canary: self.worse_canary(group, now, context).await,
+        }
+    }
+
+    /// The revision of a canary with traffic that is worse than the live version, and how. `now` is on the engine's clock.
+    async fn worse_canary(
+        &mut self,
+        group: &Group,
+        now: Nanos,
+        context: &PollContext,
+    ) -> Option<(u32, String)> {
+        if group.status.state.canary_share() == 0.0 {
+            return None;
+        }
+        let updated = self.canary.update(&context.engine, group, Some(now - LOG_DELAY)).await;
+        let revision = updated
+            .inspect_err(|why| tracing::warn!("cannot judge the canary of {}: {why}", group.status.name));
+        revision.ok()?.zip(self.canary.trial.failure())
+    }
+
+    /// Keeps judging the group's canary, and returns once it is worse. Without a group, it never returns.
+    async fn await_worse_canary(
+        &mut self,
+        group: Option<&Group>,
+        balancer: Option<&DeploymentStatus>,
+        context: &PollContext,
+    ) {
+        let Some(group) = group else { return std::future::pending().await };
+        let (polled_at, began) = (balancer.map_or_else(unix_now, |one| one.at), Instant::now());
+        loop {
+            tokio::time::sleep(CANARY_INTERVAL).await;
+            if self.worse_canary(group, polled_at + nanos(began.elapsed()), context).await.is_some() {
+                return;
             }
         }
-        upkeep
     }
+}
+
+/// How long a container has not answered probes.
+fn silent_for(status: &DeploymentStatus) -> Option<Duration> {
+    Some(Duration::from_nanos((status.at - status.unresponsive_since?).max(0).unsigned_abs()))
 }
