@@ -125,35 +125,40 @@ impl TextPart {
         };
         let pieces = PIECES.read().unwrap_or_else(PoisonError::into_inner);
         let newest = pieces.iter().rev().find(|(_, written)| written == setting);
-        newest.map(|(piece, _)| piece.clone()).ok_or_else(|| {
-            format!(
-                "its request used `{setting}`, which is no longer in the pipeline file; restore that setting to replay it"
-            )
-        })
+        newest.map(|(piece, _)| piece.clone()).ok_or_else(|| describe_missing(setting))
     }
+}
+
+/// The error for a stored request that refers to a piece which the pipeline file lacks.
+pub fn describe_missing(setting: &str) -> String {
+    format!(
+        "its request used `{setting}`, which is no longer in the pipeline file; restore that setting to replay it"
+    )
 }
 
 /// Splits a rendered template, replacing variable values with their references.
 pub fn to_parts(text: &str) -> Vec<TextPart> {
+    split(text).into_iter().map(|(part, _)| part).collect()
+}
+
+/// The parts of [`to_parts`], each with the text that it stands for.
+pub fn split(text: &str) -> Vec<(TextPart, &str)> {
     let pieces = PIECES.read().unwrap_or_else(PoisonError::into_inner);
-    let (mut parts, mut plain, mut rest) = (Vec::new(), String::new(), text);
+    let (mut parts, mut start, mut rest) = (Vec::new(), 0, text);
+    let plain = |text| (TextPart::Text(str::to_owned(text)), text);
     while let Some(letter) = rest.chars().next() {
         // The longest match, because one piece may contain another.
         let found = pieces.iter().filter(|(piece, _)| rest.starts_with(piece.as_str()));
         if let Some((piece, written)) = found.max_by_key(|(piece, _)| piece.len()) {
-            if !plain.is_empty() {
-                parts.push(TextPart::Text(std::mem::take(&mut plain)));
-            }
-            parts.push(TextPart::Setting { setting: written.clone() });
-            rest = &rest[piece.len()..];
+            let at = text.len() - rest.len();
+            parts.extend((start < at).then(|| plain(&text[start..at])));
+            parts.push((TextPart::Setting { setting: written.clone() }, &rest[..piece.len()]));
+            (start, rest) = (at + piece.len(), &rest[piece.len()..]);
         } else {
-            plain.push(letter);
             rest = &rest[letter.len_utf8()..];
         }
     }
-    if !plain.is_empty() {
-        parts.push(TextPart::Text(plain));
-    }
+    parts.extend((start < text.len()).then(|| plain(&text[start..])));
     parts
 }
 

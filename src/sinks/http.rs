@@ -459,7 +459,12 @@ impl NetworkSink for HttpSink {
     }
 
     fn build_body(&self, request: &Request) -> Result<RequestBody, String> {
-        let lines = || request.iter_frames().map(|frame| body::expand(&frame)).collect::<Result<Vec<_>, _>>();
+        let lines = || {
+            request
+                .iter_frames()
+                .map(|frame| body::expand(&frame, self.body.as_ref()))
+                .collect::<Result<Vec<_>, _>>()
+        };
         let body = match self.format {
             BodyFormat::Ndjson if request.iter_frames().all(|frame| frame.header.is_empty()) => {
                 request.frame_bytes()
@@ -469,7 +474,7 @@ impl NetworkSink for HttpSink {
                 let mut body = Vec::with_capacity(request.size() + 2);
                 for piece in request.iter_frames() {
                     body.push(if body.is_empty() { b'[' } else { b',' });
-                    body.extend_from_slice(body::expand(&piece)?.trim_ascii_end());
+                    body.extend_from_slice(body::expand(&piece, self.body.as_ref())?.trim_ascii_end());
                 }
                 body.push(b']');
                 RequestBody::from(body)

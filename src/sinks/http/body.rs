@@ -4,11 +4,13 @@
 //!   `{NAME:json}` stands for one JSON value instead.
 //! * Frames reach the spool and dead letters, so they contain `${NAME}` in place of a variable's value. The frame's
 //!   header lists these references as pairs of offsets; log text that looks like one is not replaced.
+//! * A reference gets its value from this body alone: in another pipeline, `${file:token}` is another file.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use crate::config::document::{Node, NodeValue};
-use crate::config::variables::{TextPart, to_parts};
+use crate::config::variables::{self, TextPart};
 use crate::config::{Diags, Settings};
 use crate::event::escape::{escape_into, unescape_into};
 use crate::event::{Event, Field, Schema, Value};
@@ -26,6 +28,8 @@ pub(super) struct BodyTemplate {
     pieces: Vec<BodyPiece>,
     /// Each string's template, with its node for error locations.
     templates: Vec<(Template, Node)>,
+    /// The value of each reference.
+    values: BTreeMap<String, String>,
 }
 
 #[derive(Debug)]
@@ -121,7 +125,12 @@ impl BodyTemplate {
         for piece in template.pieces() {
             match piece {
                 TemplatePiece::Text(text) => {
-                    self.pieces.extend(to_parts(text).into_iter().map(BodyPiece::Text))
+                    for (part, value) in variables::split(text) {
+                        if let TextPart::Setting { setting } = &part {
+                            self.values.insert(setting.clone(), value.to_owned());
+                        }
+                        self.pieces.push(BodyPiece::Text(part));
+                    }
                 }
                 TemplatePiece::Field(field) => self.pieces.push(BodyPiece::Field(field)),
             }
@@ -192,8 +201,11 @@ impl BodyTemplate {
     }
 }
 
-/// A frame's body with the current values of its variables.
-pub(super) fn expand<'a>(frame: &RequestFrame<'a>) -> Result<Cow<'a, [u8]>, String> {
+/// A frame's body with the values that its variables have in the sink's `template`.
+pub(super) fn expand<'a>(
+    frame: &RequestFrame<'a>,
+    template: Option<&BodyTemplate>,
+) -> Result<Cow<'a, [u8]>, String> {
     if frame.header.is_empty() {
         return Ok(Cow::Borrowed(frame.body));
     }
@@ -205,8 +217,9 @@ pub(super) fn expand<'a>(frame: &RequestFrame<'a>) -> Result<Cow<'a, [u8]>, Stri
         body.extend_from_slice(part(done, start)?);
         let mut setting = Vec::new();
         unescape_into(part(start, end)?, &mut setting);
-        let value =
-            TextPart::Setting { setting: String::from_utf8_lossy(&setting).into_owned() }.to_text()?;
+        let setting = String::from_utf8_lossy(&setting);
+        let value = template.and_then(|template| template.values.get(&*setting));
+        let value = value.ok_or_else(|| variables::describe_missing(&setting))?;
         escape_into(value.as_bytes(), &mut body);
         done = end;
     }
