@@ -22,6 +22,9 @@ pub const UNSET_LABEL: &str = "not in the environment";
 /// Largest file that `${file:…}` reads.
 const MAX_FILE_SIZE: u64 = 1 << 20;
 
+/// Limit for references in the defaults of references.
+const MAX_DEPTH: usize = 8;
+
 /// Shortest value that is masked inside longer text. Shorter ones would match everywhere.
 const MIN_MASKED_LEN: usize = 3;
 
@@ -139,7 +142,7 @@ impl Expander<'_> {
                 }
             }
             NodeValue::Text { text, offsets, .. } if text.contains("${") => {
-                let mut pieces = self.pieces(text, offsets);
+                let mut pieces = self.pieces(text, offsets, 0);
                 let end = offsets[text.len()];
                 if text.starts_with("${") && reference_end(text, 0) == Some(text.len()) {
                     self.secrets.ranges.push(node.range.clone());
@@ -186,7 +189,8 @@ impl Expander<'_> {
         self.secrets.values.sort_by_key(|(value, _)| std::cmp::Reverse(value.len()));
     }
 
-    fn pieces(&mut self, text: &str, offsets: &[usize]) -> Vec<TextPiece> {
+    /// `depth` is the number of defaults that enclose the text.
+    fn pieces(&mut self, text: &str, offsets: &[usize], depth: usize) -> Vec<TextPiece> {
         let literal = |range: Range<usize>| TextPiece {
             text: text[range.clone()].to_owned(),
             offsets: offsets[range].to_vec(),
@@ -216,6 +220,15 @@ impl Expander<'_> {
             };
             let location = offsets[start]..offsets[end];
             match resolve_reference(&text[start + 2..end - 1], self.dir, self.variables) {
+                Ok((default, false)) if default.contains("${") && depth == MAX_DEPTH => self.diags.error(
+                    location,
+                    format!("defaults are nested more than {MAX_DEPTH} levels deep"),
+                    "here",
+                    Some("use fewer variables".into()),
+                ),
+                Ok((default, false)) if default.contains("${") => {
+                    pieces.extend(self.pieces(&default, &offsets[end - 1 - default.len()..end], depth + 1));
+                }
                 Ok((value, is_given)) => pieces.push(TextPiece {
                     offsets: vec![location.start; value.len()],
                     text: value,
@@ -386,6 +399,8 @@ mod tests {
             ("headers: { a: '${V}' }", "k{deployment}y", "k{deployment}y", None),
             ("a: '${V:-mcp-{deployment}}'", "", "mcp-{deployment}", Some(4)),
             ("a: '${V:-{deployment}}-x'", "y", "y-x", None),
+            ("a: '${NONE:-a${V:?why}}-{x}'", "{y}", "a{y}-{x}", Some(5)),
+            ("a: '${V:-${NONE}}'", "y", "y", None),
             ("a: '${V:-{}-{x}'", "", "{-{x}", Some(0)),
         ] {
             let (found, values) = with_value(text, value);
@@ -430,6 +445,15 @@ mod tests {
             assert_eq!(diags.findings[0].message, message);
             assert_eq!(&text[diags.findings[0].range.clone()], &text[3..]);
         }
+    }
+
+    #[test]
+    fn a_reference_in_a_default_is_checked_where_it_stands() {
+        let text = "a: ${NONE:-x${OTHER}}";
+        let (_, _, diags) = run(text);
+        assert_eq!(&text[diags.findings[0].range.clone()], "${OTHER}");
+        let (_, _, diags) = run(&format!("a: {}x{}", "${NONE:-".repeat(10_000), "}".repeat(10_000)));
+        assert_eq!(diags.findings[0].message, "defaults are nested more than 8 levels deep");
     }
 
     #[test]
