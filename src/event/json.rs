@@ -1,8 +1,22 @@
 //! JSON members as field [`Value`]s.
 
+use std::borrow::Cow;
+
 use super::value::Value;
+use crate::lexer::escape::unescape_into;
 pub use crate::lexer::json::*;
 use crate::lexer::short_text::is_utf8;
+
+/// A member's key without its escapes. Python escapes every letter outside ASCII, and PHP every slash.
+pub fn key_of(object: &[u8], m: JsonMember) -> Cow<'_, [u8]> {
+    let key = &object[m.key.0..m.key.1];
+    if !key.contains(&b'\\') {
+        return key.into();
+    }
+    let mut plain = Vec::new();
+    unescape_into(key, &mut plain);
+    plain.into()
+}
 
 /// Looks up a dotted path (`user.id`) in an object's text.
 ///
@@ -11,7 +25,7 @@ pub fn get_path<'a>(object: &'a [u8], path: &[u8]) -> Value<'a> {
     let mut exact = None;
     let mut deeper = Value::Missing;
     members(object, |m| {
-        let key = &object[m.key.0..m.key.1];
+        let key = &*key_of(object, m);
         if key == path {
             exact = Some(m);
         } else if m.kind == JsonType::Object

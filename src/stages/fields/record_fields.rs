@@ -65,7 +65,7 @@ fn find_nested(batch: &Batch, object: Span, path: &[u8]) -> Option<Cell> {
     let text = batch.text.stored(object);
     let (mut exact, mut deeper) = (None, None);
     json::members(text, |m| {
-        let key = &text[m.key.0..m.key.1];
+        let key = &*json::key_of(text, m);
         if key == path {
             exact = Some(m);
         } else if m.kind == json::JsonType::Object && leads_into(path, key) {
@@ -179,7 +179,7 @@ pub fn write_without(object: &[u8], path: &[u8], out: &mut Vec<u8>) -> bool {
     let (mut removed, mut first) = (false, true);
     out.push(b'{');
     json::members(object, |m| {
-        let key = &object[m.key.0..m.key.1];
+        let key = &*json::key_of(object, m);
         if key == path {
             removed = true;
             return;
@@ -189,7 +189,7 @@ pub fn write_without(object: &[u8], path: &[u8], out: &mut Vec<u8>) -> bool {
         }
         first = false;
         out.push(b'"');
-        out.extend_from_slice(key);
+        out.extend_from_slice(&object[m.key.0..m.key.1]);
         out.extend_from_slice(b"\":");
         let value = &object[m.value.0..m.value.1];
         let mark = out.len();
