@@ -124,7 +124,13 @@ impl DefaultZone {
     /// The zone that `TZ` or else the system names. A `TZ` with rules of its own gives its current offset.
     fn local() -> DefaultZone {
         let name = std::env::var("TZ").ok().or_else(|| iana_time_zone::get_timezone().ok());
-        match name.and_then(|name| name.trim_start_matches(':').parse().ok()) {
+        // `TZ` may be the path of a zone's file, or of the system's.
+        let from_path = |path: &str| path.rsplit_once("zoneinfo/")?.1.parse().ok();
+        let zone = name.as_deref().map(|name| name.trim_start_matches(':')).and_then(|name| match name {
+            "/etc/localtime" => iana_time_zone::get_timezone().ok()?.parse().ok(),
+            name => name.parse().ok().or_else(|| from_path(name)),
+        });
+        match zone {
             Some(zone) => DefaultZone::Named(zone),
             None => DefaultZone::Fixed(super::time::local_offset()),
         }

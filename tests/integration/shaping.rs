@@ -224,6 +224,43 @@ fn a_body_is_escaped_and_its_variables_stay_off_the_disk() {
 }
 
 #[test]
+fn pipelines_in_one_process_send_their_own_secrets() {
+    let (web, dir) = (MockServer::start(|_| HttpReply::status(200)), test_dir());
+    for name in ["a", "b"] {
+        let home = dir.path().join(name);
+        std::fs::create_dir(&home).unwrap();
+        write_file(&home, "token", format!("secret-of-{name}"));
+        write_file(&home, "in.log", format!("{name}\n"));
+        let sink =
+            format!("{{ http: {{ url: '{}', body: ['{{message}}', '${{file:token}}'] }} }}", web.url());
+        write_file(&home, &format!("{name}.yaml"), format!("{SOURCE}\nsinks: {{ out: {sink} }}"));
+    }
+    let run = mcpp(["run", "a/a.yaml", "b/b.yaml", "--once", "--data-dir", "data"]);
+    run.current_dir(dir.path()).output().assert_code(0);
+    let mut bodies: Vec<Vec<String>> =
+        web.requests().iter().map(|request| serde_json::from_slice(&request.body).unwrap()).collect();
+    bodies.sort();
+    assert_eq!(bodies, [["a", "secret-of-a"], ["b", "secret-of-b"]]);
+}
+
+#[test]
+fn nested_keys_match_whether_or_not_they_are_escaped() {
+    let plain = r#"{"msg":"m","user":{"prénom":"Zoé","a/b":{"c":1},"ü":2}}"#;
+    let escaped = r#"{"msg":"m","user":{"pr\u00e9nom":"Zo\u00e9","a\/b":{"c":1},"\u00fc":2}}"#;
+    for (stage, key, expected) in [
+        ("drop: [user.prénom, user.a/b.c]", "user", json!({ "a/b": {}, "ü": 2 })),
+        (r#"set: { user.prénom: '"*"' }"#, "user", json!({ "prénom": "*", "a/b": { "c": 1 }, "ü": 2 })),
+        ("keep: user.prénom", "user.prénom", json!("Zoé")),
+        ("rename: { user.a/b.c: n }", "n", json!(1)),
+        (r#"set: { n: 'user["ü"] + `user.a/b.c`' }"#, "n", json!(3)),
+        (r#"filter: '`user.prénom` == "Zoé"'"#, "message", json!("m")),
+    ] {
+        let events = shape(&format!("{plain}\n{escaped}"), &format!("- {stage}"));
+        assert_eq!(column(&events, key), json!([expected, expected]), "{stage}");
+    }
+}
+
+#[test]
 fn a_start_pattern_matches_container_text_with_or_without_escapes() {
     let line =
         |text| format!("{{\"log\":\"{text}\\n\",\"stream\":\"stdout\",\"time\":\"2020-01-02T03:04:05Z\"}}\n");
@@ -286,6 +323,18 @@ fn a_zone_name_in_a_time_is_read() {
         .map(|zone| json!({ "at": format!("2026-06-01 12:00 {zone}") }).to_string());
     let events = shape(&zones.join("\n"), r#"- set: { hour: 'format_time(time(at, "%F %R %Z"), "%H")' }"#);
     assert_eq!(column(&events, "hour"), json!(["10", "12", "09", "16", null]));
+}
+
+#[test]
+fn the_local_zone_keeps_its_daylight_saving_time_if_it_is_a_path() {
+    let dir = test_dir();
+    write_file(dir.path(), "in.log", "2026-01-27 10:00:00 INFO a\n2026-07-27 10:00:00 INFO b\n");
+    let pipeline = format!(
+        "{SOURCE}\nstages: [parse: {{ timezone: Local }}]\nsinks: {{ out: {{ console: {{ format: json }} }} }}"
+    );
+    let run = run(dir.path(), &pipeline).args(["--once"]).env("TZ", ":/usr/share/zoneinfo/Europe/Berlin");
+    let expected = json!(["2026-01-27T09:00:00.000000000Z", "2026-07-27T08:00:00.000000000Z"]);
+    assert_eq!(column(&run.output().json(), "timestamp"), expected);
 }
 
 #[test]
