@@ -131,7 +131,11 @@ impl PathPatterns {
     ) -> Option<PathPatterns> {
         let mut good = true;
         let mut absolute = |key: &str, at: usize, text: &String| {
-            let path = settings.dir.join(text);
+            let mut path = settings.dir.join(text);
+            // A final `**` alone would match only directories.
+            if path.ends_with("**") {
+                path.push("*");
+            }
             let full = std::path::absolute(&path).unwrap_or(path);
             let pattern = Pattern::new(&full.to_string_lossy());
             if let Err(error) = &pattern

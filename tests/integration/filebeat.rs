@@ -496,6 +496,27 @@ fn time_layouts_are_read_as_go_reads_them() {
 }
 
 #[test]
+fn a_final_double_star_reads_the_files_at_every_depth() {
+    let dir = test_dir();
+    std::fs::create_dir_all(dir.path().join("logs/a/b")).unwrap();
+    write_file(dir.path(), "logs/top", "line\n");
+    write_file(dir.path(), "logs/a/b/deep", "line\n");
+    assert_eq!(events_in(&dir, "paths: ['logs/**']"), json!([{ "message": "line" }, { "message": "line" }]));
+}
+
+#[test]
+fn decoded_tags_replace_the_configured_ones_only_on_request() {
+    for (overwrites, expected) in [(false, "ours"), (true, "theirs")] {
+        let decode = format!("{{ fields: [message], target: '', overwrite_keys: {overwrites} }}");
+        let options = format!("tags: [ours], processors: [decode_json_fields: {decode}]");
+        let events = events(&options, "{\"tags\":[\"theirs\"]}\n{}\ntext\n");
+        assert_eq!(events[0]["tags"], json!([expected]));
+        assert_eq!(events[1], json!({ "message": "{}", "tags": ["ours"] }));
+        assert_eq!(events[2], json!({ "message": "text", "tags": ["ours"] }));
+    }
+}
+
+#[test]
 fn old_files_are_ignored_until_they_grow() {
     let dir = setup("filebeat.inputs: [{ paths: ['*.log*'], ignore_older: 24h }]\noutput.console:", "new\n");
     for name in ["old.log", "app.log.1"] {

@@ -205,6 +205,10 @@ impl<'a> LineOptions<'a> {
         ];
         out.push("parse", map(settings));
         let Some(options) = options else { return };
+        if let Some(timeout) = options.get("timeout") {
+            timeout.mark_read();
+            timeout.note("a multiline record ends after a pause of about a second, whatever `timeout` says");
+        }
         if let Some(limit) = options.int_at("max_lines").filter(|limit| *limit > 0) {
             let (lines, mut long) = (r#"split(message, "\n")"#, out.branch());
             long.set([

@@ -11,6 +11,9 @@ use super::tree::{list, map, quote, text};
 /// A larger JSON object stays text: a record holds at most 65,535 fields, and later stages need room for theirs.
 const MAX_MEMBERS: usize = 60_000;
 
+/// The field that holds `tags` while JSON is decoded.
+const CONFIGURED_TAGS: &str = "configured_tags";
+
 #[derive(Default)]
 pub(super) struct StageList {
     pub stages: Vec<Node>,
@@ -139,7 +142,15 @@ impl StageList {
             "message" => valid.fields.add(DECODED_MESSAGE),
             _ => valid.fields.add(target),
         };
+        // Tags select routes, so a line's own must not displace the configured ones.
+        let keeps_tags = target.is_empty() && !overwrites && self.fields.names.contains("tags");
+        if keeps_tags {
+            valid.push("rename", map([("record.tags", text(CONFIGURED_TAGS))]));
+        }
         valid.push("parse", map([("field", text(&source)), ("format", text("json")), ("into", text(into))]));
+        if keeps_tags {
+            valid.push("rename", map([(format!("record.{CONFIGURED_TAGS}"), text("tags"))]));
+        }
         if consumes || target == "message" {
             valid.clear_message();
         }
