@@ -7,6 +7,7 @@ use crate::config::{Diags, Settings};
 use crate::event::field::RECORD_PREFIX;
 use crate::event::{Batch, Cell, Field, FieldDemand, NO_TIME, RowFlags, Schema};
 use crate::expr::field_refs::{self, FieldNames};
+use crate::stages::fields::line_watch::LineWatch;
 use crate::stages::fields::{labels, record_fields};
 
 use super::{Map, Stage, StageKind};
@@ -20,7 +21,8 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// The fields to remove, for example `drop: [request_id, user.email]`. A dotted name also matches a nested field.
-/// `message` cannot be removed, and some sinks always write a time.
+/// `message` cannot be removed, and some sinks always write a time. A key that `parse` has read as the time or level is
+/// already absent from the output; to remove its value, name `timestamp` or `level`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct DropSettings(FieldNames);
 
@@ -41,7 +43,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         }
     }
     let fields = names.as_slice().iter().map(|name| (Field::named(name), name.clone())).collect();
-    Some(Stage::Map(Box::new(Drop { names, fields })))
+    Some(Stage::Map(Box::new(Drop { names, fields, watch: LineWatch::new(KIND.name) })))
 }
 
 /// Returns the reason why a field cannot be removed or renamed, if any.
@@ -57,6 +59,7 @@ pub(super) fn protection_reason(name: &str) -> Option<&'static str> {
 struct Drop {
     names: FieldNames,
     fields: Vec<(Field, String)>,
+    watch: LineWatch,
 }
 
 impl Map for Drop {
@@ -93,6 +96,7 @@ impl Map for Drop {
                 if is_logger {
                     batch.set(row, Field::LOGGER, Cell::Missing);
                 } else if batch.rows[row].fields_len > 0 {
+                    self.watch.observe(batch, row, name);
                     record_fields::remove(batch, row, name);
                 }
             }

@@ -6,5 +6,6 @@ pub mod key_aliases;
 pub mod key_limit;
 pub mod keyed_state;
 pub mod labels;
+pub mod line_watch;
 pub mod miss_watch;
 pub mod record_fields;

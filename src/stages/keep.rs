@@ -7,6 +7,7 @@ use crate::config::{Diags, Settings};
 use crate::event::{Batch, Column, Field, FieldDemand, FieldType, Presence, RecordField, Schema};
 use crate::expr::field_refs::{self, FieldNames};
 use crate::stages::fields::labels;
+use crate::stages::fields::line_watch::LineWatch;
 use crate::stages::fields::record_fields::{self, RecordFieldRef};
 
 use super::drop::clear;
@@ -30,7 +31,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let named = names.as_slice().iter().map(|name| Field::named(name));
     // An alias such as `severity` also keeps the field that it is parsed into.
     let fields = named.flat_map(|field| std::iter::once(field).chain(field.alias_target())).collect();
-    Some(Stage::Map(Box::new(Keep { names, fields })))
+    Some(Stage::Map(Box::new(Keep { names, fields, watch: LineWatch::new(KIND.name) })))
 }
 
 const ALWAYS: [Field; 6] =
@@ -39,6 +40,7 @@ const ALWAYS: [Field; 6] =
 struct Keep {
     names: FieldNames,
     fields: Vec<Field>,
+    watch: LineWatch,
 }
 
 impl Keep {
@@ -135,9 +137,18 @@ impl Keep {
                 _ => {}
             }
         }
-        record_fields::retain(batch, row, |batch, pair| {
-            names.iter().any(|name| record_fields::has_key(batch, pair, name))
-        });
+        let is_listed =
+            |batch: &Batch, pair| names.iter().any(|name| record_fields::has_key(batch, pair, name));
+        if self.watch.applies(batch, row)
+            && let Some(pair) = record_fields::range(batch, row).find(|pair| !is_listed(batch, *pair))
+        {
+            self.watch.observe(
+                batch,
+                row,
+                &String::from_utf8_lossy(batch.text.stored(batch.pairs[pair].key)),
+            );
+        }
+        record_fields::retain(batch, row, is_listed);
         for (key, value) in inside {
             record_fields::push(batch, row, RecordField { key, value });
         }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use super::fields::field_writer::{FieldWriter, read_only_reason};
+use super::fields::line_watch::LineWatch;
 use super::fields::miss_watch::MissWatch;
 use super::fields::record_fields;
 use super::{Map, Stage, StageKind};
@@ -108,6 +109,8 @@ struct Assignment {
     is_update: bool,
     /// Set if the expression only names a field, which may be text without its quotes: `env: production`.
     copied: Option<MissWatch>,
+    /// Watches results that are text, because those may be masks.
+    masked: LineWatch,
     /// Set once a type miss was logged.
     warned: OnceLock<()>,
 }
@@ -121,7 +124,14 @@ impl Assignment {
             let warning = format!("`set` has no value for `{name}`: no event so far has a field `{word}`; write '\"{word}\"' for the text");
             MissWatch::new(copied, warning)
         });
-        Assignment { field, value, is_update: demand.reads(field), copied, warned: OnceLock::new() }
+        Assignment {
+            field,
+            value,
+            is_update: demand.reads(field),
+            copied,
+            masked: LineWatch::new(KIND.name),
+            warned: OnceLock::new(),
+        }
     }
 
     /// Writes an update to where the name was read from, so that the old value does not remain under another name.
@@ -223,7 +233,11 @@ impl Map for Set {
                 }
                 for (assignment, writer) in self.0.iter().zip(&writers) {
                     let misses = batch.counts.type_misses;
-                    match assignment.compute(batch, row, scratch, text) {
+                    let result = assignment.compute(batch, row, scratch, text);
+                    if matches!(result, Some(Cell::Text(_))) && assignment.masked.applies(batch, row) && assignment.field.known().is_none() {
+                        assignment.masked.observe(batch, row, assignment.field.name());
+                    }
+                    match result {
                         Some(cell) if assignment.is_update => assignment.update(writer, batch, row, cell),
                         Some(cell) => writer.write(batch, row, cell),
                         None => {}

@@ -139,3 +139,44 @@ fn run_warns_about_values_that_are_left_out() {
         });
     }
 }
+
+/// Runs a stage on one line, with `API_TOKEN` set, and returns the warnings.
+fn warnings(line: &str, stages: &str) -> String {
+    let dir = test_dir();
+    write_file(dir.path(), "in.log", format!("{line}\n"));
+    let sinks = "sinks: { out: { file: { path: out } } }";
+    write_file(
+        dir.path(),
+        "p.yaml",
+        format!("sources: {{ {FILE} }}\nstages: [ parse: auto, {stages} ]\n{sinks}"),
+    );
+    let run = mcpp(["run", "--once", "p.yaml"]).current_dir(dir.path()).env("API_TOKEN", "hunter2hunter2");
+    run.output().assert_code(0).stderr
+}
+
+#[test]
+fn run_warns_about_a_removed_value_that_stays_in_the_message() {
+    let wrapped =
+        r#"{"log":"{\"card\":\"4111\",\"a\":1}\n","stream":"stdout","time":"2026-01-27T10:00:00Z"}"#;
+    for stage in ["drop: card", "keep: a", r#"set: { card: '"*"' }"#] {
+        for line in [r#"{"card":"4111","a":1}"#, "level=info card=4111 a=1", wrapped] {
+            let stages = [stage, &format!(r#"set: {{ message: '"-"' }}, {stage}"#)];
+            assert_warns("leaves `card` in `message`", stages, |stages| warnings(line, stages));
+        }
+        assert!(!warnings(r#"{"msg":"m","card":"4111","a":1}"#, stage).contains("leaves"));
+    }
+}
+
+#[test]
+fn run_warns_about_a_zone_for_a_time_that_is_already_read() {
+    let line = r#"{"msg":"m","time":"2026-01-27 10:00:00","at":"2026-01-27 10:00:00"}"#;
+    assert_warns("set `timezone` in `parse`", ["time", "at"], |field| {
+        warnings(line, &format!(r#"set: {{ timestamp: 'time({field}, "%F %T", "Europe/Berlin")' }}"#))
+    });
+}
+
+#[test]
+fn a_warning_about_a_missing_field_hides_a_variables_value() {
+    let text = warnings(r#"{"msg":"m"}"#, "set: { key: '${API_TOKEN}' }");
+    assert!(text.contains("has no value for `key`") && !text.contains("hunter2"), "{text}");
+}

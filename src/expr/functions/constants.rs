@@ -41,6 +41,8 @@ pub(crate) struct CompiledArguments {
     pub(super) unit: Option<i64>,
     pub(super) time_format: Option<Vec<Item<'static>>>,
     pub(super) zone: Option<DefaultZone>,
+    /// Set once a zone without effect was logged.
+    pub(super) warned: std::sync::OnceLock<()>,
     pub(super) networks: Vec<IpNet>,
 }
 

@@ -16,6 +16,11 @@ const DAY: Nanos = 86_400 * SECOND;
 
 pub(super) fn parse<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
     if let time @ Value::Time(_) = call.values[0] {
+        if call.compiled.zone.is_some() && call.compiled.warned.set(()).is_ok() {
+            tracing::warn!(
+                "`time` ignores its zone for a value that `parse` has already read as a time; set `timezone` in `parse`"
+            );
+        }
         return Some(time);
     }
     if let Some(unit) = call.compiled.unit {

@@ -5,6 +5,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crate::config::secret_masking;
 use crate::event::{Batch, Field};
 
 /// A field that this many events lack, before any has it, is probably a mistake.
@@ -19,9 +20,9 @@ pub struct MissWatch {
 }
 
 impl MissWatch {
-    /// Watches for `field`.
+    /// Watches for `field`. Its name may be a variable's value, so the warning is masked.
     pub fn new(field: Field, warning: String) -> MissWatch {
-        MissWatch { field, warning, misses: AtomicUsize::new(0) }
+        MissWatch { field, warning: secret_masking::mask(&warning), misses: AtomicUsize::new(0) }
     }
 
     /// Looks at the events of a batch.
