@@ -14,7 +14,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::spec::elements;
+use super::spec::{MountSource, elements};
 use super::{DeployError, Deployer, random_suffix};
 use crate::checkpoint::data_dir::create_private_dir;
 use crate::platform::ClientError;
@@ -286,8 +286,15 @@ impl Undo {
                     client.remove_volume(name).await?;
                 }
             }
-            // A directory with files stays.
-            Undo::RemoveEmptyDirectory { path } => drop(fs::remove_dir(path)),
+            // A directory with files stays, and so does one that another command's container has mounted meanwhile.
+            Undo::RemoveEmptyDirectory { path } => {
+                let (all, own) =
+                    (describe("containers", "json", "?all=1").await?, MountSource::Path(path.clone()));
+                let mounts = elements(&all).iter().flat_map(|one| elements(&one["Mounts"]));
+                if mounts.filter_map(MountSource::from_engine).all(|mount| mount != own) {
+                    drop(fs::remove_dir(path));
+                }
+            }
             Undo::RemoveTemporary { path } => {
                 let is_directory = path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir());
                 check_file(

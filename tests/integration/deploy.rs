@@ -117,6 +117,16 @@ fn ctrl_c_undoes_a_deployment() {
 }
 
 #[test]
+fn undoing_keeps_the_directories_that_another_deployment_has_mounted() {
+    let site = Site::guarded(docker());
+    let stuck = site.mcpp("deploy SITE --name SITE-a --env FAULT=silent --timeout 1h").start();
+    wait_until("its container", || site.containers().values().any(|one| one["State"]["Running"] == true));
+    site.mcpp("deploy SITE --name SITE-b").output().assert_code(0);
+    stuck.stop();
+    assert_eq!(site.shell("echo kept >/data/file && cat /data/file"), "kept");
+}
+
+#[test]
 fn the_next_command_undoes_a_killed_deployment() {
     require_failpoints();
     let site = Site::guarded(docker());
