@@ -24,8 +24,8 @@ const STARS: &str = "***";
 const SCHEMES: [&str; 2] = ["Bearer ", "Basic "];
 
 /// Substrings that mark a header or parameter name as a credential.
-const CREDENTIALS: [&str; 9] =
-    ["auth", "cookie", "credential", "key", "pass", "secret", "session", "signature", "token"];
+const CREDENTIALS: [&str; 10] =
+    ["_pwd", "auth", "cookie", "credential", "key", "pass", "secret", "session", "signature", "token"];
 
 static VALUES: RwLock<Vec<String>> = RwLock::new(Vec::new());
 

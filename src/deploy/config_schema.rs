@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use boon::{Compiler, Draft, ErrorKind, InstanceToken, Schemas, SchemeUrlLoader, ValidationError};
 use serde_json::Value;
 
+use super::spec::texts;
 use super::template::{Property, Template};
 
 const LOCATION: &str = "file:///config_schema";
@@ -33,7 +34,12 @@ pub(super) fn validate(template: &Template, variables: &BTreeMap<String, String>
     let values = template.properties().filter_map(|(name, property)| {
         Some((name.to_owned(), to_typed(variables.get(&property.variable(name))?, property)))
     });
-    let instance = Value::Object(values.collect());
+    // `required` may name a setting that has no property.
+    let undeclared = texts(&template.schema["required"]).into_iter().filter_map(|name| {
+        let value = variables.get(&name).or_else(|| variables.get(&name.to_uppercase()))?;
+        template.properties().all(|(declared, _)| declared != name).then(|| (name, value.as_str().into()))
+    });
+    let instance = Value::Object(values.chain(undeclared).collect());
     let Err(error) = schemas.validate(&instance, schema) else { return Vec::new() };
     describe(&error)
         .into_iter()
@@ -72,6 +78,13 @@ fn to_typed(text: &str, property: &Property) -> Value {
         }
         Some(object @ Value::Object(_)) if property.has_type("object") => object,
         Some(choice) if property.choices.contains(&choice) && !choice.is_string() => choice,
+        // Objects have commas of their own.
+        _ if property.has_type("array")
+            && text.starts_with('{')
+            && let Ok(objects) = serde_json::from_str(&format!("[{text}]")) =>
+        {
+            objects
+        }
         _ if property.has_type("array") => {
             let item = Property { types: property.items["type"].clone(), ..Property::default() };
             text.split(property.separator())

@@ -11,6 +11,7 @@ use super::config_schema::{self, parse_bool};
 use super::secrets;
 use super::template::{Property, Template, to_variable_text};
 use crate::config::diagnostic::Severity;
+use crate::config::document::{Node, NodeValue};
 use crate::config::source_files::read_text;
 use crate::config::{Diags, document, suggest};
 
@@ -33,13 +34,21 @@ const FILE_PATHS: [(&str, &[&str]); 8] = [
 #[derive(Clone, Default)]
 pub struct ConfigValues {
     /// The contents of `--config-file`.
-    pub file: Value,
+    pub file: ConfigFile,
     /// `--config`
     pub config: Vec<(String, String)>,
     /// `--env`
     pub env: Vec<(String, String)>,
     /// `--override`
     pub overrides: Vec<(String, String)>,
+}
+
+/// The settings in a configuration file.
+#[derive(Clone, Default)]
+pub struct ConfigFile {
+    pub(super) typed: Value,
+    /// The same with each number as the text that the file has: a token may be `0012`, and a version `1.10`.
+    pub(super) written: Value,
 }
 
 /// What a container receives.
@@ -55,7 +64,7 @@ pub(super) struct Configuration {
 }
 
 /// Reads a configuration file in JSON or YAML. The error quotes none of its values.
-pub fn read_file(path: &Path) -> Result<Value, String> {
+pub fn read_file(path: &Path) -> Result<ConfigFile, String> {
     let (name, mut diags) = (path.display(), Diags::default());
     let no_settings = || format!("{name} has no settings; write one `name: value` per line");
     let text = std::fs::File::open(path)
@@ -64,13 +73,28 @@ pub fn read_file(path: &Path) -> Result<Value, String> {
     if text.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#')) {
         return Err(no_settings());
     }
-    let root = document::parse(&text, 0, &mut diags).map(|root| root.to_json());
+    let root = document::parse(&text, 0, &mut diags);
     if let Some(error) = diags.findings.iter().find(|finding| finding.severity == Severity::Error) {
         let line = text.bytes().take(error.range.start).filter(|byte| *byte == b'\n').count() + 1;
         let help = error.help.as_ref().map(|help| format!("; {help}")).unwrap_or_default();
         return Err(format!("{name}:{line}: {}{help}", error.message));
     }
-    root.filter(Value::is_object).ok_or_else(no_settings)
+    let root = root.filter(|root| matches!(root.value, NodeValue::Map(_))).ok_or_else(no_settings)?;
+    Ok(ConfigFile { typed: root.to_json(), written: as_written(&root, &text) })
+}
+
+fn as_written(node: &Node, text: &str) -> Value {
+    match (&node.value, text.get(node.range.clone())) {
+        // An alias has the location of its `*name`.
+        (NodeValue::Int(_) | NodeValue::Float(_), Some(written)) if !written.starts_with('*') => {
+            written.into()
+        }
+        (NodeValue::List(items), _) => items.iter().map(|item| as_written(item, text)).collect(),
+        (NodeValue::Map(entries), _) => {
+            entries.iter().map(|(key, _, value)| (key.as_str(), as_written(value, text))).collect()
+        }
+        _ => node.to_json(),
+    }
 }
 
 fn default_text(property: &Property) -> Option<String> {
@@ -112,7 +136,7 @@ impl Configuration {
         all
     }
 
-    fn add_file(&mut self, template: &Template, file: &Value) {
+    fn add_file(&mut self, template: &Template, files: &ConfigFile) {
         let mut used = Vec::new();
         for (name, property) in template.properties() {
             let mut words = name.split('_');
@@ -141,16 +165,23 @@ impl Configuration {
                     .iter()
                     .flat_map(|name| ["config", "settings", "options"].map(|top| format!("{top}.{name}"))),
             );
+            let is_text = property.has_type("string") || property.items["type"] == "string";
+            let file = if is_text { &files.written } else { &files.typed };
             let find = |path: &str| {
                 file.get(path).or_else(|| path.split('.').try_fold(file, |value, key| value.get(key)))
             };
             if let Some(value) = paths.iter().filter_map(|path| find(path)).find(|value| !value.is_null()) {
                 self.variables.insert(property.variable(name), to_variable_text(value, property.separator()));
+            } else if let Some(path) = paths.iter().find(|path| find(path).is_some()) {
+                self.notes.push(format!(
+                    "`{path}` has no value in the file; quote a value that begins with `&` or `#`"
+                ));
             }
             used.extend(paths);
         }
-        let mut pending =
-            Vec::from_iter(file.as_object().into_iter().flatten().map(|(key, value)| (key.clone(), value)));
+        let mut pending = Vec::from_iter(
+            files.typed.as_object().into_iter().flatten().map(|(key, value)| (key.clone(), value)),
+        );
         while let Some((path, value)) = pending.pop() {
             match value.as_object() {
                 _ if used.contains(&path) => {}
@@ -192,7 +223,12 @@ impl Configuration {
 
     fn find_secrets(&mut self, template: &Template) {
         for (variable, value) in &self.variables {
-            let is_secret = match template.properties().find(|(name, one)| one.variable(name) == *variable) {
+            let overridden = variable.strip_prefix("OVERRIDE_");
+            let property = template.properties().find(|(name, one)| {
+                one.variable(name) == *variable
+                    || overridden.is_some_and(|key| key == *name || key == one.variable(name))
+            });
+            let is_secret = match property {
                 Some((_, one)) if one.volume_mount => false,
                 Some((_, one)) if one.sensitive => true,
                 Some((_, one)) if !one.choices.is_empty() || one.has_type("boolean") => false,
@@ -201,6 +237,10 @@ impl Configuration {
             };
             if is_secret {
                 secrets::register(value);
+                // The container gets these parts separately.
+                if let Some((_, one)) = property.filter(|(_, one)| one.command_arg || one.has_type("array")) {
+                    one.words(value).for_each(secrets::register);
+                }
                 self.secret_variables.insert(variable.clone());
             }
         }
@@ -214,10 +254,7 @@ impl Configuration {
         else {
             return;
         };
-        let is_separator =
-            |c: char| c.is_whitespace() || property.has_type("array") && property.separator().contains(c);
-        let mut words: Vec<String> =
-            value.split(is_separator).filter(|word| !word.is_empty()).map(str::to_owned).collect();
+        let mut words: Vec<String> = property.words(value).map(str::to_owned).collect();
         for word in words.iter_mut().filter(|_| property.volume_mount) {
             let (host, inside) = match word.split_once(':') {
                 Some((host, inside)) => (to_absolute(host), inside.to_owned()),

@@ -9,6 +9,7 @@ use super::image::{self, Pull, check_reference, split_reference, with_tag};
 use super::limits::{RecordedUsage, format_cpus};
 use super::manifest::NetworkSpec;
 use super::plan::Plan;
+use super::secrets;
 use super::spec::{
     ContainerSpec, ImageSpec, Limits, MountSource, MountSpec, NetworkAttachment, PortSpec, Readiness,
     elements, object, platform_labels, text,
@@ -205,13 +206,26 @@ impl DeployRequest {
                 plan.notes.push(format!("{busy}, so a free one is published"));
             }
         }
-        let fixed = [
-            ("MCP_HOST", "0.0.0.0"),
-            ("MCP_TRANSPORT", transport),
-            ("MCP_PORT", &ports[0].container_port.to_string()),
-        ];
-        variables.extend(fixed.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        for (name, value, flag) in [
+            ("MCP_HOST", "0.0.0.0", "--host"),
+            ("MCP_TRANSPORT", transport, "--transport"),
+            ("MCP_PORT", &ports[0].container_port.to_string(), "--port PORT:INSIDE"),
+        ] {
+            let replaced = variables.insert(name.to_owned(), value.to_owned()).filter(|old| old != value);
+            if self
+                .values
+                .config
+                .iter()
+                .chain(&self.values.env)
+                .any(|(_, given)| Some(given) == replaced.as_ref())
+            {
+                plan.notes.push(format!("{name} is {value}, not the given value; use {flag}"));
+            }
+        }
         let mut labels = platform_labels(&self.template_name);
+        let unmarked = plan.secret_variables.iter().filter(|name| !secrets::is_secret(name, ""));
+        let unmarked = Vec::from_iter(unmarked.map(String::as_str)).join(",");
+        labels.extend((!unmarked.is_empty()).then(|| (secrets::LABEL.to_owned(), unmarked)));
         labels.extend(self.path.clone().map(|path| (probe::LABEL.to_owned(), path)));
         let mut spec = ContainerSpec {
             name,

@@ -1,13 +1,15 @@
 //! Keeps the secrets of deployments out of plans, messages and quoted log lines.
 
-use std::collections::BTreeMap;
-
+use super::spec::ContainerSpec;
 use crate::config::secret_masking;
 use crate::output::human::blank_controls;
 use crate::stages::redact::mask_text;
 
 /// Stands for a secret value.
 pub const HIDDEN: &str = "***";
+
+/// The label that lists a container's secret variables whose names do not look secret. A copy or a backup has no template.
+pub(super) const LABEL: &str = "mcpp.secret-variables";
 
 /// Whether a variable looks like a secret by its name.
 pub(super) fn is_secret(name: &str, value: &str) -> bool {
@@ -21,9 +23,12 @@ pub(super) fn register(value: &str) {
         .for_each(|text| secret_masking::add(text, true));
 }
 
-/// Registers the variables that look like secrets.
-pub(super) fn register_variables(variables: &BTreeMap<String, String>) {
-    variables.iter().filter(|(name, value)| is_secret(name, value)).for_each(|(_, value)| register(value));
+/// Registers a container's variables that look like secrets, or that its [`LABEL`] lists.
+pub(super) fn register_variables(spec: &ContainerSpec) {
+    let is_listed =
+        |name: &str| spec.labels.get(LABEL).is_some_and(|all| all.split(',').any(|one| one == name));
+    let secrets = spec.variables.iter().filter(|(name, value)| is_secret(name, value) || is_listed(name));
+    secrets.for_each(|(_, value)| register(value));
 }
 
 /// Hides registered secrets and control characters.

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_with::{As, DisplayFromStr, Map, PickFirst, Same};
 
+use super::spec::elements;
 use crate::config::source_files::read_text;
 use crate::config::suggest;
 
@@ -17,6 +18,9 @@ const FILE_NAME: &str = "template.json";
 
 /// Where the platform's package has its templates, below a Python installation.
 const IN_PACKAGE: &str = "lib/python3*/*-packages/mcp_platform/template/templates";
+
+/// Limit for the schemas that are searched for a property's type. References may form a cycle.
+const MAX_SUBSCHEMAS: usize = 64;
 
 /// The keys of a template that a deployment uses.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -82,6 +86,29 @@ impl Property {
 
     pub fn separator(&self) -> &str {
         self.env_separator.as_deref().filter(|separator| !separator.is_empty()).unwrap_or(",")
+    }
+
+    /// Splits a value at blanks, and a list also at its separator.
+    pub fn words<'a>(&self, value: &'a str) -> impl Iterator<Item = &'a str> {
+        let is_separator =
+            |c: char| c.is_whitespace() || self.has_type("array") && self.separator().contains(c);
+        value.split(is_separator).filter(|word| !word.is_empty())
+    }
+
+    /// Takes the types from the schemas that the property's own refers to or chooses between, as Pydantic writes them.
+    fn inherit_types(&mut self, own: &Value, root: &Value) {
+        let (mut found, mut next) = (vec![own], 0);
+        while let Some(schema) = found.get(next).filter(|_| next < MAX_SUBSCHEMAS).copied() {
+            found.extend(schema["$ref"].as_str().and_then(|target| root.pointer(target.strip_prefix('#')?)));
+            found.extend(["allOf", "anyOf", "oneOf"].iter().flat_map(|key| elements(&schema[key])));
+            next += 1;
+        }
+        let types = found.iter().flat_map(|schema| match &schema["type"] {
+            one @ Value::String(_) => std::slice::from_ref(one),
+            several => elements(several),
+        });
+        self.types = types.cloned().collect();
+        self.items = found.iter().find_map(|schema| schema.get("items")).cloned().unwrap_or_default();
     }
 }
 
@@ -150,8 +177,14 @@ impl Template {
         if !whole.is_object() {
             return Err("it is not a JSON object".to_owned());
         }
-        let template: Template = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        Ok(Template { schema: whole["config_schema"].clone(), ..template })
+        let mut template: Template = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        let schema = whole["config_schema"].clone();
+        for (name, property) in
+            template.config_schema.properties.iter_mut().filter(|(_, one)| one.types.is_null())
+        {
+            property.inherit_types(&schema["properties"][name.as_str()], &schema);
+        }
+        Ok(Template { schema, ..template })
     }
 
     pub(super) fn properties(&self) -> impl Iterator<Item = (&str, &Property)> + Clone {

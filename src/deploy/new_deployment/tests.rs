@@ -1,6 +1,8 @@
 use serde_json::Value;
 
 use super::*;
+use crate::deploy::configuration::{ConfigFile, read_file};
+use crate::deploy::secrets::mask;
 
 const TEMPLATE_JSON: &str = r#"{
     "docker_image": "example/shop", "docker_tag": 2,
@@ -33,7 +35,12 @@ fn request(file: Value, config: &str, env: &str) -> DeployRequest {
     DeployRequest {
         template_name: "shop".into(),
         template: Template::parse(TEMPLATE_JSON).unwrap(),
-        values: ConfigValues { file, config: pairs(config), env: pairs(env), overrides: Vec::new() },
+        values: ConfigValues {
+            file: ConfigFile { typed: file.clone(), written: file },
+            config: pairs(config),
+            env: pairs(env),
+            overrides: Vec::new(),
+        },
         may_pull: true,
         ..DeployRequest::default()
     }
@@ -65,7 +72,7 @@ fn later_sources_of_a_value_win() {
         (json!(null), "security__read_only=No", "", "READ_ONLY", "false"),
         (json!(null), "other=x", "", "other", "x"),
         (json!(null), "read_only_mode=1", "", "MCP_READ_ONLY_MODE", "1"),
-        (json!(null), "", "MCP_PORT=1", "MCP_PORT", "7071"),
+        (json!(null), "", "MCP_PORT=7071", "MCP_PORT", "7071"),
     ] {
         let plan = plan(&request(file, config, env)).unwrap();
         assert_eq!(plan.containers[0].variables[variable], expected, "{config} {env}");
@@ -76,6 +83,80 @@ fn later_sources_of_a_value_win() {
         notes.contains("did you mean `max_rows`") && notes.contains("did you mean `greeting`"),
         "{notes}"
     );
+}
+
+/// Plans a template that has only this `config_schema`.
+fn plan_for(schema: &Value, values: ConfigValues) -> Result<Plan, String> {
+    let template = Template::parse(&json!({ "docker_image": "a", "config_schema": schema }).to_string())?;
+    plan(&DeployRequest { template, values, ..request(json!(null), "", "") })
+}
+
+#[test]
+fn a_value_that_mcpp_replaces_is_reported() {
+    let plan = plan(&request(json!(null), "transport=sse", "MCP_PORT=1")).unwrap();
+    assert_eq!(plan.containers[0].variables["MCP_PORT"], "7071");
+    let expected = [
+        "MCP_TRANSPORT is http, not the given value; use --transport",
+        "MCP_PORT is 7071, not the given value; use --port PORT:INSIDE",
+    ];
+    assert_eq!(plan.notes, expected);
+}
+
+#[test]
+fn a_files_numbers_stay_as_written_where_text_is_expected() {
+    let (dir, text) = (tempfile::tempdir().unwrap(), json!({ "type": "string" }));
+    let schema = json!({ "properties": {
+        "a": text, "b": { "type": "array", "items": text }, "c": text, "n": { "type": "integer" }, "o": { "type": "object" },
+    } });
+    let path = dir.path().join("c.yaml");
+    std::fs::write(
+        &path,
+        "\u{feff}a: 00123456\r\nb: [1.10, 12e3]\r\nc: &lost\r\nn: 007\r\no: { x: 0.50 }\r\n",
+    )
+    .unwrap();
+    let plan = plan_for(&schema, ConfigValues { file: read_file(&path).unwrap(), ..ConfigValues::default() })
+        .unwrap();
+    let values = ["A", "B", "N", "O"].map(|name| &plan.containers[0].variables[name]);
+    assert_eq!(values, ["00123456", "1.10,12e3", "7", r#"{"x":0.5}"#]);
+    assert!(plan.notes[0].starts_with("`c` has no value"), "{:?}", plan.notes);
+}
+
+#[test]
+fn types_are_found_behind_references_and_alternatives() {
+    let schema = json!({
+        "definitions": { "n": { "type": "integer" }, "cycle": { "$ref": "#/definitions/cycle" } },
+        "required": ["other"],
+        "properties": {
+            "a": { "$ref": "#/definitions/n", "default": 3 },
+            "b": { "anyOf": [{ "type": "integer" }, { "type": "null" }], "default": 5 },
+            "c": { "type": "array", "items": { "type": "object" }, "default": [{ "x": 1, "y": 2 }, {}] },
+            "d": { "$ref": "#/definitions/cycle" },
+        },
+    });
+    let with =
+        |config| plan_for(&schema, ConfigValues { config: pairs(config), ..ConfigValues::default() }).err();
+    assert_eq!(with("other=1"), None);
+    assert!(with("other=1;a=x").unwrap().contains("`a` must be of type integer"));
+    assert!(with("").unwrap().contains("`other` is missing"));
+}
+
+#[test]
+fn every_part_of_a_sensitive_value_is_hidden_also_without_the_template() {
+    let schema = json!({ "properties": {
+        "flags": { "type": "string", "sensitive": true, "command_arg": true },
+        "list": { "type": "array", "sensitive": true },
+        "licence": { "type": "string", "sensitive": true },
+    } });
+    let values = ConfigValues {
+        config: pairs("flags=-t quince-1;list=quince-2,quince-3;licence=quince-4"),
+        env: pairs("MYSQL_PWD=quince-5"),
+        overrides: pairs("licence=quince-6"),
+        ..ConfigValues::default()
+    };
+    let mut copy = plan_for(&schema, values).unwrap().containers.remove(0);
+    copy.variables.insert("LICENCE".into(), "quince-7".into());
+    secrets::register_variables(&copy);
+    assert_eq!(Vec::from_iter((1..=7).map(|n| mask(&format!("quince-{n}")))), ["***"; 7]);
 }
 
 #[test]
