@@ -176,7 +176,24 @@ fn volumes_files_and_the_settings_of_other_tools_return() {
             .assert_code(0)
             .assert_stderr_contains("stays as it is");
         assert_eq!(state().0, before.0);
+        // The present data is in the new volume.
+        site.shell("echo three >/db/file");
+        site.mcpp("restore b.tar.gz --force --keep-data").output().assert_code(0);
+        assert_eq!(site.shell("cat /db/file"), "three");
     }
+}
+
+#[test]
+fn a_name_that_the_archive_would_change_fails_the_backup() {
+    let site = Site::guarded(docker());
+    site.mcpp("deploy SITE").output().assert_code(0);
+    let data = site.home().join("mcp-data");
+    write_file(&data, "plain\nname", "");
+    write_file(&data, &"отчёт".repeat(20), "");
+    site.mcpp("backup SITE --include-data -o b.tar.gz").output().assert_code(0);
+    write_file(&data, "отчёт\nза май", "");
+    let refused = site.mcpp("backup SITE --include-data -o c.tar.gz").output().assert_code(1);
+    refused.assert_stderr_contains("has a line break; rename it");
 }
 
 #[test]

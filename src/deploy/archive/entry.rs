@@ -18,6 +18,9 @@ const MAX_HEADER_BYTES: u64 = 1 << 20;
 /// Length limit for a path, from Linux.
 const MAX_PATH_BYTES: usize = 4096;
 
+/// The size of a name in a plain header.
+const PLAIN_NAME_BYTES: usize = 100;
+
 const BLOCK_SIZE: u64 = 512;
 
 pub(super) fn invalid(why: impl Into<String>) -> io::Error {
@@ -56,6 +59,7 @@ pub(super) fn for_each_entry(
     for entry in archive.entries()? {
         let mut entry = entry?;
         limit.set(u64::MAX);
+        check_names(&mut entry)?;
         if !visit(FileEntry::read(&entry)?, &mut entry)? {
             return Ok(());
         }
@@ -67,6 +71,25 @@ pub(super) fn for_each_entry(
         BLOCK_SIZE.. => Ok(()),
         _ => Err(io::ErrorKind::UnexpectedEof.into()),
     }
+}
+
+/// Refuses an entry whose name the tar library has lost. It cannot read a line break in an extended header, and then uses the
+/// plain header's name, which is cut and has only ASCII. Two files could get the same one.
+fn check_names(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<()> {
+    let Some(records) = entry.pax_extensions()? else { return Ok(()) };
+    let keys: Vec<_> = records.map(|record| record.ok().map(|record| record.key_bytes().to_vec())).collect();
+    // An extended attribute may have a line break too.
+    let is_lost = |key: &[u8], plain: &[u8]| {
+        keys.contains(&None)
+            && !keys.contains(&Some(key.to_vec()))
+            && (plain.contains(&b'\n') || plain.len() >= PLAIN_NAME_BYTES - 1)
+    };
+    let (path, link) = (entry.header().path_bytes(), entry.header().link_name_bytes().unwrap_or_default());
+    if is_lost(b"path", &path) || is_lost(b"linkpath", &link) {
+        let name = String::from_utf8_lossy(&path);
+        return Err(invalid(format!("the name of a file like {name:?} has a line break; rename it")));
+    }
+    Ok(())
 }
 
 fn to_relative(path: &Path) -> io::Result<PathBuf> {

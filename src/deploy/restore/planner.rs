@@ -1,6 +1,6 @@
 //! Decides what a restore does with each deployment and each section of a backup.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -16,6 +16,9 @@ use crate::deploy::plan::{DataRestore, Plan};
 use crate::deploy::spec::{ContainerSpec, MountSource, Readiness, text};
 use crate::deploy::{DeployError, Deployer, secrets};
 use crate::platform::group::balancer_name;
+
+/// The time in the names of replaced data and of new volumes.
+const STAMP_FORMAT: &str = "%Y%m%d-%H%M%S";
 
 /// How to restore.
 #[derive(Clone, Debug, Default)]
@@ -81,6 +84,8 @@ struct Planner<'a> {
     state: EngineState,
     /// The local time, which names replaced data.
     stamp: String,
+    /// For volumes of the backup: the volume that an earlier restore has put in its place.
+    successors: BTreeMap<String, String>,
 }
 
 impl Deployer {
@@ -92,8 +97,9 @@ impl Deployer {
         failed_pulls: &[(String, String)],
     ) -> Result<RestorePlan, DeployError> {
         let (state, stamp) =
-            (EngineState::read(&self.client).await?, chrono::Local::now().format("%Y%m%d-%H%M%S"));
-        let planner = Planner { archive, options, host: &self.host, state, stamp: stamp.to_string() };
+            (EngineState::read(&self.client).await?, chrono::Local::now().format(STAMP_FORMAT).to_string());
+        let mut planner =
+            Planner { archive, options, host: &self.host, state, stamp, successors: BTreeMap::new() };
         let (specs, mut deployments) = (planner.selected()?, Vec::new());
         let names: Vec<&str> = specs.iter().map(|spec| spec.name.as_str()).collect();
         for spec in &specs {
@@ -217,12 +223,39 @@ impl Planner<'_> {
     fn map_source(&self, source: &MountSource) -> MountSource {
         match source {
             MountSource::Path(path) => MountSource::Path(self.map_path(path, &self.host.home)),
-            volume => volume.clone(),
+            MountSource::Volume(name) => {
+                MountSource::Volume(self.successors.get(name).unwrap_or(name).clone())
+            }
         }
     }
 
+    /// Finds the volumes that the present containers use in place of those in `specs`. They have the present data.
+    fn find_successors(&self, specs: &[ContainerSpec]) -> BTreeMap<String, String> {
+        let volume = |source: &MountSource| match source {
+            MountSource::Volume(name) => Some(name.clone()),
+            MountSource::Path(_) => None,
+        };
+        let present = self.state.containers.iter().filter(|one| {
+            specs.iter().any(|spec| {
+                spec.name == one.name || spec.group().is_some() && spec.group() == one.group.as_deref()
+            })
+        });
+        let in_use: BTreeSet<String> = present.flat_map(|one| &one.mounts).filter_map(volume).collect();
+        let saved = specs.iter().flat_map(|spec| &spec.mounts).filter_map(|mount| volume(&mount.source));
+        let successor = |name: &String| {
+            let is_stamped = |other: &&String| {
+                let stamp = other.strip_prefix(name).and_then(|rest| rest.strip_prefix('-'));
+                stamp.is_some_and(|stamp| {
+                    chrono::NaiveDateTime::parse_and_remainder(stamp, STAMP_FORMAT).is_ok()
+                })
+            };
+            Some((name.clone(), in_use.iter().rfind(is_stamped)?.clone()))
+        };
+        saved.filter(|name| !in_use.contains(name)).filter_map(|name| successor(&name)).collect()
+    }
+
     /// The containers to restore, adapted to this machine.
-    fn selected(&self) -> Result<Vec<ContainerSpec>, DeployError> {
+    fn selected(&mut self) -> Result<Vec<ContainerSpec>, DeployError> {
         let (mut specs, names) = (self.archive.manifest.containers.clone(), &self.options.names);
         let is_named = |spec: &ContainerSpec, name: &String| spec.name == *name || spec.group() == Some(name);
         if let Some(name) = names.iter().find(|name| !specs.iter().any(|spec| is_named(spec, name))) {
@@ -233,10 +266,11 @@ impl Planner<'_> {
         let groups: BTreeSet<String> = named.filter_map(ContainerSpec::group).map(str::to_owned).collect();
         let is_in_group = |spec: &ContainerSpec| spec.group().is_some_and(|group| groups.contains(group));
         specs.retain(|spec| names.is_empty() || names.contains(&spec.name) || is_in_group(spec));
+        self.successors = self.find_successors(&specs);
         for spec in &mut specs {
             spec.mounts.iter_mut().for_each(|mount| mount.source = self.map_source(&mount.source));
             spec.rotate_log(&self.state.log_driver);
-            secrets::register_variables(&spec.variables);
+            secrets::register_variables(spec);
         }
         Ok(specs)
     }
@@ -446,7 +480,12 @@ impl Planner<'_> {
                 plan.restarted.extend(users.filter(|container| !known.contains(container)).cloned());
                 None
             }
-            MountSource::Volume(name) => {
+            MountSource::Volume(present) => {
+                let name = self
+                    .successors
+                    .iter()
+                    .find(|(_, other)| *other == present)
+                    .map_or(present, |(saved, _)| saved);
                 let new = if exists { format!("{name}-{}", self.stamp) } else { name.clone() };
                 if exists {
                     plan.notes
