@@ -322,7 +322,9 @@ fn events_and_calls_of_the_sink_arrive_unchanged() {
                 .current_dir(dir.path())
                 .output()
                 .assert_code(0);
-            let received = receiver.kill();
+            let mut received = receiver.kill();
+            // The sink may have several requests in flight.
+            received.sort_by_key(|event| event["timestamp"].to_string());
             assert_eq!(calls(&received, "shop"), ["search", "search timeout"], "{protocol} {signal}");
             if signal == "logs" {
                 assert_eq!(received, stored(dir.path()), "{protocol}");

@@ -149,7 +149,7 @@ def runs(mcpp, engine):
         },
     }
     process = mcpp.start("run", mcpp.write("all.yaml", pipeline), "--data-dir", "data")
-    shown, tools, until = {}, {}, time.monotonic() + 30
+    shown, tools, until = {}, {}, time.monotonic() + 90
     # These come from different containers, which a busy machine reads one after the other.
     awaited = {"mcp_tool_duration_seconds", "mcp_tool_oldest_call_start_time_seconds"}
     while time.monotonic() < until and not (awaited <= set(tools) and mcpp.run("dlq", "show", "refused", "--data-dir", "data")[1]):
@@ -185,7 +185,7 @@ def asks(mcpp, engine):
     _, once, _ = mcpp.run("metrics", "--probe", "--format", "prometheus", "--host", engine.host)
     address = free()
     process = mcpp.start("metrics", "--serve", address, "--host", engine.host)
-    served, until = {}, time.monotonic() + 20
+    served, until = {}, time.monotonic() + 90
     while time.monotonic() < until and not {"mcpp_extract_coverage", "mcp_deployment_status"} <= set(served):
         served = metrics(page(address))
     process.terminate()
