@@ -107,6 +107,21 @@ fn closed_files_continue_in_their_copies() {
 }
 
 #[test]
+fn a_stop_right_after_a_rotation_does_not_repeat_the_compressed_file() {
+    let logs = Logs::matching("*");
+    logs.write("app.log");
+    let process = logs.start();
+    process.signal("STOP");
+    logs.write("app.log");
+    logs.shell("mv app.log app.1.log; gzip app.1.log");
+    logs.write("app.log");
+    process.signal("CONT");
+    logs.wait();
+    process.stop().assert_code(0);
+    logs.stop(logs.start());
+}
+
+#[test]
 fn a_late_successor_does_not_repeat_the_rotated_file() {
     let logs = Logs::new("container_files", "*.log", "oldest");
     logs.write("0.log");

@@ -101,6 +101,11 @@ impl FileOwners {
         finished.push_back(position.clone());
     }
 
+    /// Whether any file was finished.
+    pub(super) fn has_finished(&self) -> bool {
+        !self.finished.borrow().is_empty()
+    }
+
     /// If the file is a compressed copy of a finished file, returns the position to resume from.
     pub(super) fn position_in_copy(&self, file: &mut TextFile) -> io::Result<Option<FilePosition>> {
         let finished = self.finished.borrow();

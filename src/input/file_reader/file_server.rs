@@ -173,6 +173,7 @@ pub(super) fn serve(
     read_parts(parts, cx, &shutdown, handle);
     server.read_all(cx, handle);
     server.save_renamed(cx);
+    server.save_copies(cx);
     dir_index::clear_cache();
     let read = server.tails.iter().any(|tail| tail.was_read);
     if cx.once && !read && sender.progress().read.failed.get() > failed && !*shutdown.borrow() {

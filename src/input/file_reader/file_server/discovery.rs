@@ -510,6 +510,31 @@ impl FileServer {
         }
     }
 
+    /// At shutdown, saves the positions of the compressed copies that no scan has found yet. The positions of finished files
+    /// are only in memory, so the next run would take the copies for new logs.
+    pub(super) fn save_copies(&mut self, cx: &TailContext<'_>) {
+        if cx.once || !cx.owners.has_finished() {
+            return;
+        }
+        let all = self.provider.paths();
+        for path in
+            self.group(&all, cx).0.into_iter().filter(|path| rotated_files::uncompressed_path(path).is_some())
+        {
+            let read = TextFile::open(&path).and_then(|mut file| cx.owners.position_in_copy(&mut file));
+            if read.is_ok_and(|position| position.is_some())
+                && FileId::from_path(&path).is_some_and(|id| cx.owners.owner(id).is_none())
+                && let Some(target) = self.provider.describe(&path, Vec::new())
+            {
+                let known = self.tails.len();
+                self.open(target, fs::metadata(&path).ok().as_ref(), cx);
+                for slot in &mut self.tails[known..] {
+                    slot.tail.prepare_late(cx);
+                    slot.tail.park();
+                }
+            }
+        }
+    }
+
     fn pin(&mut self, at: usize, cx: &TailContext<'_>) {
         self.tails[at].tail.pin(cx);
         self.wake(at);
