@@ -30,6 +30,15 @@ impl FieldNames {
         }
     }
 
+    /// The names with `user` in place of `user.*`, for the stages that accept that.
+    pub fn without_wildcards(&self) -> FieldNames {
+        let parent = |name: &String| name.strip_suffix(".*").unwrap_or(name).to_owned();
+        match self {
+            FieldNames::One(name) => FieldNames::One(parent(name)),
+            FieldNames::Many(names) => FieldNames::Many(names.iter().map(parent).collect()),
+        }
+    }
+
     /// The location of a name in the file. `path` leads to the setting that contains the names.
     pub fn range(&self, settings: &Settings<'_>, path: &[&str], at: usize) -> Range<usize> {
         match self {

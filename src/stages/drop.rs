@@ -21,6 +21,7 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// The fields to remove, for example `drop: [request_id, user.email]`. A dotted name also matches a nested field.
+/// `user.*` stands for the record's top-level keys that begin with `user.`, and for its object `user`.
 /// `message` cannot be removed, and some sinks always write a time. A key that `parse` has read as the time or level is
 /// already absent from the output; to remove its value, name `timestamp` or `level`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
@@ -64,7 +65,7 @@ struct Drop {
 
 impl Map for Drop {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
-        field_refs::check_fields(&self.names, &[], input, settings, diags);
+        field_refs::check_fields(&self.names.without_wildcards(), &[], input, settings, diags);
         field_refs::check_computed_members(self.names.as_slice(), input, settings, diags);
         let mut output = input.clone();
         for (field, _) in &self.fields {
@@ -95,6 +96,10 @@ impl Map for Drop {
                     && batch.has_raw_key(&batch.rows[row], name.strip_prefix(RECORD_PREFIX).unwrap_or(name));
                 if is_logger {
                     batch.set(row, Field::LOGGER, Cell::Missing);
+                } else if let Some(prefix) = record_fields::wildcard_prefix(name) {
+                    record_fields::retain(batch, row, |batch, pair| {
+                        !record_fields::is_below(batch, pair, prefix)
+                    });
                 } else if batch.rows[row].fields_len > 0 {
                     self.watch.observe(batch, row, name);
                     record_fields::remove(batch, row, name);
@@ -141,6 +146,8 @@ mod tests {
             (json!("a"), "user={\"id\":7,\"name\":\"x\"} user.id=8"),
             (json!(["a", "user.id"]), "user={\"name\":\"x\"}"),
             (json!(["user"]), "a=1 a=2 user.id=8"),
+            (json!(["user.*"]), "a=1 a=2"),
+            (json!(["a.*", "us.*"]), "a=1 user={\"id\":7,\"name\":\"x\"} a=2 user.id=8"),
             (json!([]), "a=1 user={\"id\":7,\"name\":\"x\"} a=2 user.id=8"),
         ];
         for (settings, expected) in cases {

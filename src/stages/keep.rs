@@ -22,13 +22,14 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// The only fields to keep, for example `keep: [level, deployment, tool.name]`. `timestamp`, `message` and `stream` are
-/// always kept; `drop` removes the first and the last.
+/// always kept; `drop` removes the first and the last. `user.*` has the same meaning as in `drop`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct KeepSettings(FieldNames);
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let KeepSettings(names) = settings.read(diags)?;
-    let named = names.as_slice().iter().map(|name| Field::named(name));
+    let parents = names.without_wildcards();
+    let named = parents.as_slice().iter().map(|name| Field::named(name));
     // An alias such as `severity` also keeps the field that it is parsed into.
     let fields = named.flat_map(|field| std::iter::once(field).chain(field.alias_target())).collect();
     Some(Stage::Map(Box::new(Keep { names, fields, watch: LineWatch::new(KIND.name) })))
@@ -51,7 +52,7 @@ impl Keep {
 
 impl Map for Keep {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
-        field_refs::check_fields(&self.names, &[], input, settings, diags);
+        field_refs::check_fields(&self.names.without_wildcards(), &[], input, settings, diags);
         field_refs::check_computed_members(self.names.as_slice(), input, settings, diags);
         let mut output = Schema::default();
         (output.filtered, output.parsed) = (input.filtered, input.parsed);
@@ -137,8 +138,12 @@ impl Keep {
                 _ => {}
             }
         }
-        let is_listed =
-            |batch: &Batch, pair| names.iter().any(|name| record_fields::has_key(batch, pair, name));
+        let is_listed = |batch: &Batch, pair| {
+            names.iter().any(|name| match record_fields::wildcard_prefix(name) {
+                Some(prefix) => record_fields::is_below(batch, pair, prefix),
+                None => record_fields::has_key(batch, pair, name),
+            })
+        };
         if self.watch.applies(batch, row)
             && let Some(pair) = record_fields::range(batch, row).find(|pair| !is_listed(batch, *pair))
         {
@@ -170,6 +175,7 @@ mod tests {
             (json!("user.id"), "user.id=7"),
             (json!(["user.none", "user.name"]), "user.name=x"),
             (json!(["user"]), "user={\"id\":7,\"name\":\"x\"}"),
+            (json!(["user.*", "b.*"]), "user={\"id\":7,\"name\":\"x\"}"),
             (json!([]), ""),
         ];
         for (settings, expected) in cases {

@@ -174,6 +174,60 @@ fn processors_shape_events() {
 }
 
 #[test]
+fn processors_treat_decoded_members_as_filebeat_does() {
+    let masks = r"replace.fields: [{ field: message, pattern: '\b\d{4}\b', replacement: X }]";
+    let dotted = r#"{"message":"m","user.email":"a","user":{"id":1},"users":2}"#;
+    for (options, processor, line, expected) in [
+        ("", masks, r#"{"message":"卡4111号"}"#, json!([{ "message": r#"{"message":"卡X号"}"# }])),
+        ("expand_keys: true", "drop_fields.fields: [user, message]", dotted, json!([{ "users": 2 }])),
+        (
+            "expand_keys: true",
+            "include_fields.fields: [user]",
+            r#"{"user.email":"a","b":1}"#,
+            json!([{ "user": { "email": "a" } }]),
+        ),
+        ("", "drop_event.when.regexp.roles: '^adm'", r#"{"roles":["x","admin"]}"#, json!([])),
+        ("", "drop_event.when.regexp.roles: '^adm'", r#"{"roles":"admin"}"#, json!([])),
+        (
+            "",
+            "convert.fields: [{ from: a, to: x, type: ip }, { from: b, to: y, type: ip }], include_fields.fields: [x, y]",
+            r#"{"a":"-","b":"::1"}"#,
+            json!([{ "y": "::1" }]),
+        ),
+        (
+            "",
+            "dissect: { field: a, tokenizer: '%{x|integer} %{y|integer}' }, include_fields.fields: [dissect]",
+            r#"{"a":"- 5"}"#,
+            json!([{ "dissect": { "x": "-", "y": 5 } }]),
+        ),
+    ] {
+        let decode = format!("decode_json_fields: {{ fields: [message], target: '', {options} }}");
+        assert_eq!(
+            events(&format!("processors: [{decode}, {processor}]"), &format!("{line}\n")),
+            expected,
+            "{processor}"
+        );
+    }
+}
+
+#[test]
+fn a_variable_can_hold_a_list_but_not_name_a_written_field() {
+    let options = r#"exclude_lines: "${NOT_SET:['^DEBUG', 'x{1,2}$']}", tags: '${NOT_SET:web,prod}'"#;
+    assert_eq!(
+        events(options, "ERROR full\nDEBUG a\nbox\n"),
+        json!([{ "message": "ERROR full", "tags": ["web", "prod"] }])
+    );
+    let copy = "copy_fields.fields: [{ from: message, to: '${NOT_SET:a}' }]";
+    let dir =
+        setup(&format!("filebeat.inputs: [paths: [app.log]]\nprocessors: [{copy}]\noutput.console:"), "");
+    run(&dir, "filebeat.yml")
+        .args(["--once"])
+        .output()
+        .assert_code(78)
+        .assert_stderr_contains("a variable cannot name a field");
+}
+
+#[test]
 fn included_inputs_reach_logstash_with_their_own_fields() {
     let server = Lumberjack::start(&[]);
     let config = "filebeat.config.inputs.path: ${path.config}/inputs.d/*.yml\nname: shop\noutput.logstash.hosts: ['${LOGSTASH}']";

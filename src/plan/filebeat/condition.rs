@@ -2,6 +2,7 @@
 
 use crate::config::document::NodeValue;
 use crate::config::suggest;
+use crate::event::Field;
 
 use super::fields::{FieldSet, reference};
 use super::patterns::regex_from_go;
@@ -131,10 +132,18 @@ fn compare(kind: &str, name: &str, value: &Setting, fields: &FieldSet) -> Predic
         value.mark_read();
         return Predicate::Constant(false);
     };
+    // Anchors apply to each element of a list.
+    let any_element = || {
+        format!(r#"join({field}, "\n") matches {}"#, quote(&format!("(?m){}", regex_from_go(value.text()))))
+    };
     Predicate::Expression(match kind {
-        // Anchors apply to each tag.
-        "regexp" if name == "tags" => {
-            format!(r#"join(tags, "\n") matches {}"#, quote(&format!("(?m){}", regex_from_go(value.text()))))
+        "regexp" if name == "tags" => any_element(),
+        "regexp"
+            if fields.may_be_decoded(name)
+                && Field::named(&fields.mcpp_name(name)).known().is_none()
+                && !field.starts_with(['"', '(']) =>
+        {
+            return Predicate::any([Predicate::matches(&field, value), Predicate::Expression(any_element())]);
         }
         "regexp" => return Predicate::matches(&field, value),
         "contains" => format!("{field} contains {}", quote(value.text())),

@@ -7,22 +7,20 @@ use crate::config::document::Node;
 
 use super::setting::Setting;
 use super::tree::{flag, list, map, text};
+use super::variables::split_list;
 
 /// Translates `hosts`. `complete` receives each host as written and with the values of its variables.
 pub(super) fn hosts(section: &Setting, complete: impl Fn(&str, &str) -> String) -> Option<Node> {
     let mut hosts = Vec::new();
-    for item in section.require("hosts")?.items() {
+    for item in section.require("hosts")?.written_items() {
         let value = item.resolved();
-        // A variable may hold a list, with or without brackets. mcpp's variables cannot, so the hosts are written out.
-        let inside = value.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-        let listed = inside.filter(|inside| inside.parse::<std::net::Ipv6Addr>().is_err()).unwrap_or(value);
-        if listed == value && !value.contains([',', '"']) {
-            hosts.push(item.locate(text(complete(item.text(), value))));
-        } else if value.contains('@') {
-            item.refuse("move the credentials from the list of hosts to `username` and `password`");
-        } else {
-            let each = listed.split(',').map(|host| host.trim_matches([' ', '"', '\'']));
-            hosts.extend(each.map(|host| item.locate(text(complete(host, host)))));
+        // mcpp's variables cannot hold a list, so the hosts are written out.
+        match split_list(value) {
+            None => hosts.push(item.locate(text(complete(item.text(), value)))),
+            Some(_) if value.contains('@') => {
+                item.refuse("move the credentials from the list of hosts to `username` and `password`")
+            }
+            Some(each) => hosts.extend(each.into_iter().map(|host| item.locate(text(complete(host, host))))),
         }
     }
     Some(list(hosts))

@@ -40,6 +40,8 @@ pub(super) struct FieldSet {
     pub is_open: bool,
     /// Some JSON was decoded, at the top level or into a field.
     pub has_json: bool,
+    /// Decoded keys with dots count as nested fields, because of `expand_keys`.
+    pub expands_keys: bool,
     /// A reference to any other field is an error, because it would decide which containers are read.
     is_strict: bool,
 }
@@ -52,8 +54,8 @@ impl FieldSet {
     }
 
     /// Exactly these fields.
-    pub fn only(names: BTreeSet<String>) -> FieldSet {
-        FieldSet { names, ..FieldSet::default() }
+    pub fn only(&self, names: BTreeSet<String>) -> FieldSet {
+        FieldSet { names, expands_keys: self.expands_keys, ..FieldSet::default() }
     }
 
     /// Adds a field and returns its name in mcpp.
@@ -66,6 +68,7 @@ impl FieldSet {
         self.names.extend(other.names);
         self.is_open |= other.is_open;
         self.has_json |= other.has_json;
+        self.expands_keys |= other.expands_keys;
     }
 
     pub fn mcpp_name(&self, name: &str) -> String {
@@ -94,6 +97,15 @@ impl FieldSet {
     /// Whether decoded JSON may have left a value of this name among the record's own fields.
     pub fn may_be_decoded(&self, name: &str) -> bool {
         self.is_open || self.has_json && self.is_known(name)
+    }
+
+    /// The name by which `drop` and `keep` find the decoded keys that count as nested in a field, if there may be any.
+    pub fn dotted_keys(&self, name: &str) -> Option<String> {
+        (self.expands_keys
+            && (self.is_open || self.names.contains(name))
+            && self.label(name).is_none()
+            && name != "message")
+            .then(|| format!("{}{name}.*", if self.is_open { "record." } else { "" }))
     }
 
     /// The name of the container label that a field refers to.

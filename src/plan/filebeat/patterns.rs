@@ -11,7 +11,8 @@ pub(super) fn constant_regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the pattern is valid")
 }
 
-/// Escapes the characters that are literal in Go's syntax but special in Rust's, such as the brace in `^{`.
+/// Escapes the characters that are literal in Go's syntax but special in Rust's, such as the brace in `^{`. Limits
+/// `\d`, `\s`, `\w` and `\b` to ASCII, as Go does: otherwise a number between Chinese letters has no word boundary.
 pub(super) fn regex_from_go(pattern: &str) -> String {
     static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
         constant_regex(concat!(
@@ -21,11 +22,22 @@ pub(super) fn regex_from_go(pattern: &str) -> String {
     });
     static IN_CLASS: LazyLock<Regex> =
         LazyLock::new(|| constant_regex(r"\[:\^?[a-z]+:\]|\\[dswDSW]-|\\.|[\[&~]"));
+    const CLASSES: [(&str, &str); 6] = [
+        (r"\d", "[0-9]"),
+        (r"\D", "[^0-9]"),
+        (r"\s", "[[:space:]]"),
+        (r"\S", "[[:^space:]]"),
+        (r"\w", "[[:word:]]"),
+        (r"\W", "[[:^word:]]"),
+    ];
     let escape = |token: &Captures<'_>| match &token[0] {
         text @ ("{" | "}" | "[" | "&" | "~") => format!("\\{text}"),
         text @ (r"\<" | r"\>") => text[1..].to_owned(),
-        text if text.len() == 3 && text.ends_with('-') => format!("{}\\-", &text[..2]),
-        text => text.to_owned(),
+        text @ (r"\b" | r"\B") => format!("(?-u:{text})"),
+        text => match CLASSES.iter().find(|(name, _)| text.starts_with(name)) {
+            Some((_, class)) => format!("{class}{}", if text.ends_with('-') { r"\-" } else { "" }),
+            None => text.to_owned(),
+        },
     };
     let convert = |token: &Captures<'_>| match (token.name("quoted"), token.name("class")) {
         (Some(quoted), _) => regex::escape(quoted.as_str()),

@@ -6,11 +6,11 @@ use crate::config::suggest;
 use crate::event::field::RECORD_PREFIX;
 
 use super::condition::Predicate;
-use super::fields::{DECODED_MESSAGE, FieldSet, nested_name, reference};
+use super::fields::{DECODED_MESSAGE, nested_name, reference};
 use super::patterns::{Tokenizer, regex_from_go, time_format};
 use super::setting::Setting;
 use super::stage_list::StageList;
-use super::tree::{flag, list, map, quote, text};
+use super::tree::{flag, has_variable_in_key, list, map, quote, text};
 
 /// Appends the stages for a processor's options. Returns `None` if it stopped after reporting a problem.
 type Processor = fn(&Setting, &mut StageList) -> Option<()>;
@@ -59,6 +59,9 @@ pub(super) fn translate(processors: Vec<&Setting>, out: &mut StageList) {
             );
         }
         let added = out.stages.split_off(first);
+        if added.iter().any(has_variable_in_key) && !item.has_errors() {
+            item.error("a variable cannot name a field that is written", "write the field's name out");
+        }
         out.stages.extend(added.into_iter().map(|stage| item.locate(stage)));
     }
 }
@@ -172,6 +175,7 @@ fn remove(fields: Vec<&Setting>, out: &mut StageList) {
             "message" => out.clear_message(),
             name if name.starts_with('/') => field.refuse("list the names instead of a regular expression"),
             name => {
+                dropped.extend(out.fields.dotted_keys(name));
                 for name in out.fields.subtree(name) {
                     dropped.extend(out.fields.mcpp_names(&name));
                     out.fields.names.remove(&name);
@@ -196,6 +200,7 @@ fn include_fields(options: &Setting, out: &mut StageList) -> Option<()> {
     let fields = options.require("fields")?.items();
     fields.iter().for_each(|field| out.fields.check_exists(field));
     let mut listed: Vec<&str> = fields.into_iter().map(Setting::text).collect();
+    let dotted: Vec<String> = listed.iter().filter_map(|name| out.fields.dotted_keys(name)).collect();
     if !listed.contains(&"stream") && !out.fields.subtree("stream").is_empty() {
         out.push("drop", text("stream"));
     }
@@ -206,8 +211,9 @@ fn include_fields(options: &Setting, out: &mut StageList) -> Option<()> {
     }
     let names = listed.into_iter().chain(["@timestamp", "@metadata", "message", "type"]);
     let retained: BTreeSet<String> = names.flat_map(|name| out.fields.subtree(name)).collect();
-    out.push("keep", list(retained.iter().flat_map(|name| out.fields.mcpp_names(name)).map(text)));
-    out.fields = FieldSet::only(retained);
+    let kept = retained.iter().flat_map(|name| out.fields.mcpp_names(name));
+    out.push("keep", list(kept.chain(dotted).map(text)));
+    out.fields = out.fields.only(retained);
     Some(())
 }
 
@@ -267,7 +273,13 @@ fn convert(options: &Setting, out: &mut StageList) -> Option<()> {
         let to = pair.text_at("to").unwrap_or(from.text());
         let function = pair.get("type").and_then(|ty| ty.choose(&TYPES)).unwrap_or_default();
         let Some(value) = out.fields.read(from.text(), from) else { continue };
-        out.set([(to, format!("{function}({value})"))]);
+        let mut converted = out.branch();
+        converted.set([(to, format!("{function}({value})"))]);
+        let is_valid = match pair.get("type").is_some_and(|ty| ty.resolved().eq_ignore_ascii_case("ip")) {
+            true => Predicate::Expression(format!(r#"ip_in({value}, ["0.0.0.0/0", "::/0"])"#)),
+            false => Predicate::Constant(true),
+        };
+        out.push_when(is_valid, converted, out.branch());
         if renames && to != from.text() {
             remove_if_set(from, to, out);
         }
@@ -329,14 +341,16 @@ fn dissect(options: &Setting, out: &mut StageList) -> Option<()> {
         Some(trim) => format!("replace_regex({GROUPS}.{name}, {trim}, \"\")"),
         None => format!("{GROUPS}.{name}"),
     };
-    let mut values = Vec::new();
+    let (mut values, mut typed) = (Vec::new(), Vec::new());
     for (key, parts) in &tokenizer.keys {
         let terms: Vec<String> =
             parts.iter().flat_map(|part| [quote(part.separator), group(&part.group)]).collect();
         let value = terms[1..].join(" + ");
+        values.push((nested_name(prefix, key), value.clone()));
         match TYPES.iter().find(|(ty, _)| *ty == parts[0].ty) {
-            Some((_, "text")) => values.push((nested_name(prefix, key), value)),
-            Some((_, function)) => values.push((nested_name(prefix, key), format!("{function}({value})"))),
+            Some((_, "text")) => {}
+            // A value that cannot be converted stays text.
+            Some((_, function)) => typed.push((nested_name(prefix, key), format!("{function}({value})"))),
             None => pattern.refuse(&suggest::help(parts[0].ty, TYPES.map(|(ty, _)| ty)).unwrap_or_default()),
         }
     }
@@ -351,7 +365,7 @@ fn dissect(options: &Setting, out: &mut StageList) -> Option<()> {
             .map(|side| tokenizer.pairs.iter().map(|pair| group(&pair[side])).collect::<Vec<_>>().join(", "));
         add_named_values(prefix, &format!("[{names}], [{values}]"), &mut matched);
     }
-    if !values.is_empty() {
+    for values in [values, typed].into_iter().filter(|values| !values.is_empty()) {
         matched.set(values);
     }
     matched.push("drop", text(GROUPS));

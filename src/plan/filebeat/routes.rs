@@ -80,6 +80,10 @@ fn placeholder(inside: &str, format: &Setting, required: &mut Vec<Predicate>, ou
     match default {
         _ if value.starts_with('"') => return value.trim_matches('"').to_owned(),
         Some(default) => value = format!("(text({value}) ?? {})", quote(default)),
+        // An empty name selects the next rule.
+        None if format.text_with_container_values() == format!("%{{{inside}}}") => {
+            required.push(Predicate::Expression(format!("text({value}) != \"\"")))
+        }
         None => required.push(Predicate::Expression(format!("exists({value})"))),
     }
     if !value.starts_with('(') {

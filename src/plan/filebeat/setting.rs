@@ -49,6 +49,8 @@ pub(super) struct Setting {
     /// The location of the value.
     value_range: Range<usize>,
     value: SettingValue,
+    /// The items of a variable that holds a list.
+    listed: Option<Vec<Setting>>,
     is_read: Cell<bool>,
     /// The pipeline runs without it, and that needs no action.
     is_ignored: Cell<bool>,
@@ -107,7 +109,18 @@ impl Setting {
                 };
                 SettingValue::List(items.iter().map(item).collect())
             }
-            NodeValue::Text { text, .. } => SettingValue::Scalar(VariableText::parse(text, scope), None),
+            NodeValue::Text { text, .. } => {
+                let text = VariableText::parse(text, scope);
+                let item = |item: &str| Setting {
+                    name: self.name.clone(),
+                    range: node.range.clone(),
+                    value_range: node.range.clone(),
+                    value: SettingValue::Scalar(VariableText::literal(item), None),
+                    ..Setting::default()
+                };
+                self.listed = text.to_list().map(|items| items.into_iter().map(item).collect());
+                SettingValue::Scalar(text, None)
+            }
             other => SettingValue::Scalar(
                 VariableText::parse(&node.to_json().to_string(), scope),
                 Some(other.clone()),
@@ -212,8 +225,14 @@ impl Setting {
         leaves
     }
 
-    /// The items of a list. Any other value is a list of one.
+    /// The items of a list, or of a variable that holds one. Any other value is a list of one.
     pub fn items(&self) -> Vec<&Setting> {
+        let written = self.written_items();
+        self.listed.as_ref().map_or(written, |items| items.iter().collect())
+    }
+
+    /// Like [`Setting::items`], but a variable is one item.
+    pub fn written_items(&self) -> Vec<&Setting> {
         let all = match &self.value {
             SettingValue::List(items) => items.as_slice(),
             _ => std::slice::from_ref(self),
@@ -255,7 +274,9 @@ impl Setting {
 
     /// Whether it or a setting in it has an error.
     pub fn has_errors(&self) -> bool {
-        self.diags.borrow().has_errors() || self.children().into_iter().any(|(_, child)| child.has_errors())
+        let children = self.children().into_iter().map(|(_, child)| child);
+        self.diags.borrow().has_errors()
+            || children.chain(self.listed.iter().flatten()).any(Setting::has_errors)
     }
 
     /// Whether this key occurs at any depth.
@@ -431,6 +452,7 @@ impl Setting {
     fn report<'a>(&'a self, ignored: &mut Vec<(&'a str, &'a Setting)>, diags: &mut Diags) {
         let has_error = self.diags.borrow().has_errors();
         diags.findings.append(&mut self.diags.borrow_mut().findings);
+        self.listed.iter().flatten().for_each(|item| item.report(ignored, diags));
         for (key, child) in self.children() {
             if !child.is_read.get() {
                 child.mark_read();

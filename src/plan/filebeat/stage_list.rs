@@ -133,7 +133,7 @@ impl StageList {
     /// Decodes the JSON object in a field into `target`; an empty target is the top level. With `consumes`, a decoded
     /// message is removed.
     pub fn decode_json(&mut self, field: &str, target: &str, consumes: bool, options: &Setting) {
-        options.accept(&["expand_keys", "ignore_decoding_error"]);
+        options.accept(&["ignore_decoding_error"]);
         let overwrites = options.is_on("overwrite_keys");
         let source = self.fields.mcpp_name(field);
         let (mut valid, mut invalid) = (self.branch(), self.branch());
@@ -154,7 +154,12 @@ impl StageList {
         if consumes || target == "message" {
             valid.clear_message();
         }
+        if target.is_empty() && field == "message" && !consumes && !overwrites {
+            // Later processors would not mask this part of the message.
+            valid.push("drop", text(DECODED_MESSAGE));
+        }
         valid.fields.has_json = true;
+        valid.fields.expands_keys |= options.is_on("expand_keys");
         valid.fields.is_open |= target.is_empty();
         if target.is_empty() && (consumes || overwrites) {
             let time = overwrites.then(|| text("timestamp"));

@@ -202,6 +202,9 @@ fn go_patterns_are_converted() {
         (r"^[\w-.]+$", "a-."),
         (r"\Q(\E\<", "(<"),
         ("^[[:space:]]", " "),
+        (r"\b\d{4}\b", "卡号4111已"),
+        (r"^\W\D\S[^\w][\W\d-]+\B$", "é٣\u{a0}é1-"),
+        (r"^[\w.+-]{1,64}@[\w.-]{1,255}$", "a+b@c.d"),
     ] {
         assert!(regex::Regex::new(&regex_from_go(go)).unwrap().is_match(line), "{go}");
     }
@@ -210,6 +213,14 @@ fn go_patterns_are_converted() {
     }
     assert_eq!(time_format("2006-01-02T15:04:05.999Z07:00"), "%Y-%m-%dT%H:%M:%S%.f%#z");
     assert_eq!(time_format("Jan _2 15:04:05,000"), "%b %e %H:%M:%S%.f");
+}
+
+#[test]
+fn an_index_that_is_one_field_needs_a_value_in_it() {
+    let input = "filebeat.inputs: [{ type: stdin, json.keys_under_root: true }]";
+    let output = "output.elasticsearch: { hosts: [es.test], index: rest, indices: [index: '%{[app]}'] }";
+    let pipeline = imported(&format!("{input}\n{output}")).to_string();
+    assert!(pipeline.contains(r#"text(app) != \"\""#), "{pipeline}");
 }
 
 #[test]

@@ -19,6 +19,17 @@ pub(super) fn count_values(node: &Node) -> usize {
     nested.max(1)
 }
 
+/// Whether a key of a tree has a `${…}`. Only values are expanded.
+pub(super) fn has_variable_in_key(node: &Node) -> bool {
+    match &node.value {
+        NodeValue::List(items) => items.iter().any(has_variable_in_key),
+        NodeValue::Map(entries) => {
+            entries.iter().any(|(key, _, value)| key.contains("${") || has_variable_in_key(value))
+        }
+        _ => false,
+    }
+}
+
 /// A node without a location; see [`locate`].
 pub(super) fn node(value: NodeValue) -> Node {
     Node { value, range: 0..0 }

@@ -87,6 +87,21 @@ impl VariableText {
         parsed
     }
 
+    /// Text in which nothing is a reference.
+    pub fn literal(text: &str) -> VariableText {
+        VariableText {
+            written: text.replace("${", "$${"),
+            resolved: text.to_owned(),
+            ..VariableText::default()
+        }
+    }
+
+    /// The items of a text that is one reference to a variable with a list.
+    pub fn to_list(&self) -> Option<Vec<&str>> {
+        let inside = self.written.strip_prefix("${")?;
+        split_list(&self.resolved).filter(|_| closing_brace(inside) == Some(inside.len().saturating_sub(1)))
+    }
+
     /// `open` has the names whose value or default is being read.
     fn push_text(&mut self, mut text: &str, scope: &ReferenceScope<'_>, open: &[&str]) {
         while let Some((before, after)) = text.split_once("${").filter(|_| open.len() < MAX_DEPTH) {
@@ -142,6 +157,31 @@ impl VariableText {
             None => self.unset = Some((name.to_owned(), message.map(str::to_owned))),
         }
     }
+}
+
+/// The items of a variable's value, if Filebeat reads it as a list: `a,b` or `['a', "b"]`.
+pub(super) fn split_list(value: &str) -> Option<Vec<&str>> {
+    let inside = value.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let inside = inside.filter(|inside| inside.parse::<std::net::Ipv6Addr>().is_err());
+    let (mut quote, mut depth) = (None, 0_usize);
+    let is_separator = |letter: char| {
+        match (quote, letter) {
+            (Some(open), _) => quote = (letter != open).then_some(open),
+            (None, '"' | '\'') => quote = Some(letter),
+            (None, '[' | '{') => depth += 1,
+            (None, ']' | '}') => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        letter == ',' && quote.is_none() && depth == 0
+    };
+    let items: Vec<&str> = inside.unwrap_or(value).split(is_separator).map(str::trim).collect();
+    let is_list = inside.is_some() || items.len() > 1 || value.starts_with('"');
+    let items = items.into_iter().filter(|item| !item.is_empty());
+    is_list.then(|| items.map(without_quotes).collect())
+}
+
+fn without_quotes(item: &str) -> &str {
+    ['"', '\''].iter().find_map(|quote| item.strip_prefix(*quote)?.strip_suffix(*quote)).unwrap_or(item)
 }
 
 /// The offset of the brace that closes a reference.

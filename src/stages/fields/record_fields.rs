@@ -4,6 +4,7 @@
 //! * If a key is repeated, the last one wins, as in other JSON parsers.
 //! * Removing a member from an object leaves valid JSON.
 
+use crate::event::escape::unescape_into;
 use crate::event::field::RECORD_PREFIX;
 use crate::event::json::{self, JsonMember};
 use crate::event::{Batch, Cell, RecordField, Span, Value};
@@ -29,6 +30,28 @@ pub fn range(batch: &Batch, row: usize) -> std::ops::Range<usize> {
 #[inline(always)]
 pub fn has_key(batch: &Batch, pair: usize, name: &str) -> bool {
     batch.text.view().equals(batch.pairs[pair].key, name.as_bytes())
+}
+
+/// For a name such as `user.*`: the start of the keys that it stands for.
+pub fn wildcard_prefix(name: &str) -> Option<&str> {
+    let prefix = name.strip_suffix('*').filter(|prefix| prefix.ends_with('.'))?;
+    Some(prefix.strip_prefix(RECORD_PREFIX).filter(|rest| !rest.is_empty()).unwrap_or(prefix))
+}
+
+/// Whether a pair has a dotted key that begins with `prefix`, or is the object that it names.
+pub fn is_below(batch: &Batch, pair: usize, prefix: &str) -> bool {
+    let RecordField { key, value } = batch.pairs[pair];
+    let mut plain = Vec::new();
+    let key = match batch.text.stored(key) {
+        stored if key.is_escaped() && stored.contains(&b'\\') => {
+            unescape_into(stored, &mut plain);
+            &plain
+        }
+        stored => stored,
+    };
+    key.starts_with(prefix.as_bytes())
+        || key == &prefix.as_bytes()[..prefix.len() - 1]
+            && matches!(value, Cell::Json(span) if batch.text.stored(span).starts_with(b"{"))
 }
 
 /// Finds a row's field by name. `record.NAME`, which exports use if `NAME` is built in, also matches `NAME`.
