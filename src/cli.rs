@@ -230,7 +230,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
     if args.get(1).is_some_and(|first| first == child::EXEC_ARGUMENT) {
         return CommandError::from(child::exec_server(&args[2..])).print();
     }
-    let matches = match command().try_get_matches_from(&args) {
+    let matches = match env_vars::parse(&args) {
         Ok(matches) => matches,
         Err(error) => {
             let code = if error.use_stderr() { USAGE } else { DONE };

@@ -7,14 +7,15 @@
 //!   `MCPP_ALL` for `logs` must not stop every server.
 //! * So have the selection flags of `list`, `status` and `doctor`, and `--all` and `--project` of `dashboard` and `monitor`:
 //!   a variable for `logs` must not change which servers these report.
+//! * A variable is ignored if it conflicts with the command line, or needs a flag that is missing there.
 //! * Booleans accept the usual spellings: `1`, `true`, `yes`, `on`.
 //! * Multiple values are separated by newlines, because other separators may occur in paths and headers.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 
 use clap::builder::BoolishValueParser;
-use clap::error::{ContextKind, ContextValue, Error};
-use clap::{Arg, ArgAction, Command};
+use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
+use clap::{Arg, ArgAction, ArgMatches, Command};
 
 /// Binds an environment variable to every flag of a command and its subcommands.
 pub(super) fn bind(command: Command, prefix: &str) -> Command {
@@ -48,6 +49,27 @@ pub(super) fn bind(command: Command, prefix: &str) -> Command {
         let prefix = format!("{prefix}{}_", upper_snake_case(subcommand.get_name()));
         bind(subcommand, &prefix)
     })
+}
+
+/// Parses a command line. If that fails because of exactly one variable that does not fit the other flags, ignores it.
+pub(super) fn parse(args: &[OsString]) -> Result<ArgMatches, Error> {
+    super::command().try_get_matches_from(args).or_else(|error| {
+        if !matches!(error.kind(), ErrorKind::ArgumentConflict | ErrorKind::MissingRequiredArgument) {
+            return Err(error);
+        }
+        let variables = std::env::vars_os()
+            .map(|(name, _)| name)
+            .filter(|name| name.to_string_lossy().starts_with("MCPP_"));
+        let mut repaired =
+            variables.filter_map(|name| unbind(super::command(), &name).try_get_matches_from(args).ok());
+        // If two variables conflict, neither is the better guess.
+        repaired.next().filter(|_| repaired.next().is_none()).ok_or(error)
+    })
+}
+
+fn unbind(command: Command, variable: &OsStr) -> Command {
+    let command = command.mut_args(|arg| if arg.get_env() == Some(variable) { arg.env(None) } else { arg });
+    command.mut_subcommands(|subcommand| unbind(subcommand, variable))
 }
 
 fn upper_snake_case(name: &str) -> String {

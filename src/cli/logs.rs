@@ -58,7 +58,7 @@ Examples:
   mcpp logs --file 'logs/*.log' old.log.gz --since 24h --format json > export.json
   mcpp logs --file server.log --where 'tool.duration > 500ms' --tools
   mcpp logs --all --follow --redact --to https://logs.example.com/mcp-platform
-  kubectl logs --prefix --timestamps -l app=mcp | mcpp logs - --level warn -C 2";
+  kubectl logs --prefix --timestamps -l app=mcp | mcpp logs - --level warn";
 
 /// Matches tool events, with or without a tool name. It is joined to other conditions with `and`.
 const TOOL_EVENTS: &str =
@@ -608,6 +608,10 @@ impl LogsArgs {
         }
         if let Some(last) = self.tail_limit(env) {
             console["tail"] = json!(last);
+        }
+        // A check that has an end must reach it.
+        if self.fail_on.is_some() && (!self.follow || self.until.is_some()) {
+            console["ignore_closed"] = json!(true);
         }
         if let Some(path) = &self.output {
             console["path"] = json!(path);

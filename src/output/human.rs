@@ -31,7 +31,7 @@ pub mod table;
 pub use call_line::CallLine;
 pub use printer::{DisplayZone, Printer};
 pub use quantities::{BARS, UNKNOWN, bytes, duration, grouped, percent, time_span};
-pub use sanitize::{blank_controls, clean, clean_bytes};
+pub use sanitize::{blank_controls, clean, clean_bytes, escape_json_controls};
 pub use short_names::ShortNames;
 
 /// Style markers in a draft. They are control characters, which sanitised text cannot contain.

@@ -1,7 +1,7 @@
 //! `console`: prints events to standard output, for terminals and pipes.
 //!
 //! * Control characters from a log never reach a terminal, in any format. A pipe gets JSON and raw text byte for byte.
-//! * A closed pipe (`mcpp … | head`) stops the sink silently.
+//! * A closed pipe (`mcpp … | head`) stops the sink silently, unless `ignore_closed` is set.
 //! * Unwritten output stays buffered and is written first, so a retry prints nothing twice.
 
 use std::fs::File;
@@ -19,7 +19,7 @@ use crate::event::time::to_rfc3339;
 use crate::event::unix_now;
 use crate::event::{BoxFuture, Event, FieldDemand, NO_TIME, Schema};
 use crate::output::event_fields::check_time_is_kept;
-use crate::output::human::{CallLine, DisplayZone, Human, Printer, clean_bytes};
+use crate::output::human::{CallLine, DisplayZone, Human, Printer, clean_bytes, escape_json_controls};
 use crate::output::line_format::{LineFormat, has_no_line};
 use crate::output::time_merge::{FrameQueue, LastFrames, MergeError, TimeMerge};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink, SinkKind};
@@ -137,7 +137,9 @@ impl Console {
         let terminal = path.is_none() && stream.is_terminal();
         let colour = settings.color.is_on(terminal, |name| std::env::var(name).ok());
         let screen = if terminal { ScreenState::Live(stream) } else { ScreenState::None };
-        let mut console = Console::with_writer(settings, format, highlight, screen, colour, stream.writer());
+        let out =
+            if settings.ignore_closed { Box::new(IgnoreClosed(stream.writer())) } else { stream.writer() };
+        let mut console = Console::with_writer(settings, format, highlight, screen, colour, out);
         match &path {
             Some(path) => console.destination = path.display().to_string(),
             None => console.lock().reader = stream.reader(),
@@ -311,6 +313,25 @@ impl ConsoleState {
     }
 }
 
+/// Discards the output that a closed pipe refuses.
+struct IgnoreClosed(Box<dyn Write + Send>);
+
+impl IgnoreClosed {
+    fn or_if_closed<T>(result: io::Result<T>, value: T) -> io::Result<T> {
+        result.or_else(|error| if error.kind() == io::ErrorKind::BrokenPipe { Ok(value) } else { Err(error) })
+    }
+}
+
+impl Write for IgnoreClosed {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        IgnoreClosed::or_if_closed(self.0.write(bytes), bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        IgnoreClosed::or_if_closed(self.0.flush(), ())
+    }
+}
+
 /// Writes `unwritten`, leaving in it the bytes that could not be written.
 fn write(out: &mut dyn Write, reader: StreamReader, unwritten: &mut Vec<u8>) -> io::Result<()> {
     let _terminal_guard = if unwritten.is_empty() { None } else { reader.clear_progress() };
@@ -332,26 +353,6 @@ fn write(out: &mut dyn Write, reader: StreamReader, unwritten: &mut Vec<u8>) -> 
     };
     unwritten.drain(..done);
     result
-}
-
-/// Makes a JSON line safe for a terminal by escaping the control characters that JSON leaves unescaped.
-fn escape_controls(line: &mut Vec<u8>) {
-    if !line.iter().any(|&b| b == 0x7f || b == 0xc2 || b == 0xe2) {
-        return;
-    }
-    let text = String::from_utf8_lossy(line).into_owned();
-    line.clear();
-    for c in text.chars() {
-        match c {
-            '\x7f'
-            | '\u{80}'..='\u{9f}'
-            | '\u{200e}'
-            | '\u{200f}'
-            | '\u{202a}'..='\u{202e}'
-            | '\u{2066}'..='\u{2069}' => line.extend_from_slice(format!("\\u{:04x}", c as u32).as_bytes()),
-            c => line.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
-        }
-    }
 }
 
 impl Sink for Console {
@@ -388,7 +389,7 @@ impl Sink for Console {
                 if self.screen != ScreenState::None {
                     let mut body = chunk.bytes.split_off(start);
                     match line {
-                        LineFormat::Json | LineFormat::Beats => escape_controls(&mut body),
+                        LineFormat::Json | LineFormat::Beats => escape_json_controls(&mut body),
                         _ => body = clean_bytes(&body),
                     }
                     chunk.bytes.extend_from_slice(&body);

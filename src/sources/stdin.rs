@@ -187,12 +187,13 @@ impl StdinBuffer {
         self.pending.extend_from_slice(new);
     }
 
-    /// Bytes ready to send: complete lines, the start of an oversized line, or everything at EOF.
+    /// Bytes ready to send: complete lines, the start of an oversized line, or everything at EOF. After an error, such as the
+    /// end of a cut archive, the last line is incomplete.
     fn ready(&self, max_line_bytes: usize) -> usize {
         match memrchr(b'\n', &self.pending) {
             Some(at) => at + 1,
             None if self.pending.len() > max_line_bytes => max_line_bytes + 1,
-            None if self.ended => self.pending.len(),
+            None if self.ended && self.failed.is_none() => self.pending.len(),
             None => 0,
         }
     }

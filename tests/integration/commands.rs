@@ -574,6 +574,40 @@ fn fail_on_shows_the_match_and_exits_with_4() {
 }
 
 #[test]
+fn fail_on_checks_all_records_although_the_reader_exits() {
+    let dir = crate::harness::test_dir();
+    let path =
+        write_file(dir.path(), "a.log", "INFO a line of some length\n".repeat(1_000_000) + "ERROR last\n");
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut logs = std::process::Command::new(env!("CARGO_BIN_EXE_mcpp"));
+    logs.args(["logs", "--file", &path, "--format", "raw", "--level", "info", "--fail-on", "level >= ERROR"]);
+    assert_eq!(logs.stdout(writer).status().unwrap().code(), Some(4));
+}
+
+#[test]
+fn a_variable_that_does_not_fit_the_typed_flags_is_ignored() {
+    let dir = crate::harness::test_dir();
+    let path = write_file(dir.path(), "a.log", "ERROR broken\n");
+    let logs = |flags: &[&str]| mcpp(["logs", "--file", &path]).args(flags);
+    let has_colour = |command: crate::harness::Mcpp| command.output().assert_code(0).text().contains('\x1b');
+    assert!(!has_colour(logs(&[]).env("MCPP_HEADER", "A: b")));
+    assert!(!has_colour(logs(&["--no-color"]).env("MCPP_COLOR", "always")));
+    assert!(has_colour(logs(&["--color", "always"]).env("MCPP_NO_COLOR", "1")));
+    logs(&["--header", "A: b"]).env("MCPP_HEADER", "A: b").output().assert_code(2);
+    logs(&[]).env("MCPP_COLOR", "always").env("MCPP_NO_COLOR", "1").output().assert_code(2);
+}
+
+#[test]
+fn a_cut_archive_on_standard_input_ends_with_a_complete_line() {
+    let mut packer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::none());
+    std::io::Write::write_all(&mut packer, b"INFO whole\nINFO this line is cut short by the end\n").unwrap();
+    let packed = packer.finish().unwrap();
+    let output = mcpp(["logs", "-", "--format", "raw"]).stdin(&packed[..packed.len() - 25]).output();
+    assert_eq!(output.assert_code(1).text(), "INFO whole\n");
+}
+
+#[test]
 fn fail_on_stops_following_at_the_first_match() {
     let dir = crate::harness::test_dir();
     let path = write_file(dir.path(), "a.log", "INFO fine\n");

@@ -110,6 +110,17 @@ fn shell_completion_offers_deployments() {
 }
 
 #[test]
+fn json_for_a_terminal_has_no_control_characters() {
+    let dir = test_dir();
+    write_file(dir.path(), "a.log", "INFO a\u{9b}2J\n");
+    for command in ["logs --file a.log", "query 'fields message' a.log"] {
+        let output =
+            spawn_in_pty(&format!("\"$MCPP\" {command} --format json"), dir.path()).wait().assert_code(0);
+        assert!(output.text().contains(r"a\u009b2J"), "{command}: {}", output.text());
+    }
+}
+
+#[test]
 fn tools_shows_one_line_per_call_on_a_terminal() {
     let dir = test_dir();
     let log = [

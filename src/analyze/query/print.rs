@@ -81,6 +81,9 @@ impl RowPrinter {
                 }
             }
         }
+        if self.format == QueryFormat::Json && self.width.is_some() {
+            human::escape_json_controls(&mut text);
+        }
         Ok(self.send(&text)?)
     }
 

@@ -16,6 +16,26 @@ pub fn clean(text: &[u8], terminal: bool) -> Cow<'_, str> {
     }
 }
 
+/// Makes a JSON line safe for a terminal by escaping the control characters that JSON leaves unescaped.
+pub fn escape_json_controls(line: &mut Vec<u8>) {
+    if !line.iter().any(|&b| b == 0x7f || b == 0xc2 || b == 0xe2) {
+        return;
+    }
+    let text = String::from_utf8_lossy(line).into_owned();
+    line.clear();
+    for c in text.chars() {
+        match c {
+            '\x7f'
+            | '\u{80}'..='\u{9f}'
+            | '\u{200e}'
+            | '\u{200f}'
+            | '\u{202a}'..='\u{202e}'
+            | '\u{2066}'..='\u{2069}' => line.extend_from_slice(format!("\\u{:04x}", c as u32).as_bytes()),
+            c => line.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
+        }
+    }
+}
+
 /// The length of the leading ASCII that [`clean`] keeps as it is.
 fn harmless_len(text: &[u8], terminal: bool) -> usize {
     let tab = if terminal { b'\n' } else { b'\t' };

@@ -42,6 +42,8 @@ pub struct ConsoleSettings {
     pub highlight: Vec<String>,
     /// Append the event id to JSON output as the last key, `id`.
     pub id: bool,
+    /// Keep the pipeline running when the stream's reader exits, as `head` does, and discard the further output.
+    pub ignore_closed: bool,
 }
 
 impl Default for ConsoleSettings {
@@ -58,6 +60,7 @@ impl Default for ConsoleSettings {
             tail: None,
             highlight: Vec::new(),
             id: false,
+            ignore_closed: false,
         }
     }
 }
