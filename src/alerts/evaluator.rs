@@ -50,6 +50,11 @@ const MAX_WAIT: Nanos = 2 * MINUTE;
 const MAX_COUNTER_DELAY: Nanos = 5 * MINUTE;
 /// A longer time between two evaluations is an absence.
 const MAX_PAUSE: Nanos = 2 * MINUTE;
+/// A longer absence is evaluated at wider intervals, so that it delays neither alerts nor a stop. A day has fewer steps of the
+/// default length.
+const MAX_REPLAYED_STEPS: i64 = 6_000;
+/// The end of an absence, which is evaluated at every step.
+const EXACT_REPLAY: Nanos = 10 * MINUTE;
 /// After a start, the time that a sink gets to fail again before its alert resolves.
 const SINK_WARM_UP: Nanos = MINUTE;
 /// How long a resolved alert is repeated to the notifier, so that a kill does not lose its text.
@@ -461,7 +466,10 @@ impl Evaluator {
             self.drop_pending(true);
         }
         let first = self.state.log_clock.max(oldest).div_euclid(step) + 1;
-        for time in (first..=target.div_euclid(step)).map(|number| number * step) {
+        let last = target.div_euclid(step);
+        let stride = (last - first) / MAX_REPLAYED_STEPS + 1;
+        let is_due = |number: &i64| number % stride == 0 || (last - number) * step <= EXACT_REPLAY;
+        for time in (first..=last).filter(is_due).map(|number| number * step) {
             self.close_windows(time);
             let pass = if target - time < step.max(MAX_LAG / 2) { Pass::Log } else { Pass::Replay };
             out.extend(self.evaluate(pass, time, seen));

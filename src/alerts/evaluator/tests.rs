@@ -214,6 +214,15 @@ fn late_events_count_in_their_own_window() {
 }
 
 #[test]
+fn a_long_absence_at_a_short_interval_counts_every_event() {
+    let rule = "{ name: quota, logs: level >= ERROR, within: 1d, annotations: { n: '{{ $value }}' } }";
+    let mut host = Host::new(&format!("evaluation_interval: 1s\nalerts: [{rule}]"));
+    host.absence(20 * 60, |host| host.matches(0, 1));
+    assert_eq!(host.wait(1), "quota");
+    assert_eq!(host.evaluator.alerts(true).next().unwrap().annotations["n"], "4800");
+}
+
+#[test]
 fn keep_firing_for_bridges_a_pause() {
     let mut host = Host::new(&QUOTA.replace("within: 5m", "within: 1m, keep_firing_for: 3m"));
     for _ in 0..3 {
