@@ -54,9 +54,6 @@ use lookahead::Lookahead;
 use outage_log::OutageLog;
 use spool::{AppendResult, Spool};
 
-/// Time after which an unacknowledged event is spooled, so that a slow sink does not block its source.
-const SPILL_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// At the end of the input, retries continue for this long after the last success. Remaining events then stay in the
 /// spool.
 const FINAL_RETRY_WINDOW: Duration = Duration::from_secs(30);
@@ -333,7 +330,7 @@ impl<'a> DeliveryQueue<'a> {
             && !self.spooling
             && self.disk_retry_at.is_none()
         {
-            due = due.min(*arrived_at + SPILL_TIMEOUT);
+            due = due.min(*arrived_at + self.options.spill_after);
         }
         due.max(now + Duration::from_millis(1))
     }

@@ -90,6 +90,8 @@ pub struct DeliveryOptions {
     pub max_backoff: Duration,
     /// How long to retry a single event that fails while others succeed.
     pub give_up_after: Duration,
+    /// Time after which an unacknowledged event is spooled, so that a slow sink does not block its source.
+    pub spill_after: Duration,
 }
 
 impl Default for DeliveryOptions {
@@ -103,6 +105,7 @@ impl Default for DeliveryOptions {
             initial_backoff: Duration::from_millis(100),
             max_backoff: Duration::from_secs(30),
             give_up_after: Duration::from_secs(300),
+            spill_after: Duration::from_secs(1),
         }
     }
 }

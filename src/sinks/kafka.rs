@@ -594,8 +594,14 @@ impl NetworkSink for KafkaSink {
     }
 
     fn delivery(&self) -> DeliveryOptions {
-        // One request at a time keeps each partition in order across failures.
-        DeliveryOptions { in_flight: 1, timeout: Duration::from_secs(60), ..DeliveryOptions::default() }
+        DeliveryOptions {
+            // One request at a time keeps each partition in order across failures.
+            in_flight: 1,
+            timeout: Duration::from_secs(60),
+            // librdkafka takes up to a second to get its producer id and to find a new topic. That is no slow broker.
+            spill_after: Duration::from_secs(4),
+            ..DeliveryOptions::default()
+        }
     }
 
     fn open(&self) -> Result<(), SendError> {

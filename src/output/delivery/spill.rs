@@ -1,8 +1,8 @@
 //! Moves a delivery queue's events to the spool and back into memory.
 //!
 //! * A healthy sink bypasses the spool; batches beyond its part of `memory` wait for room.
-//! * An error, or an event that is unacked for one second, spills all unacked events in order. New events then go
-//!   through the spool until it is empty.
+//! * An error, or an event that is unacked for the sink's `spill_after`, spills all unacked events in order. New events
+//!   then go through the spool until it is empty.
 //! * In-flight requests continue, and ack their spool entry instead of their receipt.
 
 use crate::telemetry::error_chain;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use super::spool::{Spool, SpoolError};
 use super::{
     AppendResult, CURSOR_SAVE_INTERVAL, Chunk, DISK_RETRY_DELAY, DeliveryContext, DeliveryQueue,
-    PendingBatch, SPILL_TIMEOUT, SpoolSettings,
+    PendingBatch, SpoolSettings,
 };
 use crate::output::network_sink::in_flight::{InFlightBatch, PendingAck};
 
@@ -294,7 +294,8 @@ impl DeliveryQueue<'_> {
             self.stop_spooling();
         }
         self.buffer_blocked();
-        let is_late = self.unacked.front().is_some_and(|(arrived_at, _)| now >= *arrived_at + SPILL_TIMEOUT);
+        let is_late =
+            self.unacked.front().is_some_and(|(arrived_at, _)| now >= *arrived_at + self.options.spill_after);
         if is_late || (self.closing && self.dispatcher.is_failing()) {
             self.spill();
         }

@@ -709,11 +709,14 @@ fn slow_destination_does_not_block_its_sources() {
 }
 
 #[test]
-fn backlog_above_the_memory_limit_is_spooled_only_if_the_destination_fails() {
-    for fails_once in [false, true] {
+fn backlog_above_the_memory_limit_is_spooled_only_if_the_destination_fails_or_is_late() {
+    let (never, at_once) = (Duration::from_secs(3600), Duration::ZERO);
+    for (fails_once, spill_after, spills) in
+        [(false, never, false), (true, never, true), (false, at_once, true)]
+    {
         let dir = tempfile::tempdir().unwrap();
         let (path, most_files) = (dir.path().to_owned(), Arc::new(AtomicUsize::new(0)));
-        let (seen, began) = (most_files.clone(), Instant::now());
+        let (seen, options) = (most_files.clone(), DeliveryOptions { spill_after, ..fast_options() });
         let remote = ScriptedSink::new(move |attempt, _| {
             let has_events = |file: &std::fs::DirEntry| {
                 std::fs::read(file.path()).unwrap().windows(4).any(|text| text == b"\"n\":")
@@ -727,13 +730,10 @@ fn backlog_above_the_memory_limit_is_spooled_only_if_the_destination_fails() {
         let spool = Spool::open(dir.path(), SpoolSettings::default()).unwrap();
         let disk = DeliveryStorage { memory: 3_000, ..storage_with(Some(spool)) };
         let outcome =
-            deliver_with_sync(&remote, &fast_options(), disk, &batches(30, 20), None, |_| Ok(()), || Ok(()));
+            deliver_with_sync(&remote, &options, disk, &batches(30, 20), None, |_| Ok(()), || Ok(()));
         assert_eq!((&outcome.ended, remote.stored().len()), (&Delivered::All, 600));
         outcome.assert_accounted(600);
-        // On an overloaded machine, the wait itself is a reason to spill.
-        if fails_once || began.elapsed() < SPILL_TIMEOUT {
-            assert_eq!(most_files.load(Ordering::Relaxed) > 0, fails_once);
-        }
+        assert_eq!(most_files.load(Ordering::Relaxed) > 0, spills, "{fails_once} {spill_after:?}");
     }
 }
 
