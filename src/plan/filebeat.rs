@@ -174,7 +174,8 @@ fn pipeline(root: &Setting, included: &[Setting], modules: &[Setting]) -> Node {
     let mut shared = StageList::default();
     if inputs.is_empty() {
         if !included.iter().chain(modules).chain([root]).any(Setting::has_errors) {
-            root.error("there is no enabled input", "add one to `filebeat.inputs`");
+            let help = "add one to `filebeat.inputs`, or copy the directories of inputs and modules along with this file";
+            root.error("there is no enabled input", help);
         }
         // The processors and the output are still checked.
         shared.fields.is_open = true;

@@ -593,6 +593,20 @@ fn a_modules_files_are_read_with_a_warning() {
 }
 
 #[test]
+fn a_module_without_paths_has_its_default_ones_or_is_refused() {
+    for (module, code, expected) in
+        [("auditd", 0, "/var/log/audit/audit.log*"), ("redis", 78, "the default paths of `redis.log`")]
+    {
+        let dir = setup(
+            &format!("filebeat.modules: [{{ module: {module}, log.enabled: true }}]\noutput.console:"),
+            "",
+        );
+        let output = mcpp(["import", "filebeat.yml"]).current_dir(dir.path()).output().assert_code(code);
+        assert!((output.text().to_owned() + &output.stderr).contains(expected), "{}", output.stderr);
+    }
+}
+
+#[test]
 fn the_default_index_maps_text_as_keywords() {
     for search in both() {
         let name = unique("Shop-Api");

@@ -17,11 +17,12 @@ struct KnownFileset {
 }
 
 #[rustfmt::skip]
-const KNOWN: [KnownFileset; 6] = [
+const KNOWN: [KnownFileset; 7] = [
     KnownFileset { module: "nginx", name: "access", paths: &["/var/log/nginx/access.log*"], multiline: None },
     KnownFileset { module: "nginx", name: "error", paths: &["/var/log/nginx/error.log*"], multiline: Some(("start", r"^\d{4}/\d{2}/\d{2} ")) },
     KnownFileset { module: "apache", name: "access", paths: &["/var/log/apache2/*access.log*", "/var/log/httpd/access_log*"], multiline: None },
     KnownFileset { module: "apache", name: "error", paths: &["/var/log/apache2/error.log*", "/var/log/httpd/error_log*"], multiline: None },
+    KnownFileset { module: "auditd", name: "log", paths: &["/var/log/audit/audit.log*"], multiline: None },
     KnownFileset { module: "system", name: "syslog", paths: &["/var/log/messages*", "/var/log/syslog*"], multiline: Some(("continuation", r"^\s")) },
     KnownFileset { module: "system", name: "auth", paths: &["/var/log/auth.log*", "/var/log/secure*"], multiline: Some(("continuation", r"^\s")) },
 ];
@@ -84,7 +85,11 @@ impl<'a> Fileset<'a> {
         match (self.section.get("var.paths"), self.known()) {
             (Some(paths), _) => Some(list(paths.items().into_iter().map(Setting::to_text_node))),
             (None, Some(known)) => Some(list(known.paths.iter().map(|path| text(*path)))),
-            (None, None) => self.section.require("var.paths").and(None),
+            (None, None) => {
+                let message = format!("mcpp does not know the default paths of `{}`", self.dataset());
+                self.section.error(&message, "list its files in `var.paths`");
+                None
+            }
         }
     }
 
