@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use super::Expr;
 use crate::config::suggest::near_miss;
 use crate::config::{Diags, Settings};
 use crate::event::field::{KNOWN, KnownField, RECORD_PREFIX};
@@ -72,7 +73,12 @@ pub fn check_field(name: &str, range: Range<usize>, input: &Schema, diags: &mut 
         return diags.error(range, message, "not a name", Some(help));
     }
     if input.open {
-        if let Some((message, help)) = unknown_field_warning(name, input) {
+        // A record's key may have such words, so this is no error.
+        if name.contains(' ') && Expr::parse(name).is_ok() {
+            let help = "to remove events, write `filter: not (CONDITION)`; to keep them, `filter: CONDITION`";
+            let message = format!("`{name}` is read as the name of a field");
+            diags.warning(range, message, "not a condition", Some(help.into()));
+        } else if let Some((message, help)) = unknown_field_warning(name, input) {
             diags.warning(range, message, "possibly missing from all events", Some(help));
         }
         return;
@@ -106,8 +112,11 @@ pub(crate) fn unknown_field_warning(name: &str, input: &Schema) -> Option<(Strin
     if let Some(known) = Field::named(name).known() {
         return Some((format!("no source or earlier stage sets `{name}`"), known.help(input.open)));
     }
-    let is_written = |known: &&KnownField| known.json == name && exists(known.name, input);
-    let near = KNOWN.iter().find(is_written).map(|known| known.name.to_owned());
+    let is_meant = |known: &&KnownField| {
+        let is_short_form = name == "duration" && known.name == Field::TOOL_DURATION.name();
+        (known.json == name || is_short_form) && exists(known.name, input)
+    };
+    let near = KNOWN.iter().find(is_meant).map(|known| known.name.to_owned());
     let names = input.names();
     let near = near.or_else(|| near_miss(name, names.iter().map(String::as_str)).map(str::to_owned))?;
     let help = format!(
@@ -185,6 +194,8 @@ mod tests {
         }
         schema.open = true;
         schema.set_known(Field::TOOL_NAME, Presence::Maybe, "extract");
+        schema.set_known(Field::TOOL_DURATION, Presence::Maybe, "extract");
+        let filter = "to remove events, write `filter: not (CONDITION)`; to keep them, `filter: CONDITION`";
         let own = |name: &str| {
             format!(
                 "`{name}` only matches a field of the record itself: write `record.{name}` if you mean that"
@@ -192,6 +203,10 @@ mod tests {
         };
         let cases = [
             ("anything", None),
+            ("user id", None),
+            ("message contains \"/health\"", Some(filter.to_owned())),
+            ("level in [DEBUG]", Some(filter.to_owned())),
+            ("duration", Some(format!("did you mean `tool.duration`? {}", own("duration")))),
             ("record.tool", None),
             ("tool", Some(format!("did you mean `tool.name`? {}", own("tool")))),
             ("mesage", Some(format!("did you mean `message`? {}", own("mesage")))),
