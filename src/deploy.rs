@@ -29,6 +29,7 @@ pub mod render;
 pub mod restore;
 pub mod secrets;
 pub mod spec;
+mod subnets;
 pub mod template;
 pub mod transaction;
 

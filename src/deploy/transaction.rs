@@ -11,13 +11,10 @@ use super::group_lock::GroupLock;
 use super::journal::{Journal, TRANSACTION_LABEL, Undo, rename_to_new};
 use super::manifest::{NetworkSpec, VolumeSpec};
 use super::spec::{ContainerSpec, MountSource};
-use super::{DeployError, Deployer};
+use super::{DeployError, Deployer, subnets};
 use crate::platform::client::percent_encode;
 
 use crate::telemetry::failpoint;
-
-/// The subnets that the platform tries for its network.
-const SUBNETS: [&str; 4] = ["172.30.0.0/24", "172.31.0.0/24", "172.28.0.0/24", "172.29.0.0/24"];
 
 /// Makes changes, and records how to undo each.
 pub(super) struct Transaction<'a> {
@@ -102,7 +99,8 @@ impl Transaction<'_> {
         let client = &self.deployer.client;
         let candidates = match spec.ranges.is_empty() {
             true => {
-                SUBNETS.iter().map(|subnet| vec![json!({ "Subnet": subnet })]).chain([Vec::new()]).collect()
+                let subnets = subnets::candidates(&self.deployer.host, client.product());
+                subnets.iter().map(|subnet| vec![json!({ "Subnet": subnet })]).chain([Vec::new()]).collect()
             }
             false => vec![spec.ranges.clone()],
         };

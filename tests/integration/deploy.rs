@@ -107,6 +107,17 @@ fn a_deployment_that_fails_says_why_and_leaves_nothing() {
 }
 
 #[test]
+fn a_new_network_avoids_the_subnet_of_another_engine() {
+    let sites = [podman(), docker()].map(Site::guarded);
+    let subnets = sites.each_ref().map(|site| {
+        site.engine.cli(["network", "rm", &site.name]);
+        site.mcpp("deploy SITE").output().assert_code(0);
+        site.engine.cli(["network", "inspect", "--format", "{{(index .IPAM.Config 0).Subnet}}", &site.name])
+    });
+    assert_ne!(subnets[0], subnets[1]);
+}
+
+#[test]
 fn ctrl_c_undoes_a_deployment() {
     let site = Site::guarded(docker());
     let process = site.mcpp("deploy SITE --env FAULT=silent --timeout 10m").start();

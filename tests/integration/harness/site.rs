@@ -24,7 +24,7 @@ pub struct Site {
 }
 
 impl Site {
-    /// A site whose server starts at once. Its network exists, because the engines do not know each other's subnets.
+    /// A site whose server starts at once. Its network exists.
     pub fn guarded(engine: Engine) -> Site {
         let site = Site::new(engine, BUSYBOX, &["sh", "-c", GUARDED]);
         site.engine.cli(["network", "create", &site.name]);
