@@ -103,7 +103,7 @@ fn fallback_reason(event: &Event<'_>, whole: &str) -> String {
             whole.trim().lines().next().unwrap_or_default().as_bytes(),
             true,
         )),
-        _ => "no reason in the log".to_owned(),
+        _ => "no reason in the call's record".to_owned(),
     }
 }
 

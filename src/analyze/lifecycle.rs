@@ -7,6 +7,7 @@ use super::report::{Change, CrashLoop, Exit, Timestamp};
 use super::totals::{Deployment, Totals};
 use crate::event::{MINUTE, Nanos, SECOND, nanos};
 use crate::health::Thresholds;
+use crate::platform::group::is_balancer_name;
 use crate::platform::recent_events::fits_a_stop;
 
 /// The cause of an exit after an OOM kill.
@@ -131,6 +132,9 @@ impl<'a> Life<'a> {
 
     /// Whether this container has taken the place of `old`, which was there first. Otherwise both are replicas.
     fn replaces(&self, old: &Life<'_>) -> bool {
+        if is_balancer_name(self.deployment) != is_balancer_name(old.deployment) {
+            return false;
+        }
         let has_new_image = old.image.zip(self.image).is_some_and(|(old, new)| old != new);
         let has_ended = match self.start {
             Some(_) => old.has_exited,

@@ -407,6 +407,18 @@ fn a_group_of_one_adopts_a_silent_server_and_shows_its_calls() {
 }
 
 #[test]
+fn the_history_of_a_group_has_its_replicas_names_and_no_redeploy_of_its_balancer() {
+    // Docker keeps only its last 256 events, which other tests may displace.
+    let site = Site::replicas(podman());
+    deploy(&site, "--instances 1");
+    assert_eq!(run(&site, "analyze SITE --format json").json_document()["changes"], json!([]));
+    let first = replicas(&site).pop().unwrap();
+    deploy(&site, "--instances 1 --env VERSION=2");
+    let report = run(&site, "analyze SITE --format json").json_document();
+    assert_eq!(report["exits"][0]["deployment"], first);
+}
+
+#[test]
 fn a_group_returns_from_a_backup_with_its_roles_and_its_previous_version() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 1");

@@ -897,11 +897,14 @@ impl Supervisor {
             }
         }
         for (id, history) in &past {
-            let from_event = Deployment::from_event(&history[0]);
+            // `deploy` and Compose rename a container before its start, and may do so again before its removal.
+            let start = history.iter().rfind(|event| event.action == ContainerAction::Start);
+            let named =
+                start.or_else(|| history.iter().find(|event| event.action == ContainerAction::Rename));
+            let [first, from_event] = [&history[0], named.unwrap_or(&history[0])].map(Deployment::from_event);
+            let is_selected = self.selection.matches(&first) || self.selection.matches(&from_event);
             let known = self.known.get(id).map(|known| &known.deployment);
-            if let Some(container) =
-                known.or_else(|| self.selection.matches(&from_event).then_some(&from_event))
-            {
+            if let Some(container) = known.or(is_selected.then_some(&from_event)) {
                 // In `once` mode, close the partition, or the pipeline would wait for it. Retiring closes it too.
                 lifecycle.send_past(container, history, self.mode.once && self.proxies.exists(id)).await;
             }
