@@ -54,6 +54,9 @@ pub struct DeployArgs {
     /// The template to deploy.
     #[arg(value_name = "TEMPLATE", required_unless_present = "image", value_parser = check_name)]
     template: Option<String>,
+    /// Run this command in place of the image's, or pass it to the image's entry point.
+    #[arg(last = true, value_name = "COMMAND")]
+    command: Vec<String>,
     /// Run this image instead of the template's. It needs no template.
     #[arg(long)]
     image: Option<String>,
@@ -72,8 +75,8 @@ pub struct DeployArgs {
     /// Set OVERRIDE_NAME, which the platform's servers apply to their template; repeatable.
     #[arg(long = "override", short, value_name = "NAME=VALUE")]
     overrides: Vec<String>,
-    /// Mount paths of the host: '{"HOST": "INSIDE"}' or '["PATH"]'. Add `:ro` to INSIDE for a read-only mount.
-    #[arg(long, short, value_name = "JSON", value_parser = parse_volumes)]
+    /// Mount paths of the host: HOST:INSIDE, '{"HOST": "INSIDE"}' or '["PATH"]'. Add `:ro` to INSIDE for a read-only mount.
+    #[arg(long, short, value_name = "MOUNTS", value_parser = parse_volumes)]
     volumes: Vec<VolumeList>,
     /// Publish the port on this address of the host. Default: the group's, else 0.0.0.0.
     #[arg(long = "host", value_name = "IP", value_parser = parse_address)]
@@ -167,9 +170,15 @@ fn parse_volumes(text: &str) -> Result<VolumeList, String> {
     let pairs = match serde_json::from_str(text) {
         Ok(Value::Object(all)) => all.iter().map(|(host, inside)| pair(host, inside)).collect(),
         Ok(Value::Array(all)) => all.iter().map(|path| pair(path.as_str()?, path)).collect(),
+        // Docker would take a host part without a slash for a volume's name.
+        _ if text.starts_with(['/', '.', '~']) => {
+            text.split_once(':').map(|(host, inside)| vec![(host.to_owned(), inside.to_owned())])
+        }
         _ => None,
     };
-    pairs.ok_or_else(|| r#"write '{"/host/path": "/path/inside"}' or '["/path"]'"#.to_owned())
+    pairs.ok_or_else(|| {
+        r#"write /host/path:/path/inside, '{"/host/path": "/path/inside"}' or '["/path"]'"#.to_owned()
+    })
 }
 
 fn parse_address(text: &str) -> Result<IpAddr, String> {
@@ -256,6 +265,7 @@ impl DeployArgs {
             image: self.image.clone(),
             name: self.name.clone(),
             values,
+            command: self.command.clone(),
             volumes: self.volumes.concat(),
             address: self
                 .address

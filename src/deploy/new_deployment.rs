@@ -40,6 +40,8 @@ pub struct DeployRequest {
     pub name: Option<String>,
     /// The values of the template's settings.
     pub values: ConfigValues,
+    /// The words before the arguments that the template's settings give.
+    pub command: Vec<String>,
     /// Further paths of the host, each with `INSIDE` or `INSIDE:OPTIONS`.
     pub volumes: Vec<(String, String)>,
     /// The address on which ports are published; empty for all.
@@ -156,9 +158,12 @@ impl DeployRequest {
         let group = self.name.as_ref().unwrap_or(&self.template_name);
         if self.balancer_replaces.is_none() && state.container(&balancer_name(group)).is_some() {
             match self.name {
-                Some(_) => problems.push(format!(
-                    "{group} is a group; update it with --strategy rolling, or choose another --name"
-                )),
+                Some(_) => {
+                    let remedy = "update it with --strategy rolling, or choose another --name";
+                    problems.push(format!("{group} is a group; {remedy}"));
+                    // Its busy port would be reported too, with a wrong remedy.
+                    return Err(DeployError::Refused(problems));
+                }
                 None => plan.notes.push(format!(
                     "this is a deployment beside the group {group}, which --strategy rolling would update"
                 )),
@@ -231,7 +236,7 @@ impl DeployRequest {
             name,
             image: ImageSpec { reference, ..ImageSpec::default() },
             variables,
-            arguments,
+            arguments: [self.command.clone(), arguments].concat(),
             labels,
             group_state: None,
             ports,
@@ -244,6 +249,7 @@ impl DeployRequest {
                 &json!({ "StopTimeout": 10, "HostConfig": { "RestartPolicy": { "Name": "unless-stopped" } } }),
             ),
         };
+        secrets::register_arguments(&spec.arguments);
         spec.rotate_log(&state.log_driver);
         problems.extend(plan.provide_paths(&spec, host, |_| false));
         plan.containers.push(spec);

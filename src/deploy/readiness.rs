@@ -75,7 +75,10 @@ pub(super) async fn wait_until_ready(
                 return Err(DeployError::Failed(format!("{name}: {error}")));
             }
             Err(_) if began.elapsed() < SETTLE_TIME => Vec::new(),
-            Err(_) if spec.readiness == Readiness::Runs => return Ok(reached("runs".to_owned())),
+            Err(_) if spec.readiness == Readiness::Runs => {
+                let port = spec.ports.first().map(|port| port.host_port).filter(|port| *port != 0);
+                return Ok(reached(port.map_or("runs".to_owned(), |port| format!("runs on port {port}"))));
+            }
             Err(_) => {
                 return Ok(reached(
                     "runs; its tools are not checked, because its port is not reachable from here".to_owned(),

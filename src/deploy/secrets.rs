@@ -23,12 +23,29 @@ pub(super) fn register(value: &str) {
         .for_each(|text| secret_masking::add(text, true));
 }
 
-/// Registers a container's variables that look like secrets, or that its [`LABEL`] lists.
-pub(super) fn register_variables(spec: &ContainerSpec) {
+/// Registers a container's variables and arguments that look like secrets, and the variables that its [`LABEL`] lists.
+pub(super) fn register_container(spec: &ContainerSpec) {
     let is_listed =
         |name: &str| spec.labels.get(LABEL).is_some_and(|all| all.split(',').any(|one| one == name));
     let secrets = spec.variables.iter().filter(|(name, value)| is_secret(name, value) || is_listed(name));
     secrets.for_each(|(_, value)| register(value));
+    register_arguments(&spec.arguments);
+}
+
+/// Registers the values of flags that look like secrets: `--token VALUE` and `--token=VALUE`, also in a shell's script.
+pub(super) fn register_arguments(arguments: &[String]) {
+    let whole = Vec::from_iter(arguments.iter().map(String::as_str));
+    let split = Vec::from_iter(whole.iter().flat_map(|argument| argument.split_whitespace()));
+    for words in [whole, split] {
+        for (at, word) in words.iter().enumerate().filter(|(_, word)| word.starts_with('-')) {
+            let next = words.get(at + 1).filter(|next| !next.starts_with("--"));
+            if let Some((flag, value)) = word.split_once('=').or(next.map(|next| (*word, *next)))
+                && is_secret(flag, value)
+            {
+                register(value.trim_matches(['"', '\'']));
+            }
+        }
+    }
 }
 
 /// Hides registered secrets and control characters.

@@ -118,6 +118,24 @@ fn a_new_network_avoids_the_subnet_of_another_engine() {
 }
 
 #[test]
+fn a_command_runs_with_its_mount_and_its_secret_is_hidden() {
+    let site = Site::guarded(docker());
+    write_file(site.dir.path(), "serve.sh", "echo \"got ${2:-${1#*=}}\"; exit 3");
+    for secret in [format!("--api-token {SECRET}"), format!("--password={SECRET}")] {
+        for (flag, code, expected) in [
+            ("", 1, "| got ***"),
+            ("--dry-run", 0, "sh /serve.sh --"),
+            ("--render compose", 1, "has a secret"),
+        ] {
+            let line = format!("deploy SITE -v ./serve.sh:/serve.sh:ro {flag} -- sh /serve.sh {secret}");
+            let output = site.mcpp(&line).output().assert_code(code);
+            let printed = output.text().to_owned() + &output.stderr;
+            assert!(printed.contains(expected) && !printed.contains(SECRET), "{printed}");
+        }
+    }
+}
+
+#[test]
 fn ctrl_c_undoes_a_deployment() {
     let site = Site::guarded(docker());
     let process = site.mcpp("deploy SITE --env FAULT=silent --timeout 10m").start();

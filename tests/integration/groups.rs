@@ -434,7 +434,9 @@ fn a_group_returns_from_a_backup_with_its_roles_and_its_previous_version() {
     run(&site, "restore b.tar.gz --disaster-recovery");
     site.mcpp("restore b.tar.gz").output().assert_code(1).assert_stderr_contains("add --force");
     assert_eq!(serving(&site), "4×1");
-    run(&site, "restore b.tar.gz SITE --force --timeout 4m");
+    let restored = run(&site, "restore b.tar.gz SITE --force --timeout 4m");
+    let balancer = restored.text().lines().find(|line| line.contains("-balancer ")).unwrap();
+    assert!(balancer.contains(&site.port), "{balancer}");
     run(&site, "rollback SITE");
     run(&site, "rollback SITE");
     assert_eq!((serving(&site), replicas(&site).len()), ("1×1".to_owned(), 1));

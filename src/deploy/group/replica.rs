@@ -66,7 +66,7 @@ impl Deployer {
         spec.settings.remove("MacAddress");
         spec.mounts
             .retain(|mount| !matches!(&mount.source, MountSource::Volume(name) if is_container_id(name)));
-        secrets::register_variables(&spec);
+        secrets::register_container(&spec);
         Ok(spec)
     }
 }

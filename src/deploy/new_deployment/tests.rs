@@ -155,7 +155,7 @@ fn every_part_of_a_sensitive_value_is_hidden_also_without_the_template() {
     };
     let mut copy = plan_for(&schema, values).unwrap().containers.remove(0);
     copy.variables.insert("LICENCE".into(), "quince-7".into());
-    secrets::register_variables(&copy);
+    secrets::register_container(&copy);
     assert_eq!(Vec::from_iter((1..=7).map(|n| mask(&format!("quince-{n}")))), ["***"; 7]);
 }
 

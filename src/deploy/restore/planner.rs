@@ -270,7 +270,7 @@ impl Planner<'_> {
         for spec in &mut specs {
             spec.mounts.iter_mut().for_each(|mount| mount.source = self.map_source(&mount.source));
             spec.rotate_log(&self.state.log_driver);
-            secrets::register_variables(spec);
+            secrets::register_container(spec);
         }
         Ok(specs)
     }
