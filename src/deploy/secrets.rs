@@ -40,7 +40,8 @@ pub(super) fn register_arguments(arguments: &[String]) {
         for (at, word) in words.iter().enumerate().filter(|(_, word)| word.starts_with('-')) {
             let next = words.get(at + 1).filter(|next| !next.starts_with("--"));
             if let Some((flag, value)) = word.split_once('=').or(next.map(|next| (*word, *next)))
-                && is_secret(flag, value)
+                // The last word names the value: `--session-timeout` and `--key-file` have no secret.
+                && flag.rsplit(['-', '_']).next().is_some_and(|noun| is_secret(noun, value))
             {
                 register(value.trim_matches(['"', '\'']));
             }

@@ -121,6 +121,7 @@ fn a_new_network_avoids_the_subnet_of_another_engine() {
 fn a_command_runs_with_its_mount_and_its_secret_is_hidden() {
     let site = Site::guarded(docker());
     write_file(site.dir.path(), "serve.sh", "echo \"got ${2:-${1#*=}}\"; exit 3");
+    site.mcpp("deploy SITE --render compose -- --session-timeout 36000").output().assert_code(0);
     for secret in [format!("--api-token {SECRET}"), format!("--password={SECRET}")] {
         for (flag, code, expected) in [
             ("", 1, "| got ***"),
