@@ -10,7 +10,7 @@ use super::changes::{self, launched_text, plan_text};
 use super::engine_flags::{EngineBackend, EngineFlags};
 use super::rollouts::RolloutFlags;
 use super::{
-    BAD_FILE, CommandError, CommandResult, DONE, check, existing_data_dir, fail, print, print_notice, usage,
+    BAD_FILE, CommandError, CommandResult, DONE, check, fail, print, print_notice, required_data_dir, usage,
 };
 use crate::deploy::Deployer;
 use crate::deploy::configuration::{self, ConfigValues};
@@ -257,7 +257,11 @@ impl DeployArgs {
         }
         let network = std::env::var("MCP_PLATFORM_NETWORK_NAME").ok().filter(|name| !name.is_empty());
         let network = check_name(network.as_deref().unwrap_or("mcp-platform"));
-        let data_dir = self.optimize.then(|| existing_data_dir(self.data_dir.as_deref())).transpose()?;
+        let data_dir = self.optimize.then(|| required_data_dir(self.data_dir.as_deref())).transpose()?;
+        // Before the first `mcpp run` there is none.
+        if let Some(dir) = data_dir.as_ref().filter(|dir| self.data_dir.is_some() && !dir.is_dir()) {
+            print_notice(&format!("there is no data directory {}", dir.display()));
+        }
         Ok(DeployRequest {
             usage: data_dir.map(|dir| trends::usage::of_template(&dir, &template_name)),
             template_name,

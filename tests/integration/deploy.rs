@@ -198,6 +198,8 @@ fn optimize_fills_the_limits_that_are_not_given() {
     let plan = |more: &str| {
         site.mcpp(&format!("deploy SITE --optimize --data-dir data --dry-run {more}")).output().assert_code(0)
     };
+    std::fs::remove_dir(site.dir.path().join("data")).unwrap();
+    plan("").assert_stderr_contains("there is no data directory").assert_stderr_contains("has 0 minutes");
     record(0..59);
     assert!(!plan("").assert_stderr_contains("has 59 minutes").text().contains("memory"));
     record(59..200);
