@@ -66,7 +66,12 @@ pub(super) async fn wait_until_ready(
             _ => prober.list_tools(&container, None).await,
         };
         let tried = match probed {
-            Ok((url, listing)) => {
+            Ok(found) => {
+                // The server may have started after the try at its published port, which is the address to show.
+                let (url, listing) = match spec.ports.is_empty() {
+                    true => found,
+                    false => prober.list_tools(&container, None).await.unwrap_or(found),
+                };
                 let state = format!("serves {} at {url}", count(listing.tools.len() as u64, "tool"));
                 return Ok(Launched { listing: Some(Arc::new(listing)), ..reached(state) });
             }

@@ -137,6 +137,13 @@ fn a_command_runs_with_its_mount_and_its_secret_is_hidden() {
 }
 
 #[test]
+fn a_server_that_starts_during_a_probe_is_shown_at_its_published_port() {
+    let site = Site::replicas(docker());
+    let deployed = site.mcpp("deploy SITE --env FAULT=late --timeout 4m").output().assert_code(0);
+    assert!(deployed.text().contains("at http://127.0.0.1:"), "{}", deployed.text());
+}
+
+#[test]
 fn ctrl_c_undoes_a_deployment() {
     let site = Site::guarded(docker());
     let process = site.mcpp("deploy SITE --env FAULT=silent --timeout 10m").start();

@@ -1,7 +1,8 @@
 """An MCP server with sessions that starts at once. Its tools `who` and `ship` answer with $VERSION and the host name.
 
 FAULT is one of: exit, hang, later (it hangs if /data/hang exists), health (GET fails), list (tools/list fails), ship (that
-tool fails), no-ship (it is removed), discover (the server offers another protocol version).
+tool fails), no-ship (it is removed), discover (the server offers another protocol version), late (it closes
+connections until a request names its port inside the container).
 """
 
 import http.server
@@ -11,12 +12,14 @@ import signal
 import socket
 import socketserver
 import sys
+import threading
 import time
 import uuid
 
 FAULT = os.environ.get("FAULT")
 TOOLS = ["who"] if FAULT == "no-ship" else ["who", "ship"]
 SESSIONS = set()
+STARTED = threading.Event()
 
 
 def outcome(request):
@@ -54,6 +57,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self):
         request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        if self.headers["Host"].endswith(":" + os.environ["MCP_PORT"]):
+            STARTED.set()
+        if FAULT == "late" and not STARTED.is_set():
+            return
         session = self.headers["Mcp-Session-Id"]
         if request["method"] == "initialize":
             session = uuid.uuid4().hex
