@@ -414,6 +414,9 @@ impl PipelineReader<'_> {
                 let kind = kinds[kind].name;
                 let help = Some(format!("indent it below `{kind}:`"));
                 diags.error(range, format!("`{key}` is a setting of `{kind}`"), "wrong level", help);
+            } else if ty != ComponentType::Stage && self.kinds.stages.iter().any(|stage| stage.name == key) {
+                let help = Some(format!("write `stages: [ {{ {key}: … }} ]`"));
+                diags.error(range, format!("`{key}` is a stage"), "not in `stages`", help);
             } else {
                 let mut extra = stage_lists.to_vec();
                 if ty == ComponentType::Sink {

@@ -204,7 +204,13 @@ impl Validator<'_> {
             }
         }
         for required in list(rules, "required").iter().filter_map(Value::as_str) {
-            if !entries.iter().any(|(key, _, _)| key == required) {
+            // A misspelling was reported above, with this name as its help.
+            let is_misspelt = |key: &str| {
+                others == Some(&Value::Bool(false))
+                    && !properties.contains_key(key)
+                    && suggest::near_miss(key, properties.keys().map(String::as_str)) == Some(required)
+            };
+            if !entries.iter().any(|(key, _, _)| key == required || is_misspelt(key)) {
                 let schema = properties.get(required).map(|schema| root.describe(root.resolve(schema)));
                 let help = schema.map(|what| format!("write {required}: and {what}"));
                 diags.error(name.clone(), format!("`{required}` is missing"), "required here", help);
