@@ -28,6 +28,7 @@ const PIPELINES: &[(&str, &str)] = embed![
     "access-log",
     "webhook",
     "elasticsearch",
+    "logstash",
     "loki",
     "otlp",
     "http-forward",

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use mcpp::config::diagnostic::Severity;
 use mcpp::plan::{CheckOptions, PipelineText, Plan};
 
+use crate::harness::lumberjack::Lumberjack;
 use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape;
 use crate::harness::search::{both, opensearch};
@@ -22,6 +23,7 @@ const COVERED: &[&str] = &[
     "http-forward",
     "kafka-agent",
     "kafka-aggregator",
+    "logstash",
     "loki",
     "offline-export",
     "opensearch",
@@ -275,6 +277,15 @@ fn http_forward_sends_every_record_with_its_deployment() {
     let events: Vec<_> = requests.iter().flat_map(|requests| requests.lines()).collect();
     assert_all_messages(events.iter().map(export::message), 1);
     export::assert_unique_ids(&events);
+}
+
+#[test]
+fn logstash_gets_every_record() {
+    let (engine, logstash) = (docker(), Lumberjack::start(&[]));
+    let ((_server, mark), dir) = (server(&engine), test_dir());
+    let variables = [("DOCKER_HOST", engine.host()), ("LABEL", &mark), ("LOGSTASH", &logstash.address)];
+    run("logstash", dir.path(), &variables).assert_code(0);
+    assert_all_messages(logstash.messages().iter().map(String::as_str), 1);
 }
 
 #[test]
