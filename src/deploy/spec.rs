@@ -341,13 +341,16 @@ fn mount_from_engine(mount: &Value, container: &Value) -> Option<MountSpec> {
 
 /// Removes what the spec has elsewhere, and what an engine reports but does not accept.
 fn portable_host_settings(mut host: Map<String, Value>, limits: Limits) -> Value {
+    // Without a memory limit, Podman reports a swappiness of 0, and has no statistics for a container that is given one.
+    let has_swappiness =
+        limits.memory.is_some() || host.get("Runtime").is_none_or(|runtime| runtime != "oci");
     host.retain(|key, value| match key.as_str() {
         "Binds" | "VolumesFrom" | "ContainerIDFile" | "ConsoleSize" | "MaskedPaths" | "ReadonlyPaths"
         | "Links" => false,
         "CpuPeriod" | "CpuQuota" => limits.nano_cpus.is_none(),
         "Runtime" => *value != "oci" && *value != "runc",
         "PidMode" | "UTSMode" => *value != "private" && is_set(value),
-        "MemorySwappiness" => value.is_u64(),
+        "MemorySwappiness" => value.as_u64().is_some_and(|value| value > 0 || has_swappiness),
         _ => is_set(value),
     });
     if let Some(Value::Array(mounts)) = host.get_mut("Mounts") {
