@@ -75,7 +75,8 @@ pub struct DeployArgs {
     /// Set OVERRIDE_NAME, which the platform's servers apply to their template; repeatable.
     #[arg(long = "override", short, value_name = "NAME=VALUE")]
     overrides: Vec<String>,
-    /// Mount paths of the host: HOST:INSIDE, '{"HOST": "INSIDE"}' or '["PATH"]'. Add `:ro` to INSIDE for a read-only mount.
+    /// Mount a path of the host as HOST:INSIDE; repeatable. Add `:ro` for a read-only mount. Several are
+    /// '{"HOST": "INSIDE"}' or '["PATH"]'.
     #[arg(long, short, value_name = "MOUNTS", value_parser = parse_volumes)]
     volumes: Vec<VolumeList>,
     /// Publish the port on this address of the host. Default: the group's, else 0.0.0.0.
