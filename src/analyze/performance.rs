@@ -412,7 +412,8 @@ impl Observations {
             .get(&deployment.name)
             .into_iter()
             .flat_map(|own| own.totals.values());
-        if tools.map(|tool| tool.durations.count()).sum::<u64>() == 0 {
+        // A balancer's calls count for its replicas.
+        if !deployment.is_balancer() && tools.map(|tool| tool.durations.count()).sum::<u64>() == 0 {
             let name = &deployment.name;
             all.push(format!(
                 "its log shows no call durations in the period; `mcpp doctor {name}` explains why"

@@ -111,6 +111,9 @@ pub fn run(args: &BenchmarkArgs) -> CommandResult {
             _ = stopped.wait_for(|stop| *stop) => return Ok(INTERRUPTED),
         };
         let calls = choose_calls(&one.name, named, &offer.tools)?;
+        if one.is_balancer() {
+            print_notice("memory and CPU are the balancer's; name a replica to measure a server's");
+        }
         let load =
             Load { calls, duration: args.duration, concurrency: args.concurrency, timeout: args.timeout };
         if std::io::stderr().is_terminal() {

@@ -72,13 +72,18 @@ impl<'a> ToolsByDeployment<'a> {
 impl DeploymentToolMetrics<'_> {
     /// Total calls of all tools, or `None` if the log does not cover calls.
     pub fn calls(&self) -> Option<f64> {
-        self.coverage[0].then(|| self.tools.values().filter_map(|tool| tool.calls).sum())
+        self.coverage[0].then(|| self.total(|tool| tool.calls))
     }
 
     /// Total errors of all tools, or `None` if there are none and the log is not known to cover errors.
     pub fn errors(&self) -> Option<f64> {
-        let sum = self.tools.values().filter_map(|tool| tool.errors).sum();
+        let sum = self.total(|tool| tool.errors);
         (self.coverage[1] || sum > 0.0).then_some(sum)
+    }
+
+    /// `Iterator::sum` would give `-0` for no tools.
+    fn total(&self, count: impl Fn(&ToolMetrics<'_>) -> Option<f64>) -> f64 {
+        self.tools.values().filter_map(count).fold(0.0, |sum, count| sum + count)
     }
 
     /// Whether the log covers the calls of every tool that it mentions.
@@ -89,5 +94,16 @@ impl DeploymentToolMetrics<'_> {
     /// Whether the log covers all errors.
     pub fn covers_errors(&self) -> bool {
         self.coverage[1]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_total_without_tools_has_no_sign() {
+        let idle = DeploymentToolMetrics { coverage: [true; 2], ..DeploymentToolMetrics::default() };
+        assert_eq!([idle.calls(), idle.errors()].map(|total| total.unwrap().to_string()), ["0", "0"]);
     }
 }

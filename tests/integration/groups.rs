@@ -419,6 +419,24 @@ fn the_history_of_a_group_has_its_replicas_names_and_no_redeploy_of_its_balancer
 }
 
 #[test]
+fn a_group_has_usage_and_exact_counts_after_a_rollback() {
+    let site = Site::replicas(podman());
+    deploy(&site, "--instances 1");
+    deploy(&site, "--instances 1 --env VERSION=2");
+    run(&site, "rollback SITE");
+    let replica = replicas(&site).pop().unwrap();
+    let metrics = |target: &str, format: &str| run(&site, &format!("metrics {target} --format {format}"));
+    wait_until("its usage", || {
+        metrics(&replica, "json").json_document()["deployments"][0]["memory_bytes"].is_u64()
+    });
+    sample(&site, 2, "who");
+    wait_until("the totals", || metrics("SITE", "table").text().ends_with("Tool calls: 2    Errors: 0\n"));
+    assert!(!run(&site, "analyze-performance SITE").text().contains("no call durations"));
+    run(&site, "benchmark SITE --tool who --duration 1s --timeout 2m")
+        .assert_stderr_contains("are the balancer's");
+}
+
+#[test]
 fn a_group_returns_from_a_backup_with_its_roles_and_its_previous_version() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 1");

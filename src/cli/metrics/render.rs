@@ -59,6 +59,17 @@ impl MetricsView<'_> {
         for status in self.statuses {
             let (one, usage, own) = (&status.deployment, status.usage.as_ref(), self.tools_for(status));
             let restarts = one.details.as_ref().and_then(|details| details.restarts);
+            // A balancer's calls are in the rows of its replicas.
+            let has_replicas = one.is_balancer()
+                && self
+                    .statuses
+                    .iter()
+                    .map(|other| &other.deployment)
+                    .any(|other| other.group() == one.group() && !other.is_balancer());
+            let add = |total: &mut MetricsSummary, value: Option<f64>, complete| match value {
+                None if has_replicas => Some(String::new()),
+                _ => total.add(value, complete),
+            };
             let cells = [
                 Some(one.name.clone()),
                 one.template.clone(),
@@ -67,11 +78,13 @@ impl MetricsView<'_> {
                 usage.and_then(|usage| usage.cpu_percent).map(human::percent),
                 usage.and_then(|usage| usage.memory).map(human::bytes),
                 restarts.map(|count| count.to_string()),
-                calls.add(
+                add(
+                    &mut calls,
                     own.and_then(DeploymentToolMetrics::calls),
                     own.is_some_and(DeploymentToolMetrics::covers_calls),
                 ),
-                errors.add(
+                add(
+                    &mut errors,
                     own.and_then(DeploymentToolMetrics::errors),
                     own.is_some_and(DeploymentToolMetrics::covers_errors),
                 ),
