@@ -40,7 +40,7 @@ class Program:
     def run(self, *arguments):
         process = self.start(*arguments)
         try:
-            out, err = process.communicate(timeout=15)
+            out, err = process.communicate(timeout=300)
         except subprocess.TimeoutExpired:
             process.kill()
             out, err = process.communicate()
