@@ -290,13 +290,14 @@ fn disaster_recovery_takes_the_newest_intact_backup_and_continues_after_a_failur
         .assert_stderr_contains("using ./backup-c.tar.gz");
     let states: Vec<&str> =
         output.text().lines().filter_map(|line| line.split(['│', '|']).nth(2)).map(str::trim).collect();
+    let all = site.containers();
+    let port = all["SITE-b"]["HostConfig"]["PortBindings"]["7071/tcp"][0]["HostPort"].as_str().unwrap();
     assert_eq!(
         states,
-        ["State", "runs, and is kept", "runs", "is missing; see the error above"],
+        ["State", "runs, and is kept", &format!("runs on port {port}"), "is missing; see the error above"],
         "{}",
         output.text()
     );
-    let all = site.containers();
     assert!(all.len() == 2 && all["SITE-a"]["Id"] == kept && all["SITE-b"]["State"]["Running"] == true);
 }
 
