@@ -162,25 +162,23 @@ fn every_view_tells_the_same_story_about_ten_troubled_servers() {
             (format!("{rule}:{severity}"), worst["annotations"]["summary"].to_string())
         }
     });
-    // A single poll may find the looping server during one of its runs.
-    let poll = |view: &str, key: &'static str| {
-        let list = command(&[view, "--probe", "--format=json"]).output().assert_code(0).json_document();
-        move |name: &str| {
+    let (status, metrics) = std::thread::scope(|scope| {
+        let json =
+            |name| command(&[name, "--probe", "--format=json"]).output().assert_code(0).json_document();
+        let status = scope.spawn(move || json("status"));
+        let metrics = json("metrics");
+        (status.join().unwrap(), metrics)
+    });
+    for (server, name) in SERVERS.iter().zip(names) {
+        let find = |list: &Value, key| {
             list["deployments"].as_array().unwrap().iter().find(|one| one[key] == name).unwrap()["status"]
                 .clone()
-        }
-    };
-    wait_for_story(&names, 0, || {
-        let find = poll("status", "deployment_id");
-        move |name| (find(name)["health"].as_str().unwrap().to_owned(), find(name)["reasons"].to_string())
-    });
-    wait_until("the agreement of the metrics", || {
-        let find = poll("metrics", "deployment");
-        SERVERS
-            .iter()
-            .zip(&names)
-            .all(|(server, name)| server.words.split(' ').nth(1) == Some(&find(name).to_string()))
-    });
+        };
+        let (status, metric) = (find(&status, "deployment_id"), find(&metrics, "deployment"));
+        let words = format!("{} {metric} ", status["health"].as_str().unwrap());
+        assert!(server.words.starts_with(&words), "{name}: {words}");
+        assert!(status["reasons"].to_string().contains(server.reason), "{status}");
+    }
 }
 
 /// Waits until a view gives each server its word with the index `at`, and its reason. `look` returns the word and the
