@@ -115,14 +115,25 @@ class Case(unittest.TestCase):
     def create_network(self) -> None:
         options = [f"--opt={name}={value}" for name, value in NO_MASQUERADING.items()]
         run("docker", "network", "create", *options, self.network)
-        self.addCleanup(run, "docker", "network", "rm", self.network)
+        self.addCleanup(self.remove_network)
         self.addCleanup(self.remove_containers)
+
+    def remove_network(self) -> None:
+        try:
+            run("docker", "network", "rm", self.network)
+        except AssertionError as error:
+            # Docker 20.10 may miscount endpoints that change at the same time, until it restarts.
+            endpoints = run("docker", "network", "inspect", "--format={{len .Containers}}", self.network)
+            if "has active endpoints" not in str(error) or int(endpoints):
+                raise
+            report(f"Docker cannot remove the empty network {self.network}")
 
     def remove_containers(self) -> None:
         filters = (f"label=mcpp.group={self.name}", f"label=slow-test={self.name}", f"network={self.network}")
         ids = {one for each in filters for one in run("docker", "ps", "--all", "--quiet", "--filter", each).split()}
-        if ids:
-            run("docker", "rm", "--force", "--volumes", *ids)
+        # One at a time, because Docker may miscount the network's endpoints otherwise.
+        for one in ids:
+            run("docker", "rm", "--force", "--volumes", one)
 
 
 class ClusterCase(Case):

@@ -6,6 +6,7 @@ import subprocess
 import threading
 from collections import Counter
 from dataclasses import dataclass
+from pathlib import Path
 from typing import IO, Self
 
 from harness import FASTMCP, HERE, PATIENCE, PYTHON, TOOLS, Case, run, until
@@ -24,13 +25,17 @@ class Call:
     text: str
 
 
-def typescript_client() -> list[str]:
-    """Installs the SDK into target/, and returns the client's command."""
+def typescript_sdk() -> Path:
+    """Installs the SDK into target/, and returns the directory that has its node_modules."""
     directory = TOOLS / f"typescript-sdk-{SDK_VERSION}"
     if not (directory / "node_modules/.package-lock.json").exists():
         package = f"@modelcontextprotocol/sdk@{SDK_VERSION}"
         run("npm", "install", "--prefix", directory, "--ignore-scripts", "--no-audit", "--no-fund", package)
-    return ["node", str(shutil.copy(HERE / "client.mjs", directory))]
+    return directory
+
+
+def typescript_client() -> list[str]:
+    return ["node", str(shutil.copy(HERE / "client.mjs", typescript_sdk()))]
 
 
 class Load:
