@@ -15,6 +15,8 @@ pub mod group_calls;
 pub mod health_tracker;
 pub mod log_reader;
 pub mod monitor;
+pub(crate) mod monitors;
+pub mod proxy_check;
 pub(crate) mod snapshot;
 pub mod tool_counts;
 pub mod tool_metrics;

@@ -28,11 +28,13 @@ mod outages;
 mod restarts;
 pub mod scaling;
 mod settings;
+pub mod slowdown;
 mod state;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod thresholds;
 pub mod tool_rules;
+pub mod unserved;
 pub mod wording;
 
 pub use deployment_health::{DeploymentHealth, listed_level};

@@ -2,6 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::event::ErrorClass;
+
+/// Whether a cause is only the class of a failure without a text: `lost`, `protocol (HTTP 500)`.
+pub fn is_class(text: &str) -> bool {
+    ErrorClass::parse(text.split_once(" (HTTP ").map_or(text, |(class, _)| class).as_bytes()).is_some()
+}
+
 /// Returns a text without its numbers, paths, addresses and exception type, so that errors that differ only in these are one cause.
 pub fn cause_key(text: &str) -> String {
     let is_type =

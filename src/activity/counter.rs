@@ -8,16 +8,17 @@ use rustc_hash::FxHashMap;
 use super::causes::cause_key;
 use super::counts::{
     DurationSummary as _, Emitter, ErrorLine, LogCounts, LogState, MAX_ERROR_LINES, Merge as _, Occurrences,
-    Service, ToolCounts, Traffic,
+    OpenCalls, Refusals, Service, ToolCounts, Traffic, add_cause,
 };
 use super::periods::{COARSE_STEP, WEEK, window_end};
 use super::tool_events::for_each_tool_event;
 use crate::event::reducer::Reducer;
+use crate::event::tool_calls::LOCKED_OUT;
 use crate::event::{
-    Batch, DAY, Event, Field, HOUR, Level, MINUTE, NO_TIME, Nanos, OutputStream, Row, RowFlags, SECOND,
-    Signals, Value,
+    Batch, DAY, ErrorClass, Event, Field, HOUR, Level, MINUTE, NO_TIME, Nanos, OutputStream, Row, RowFlags,
+    SECOND, ServerId, Signals, Value,
 };
-use crate::output::human::{self, CallLine, clean};
+use crate::output::human::{self, CallLine, clean, failure_reason};
 use crate::output::template::write_value;
 
 /// The weight of the window entries that wait to be applied. The way to a monitor has up to six such collections.
@@ -88,6 +89,7 @@ impl ActivityCounter {
     pub fn count(&self, delta: &mut LogCounts, batch: &Batch) -> Vec<TimedRow> {
         let mut rows = self.timed_rows(batch, &mut delta.untimed);
         let mut tools = count_tools(batch, &rows);
+        add_logged_causes(&mut tools, batch, &rows);
         let origin = |row: &TimedRow| batch.rows[row.index].origin;
         rows.sort_by_key(|row| (origin(row), row.end));
         for rows in rows.chunk_by(|a, b| origin(a) == origin(b)) {
@@ -96,7 +98,11 @@ impl ActivityCounter {
                 let (end, records) = (window[0].end, window.len() as u64);
                 let raw = window.iter().map(|row| batch.text.stored(batch.rows[row.index].raw));
                 let requests = raw.map(|line| self.request_weight(line)).sum();
-                delta.traffic.add(end, emitter.clone(), Traffic { records, requests });
+                delta.traffic.add(
+                    end,
+                    emitter.clone(),
+                    Traffic { records, requests, refusals: refusals(batch, window) },
+                );
                 for (tool, counts) in tools.remove(&(origin(&window[0]), end)).unwrap_or_default() {
                     delta.tools.add(end, (emitter.clone(), label_text(Value::Text(&tool))), counts);
                 }
@@ -136,7 +142,7 @@ impl ActivityCounter {
         let deployment = counted_deployment(batch, row);
         let template = label_text(batch.value(row, Field::TEMPLATE));
         let team = label_text(batch.label(row, &self.team_field));
-        Emitter { service: Service::new(&deployment, &template, &team), deployment }
+        Emitter { service: Service::new(deployment.clone(), &template, &team), deployment }
     }
 
     /// An MCP handshake has one request with status 202, and two with 200 that are no tool calls.
@@ -168,10 +174,58 @@ fn count_tools(batch: &Batch, rows: &[TimedRow]) -> BatchTools {
         if own.failures > 0 {
             let reason = CallLine::from_event(&Event { batch, index }).reason;
             if !reason.is_empty() {
-                counts.add_cause(cause_key(&reason), Occurrences { count: 1, latest: (time, reason) });
+                add_cause(
+                    &mut counts.causes,
+                    cause_key(&reason),
+                    Occurrences { count: 1, latest: (time, reason) },
+                );
             }
         }
     });
+    all
+}
+
+/// Adds the texts of the warnings and errors that name a tool and count nothing, as a server's own lines beside a relay's.
+fn add_logged_causes(all: &mut BatchTools, batch: &Batch, rows: &[TimedRow]) {
+    for &TimedRow { index, time, end } in rows {
+        let row = &batch.rows[index];
+        if row.level < Some(Level::Warn) {
+            continue;
+        }
+        let is_missing = |field| batch.assigned_value(index, field) == Value::Missing;
+        // An export has the name of such a line as an ordinary field.
+        let names = [batch.assigned_value(index, Field::TOOL_NAME), batch.own_value(row, b"tool")];
+        let Some(Value::Text(tool) | Value::Escaped(tool)) =
+            names.into_iter().find(|name| *name != Value::Missing)
+        else {
+            continue;
+        };
+        if ![Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION].into_iter().all(is_missing) {
+            continue;
+        }
+        let reason =
+            failure_reason::of_error(&Event { batch, index }, batch.text.plain(row.message, &mut Vec::new()));
+        if !reason.is_empty() && !ErrorClass::from_text(reason.as_bytes()).is_callers_fault() {
+            let counts = all.entry((row.origin, end)).or_default().entry(tool.to_vec()).or_default();
+            add_cause(
+                &mut counts.logged_causes,
+                cause_key(&reason),
+                Occurrences { count: 1, latest: (time, reason) },
+            );
+        }
+    }
+}
+
+/// The requests that have kept a client out, by a proxy's lines among the rows.
+fn refusals(batch: &Batch, rows: &[TimedRow]) -> Option<Refusals> {
+    let mut all: Option<Refusals> = None;
+    for &TimedRow { index, .. } in rows {
+        let row = &batch.rows[index];
+        if row.level == Some(Level::Warn) && batch.own_value(row, LOCKED_OUT.as_bytes()) != Value::Missing {
+            let status = human::http_status(&Event { batch, index }).unwrap_or(0);
+            all.get_or_insert_default().merge(Refusals { count: 1, status });
+        }
+    }
     all
 }
 
@@ -205,10 +259,11 @@ fn error_lines(batch: &Batch, rows: &[TimedRow]) -> Vec<ErrorLine> {
 }
 
 /// The deployment under which a row counts.
-pub fn counted_deployment(batch: &Batch, row: usize) -> String {
+pub fn counted_deployment(batch: &Batch, row: usize) -> ServerId {
     let origin = &batch.origin(&batch.rows[row]).origin;
     let template = origin.counted_as().filter(|_| origin.is_one_call);
-    label_text(template.map_or(batch.value(row, Field::DEPLOYMENT), |name| Value::Text(name.as_bytes())))
+    let name = template.map_or(batch.value(row, Field::DEPLOYMENT), |name| Value::Text(name.as_bytes()));
+    batch.server_id(origin, label_text(name))
 }
 
 /// The most informative line of a row's message.
@@ -235,17 +290,17 @@ fn record_coverage(delta: &mut LogCounts, batch: &Batch) {
         let is_informative = !origin.is_one_call || calls.shows != Signals::all(false);
         let Some(deployment) = origin.counted_as().filter(|_| is_informative) else { continue };
         let in_flight = calls.running.as_ref().filter(|_| !origin.is_one_call).map(|running| {
-            let mut tools = BTreeMap::new();
+            let mut starts = BTreeMap::<_, Vec<_>>::new();
             for call in running {
                 let tool = label_text(Value::Text(call.tool.as_deref().unwrap_or_default().as_bytes()));
-                let (count, oldest) = tools.entry(tool).or_insert((0, call.since));
-                (*count, *oldest) = (*count + 1, call.since.min(*oldest));
+                starts.entry(tool).or_default().push(call.since);
             }
-            tools
+            starts.into_iter().map(|(tool, starts)| (tool, OpenCalls::new(starts))).collect()
         });
-        let state = delta.states.entry(label_text(Value::Text(deployment.as_bytes()))).or_default();
+        let id = batch.server_id(origin, label_text(Value::Text(deployment.as_bytes())));
+        let state = delta.states.entry(id).or_default();
         // A proxy or spans report every signal in place of the server's own log.
-        let is_observed = batch.partition.origin.observed.has_observer;
+        let is_observed = batch.partition.origin.has_observer();
         state.coverage = Some(if is_observed { [true; 3].into() } else { calls.shows });
         state.in_flight = in_flight.filter(|_| !is_observed);
     }

@@ -13,14 +13,17 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_with::{As, Same};
 
+use super::causes::is_class;
 use super::periods::{COARSE_STEP, window_end};
 use super::tool_events::ToolEvent;
-use crate::event::{MINUTE, Nanos, SECOND, Signals};
+use crate::event::{ErrorClass, MINUTE, NO_TIME, Nanos, SECOND, ServerId, Signals};
 use crate::metrics::histogram::DURATION_BOUNDS;
 use crate::metrics::{Histogram, Percentiles};
 
 /// Distinct failure causes kept per tool and window.
 const MAX_CAUSES: usize = 8;
+/// Starts of open calls kept per tool.
+pub const MAX_OPEN_STARTS: usize = 32;
 /// Error lines kept per deployment, as candidates for the cause of an exit.
 pub const MAX_ERROR_LINES: usize = 64;
 /// How long an error line can become the cause of an exit.
@@ -69,8 +72,9 @@ impl Merge for u64 {
 /// The unit that default rules group by: a template, or a deployment without one, and its team.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Service {
-    /// The name of the template or deployment.
-    pub name: String,
+    /// The template or deployment.
+    #[serde(rename = "name")]
+    pub id: ServerId,
     /// Whether the name is that of a template.
     pub is_template: bool,
     /// The team; empty if unknown.
@@ -78,37 +82,42 @@ pub struct Service {
 }
 
 impl Service {
-    /// Empty texts are unknown.
-    pub fn new(deployment: &str, template: &str, team: &str) -> Service {
-        let name = if template.is_empty() { deployment } else { template };
-        Service { name: name.to_owned(), is_template: !template.is_empty(), team: team.to_owned() }
+    /// The service of a deployment. Empty texts are unknown.
+    pub fn new(deployment: impl Into<ServerId>, template: &str, team: &str) -> Service {
+        let deployment = deployment.into();
+        let id = if template.is_empty() { deployment } else { deployment.with_name(template) };
+        Service { id, is_template: !template.is_empty(), team: team.to_owned() }
     }
 
     /// The service of an alert.
     pub fn from_labels(labels: &Labels) -> Service {
         let label = |name| labels.get(name).map_or("", String::as_str);
-        Service::new(label("deployment"), label("template"), label("team"))
+        Service::new(labelled_server(label("deployment"), labels), label("template"), label("team"))
     }
 
     /// The template; empty if there is none.
     pub fn template(&self) -> &str {
-        if self.is_template { self.name.as_str() } else { "" }
+        if self.is_template { &self.id.name } else { "" }
     }
 
     /// The labels of its alerts.
     pub fn to_labels(&self) -> Labels {
-        let pairs =
-            [(if self.is_template { "template" } else { "deployment" }, &self.name), ("team", &self.team)];
-        let known = pairs.into_iter().filter(|(_, value)| !value.is_empty());
-        known.map(|(name, value)| (name.to_owned(), value.clone())).collect()
+        let name = (if self.is_template { "template" } else { "deployment" }, &*self.id.name);
+        let known = [name, ("team", &self.team)].into_iter().filter(|(_, value)| !value.is_empty());
+        known.chain(self.id.scope_labels()).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
     }
+}
+
+/// The server `name` in the scope of a series or an alert.
+pub fn labelled_server(name: &str, labels: &Labels) -> ServerId {
+    ServerId::from_labels(name, |key| labels.get(key).map(String::as_str))
 }
 
 /// The deployment that wrote an event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Emitter {
-    /// Its name.
-    pub deployment: String,
+    /// Its identity.
+    pub deployment: ServerId,
     /// Its template and team.
     pub service: Service,
 }
@@ -165,6 +174,14 @@ impl Durations {
         let all = self.to_histogram()?;
         let nanos = |seconds: f64| (seconds * 1e9).round() as Nanos;
         Some((nanos(all.sum() / all.count() as f64), nanos(all.max()?)))
+    }
+
+    /// The longest duration.
+    pub fn max(&self) -> Option<Nanos> {
+        match self {
+            Durations::Listed(list) => list.iter().copied().max(),
+            Durations::Counted(_) => self.mean_and_max().map(|(_, max)| max),
+        }
     }
 
     /// The number of durations.
@@ -303,7 +320,27 @@ pub struct ToolCounts<D: Default = Durations> {
     /// The durations.
     pub durations: D,
     /// The failures' texts, by [`cause_key`](super::causes::cause_key).
-    pub causes: BTreeMap<String, Occurrences>,
+    pub causes: Causes,
+    /// The same from the server's own error lines, if another line counts the failures.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub logged_causes: Causes,
+    /// The class of the latest rejection.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rejected_as: Option<ErrorClass>,
+}
+
+/// Error texts by their key.
+pub type Causes = BTreeMap<String, Occurrences>;
+
+/// Records failures with one cause. At the limit, a cause that occurred once makes room, so that errors with ever new
+/// texts cannot hide a frequent one.
+pub fn add_cause(causes: &mut Causes, key: String, cause: Occurrences) {
+    if causes.len() >= MAX_CAUSES && !causes.contains_key(&key) {
+        let rarest = causes.iter().min_by_key(|(_, known)| (known.count, known.latest.0));
+        let Some((rarest, _)) = rarest.filter(|(_, known)| known.count <= cause.count) else { return };
+        causes.remove(&rarest.clone());
+    }
+    causes.entry(key).or_default().merge(cause);
 }
 
 impl<D: DurationSummary> ToolCounts<D> {
@@ -333,6 +370,27 @@ impl ToolCounts {
         self.calls.cast_signed() - self.rejected.cast_signed()
     }
 
+    /// Whether a call has succeeded.
+    pub fn has_success(&self) -> bool {
+        self.calls > self.errors()
+    }
+
+    /// Whether it counts a call, an error or a duration.
+    pub fn has_events(&self) -> bool {
+        self.calls + self.errors() + self.durations.count() > 0
+    }
+
+    /// The causes of its failures. A relay logs only their class, so the server's own lines then add the texts.
+    pub fn all_causes(&self) -> impl Iterator<Item = (&String, &Occurrences)> {
+        let lacks_texts = self.failures > 0 && self.causes.values().all(|cause| is_class(&cause.latest.1));
+        self.causes.iter().chain(self.logged_causes.iter().filter(move |_| lacks_texts))
+    }
+
+    /// The same counts without error texts.
+    pub fn without_causes(self) -> ToolCounts {
+        ToolCounts { causes: Causes::new(), logged_causes: Causes::new(), ..self }
+    }
+
     fn surplus(&self) -> i64 {
         2 * self.failures.cast_signed() - self.accepted()
     }
@@ -343,7 +401,8 @@ impl ToolCounts {
         own.add(&ToolEvent { duration: None, ..*event });
         let best = own.surplus().clamp(0, own.failures.cast_signed() * 2);
         let runs = FailureRuns { calls_before: 0, best, leading: best, trailing: best };
-        ToolCounts { first_failure: (own.failures > 0).then_some(time), runs, ..own }
+        let rejected_as = event.error.filter(|class| class.is_callers_fault());
+        ToolCounts { first_failure: (own.failures > 0).then_some(time), runs, rejected_as, ..own }
     }
 
     /// Adds later calls, without their durations and causes.
@@ -361,6 +420,7 @@ impl ToolCounts {
         };
         self.calls += later.calls;
         self.rejected += later.rejected;
+        self.rejected_as = later.rejected_as.or(self.rejected_as);
         self.failures += later.failures;
         self.first_failure = self.first_failure.into_iter().chain(later.first_failure).min();
     }
@@ -383,11 +443,13 @@ impl ToolCounts {
             windows.insert(end, earlier);
         }
         let before = windows.get(&end).map_or(0, Merge::weight);
-        let replaces_causes = is_crowded && !self.causes.is_empty();
+        let replaces_causes = is_crowded && self.weight() > 1;
         windows.entry(end).or_default().merge(self);
         for (time, counts) in windows.iter_mut().filter(|_| replaces_causes) {
-            let top = std::mem::take(&mut counts.causes).into_iter().max_by_key(|(_, cause)| cause.count);
-            counts.causes.extend(top.filter(|_| *time == end));
+            for causes in [&mut counts.causes, &mut counts.logged_causes] {
+                let top = std::mem::take(causes).into_iter().max_by_key(|(_, cause)| cause.count);
+                causes.extend(top.filter(|_| *time == end));
+            }
         }
         *total_weight += windows[&end].weight().saturating_sub(before);
     }
@@ -398,28 +460,21 @@ impl ToolCounts {
         entries.for_each(|(_, counts)| sum.merge(counts.clone()));
         sum
     }
-
-    /// Records failures with one cause. At the limit, a cause that occurred once makes room, so that errors with
-    /// ever new texts cannot hide a frequent one.
-    pub fn add_cause(&mut self, key: String, cause: Occurrences) {
-        if self.causes.len() >= MAX_CAUSES && !self.causes.contains_key(&key) {
-            let rarest = self.causes.iter().min_by_key(|(_, known)| (known.count, known.latest.0));
-            let Some((rarest, _)) = rarest.filter(|(_, known)| known.count <= cause.count) else { return };
-            self.causes.remove(&rarest.clone());
-        }
-        self.causes.entry(key).or_default().merge(cause);
-    }
 }
 
 impl Merge for ToolCounts {
     fn merge(&mut self, other: ToolCounts) {
         self.append(&other);
         self.durations.merge(other.durations);
-        other.causes.into_iter().for_each(|(key, cause)| self.add_cause(key, cause));
+        other.causes.into_iter().for_each(|(key, cause)| add_cause(&mut self.causes, key, cause));
+        other
+            .logged_causes
+            .into_iter()
+            .for_each(|(key, cause)| add_cause(&mut self.logged_causes, key, cause));
     }
 
     fn weight(&self) -> usize {
-        1 + self.causes.values().map(Merge::weight).sum::<usize>()
+        1 + self.causes.values().chain(self.logged_causes.values()).map(Merge::weight).sum::<usize>()
     }
 }
 
@@ -430,12 +485,31 @@ pub struct Traffic {
     pub records: u64,
     /// `POST` requests in an access log, less those that handshakes and probes explain.
     pub requests: i64,
+    /// The requests that have kept a client out, by a proxy's lines.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusals: Option<Refusals>,
+}
+
+/// Refused requests.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Refusals {
+    /// The number.
+    pub count: u64,
+    /// The HTTP status of the latest.
+    pub status: u16,
+}
+
+impl Merge for Refusals {
+    fn merge(&mut self, later: Refusals) {
+        *self = Refusals { count: self.count + later.count, ..later };
+    }
 }
 
 impl Merge for Traffic {
     fn merge(&mut self, other: Traffic) {
         self.records += other.records;
         self.requests += other.requests;
+        other.refusals.into_iter().for_each(|later| self.refusals.get_or_insert_default().merge(later));
     }
 }
 
@@ -458,13 +532,35 @@ impl ErrorLine {
     }
 }
 
+/// The calls of a tool that are in flight. The list `[count, oldest]` also deserialises, which saved state relies on.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct OpenCalls {
+    /// The number.
+    pub count: u64,
+    /// The start of the oldest.
+    pub oldest: Nanos,
+    /// The known starts of up to [`MAX_OPEN_STARTS`] of them, oldest first.
+    #[serde(default)]
+    pub starts: Vec<Nanos>,
+}
+
+impl OpenCalls {
+    /// Summarises the starts of at least one call.
+    pub fn new(mut starts: Vec<Nanos>) -> OpenCalls {
+        starts.sort_unstable();
+        let (count, oldest) = (starts.len() as u64, starts.first().copied().unwrap_or(NO_TIME));
+        let known = starts.into_iter().filter(|start| *start != NO_TIME);
+        OpenCalls { count, oldest, starts: known.take(MAX_OPEN_STARTS).collect() }
+    }
+}
+
 /// The latest state of a deployment's log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LogState {
     /// Whether the log shows calls, errors and durations.
     pub coverage: Option<Signals<bool>>,
-    /// Per tool, the number of calls in flight and the start of the oldest.
-    pub in_flight: Option<BTreeMap<String, (u64, Nanos)>>,
+    /// By tool.
+    pub in_flight: Option<BTreeMap<String, OpenCalls>>,
     /// Oldest first.
     pub error_lines: Vec<ErrorLine>,
 }
@@ -558,7 +654,7 @@ impl NamedCounts for ToolCounts {
     }
 
     fn into_other(self, _: &String) -> (String, ToolCounts) {
-        (OTHER.to_owned(), ToolCounts { causes: BTreeMap::new(), ..self })
+        (OTHER.to_owned(), self.without_causes())
     }
 }
 
@@ -639,7 +735,7 @@ pub struct LogCounts {
     /// Matches of `logs:` rules, by the rule's fingerprint and the group's labels.
     pub matches: Windowed<(u64, Labels), Occurrences>,
     /// By deployment.
-    pub states: BTreeMap<String, LogState>,
+    pub states: BTreeMap<ServerId, LogState>,
     /// Window entries that the size limit has dropped, or moved to [`OTHER`].
     pub dropped: usize,
     /// Events without a usable time of their own.

@@ -1,6 +1,6 @@
 //! The calls of each deployment: totals for PromQL, and recent windows for health and display.
 //!
-//! The key is the name, so the counts continue when a container is recreated.
+//! The key has the name and no container id, so the counts continue when a container is recreated.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::counts::{
     ToolCounts,
 };
 use super::periods::{REMOVED_RETENTION, expire, rewind};
-use crate::event::{DAY, MINUTE, NO_TIME, Nanos, Signals};
+use crate::event::{DAY, MINUTE, NO_TIME, Nanos, ServerId, Signals};
 
 /// How long idle series are kept near a limit.
 const CROWDED_RETENTION: Nanos = 15 * MINUTE;
@@ -19,8 +19,8 @@ const CROWDED_RETENTION: Nanos = 15 * MINUTE;
 /// The activity of all deployments.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Deployments {
-    /// By name.
-    pub deployments: BTreeMap<String, DeploymentActivity>,
+    /// By identity.
+    pub deployments: BTreeMap<ServerId, DeploymentActivity>,
     series_count: usize,
     #[serde(skip)]
     windows_weight: usize,
@@ -43,6 +43,9 @@ pub struct DeploymentActivity {
     pub totals: BTreeMap<String, ToolTotals>,
     /// The calls and errors of all tools, by the end of their window.
     pub recent: BTreeMap<Nanos, ToolCounts>,
+    /// The end of the latest window with a request that kept a client out.
+    #[serde(default)]
+    pub last_refusal: Nanos,
     last_seen: Nanos,
 }
 
@@ -62,6 +65,9 @@ pub struct ToolTotals {
     /// The end of the latest window with a failure.
     #[serde(default)]
     pub last_failure: Nanos,
+    /// The end of the latest window with a rejection.
+    #[serde(default)]
+    pub last_rejection: Nanos,
     /// The time and text of the latest failure, for display.
     #[serde(skip)]
     pub last_error: Option<(Nanos, String)>,
@@ -111,11 +117,11 @@ impl RecentCalls {
 
 impl Deployments {
     /// Returns a deployment's entry and marks it as active at `time`; `None` at the limit.
-    pub fn touch(&mut self, deployment: &str, time: Nanos) -> Option<&mut DeploymentActivity> {
+    pub fn touch(&mut self, deployment: &ServerId, time: Nanos) -> Option<&mut DeploymentActivity> {
         if self.deployments.len() >= MAX_TRACKED && !self.deployments.contains_key(deployment) {
             return None;
         }
-        let own = self.deployments.entry(deployment.to_owned()).or_default();
+        let own = self.deployments.entry(deployment.clone()).or_default();
         own.last_seen = own.last_seen.max(time);
         Some(own)
     }
@@ -132,6 +138,9 @@ impl Deployments {
     ) -> bool {
         let (series_count, mut weight) = (self.series_count, self.windows_weight);
         let Some(own) = self.touch(&emitter.deployment, end) else { return false };
+        if !counts.has_events() && !own.totals.contains_key(tool) {
+            return true;
+        }
         let ToolCounts { calls, failures, rejected, .. } = *counts;
         own.recent.entry(end).or_default().merge(ToolCounts {
             calls,
@@ -151,14 +160,11 @@ impl Deployments {
         totals.durations.merge(counts.durations.clone());
         totals.last_seen = totals.last_seen.max(end);
         totals.last_failure = totals.last_failure.max(if failures > 0 { end } else { 0 });
+        totals.last_rejection = totals.last_rejection.max(if rejected > 0 { end } else { 0 });
         if is_shown {
-            let latest = counts.causes.values().map(|cause| &cause.latest).max();
+            let latest = counts.all_causes().map(|(_, cause)| &cause.latest).max();
             totals.last_error = totals.last_error.take().max(latest.cloned());
-            ToolCounts { causes: BTreeMap::new(), ..counts.clone() }.add_to(
-                &mut totals.windows,
-                end,
-                &mut weight,
-            );
+            counts.clone().without_causes().add_to(&mut totals.windows, end, &mut weight);
         }
         (self.series_count, self.windows_weight) = (series_count + usize::from(is_new), weight);
         is_admitted
@@ -193,7 +199,11 @@ impl Deployments {
         for own in self.deployments.values_mut() {
             rewind(&mut own.recent, by);
             own.log.error_lines.clear();
-            own.totals.values_mut().for_each(|totals| totals.last_failure -= by);
+            own.last_refusal -= by;
+            for totals in own.totals.values_mut() {
+                totals.last_failure -= by;
+                totals.last_rejection -= by;
+            }
         }
     }
 }
@@ -208,11 +218,11 @@ impl DeploymentActivity {
     /// The calls in the windows that end after `time`, without their durations and causes.
     pub fn calls_after(&self, time: Nanos) -> RecentCalls {
         let open = || self.log.in_flight.iter().flat_map(BTreeMap::values);
-        let oldest = open().map(|(_, since)| *since).filter(|since| *since != NO_TIME).min();
+        let oldest = open().map(|calls| calls.oldest).filter(|since| *since != NO_TIME).min();
         RecentCalls {
             counts: ToolCounts::sum(self.recent.range(time + 1..)),
             shows: self.log.coverage.unwrap_or_default(),
-            running: oldest.map(|since| (open().map(|(count, _)| count).sum(), since)),
+            running: oldest.map(|since| (open().map(|calls| calls.count).sum(), since)),
         }
     }
 }

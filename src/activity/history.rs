@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::counts::{
-    Durations, Emitter, MAX_TOOLS, MAX_TRACKED, Merge as _, OTHER, Pairs, Service, ToolCounts, Traffic,
+    Durations, Emitter, MAX_TOOLS, MAX_TRACKED, Merge as _, OTHER, Pairs, Refusals, Service, ToolCounts,
+    Traffic,
 };
 use super::periods::{COARSE_STEP, WEEK, expire, rewind, window_end};
-use crate::event::{DAY, HOUR, MINUTE, Nanos};
+use crate::event::{DAY, ErrorClass, HOUR, MINUTE, Nanos};
 
 /// Durations that stand in for the usual ones until there is a previous day.
 const EARLIEST_DURATIONS: u64 = 100;
@@ -35,6 +36,12 @@ pub struct ServiceHistory {
     pub calls: BTreeMap<Nanos, u64>,
     /// The end of the latest window with a call.
     pub last_call: Nanos,
+    /// The end of the latest window with a success.
+    #[serde(default)]
+    pub last_success: Nanos,
+    /// The recent requests that have kept a client out, by the end of their window.
+    #[serde(default)]
+    pub refusals: BTreeMap<Nanos, Refusals>,
     last_duration: Nanos,
     last_seen: Nanos,
     /// Its newest container.
@@ -63,6 +70,38 @@ pub struct ToolHistory {
     pub streak: Option<(Nanos, Tally)>,
     /// The windows up to this time have not changed since they were applied to `outage`.
     pub tracked_until: Nanos,
+    /// The errors since the latest success.
+    pub errors_in_a_row: Option<ErrorStreak>,
+    /// The longest success of the last week, and the end of its window.
+    pub longest_success: (Nanos, Nanos),
+    /// The lasting slowdown. Its durations stay out of `days` and `earliest`.
+    pub slow_period: Option<SlowPeriod>,
+}
+
+/// The windows of a tool that have errors of any class, and no success.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct ErrorStreak {
+    /// The end of the first.
+    pub since: Nanos,
+    /// The end of the latest.
+    pub until: Nanos,
+    /// The errors that are not the caller's mistake.
+    pub failures: u64,
+    /// The other errors.
+    pub rejected: u64,
+    /// The class of the latest of those.
+    pub rejected_as: Option<ErrorClass>,
+    /// How long clients have waited for the failures: the sum of each window's longest call.
+    pub waited: Nanos,
+}
+
+/// A period in which a tool is slower than usual.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct SlowPeriod {
+    /// Its start.
+    pub since: Nanos,
+    /// The 95th percentile before it, in seconds.
+    pub usual: f64,
 }
 
 /// Calls and failures without the caller's mistakes. Differences of running totals give those of a period.
@@ -176,10 +215,11 @@ impl History {
     pub fn add_tool(&mut self, end: Nanos, emitter: Emitter, tool: String, counts: ToolCounts) -> bool {
         let (tool_count, mut weight) = (self.tool_count, self.windows_weight);
         let Some(service) = self.service(emitter.service, end) else { return false };
-        service.add_signals(end, &emitter.deployment, &counts);
+        service.add_signals(end, &emitter.deployment.name, &counts);
         let is_new = !service.tools.contains_key(&tool);
         // Callers can invent any number of tool names.
-        if is_new && counts.failures == 0 && counts.rejected >= counts.calls.max(1) {
+        if is_new && (counts.failures == 0 && counts.rejected >= counts.calls.max(1) || !counts.has_events())
+        {
             return true;
         }
         let before = service.tools.len();
@@ -192,10 +232,15 @@ impl History {
 
     /// Adds a window of a deployment's traffic.
     pub fn add_traffic(&mut self, end: Nanos, emitter: &Emitter, traffic: Traffic) {
+        if let Some(refusals) = traffic.refusals
+            && let Some(service) = self.service(emitter.service.clone(), end)
+        {
+            service.refusals.entry(end).or_default().merge(refusals);
+        }
         let service = self.services.get_mut(&emitter.service);
         // The first minute has the lines of the start.
         if let Some(release) =
-            service.and_then(|service| service.release_at(end - MINUTE, &emitter.deployment))
+            service.and_then(|service| service.release_at(end - MINUTE, &emitter.deployment.name))
         {
             release.traffic.merge(traffic);
         }
@@ -226,17 +271,20 @@ impl History {
         self.services.retain(|_, service| {
             let needs_room = is_full || service.tools.len() >= MAX_TOOLS;
             expire(&mut service.calls, now - 2 * DAY);
+            expire(&mut service.refusals, now - window);
             service.tools.retain(|_, tool| {
                 while let Some(old) = tool.windows.first_entry().filter(|old| *old.key() <= now - window) {
                     let durations = old.remove().durations;
-                    if tool.earliest.count() < EARLIEST_DURATIONS {
+                    if tool.earliest.count() < EARLIEST_DURATIONS && tool.slow_period.is_none() {
                         tool.earliest.merge(durations);
                     }
                 }
                 expire(&mut tool.days, now - WEEK);
                 let is_rare =
                     tool.outage.is_none() && tool.total().calls() < EARLIEST_DURATIONS.cast_signed();
-                let has_history = !tool.days.is_empty() || now - tool.last_failure < window + DAY;
+                let has_history = !tool.days.is_empty()
+                    || tool.slow_period.is_some()
+                    || now - tool.last_failure.max(tool.last_success) < window + DAY;
                 !tool.windows.is_empty() || has_history && !(needs_room && is_rare)
             });
             now - service.last_seen < if is_full { window.max(HOUR) } else { WEEK }
@@ -250,13 +298,16 @@ impl History {
     pub fn rewind(&mut self, by: Nanos) {
         for service in self.services.values_mut() {
             rewind(&mut service.calls, by);
+            rewind(&mut service.refusals, by);
             service.last_call -= by;
+            service.last_success -= by;
             for tool in service.tools.values_mut() {
                 rewind(&mut tool.windows, by);
                 tool.last_failure -= by;
                 tool.last_success -= by;
                 tool.tracked_until -= by;
-                tool.streak = None;
+                (tool.streak, tool.errors_in_a_row) = (None, None);
+                tool.slow_period.iter_mut().for_each(|period| period.since -= by);
                 if let Some(Outage { since, last_failure, calm_since, new_cause_since, .. }) =
                     &mut tool.outage
                 {
@@ -280,6 +331,9 @@ impl ServiceHistory {
         if counts.calls > 0 {
             *self.calls.entry(window_end(end, COARSE_STEP)).or_default() += counts.calls;
             self.last_call = self.last_call.max(end);
+        }
+        if counts.has_success() {
+            self.last_success = self.last_success.max(end);
         }
         if measured > 0 {
             self.last_duration = self.last_duration.max(end);
@@ -312,13 +366,40 @@ impl ToolHistory {
         if counts.failures > 0 {
             self.last_failure = self.last_failure.max(end);
         }
-        if counts.calls > counts.errors() {
-            self.last_success = self.last_success.max(end);
-        }
-        if counts.durations.count() > 0 {
+        self.follow_errors(end, &counts);
+        if counts.durations.count() > 0 && self.slow_period.is_none() {
             self.days.entry(window_end(end, DAY)).or_default().merge(counts.durations.clone());
         }
         counts.add_to(&mut self.windows, end, windows_weight);
+    }
+
+    /// Applies a window to the latest success and the errors since.
+    fn follow_errors(&mut self, end: Nanos, counts: &ToolCounts) {
+        let longest = counts.durations.max().unwrap_or(0);
+        if counts.has_success() {
+            self.last_success = self.last_success.max(end);
+            self.errors_in_a_row.take_if(|streak| streak.since <= end);
+            if counts.failures == 0
+                && (longest >= self.longest_success.0 || end - self.longest_success.1 > WEEK)
+            {
+                self.longest_success = (longest, end);
+            }
+        } else if counts.errors() > 0 && end > self.last_success {
+            let streak =
+                self.errors_in_a_row.get_or_insert(ErrorStreak { since: end, ..ErrorStreak::default() });
+            if counts.failures > 0 && end > streak.until {
+                streak.waited = streak.waited.saturating_add(longest);
+            }
+            streak.until = streak.until.max(end);
+            streak.failures += counts.failures;
+            streak.rejected += counts.rejected;
+            streak.rejected_as = counts.rejected_as.or(streak.rejected_as);
+        }
+    }
+
+    /// Whether its latest outage began at this time.
+    pub fn has_outage_since(&self, time: Option<Nanos>) -> bool {
+        self.outage.as_ref().is_some_and(|outage| Some(outage.since) == time)
     }
 
     /// The running totals.

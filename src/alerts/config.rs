@@ -205,15 +205,17 @@ impl AlertsReader<'_> {
 
     /// Combines documents for events with this schema. The result is usable only if no error was reported.
     pub fn build(&mut self, documents: Vec<AlertsDocument>, schema: &Schema) -> AlertsConfig {
-        self.build_with(documents, schema, &[])
+        self.build_with(documents, schema, &[], &[])
     }
 
-    /// Like [`build`](Self::build), for a pipeline whose `metrics` stages derive these metrics.
+    /// Like [`build`](Self::build), for a pipeline whose `metrics` stages derive these metrics, and whose
+    /// deployments may have the labels `scope`.
     pub fn build_with(
         &mut self,
         mut documents: Vec<AlertsDocument>,
         schema: &Schema,
         derived: &[CustomMetric],
+        scope: &[&str],
     ) -> AlertsConfig {
         let mut config = AlertsConfig::default();
         documents.sort_by_cached_key(|document| !document.is_notify_settings());
@@ -241,7 +243,7 @@ impl AlertsReader<'_> {
             self.diags.error(settings.range(), format!("more than {MAX_RULES} rules"), "one too many", help);
             return config;
         }
-        let (built_in, mut metrics) = (KnownMetrics::new(&[]), KnownMetrics::new(derived));
+        let (built_in, mut metrics) = (KnownMetrics::new(&[], scope), KnownMetrics::new(derived, scope));
         sort_by_dependency(&mut rules);
         for (given, settings) in &rules {
             if !self.check_name(given, settings.range_at(&[given.kind.keys()[0]]), &config, &metrics) {

@@ -30,6 +30,7 @@ pub(super) enum DefaultRule {
     Down(Down),
     NotAnswering(NotAnswering),
     ToolFailing(ToolFailing),
+    RequestsRefused,
     Slower(Slower),
     Silent(Silent),
     LogDisk,
@@ -54,6 +55,8 @@ pub(super) struct RuleFacts<'a> {
     pub rules: &'a [DefaultRule],
     /// The observed containers; empty for the rules on the log clock.
     pub containers: &'a [(Container<'a>, Health)],
+    /// The containers that their engine lists, but does not inspect.
+    pub uninspected: &'a [(Container<'a>, Health)],
     pub sink_errors: &'a BTreeMap<String, String>,
     pub receivers: &'a [ReceiverFailure],
     pub gaps: &'a BTreeMap<GapCause, (Nanos, String)>,
@@ -74,6 +77,9 @@ impl DefaultRule {
                 all.canary_failing.unwrap_or(all.down.get().is_some()).then_some(Self::CanaryFailing),
                 all.not_answering.get().map(Self::NotAnswering),
                 all.tool_failing.get().map(Self::ToolFailing),
+                all.requests_refused
+                    .unwrap_or(all.tool_failing.get().is_some())
+                    .then_some(Self::RequestsRefused),
                 all.slower.get().map(Self::Slower),
                 all.silent.get().map(Self::Silent),
                 all.log_disk.get().map(|_| Self::LogDisk),
@@ -97,6 +103,7 @@ impl DefaultRule {
             Self::Down(_) => "down",
             Self::NotAnswering(_) => "not_answering",
             Self::ToolFailing(_) => "tool_failing",
+            Self::RequestsRefused => "requests_refused",
             Self::Slower(_) => "slower",
             Self::Silent(_) => "silent",
             Self::LogDisk => "log_disk",
@@ -112,7 +119,7 @@ impl DefaultRule {
     }
 
     pub fn uses_log_clock(self) -> bool {
-        matches!(self, Self::ToolFailing(_) | Self::Slower(_) | Self::Silent(_))
+        matches!(self, Self::ToolFailing(_) | Self::RequestsRefused | Self::Slower(_) | Self::Silent(_))
     }
 
     /// The time window that must be observed before an alert can resolve.
@@ -131,6 +138,7 @@ impl DefaultRule {
         let hang = nanos(limits.not_answering.within.0) + nanos(limits.not_answering.pending_for.0);
         let needed = match self {
             Self::ToolFailing(_) | Self::Slower(_) => self.window(),
+            Self::RequestsRefused => limits.tool_window,
             Self::CrashLoop(_) | Self::OutOfMemory | Self::HealthWarning | Self::RestartsExhausted => {
                 nanos(limits.crash_loop.within.0)
             }
@@ -153,10 +161,8 @@ impl DefaultRule {
 
     pub fn evaluate(self, facts: &RuleFacts<'_>) -> Vec<Violation> {
         let findings = match self {
-            Self::ToolFailing(_) => {
-                let findings = tool_rules::failing(&facts.health);
-                return findings.iter().filter_map(|finding| tools::failing(finding, facts)).collect();
-            }
+            Self::ToolFailing(_) => return tools::failing(facts),
+            Self::RequestsRefused => return tools::refusing(facts),
             Self::Slower(_) => tool_rules::slower(&facts.health),
             Self::Silent(_) => tool_rules::silent(&facts.health),
             Self::CoverageLost(_) => tool_rules::coverage_lost(&facts.health),
@@ -174,6 +180,7 @@ impl DefaultRule {
             Self::ToolFailing(_) => tools::failing_resolution(instance, facts),
             Self::Silent(_) => tools::silent_resolution(instance, facts),
             Self::Slower(_)
+            | Self::RequestsRefused
             | Self::CoverageLost(_)
             | Self::LogDisk
             | Self::ReplicasMissing
@@ -189,7 +196,7 @@ impl RuleFacts<'_> {
     fn to_violation(&self, finding: &Finding) -> Violation {
         let (service, now) = (&finding.service, self.health.now);
         let summary = match &finding.subject {
-            Subject::Deployment(name) => format!("{name}: {}", finding.why),
+            Subject::Deployment(name) => format!("{}: {}", service.id.with_name(name), finding.why),
             _ => tools::about(service, &finding.why),
         };
         let logs = |target: &str, flag: &str| logs_command(target, finding.since.unwrap_or(now), now) + flag;
@@ -207,9 +214,12 @@ impl RuleFacts<'_> {
                 let name = release.and_then(|release| argument(&release.deployment));
                 found.annotate("see", format!("mcpp doctor {}", name.unwrap_or_default()))
             }
+            Subject::Service if finding.rule == Rule::RequestsRefused => {
+                found.annotate("see", logs(&service.id.name, ""))
+            }
             Subject::Tool(_) | Subject::Service => found
                 .label("tool", finding.tool().unwrap_or_default())
-                .annotate("see", logs(&service.name, " --tools")),
+                .annotate("see", logs(&service.id.name, " --tools")),
             Subject::Disk(mount) => {
                 let limits = self.health.settings.limits.log_disk;
                 let limit = if finding.severity == Severity::Warning {

@@ -31,8 +31,8 @@ use super::settings::FailureAction;
 use super::tool_series;
 use super::user_rules::RuleInput;
 use crate::activity::counter::MAX_LIVE_ENTRIES;
-use crate::activity::counts::{LogCounts, Pairs};
-use crate::event::{MINUTE, Nanos, SECOND, nanos};
+use crate::activity::counts::{LogCounts, Pairs, labelled_server};
+use crate::event::{MINUTE, Nanos, SECOND, ServerId, is_container_id, nanos};
 use crate::health::{EnginePoll, Facts, HealthSettings, HealthState, container_metrics};
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
@@ -150,7 +150,7 @@ impl<'de> Deserialize<'de> for EvaluatorState {
 /// The deployments and templates whose state is unknown.
 #[derive(Debug, Default)]
 struct Unobserved {
-    names: BTreeSet<String>,
+    names: BTreeSet<ServerId>,
     /// The number of container engines without a successful poll.
     engines: usize,
     every_engine: bool,
@@ -162,7 +162,7 @@ impl Unobserved {
     /// Whether an alert with these labels may depend on an unobserved container.
     fn affects(&self, labels: &Labels) -> bool {
         let name = labels.get("deployment").or_else(|| labels.get("template"));
-        name.map_or(self.engines > 0, |name| self.names.contains(name))
+        name.map_or(self.engines > 0, |name| self.names.contains(&labelled_server(name, labels)))
     }
 }
 
@@ -265,6 +265,15 @@ impl Evaluator {
     pub fn alerts(&self, firing: bool) -> impl Iterator<Item = &Alert> {
         let all = self.state.alerts.values().flat_map(Instances::iter);
         all.filter(move |instance| instance.is_firing == firing).map(|instance| &instance.alert)
+    }
+
+    /// See [`MonitorStatus::containers`](super::status::MonitorStatus::containers).
+    pub fn containers(&self) -> BTreeMap<String, BTreeSet<String>> {
+        let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+        for (id, record) in self.state.health.containers.iter().filter(|(id, _)| is_container_id(id)) {
+            all.entry(record.service.id.host.clone()).or_default().insert(id.clone());
+        }
+        all
     }
 
     /// The firing and the recently resolved alerts.
@@ -406,7 +415,7 @@ impl Evaluator {
             let is_known = one.status.deployment.details.is_some() && (is_failing || !one.is_unconfirmed());
             let Some(polled_at) = one.poll.began.filter(|_| is_known) else { continue };
             if budget.update(is_failing, polled_at, seen.now, actions.restart_delay.0, actions.max_restarts) {
-                let (name, reasons) = (&one.record.name, health.reasons().join("; "));
+                let (name, reasons) = (one.record.id(), health.reasons().join("; "));
                 restarts.push(Restart {
                     engine: seen.engines.iter().position(|poll| std::ptr::eq(poll, one.poll)).unwrap_or(0),
                     status: one.status.clone(),
@@ -573,11 +582,13 @@ impl Evaluator {
     ) {
         let health = self.facts(time, seen);
         let mut containers = if pass == Pass::Wall { health.health() } else { Vec::new() };
-        containers.retain(|(one, _)| one.status.deployment.details.is_some());
+        let uninspected =
+            Vec::from_iter(containers.extract_if(.., |(one, _)| one.status.deployment.details.is_none()));
         let facts = RuleFacts {
             health,
             rules: &self.defaults,
             containers: &containers,
+            uninspected: &uninspected,
             sink_errors: &seen.sink_errors,
             receivers: &seen.receivers,
             gaps: &self.state.gaps,
@@ -658,8 +669,9 @@ impl Evaluator {
 
     /// Adds the template and team of the deployment, and the host.
     fn enrich(&self, labels: &Labels) -> Labels {
-        let series =
-            labels.get("deployment").and_then(|name| self.state.health.activity.deployments.get(name));
+        let series = labels
+            .get("deployment")
+            .and_then(|name| self.state.health.activity.deployments.get(&labelled_server(name, labels)));
         let mut all = series.map(|series| series.service.to_labels()).unwrap_or_default();
         all.extend(self.host.clone().map(|host| ("host".to_owned(), host)));
         all.extend(labels.clone());

@@ -93,13 +93,14 @@ fn difference(rule: DefaultRule) -> Option<&'static str> {
         DefaultRule::Down(_) => "also fires after a stop by request",
         DefaultRule::NotAnswering(_) => "needs `mcpp metrics --serve ADDRESS --probe`",
         DefaultRule::ToolFailing(_) => {
-            "also counts wrong arguments and unknown tools, and uses one threshold for its start and end"
+            "also counts wrong arguments and unknown tools, misses open calls, and uses one threshold for its start and end"
         }
         DefaultRule::OutOfMemory => "misses a kill if the container restarts before the next scrape",
         DefaultRule::HealthCheck => "also fires for a crash loop or a hang",
         DefaultRule::CoverageLost(_) => "also fires without traffic",
         DefaultRule::LogDisk => "omitted; use node_exporter's file system metrics",
         DefaultRule::ReplicasMissing | DefaultRule::CanaryFailing => "omitted; only mcpp reads groups",
+        DefaultRule::RequestsRefused => "omitted; no metric counts refused requests",
         DefaultRule::RestartsExhausted => "omitted; only mcpp restarts containers",
         _ => return None,
     })
@@ -164,6 +165,7 @@ fn translate(rule: DefaultRule) -> Vec<ExportedRule> {
         DefaultRule::LogDisk
         | DefaultRule::RestartsExhausted
         | DefaultRule::ReceiverFailing
+        | DefaultRule::RequestsRefused
         | DefaultRule::ReplicasMissing
         | DefaultRule::CanaryFailing => {
             return Vec::new();
@@ -177,7 +179,7 @@ fn per_tool(metric: &str, within: Interval) -> String {
     format!("sum by (template, team, tool) (increase({metric}[{within}]))")
 }
 
-fn tool_failing(ToolFailing { failures, percent, within }: ToolFailing) -> String {
+fn tool_failing(ToolFailing { failures, percent, within, .. }: ToolFailing) -> String {
     let (errors, calls) =
         (per_tool("mcp_tool_errors_total", within), per_tool("mcp_tool_calls_total", within));
     format!("{errors} >= {failures} unless 100 * {errors} / {calls} <= {percent}")

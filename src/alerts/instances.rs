@@ -30,6 +30,16 @@ impl Violation {
             .annotate("summary", summary)
     }
 
+    /// Adds a violation that sustains the alert with the other severity, so that a problem which changes its severity is
+    /// not announced as resolved.
+    pub fn with_other_severity(self) -> [Violation; 2] {
+        let is_warning =
+            self.labels.get("severity").is_some_and(|word| word == Severity::Warning.alert_severity());
+        let other = Violation { labels: self.labels.clone(), only_sustains: true, ..Violation::default() };
+        let severity = if is_warning { Severity::Down } else { Severity::Warning };
+        [self, other.label("severity", severity.alert_severity())]
+    }
+
     /// Sets a label, unless the value is empty.
     pub fn label(mut self, name: &str, value: &str) -> Violation {
         self.labels.extend((!value.is_empty()).then(|| (name.to_owned(), value.to_owned())));

@@ -33,8 +33,9 @@ pub(super) struct KnownMetric {
 }
 
 impl KnownMetrics {
-    /// The built-in metrics, and the derived ones with other names. The first definition of a name applies.
-    pub fn new(derived: &[CustomMetric]) -> KnownMetrics {
+    /// The built-in metrics, and the derived ones with other names. The first definition of a name applies. A
+    /// series with `deployment` may also have the labels `scope`.
+    pub fn new(derived: &[CustomMetric], scope: &[&str]) -> KnownMetrics {
         let mut known = KnownMetrics(BTreeMap::new());
         for metric in [catalog::CONTAINERS, catalog::TOOLS, catalog::INTERNAL].into_iter().flatten() {
             let min = match metric.name {
@@ -51,6 +52,11 @@ impl KnownMetrics {
             let min = if metric.kind == MetricType::Counter { 0.0 } else { f64::NEG_INFINITY };
             let labels = metric.labels.iter().cloned().collect();
             known.add_family(&metric.name, metric.kind, &MetricInfo { labels, min, max: f64::INFINITY });
+        }
+        for KnownMetric { info, .. } in
+            known.0.values_mut().filter(|one| one.info.labels.contains("deployment"))
+        {
+            info.labels.extend(scope.iter().copied().map(str::to_owned));
         }
         known
     }

@@ -10,7 +10,7 @@ use super::config::AlertsConfig;
 use super::handoff::{Handoff, Parcel};
 use super::rule::{EventCondition, Rule};
 use crate::activity::counter::{ActivityCounter, TimedRow, counted_deployment, headline, label_text};
-use crate::activity::counts::{LogCounts, Occurrences};
+use crate::activity::counts::{Labels, LogCounts, Occurrences};
 use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
 use crate::event::{Batch, Field, NO_TIME, Nanos, Schema, Value, nanos};
@@ -65,7 +65,7 @@ fn count_matches(
             Value::Missing if by.name == "team" && needs_team => {
                 label_text(batch.label(row.index, team_field))
             }
-            Value::Text(_) if by.field == Field::DEPLOYMENT => counted_deployment(batch, row.index),
+            Value::Text(_) if by.field == Field::DEPLOYMENT => counted_deployment(batch, row.index).name,
             value => label_text(value),
         });
         let group = groups.entry(values.collect()).or_insert((0, *row));
@@ -73,7 +73,14 @@ fn count_matches(
     }
     for (values, (count, last)) in groups {
         let labels = condition.by.iter().map(|by| by.label.clone()).zip(values);
-        let key = (condition.fingerprint, labels.filter(|(_, value)| !value.is_empty()).collect());
+        let mut labels: Labels = labels.filter(|(_, value)| !value.is_empty()).collect();
+        // The rows of a window have one origin.
+        if labels.contains_key("deployment") {
+            for (name, value) in counted_deployment(batch, last.index).scope_labels() {
+                labels.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+            }
+        }
+        let key = (condition.fingerprint, labels);
         delta.matches.add(
             last.end,
             key,
@@ -100,7 +107,8 @@ impl Reducer for LogCounter {
     type Delta = LogCounts;
 
     fn absorb(&self, delta: &mut LogCounts, batch: &Batch) {
-        for window in self.activity.count(delta, batch).chunk_by(|a, b| a.end == b.end) {
+        let window_of = |row: &TimedRow| (batch.rows[row.index].origin, row.end);
+        for window in self.activity.count(delta, batch).chunk_by(|a, b| window_of(a) == window_of(b)) {
             self.conditions
                 .iter()
                 .for_each(|condition| count_matches(delta, condition, &self.team_field, batch, window));

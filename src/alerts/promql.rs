@@ -24,7 +24,7 @@ pub(super) use syntax::words;
 
 use super::alert::Labels;
 use super::series_store::{Retention, SeriesStore, to_millis};
-use crate::event::Nanos;
+use crate::event::{Nanos, ServerId};
 
 /// How far an instant selector looks for a sample: the default of Prometheus.
 const LOOK_BACK: Duration = Duration::from_secs(300);
@@ -60,12 +60,12 @@ impl Query {
         self.eval_with(store, time, &|_| Labels::new())
     }
 
-    /// Like [`eval`](Self::eval). Each series with `deployment` also gets the labels that `describe` gives that name.
+    /// Like [`eval`](Self::eval). Each series with `deployment` also gets the labels that `describe` gives that server.
     pub fn eval_with(
         &self,
         store: &SeriesStore,
         time: Nanos,
-        describe: &dyn Fn(&str) -> Labels,
+        describe: &dyn Fn(&ServerId) -> Labels,
     ) -> Result<Vec<Sample>, EvalError> {
         let mut vector = eval::evaluate(self, store, to_millis(time), describe)?;
         vector.sort_by(|a, b| a.0.cmp(&b.0));

@@ -6,7 +6,7 @@ use crate::config::suggest;
 
 /// Parses an expression over the built-in metrics.
 pub fn compile(text: &str) -> Result<Query, QueryError> {
-    let (mut query, metrics) = (Query::parse(text)?, KnownMetrics::new(&[]));
+    let (mut query, metrics) = (Query::parse(text)?, KnownMetrics::new(&[], &[]));
     if let Some(unknown) = query.selectors().iter().find(|one| metrics.get(&one.metric).is_none()) {
         let near = suggest::near_miss(&unknown.metric, metrics.sampled_names());
         let near = near.map(|near| format!("; did you mean `{near}`?")).unwrap_or_default();

@@ -220,6 +220,8 @@ pub struct DefaultRules {
     pub(super) canary_failing: Option<bool>,
     pub(super) not_answering: Toggle<NotAnswering>,
     pub(super) tool_failing: Toggle<ToolFailing>,
+    /// A server's proxy or balancer reports that its clients are refused. By default it is on if `tool_failing` is.
+    pub(super) requests_refused: Option<bool>,
     pub(super) slower: Toggle<Slower>,
     pub(super) silent: Toggle<Silent>,
     pub(super) log_disk: Toggle<LogDisk>,

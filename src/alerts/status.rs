@@ -1,5 +1,6 @@
 //! A monitor's files in `DATA/PIPELINE/alerts/`: its private state, and the status that other processes read.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -34,6 +35,10 @@ pub struct MonitorStatus {
     pub pending: Vec<Alert>,
     /// Rules that cannot be evaluated, and limits that cost data.
     pub problems: Vec<String>,
+    /// The ids of the polled containers, by the label `engine` of their alerts. They tell a reader which of its container
+    /// engines an alert concerns, under whatever address.
+    #[serde(default)]
+    pub containers: BTreeMap<String, BTreeSet<String>>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! The tool metrics of each deployment, as PromQL conditions see them.
 
 use crate::activity::deployments::{DeploymentActivity, Deployments};
-use crate::event::NO_TIME;
+use crate::event::{NO_TIME, ServerId};
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricLabel, MetricValue, MetricsSnapshot, Series};
 
@@ -34,17 +34,15 @@ pub(super) fn gauges(all: &Deployments) -> MetricsSnapshot {
             .into_iter()
             .zip(<[bool; 3]>::from(own.log.coverage.unwrap_or_default()));
         coverage.extend(signals.map(|(signal, shown)| {
-            series(
-                &[("deployment", name.as_str()), ("signal", signal)],
-                MetricValue::Number(f64::from(shown)),
-            )
+            series(name, &[("signal", signal)], MetricValue::Number(f64::from(shown)))
         }));
         let Some(running) = &own.log.in_flight else { continue };
         let idle = own.totals.keys().filter(|tool| !running.contains_key(*tool));
-        for (tool, (count, since)) in running.iter().chain(idle.map(|tool| (tool, &(0, NO_TIME)))) {
+        let running = running.iter().map(|(tool, calls)| (tool, calls.count, calls.oldest));
+        for (tool, count, since) in running.chain(idle.map(|tool| (tool, 0, NO_TIME))) {
             let number = |value| tool_series(own, name, tool, MetricValue::Number(value));
-            in_flight.push(number(*count as f64));
-            oldest.extend((*since != NO_TIME).then(|| number(*since as f64 / 1e9)));
+            in_flight.push(number(count as f64));
+            oldest.extend((since != NO_TIME).then(|| number(since as f64 / 1e9)));
         }
     }
     let families = vec![
@@ -55,13 +53,14 @@ pub(super) fn gauges(all: &Deployments) -> MetricsSnapshot {
     MetricsSnapshot { families }
 }
 
-fn tool_series(own: &DeploymentActivity, deployment: &str, tool: &str, value: MetricValue) -> Series {
+fn tool_series(own: &DeploymentActivity, deployment: &ServerId, tool: &str, value: MetricValue) -> Series {
     let template = own.totals.get(tool).map_or(own.service.template(), |totals| totals.template.as_str());
-    series(&[("deployment", deployment), ("template", template), ("tool", tool)], value)
+    series(deployment, &[("template", template), ("tool", tool)], value)
 }
 
-fn series(labels: &[(&str, &str)], value: MetricValue) -> Series {
-    let known = labels.iter().filter(|(_, value)| !value.is_empty());
+fn series(deployment: &ServerId, labels: &[(&'static str, &str)], value: MetricValue) -> Series {
+    let all = [("deployment", &*deployment.name)].into_iter().chain(labels.iter().copied());
+    let known = all.chain(deployment.scope_labels()).filter(|(_, value)| !value.is_empty());
     Series {
         labels: known.map(|(name, value)| MetricLabel::new(name, value)).collect(),
         value,

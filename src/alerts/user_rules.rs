@@ -57,8 +57,11 @@ impl RuleInput<'_> {
 
     pub fn samples(&self, query: &Query) -> Result<Vec<Sample>, EvalError> {
         query.eval_with(self.store, self.store_time, &|deployment| {
-            let mut labels = (self.enrich)(&[("deployment".to_owned(), deployment.to_owned())].into());
-            labels.retain(|name, _| !deployment.is_empty() && DEPLOYMENT_LABELS.contains(&name.as_str()));
+            let own = deployment.scope_labels().chain([("deployment", &*deployment.name)]);
+            let mut labels =
+                (self.enrich)(&own.map(|(name, value)| (name.to_owned(), value.to_owned())).collect());
+            labels
+                .retain(|name, _| !deployment.name.is_empty() && DEPLOYMENT_LABELS.contains(&name.as_str()));
             labels
         })
     }

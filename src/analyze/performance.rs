@@ -15,8 +15,9 @@ use crate::activity::history::ToolHistory;
 use crate::config::Interval;
 use crate::event::{Nanos, SECOND};
 use crate::fleet::trends::sample::TrendSample;
+use crate::health::slowdown::Slowdown;
 use crate::health::thresholds::Slower;
-use crate::health::tool_rules::{Slowdown, tool_name};
+use crate::health::wording::tool_name;
 use crate::health::wording::{argument, count, past_time};
 use crate::health::{DeploymentHealth, HealthState, Rule, Thresholds};
 use crate::output::human::{bytes, duration, percent};
@@ -189,7 +190,7 @@ impl Observations {
                 };
                 let times = [(p50 * 1e9) as Nanos, (p95 * 1e9) as Nanos, max];
                 let row = ToolTimes {
-                    server: service.name.clone(),
+                    server: service.id.name.clone(),
                     tool: name.clone(),
                     measured: all.count(),
                     times,
@@ -271,13 +272,14 @@ impl Observations {
             format!("{} was deployed shortly before, with the image {image}", one.name)
         }));
         let filter = argument(&row.tool).map(|name| format!(" --tool {name}")).unwrap_or_default();
-        let (target, start) = (argument(&service.name).unwrap_or("--all"), self.time(since));
+        let (target, start) = (argument(&service.id.name).unwrap_or("--all"), self.time(since));
         let first = if lacks_cpu { "raise the CPU limit first, then" } else { "to find what it waits for," };
         let advice = format!(
             "{first} read its slow calls: mcpp logs {target}{filter} --since {start} --where 'tool.duration > {}ms'",
             limits.p95.0.as_millis()
         );
-        let (subject, since) = (format!("{}/{}", service.name, tool_name(&row.tool)), Some(Timestamp(since)));
+        let (subject, since) =
+            (format!("{}/{}", service.id.name, tool_name(&row.tool)), Some(Timestamp(since)));
         Some(Bottleneck { kind, is_warning: warning.is_some(), subject, summary, since, evidence, advice })
     }
 
@@ -409,7 +411,7 @@ impl Observations {
             .calls
             .activity
             .deployments
-            .get(&deployment.name)
+            .get(&deployment.name.as_str().into())
             .into_iter()
             .flat_map(|own| own.totals.values());
         // A balancer's calls count for its replicas.

@@ -19,8 +19,8 @@ use crate::fleet::health_tracker::{HealthTracker, SharedCounts};
 use crate::fleet::log_reader::{LogRequest, docker_source};
 use crate::fleet::trends::sample::TrendSample;
 use crate::fleet::trends::store;
-use crate::health::tool_rules::tool_name;
 use crate::health::wording::past_time;
+use crate::health::wording::tool_name;
 use crate::health::{DeploymentHealth, HealthSettings, HealthState};
 use crate::output::human::table::{TableCell, framed, pairs, wrap};
 use crate::output::human::{self, blank_controls};
@@ -154,7 +154,7 @@ fn to_output(seen: &Observations, report: &PerformanceReport) -> impl serde::Ser
 fn to_summary(one: &DeploymentHealth) -> String {
     let reasons =
         non_empty(one.health.reasons()).map(|all| format!(": {}", all.join("; "))).unwrap_or_default();
-    let head = format!("{}  {}{reasons}", humanize::level(one.health.level()), one.deployment.name);
+    let head = format!("{}  {}{reasons}", humanize::health(one), one.deployment.name);
     let usage = one.usage.clone().unwrap_or_default();
     let rows = humanize::usage_rows(
         &one.deployment,

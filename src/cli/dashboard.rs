@@ -25,8 +25,9 @@ use super::{CommandError, CommandResult, data_dirs, deployments, engine_flags, f
 use crate::alerts::alert::Alert;
 use crate::alerts::notify::{Silence, SilenceStore, SilenceTarget};
 use crate::event::{BoxFuture, Nanos, nanos, unix_now};
+use crate::fleet::monitors;
 use crate::fleet::snapshot::log_excerpt::ExcerptReader;
-use crate::fleet::snapshot::{EngineReaders, Fleet, FleetScope, monitors};
+use crate::fleet::snapshot::{EngineReaders, Fleet, FleetScope};
 use crate::fleet::watch::{ProbeSettings, WatchSettings};
 use crate::health::HealthSettings;
 use crate::platform::select::Selection;

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use chrono::DateTime;
 use clap::Args;
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::deployments::selection::SelectionFlags;
@@ -14,13 +15,15 @@ use super::{CommandError, CommandResult, fail, print, usage};
 use crate::config::units;
 use crate::event::{Nanos, SECOND, time, unix_now};
 use crate::fleet::log_reader::docker_source;
+use crate::fleet::proxy_check::{self, ClientAccess};
+use crate::fleet::watch::ProbeSettings;
 use crate::health::coverage::{Diagnosis, Evidence, Installation, SIGNALS, SignalCoverage, diagnose, rules};
 use crate::output::human;
 use crate::output::human::table::Colour;
 use crate::output::json_yaml::{Members, object, to_json};
 use crate::platform::Deployment;
 use crate::platform::address::Address;
-use crate::platform::select::proxied_by;
+use crate::platform::deployment::proxied_by;
 
 mod evidence;
 
@@ -35,7 +38,8 @@ Examples:
   mcpp doctor --format json | jq -r '.deployments[] | select(.durations.shown | not) | .deployment'
 
 A signal missing from a log is unknown and never counted as zero. A deployment that received no calls in the period
-also shows no signals. Logs are never modified.";
+also shows no signals. Logs are never modified. A server behind `mcpp proxy` is asked for its tool list, to check
+that a client gets through.";
 
 /// Arguments of `mcpp doctor`.
 #[derive(Clone, Debug, Args)]
@@ -149,13 +153,23 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, Co
     }
     let containers = client.containers(false).await.map_err(|error| fail(&error.to_string()))?;
     let installation = installation(!matches!(client.address(), Address::Unix(_)));
-    let report = |(one, since, mut evidence): (Deployment, Nanos, Evidence)| {
-        let mut proxies = containers.iter().filter(|proxy| proxy.state.is_active());
-        evidence.relay |= proxies
-            .any(|proxy| proxied_by(proxy, containers.iter()).iter().any(|target| target.id == one.id));
-        DoctorReport::new(one, Some(since), &evidence, &installation)
+    let prober = deployments::prober(&client, Some(ProbeSettings::default().timeout))?;
+    let report = async |(one, since, mut evidence): (Deployment, Nanos, Evidence)| {
+        let is_behind = |proxy: &&Deployment| {
+            proxied_by(proxy, containers.iter()).iter().any(|target| target.id == one.id)
+        };
+        let proxy = containers.iter().filter(is_behind).max_by_key(|proxy| proxy.state.is_active());
+        evidence.relay |= proxy.is_some_and(|proxy| proxy.state.is_active());
+        let clients = match prober.as_ref().filter(|_| one.state.is_active()) {
+            Some(prober) => {
+                proxy_check::check(prober, &one, proxy.filter(|proxy| !proxy.is_balancer()).unwrap_or(&one))
+                    .await
+            }
+            None => None,
+        };
+        DoctorReport { clients, ..DoctorReport::new(one, Some(since), &evidence, &installation) }
     };
-    Ok(all.into_iter().map(report).collect())
+    Ok(join_all(all.into_iter().map(&report)).await)
 }
 
 /// Describes the running program.
@@ -183,6 +197,8 @@ struct DoctorReport {
     since: Option<Nanos>,
     records: u64,
     diagnosis: Diagnosis,
+    /// Whether a client gets through its proxy, if it has one.
+    clients: Option<ClientAccess>,
 }
 
 impl DoctorReport {
@@ -193,7 +209,7 @@ impl DoctorReport {
         installation: &Installation,
     ) -> DoctorReport {
         let diagnosis = diagnose(&deployment, evidence, installation);
-        DoctorReport { deployment, since, records: evidence.records, diagnosis }
+        DoctorReport { deployment, since, records: evidence.records, diagnosis, clients: None }
     }
 
     fn to_text(&self, colours: bool) -> String {
@@ -219,6 +235,17 @@ impl DoctorReport {
             text += &format!(
                 "  {icon} {name:9}  {}\n",
                 colour.paint(&human::blank_controls(&description), colours)
+            );
+        }
+        if let Some(access) = &self.clients {
+            let (icon, colour, description) = match access {
+                ClientAccess::Open(text) => ("✅", Colour::Green, text),
+                ClientAccess::Doubtful(text) => ("⚠️", Colour::Yellow, text),
+                ClientAccess::Closed(text) => ("❌", Colour::Red, text),
+            };
+            text += &format!(
+                "  {icon} clients    {}\n",
+                colour.paint(&human::blank_controls(description), colours)
             );
         }
         for (at, fix) in fixes.iter().enumerate() {
@@ -261,6 +288,11 @@ impl DoctorReport {
             since: self.since.map(time::to_rfc3339),
             records: self.records,
             #[serde(flatten)] signals: Members(SIGNALS.into_iter().zip(signals).collect()),
+            clients: self.clients.as_ref().map(|access| match access {
+                ClientAccess::Open(why) => (Some(true), why),
+                ClientAccess::Doubtful(why) => (None, why),
+                ClientAccess::Closed(why) => (Some(false), why),
+            }).map(|(get_through, why)| object! { get_through: get_through, why: why }),
             fixes: Vec::from_iter(fixes),
         }
     }

@@ -127,7 +127,16 @@ async fn serve(args: &MetricsArgs, listen: SocketAddr) -> CommandResult {
     let settings = args.selection.to_source(&selection.to_targets());
     let (source, probes) =
         (docker_source(&engine, Some(since), settings), args.probe.then(ProbeSettings::default));
-    let exporter = Exporter { listen, engine, selection, source, since, probes, notify: print_notice };
+    let exporter = Exporter {
+        data_dir: args.data_dir.clone(),
+        listen,
+        engine,
+        selection,
+        source,
+        since,
+        probes,
+        notify: print_notice,
+    };
     Ok(report(&exporter.serve(&existing).await?).min(FAILED))
 }
 
@@ -139,7 +148,8 @@ async fn show(args: &MetricsArgs) -> CommandResult {
     all.extend(counted_stand_ins(&pipelines));
     let choice = deployments::resolve(&args.to_selection(), &all)?;
     let chosen = deployments::filter_selected(all, &choice);
-    let mut tracker = HealthTracker::read(&args.engine.to_choice()?, &chosen, Thresholds::default(), None);
+    let mut tracker = HealthTracker::read(&args.engine.to_choice()?, &chosen, Thresholds::default(), None)
+        .with_data_dir(args.data_dir.as_deref());
     let collector = StatusCollector::start(&client).await;
     let prober = deployments::prober(&client, args.probe.then_some(ProbeSettings::default().timeout))?;
     let calls = counting::count(args, since, &chosen, &pipelines).await?;

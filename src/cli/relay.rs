@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use hyper::http::uri::Authority;
+use ipnet::IpNet;
 
 use super::{CommandError, CommandResult};
 use crate::config::units;
@@ -25,7 +26,7 @@ Read the calls with `mcpp logs --tools`; in a container, `status`, `metrics` and
 
 const PROXY_EXAMPLES: &str = "\
 Examples:
-  mcpp proxy --listen 0.0.0.0:9000 --upstream http://127.0.0.1:8000 -- python server.py
+  mcpp proxy --listen 0.0.0.0:9000 --upstream http://0.0.0.0:8000 -- python server.py
   mcpp proxy --listen 0.0.0.0:9000 --upstream http://shop:8000 --as shop
   mcpp proxy --listen 127.0.0.1:9000 --upstream https://mcp.example.com --host-header mcp.example.com
 
@@ -73,7 +74,8 @@ pub struct ProxyArgs {
     /// Accept clients on this address. A port alone means all interfaces.
     #[arg(long, value_name = "ADDRESS", value_parser = parse_listen)]
     listen: SocketAddr,
-    /// Forward to the server at this URL. Requests keep their own path.
+    /// Forward to the server at this URL. Requests keep their own path. The host 0.0.0.0 means this machine,
+    /// at the address that the client has reached.
     #[arg(long, value_name = "URL")]
     upstream: Upstream,
     /// Send this Host header instead of the client's, for a server that accepts only its own name. The proxy then
@@ -83,6 +85,9 @@ pub struct ProxyArgs {
     /// Also accept this domain name in Host and Origin. It needs --host-header.
     #[arg(long, value_name = "HOST", requires = "host_header")]
     allow_host: Vec<Authority>,
+    /// Take the client's address from X-Forwarded-For if a request comes from this address or network; repeatable.
+    #[arg(long, value_name = "NETWORK", value_parser = parse_network)]
+    trusted_proxy: Vec<IpNet>,
     #[command(flatten)]
     log: CallLogFlags,
     /// Start the server with this program and arguments, and exit when it does.
@@ -93,6 +98,11 @@ pub struct ProxyArgs {
 fn parse_listen(text: &str) -> Result<SocketAddr, String> {
     units::parse_listen(&text.replacen("localhost:", "127.0.0.1:", 1))
         .ok_or_else(|| "expected an address such as 0.0.0.0:9000".to_owned())
+}
+
+fn parse_network(text: &str) -> Result<IpNet, String> {
+    units::parse_network(text)
+        .ok_or_else(|| "expected an address or a network, such as 10.0.0.0/8".to_owned())
 }
 
 impl CallLogFlags {
@@ -126,6 +136,7 @@ pub fn proxy(args: &ProxyArgs) -> CommandResult {
         listen: args.listen,
         upstream: args.upstream.clone(),
         host: args.host_header.clone().map(|host| HostRewrite { host, allowed: args.allow_host.clone() }),
+        trusted_proxies: args.trusted_proxy.clone(),
         command: args.command.clone(),
     };
     relay::proxy::run(options, args.log.to_options()).map_err(CommandError::from)

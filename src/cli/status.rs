@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::io::IsTerminal;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -22,7 +23,7 @@ use crate::fleet::health_tracker::{CallVisibility, HealthTracker};
 use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::health::thresholds::{CrashLoop, NotAnswering};
 use crate::health::wording::count;
-use crate::health::{DeploymentHealth, HealthLevel, Thresholds};
+use crate::health::{DeploymentHealth, HealthLevel, Rule, Severity, Thresholds};
 use crate::output::human;
 use crate::output::human::table::{Colour, TableCell, framed, pairs, wrap};
 use crate::output::json_yaml::{to_json, to_json_line, to_yaml};
@@ -47,10 +48,13 @@ Examples:
   mcpp status --format json | jq '.deployments[] | select(.status.health == \"critical\")'
 
 The worst finding determines health:
-  critical  down, in a crash loop, failing its health check, or not answering (with --probe)
-  warning   serving, but with failing tool calls, high usage, or a recent restart or OOM kill
-  healthy   running, and none of the above
+  critical  down, in a crash loop, failing its health check, or failing its probe (with --probe or a monitor)
+  warning   serving, but with failing or unanswered calls, a firing alert, high usage, or a recent restart
+  healthy   none of the above; the table says Running unless a probe, health check or call shows that it works
   unknown   paused, never started, finished, or not reported by the container engine";
+
+/// Explains [`humanize::RUNNING`].
+const ONLY_RUNS: &str = "no probe, health check or recent call shows that it works";
 
 /// Arguments of `mcpp status`.
 #[derive(Clone, Debug, Args)]
@@ -78,6 +82,9 @@ pub struct StatusArgs {
     /// Timeout of --probe per deployment.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_interval)]
     pub probe_timeout: Duration,
+    /// Include the firing alerts of the `mcpp monitor` with this data directory.
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: Option<PathBuf>,
     /// Output format; with --watch, one JSON line or YAML document per refresh.
     #[arg(long, value_enum, default_value = "table")]
     pub format: StatusFormat,
@@ -300,11 +307,13 @@ impl EngineCalls {
         self.tracker.get_or_insert_with(|| {
             let (chosen, limits) = (engine.selected(choice), args.limits.to_thresholds());
             if !args.watch {
-                return HealthTracker::read(&engine.choice, &chosen, limits, None);
+                return HealthTracker::read(&engine.choice, &chosen, limits, None)
+                    .with_data_dir(args.data_dir.as_deref());
             }
             let targets = [choice.to_targets(), args.names.clone()].concat();
             let selection = args.selection.to_source(&targets);
             HealthTracker::follow(&engine.choice, &chosen, limits, selection)
+                .with_data_dir(args.data_dir.as_deref())
         })
     }
 
@@ -402,8 +411,9 @@ fn serialize(value: &impl serde::Serialize, args: &StatusArgs) -> String {
     }
 }
 
-fn colour_of(level: HealthLevel) -> Colour {
-    match level {
+fn colour_of(one: &DeploymentHealth) -> Colour {
+    match one.health.level() {
+        _ if one.only_runs() => Colour::Faint,
         HealthLevel::Healthy => Colour::Green,
         HealthLevel::Warning => Colour::Yellow,
         HealthLevel::Critical => Colour::Red,
@@ -497,7 +507,7 @@ pub(super) fn to_table(
             let mut row = vec![
                 TableCell::new(&one.qualified_name()),
                 TableCell::new(one.template.as_deref().unwrap_or_default()),
-                TableCell::coloured(humanize::level(seen.health.level()), colour_of(seen.health.level())),
+                TableCell::coloured(humanize::health(seen), colour_of(seen)),
             ];
             if has_groups {
                 row.push(TableCell::new(&group(seen).unwrap_or_default()));
@@ -532,10 +542,15 @@ pub(super) fn to_table(
         let reasons = human::blank_controls(&seen.health.reasons().join("; "));
         let name = human::blank_controls(&seen.deployment.qualified_name());
         for line in wrap(&format!("{sign} {name}: {reasons}"), width).lines() {
-            text += &(colour_of(seen.health.level()).paint(line, colours) + "\n");
+            text += &(colour_of(seen).paint(line, colours) + "\n");
         }
     }
-    for seen in all {
+    if all.iter().any(DeploymentHealth::only_runs) {
+        text += &wrap(&format!("{}: {ONLY_RUNS}", humanize::RUNNING), width);
+    }
+    for seen in all.iter().filter(|seen| {
+        seen.health.of(Rule::NotAnswering).is_none_or(|found| found.severity == Severity::Hung)
+    }) {
         if let Some(Err(error)) = &seen.probe {
             text += &wrap(
                 &human::blank_controls(&format!("– {}: {error}", seen.deployment.qualified_name())),
@@ -555,26 +570,34 @@ fn to_summary(all: &[DeploymentHealth], width: Option<usize>) -> String {
     let line = |levels: String| {
         format!("🚀 Deployments: {}    {levels}    📊 Memory: {}\n", all.len(), human::bytes(memory))
     };
+    let running = all.iter().filter(|seen| seen.only_runs()).count();
+    let healthy = healthy - running;
+    let [named, short] = match running {
+        0 => Default::default(),
+        _ => [format!("{}: {running}    ", humanize::RUNNING), format!("⚪ {running}  ")],
+    };
     let full = line(format!(
-        "✅ Healthy: {healthy}    ⚠️ Warning: {warning}    ❌ Critical: {critical}    ❔ Unknown: {unknown}"
+        "✅ Healthy: {healthy}    {named}⚠️ Warning: {warning}    ❌ Critical: {critical}    ❔ Unknown: {unknown}"
     ));
     if width.is_none_or(|width| full.trim_end().width() <= width) {
         return full;
     }
-    line(format!("✅ {healthy}  ⚠️ {warning}  ❌ {critical}  ❔ {unknown}"))
+    line(format!("✅ {healthy}  {short}⚠️ {warning}  ❌ {critical}  ❔ {unknown}"))
 }
 
 /// Renders the detail view of one deployment.
 fn to_page(status: &DeploymentHealth, detail: DetailLevel, colours: bool) -> String {
     let one = &status.deployment;
-    let level = status.health.level();
     let mut text = format!(
         "{}  {}\n",
-        colour_of(level).paint(humanize::level(level), colours),
+        colour_of(status).paint(humanize::health(status), colours),
         human::blank_controls(&one.qualified_name())
     );
     for reason in status.health.reasons() {
-        text += &format!("  {}\n", colour_of(level).paint(&human::blank_controls(reason), colours));
+        text += &format!("  {}\n", colour_of(status).paint(&human::blank_controls(reason), colours));
+    }
+    if status.only_runs() {
+        text += &format!("  {ONLY_RUNS}\n");
     }
     if detail.health_only {
         return text;

@@ -3,10 +3,11 @@
 //! A quantity always has a unit: in the pipeline file, in expressions and on the command line.
 
 use std::fmt;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone, Utc};
+use ipnet::IpNet;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A size in bytes, written `4MiB`, `512KiB`, `1GB`.
@@ -152,6 +153,11 @@ pub fn parse_listen(text: &str) -> Option<SocketAddr> {
     let text = text.trim();
     let port = text.strip_prefix(':').unwrap_or(text).parse::<u16>();
     port.map(|port| (Ipv4Addr::UNSPECIFIED, port).into()).or_else(|_| text.parse()).ok()
+}
+
+/// Parses a network such as `10.0.0.0/8`, or a single address.
+pub fn parse_network(text: &str) -> Option<IpNet> {
+    text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).ok()
 }
 
 /// Parses a size in a log line to bytes, without allocating.

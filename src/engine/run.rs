@@ -171,8 +171,12 @@ fn start(
             .with_backlog_limit(options.backlog_limit.clone())
             .with_part_lanes(runners().filter(|_| splits_exports).collect());
     let sources = plan.sources.len();
-    for planned in plan.sources {
-        let source = planned.source.run(root_sender.for_source(&planned.name), mode, stop.subscribe());
+    let engines = || plan.sources.iter().map(|planned| planned.source.containers().map(|(engine, _)| engine));
+    let all = Vec::from_iter(engines().flatten());
+    let hosts = Vec::from_iter(engines().map(|engine| engine?.name_among(&all)));
+    for (planned, host) in plan.sources.into_iter().zip(hosts) {
+        let sender = root_sender.for_source(&planned.name).with_host(host);
+        let source = planned.source.run(sender, mode, stop.subscribe());
         handle.spawn(report_source(planned.name, handle.spawn(source), reports.clone()));
     }
     drop(root_sender);

@@ -17,6 +17,7 @@ use super::level::Level;
 use super::partition::{Origin, PartitionId, SharedOrigin};
 use super::pattern_cache::PatternCache;
 use super::prefilter_hits::PrefilterHits;
+use super::server_id::{NAMESPACE_LABEL, ServerId};
 use super::span::{Span, Text};
 use super::time::{NO_TIME, Nanos};
 use super::tool_calls::ToolCallCoverage;
@@ -282,6 +283,17 @@ impl Batch {
     /// The origin of a row.
     pub fn origin(&self, row: &Row) -> &SharedOrigin {
         &self.origins[usize::from(row.origin)]
+    }
+
+    /// The identity of the server `name` in the scope of one of the batch's origins.
+    pub fn server_id(&self, origin: &Origin, name: String) -> ServerId {
+        let host = origin.host.as_ref().or(self.partition.origin.origin.host.as_ref());
+        let namespace = origin.labels.iter().find(|(key, _)| key == NAMESPACE_LABEL).map(|(_, value)| value);
+        ServerId {
+            name,
+            namespace: namespace.cloned().unwrap_or_default(),
+            host: host.cloned().unwrap_or_default(),
+        }
     }
 
     /// A record's own fields.

@@ -1,6 +1,9 @@
 //! The classes of failed tool calls, and the phrases and codes that indicate them.
+//!
+//! A failure is the caller's fault only if the protocol's code or an SDK's check of the request says so. Any other
+//! failure counts against the server, whatever its words.
 
-use std::sync::OnceLock;
+use std::sync::LazyLock;
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 
@@ -61,53 +64,126 @@ impl ErrorClass {
 
     /// Classifies an error by its text.
     pub fn from_text(text: &[u8]) -> ErrorClass {
-        // The cause is at the start; the rest is arguments and stack traces.
-        let head = &text[..text.len().min(400)];
-        let mut matched = [false; 4];
-        for found in ERROR_PHRASES.get_or_init(build_error_phrases).find_overlapping_iter(head) {
-            let word = found.pattern().as_usize();
-            let kind = ENDS.iter().position(|end| word < *end).unwrap_or(0);
-            matched[kind] |= kind != NOT_FOUND_KIND || ends_with_tool(&head[..found.start()]);
-        }
-        let [unknown, not_found, invalid, timeout] = matched;
-        if unknown || not_found {
-            ErrorClass::UnknownTool
-        } else if invalid {
-            ErrorClass::InvalidParams
-        } else if timeout {
-            ErrorClass::Timeout
-        } else {
-            ErrorClass::Tool
-        }
+        find_hint(text).map_or(ErrorClass::Tool, Hint::class)
     }
 
-    /// Classifies a JSON-RPC error by its code and text. MCP also uses -32602 for unknown tools, and -32001 for
-    /// timeouts.
-    pub fn from_code(code: i64, text: &[u8]) -> ErrorClass {
-        match (code, ErrorClass::from_text(text)) {
-            (_, ErrorClass::UnknownTool) | (-32601, _) => ErrorClass::UnknownTool,
-            (-32602, _) => ErrorClass::InvalidParams,
-            (-32001, _) => ErrorClass::Timeout,
+    /// The phrases, in lower case, that show or rule out a caller's mistake wherever they occur, with their classes. The
+    /// first one in this list that a text has decides.
+    pub fn blame_phrases() -> impl Iterator<Item = (&'static str, ErrorClass)> {
+        let is_plain =
+            |hint: &Hint| matches!(hint, Hint::ToolHasRun | Hint::UnknownTool | Hint::WrongArguments);
+        PHRASES
+            .into_iter()
+            .filter(move |(_, hint)| is_plain(hint))
+            .map(|(phrase, hint)| (phrase, hint.class()))
+    }
+
+    /// Classifies a JSON-RPC error by its code and text. Returns `None` for [`ELICITATION_REQUIRED`], which is no failure.
+    ///
+    /// No other code than [`INVALID_PARAMS`] implies a class: MCP forbids assuming a meaning for -32000 to -32019, and
+    /// uses -32601 also for an existing tool that must run as a task.
+    pub fn from_code(code: i64, text: &[u8]) -> Option<ErrorClass> {
+        Some(match (code, find_hint(text).map(Hint::class)) {
+            (ELICITATION_REQUIRED, _) => return None,
+            (_, Some(ErrorClass::UnknownTool)) => ErrorClass::UnknownTool,
+            (INVALID_PARAMS, Some(ErrorClass::Tool)) => ErrorClass::Tool,
+            (INVALID_PARAMS, _) => ErrorClass::InvalidParams,
+            (_, Some(ErrorClass::Timeout)) => ErrorClass::Timeout,
             _ => ErrorClass::Protocol,
-        }
+        })
     }
 }
 
-/// Lower-case phrases that indicate an unknown tool.
-const UNKNOWN: [&str; 6] = [
-    "unknown tool",
-    "no such tool",
-    "tool not found",
-    "not found: tool",
-    "tool not registered",
-    "notfounderror: unknown",
+/// JSON-RPC's code for invalid parameters, which MCP also uses for an unknown tool.
+pub const INVALID_PARAMS: i64 = -32602;
+
+/// The code with which a server of revision 2025-11-25 asks the user to visit a URL. The client then repeats the call.
+pub const ELICITATION_REQUIRED: i64 = -32042;
+
+/// The meaning of a phrase. The first one that a text has decides its class.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Hint {
+    /// The tool has run, although SDKs give such a failure the code or the words of wrong arguments.
+    ToolHasRun,
+    UnknownTool,
+    /// An unknown tool, if the phrase follows a tool's name. Otherwise the tool has not found a file or a record.
+    NotFound,
+    WrongArguments,
+    /// Wrong arguments, if pydantic's model is that of the call. Otherwise it describes a result or the settings.
+    Validation,
+    /// A timeout, unless the word is part of a name.
+    Timeout,
+}
+
+/// The phrases, in lower case and in the order of their meanings.
+const PHRASES: [(&str, Hint); 33] = [
+    ("output validation error", Hint::ToolHasRun),
+    ("output schema", Hint::ToolHasRun),
+    ("invalid structured content", Hint::ToolHasRun),
+    ("validating tool output", Hint::ToolHasRun),
+    ("invalid tools/call result", Hint::ToolHasRun),
+    // FastMCP's middleware gives every ValueError of a tool the code of invalid parameters.
+    ("invalid params: error calling tool", Hint::ToolHasRun),
+    ("unknown tool", Hint::UnknownTool),
+    ("no such tool", Hint::UnknownTool),
+    ("tool not found", Hint::UnknownTool),
+    ("not found: tool", Hint::UnknownTool),
+    ("tool not registered", Hint::UnknownTool),
+    ("notfounderror: unknown", Hint::UnknownTool),
+    (" not found", Hint::NotFound),
+    ("input validation error", Hint::WrongArguments),
+    ("' parameter validation failed", Hint::WrongArguments),
+    ("invalid arguments", Hint::WrongArguments),
+    ("invalid params", Hint::WrongArguments),
+    ("invalid parameters", Hint::WrongArguments),
+    ("missing required parameter", Hint::WrongArguments),
+    ("required argument", Hint::WrongArguments),
+    ("rejected arguments", Hint::WrongArguments),
+    ("failed to deserialize parameters", Hint::WrongArguments),
+    ("-32602", Hint::WrongArguments),
+    ("validating \"arguments\"", Hint::WrongArguments),
+    (r#"validating \"arguments\""#, Hint::WrongArguments),
+    ("validating arguments", Hint::WrongArguments),
+    ("validation error for ", Hint::Validation),
+    ("validation errors for ", Hint::Validation),
+    ("timed out", Hint::Timeout),
+    ("timeout", Hint::Timeout),
+    ("timeouterror", Hint::Timeout),
+    ("deadline exceeded", Hint::Timeout),
+    ("etimedout", Hint::Timeout),
 ];
 
-/// This indicates an unknown tool only after a tool's name. Otherwise the tool has not found a file or a record.
-const NOT_FOUND: [&str; 1] = [" not found"];
+impl Hint {
+    fn class(self) -> ErrorClass {
+        match self {
+            Hint::ToolHasRun => ErrorClass::Tool,
+            Hint::UnknownTool | Hint::NotFound => ErrorClass::UnknownTool,
+            Hint::WrongArguments | Hint::Validation => ErrorClass::InvalidParams,
+            Hint::Timeout => ErrorClass::Timeout,
+        }
+    }
 
-/// The index of [`NOT_FOUND`] in [`ENDS`].
-const NOT_FOUND_KIND: usize = 1;
+    /// Whether a phrase has this meaning between the texts `before` and `after`.
+    fn applies(self, before: &[u8], after: &[u8]) -> bool {
+        let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
+        let ends_word = !after.first().is_some_and(is_word);
+        match self {
+            Hint::ToolHasRun | Hint::WrongArguments => true,
+            Hint::UnknownTool => ends_word,
+            Hint::NotFound => ends_with_tool(before),
+            Hint::Validation => {
+                let model = after.split(|byte| !is_word(byte)).next().unwrap_or_default();
+                after.starts_with(b"call[") || model.ends_with(b"Arguments")
+            }
+            Hint::Timeout => {
+                let is_name = matches!(before.last(), Some(b'/' | b'\'' | b'`' | b'-' | b'_'))
+                    || matches!(after, [b'/' | b'=', ..])
+                    || matches!(after, [b'.' | b'-', next, ..] if is_word(next));
+                !is_name && (ends_word || after.starts_with(b"Exception"))
+            }
+        }
+    }
+}
 
 /// Whether a text ends with `tool NAME`, `tool named NAME` or `tool with name NAME`.
 fn ends_with_tool(text: &[u8]) -> bool {
@@ -116,40 +192,20 @@ fn ends_with_tool(text: &[u8]) -> bool {
     ["tool", "tool named", "tool with name"].iter().any(|words| before_name.ends_with(words.as_bytes()))
 }
 
-const INVALID: [&str; 13] = [
-    "validation error",
-    "validationerror",
-    "invalid argument",
-    "invalid param",
-    "invalid input",
-    "invalid_argument",
-    "missing required",
-    "required argument",
-    "rejected arguments",
-    "failed to deserialize param",
-    "-32602",
-    "validating \"arguments\"",
-    "validating arguments",
-];
-
-const TIMEOUT: [&str; 4] = ["timed out", "timeout", "deadline exceeded", "etimedout"];
-
-/// The end index of each phrase list among the automaton's patterns.
-const ENDS: [usize; 4] = {
-    let unknown = UNKNOWN.len();
-    let not_found = unknown + NOT_FOUND.len();
-    let invalid = not_found + INVALID.len();
-    [unknown, not_found, invalid, invalid + TIMEOUT.len()]
-};
-
 /// Searches for all phrases at once; most texts contain none.
-static ERROR_PHRASES: OnceLock<AhoCorasick> = OnceLock::new();
-
-fn build_error_phrases() -> AhoCorasick {
-    let words = [&UNKNOWN[..], &NOT_FOUND, &INVALID, &TIMEOUT].concat();
-    let search =
-        AhoCorasick::builder().ascii_case_insensitive(true).kind(Some(AhoCorasickKind::DFA)).build(words);
-    search.expect("a few short literals make an automaton")
+fn find_hint(text: &[u8]) -> Option<Hint> {
+    static SEARCH: LazyLock<AhoCorasick> = LazyLock::new(|| {
+        let mut builder = AhoCorasick::builder();
+        builder.ascii_case_insensitive(true).kind(Some(AhoCorasickKind::DFA));
+        builder.build(PHRASES.map(|(phrase, _)| phrase)).expect("a few short literals make an automaton")
+    });
+    // The cause is at the start; the rest is arguments and stack traces.
+    let head = &text[..text.len().min(400)];
+    let hints = SEARCH.find_overlapping_iter(head).filter_map(|found| {
+        let (_, hint) = PHRASES[found.pattern().as_usize()];
+        hint.applies(&head[..found.start()], &head[found.end()..]).then_some(hint)
+    });
+    hints.min()
 }
 
 #[cfg(test)]
@@ -167,10 +223,44 @@ mod tests {
             ("MCP error -32602: Invalid arguments: path is required", ErrorClass::InvalidParams),
             ("Request timed out", ErrorClass::Timeout),
             ("file not found", ErrorClass::Tool),
+            ("1 validation error for get_groupArguments\ngroup_name", ErrorClass::InvalidParams),
+            ("Input validation error: 'b' is a required property", ErrorClass::InvalidParams),
+            ("Output validation error: None is not of type 'number'", ErrorClass::Tool),
+            ("MCP error -32602: Output validation error: Invalid input: expected number", ErrorClass::Tool),
+            ("1 validation error for Settings\napi_key\n  Field required", ErrorClass::Tool),
+            ("Missing required environment variable SEARCH_URL", ErrorClass::Tool),
+            ("OSError: [Errno 22] Invalid argument", ErrorClass::Tool),
+            ("invalid input syntax for type integer", ErrorClass::Tool),
+            ("unknown toolchain 'nightly'", ErrorClass::Tool),
+            ("httpx.ReadTimeout", ErrorClass::Timeout),
+            ("TimeoutError: no answer", ErrorClass::Timeout),
+            ("java.net.SocketTimeoutException", ErrorClass::Timeout),
+            ("connection timeout.", ErrorClass::Timeout),
+            ("cannot open timeout.log", ErrorClass::Tool),
+            ("cannot run /usr/bin/timeout", ErrorClass::Tool),
+            ("KeyError: 'timeout'", ErrorClass::Tool),
+            ("REQUEST_TIMEOUT is not set", ErrorClass::Tool),
             ("MCP error -32602: Tool nope not found", ErrorClass::UnknownTool),
             ("Error executing tool read: File 'a.txt' not found", ErrorClass::Tool),
         ] {
             assert_eq!(ErrorClass::from_text(text.as_bytes()), class, "{text}");
+        }
+    }
+
+    #[test]
+    fn only_the_code_of_invalid_parameters_blames_the_caller() {
+        for (code, text, class) in [
+            (-32602, "path is required", Some(ErrorClass::InvalidParams)),
+            (-32602, "Unknown tool: x", Some(ErrorClass::UnknownTool)),
+            (-32602, "Output validation error: no structured content", Some(ErrorClass::Tool)),
+            (-32602, "Invalid params: Error calling tool 'broken': no such key", Some(ErrorClass::Tool)),
+            (-32601, "Tool export requires task augmentation", Some(ErrorClass::Protocol)),
+            (-32601, "Tool 'x' not found", Some(ErrorClass::UnknownTool)),
+            (-32001, "Invalid API key", Some(ErrorClass::Protocol)),
+            (-32001, "Request timed out", Some(ErrorClass::Timeout)),
+            (-32042, "This request requires more information.", None),
+        ] {
+            assert_eq!(ErrorClass::from_code(code, text.as_bytes()), class, "{code} {text}");
         }
     }
 }

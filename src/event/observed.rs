@@ -7,15 +7,22 @@ use super::time::Nanos;
 /// When a container's tool calls are observed outside its log. A source attaches it to the log's batches.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObservedElsewhere {
-    /// Ranges of engine time. A period that has not ended reaches to [`Nanos::MAX`].
+    /// The periods of proxies, in engine time. One that has not ended reaches to [`Nanos::MAX`].
     pub periods: Vec<Range<Nanos>>,
-    /// Whether the pipeline still reads an observer, running or not. That partition then reports the coverage.
-    pub has_observer: bool,
+    /// Whether the pipeline still reads a proxy, running or not.
+    pub has_proxy: bool,
+    /// The start of the first call that a span has reported.
+    pub spans_since: Option<Nanos>,
 }
 
 impl ObservedElsewhere {
-    /// Whether a record with this engine time is in one of the periods.
-    pub fn contains(&self, time: Nanos) -> bool {
+    /// Whether a proxy reports the calls at this engine time.
+    pub fn is_proxied(&self, time: Nanos) -> bool {
         self.periods.iter().any(|period| period.contains(&time))
+    }
+
+    /// Whether a proxy or spans report them.
+    pub fn contains(&self, time: Nanos) -> bool {
+        self.is_proxied(time) || self.spans_since.is_some_and(|since| since <= time)
     }
 }

@@ -1,6 +1,7 @@
 //! Partitions and their container metadata.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use super::escape::escape_into;
@@ -38,6 +39,9 @@ pub struct Origin {
     /// Whether the container exists only for one call of its template.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_one_call: bool,
+    /// See [`ServerId::host`](super::ServerId::host). The sender sets it on a partition's origin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
 }
 
 impl Origin {
@@ -63,19 +67,29 @@ impl Origin {
 }
 
 /// An origin with its rendered form.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct SharedOrigin {
     /// The metadata.
     pub origin: Origin,
     /// [`Origin::to_json_members`].
     pub json: Vec<u8>,
-    /// When the log must not count tool calls. Set only on [`PartitionId::origin`], and never saved.
+    /// When the log must not count tool calls. Set only on [`PartitionId::origin`] and for received spans, and never
+    /// saved.
     pub observed: ObservedElsewhere,
     /// For a balancer's log: the existing replicas that its call lines may name. Likewise never saved.
     pub replicas: Vec<Origin>,
+    /// Whether `extract` has found a relay's lines in the log. The container's spans then count nothing, because they
+    /// show neither timeouts nor rounds.
+    pub has_call_lines: Arc<AtomicBool>,
 }
 
 impl SharedOrigin {
+    /// Whether another partition reports the calls, and so their coverage.
+    pub fn has_observer(&self) -> bool {
+        self.observed.has_proxy
+            || self.observed.spans_since.is_some() && !self.has_call_lines.load(Ordering::Relaxed)
+    }
+
     /// Renders an origin once.
     pub fn new(origin: Origin) -> Arc<SharedOrigin> {
         // Plain files have no metadata, and there may be very many.
@@ -98,7 +112,7 @@ impl SharedOrigin {
         replicas: Vec<Origin>,
     ) -> Arc<SharedOrigin> {
         let json = origin.to_json_members();
-        Arc::new(SharedOrigin { origin, json, observed, replicas })
+        Arc::new(SharedOrigin { origin, json, observed, replicas, has_call_lines: Arc::default() })
     }
 }
 

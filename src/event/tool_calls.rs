@@ -9,6 +9,9 @@ use super::time::Nanos;
 /// The rank that stands for no log format. It is worse than every format's.
 pub const NO_FORMAT: u8 = u8::MAX;
 
+/// The member of a proxy's line about a request that was refused, like the previous one of a client.
+pub const LOCKED_OUT: &str = "mcpp.locked_out";
+
 /// A signal that a log may show about tool calls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallSignal {

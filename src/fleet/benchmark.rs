@@ -16,7 +16,7 @@ use tokio::sync::{Barrier, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::activity::causes::cause_key;
-use crate::activity::counts::{Occurrences, ToolCounts};
+use crate::activity::counts::{Occurrences, ToolCounts, add_cause};
 use crate::event::{Nanos, nanos};
 use crate::metrics::Percentiles;
 use crate::platform::mcp::{McpEndpoint, McpError, McpSession};
@@ -81,7 +81,7 @@ impl CallResults {
         };
         *failures += 1;
         self.counts.failures += 1;
-        self.counts.add_cause(cause_key(&reason), Occurrences { count: 1, latest: (0, reason) });
+        add_cause(&mut self.counts.causes, cause_key(&reason), Occurrences { count: 1, latest: (0, reason) });
     }
 
     /// The mean duration of the successful calls.

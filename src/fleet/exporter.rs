@@ -10,6 +10,7 @@ mod known_tools;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -47,6 +48,8 @@ pub struct Exporter {
     pub since: Nanos,
     /// `None` disables probes.
     pub probes: Option<ProbeSettings>,
+    /// The data directory of the monitors whose alerts count, if it is not the default one.
+    pub data_dir: Option<PathBuf>,
     /// Receives messages for the user.
     pub notify: fn(&str),
 }
@@ -54,10 +57,11 @@ pub struct Exporter {
 impl Exporter {
     /// Serves until the pipeline fails. `existing` are the selected containers at the start.
     pub async fn serve(self, existing: &[Deployment]) -> Result<RunOutcome, LogReadError> {
-        let Exporter { listen, engine, selection, source, since, probes, notify } = self;
+        let Exporter { listen, engine, selection, source, since, probes, data_dir, notify } = self;
         let settings =
             WatchSettings { probes, ..WatchSettings::new(POLL_INTERVAL, move |one| selection.matches(one)) };
-        let tracker = HealthTracker::read(&engine, existing, settings.limits, Some(since));
+        let tracker = HealthTracker::read(&engine, existing, settings.limits, Some(since))
+            .with_data_dir(data_dir.as_deref());
         let page = Arc::new(ExporterPage { sink: OnceLock::new(), listen, notify, state: Mutex::default() });
         let own = page.clone();
         let request = LogRequest::new("metrics", source).reduce(tracker.sink());

@@ -30,7 +30,7 @@ async fn read(
     }
     let (mut windows, mut all) = (counts.take().tools, BTreeMap::<_, ToolCounts>::new());
     while let Some(((_, (emitter, tool)), counts)) = windows.pop_until(Nanos::MAX) {
-        all.entry((emitter.deployment, tool)).or_default().merge(counts);
+        all.entry((emitter.deployment.name, tool)).or_default().merge(counts);
     }
     Ok(all)
 }

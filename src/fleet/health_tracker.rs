@@ -2,14 +2,17 @@
 //!
 //! * One pipeline reads the logs up to the start, and another may follow them from there.
 //! * The first assessment waits a few seconds for the first pipeline. Calls are unknown until it has finished.
+//! * The firing alerts of the monitors in the data directory are findings too.
 
 use std::collections::HashSet;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::log_reader::{LogReader, LogRequest, docker_source};
+use super::{data_dirs, monitors};
 use crate::activity::counter::ActivityCounter;
 use crate::activity::counts::LogCounts;
 use crate::activity::deployments::WindowRetention;
@@ -21,7 +24,7 @@ use crate::output::{EventInterest, SendError, SummarySink};
 use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::probe::Prober;
-use crate::platform::status_collector::StatusCollector;
+use crate::platform::status_collector::{DeploymentStatus, StatusCollector};
 use crate::platform::{Deployment, EngineProduct};
 
 /// How long a command waits for the logs to be read.
@@ -95,6 +98,9 @@ impl SummarySink for SharedCounts {
 
 /// Tracks the health of one container engine's deployments.
 pub struct HealthTracker {
+    /// The engine and the end of the existing logs, until they have been requested again.
+    request: Option<(EngineChoice, Option<Nanos>)>,
+    has_warned: bool,
     settings: HealthSettings,
     state: HealthState,
     /// The pipeline that reads the existing logs, until it has ended.
@@ -105,6 +111,8 @@ pub struct HealthTracker {
     _follower: Option<LogReader>,
     /// Whether the existing logs were read to their end.
     has_read: bool,
+    /// The data directory of the monitors.
+    data_dir: Option<PathBuf>,
 }
 
 impl HealthTracker {
@@ -143,6 +151,8 @@ impl HealthTracker {
         let reader =
             (!targets.is_empty()).then(|| LogRequest::new("status", source).reduce(counts.clone()).read());
         HealthTracker {
+            request: Some((engine.clone(), end)),
+            has_warned: false,
             reader: reader.and_then(Result::ok).map(|reader| (reader, counts)),
             following: SharedCounts::new(&settings, period, None),
             settings,
@@ -150,6 +160,7 @@ impl HealthTracker {
             patience: READ_TIMEOUT,
             _follower: None,
             has_read: false,
+            data_dir: data_dirs::data_dir(std::env::var_os("MCPP_DATA_DIR").as_deref().map(Path::new)),
         }
     }
 
@@ -166,6 +177,11 @@ impl HealthTracker {
         HealthTracker { _follower: request.follow().ok(), ..tracker }
     }
 
+    /// Reads the monitors' alerts in this data directory, if any, instead of the default one.
+    pub fn with_data_dir(self, dir: Option<&Path>) -> HealthTracker {
+        HealthTracker { data_dir: dir.map(Path::to_owned).or(self.data_dir), ..self }
+    }
+
     /// The sink for a pipeline that follows the logs from the end of those that the tracker reads.
     pub fn sink(&self) -> SharedCounts {
         self.following.clone()
@@ -175,14 +191,7 @@ impl HealthTracker {
     pub async fn catch_up(&mut self) {
         if let Some((reader, counts)) = &mut self.reader {
             let patience = std::mem::take(&mut self.patience);
-            let Ok(ended) = tokio::time::timeout(patience, reader.wait()).await else {
-                if patience == READ_TIMEOUT {
-                    tracing::warn!(
-                        "health omits tool calls: the logs take too long to read; name fewer deployments"
-                    );
-                }
-                return;
-            };
+            let Ok(ended) = tokio::time::timeout(patience, reader.wait()).await else { return };
             if ended.is_ok() {
                 self.state.add_counts(counts.take(), unix_now());
             }
@@ -194,8 +203,18 @@ impl HealthTracker {
     /// Applies a poll, and returns the health of its containers.
     pub fn assess(&mut self, poll: &EnginePoll) -> Vec<DeploymentHealth> {
         let (now, engines) = (unix_now(), std::slice::from_ref(poll));
+        if !self.skip_stuck(&poll.statuses)
+            && self.reader.is_some()
+            && !std::mem::replace(&mut self.has_warned, true)
+        {
+            tracing::warn!("health omits tool calls: the logs take too long to read; name fewer deployments");
+        }
         self.state.update(engines, now, &self.settings);
-        Facts { now, settings: &self.settings, state: &self.state, engines }.deployments()
+        let mut all = Facts { now, settings: &self.settings, state: &self.state, engines }.deployments();
+        if let Some(dir) = &self.data_dir {
+            monitors::add_findings(&monitors::read(dir, now).0, &mut all);
+        }
+        all
     }
 
     /// Polls `chosen` once, and returns their health. `sizes` includes the sizes of writable layers.
@@ -208,6 +227,9 @@ impl HealthTracker {
     ) -> Vec<DeploymentHealth> {
         let probes = prober.map(|prober| (prober, self.settings.limits.probe_limits()));
         let (statuses, ()) = tokio::join!(collector.collect(chosen, probes, sizes), self.catch_up());
+        if self.skip_stuck(&statuses) {
+            self.catch_up().await;
+        }
         let (machine, omits_stops) = (collector.machine, collector.client.product() == EngineProduct::Podman);
         self.assess(&EnginePoll {
             began: Some(unix_now()),
@@ -218,8 +240,20 @@ impl HealthTracker {
         })
     }
 
+    /// Starts reading again, once, without the containers that the engine does not answer for, because they would keep
+    /// the pipeline from ending. Returns whether it did.
+    fn skip_stuck(&mut self, statuses: &[DeploymentStatus]) -> bool {
+        let inspected = || statuses.iter().map(|one| &one.deployment).filter(|one| one.details.is_some());
+        let is_stuck = !self.has_read && inspected().count() < statuses.len();
+        let Some((engine, end)) = self.request.take_if(|_| is_stuck) else { return false };
+        let chosen = Vec::from_iter(inspected().cloned());
+        self.reader = HealthTracker::read(&engine, &chosen, self.settings.limits, end).reader;
+        self.patience = READ_TIMEOUT;
+        true
+    }
+
     fn lacks_calls(&self, name: &str) -> bool {
-        let own = self.state.activity.deployments.get(name);
+        let own = self.state.activity.deployments.get(&name.into());
         own.is_none_or(|own| own.totals.values().all(|tool| tool.calls == 0))
     }
 }

@@ -142,7 +142,11 @@ pub fn start(
     let is_dry_run = options.dry_run;
     let work = async move || {
         let (config, report) = (evaluation.alerts.config.clone(), evaluation.report.clone());
-        let pollers: Vec<_> = engines.into_iter().map(|engine| Poller::start(engine, &config)).collect();
+        let all = Vec::from_iter(engines.iter().map(|(engine, _)| engine));
+        let start = |own: &(EngineChoice, _)| {
+            Poller::start(own.clone(), own.0.name_among(&all).unwrap_or_default(), &config)
+        };
+        let pollers: Vec<_> = engines.iter().map(start).collect();
         let polls = join_all(pollers.iter().map(|poller| poller.run(report.clone(), is_dry_run)));
         let Err(_) = AssertUnwindSafe(join(polls, evaluation.run(&pollers))).catch_unwind().await;
         report(MonitorEvent::Panicked);
@@ -263,6 +267,7 @@ impl EvaluationLoop {
                 firing: self.evaluator.alerts(true).cloned().collect(),
                 pending: self.evaluator.alerts(false).cloned().collect(),
                 problems: problems.iter().cloned().collect(),
+                containers: self.evaluator.containers(),
             };
             let saved = files.save(self.evaluator.state(), &status);
             self.can_save = saved.is_ok();

@@ -4,13 +4,13 @@ pub(crate) mod calls;
 pub(crate) mod feed;
 pub(crate) mod log_excerpt;
 pub(crate) mod log_line;
-pub(crate) mod monitors;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::health_tracker::SharedCounts;
 use super::log_reader::LogReadError;
+use super::monitors::FiringAlert;
 use super::watch::{EngineState, EngineWatch, WatchSettings};
 use crate::activity::counts::Service;
 use crate::alerts::alert::{Alert, Labels};
@@ -27,7 +27,6 @@ use calls::{CallChart, DISPLAY_WINDOW, SHOWN, ToolReport};
 use feed::EngineFeed;
 use log_excerpt::ExcerptRange;
 use log_line::{LineKind, LogFollower, LogLine};
-use monitors::FiringAlert;
 
 /// The servers and the data that the snapshots cover.
 pub(crate) struct FleetScope {
@@ -132,7 +131,7 @@ impl FleetEntry {
     fn for_server(engine: usize, name: &str, service: &Service, findings: Vec<Finding>) -> FleetEntry {
         FleetEntry {
             engine,
-            name: if template_of(name).is_some() { &service.name } else { name }.to_owned(),
+            name: if template_of(name).is_some() { &service.id.name } else { name }.to_owned(),
             container: Some(name.to_owned()),
             service: service.clone(),
             findings,
@@ -161,6 +160,11 @@ impl FleetEntry {
 
     pub(crate) fn state(&self) -> EntryState {
         self.findings.first().map_or(EntryState::Ok, |finding| EntryState::Found(finding.severity))
+    }
+
+    /// See [`DeploymentHealth::only_runs`].
+    pub(crate) fn only_runs(&self) -> bool {
+        self.server.as_ref().is_some_and(|server| server.status.only_runs())
     }
 
     /// The state, or that of the first alert if it is worse. It decides the entry's place in the list.
@@ -195,7 +199,7 @@ impl FleetEntry {
         let rule = worst.map_or("", |finding| finding.rule.alert_name());
         match worst.and_then(Finding::tool) {
             Some(tool) => SilenceTarget::Part(
-                self.service.name.clone(),
+                self.service.id.name.clone(),
                 if tool.is_empty() { rule } else { tool }.to_owned(),
             ),
             None => SilenceTarget::Name(self.container.as_deref().unwrap_or(rule).to_owned()),
@@ -311,12 +315,13 @@ impl Fleet {
             poll.statuses.into_iter().zip(assessed)
         {
             let (one, machine) = (&status.deployment, poll.machine);
+            let id = entry.service.id.with_name(&one.name);
             keys.insert(one.id.clone(), entry.key());
             let since = one.running_since();
             let server = ServerSummary {
                 disk: one.written.into_iter().chain(log_bytes).reduce(u64::saturating_add),
                 last_logged: feed.containers.get(&one.id).and_then(|own| own.last_logged),
-                status: DeploymentHealth { status, machine, health, recent_restarts, calls },
+                status: DeploymentHealth { id, status, machine, health, recent_restarts, calls },
             };
             self.entries.push(FleetEntry { since, server: Some(server), ..entry });
         }
@@ -343,11 +348,18 @@ impl Fleet {
     /// the active ones if there are any. Otherwise the alert gets a row of its own, unless it is about a server that the
     /// user has not selected.
     pub(crate) fn add_alert(&mut self, firing: FiringAlert, is_selected: bool) {
+        let is_concerned = |engine| {
+            firing.concerns_engine(
+                self.entries.iter().filter(|one| one.engine == engine).filter_map(FleetEntry::id),
+            )
+        };
+        let concerned: Vec<bool> = (0..self.hosts.len()).map(is_concerned).collect();
         let rank = |entry: &FleetEntry| {
+            concerned.get(entry.engine).filter(|is_concerned| **is_concerned)?;
             let is_repeated = entry.findings.iter().any(|finding| firing.repeats(finding));
             let is_named = match firing.alert.label("deployment") {
                 Some(name) => entry.container.as_deref() == Some(name),
-                None => firing.subject() == Some(&entry.service.name),
+                None => firing.subject() == Some(&entry.service.id.name),
             };
             let is_active = entry.deployment().is_some_and(|one| one.state.is_active());
             (is_repeated || is_named).then_some((is_repeated, is_active))

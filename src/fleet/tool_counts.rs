@@ -84,10 +84,11 @@ pub fn load_saved(home: &Path, pipeline: &str, deployments: &[&Deployment]) -> M
     let read: HashSet<&str> = saved.partitions.keys().filter_map(|key| key.rsplit('/').next()).collect();
     let counted = deployments.iter().filter(|one| read.contains(&*one.id) || one.is_stand_in());
     let mut left: HashSet<&str> = counted.map(|one| &*one.name).collect();
+    let is_wanted = |id: &str| deployments.iter().any(|one| one.id == id);
     let mut all = MetricsSnapshot::default();
     // Two sinks may count the same deployment; use the first.
     for aggregator in saved.folds.into_iter().collect::<BTreeMap<_, _>>().values() {
-        let Some(mut counted) = saved_tools(&aggregator.get()) else { continue };
+        let Some(mut counted) = saved_tools(&aggregator.get(), is_wanted) else { continue };
         for family in &mut counted.families {
             family.series.retain(|one| one.label("deployment").is_some_and(|name| left.contains(name)));
         }

@@ -210,6 +210,9 @@ impl EngineWatch {
     pub fn to_poll(&self) -> EnginePoll {
         let engine = &self.shared.engine;
         let (now, state) = (self.shared.now(), self.state());
+        // Only a live watch knows that no container has ended since its poll.
+        let listed_at = state.listed_at.filter(|_| !self.shared.settings.is_live);
+        let now = listed_at.map_or(now, |time| time.saturating_add(state.clock_offset));
         let poll = EnginePoll {
             engine: engine
                 .host
@@ -257,9 +260,9 @@ impl EngineWatch {
     pub async fn restart_if_unchanged(
         &self,
         client: &Client,
-        polled: &Deployment,
+        status: &DeploymentStatus,
     ) -> Result<bool, ClientError> {
-        let mut events = RecentEvents::default();
+        let (polled, mut events) = (&status.deployment, RecentEvents::default());
         let (engine, window) =
             (StatusCollector::start(client).await, nanos(self.shared.settings.limits.crash_loop.within.0));
         engine
@@ -270,7 +273,9 @@ impl EngineWatch {
             })
             .await;
         let run = |one: &Deployment| (one.state.clone(), one.details.as_ref().map(|details| details.started));
-        if events.stop_requested || run(&client.inspect(&polled.id).await?) != run(polled) {
+        // A stop that the poll has shown is that of a restart whose start has failed.
+        let is_stopped = events.stop_requested && !status.events.stop_requested;
+        if is_stopped || run(&client.inspect(&polled.id).await?) != run(polled) {
             return Ok(false);
         }
         client.restart(&polled.id).await.map(|()| true)

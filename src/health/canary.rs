@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::tool_rules::tool_name;
+use super::wording::tool_name;
 use crate::activity::counts::{Merge as _, ToolCounts};
 use crate::event::Nanos;
 use crate::output::human::duration;

@@ -71,6 +71,7 @@ pub fn snapshot(all: &[DeploymentHealth]) -> MetricsSnapshot {
                 labels
                     .extend(seen.deployment.template.as_ref().map(|name| MetricLabel::new("template", name)));
             }
+            labels.extend(seen.id.scope_labels().map(|(name, value)| MetricLabel::new(name, value)));
             Some(Series { labels, value, exemplar: None })
         });
         column.metric.with_series(series.collect())

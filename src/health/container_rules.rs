@@ -5,6 +5,7 @@ use super::wording::count;
 use super::{Finding, Rule, Severity};
 use crate::event::{MINUTE, Nanos, SECOND, nanos};
 use crate::platform::deployment::{ContainerState, HealthCheck};
+use crate::platform::liveness::ProbeFault;
 use crate::platform::resource_usage::UsageSample;
 use crate::stages::redact::mask_text;
 
@@ -25,7 +26,13 @@ impl Container<'_> {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let mut all = Vec::from_iter(self.state_finding());
         if matches!(self.status.deployment.state, ContainerState::Running | ContainerState::Restarting) {
-            let others = [self.restarts(), self.out_of_memory(), self.hang(), self.failing_check()];
+            let others = [
+                self.restarts(),
+                self.out_of_memory(),
+                self.hang(),
+                self.failing_check(),
+                self.uninspected(),
+            ];
             all.extend(others.into_iter().flatten().chain(self.usage()).chain(self.tool_errors()));
         }
         all
@@ -40,7 +47,7 @@ impl Container<'_> {
         let idle = |why: &str| self.finding(Rule::Stopped, Severity::Idle, why);
         let down = |why: &str| self.finding(Rule::Down, Severity::Down, mask_text(why));
         let found = match (&one.state, &self.details.error) {
-            (ContainerState::Running, _) => return None,
+            (ContainerState::Running, _) => return self.dead_proxy(),
             (ContainerState::Paused, _) => {
                 return Some(if self.is_targeted() { down("paused") } else { idle("paused") });
             }
@@ -151,11 +158,36 @@ impl Container<'_> {
         Some(Finding { since, ..self.finding(Rule::OutOfMemory, Severity::Warning, "ran out of memory") })
     }
 
-    fn hang(&self) -> Option<Finding> {
+    fn dead_proxy(&self) -> Option<Finding> {
+        let proxy = self.status.deployment.dead_proxy.as_ref()?;
+        let why = format!("its proxy {proxy} does not run, so no call gets through it");
+        let cause = "Start the proxy, or remove it if clients do not use it.".to_owned();
+        Some(Finding { cause, ..self.finding(Rule::Down, Severity::Down, why) })
+    }
+
+    fn uninspected(&self) -> Option<Finding> {
+        let why = "the container engine does not answer for it, so its health is unknown";
+        (self.status.deployment.details.is_none() && self.poll.began.is_some())
+            .then(|| self.finding(Rule::Blind, Severity::Lost, why))
+    }
+
+    /// A server may fail only the probe, which has no credentials, so a client's success makes that a warning.
+    pub(super) fn hang(&self) -> Option<Finding> {
         let since = Some(self.record.unresponsive_since.filter(|_| self.is_running())?);
-        let (severity, why) = match self.is_in_start_period() {
-            true => (Severity::Warning, "has started but does not answer yet"),
-            false => (Severity::Hung, "runs but does not answer"),
+        let serves = || self.counts_after(self.now - MINUTE).counts.has_success();
+        let (severity, why) = match (self.status.probe_fault, &self.status.probe) {
+            _ if self.is_in_start_period() => {
+                (Severity::Warning, "has started but does not answer yet".to_owned())
+            }
+            (Some(ProbeFault::Broken | ProbeFault::Doubtful), Some(Err(error))) => {
+                let severity = if serves() { Severity::Warning } else { Severity::Down };
+                (severity, mask_text(&format!("fails its probe: {}", error.worst())))
+            }
+            (Some(ProbeFault::Broken), _) if !serves() => (Severity::Down, "lists no tools".to_owned()),
+            (Some(ProbeFault::Broken | ProbeFault::Doubtful), _) => {
+                (Severity::Warning, "lists no tools".to_owned())
+            }
+            _ => (Severity::Hung, "runs but does not answer".to_owned()),
         };
         Some(Finding { since, ..self.finding(Rule::NotAnswering, severity, why) })
     }

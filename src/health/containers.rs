@@ -13,7 +13,7 @@ use super::{EnginePoll, Finding, HealthSettings, Rule, Severity, Subject};
 use crate::activity::causes::top_causes;
 use crate::activity::counts::{ErrorLine, MAX_STDERR_AGE, Merge as _, Service};
 use crate::activity::deployments::{DeploymentActivity, RecentCalls};
-use crate::event::{DAY, MINUTE, Nanos, SECOND, nanos};
+use crate::event::{DAY, MINUTE, Nanos, SECOND, ServerId, nanos};
 use crate::platform::deployment::{ContainerState, Deployment, Details, HealthCheck};
 use crate::platform::mcp::McpError;
 use crate::platform::probe::ProbeError;
@@ -87,6 +87,11 @@ pub struct ContainerRecord {
 }
 
 impl ContainerRecord {
+    /// Its identity.
+    pub fn id(&self) -> ServerId {
+        self.service.id.with_name(&self.name)
+    }
+
     /// Applies a poll, and the log read so far. Repeating it changes nothing. `window` is that of the restarts.
     pub(super) fn update(
         &mut self,
@@ -99,13 +104,18 @@ impl ContainerRecord {
         self.classify_exit(status, details, poll.omits_stops);
         let is_failed_start =
             details.error.is_some() && status.deployment.created > Some(status.at - MAX_EXIT_AGE);
-        if status.deployment.state.is_active() || is_failed_start {
+        // An engine that restarts ends its containers, and forgets their events.
+        let has_ended_unseen = !self.has_run
+            && !status.events.ended
+            && self.exit_cause == ExitCause::Unknown
+            && details.finished > Some(status.at - MAX_EXIT_AGE);
+        if status.deployment.state.is_active() || is_failed_start || has_ended_unseen {
             (self.has_run, self.last_active) = (true, poll.began.unwrap_or(status.at));
         }
         let has_calls = activity.is_some_and(|own| !own.totals.is_empty());
         self.has_served |= details.publishes_ports || has_calls && !details.uses_stdio();
         self.is_removed_on_exit = details.auto_remove && !details.serves_one_client();
-        if matches!(status.probe, Some(Ok(_))) {
+        if matches!(status.probe, Some(Ok(_))) && status.probe_fault.is_none() {
             (self.has_answered, self.answered_run) = (true, details.started);
         }
         self.unresponsive_since =
@@ -241,7 +251,7 @@ impl ContainerRecord {
         let has_successor = poll
             .statuses
             .iter()
-            .any(|one| is_successor(&one.deployment, &self.name, &self.service.name, time));
+            .any(|one| is_successor(&one.deployment, &self.name, &self.service.id.name, time));
         !has_successor && now - time < DAY
     }
 
@@ -373,7 +383,8 @@ impl Container<'_> {
             || self.record.unresponsive_since.is_some_and(|since| self.status.at - since < wait)
     }
 
-    pub(super) fn is_in_start_period(&self) -> bool {
+    /// Whether it has started too recently to be expected to answer.
+    pub fn is_in_start_period(&self) -> bool {
         let period = 0..nanos(self.settings.limits.not_answering.start_period.0);
         let has_answered_in_this_run =
             self.record.answered_run.is_some() && self.record.answered_run == self.details.started;
@@ -414,7 +425,11 @@ impl Container<'_> {
     pub fn recent_crashes(&self) -> u32 {
         let (start, total) = (Some(self.restart_window_start()), self.details.restarts.unwrap_or(0));
         let is_young = self.status.deployment.created >= start;
-        let counted = if is_young { total } else { total.min(u64::from(self.details.started >= start)) };
+        let counted = match (is_young, self.has_started_with_engine()) {
+            (true, _) => total,
+            (false, true) => 0,
+            (false, false) => total.min(u64::from(self.details.started >= start)),
+        };
         let seen = self.crashes().count().max(self.record.restarts.len());
         u32::try_from(counted.max(seen as u64)).unwrap_or(u32::MAX)
     }
@@ -423,9 +438,13 @@ impl Container<'_> {
     pub fn recent_restarts(&self) -> u32 {
         let start = self.restart_window_start();
         let in_events = self.status.events.restarts.iter().filter(|time| **time >= start).count() as u32;
-        // Even without events, the start and finish times reveal the last restart.
-        let last = self.details.last_run_boundary().is_some() && self.details.finished >= Some(start);
-        self.recent_crashes().max(in_events).max(u32::from(last))
+        // The start and finish times cannot tell a restart from that of the engine, which concerns no single server.
+        self.recent_crashes().max(in_events)
+    }
+
+    /// Whether the events show the start of its run, but no exit before it.
+    fn has_started_with_engine(&self) -> bool {
+        self.status.events.started.is_some() && self.status.events.exits.is_empty()
     }
 
     /// Whether it fails in a way that a restart may repair, and that no operator has asked for.
@@ -450,7 +469,7 @@ impl Container<'_> {
     fn is_hung(&self) -> bool {
         let timed_out = matches!(&self.status.probe, Some(Err(ProbeError::AllFailed(tried)))
             if tried.iter().any(|address| address.error == McpError::Timeout));
-        self.record.unresponsive_since.is_some()
+        self.hang().is_some_and(|found| found.severity != Severity::Warning)
             && !self.may_be_busy()
             && (self.record.has_answered || timed_out)
     }

@@ -3,16 +3,22 @@
 use std::collections::BTreeMap;
 
 use super::containers::Container;
-use super::{EnginePoll, Facts, Finding, Health, HealthLevel, HealthSettings, HealthState, Rule, tool_rules};
+use super::{
+    EnginePoll, Facts, Finding, Health, HealthLevel, HealthSettings, HealthState, Rule, tool_rules, unserved,
+};
 use crate::activity::counts::Service;
 use crate::activity::deployments::RecentCalls;
+use crate::event::ServerId;
 use crate::platform::Deployment;
+use crate::platform::deployment::HealthCheck;
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::DeploymentStatus;
 
 /// A polled deployment with the results of the rules. It dereferences to its poll.
 #[derive(Clone, Debug)]
 pub struct DeploymentHealth {
+    /// Its identity.
+    pub id: ServerId,
     /// Its poll.
     pub status: DeploymentStatus,
     /// The capacity of its host.
@@ -34,6 +40,14 @@ impl std::ops::Deref for DeploymentHealth {
 }
 
 impl DeploymentHealth {
+    /// Whether it has no finding, but neither a probe, a health check nor a recent call shows that it works.
+    pub fn only_runs(&self) -> bool {
+        self.health.0.is_empty()
+            && !matches!(self.probe, Some(Ok(_)))
+            && self.deployment.health != Some(HealthCheck::Healthy)
+            && !self.calls.counts.has_success()
+    }
+
     /// Its recent calls, if its log shows any.
     pub fn logged_calls(&self) -> Option<&RecentCalls> {
         Some(&self.calls)
@@ -45,16 +59,26 @@ impl<'a> Facts<'a> {
     /// The health of each polled container. A finding about a tool applies to the deployments that contribute to it.
     pub fn health(&self) -> Vec<(Container<'a>, Health)> {
         let mut tools: BTreeMap<Service, Vec<Finding>> = BTreeMap::new();
-        for finding in tool_rules::failing(self).into_iter().chain(tool_rules::slower(self)) {
+        for finding in
+            [tool_rules::failing(self), tool_rules::slower(self), unserved::refusing(self)].concat()
+        {
             tools.entry(finding.service.clone()).or_default().push(finding);
         }
         let assess = |container: Container<'a>| {
             let contributes = |finding: &&Finding| {
-                let totals =
-                    container.activity.zip(finding.tool()).and_then(|(own, tool)| own.totals.get(tool));
-                let last = totals
-                    .map(|one| if finding.rule == Rule::Slower { one.last_seen } else { one.last_failure });
-                container.is_running() && last >= finding.since
+                let Some(own) = container.activity.filter(|_| container.is_running()) else { return false };
+                let Some(tool) = finding.tool() else { return Some(own.last_refusal) >= finding.since };
+                let totals = own.totals.get(tool);
+                if finding.rule == Rule::Slower {
+                    return totals.map(|one| one.last_seen) >= finding.since;
+                }
+                let history =
+                    self.state.history.services.get(&finding.service).and_then(|all| all.tools.get(tool));
+                // A rejection or an open call is no part of an outage.
+                let is_unserved = history.is_none_or(|tool| !tool.has_outage_since(finding.since));
+                let is_open = own.log.in_flight.as_ref().is_some_and(|open| open.contains_key(tool));
+                totals.map(|one| one.last_failure) >= finding.since
+                    || is_unserved && (is_open || totals.map(|one| one.last_rejection) >= finding.since)
             };
             let mut findings = container.findings();
             findings.extend(container.group_finding());
@@ -71,6 +95,7 @@ impl<'a> Facts<'a> {
     pub fn deployments(&self) -> Vec<DeploymentHealth> {
         let start = self.now - self.settings.limits.tool_window;
         let describe = |(container, health): (Container<'_>, Health)| DeploymentHealth {
+            id: container.record.id(),
             status: container.status.clone(),
             machine: container.poll.machine,
             health,

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::event::Nanos;
+use crate::event::{Nanos, ServerId, server_id::NAMESPACE_LABEL};
+use crate::platform::Deployment;
 use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::DeploymentStatus;
@@ -12,6 +13,8 @@ use crate::platform::status_collector::DeploymentStatus;
 pub struct EnginePoll {
     /// The engine's configured address; empty for the default engine.
     pub engine: String,
+    /// The [host](ServerId::host) of its containers.
+    pub host: String,
     /// When the poll began; `None` until the first has finished.
     pub began: Option<Nanos>,
     /// Why the engine is unreachable.
@@ -31,6 +34,12 @@ pub struct EnginePoll {
 }
 
 impl EnginePoll {
+    /// The identity of one of its containers.
+    pub fn id_of(&self, one: &Deployment) -> ServerId {
+        let namespace = one.label(NAMESPACE_LABEL).unwrap_or_default().to_owned();
+        ServerId { name: one.name.clone(), namespace, host: self.host.clone() }
+    }
+
     /// Whether the poll has reached the engine.
     pub fn has_succeeded(&self) -> bool {
         self.began.is_some() && self.error.is_none()

@@ -25,7 +25,7 @@ impl<'a> Facts<'a> {
         statuses.filter_map(move |(poll, status)| {
             let (record, activity) = (
                 state.containers.get(&status.deployment.id)?,
-                state.activity.deployments.get(&status.deployment.name),
+                state.activity.deployments.get(&poll.id_of(&status.deployment)),
             );
             Some(Container { status, details: details_of(status), record, activity, poll, settings, now })
         })

@@ -1,5 +1,6 @@
 //! The result of the rules, and its words in each view.
 
+use super::wording::tool_name;
 use crate::activity::counts::Service;
 use crate::event::Nanos;
 
@@ -18,7 +19,7 @@ pub enum Rule {
     Restarted,
     /// One of its processes was recently killed for lack of memory.
     OutOfMemory,
-    /// The server does not answer probes.
+    /// The server does not answer probes, or fails them.
     NotAnswering,
     /// The engine's health check fails or is starting.
     HealthCheck,
@@ -26,8 +27,10 @@ pub enum Rule {
     Usage,
     /// Many calls of the deployment fail, including those with the caller's mistakes.
     ToolErrors,
-    /// One tool keeps failing.
+    /// One tool keeps failing, or serves no call.
     ToolFailing,
+    /// The server refuses the requests of its clients.
+    RequestsRefused,
     /// One tool is slower than usual.
     Slower,
     /// A template lacks its usual calls.
@@ -40,8 +43,10 @@ pub enum Rule {
     CanaryFailing,
     /// Logs fill their file system.
     LogDisk,
-    /// The container engine is unreachable.
+    /// The container engine is unreachable, or does not answer for one container.
     Blind,
+    /// A monitor's alert fires, which the view has not found itself.
+    Alert,
 }
 
 impl Rule {
@@ -55,6 +60,7 @@ impl Rule {
             Rule::HealthCheck => "health_critical",
             Rule::Restarted | Rule::Usage | Rule::ToolErrors => "health_warning",
             Rule::ToolFailing => "tool_failing",
+            Rule::RequestsRefused => "requests_refused",
             Rule::Slower => "slower",
             Rule::Silent => "silent",
             Rule::CoverageLost => "coverage_lost",
@@ -62,6 +68,7 @@ impl Rule {
             Rule::CanaryFailing => "canary_failing",
             Rule::LogDisk => "log_disk",
             Rule::Blind => "mcpp_blind",
+            Rule::Alert => "alert",
         }
     }
 }
@@ -185,6 +192,18 @@ pub struct Finding {
     pub cause: String,
     /// The condition is too weak to report, but not over: it only keeps an alert firing.
     pub is_marginal: bool,
+}
+
+/// A finding about the tool `name`, whose message starts with that name.
+pub(super) fn about_tool(
+    rule: Rule,
+    severity: Severity,
+    service: &Service,
+    name: &str,
+    problem: &str,
+) -> Finding {
+    let why = format!("{} {problem}", tool_name(name));
+    Finding::new(rule, severity, service, Subject::Tool(name.to_owned()), why)
 }
 
 impl Finding {

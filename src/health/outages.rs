@@ -45,7 +45,7 @@ pub(super) fn track(tool: &mut ToolHistory, limits: ToolFailing) {
     let new = tool.windows.range(tool.tracked_until + 1..);
     let mut total = new.clone().fold(tool.total(), |total, (_, counts)| total - Tally::from(counts));
     for (&end, counts) in new {
-        if counts.calls > counts.errors() {
+        if counts.has_success() {
             streak = None;
         } else if counts.failures > 0 && counts.calls > 0 {
             streak.get_or_insert((counts.first_failure.unwrap_or(end), total));
@@ -130,7 +130,7 @@ impl TrackedWindow<'_> {
 
     fn new_outage(&self, (since, own): (Nanos, Tally)) -> Outage {
         let causes: BTreeSet<_> =
-            self.recent(since - 1).flat_map(|(_, counts)| counts.causes.keys()).collect();
+            self.recent(since - 1).flat_map(|(_, counts)| counts.all_causes().map(|(key, _)| key)).collect();
         let causes = causes.into_iter().take(MAX_KNOWN_CAUSES).cloned().collect();
         let (start, calm) = (self.total - own, self.total);
         Outage {
@@ -180,11 +180,13 @@ impl TrackedWindow<'_> {
     /// Records the causes that have become frequent. One is new if it has displaced the others, and is more than the
     /// background errors that return after a repair. `usual` is the outage's share of failures.
     fn note_causes(&self, outage: &mut Outage, usual: f64) {
-        for key in self.counts.causes.keys() {
+        for (key, _) in self.counts.all_causes() {
             if outage.causes.contains(key) || outage.causes.len() >= MAX_KNOWN_CAUSES {
                 continue;
             }
-            let windows = self.recent(outage.since - 1).map(|(_, counts)| (counts.causes.get(key), counts));
+            let windows = self.recent(outage.since - 1).map(|(_, counts)| {
+                (counts.all_causes().find_map(|(own, cause)| (own == key).then_some(cause)), counts)
+            });
             let mut windows = windows.skip_while(|(cause, _)| cause.is_none());
             // The first window may still have failures of the old cause.
             let Some((Some(first), _)) = windows.next() else { continue };

@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::containers::{ContainerRecord, details_of};
+use super::slowdown::Slowdown;
 use super::{EnginePoll, HealthSettings, outages};
 use crate::activity::counts::{LogCounts, Merge as _, Service};
 use crate::activity::deployments::{Deployments, WindowRetention};
 use crate::activity::history::{History, Release};
-use crate::event::{Nanos, nanos};
+use crate::event::{Nanos, ServerId, nanos};
 
 /// The remembered facts about all deployments.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -52,9 +53,9 @@ impl HealthState {
         let mut is_complete = std::mem::take(&mut counts.dropped) == 0;
         while let Some(((end, emitter), traffic)) = counts.traffic.pop_until(until) {
             self.history.add_traffic(end, &emitter, traffic);
-            if let Some(own) = self.activity.touch(&emitter.deployment, end)
-                && (emitter.service.is_template || !own.service.is_template)
-            {
+            let Some(own) = self.activity.touch(&emitter.deployment, end) else { continue };
+            own.last_refusal = own.last_refusal.max(traffic.refusals.map_or(0, |_| end));
+            if emitter.service.is_template || !own.service.is_template {
                 own.service = emitter.service;
             }
         }
@@ -71,6 +72,8 @@ impl HealthState {
         let tools = self.history.services.values_mut().flat_map(|service| service.tools.values_mut());
         tools.for_each(|tool| outages::track(tool, limits.tool_failing));
         self.history.expire(now, limits.tool_rule_window());
+        let tools = self.history.services.values_mut().flat_map(|service| service.tools.values_mut());
+        tools.for_each(|tool| Slowdown::track(tool, limits.slower, now));
         self.activity.expire(now, WindowRetention { sums: shown.sums.max(limits.tool_window), ..shown });
     }
 
@@ -86,27 +89,30 @@ impl HealthState {
         self.advance(now, settings);
     }
 
-    /// Updates the container records. Returns the names and templates of the containers that could not be polled.
+    /// Updates the container records. Returns the deployments and templates of the containers that could not be polled.
     pub fn observe(
         &mut self,
         polls: &[EnginePoll],
         now: Nanos,
         settings: &HealthSettings,
-    ) -> BTreeSet<String> {
+    ) -> BTreeSet<ServerId> {
         let (mut before, mut unobserved) = (std::mem::take(&mut self.containers), BTreeSet::new());
-        let removed = polls.iter().flat_map(|poll| poll.removed.values()).filter_map(|one| one.name.as_ref());
-        // A rule reports a target that is missing, and needs to know that it was a container's name.
-        for name in removed.filter(|name| !settings.targets.contains(name)) {
-            self.activity.deployments.get_mut(name).into_iter().for_each(|own| own.is_removed = true);
+        for poll in polls {
+            // A rule reports a target that is missing, and needs to know that it was a container's name.
+            let names = poll.removed.values().filter_map(|one| one.name.clone());
+            for name in names.filter(|name| !settings.targets.contains(name)) {
+                let id = ServerId { name, host: poll.host.clone(), ..ServerId::default() };
+                self.activity.deployments.get_mut(&id).into_iter().for_each(|own| own.is_removed = true);
+            }
         }
         for (poll, status) in polls.iter().flat_map(|poll| poll.statuses.iter().map(move |one| (poll, one))) {
             let one = &status.deployment;
             let record = self.containers.entry(one.id.clone());
             let record = record.or_insert_with(|| before.remove(&one.id).unwrap_or_default());
             let team = one.label(&settings.team_label).unwrap_or_default();
-            record.service = Service::new(&one.name, one.template.as_deref().unwrap_or_default(), team);
+            record.service = Service::new(poll.id_of(one), one.template.as_deref().unwrap_or_default(), team);
             (record.engine, record.name) = (poll.engine.clone(), one.name.clone());
-            let activity = self.activity.touch(&one.name, now).map(|own| {
+            let activity = self.activity.touch(&record.id(), now).map(|own| {
                 (own.service, own.is_stand_in) = (record.service.clone(), one.is_stand_in());
                 own.is_removed = false;
                 &*own
@@ -115,16 +121,16 @@ impl HealthState {
                 Some(details) => {
                     record.update(status, details, poll, activity, nanos(settings.limits.crash_loop.within.0))
                 }
-                None => unobserved.extend([one.name.clone(), record.service.name.clone()]),
+                None => unobserved.extend([record.id(), record.service.id.clone()]),
             }
         }
         before.retain(|id, record| match polls.iter().find(|poll| poll.engine == record.engine) {
             Some(poll) if poll.has_succeeded() => {
-                record.outlives_container(id, poll, self.activity.deployments.get(&record.name), now)
+                record.outlives_container(id, poll, self.activity.deployments.get(&record.id()), now)
             }
             Some(poll) => {
                 record.note_outage(poll);
-                unobserved.extend([record.name.clone(), record.service.name.clone()]);
+                unobserved.extend([record.id(), record.service.id.clone()]);
                 true
             }
             None => false,

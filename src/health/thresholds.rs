@@ -113,7 +113,7 @@ thresholds! {
         #[serde(rename = "for")]
         pending_for: Interval = minutes(2),
     }
-    /// A server runs but does not answer probes.
+    /// A server runs, but does not answer probes or fails them.
     NotAnswering {
         /// Minimum number of consecutive unanswered probes.
         #[schemars(range(min = 1, max = 10))]
@@ -126,7 +126,7 @@ thresholds! {
         /// Time after a start in which a server need not answer.
         start_period: Interval = minutes(1),
     }
-    /// A tool fails for reasons other than the caller's mistakes.
+    /// A tool fails, does not answer, or rejects every call after it has worked.
     ToolFailing {
         /// Minimum number of failures.
         #[schemars(range(min = 1))]
@@ -136,6 +136,8 @@ thresholds! {
         percent: f64 = 20.0,
         /// Time window for counting.
         within: Interval = minutes(15),
+        /// How long clients may wait for a tool without a success, or else twice its longest success.
+        unanswered_for: Interval = Interval(Duration::from_secs(90)),
     }
     /// A tool is slower than usual.
     Slower {

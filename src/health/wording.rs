@@ -21,6 +21,11 @@ pub fn count(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
+/// The name of a tool in a message.
+pub fn tool_name(tool: &str) -> &str {
+    if tool.is_empty() { "a tool" } else { tool }
+}
+
 /// Returns `name` if it is safe as an argument of a suggested command. Names in log files can be any text.
 pub fn argument(name: &str) -> Option<&str> {
     let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.'));

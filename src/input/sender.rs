@@ -157,6 +157,8 @@ pub struct SourceSender {
     shared: Arc<SenderState>,
     /// Prefix of its partition keys: `SOURCE/`.
     prefix: String,
+    /// The name of the source's container engine, if the pipeline reads several.
+    host: Option<String>,
     ready: AtomicBool,
     progress: Arc<Progress>,
     backlog_limit: Option<Arc<BacklogLimit>>,
@@ -209,6 +211,7 @@ impl SourceSender {
                 observer,
             }),
             prefix: String::new(),
+            host: None,
             backlog_limit: None,
             part_lanes: Vec::new(),
             progress: Arc::default(),
@@ -221,6 +224,7 @@ impl SourceSender {
         SourceSender {
             shared: self.shared.clone(),
             prefix: format!("{name}/"),
+            host: None,
             backlog_limit: self.backlog_limit.clone(),
             part_lanes: self.part_lanes.clone(),
             progress: self.progress.clone(),
@@ -347,7 +351,7 @@ impl SourceSender {
     /// Changes a partition's name and origin for later batches. Positions and ids are unaffected. `key` excludes the
     /// source prefix.
     pub fn rename(&self, key: &str, name: &str, origin: Arc<SharedOrigin>) {
-        self.shared.origins.rename(format!("{}{key}", self.prefix), name, origin);
+        self.shared.origins.rename(format!("{}{key}", self.prefix), name, self.add_host(origin));
     }
 
     /// Declares that a partition's input is gone and that it will not be opened again. Its saved state is discarded once
@@ -369,9 +373,23 @@ impl SourceSender {
         self.shared.origins.clone()
     }
 
+    /// Sets [`Origin::host`](crate::event::Origin::host) for all of its partitions.
+    pub fn with_host(mut self, host: Option<String>) -> SourceSender {
+        self.host = host;
+        self
+    }
+
+    fn add_host(&self, mut origin: Arc<SharedOrigin>) -> Arc<SharedOrigin> {
+        if self.host.is_some() {
+            Arc::make_mut(&mut origin).origin.host.clone_from(&self.host);
+        }
+        origin
+    }
+
     /// Opens a partition. Its key must not include the source prefix.
     pub fn open(&self, mut partition: PartitionId, mut opened: PartitionStart) -> PartitionSender {
         partition.key = [self.prefix.as_str(), partition.key.as_str()].concat();
+        partition.origin = self.add_host(partition.origin);
         self.shared.origins.open(&partition);
         self.shared.open_partitions.fetch_add(1, Ordering::Relaxed);
         let lane = FxBuildHasher.hash_one(&partition.key) as usize % self.shared.lanes.len();

@@ -28,7 +28,7 @@ mod sanitize;
 mod short_names;
 pub mod table;
 
-pub use call_line::CallLine;
+pub use call_line::{CallLine, http_status};
 pub use printer::{DisplayZone, Printer};
 pub use quantities::{BARS, UNKNOWN, bytes, duration, grouped, percent, time_span};
 pub use sanitize::{blank_controls, clean, clean_bytes, escape_json_controls};

@@ -10,6 +10,7 @@ use crate::alerts::config::{AlertsConfig, AlertsDocument, AlertsReader};
 use crate::alerts::handoff::Handoff;
 use crate::alerts::log_counter::LogCounter;
 use crate::config::document::{Node, NodeValue};
+use crate::event::server_id::SCOPE_LABELS;
 use crate::event::{Field, Schema};
 use crate::output::AnySink;
 use crate::output::delivery::DeliverySettings;
@@ -111,7 +112,15 @@ pub(super) fn read_section(
     documents.extend(inline.map(|node| AlertsDocument::inline(node, dir)));
     let aggregators = plan.branches.iter().filter_map(Branch::aggregator);
     let derived: Vec<_> = aggregators.flat_map(|aggregator| aggregator.custom_metrics()).collect();
-    let config = reader.build_with(documents, schema, &derived);
+    let engines = || plan.sources.iter().map(|planned| planned.source.containers().map(|(engine, _)| engine));
+    let all = Vec::from_iter(engines().flatten());
+    // Any other source than a container engine may read pods.
+    let is_used =
+        [all.iter().any(|engine| engine.name_among(&all).is_some()), engines().any(|one| one.is_none())];
+    let scope = Vec::from_iter(
+        SCOPE_LABELS.into_iter().zip(is_used).filter_map(|(name, is_used)| is_used.then_some(name)),
+    );
+    let config = reader.build_with(documents, schema, &derived, &scope);
     if config.needs_containers() && plan.sources.iter().all(|planned| planned.source.containers().is_none()) {
         let message = "actions and rules about `mcp_deployment_` metrics can never apply";
         reader.diags.warning(

@@ -5,6 +5,7 @@
 //! * A missing or malformed field is `None` and does not affect other fields.
 //! * Listing fills the basic fields; [`Client::inspect`] adds the details.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::net::IpAddr;
 
@@ -62,6 +63,8 @@ pub struct Deployment {
     /// The other deployment whose tool calls this container reports: the `--as NAME` of its `mcpp proxy` or
     /// `mcpp wrap` (or `MCPP_AS`, once it is inspected), or else its label `mcpp.as`. For a balancer, its group.
     pub proxy_for: Option<String>,
+    /// The name of its proxy's container, if it has such proxies and none of them runs. Only a list has it.
+    pub dead_proxy: Option<String>,
     /// Labels in the engine's order.
     pub labels: Vec<(String, String)>,
     /// Compose project.
@@ -414,6 +417,7 @@ impl Deployment {
             image: self.image.clone(),
             labels: self.labels.clone(),
             is_one_call: self.is_one_call(),
+            host: None,
         }
     }
 
@@ -489,6 +493,20 @@ impl Deployment {
         self.relay_flags().is_some()
     }
 
+    /// The port on which the container's `mcpp proxy` listens.
+    pub fn proxy_port(&self) -> Option<u16> {
+        self.relay_flag("--listen")?.rsplit(':').next()?.parse().ok()
+    }
+
+    /// The value of a flag of the container's relay.
+    pub fn relay_flag(&self, name: &str) -> Option<&str> {
+        let flags = self.relay_flags()?;
+        flags.iter().enumerate().find_map(|(at, word)| match word.strip_prefix(name)? {
+            "" => flags.get(at + 1).copied(),
+            rest => rest.strip_prefix('='),
+        })
+    }
+
     /// The flags of the `mcpp wrap` or `mcpp proxy` in the container's command, also inside a shell's `-c`.
     fn relay_flags(&self) -> Option<Vec<&str>> {
         let mut words: Vec<&str> = self.details.iter().flat_map(|details| details.command()).collect();
@@ -505,14 +523,9 @@ impl Deployment {
     }
 
     fn find_proxy_for(&self) -> Option<String> {
-        let from_relay = self.relay_flags().and_then(|flags| {
-            let from_flag = flags.iter().enumerate().find_map(|(at, word)| match *word {
-                "--as" => flags.get(at + 1).copied(),
-                _ => word.strip_prefix("--as="),
-            });
-            let mut variables = self.details.iter().flat_map(|details| &details.variables);
-            from_flag.or_else(|| variables.find(|(key, _)| key == AS_VARIABLE).map(|(_, name)| name.as_str()))
-        });
+        let mut variables = self.details.iter().flat_map(|details| &details.variables);
+        let from_variable = variables.find(|(key, _)| key == AS_VARIABLE).map(|(_, name)| name.as_str());
+        let from_relay = self.relay_flag("--as").or(from_variable.filter(|_| self.runs_relay()));
         let name =
             from_relay.or_else(|| self.label(AS_LABEL)).or(self.group().filter(|_| self.is_balancer()))?;
         (!name.is_empty() && name != self.name).then(|| name.to_owned())
@@ -599,6 +612,36 @@ pub fn is_one_call(name: &str, labels: &[(String, String)], details: Option<&Det
         && details.map_or_else(is_generated, Details::serves_one_client)
 }
 
+/// The containers behind a proxy: a balancer's replicas, the Compose service in its project that it names, or else the
+/// container of that name.
+pub fn proxied_by<'a>(
+    proxy: &Deployment,
+    all: impl Iterator<Item = &'a Deployment> + Clone,
+) -> Vec<&'a Deployment> {
+    let Some(name) = &proxy.proxy_for else { return Vec::new() };
+    if proxy.is_balancer() {
+        return all.filter(|one| one.group() == Some(name) && one.slot().is_some()).collect();
+    }
+    let is_replica = |one: &&Deployment| one.project == proxy.project && one.service.as_ref() == Some(name);
+    let replicas: Vec<&Deployment> = all.clone().filter(is_replica).collect();
+    if replicas.is_empty() { all.filter(|one| one.name == *name).collect() } else { replicas }
+}
+
+/// Sets [`Deployment::dead_proxy`]. A balancer has findings of its own, and a `wrap` ends with its client.
+fn mark_dead_proxies(all: &mut [Deployment]) {
+    let is_proxy = |one: &&Deployment| {
+        !one.is_balancer() && (one.relay_flag("--upstream").is_some() || !one.runs_relay())
+    };
+    let mut dead = HashMap::new();
+    for proxy in all.iter().filter(|one| one.proxy_for.is_some()).filter(is_proxy) {
+        for target in proxied_by(proxy, all.iter()).into_iter().filter(|target| target.id != proxy.id) {
+            let name = dead.entry(target.id.clone()).or_insert_with(|| Some(proxy.name.clone()));
+            name.take_if(|_| proxy.state == ContainerState::Running);
+        }
+    }
+    all.iter_mut().for_each(|one| one.dead_proxy = dead.remove(&one.id).flatten());
+}
+
 /// The target that selects the logs of the deployment with this id.
 pub fn log_target(id: &str) -> String {
     if id.starts_with(STAND_IN_PREFIX) { id.to_owned() } else { format!("id:{id}") }
@@ -662,7 +705,10 @@ impl Client {
         struct Entry(#[serde(deserialize_with = "super::lenient::value")] ContainerSummary);
         let path = if sizes { "/containers/json?all=1&size=1" } else { "/containers/json?all=1" };
         let listed: Option<Vec<Entry>> = self.get_json(path, MAX_LIST_BYTES).await?;
-        Ok(listed.into_iter().flatten().map(|entry| entry.0).filter_map(Deployment::from_summary).collect())
+        let summaries = listed.into_iter().flatten().map(|entry| entry.0);
+        let mut all: Vec<_> = summaries.filter_map(Deployment::from_summary).collect();
+        mark_dead_proxies(&mut all);
+        Ok(all)
     }
 
     /// Inspects a container by id or name. A removed container yields [`ClientError::NotFound`].

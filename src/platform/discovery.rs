@@ -25,6 +25,34 @@ pub struct EngineChoice {
     pub product: Option<EngineProduct>,
 }
 
+impl EngineChoice {
+    /// The shortest name that tells this engine from the others of `all`. `None` for the only or the default engine.
+    pub fn name_among(&self, all: &[&EngineChoice]) -> Option<String> {
+        let others = || all.iter().filter(|other| **other != self);
+        others().next()?;
+        let Some(host) = &self.host else { return self.product.map(|product| product.as_str().to_owned()) };
+        let is_taken = |name: &String| {
+            others().flat_map(|other| &other.host).any(|other| short_names(other).contains(name))
+        };
+        Some(short_names(host).into_iter().find(|name| !is_taken(name)).unwrap_or_else(|| host.clone()))
+    }
+}
+
+/// Possible names of an address, shortest first.
+fn short_names(host: &str) -> Vec<String> {
+    match Address::parse(host, None) {
+        Ok(Address::Tcp { host, port } | Address::Tls { host, port, .. }) => {
+            let machine = host.split('.').next().filter(|first| first.starts_with(char::is_alphabetic));
+            vec![machine.unwrap_or(&host).to_owned(), host.clone(), format!("{host}:{port}")]
+        }
+        Ok(Address::Unix(path)) => {
+            let parts = [path.file_stem(), path.parent().and_then(|dir| dir.file_name())];
+            parts.into_iter().flatten().map(|part| part.to_string_lossy().into_owned()).collect()
+        }
+        Err(_) => Vec::new(),
+    }
+}
+
 /// The process environment used for discovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {

@@ -1,7 +1,8 @@
-//! Detects a server that runs but does not answer probes.
+//! Detects a server that runs, but does not answer probes or fails them.
 //!
-//! * An unanswered probe is repeated until the threshold is reached, so a single check decides like a periodic one.
-//! * An error response, such as 401, is an answer.
+//! * A faulty probe is repeated until the threshold is reached, so a single check decides like a periodic one.
+//! * An error response is a fault if it blames the server, or if the same run has listed tools before. Any other, such as
+//!   401, is an answer.
 //! * A failed connection counts only if the server should be reachable from this host.
 
 use std::time::Duration;
@@ -27,19 +28,34 @@ pub struct ProbeLimits {
     pub window: Duration,
 }
 
+/// How a probe has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProbeFault {
+    /// There was no answer.
+    Silent,
+    /// The answer was an error or had no tools, although this run has listed tools before.
+    Broken,
+    /// The answer was a server error or offered nothing, as it may be for any client without credentials.
+    Doubtful,
+}
+
 /// The recent probes of one container.
 #[derive(Clone, Debug, Default)]
 pub struct Liveness {
     /// The latest result; `None` if the container cannot be probed.
     pub result: Option<Result<Probe, ProbeError>>,
+    /// Its fault, if any.
+    pub fault: Option<ProbeFault>,
     /// Duration of the latest probe.
     pub took: Duration,
-    /// Start of the first unanswered probe, once their number has reached the threshold.
+    /// Start of the first faulty probe, once their number has reached the threshold.
     pub unresponsive_since: Option<Nanos>,
-    /// Start times of the unanswered probes since the last answer.
+    /// Start times of the faulty probes in a row.
     unanswered: Vec<Instant>,
     /// Whether a connection has ever succeeded.
     has_connected: bool,
+    /// Whether this run has listed a tool.
+    has_listed: bool,
 }
 
 impl Liveness {
@@ -57,7 +73,8 @@ impl Liveness {
             let begun = Instant::now();
             self.result = prober.measure(deployment).await;
             self.took = begun.elapsed();
-            if !self.lacks_answer(is_published) {
+            self.fault = self.find_fault(is_published);
+            if self.fault.is_none() {
                 self.unanswered.clear();
                 self.unresponsive_since = None;
                 return;
@@ -71,21 +88,38 @@ impl Liveness {
         }
     }
 
-    /// Classifies the latest result, and records whether it had a connection.
-    fn lacks_answer(&mut self, is_published: bool) -> bool {
-        let Some(Err(ProbeError::AllFailed(tried))) = &self.result else {
-            self.has_connected |= matches!(self.result, Some(Ok(_)));
-            return false;
+    /// Classifies the latest result, and records whether it had a connection and tools.
+    fn find_fault(&mut self, is_published: bool) -> Option<ProbeFault> {
+        let tried = match self.result.as_ref()? {
+            Ok(probe) => {
+                self.has_connected = true;
+                self.has_listed |= probe.tools > 0;
+                return match (probe.tools, self.has_listed) {
+                    (0, true) => Some(ProbeFault::Broken),
+                    _ => probe.offers_nothing.then_some(ProbeFault::Doubtful),
+                };
+            }
+            Err(ProbeError::AllFailed(tried)) => tried,
+            Err(_) => return None,
         };
         let errors = tried.iter().map(|address| &address.error);
-        let connected: Vec<_> = errors.filter(|error| !matches!(error, McpError::Unreachable(_))).collect();
-        if connected.is_empty() {
-            return is_published || self.has_connected;
+        let mut answers: Vec<_> = errors.filter(|error| !matches!(error, McpError::Unreachable(_))).collect();
+        if answers.is_empty() {
+            return (is_published || self.has_connected).then_some(ProbeFault::Silent);
         }
         self.has_connected = true;
         // A 404 may come from another port, such as one for metrics.
-        connected.contains(&&McpError::Timeout)
-            && connected.iter().all(|error| **error == McpError::Timeout || error.is_wrong_path())
+        answers.retain(|error| !error.is_wrong_path());
+        let all =
+            |is_so: fn(&McpError) -> bool| !answers.is_empty() && answers.iter().all(|error| is_so(error));
+        if all(|error| *error == McpError::Timeout) {
+            Some(ProbeFault::Silent)
+        } else if self.has_listed && !all(McpError::is_probe_limit) {
+            Some(ProbeFault::Broken)
+        } else {
+            all(|error| error.is_server_error() || *error == McpError::Timeout)
+                .then_some(ProbeFault::Doubtful)
+        }
     }
 }
 
@@ -95,21 +129,47 @@ mod tests {
     use super::*;
 
     #[test]
-    fn error_responses_and_private_ports_are_not_missing_answers() {
+    fn an_error_is_a_fault_if_it_blames_the_server_or_follows_a_listing() {
+        use ProbeFault::{Broken, Doubtful, Silent};
         let status = |code: u16| McpError::Status { status: code.try_into().unwrap(), said: String::new() };
+        let rpc = |code| McpError::Rpc { code, message: String::new() };
         let refused = || McpError::Unreachable("refused".into());
-        for (errors, is_published, has_connected, expected) in [
-            (vec![McpError::Timeout, status(404)], false, false, true),
-            (vec![McpError::Timeout, status(401)], true, true, false),
-            (vec![status(404)], true, true, false),
-            (vec![refused()], true, false, true),
-            (vec![refused()], false, true, true),
-            (vec![refused()], false, false, false),
+        for (errors, is_published, has_listed, expected) in [
+            (vec![McpError::Timeout, status(404)], false, false, Some(Silent)),
+            (vec![McpError::Timeout, status(401)], true, false, None),
+            (vec![status(404)], true, false, None),
+            (vec![status(404)], true, true, Some(Broken)),
+            (vec![status(401)], true, true, Some(Broken)),
+            (vec![McpError::TooLarge], true, true, None),
+            (vec![status(500), status(404)], false, false, Some(Doubtful)),
+            (vec![status(500), status(401)], false, false, None),
+            (vec![status(501)], false, false, None),
+            (vec![rpc(-32603)], false, false, Some(Doubtful)),
+            (vec![rpc(-32001)], false, false, None),
+            (vec![McpError::CutStream], false, false, Some(Doubtful)),
+            (vec![refused()], true, false, Some(Silent)),
+            (vec![refused()], false, true, Some(Silent)),
+            (vec![refused()], false, false, None),
         ] {
             let tried = errors.iter().map(|error| FailedAddress { url: String::new(), error: error.clone() });
             let result = Some(Err(ProbeError::AllFailed(tried.collect())));
-            let mut liveness = Liveness { result, has_connected, ..Liveness::default() };
-            assert_eq!(liveness.lacks_answer(is_published), expected, "{errors:?}");
+            let mut liveness =
+                Liveness { result, has_connected: has_listed, has_listed, ..Liveness::default() };
+            assert_eq!(liveness.find_fault(is_published), expected, "{errors:?}");
+        }
+    }
+
+    #[test]
+    fn an_empty_list_is_a_fault_after_tools_or_without_any_other_offer() {
+        let mut liveness = Liveness::default();
+        for (tools, offers_nothing, expected) in [
+            (0, false, None),
+            (0, true, Some(ProbeFault::Doubtful)),
+            (2, false, None),
+            (0, false, Some(ProbeFault::Broken)),
+        ] {
+            liveness.result = Some(Ok(Probe { tools, offers_nothing, ..Probe::default() }));
+            assert_eq!(liveness.find_fault(true), expected);
         }
     }
 }

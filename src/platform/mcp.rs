@@ -60,6 +60,9 @@ const NAME: HeaderName = HeaderName::from_static("mcp-name");
 /// JSON-RPC error code.
 const METHOD_NOT_FOUND: i64 = -32601;
 
+/// JSON-RPC error code.
+const INTERNAL_ERROR: i64 = -32603;
+
 /// A server's tools and identity.
 #[derive(Debug)]
 pub struct ToolListing {
@@ -85,6 +88,13 @@ pub struct McpEndpoint {
     is_stateless: bool,
     /// Stays open for as long as `client` needs it.
     tunnel: Option<Arc<Tunnel>>,
+}
+
+impl McpEndpoint {
+    /// The same endpoint for a client that calls the server `host`.
+    pub fn with_host(&self, host: &str) -> McpEndpoint {
+        McpEndpoint { host: HeaderValue::try_from(host).ok(), ..self.clone() }
+    }
 }
 
 /// A server's name and version.
@@ -176,6 +186,9 @@ pub enum McpError {
         /// The server's message.
         message: String,
     },
+    /// An event stream ended before its response.
+    #[error("returned an invalid MCP response: the event stream ended without a response")]
+    CutStream,
     /// Not an MCP server, or a broken one.
     #[error("returned an invalid MCP response: {0}")]
     InvalidResponse(String),
@@ -197,8 +210,24 @@ impl McpError {
         }
     }
 
+    /// Whether the answer blames the server. 501 only shows that the port serves something else.
+    pub(super) fn is_server_error(&self) -> bool {
+        match self {
+            McpError::Status { status, .. } => {
+                status.is_server_error() && *status != StatusCode::NOT_IMPLEMENTED
+            }
+            McpError::Rpc { code, .. } => *code == INTERNAL_ERROR,
+            other => *other == McpError::CutStream,
+        }
+    }
+
+    /// Whether the answer exceeds a limit that only this client has.
+    pub(super) fn is_probe_limit(&self) -> bool {
+        matches!(self, McpError::TooLarge | McpError::TooManyPages)
+    }
+
     /// Whether the server refuses the `Host` header, as the SDKs do for a server that expects local clients.
-    fn is_refused_host(&self) -> bool {
+    pub fn is_refused_host(&self) -> bool {
         let McpError::Status { status, said } = self else { return false };
         *status == StatusCode::MISDIRECTED_REQUEST
             || matches!(status.as_u16(), 400 | 403) && said.to_ascii_lowercase().contains("host")
@@ -402,6 +431,22 @@ impl McpSession {
         Ok(result.failure())
     }
 
+    /// Whether the server is known to have neither resources nor prompts.
+    pub async fn has_only_tools(&mut self) -> bool {
+        for (method, key) in [
+            ("resources/list", "resources"),
+            ("resources/templates/list", "resourceTemplates"),
+            ("prompts/list", "prompts"),
+        ] {
+            match self.call::<Value>(method, json!({})).await {
+                Ok(page) if page[key].as_array().is_some_and(Vec::is_empty) => {}
+                Err(error) if error.is_unknown_method(self.endpoint.is_stateless) => {}
+                _ => return false,
+            }
+        }
+        true
+    }
+
     /// The sorted protocol versions that `server/discover` offers; `None` if the server refuses that request.
     pub async fn discover(&mut self) -> Option<Vec<String>> {
         self.endpoint.is_stateless = true;
@@ -422,7 +467,8 @@ impl McpSession {
         self.send(&json!({ "jsonrpc": "2.0", "method": "notifications/initialized" })).await.map(drop)
     }
 
-    async fn list(&mut self) -> Result<ToolListing, McpError> {
+    /// Lists the tools. The session must be closed even if this fails.
+    pub async fn list(&mut self) -> Result<ToolListing, McpError> {
         let begun = Instant::now();
         let hello = match self.initialize().await {
             Ok(hello) => hello,
@@ -532,7 +578,7 @@ impl McpSession {
             return Some(message).filter(RpcResponse::is_response).ok_or_else(nothing);
         }
         let (mut events, mut data, mut answer) = (EventParser::default(), Vec::new(), None);
-        while let Some(piece) = response.chunk().await.map_err(connection_error)? {
+        while let Ok(Some(piece)) = response.chunk().await {
             self.consume_budget(piece.len())?;
             events.push(&piece, |part| match part {
                 EventPart::Data(more) => data.extend_from_slice(more),
@@ -550,7 +596,7 @@ impl McpSession {
                 return Ok(answer);
             }
         }
-        Err(invalid_response("the event stream ended without a response"))
+        Err(McpError::CutStream)
     }
 
     async fn read_all(&mut self, mut response: Response) -> Result<Vec<u8>, McpError> {

@@ -3,6 +3,7 @@
 //! * An explicit endpoint has no fallback. Without one, all ports are probed concurrently and the first valid MCP
 //!   response wins.
 //! * Each port is tried at its published address, then at the container's IP, which only the engine's host can reach.
+//! * A container that publishes the port of its `mcpp proxy` is probed only through that.
 //! * A replica that has no route from here is reached through its balancer.
 //! * One timeout covers the whole probe.
 
@@ -21,7 +22,7 @@ use super::address::Address;
 use super::client::Client;
 use super::deployment::{ContainerState, Deployment};
 use super::group::Tunnel;
-use super::mcp::{self, McpError, ToolListing};
+use super::mcp::{self, McpError, McpSession, ToolListing};
 
 /// Label that sets a deployment's endpoint; see [`Prober::list_tools`] for the syntax.
 pub const LABEL: &str = "mcpp.url";
@@ -52,12 +53,14 @@ pub struct Prober {
 }
 
 /// The result of a successful probe.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Probe {
     /// Number of tools.
     pub tools: usize,
     /// Tool names, limited in number and length.
     pub names: Vec<String>,
+    /// Whether the server has no tools, resources or prompts.
+    pub offers_nothing: bool,
     /// Probe duration.
     pub took: Duration,
 }
@@ -87,6 +90,16 @@ pub enum ProbeError {
     /// No address returned a valid MCP response.
     #[error("{}", .0.iter().map(FailedAddress::to_string).collect::<Vec<_>>().join("; "))]
     AllFailed(Vec<FailedAddress>),
+}
+
+impl ProbeError {
+    /// The most telling of the failed addresses: an answer to the right path, else any answer.
+    pub fn worst(&self) -> String {
+        let ProbeError::AllFailed(tried) = self else { return self.to_string() };
+        let rank =
+            |one: &&FailedAddress| (matches!(one.error, McpError::Unreachable(_)), one.error.is_wrong_path());
+        tried.iter().min_by_key(rank).map(FailedAddress::to_string).unwrap_or_default()
+    }
 }
 
 /// The endpoints to probe for one deployment.
@@ -192,11 +205,28 @@ impl Prober {
                     .map(|tool| &tool.name)
                     .filter(|name| (1..=MAX_NAME_BYTES).contains(&name.len()));
                 let names = names.take(MAX_NAMES).cloned().collect();
-                Some(Ok(Probe { tools: offer.tools.len(), names, took: offer.took }))
+                let offers_nothing = offer.tools.is_empty() && self.has_only_tools(&offer).await;
+                Some(Ok(Probe { tools: offer.tools.len(), names, offers_nothing, took: offer.took }))
             }
             Err(ProbeError::NotRunning(_) | ProbeError::NoPort) => None,
             Err(error) => Some(Err(error)),
         }
+    }
+
+    async fn has_only_tools(&self, listing: &ToolListing) -> bool {
+        let mut session = McpSession::new(&listing.endpoint);
+        let asked = async { session.open().await.is_ok() && session.has_only_tools().await };
+        let answer = tokio::time::timeout(self.timeout, asked).await;
+        session.close().await;
+        answer.unwrap_or(false)
+    }
+
+    /// The error of a server that has listed its tools, if it refuses a client that calls it `host`.
+    pub async fn refusal_of_host(&self, listing: &ToolListing, host: &str) -> Option<McpError> {
+        let mut session = McpSession::new(&listing.endpoint.with_host(host));
+        let listed = tokio::time::timeout(self.timeout, session.list()).await;
+        session.close().await;
+        listed.ok()?.err().filter(McpError::is_refused_host)
     }
 
     async fn probe_port(
@@ -241,6 +271,11 @@ impl Prober {
             return Ok(ProbeTargets { ports: vec![vec![url.into()]], paths: vec![String::new()] });
         }
         let (port, path) = split_endpoint(endpoint)?;
+        // The server's own port would answer although clients do not get through the proxy.
+        let is_published = |port: &u16| {
+            deployment.ports.iter().any(|open| open.container_port == *port && open.published.is_some())
+        };
+        let port = port.or(deployment.proxy_port().filter(is_published));
         let paths =
             if path.is_empty() { DEFAULT_PATHS.map(str::to_owned).to_vec() } else { vec![path.to_owned()] };
         let mut ports: Vec<u16> = Vec::new();

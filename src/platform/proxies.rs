@@ -11,9 +11,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::deployment::{ContainerState, Deployment};
+use super::deployment::{ContainerState, Deployment, proxied_by};
 use super::events::{ContainerAction, ContainerEvent};
-use super::select::{ResolvedSelection, proxied_by};
+use super::select::ResolvedSelection;
 use crate::event::{Nanos, ObservedElsewhere, Origin};
 
 /// Periods of removed proxies that are kept per target, for a reader that lags behind.
@@ -193,9 +193,9 @@ impl ProxyLinks {
     pub fn observed(&self, id: &str) -> ObservedElsewhere {
         let own = self.links.values().filter(|link| link.targets.iter().any(|target| target == id));
         let mut periods: Vec<Range<Nanos>> = own.filter_map(|link| link.period.clone()).collect();
-        let has_observer = !periods.is_empty();
+        let has_proxy = !periods.is_empty();
         periods.extend(self.containers.get(id).into_iter().flat_map(|one| one.past_periods.clone()));
-        ObservedElsewhere { periods, has_observer }
+        ObservedElsewhere { periods, has_proxy, spans_since: None }
     }
 
     /// The origins of a selected balancer's replicas.

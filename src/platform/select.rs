@@ -11,7 +11,7 @@ use std::fmt;
 
 use crate::config::suggest;
 
-use super::deployment::{ContainerState, Deployment, TEMPLATE};
+use super::deployment::{ContainerState, Deployment, TEMPLATE, proxied_by};
 use super::self_container;
 
 mod unmatched;
@@ -72,21 +72,6 @@ pub fn is_mcp(deployment: &Deployment) -> bool {
     deployment.label("managed-by") == Some("mcp-template")
         || deployment.label(TEMPLATE).is_some_and(|template| !template.is_empty())
         || deployment.label("mcpp.collect") == Some("true")
-}
-
-/// The containers behind a proxy: a balancer's replicas, the Compose service in its project that it names, or else the
-/// container of that name.
-pub fn proxied_by<'a>(
-    proxy: &Deployment,
-    all: impl Iterator<Item = &'a Deployment> + Clone,
-) -> Vec<&'a Deployment> {
-    let Some(name) = &proxy.proxy_for else { return Vec::new() };
-    if proxy.is_balancer() {
-        return all.filter(|one| one.group() == Some(name) && one.slot().is_some()).collect();
-    }
-    let is_replica = |one: &&Deployment| one.project == proxy.project && one.service.as_ref() == Some(name);
-    let replicas: Vec<&Deployment> = all.clone().filter(is_replica).collect();
-    if replicas.is_empty() { all.filter(|one| one.name == *name).collect() } else { replicas }
 }
 
 /// A parsed target.

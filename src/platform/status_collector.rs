@@ -16,7 +16,7 @@ use super::client::{Client, ClientError, Shell, Timeouts};
 use super::deployment::Deployment;
 use super::events::ContainerEvent;
 use super::group::{GroupStatus, managed_groups};
-use super::liveness::{Liveness, ProbeLimits};
+use super::liveness::{Liveness, ProbeFault, ProbeLimits};
 use super::probe::{Probe, ProbeError, Prober};
 use super::recent_events::RecentEvents;
 use super::resource_usage::{Machine, Usage, UsageSample};
@@ -60,15 +60,17 @@ pub struct DeploymentStatus {
     pub samples: Vec<UsageSample>,
     /// Tool probe result, if probing is enabled and it has a port.
     pub probe: Option<Result<Probe, ProbeError>>,
+    /// The fault of that probe, if any.
+    pub probe_fault: Option<ProbeFault>,
     /// Duration of the probe, including a failed one.
     pub probe_time: Option<Duration>,
     /// Its events of the last [`EVENT_HISTORY`], as far as the engine retains them.
     pub events: RecentEvents,
-    /// Start of the first unanswered probe, once their number has reached the threshold.
+    /// Start of the first faulty probe, once their number has reached the threshold.
     pub unresponsive_since: Option<Nanos>,
     /// Its group, if it has one whose balancer answers.
     pub group: Option<Arc<GroupStatus>>,
-    /// Collection time by the engine's clock, in ns since the epoch.
+    /// The time of its inspection by the engine's clock, in ns since the epoch. Its state may have changed since.
     pub at: Nanos,
 }
 
@@ -78,13 +80,13 @@ impl DeploymentStatus {
         deployment: Deployment,
         RunMeasurements { usage, samples, liveness }: RunMeasurements,
         events: RecentEvents,
-
         at: Nanos,
     ) -> DeploymentStatus {
         DeploymentStatus {
             sample: samples.last().copied().filter(|_| usage.is_some()),
             probe_time: liveness.result.is_some().then_some(liveness.took),
             probe: liveness.result,
+            probe_fault: liveness.fault,
             unresponsive_since: liveness.unresponsive_since,
             deployment,
             usage,
@@ -152,10 +154,10 @@ impl StatusCollector {
         let measured = stream::iter(listed).map(|one| self.measure(one, probes, sizes));
         let ((), groups, measured) =
             tokio::join!(history, groups, measured.buffered(MAX_CONCURRENCY).collect::<Vec<_>>());
-        let to_status = |(one, run): (Deployment, RunMeasurements)| {
+        let to_status = |(one, run, at): (Deployment, RunMeasurements, Nanos)| {
             let events = events.remove(&one.id).unwrap_or_default();
             let group = groups.iter().flatten().find(|group| one.group() == Some(&group.name)).cloned();
-            DeploymentStatus { group, ..DeploymentStatus::new(one, run, events, self.now()) }
+            DeploymentStatus { group, ..DeploymentStatus::new(one, run, events, at) }
         };
         let mut all: Vec<_> = measured.into_iter().flatten().map(to_status).collect();
         // Only stand-ins can repeat a name, and a container keeps its own.
@@ -179,10 +181,11 @@ impl StatusCollector {
         listed: Deployment,
         probes: Option<(&Prober, ProbeLimits)>,
         sizes: bool,
-    ) -> Option<(Deployment, RunMeasurements)> {
+    ) -> Option<(Deployment, RunMeasurements, Nanos)> {
         let (one, mut run) = (self.inspect(listed, sizes).await?, RunMeasurements::default());
+        let at = self.now();
         if !one.has_processes() || one.is_stand_in() {
-            return Some((one, run));
+            return Some((one, run, at));
         }
         let probe = async {
             if let Some((prober, limits)) = probes {
@@ -195,7 +198,7 @@ impl StatusCollector {
             .ok();
         run.samples
             .extend(run.usage.as_ref().map(|usage| UsageSample::new(&one, usage, self.machine, self.now())));
-        Some((one, run))
+        Some((one, run, at))
     }
 
     /// Adds the details to a listed container, if possible. Returns `None` if it has been removed, and for a one-call

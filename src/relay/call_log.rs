@@ -15,6 +15,7 @@ use super::LogOptions;
 use super::call_table::{Call, CallEnd, CallEvent, MAX_TEXT, Reporter, Scope, masked};
 use super::log_queue::{ATOMIC_WRITE, LogQueue};
 use crate::event::time::TimeWriter;
+use crate::event::tool_calls::LOCKED_OUT;
 use crate::event::unix_now;
 use crate::lexer::escape::escape_into;
 use crate::stages::extract::observation::NAME_MAX;
@@ -107,11 +108,15 @@ impl CallLog {
         self.queue.push(line.finish(), false);
     }
 
-    /// Writes a warning about a refused HTTP request.
-    pub fn warn_refused(&mut self, message: &str, status: StatusCode, client: IpAddr) {
+    /// Writes a warning about a refused HTTP request. `is_locked_out` marks it for the health rules: a client has been
+    /// refused, and none has been accepted since the previous one.
+    pub fn warn_refused(&mut self, message: &str, status: StatusCode, client: IpAddr, is_locked_out: bool) {
         let mut line = self.line("warn", message);
         line.raw("http.response.status_code", status.as_u16());
         line.word("client.address", client.to_canonical());
+        if is_locked_out {
+            line.raw(LOCKED_OUT, true);
+        }
         self.queue.push(line.finish(), false);
     }
 

@@ -1,11 +1,13 @@
 //! Matches tool calls with their answers.
 //!
-//! * A call is a client's `tools/call` request. It is reported as ended exactly once, or withdrawn if the client must
-//!   repeat it.
+//! * A call is a client's `tools/call` request. It is reported as ended exactly once, or withdrawn if the client
+//!   repeats it. A refused call that it does not repeat is a failure; see [`refusals`].
 //! * An id identifies a call only within its [`Scope`], and only until it is answered.
 //! * The number and the age of open calls are bounded. A call beyond either limit is lost.
 //!
 //! The table has no clock and performs no I/O.
+
+mod refusals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -17,11 +19,16 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::scanner::{Answer, Message, RequestId};
 use crate::event::ErrorClass;
+use crate::event::error_class::ELICITATION_REQUIRED;
 use crate::stages::extract::observation::NAME_MAX;
 use crate::stages::redact::mask_text;
+use refusals::Refusal;
 
 /// Age at which an open call is reported as running.
 const RUNNING_AFTER: Duration = Duration::from_secs(10);
+
+/// Interval at which that report is repeated, so that a reader of the recent log sees every open call.
+const RUNNING_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Maximum number of open calls.
 const MAX_OPEN_CALLS: usize = 16_384;
@@ -44,8 +51,8 @@ const MAX_LABEL: usize = 64;
 /// Bytes kept of masked arguments, results and error texts.
 pub const MAX_TEXT: usize = 800;
 
-/// The first revision in which closing the connection cancels a call.
-const CANCELS_BY_CLOSING: &str = "2026-07-28";
+/// The first revision without sessions. In it, closing the connection cancels a call.
+const STATELESS_REVISION: &str = "2026-07-28";
 
 /// The range in which a request id is unique.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -111,14 +118,22 @@ pub struct Call {
     /// Whether the call has been reported as running.
     pub is_announced: bool,
     started: Instant,
+    /// When it is next reported as running.
+    next_report: Instant,
     deadline: Instant,
     /// The request whose answer ends the call: its own, or `tasks/result`.
     request: Option<Link>,
     /// The exchange or task that the call depends on, or the stream that it waits to be resumed on.
     carrier: Option<Link>,
+    /// The server's refusal, while the call waits for its repetition.
+    refusal: Option<Refusal>,
 }
 
 impl Call {
+    fn has_stateless_revision(&self) -> bool {
+        self.peer.version.as_deref().is_some_and(|version| version >= STATELESS_REVISION)
+    }
+
     fn is_task(&self) -> bool {
         matches!(self.carrier, Some(Link::Task(..)))
     }
@@ -190,6 +205,8 @@ enum Link {
     Exchange(u64),
     /// A closed stream: its scope and its last event id.
     Stream(Scope, u64),
+    /// A repetition of the call: the hash of its client's address and its tool.
+    Repetition(u64),
 }
 
 /// The open calls.
@@ -202,7 +219,11 @@ pub struct CallTable<R> {
     links: BTreeSet<(Link, u64)>,
     /// With the number of the exchange that has introduced each.
     peers: BTreeMap<Scope, (u64, Peer)>,
+    /// The hashes of the tools whose calls the server has accepted.
+    known_tools: BTreeSet<u64>,
     last_serial: u64,
+    /// The number of the latest exchange with a message of the client.
+    last_exchange: u64,
 }
 
 impl<R: Reporter> CallTable<R> {
@@ -213,12 +234,15 @@ impl<R: Reporter> CallTable<R> {
             calls: BTreeMap::new(),
             links: BTreeSet::new(),
             peers: BTreeMap::new(),
+            known_tools: BTreeSet::new(),
             last_serial: 0,
+            last_exchange: 0,
         }
     }
 
     /// Applies a message of the client.
     pub fn on_client_message(&mut self, channel: &Channel, message: &Message, now: Instant) {
+        self.last_exchange = self.last_exchange.max(channel.exchange);
         match (&message.method[..], &message.id) {
             (b"tools/call", Some(id)) => self.open(channel, id, message, now),
             (b"initialize", Some(_)) => {
@@ -234,7 +258,7 @@ impl<R: Reporter> CallTable<R> {
                 }
             }
             (b"notifications/cancelled", None) => {
-                let found = message.cancelled_id.as_ref().and_then(|id| self.find_request(channel, id));
+                let found = message.cancelled_id.as_ref().and_then(|id| self.find_cancelled(channel, id));
                 match found {
                     // Cancelling the request for a task's result does not cancel the task.
                     Some(serial) if self.calls[&serial].is_task() => {
@@ -259,11 +283,20 @@ impl<R: Reporter> CallTable<R> {
             && let Some(serial) = message.id.as_ref().and_then(|id| self.find_request(channel, id))
         {
             let is_handle = message.task.is_handle || message.result_type == b"task";
-            if message.result_type == b"input_required" && !self.calls[&serial].is_task() {
+            let call = &self.calls[&serial];
+            let needs_input = message.result_type == b"input_required"
+                || answer.code == Some(ELICITATION_REQUIRED) && !call.has_stateless_revision();
+            if needs_input && !call.is_task() {
                 return self.withdraw(serial);
+            }
+            if refusals::is_refusal(channel.status, answer) && !call.is_task() {
+                return self.await_repetition(serial, channel.status, Some(answer), now);
             }
             if !is_handle || message.task.id.is_empty() {
                 let end = CallEnd { status: channel.status, response: Some(message), ..outcome(answer) };
+                if end.error != Some(ErrorClass::UnknownTool) {
+                    self.learn_tool(serial);
+                }
                 return self.end(serial, end, Some(now));
             }
             self.relink(serial, |call| {
@@ -361,12 +394,10 @@ impl<R: Reporter> CallTable<R> {
         let status = channel.status;
         let exchange = Link::Exchange(channel.exchange);
         for serial in self.find_all(exchange, exchange) {
-            let version = self.calls[&serial].peer.version.as_deref();
-            let cancels_by_closing = version.is_some_and(|version| version >= CANCELS_BY_CLOSING);
+            let cancels_by_closing = self.calls[&serial].has_stateless_revision();
             match (status.map_or(200, |status| status.as_u16()), end, last_event) {
                 (429 | 500.., ..) => self.fail(serial, ErrorClass::Protocol, status, now),
-                // The client repeats these, and a stranger must not create tool labels.
-                (300..500, ..) => self.withdraw(serial),
+                (300..500, ..) => self.await_repetition(serial, status, None, now),
                 // The answer comes on another stream of the session.
                 (202, ..) if has_session => self.relink(serial, |call| call.carrier = None),
                 _ if channel.is_endpoint && end != ExchangeEnd::Broken => {
@@ -400,8 +431,12 @@ impl<R: Reporter> CallTable<R> {
             if now >= call.deadline {
                 expired.push(call.serial);
             // A task that the client does not ask about would look like a hung call.
-            } else if age >= RUNNING_AFTER && !call.is_announced && !call.is_unattended() {
-                call.is_announced = self.reporter.report(call, CallEvent::Running(age));
+            } else if now >= call.next_report
+                && !call.is_unattended()
+                && call.refusal.is_none()
+                && self.reporter.report(call, CallEvent::Running(age))
+            {
+                (call.is_announced, call.next_report) = (true, now + RUNNING_INTERVAL);
             }
         }
         for serial in expired {
@@ -447,10 +482,13 @@ impl<R: Reporter> CallTable<R> {
             arguments: masked(&message.excerpt),
             is_announced: false,
             started: now,
+            next_report: now + RUNNING_AFTER,
             deadline: now + MAX_AGE,
             request: Some(request_link(channel, id)),
             carrier: (channel.scope != Scope::Process).then_some(Link::Exchange(channel.exchange)),
+            refusal: None,
         };
+        self.withdraw_repeated(&call);
         self.insert(call);
     }
 
@@ -472,12 +510,26 @@ impl<R: Reporter> CallTable<R> {
         self.find(own, own).next().or_else(any)
     }
 
+    /// Finds the call that a cancellation names. Without a session it arrives on another exchange, and only the client's
+    /// address narrows the calls with its id. The oldest is the likeliest to have timed out.
+    fn find_cancelled(&self, channel: &Channel, id: &RequestId) -> Option<u64> {
+        if !matches!(channel.scope, Scope::Exchange(_)) {
+            return self.find_request(channel, id);
+        }
+        let id = hash_id(id);
+        let is_named = |call: &&Call| {
+            matches!(call.request, Some(Link::Request(Scope::Exchange(_), own, _)) if own == id)
+                && call.address == channel.address
+        };
+        self.calls.values().find(is_named).map(|call| call.serial)
+    }
+
     fn find_task(&self, channel: &Channel, message: &Message) -> Option<u64> {
         let link = (!message.task.id.is_empty()).then(|| task_link(channel, message))?;
         self.find(link, link).next()
     }
 
-    fn find(&self, first: Link, last: Link) -> impl Iterator<Item = u64> {
+    fn find(&self, first: Link, last: Link) -> impl DoubleEndedIterator<Item = u64> {
         self.links.range((first, 0)..=(last, u64::MAX)).map(|(_, serial)| *serial)
     }
 
@@ -519,6 +571,7 @@ impl<R: Reporter> CallTable<R> {
     fn abandon(&mut self, serial: u64, now: Instant) {
         match self.calls.get(&serial) {
             Some(call) if call.is_unattended() => self.end(serial, CallEnd::default(), None),
+            Some(Call { refusal: Some(_), .. }) => self.end_refused(serial),
             // The time that a call spent without a connection is not the tool's.
             Some(Call { carrier: Some(Link::Stream(..)), .. }) => {
                 self.end(serial, CallEnd { error: Some(ErrorClass::Lost), ..CallEnd::default() }, None);
@@ -536,7 +589,9 @@ impl<R: Reporter> CallTable<R> {
 
 fn outcome(answer: &Answer) -> CallEnd<'_> {
     let error = match answer {
-        Answer { is_rpc_error: true, code, text, .. } => Some(ErrorClass::from_code(code.unwrap_or(0), text)),
+        Answer { is_rpc_error: true, code, text, .. } => {
+            ErrorClass::from_code(code.unwrap_or(0), text).or(Some(ErrorClass::Protocol))
+        }
         Answer { is_tool_error: true, text, .. } => Some(ErrorClass::from_text(text)),
         _ => None,
     };

@@ -11,6 +11,7 @@ mod connector;
 mod endpoint_event;
 mod exchange;
 mod headers;
+mod lockout;
 mod upstream;
 
 use std::collections::HashMap;
@@ -20,10 +21,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use hyper::header::LOCATION;
+use hyper::header::{HeaderValue, LOCATION};
 use hyper::upgrade::OnUpgrade;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
+use ipnet::IpNet;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -39,6 +41,7 @@ use crate::net::tls;
 use bodies::{RequestBody, ResponseBody};
 use exchange::Exchange;
 pub use headers::HostRewrite;
+use lockout::{Lockout, RequestKind, Requester};
 pub use upstream::Upstream;
 use upstream::UpstreamClient;
 
@@ -69,6 +72,8 @@ pub struct ProxyOptions {
     pub upstream: Upstream,
     /// Replaces the `Host` header, if set.
     pub host: Option<HostRewrite>,
+    /// The reverse proxies whose `X-Forwarded-For` names the client.
+    pub trusted_proxies: Vec<IpNet>,
     /// The server's command; empty if it runs elsewhere.
     pub command: Vec<OsString>,
 }
@@ -84,7 +89,9 @@ struct Proxy {
     last_exchange: AtomicU64,
     /// Number of unfinished exchanges other than GETs, which may be endless.
     unfinished: AtomicUsize,
+    lockout: Lockout,
     is_upstream_down: AtomicBool,
+    has_reported_redirect: AtomicBool,
     has_explained_host: AtomicBool,
     has_reported_compression: AtomicBool,
 }
@@ -102,7 +109,9 @@ pub fn run(options: ProxyOptions, log: LogOptions) -> Result<u8, RelayError> {
         endpoints: Mutex::default(),
         last_exchange: AtomicU64::new(0),
         unfinished: AtomicUsize::new(0),
+        lockout: Lockout::default(),
         is_upstream_down: AtomicBool::new(false),
+        has_reported_redirect: AtomicBool::new(false),
         has_explained_host: AtomicBool::new(false),
         has_reported_compression: AtomicBool::new(false),
     });
@@ -159,20 +168,31 @@ impl Proxy {
         let client_upgrade =
             headers::is_websocket(request.headers()).then(|| hyper::upgrade::on(&mut request));
         let (mut head, body) = request.into_parts();
+        let address = headers::client_address(peer.ip(), &head.headers, &self.options.trusted_proxies);
+        let from = Requester::new(address, &head.headers);
+        let (is_post, host) = (head.method == Method::POST, headers::requested_host(&head));
         if let Err(refusal) = headers::prepare_request(&mut head, &self.options) {
-            self.watcher.table().reporter.warn_refused(&refusal.to_string(), refusal.status(), peer.ip());
-            return text_response(refusal.status(), format!("{refusal}\n"));
+            let (status, kind) =
+                (refusal.status(), if is_post { RequestKind::Request } else { RequestKind::Other });
+            let is_locked_out = self.lockout.observe(from, kind, status);
+            self.watcher.table().reporter.warn_refused(&refusal.to_string(), status, address, is_locked_out);
+            return text_response(status, format!("{refusal}\n"));
         }
-        let is_post = head.method == Method::POST;
         let is_compressed = headers::is_compressed(&head.headers);
-        let exchange = Exchange::begin(self, peer, &head);
+        let exchange = Exchange::begin(self, address, &head);
         let body = RequestBody::new(body, exchange.clone());
-        let mut response = match self.client.request(Request::from_parts(head, body.clone())).await {
+        let mut response = match self.client.send(Request::from_parts(head, body.clone()), peer).await {
             Ok(response) => response,
-            Err(error) => return self.bad_gateway(&error, body, &exchange).await,
+            Err(error) => {
+                let response = self.bad_gateway(&error, body, &exchange).await;
+                if response.status() == StatusCode::BAD_GATEWAY {
+                    self.report_refusal(response.status(), from, exchange.request_kind(), is_post);
+                }
+                return response;
+            }
         };
         self.is_upstream_down.store(false, Ordering::Relaxed);
-        self.explain_refusal(response.status(), is_post, peer);
+        self.report_refusal(response.status(), from, exchange.request_kind(), is_post);
         if is_post
             && (is_compressed || headers::is_compressed(response.headers()))
             && !self.has_reported_compression.swap(true, Ordering::Relaxed)
@@ -185,13 +205,9 @@ impl Proxy {
             Some(client) => drop(tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response)))),
             None => headers::remove_hop_by_hop(response.headers_mut()),
         }
-        // The server builds a redirect from the replaced `Host`, under which the client cannot reach it.
-        if self.options.host.is_some()
-            && let Some(location) = response.headers_mut().get_mut(LOCATION)
-            && let Some(length) = headers::own_origin(location.as_bytes(), &self.options)
-            && let Ok(relative) = location.as_bytes()[length..].try_into()
-        {
-            *location = relative;
+        let repeats_post = is_post && matches!(response.status().as_u16(), 307 | 308);
+        if let Some(location) = response.headers_mut().get_mut(LOCATION) {
+            self.keep_redirect(location, host.as_ref(), repeats_post);
         }
         let (mut head, body) = response.into_parts();
         let body = ResponseBody::boxed(&mut head, body, exchange);
@@ -212,18 +228,42 @@ impl Proxy {
         if !self.is_upstream_down.swap(true, Ordering::Relaxed) {
             let cause =
                 tls::explain(error, tls::NO_SETTINGS).unwrap_or_else(|| root_cause(error).to_string());
-            let upstream = &self.options.upstream;
+            let (upstream, route) = (&self.options.upstream, self.client.describe_route());
             self.warn(&format!(
-                "no answer from {upstream}: {cause}; clients get 502 until the server is back"
+                "no answer from {upstream}{route}: {cause}; clients get 502 until the server is back"
             ));
         }
         text_response(StatusCode::BAD_GATEWAY, "the MCP server does not answer\n")
     }
 
-    fn explain_refusal(&self, status: StatusCode, is_post: bool, peer: SocketAddr) {
+    /// Makes a redirect to the server itself relative, and reports one that leads calls past the proxy. `host` is the
+    /// one that the client has asked for.
+    fn keep_redirect(&self, location: &mut HeaderValue, host: Option<&HeaderValue>, repeats_post: bool) {
+        let Some((target, _)) = headers::split_origin(location.as_bytes()) else { return };
+        let leaves = repeats_post && host.is_none_or(|host| host != target.as_str());
+        // The server builds any redirect from a replaced `Host`, under which the client cannot reach it.
+        if (leaves || self.options.host.is_some())
+            && let Some(length) = headers::own_origin(location.as_bytes(), &self.options)
+            && let Ok(relative) = location.as_bytes()[length..].try_into()
+        {
+            *location = relative;
+        } else if leaves && !self.has_reported_redirect.swap(true, Ordering::Relaxed) {
+            self.warn(&format!(
+                "the server redirects requests to {}, so calls may go past this proxy uncounted; give clients the \
+                 server's exact path, or make the proxy's address the server's public URL",
+                target.host()
+            ));
+        }
+    }
+
+    fn report_refusal(&self, status: StatusCode, from: Requester, kind: RequestKind, is_post: bool) {
+        let is_locked_out = self.lockout.observe(from, kind, status);
         // Clients routinely try a stream, a DELETE or OAuth metadata that the server does not offer.
-        let is_probe = !is_post && matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED);
-        if !status.is_client_error() || is_probe {
+        let is_routine = !is_post && matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED);
+        // A call's own line reports a server error.
+        let is_reported =
+            if status.is_client_error() { !is_routine } else { is_locked_out && kind != RequestKind::Call };
+        if !is_reported {
             return;
         }
         let mut message = format!("the server refused a request with {status}");
@@ -232,11 +272,11 @@ impl Proxy {
             && self.options.host.is_none()
             && !self.has_explained_host.swap(true, Ordering::Relaxed)
         {
-            let host = self.options.upstream.authority();
+            let host = self.options.upstream.own_host();
             message +=
                 &format!("; if it accepts only its own name in the Host header, add --host-header {host}");
         }
-        self.watcher.table().reporter.warn_refused(&message, status, peer.ip());
+        self.watcher.table().reporter.warn_refused(&message, status, from.address, is_locked_out);
     }
 
     fn warn(&self, message: &str) {

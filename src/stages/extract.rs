@@ -41,6 +41,7 @@ pub mod tool_call;
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::{Scan, StageKind};
 use crate::config::{Diags, Settings};
@@ -205,11 +206,13 @@ impl Extract {
                 Some(range) => ToolNames::intern(&mut state.names, &walk.scratch.names[range.clone()]),
                 None => NAMELESS,
             };
-            if batch.partition.origin.observed.contains(row.engine_time)
+            if is_observed_elsewhere(batch, &row, seen)
                 || state.containers[container].ignores_own_lines() && seen.format.is_servers_own()
             {
-                // A single sentence is too little evidence for a name or a level.
-                if seen.evidence == NameEvidence::Format {
+                // A single sentence is too little evidence for a name or a level, unless it explains a named tool's failure.
+                if seen.evidence == NameEvidence::Format
+                    || seen.evidence == NameEvidence::Stated && seen.error.is_some()
+                {
                     mark_failure(&mut batch.rows[at], seen);
                     walk.writer.write(batch, at, &RecordOutcome::uncounted(name), &state.names);
                 }
@@ -295,6 +298,7 @@ impl Extract {
     ) {
         let row = batch.rows[at];
         let Some(host) = self.container(state, batch, &row, at, walk) else { return };
+        batch.partition.origin.has_call_lines.store(true, Ordering::Relaxed);
         let mut logged = None;
         if !state.containers[host].has_call_lines {
             // No call line repeats a call from before the start line.
@@ -462,8 +466,22 @@ fn admit_sentence(
 
 /// Withdraws the coverage of a log whose calls another partition observes, so that the two do not alternate.
 fn leave_coverage_to_observer(batch: &mut Batch) {
-    if batch.partition.origin.observed.has_observer {
+    if batch.partition.origin.has_observer() {
         batch.calls.clear();
+    }
+    let origins = &batch.origins;
+    batch.calls.retain(|calls| origins.get(usize::from(calls.origin)).is_none_or(|one| !one.has_observer()));
+}
+
+/// Whether another partition counts the call. A proxy outranks a relay in the container, which outranks spans, which
+/// outrank the server's own lines.
+#[inline(always)]
+fn is_observed_elsewhere(batch: &Batch, row: &Row, seen: &Observation) -> bool {
+    let observed = &batch.partition.origin.observed;
+    match seen.format {
+        CallFormat::CallLine => observed.is_proxied(row.engine_time),
+        _ if row.flags.has(RowFlags::OTLP) => batch.origin(row).observed.has_proxy,
+        _ => observed.contains(row.engine_time),
     }
 }
 

@@ -5,7 +5,7 @@
 //! * Cardinality and label length are bounded, and the series of removed or idle deployments expire.
 //! * Unknown values are omitted instead of reported as 0; see [`tool_metrics`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -19,7 +19,9 @@ use crate::activity::counts::OTHER;
 use crate::activity::periods::REMOVED_RETENTION;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
-use crate::event::{Batch, CallSignal, Field, FieldDemand, FieldType, NO_TIME, Nanos, Presence, Schema};
+use crate::event::{
+    Batch, CallSignal, Field, FieldDemand, FieldType, NO_TIME, Nanos, Presence, Schema, ServerId,
+};
 use crate::expr::prefilter::{PushdownHint, StageLiterals};
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{CustomMetric, MetricFamily, MetricLabel, MetricValue, MetricsSnapshot, Series};
@@ -76,7 +78,7 @@ pub struct Metrics {
 pub struct SeriesCounts {
     /// One for each group.
     tables: Vec<SeriesTable>,
-    /// Keyed by deployment name.
+    /// By the [key](ServerId::to_key) of the deployment.
     deployments: BTreeMap<Arc<str>, DeploymentTools>,
     /// Number of non-numeric or negative values per group.
     rejected: Vec<u64>,
@@ -180,6 +182,21 @@ impl Metrics {
     }
 }
 
+/// Replaces the key of a series' deployment, in one of the labels `names`, with the bare name and labels for its scope.
+fn split_scope(series: &mut Series, names: &BTreeSet<&str>) {
+    let Some(at) = series.labels.iter().position(|label| names.contains(&*label.name)) else { return };
+    let id = ServerId::from(&*series.labels[at].value);
+    for (name, value) in id.scope_labels() {
+        series.labels[at].value = id.name.as_str().into();
+        match series.label(name) {
+            Some(own) if own == value => {}
+            // The series must stay distinct beside a label of the user's.
+            Some(_) => series.labels.push(MetricLabel::new(&format!("mcpp_{name}"), value)),
+            None => series.labels.push(MetricLabel::new(name, value)),
+        }
+    }
+}
+
 /// The small parts of this stage's saved state.
 #[derive(Deserialize)]
 struct SavedOutline {
@@ -198,8 +215,9 @@ impl SavedOutline {
 
 /// Returns the tool metrics from this stage's saved state.
 ///
-/// `None` if the stage does not count tools, or if its input was filtered and so may lack calls.
-pub fn saved_tools(saved: &RawValue) -> Option<MetricsSnapshot> {
+/// `None` if the stage does not count tools, or if its input was filtered and so may lack calls. Namesakes on several
+/// container engines are limited to those whose container id passes `is_wanted`.
+pub fn saved_tools(saved: &RawValue, is_wanted: impl Fn(&str) -> bool) -> Option<MetricsSnapshot> {
     let groups = vec![tool_metrics::group()];
     SavedOutline::read(saved)?.groups.get(&groups[0].fingerprint())?;
     let tools = Metrics {
@@ -212,13 +230,22 @@ pub fn saved_tools(saved: &RawValue) -> Option<MetricsSnapshot> {
         every: Nanos::MAX,
         filtered: AtomicBool::default(),
     };
-    Some(tools.snapshot(&tools.restore(Some(saved))))
+    let mut counts = tools.restore(Some(saved));
+    let mut uses = BTreeMap::<String, usize>::new();
+    counts.deployments.keys().for_each(|key| *uses.entry(ServerId::from(&**key).name).or_default() += 1);
+    let is_other = |key: &str, one: &DeploymentTools| {
+        uses[&ServerId::from(key).name] > 1 && one.container_id().is_some_and(|id| !is_wanted(id))
+    };
+    let others: BTreeMap<_, _> = counts.deployments.extract_if(.., |key, one| is_other(key, one)).collect();
+    counts.tables[0].retain(|key| values(key).next().is_none_or(|key| !others.contains_key(key)));
+    Some(tools.snapshot(&counts))
 }
 
 /// Returns the templates whose one-call containers this stage's saved state has counted.
 pub fn saved_templates(saved: &RawValue) -> impl Iterator<Item = String> + use<> {
     let all = SavedOutline::read(saved).into_iter().flat_map(|outline| outline.deployments);
-    all.filter(|(name, one)| DeploymentTools::from_json(name, one).is_one_call).map(|(name, _)| name)
+    all.filter(|(name, one)| DeploymentTools::from_json(name, one).is_one_call)
+        .map(|(key, _)| ServerId::from(key).name)
 }
 
 impl Reducer for Metrics {
@@ -230,7 +257,6 @@ impl Reducer for Metrics {
             delta.rejected[at] += group.absorb(&mut delta.tables[at], batch);
         }
         tool_metrics::for_each_deployment(batch, &self.labels, |name, found| {
-            let name = std::str::from_utf8(truncate(name.as_bytes())).unwrap_or_default();
             match delta.deployments.get_mut(name) {
                 Some(known) => known.merge(found),
                 None => drop(delta.deployments.insert(name.into(), found)),
@@ -411,6 +437,12 @@ impl Aggregator for Metrics {
             });
             families.push(const { lookup("mcpp_extract_coverage") }.with_series(series.collect()));
         }
+        let custom = self.groups.iter().filter_map(|group| Some(&*group.labels[group.deployment?].0));
+        let names: BTreeSet<&str> = custom.chain(["deployment"]).collect();
+        families
+            .iter_mut()
+            .flat_map(|family| &mut family.series)
+            .for_each(|series| split_scope(series, &names));
         let overflow = const { lookup("mcpp_metrics_overflow_total") };
         families.push(self.by_metric(overflow, |at| total.tables[at].overflowed));
         let refused = const { lookup("mcpp_metrics_refused_total") };

@@ -19,6 +19,7 @@ pub fn partition() -> Arc<PartitionId> {
         container: Some("c0ffee".into()),
         image: Some("demo:1".into()),
         labels: vec![("template".into(), "demo".into()), ("note".into(), "a \"b\"".into())],
+        host: None,
         is_one_call: false,
     };
     Arc::new(PartitionId {

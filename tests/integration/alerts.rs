@@ -360,3 +360,28 @@ fn export_names_the_rules_that_need_added_labels_and_check_recognises_a_pipeline
         .assert_stderr_contains("label `job`");
     run("check", "sources: { in: { stdin: {} } }").assert_code(78).assert_stderr_contains("`mcpp check`");
 }
+
+#[test]
+fn the_servers_own_line_is_the_cause_behind_a_relay_also_in_an_export() {
+    let dir = test_dir();
+    let relay =
+        |rest: &str| format!(r#"{{"time":"2026-01-05T10:00:01Z","logger":"mcpp.wrap",{rest}}}"#) + "\n";
+    let mut log = relay(r#""message":"watching tool calls""#);
+    for number in 0..6 {
+        log += "2026-01-05T10:00:01Z ERROR Error calling tool 'ship': the warehouse is closed\n";
+        log += &relay(&format!(
+            r#""message":"tool call failed","mcpp.call":"a-{number}","gen_ai.tool.name":"ship","error.type":"tool""#
+        ));
+    }
+    let log = write_file(dir.path(), "shop.log", log + "2026-01-05T10:03:00Z INFO idle\n");
+    let export = write_file(
+        dir.path(),
+        "export.ndjson",
+        mcpp(["logs", "--file", &log, "--format=json"]).output().stdout,
+    );
+    for file in [log, export] {
+        let output = mcpp(["alerts", "test", "--on", &file]).output().assert_code(0);
+        let text = output.text();
+        assert!(text.contains("6 of 6") && text.contains("the warehouse is closed (×6)"), "{text}");
+    }
+}

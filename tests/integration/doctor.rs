@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::harness::{mcpp, services, test_dir, write_file};
+use crate::harness::{mcpp, services, test_dir, wait_for, write_file};
 
 #[test]
 fn advice_repeats_the_command_of_a_real_container_without_secrets() {
@@ -44,4 +44,44 @@ fn files_and_standard_input_get_a_report_each() {
 fn unreadable_or_mixed_inputs_are_errors() {
     mcpp(["doctor", "--file", "none.log"]).output().assert_code(1).assert_stderr_contains("none.log");
     mcpp(["doctor", "shop", "--file", "a.log"]).output().assert_code(2).assert_stderr_contains("together");
+}
+
+/// Like servers built with a Go SDK, it refuses other names than `localhost` on the loopback address.
+const GUARDED_SERVER: &str = r#"
+import http.server, json
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        is_local = self.connection.getsockname()[0].startswith("127.")
+        is_refused = is_local and not self.headers["Host"].startswith("localhost")
+        result = {"protocolVersion": "2025-11-25", "tools": [{"name": "add"}]}
+        body = "invalid Host header" if is_refused else json.dumps({"id": request.get("id"), "result": result})
+        self.send_response(403 if is_refused else 200)
+        self.end_headers()
+        self.wfile.write(body.encode())
+http.server.ThreadingHTTPServer(("0.0.0.0", 8000), Handler).serve_forever()
+"#;
+
+#[test]
+fn a_client_that_uses_a_name_gets_through_the_advised_proxy() {
+    let engine = services::docker();
+    for (upstream, expected) in
+        [("0.0.0.0", "gets through the proxy"), ("127.0.0.1", "use `--upstream http://0.0.0.0:8000`")]
+    {
+        let proxy =
+            format!("/mcpp proxy --listen 0.0.0.0:18000 --upstream http://{upstream}:8000 -- python3 -c");
+        let container = engine
+            .deployment("doctor", services::FASTMCP)
+            .network("bridge")
+            .option(format!("--volume={}:/mcpp:ro", env!("CARGO_BIN_EXE_mcpp")))
+            .command(proxy.split(' ').chain([GUARDED_SERVER]))
+            .start();
+        let clients = wait_for("the server", || {
+            let output =
+                mcpp(["doctor", "--format=json", "--host", engine.host(), container.name()]).output();
+            let clients = output.json_document()["deployments"][0]["clients"].clone();
+            clients["why"].as_str()?.contains(expected).then_some(clients)
+        });
+        assert_eq!(clients["get_through"] == true, upstream == "0.0.0.0");
+    }
 }

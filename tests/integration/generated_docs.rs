@@ -23,7 +23,8 @@ Every metric that mcpp exposes. This page is generated from `src/metrics/catalog
 Names are the same in Prometheus text, OpenMetrics, protobuf (with native histograms) and `prometheus_remote_write`.
 
 Labels without a value are omitted. A series with an unknown value is omitted too, never reported as 0. Define custom metrics with the
-[`metrics` stage](stages.md#stage-metrics).
+[`metrics` stage](stages.md#stage-metrics). `deployment` and `template` come with `namespace` and `engine` where
+[servers may share a name](health.md#servers-with-one-name).
 ";
 
 /// Sections of the metrics page: title, where the metrics are exposed, and their entries.

@@ -42,15 +42,19 @@ impl Session {
         Ok(session)
     }
 
-    fn send(&self, method: &str, body: &Value) -> Result<String, String> {
-        let (body, mut response) = (body.to_string(), String::new());
+    fn start(&self, method: &str, body: &Value) -> std::io::Result<TcpStream> {
+        let body = body.to_string();
         let session =
             if self.id.is_empty() { String::new() } else { format!("mcp-session-id: {}\r\n", self.id) };
         let head = format!("host: localhost\r\nconnection: close\r\n{session}content-length: {}", body.len());
-        let exchange = TcpStream::connect(format!("127.0.0.1:{}", self.port)).and_then(|mut stream| {
-            stream.write_all(format!("{method} /mcp HTTP/1.1\r\n{head}\r\n\r\n{body}").as_bytes())?;
-            stream.read_to_string(&mut response)
-        });
+        let mut stream = TcpStream::connect(format!("127.0.0.1:{}", self.port))?;
+        stream.write_all(format!("{method} /mcp HTTP/1.1\r\n{head}\r\n\r\n{body}").as_bytes())?;
+        Ok(stream)
+    }
+
+    fn send(&self, method: &str, body: &Value) -> Result<String, String> {
+        let mut response = String::new();
+        let exchange = self.start(method, body).and_then(|mut stream| stream.read_to_string(&mut response));
         exchange.map_err(|error| error.to_string())?;
         if response.get(9..12) == Some("200") { Ok(response) } else { Err(response) }
     }
@@ -530,4 +534,47 @@ fn rendered_files_have_no_secret_and_say_what_they_lack() {
         }
         assert!(!output.text().contains("plum") && !output.stderr.contains("plum"));
     }
+}
+
+#[test]
+fn a_balancer_fails_a_call_that_its_client_cancels_or_leaves() {
+    let site = Site::replicas(docker());
+    deploy(&site, "--instances 1");
+    let session = Session::open(&site).unwrap();
+    let [_cancelled, left] = [(1, "who"), (2, "ship")].map(|(id, name)| {
+        let request = json!({ "id": id, "method": "tools/call", "params": { "name": name, "endless": 1 } });
+        let mut stream = session.start("POST", &request).unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+        stream
+    });
+    let cancellation = json!({ "method": "notifications/cancelled", "params": { "requestId": 1 } });
+    assert!(session.send("POST", &cancellation).unwrap_err().contains("202"));
+    drop(left);
+    let calls = || {
+        let events = run(&site, "logs SITE --format json").json().into_iter();
+        let calls = events.filter(|event| event["tool_call"] == true);
+        BTreeSet::from_iter(calls.map(|event| format!("{} {}", event["tool"], event["tool_error"])))
+    };
+    wait_until("both calls", || calls().len() == 2);
+    assert_eq!(Vec::from_iter(calls()), [r#""ship" "lost""#, r#""who" "cancelled""#]);
+}
+
+#[test]
+fn a_balancer_tells_wrong_arguments_and_reports_a_client_that_is_kept_out() {
+    let site = Site::replicas(docker());
+    deploy(&site, "--instances 1");
+    let mut session = Session::open(&site).unwrap();
+    let wrong =
+        json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": { "name": "who", "wrong": 1 } });
+    session.send("POST", &wrong).unwrap();
+    session.id += "-forgotten";
+    session.call("invented").unwrap_err();
+    let list = json!({ "jsonrpc": "2.0", "id": 2, "method": "tools/list" });
+    session.send("POST", &list).unwrap_err();
+    let events = || run(&site, "logs SITE --format json").json();
+    let refusals = || Vec::from_iter(events().into_iter().filter(|event| event["mcpp.locked_out"] == true));
+    wait_until("the refusals", || refusals().len() == 2);
+    assert!(refusals().iter().all(|event| event["http.response.status_code"] == 404 && !event.to_string().contains("invented")));
+    let calls = events().into_iter().filter(|event| event["tool_call"] == true);
+    assert_eq!(Vec::from_iter(calls.map(|event| event["tool_error"].clone())), ["invalid_params"]);
 }

@@ -345,3 +345,64 @@ fn a_logs_rule_groups_by_the_team_of_the_deployment() {
     wait_for_entry(&monitor, "firing", &["blue: errors"]);
     wait_for_entry(&monitor, "firing", &["red: errors"]);
 }
+
+#[test]
+fn a_restart_whose_start_has_failed_is_repeated() {
+    let fleet = Fleet::new(docker(), &RESTARTING.replace("max_restarts: 2", "max_restarts: 99"));
+    let gateway = fleet.engine.shell(unique("gateway"), "exec sleep 900").start();
+    let options = ["--health-cmd=test ! -e /tmp/bad", "--health-interval=1s", "--health-retries=1"];
+    let server = fleet.shell("rm -f /tmp/bad; sleep 900").network(format!("container:{}", gateway.id()));
+    let server = options.into_iter().fold(server, ContainerBuilder::option).start();
+    let monitor = fleet.monitor(&[]);
+    gateway.kill();
+    server.exec(["touch", "/tmp/bad"]);
+    wait_for_entry(&monitor, "restart_failed", &[server.name()]);
+    gateway.start();
+    wait_for_entry(&monitor, "restarted", &[server.name()]);
+}
+
+#[test]
+fn plain_status_shows_the_page_about_a_server_that_answers_only_500() {
+    let fleet = Fleet::new(docker(), "defaults: { not_answering: { probes: 1, for: 0s, start_period: 0s } }");
+    let [broken, locked] = ["500 Internal Server Error", "401 Unauthorized"].map(|status| {
+        let answer = format!(r"read request; printf 'HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n'; sleep 1");
+        let script = format!("cat >/tmp/answer <<'END'\n{answer}\nEND\nexec nc -ll -p 8000 -e sh /tmp/answer");
+        fleet.shell(&script).network("bridge").option("--expose=8000").option("--init").start()
+    });
+    let status = |one: &Container, flag: &str| {
+        let command = mcpp(["status", one.name(), flag, "--health-only", "--host", fleet.engine.host()]);
+        command.current_dir(fleet.dir.path()).output().text().to_owned()
+    };
+    assert!(status(&broken, "--data-dir=data").starts_with("⚪ Running"));
+    wait_until("a failed probe", || status(&broken, "--probe").contains("returned 500"));
+    let monitor = fleet.monitor(&[]);
+    wait_for_entry(&monitor, "firing", &[broken.name(), "fails its probe", "returned 500"]);
+    let shown = status(&broken, "--data-dir=data");
+    assert!(shown.starts_with("❌ Critical") && shown.contains("alert not_answering"), "{shown}");
+    assert!(entries(&monitor, "firing", &[locked.name()]).is_empty());
+}
+
+#[test]
+fn a_pipeline_of_two_engines_keeps_namesakes_apart() {
+    let (dir, name) = (test_dir(), unique("twin"));
+    let failing = "for i in 1 2 3 4 5 6; do echo \"Tool 'push' failed after 2ms: no token\"; done; sleep 900";
+    let working = "for i in $(seq 90); do echo \"Tool 'push' completed in 2ms\"; done; sleep 900";
+    let _twins = [(docker(), working), (podman(), failing)]
+        .map(|(engine, script)| engine.shell(&name, script).start());
+    let hosts = [dir.host_flag("a", docker().host()), dir.host_flag("b", podman().host())];
+    let source =
+        |flag: &str| format!("{{ docker: {{ targets: [{name}], host: '{}' }} }}", &flag["--host=".len()..]);
+    let pipeline = format!(
+        "{{ sources: {{ a: {}, b: {} }}, stages: [parse: auto, extract: tools], alerts: {{ evaluation_interval: 1s }} }}",
+        source(&hosts[0]),
+        source(&hosts[1])
+    );
+    write_file(dir.path(), "pipeline.yaml", pipeline);
+    let command =
+        |args: &[&str]| mcpp(args.iter().copied()).args(["--data-dir=data"]).current_dir(dir.path());
+    let _run = command(&["run", "pipeline.yaml"]).start();
+    let summary = format!("{name}@b: push fails, 6 of 6");
+    wait_until("the alert", || command(&["alerts"]).output().text().contains(&summary));
+    let all = command(&["status", &name, "--format=json"]).args(&hosts).output().json_document();
+    assert_eq!([0, 1].map(|at| &all["deployments"][at]["status"]["health"]), ["healthy", "warning"]);
+}

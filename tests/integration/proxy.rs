@@ -7,7 +7,7 @@ use std::net::{TcpListener, TcpStream};
 
 use crate::harness::calls::{call, counted_calls, result};
 use crate::harness::scrape::port as free_port;
-use crate::harness::{Process, WAIT_TIMEOUT, mcpp, wait_for};
+use crate::harness::{Mcpp, Process, WAIT_TIMEOUT, mcpp, wait_for};
 
 const SESSION: &str = "Mcp-Session-Id: HUSH-session\r\n";
 const STATELESS: &str = "MCP-Protocol-Version: 2026-07-28\r\n";
@@ -46,10 +46,15 @@ fn read_to_close(stream: &mut TcpStream) -> String {
 
 impl Proxied {
     fn start(more: &[&str]) -> Proxied {
+        Proxied::start_with(|command, url| command.args(["--upstream", &format!("{url}/mcp")]).args(more))
+    }
+
+    /// `complete` gets the URL of the test's listener.
+    fn start_with(complete: impl FnOnce(Mcpp, &str) -> Mcpp) -> Proxied {
         let (upstream, port) = (TcpListener::bind("127.0.0.1:0").unwrap(), free_port());
         let upstream_port = upstream.local_addr().unwrap().port();
-        let (listen, url) = (format!("127.0.0.1:{port}"), format!("http://127.0.0.1:{upstream_port}/mcp"));
-        let process = mcpp(["proxy", "--listen", &listen, "--upstream", &url]).args(more).start_open(true);
+        let command = mcpp(["proxy", "--listen", &format!("127.0.0.1:{port}")]);
+        let process = complete(command, &format!("http://127.0.0.1:{upstream_port}")).start_open(true);
         Proxied { process, port, upstream: Some(upstream), upstream_port }
     }
 
@@ -313,4 +318,66 @@ fn unusable_addresses_are_explained() {
             .assert_code(code)
             .assert_stderr_contains(message);
     }
+}
+
+#[test]
+fn calls_of_a_forgotten_session_are_failures_and_keep_their_client_out() {
+    let proxy = Proxied::start(&["--trusted-proxy", "127.0.0.0/8"]);
+    let headers = format!("{SESSION}X-Forwarded-For: 203.0.113.7\r\n");
+    proxy.send("POST /mcp", &headers, &call(1, "read file")).reply("200 OK", "", &result(1, "", false));
+    for id in [2, 3] {
+        proxy.send("POST /mcp", &headers, &call(id, "read file")).reply("400 Bad Request", "", "{}");
+    }
+    let log = proxy.finish();
+    assert_eq!(counted_calls(&log), ["read file", "read file protocol", "read file protocol"]);
+    assert_eq!(log.matches(r#""client.address":"203.0.113.7","mcpp.locked_out":true"#).count(), 2, "{log}");
+}
+
+#[test]
+fn redirect_stays_on_the_proxy_or_is_reported() {
+    let proxy = Proxied::start(&[]);
+    let own = format!("http://127.0.0.1:{}/mcp/", proxy.upstream_port);
+    for (sent, received) in [
+        (&*own, "/mcp/"),
+        ("http://shop:9000/a", "http://shop:9000/a"),
+        ("https://b.example/", "https://b.example/"),
+    ] {
+        let exchange = proxy.send("POST /mcp", "", &call(1, "add"));
+        let response = exchange.reply("307 Temporary Redirect", &format!("Location: {sent}\r\n"), "");
+        assert!(response.contains(&format!("location: {received}\r\n")), "{response}");
+    }
+    let log = proxy.finish();
+    assert!(
+        log.matches("redirects requests").count() == 1 && log.contains("to b.example, so calls"),
+        "{log}"
+    );
+}
+
+#[test]
+fn forward_proxy_of_the_environment_leads_only_to_a_remote_server() {
+    let start = |upstream: &str, variable: &str| {
+        Proxied::start_with(|command, url| {
+            let forward = url.replace("//", "//ann:HUSH@");
+            command.args(["--upstream", upstream]).env(variable, &forward).env("NO_PROXY", "other.invalid")
+        })
+    };
+    let proxy = start("http://mcp.invalid:8000", "HTTP_PROXY");
+    let exchange = proxy.send("POST /mcp?a", "", &call(1, "add"));
+    assert!(exchange.request.starts_with("post http://mcp.invalid:8000/mcp?a "), "{}", exchange.request);
+    assert!(exchange.request.contains("proxy-authorization: basic "), "{}", exchange.request);
+    exchange.reply("200 OK", "", &result(1, "", false));
+    assert_eq!(counted_calls(&proxy.finish()), ["add"]);
+
+    let proxy = start("https://mcp.invalid", "HTTPS_PROXY");
+    let mut client = proxy.connect("POST /mcp", "", &call(1, "add"));
+    let mut tunnel = proxy.upstream.as_ref().unwrap().accept().unwrap().0;
+    assert!(read_until(&mut tunnel, "\r\n\r\n").starts_with("CONNECT mcp.invalid:443 "));
+    drop(tunnel);
+    assert!(read_until(&mut client, "\r\n").contains("502"));
+    assert!(proxy.finish().contains("through the proxy 127.0.0.1:"));
+
+    let closed = format!("http://127.0.0.1:{}", free_port());
+    let proxy =
+        Proxied::start_with(|command, url| command.args(["--upstream", url]).env("HTTP_PROXY", &closed));
+    assert!(proxy.send("POST /mcp", "", &call(1, "add")).request.starts_with("post /mcp "));
 }

@@ -248,13 +248,14 @@ fn status_dashboard_and_monitor_show_the_failures_for_the_server() {
         print(&proxy, &line.to_string());
     }
     log_call(&server, "ship");
+    print(&server, "ERROR Error calling tool 'ship': the warehouse is closed");
 
     let status = shop.mcpp(&["status", &template, "--format=json"]).output().json_document().to_string();
     assert_eq!(status.matches("ship fails, 12 of 12").count(), 1, "{status}");
     assert!(!shop.mcpp(&["status", &template]).output().text().contains("not visible"));
 
     let command = format!("$MCPP dashboard --data-dir data --host {} {template}", shop.engine.host());
-    Tmux::start(dir.path(), &command).expect(r"WARN +shop-[0-9a-f]+ .*ship fails, 12 of 12");
+    Tmux::start(dir.path(), &command).expect(r"WARN +shop-[0-9a-f]+ .*ship fails, 12 of 12.*: the w");
 
     let rule = "{ name: calls, condition: 'mcp_tool_calls_total > 0', annotations: { summary: 'saw {{ $labels.deployment }}!' } }";
     write_file(dir.path(), "alerts.yaml", format!("evaluation_interval: 1s\nalerts: [ {rule} ]"));
@@ -268,7 +269,7 @@ fn status_dashboard_and_monitor_show_the_failures_for_the_server() {
 }
 
 #[test]
-fn call_spans_count_for_their_container_in_place_of_its_log() {
+fn call_spans_count_for_their_container_in_place_of_its_log_but_not_of_a_relay() {
     for (source, key) in
         [("docker", "host.name"), ("docker", "service.name"), ("container_files", "container.id")]
     {
@@ -321,8 +322,30 @@ fn call_spans_count_for_their_container_in_place_of_its_log() {
         export("tools/call c_first", server_kind);
         log("d_both");
         export("tools/call d_both", server_kind);
+        print(&server, &call_line("tool call finished", "e_relayed").to_string());
+        containers::wait_for_text(dir.path(), "e_relayed");
+        export("tools/call e_relayed", server_kind);
+        export("tools/call f_round", server_kind);
         process.stop().assert_code(0);
-        let all = ["a_no_spans", "b_other_spans", "c_first", "d_both"].map(|tool| (tool, &server));
+        let all =
+            ["a_no_spans", "b_other_spans", "c_first", "d_both", "e_relayed"].map(|tool| (tool, &server));
         assert_eq!(calls(&containers::stored(dir.path())), expected(&all), "{key}");
     }
+}
+
+#[test]
+fn a_server_is_down_while_its_unlabelled_proxy_does_not_run() {
+    let shop = Shop::new(docker());
+    let _server = shop.server().start();
+    let proxy =
+        shop.proxy_with(&["--as", &shop.name, "--listen", "9000", "--upstream", "http://shop:8000"]).start();
+    let status =
+        || shop.mcpp(&["status", &shop.name, "--format=json"]).output().json_document()["status"].clone();
+    assert_eq!((&status()["health"], &status()["unverified"]), (&json!("healthy"), &json!(true)));
+    proxy.kill();
+    let reason = format!("its proxy {} does not run, so no call gets through it", proxy.name());
+    wait_until("the finding", || status()["reasons"] == json!([reason]));
+    assert_eq!(status()["health"], "critical");
+    let report = shop.mcpp(&["doctor", &shop.name, "--format=json"]).output().json_document();
+    assert_eq!(report["deployments"][0]["clients"]["get_through"], false);
 }

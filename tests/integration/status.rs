@@ -3,9 +3,10 @@
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
+use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::services::{self, Engine};
-use crate::harness::{mcpp, wait_for, wait_until};
-use serde_json::Value;
+use crate::harness::{mcpp, test_dir, wait_for, wait_until, write_file};
+use serde_json::{Value, json};
 
 /// `mcpp ARGS… --format json` on an engine.
 fn run_json(engine: &Engine, args: &[&str]) -> Value {
@@ -172,10 +173,7 @@ fn failing_tool_calls_affect_health() {
     let reasons = &status(failing.name(), &[])["reasons"];
     assert_eq!(reasons[0], "2 of 11 tool calls failed in the last 5 minutes");
     let calls = &run_json(&docker, &["status", failing.name()])["tool_calls"];
-    assert_eq!(
-        *calls,
-        serde_json::json!({ "calls": 11, "errors": 2, "mean_duration_ms": 1.68, "max_duration_ms": 2.5 })
-    );
+    assert_eq!(*calls, json!({ "calls": 11, "errors": 2, "mean_duration_ms": 1.68, "max_duration_ms": 2.5 }));
     for targets in [&[failing.name()][..], &[failing.name(), well.name()]] {
         let shown = mcpp(["status", "--host", docker.host()]).args(targets).output();
         assert!(shown.text().contains(" 11, 2 failed, mean 1.7 ms, max 2.5 ms"), "{}", shown.text());
@@ -247,9 +245,9 @@ fn scripts_that_call_the_python_package_work() {
     let printing = "echo INFO tool_call: read_file; echo ERROR it broke; echo WARNING slow; sleep 600";
     let container = container.command(["sh", "-c", printing]).start();
     wait_until("three lines", || container.logs([""; 0]).0.lines().count() == 3);
-    let dir = crate::harness::test_dir();
+    let dir = test_dir();
     // Scripts call `python`, which not every machine has.
-    let python = crate::harness::write_file(dir.path(), "python", "#!/bin/sh\nexec python3 \"$@\"\n");
+    let python = write_file(dir.path(), "python", "#!/bin/sh\nexec python3 \"$@\"\n");
     std::fs::set_permissions(python, std::fs::Permissions::from_mode(0o755)).unwrap();
     let path = std::env::var("PATH").unwrap();
     let done = Command::new("python3")
@@ -290,7 +288,7 @@ fn unreadable_podman_log_is_reported_once() {
     let podman = services::podman();
     let mute = podman.deployment("eng-no-log", services::BUSYBOX).option("--log-driver=none");
     let mute = mute.command(["sleep", "600"]).start();
-    let dir = crate::harness::test_dir();
+    let dir = test_dir();
     let line = format!("exec \"$MCPP\" logs {} --follow --host {}", mute.name(), podman.host());
     let mut process = crate::harness::spawn_in_pty(&line, dir.path());
     wait_until("the warning", || process.stdout_so_far().contains("skipping it"));
@@ -318,4 +316,32 @@ fn past_podman_events_explain_a_stop() {
     wait_until("the reason", || {
         run_json(&podman, &["status", container.name()])["status"]["reasons"][0] == "stopped by request"
     });
+}
+
+#[test]
+fn a_hanging_inspection_costs_no_other_server_its_calls() {
+    let dir = test_dir();
+    let time = chrono::Utc::now().to_rfc3339();
+    let line = json!({ "log": "Tool 'push' failed after 2ms: no token\n", "stream": "stderr", "time": time });
+    let log = write_file(dir.path(), "a-json.log", format!("{line}\n").repeat(6));
+    let listed = ["good", "stuck"].map(
+        |name| json!({ "Id": name, "Names": [name], "State": "running", "Labels": { "template": name } }),
+    );
+    let engine = MockEngine::with_containers(json!(listed), move |path| match path {
+        _ if path.starts_with("/containers/stuck/json") => Some(Reply::Hang(Vec::new())),
+        _ if path.starts_with("/containers/good/json") => Some(Reply::Json(200, json!({ "LogPath": log }))),
+        _ if path.starts_with("/events") && !path.contains("until") => {
+            Some(Reply::Hang(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec()))
+        }
+        _ => None,
+    });
+    let following = mcpp(["logs", "--all", "--follow", "--since=1h", "--host", &engine.host()]).start();
+    let all = mcpp(["status", "--format=json", "--host", &engine.host()]).output().json_document();
+    let [good, stuck] = [0, 1].map(|at| &all["deployments"][at]);
+    assert_eq!(
+        (&good["tool_calls"]["errors"], &stuck["status"]["health"]),
+        (&6.into(), &"unknown".into()),
+        "{all}"
+    );
+    wait_until("the other log", || following.stdout_so_far().contains("no token"));
 }

@@ -30,6 +30,9 @@ def outcome(request):
         return {"result": {"supportedVersions": ["2026-07-28"]}}
     if method == "tools/list" and FAULT != "list":
         return {"result": {"tools": [{"name": name, "inputSchema": {"type": "object"}} for name in TOOLS]}}
+    if method == "tools/call" and "wrong" in request["params"]:
+        text = "1 validation error for call[who]"
+        return {"result": {"content": [{"type": "text", "text": text}], "isError": True}}
     if method == "tools/call" and request["params"]["name"] in TOOLS:
         text = f"{os.environ.get('VERSION', '1')} {socket.gethostname()}"
         fails = FAULT == request["params"]["name"]
@@ -38,11 +41,11 @@ def outcome(request):
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
-    def answer(self, status, message=None, session=None):
+    def answer(self, status, message=None, session=None, length=0):
         body = json.dumps(message).encode() if message else b""
         self.send_response(status)
         self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
+        self.send_header("Content-Length", str(length or len(body)))
         if session:
             self.send_header("Mcp-Session-Id", session)
         self.end_headers()
@@ -67,6 +70,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
             SESSIONS.add(session)
         if session not in SESSIONS and (request["method"], FAULT) != ("server/discover", "discover"):
             self.answer(404 if session else 400)
+        elif "endless" in request.get("params", {}):
+            self.answer(200, length=1)
+            time.sleep(3600)
         elif "id" in request:
             self.answer(200, {"jsonrpc": "2.0", "id": request["id"], **outcome(request)}, session)
         else:

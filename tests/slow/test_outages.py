@@ -16,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from itertools import product
+from pathlib import Path
 from typing import IO, Any
 
 from harness import (
@@ -33,7 +34,7 @@ from harness import (
 )
 from load import typescript_sdk
 
-SERVERS = {"fastmcp": (PYTHON, "/srv/server.py"), "node": ("/node", "/srv/server.mjs")}
+SERVERS = {"fastmcp": (PYTHON, "/srv/server.py"), "node": ("/node/bin/node", "/srv/server.mjs")}
 CLIENTS = ("python", "typescript")
 VANTAGES = ("probe", "wrap", "proxy", "group")
 HTTP = ("probe", "proxy", "group")
@@ -75,8 +76,7 @@ NO_ANSWER = "search does not answer"
 NO_REPLICA = r"0 of \d live replicas"
 NO_CALL = {"probe": "the probe calls no tool, and the server's log shows no failure of its own"}
 NO_TOKEN = {"probe": "the probe has no credentials, so it gets 401 before and after"}
-NO_END = {"group": "the balancer logs a call only when its response ends"}
-UNENDED = {"node/group": "Node's SDK never ends the response to a cancelled call, so the balancer does not log it"}
+NO_END = {"group": "the balancer logs a call only when it ends or is cancelled"}
 NEW_SESSION = {"probe": "each probe opens a new session, which works"}
 
 TABLE = [
@@ -89,8 +89,8 @@ TABLE = [
     Row("cut-streams", "cut", rf"fails its probe|{FAILS}|{NO_ANSWER}", "", HTTP),
     Row("empty-list", "empty", f"lists no tools|{REJECTS}"),
     Row("endless", "endless", NO_ANSWER, blind=NO_CALL | NO_END, client="python"),
-    Row("endless-timeout", "endless", f"{NO_ANSWER}|{FAILS}", blind=NO_CALL | UNENDED, client="typescript"),
-    Row("slow", "slow", f"{NO_ANSWER}|{FAILS}", blind=NO_CALL | UNENDED, timeout=5),
+    Row("endless-timeout", "endless", f"{NO_ANSWER}|{FAILS}", blind=NO_CALL, client="typescript"),
+    Row("slow", "slow", f"{NO_ANSWER}|{FAILS}", blind=NO_CALL, timeout=5),
     Row("slow-stateless", "slow", f"{NO_ANSWER}|{FAILS}", "", HTTP, NO_CALL, timeout=5, stateless=True),
     Row("output-validation", "output", FAILS, blind={"node/probe": NO_CALL["probe"]}),
     Row("missing-setting", "setting", FAILS, "Missing required environment variable SEARCH_URL"),
@@ -175,7 +175,8 @@ class Outages(Case):
         shutil.copytree(HERE / "outages", self.dir / "server")
         modules = typescript_sdk() / "node_modules"
         (self.dir / "node_modules").symlink_to(modules)
-        self.mounts = ["-v", f"{shutil.which('node')}:/node:ro", "-v", f"{modules}:/srv/node_modules:ro"]
+        node = Path(run("node", "--print", "process.execPath").strip()).parents[1]
+        self.mounts = ["-v", f"{node}:/node:ro", "-v", f"{modules}:/srv/node_modules:ro"]
         self.build_image("server", f"FROM {FASTMCP}\nCOPY . /srv/\nENV FASTMCP_CHECK_FOR_UPDATES=off\n")
         # The views select containers by the label of these two images.
         self.env["MCPP_BALANCER_IMAGE"] = self.build_image("balancer", f"FROM {HAPROXY}\n")

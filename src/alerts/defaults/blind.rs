@@ -49,6 +49,15 @@ pub(super) fn evaluate(limits: Blind, facts: &RuleFacts<'_>) -> Vec<Violation> {
                 .annotate("description", poll.error.clone().unwrap_or_default()),
         );
     }
+    for (container, _) in facts.uninspected.iter().filter(|(one, _)| one.is_running()) {
+        let id = container.record.id();
+        let problem = format!("the container engine does not answer for {id}, so it is not monitored");
+        let found = violation("container", engine_for, &problem, &format!("monitors {id} again"));
+        all.push(
+            id.scope_labels()
+                .fold(found.label("deployment", &id.name), |found, (key, value)| found.label(key, value)),
+        );
+    }
     for (sink, error) in facts.sink_errors {
         let (problem, recovery) =
             (format!("sink {sink} cannot deliver"), format!("sink {sink} delivers again"));

@@ -1,9 +1,10 @@
 //! Decides which findings about containers become alerts.
 
 use super::{DefaultRule, RuleFacts};
+use crate::activity::counts::labelled_server;
 use crate::alerts::alert::{Alert, Labels};
 use crate::alerts::instances::{Instance, Violation};
-use crate::event::{DAY, MINUTE, Nanos, nanos};
+use crate::event::{DAY, MINUTE, Nanos, ServerId, nanos};
 use crate::health::containers::{Container, ExitCause, REMOVED_AFTER_CRASH, is_successor};
 use crate::health::wording::{argument, count, past_time};
 use crate::health::{EnginePoll, Facts, Finding, Health, HealthLevel, Rule, Severity};
@@ -19,6 +20,9 @@ pub(super) fn evaluate(rule: DefaultRule, facts: &RuleFacts<'_>) -> Vec<Violatio
         facts.containers.iter().map(|(container, health)| ContainerCheck { container, health, facts });
     let mut all: Vec<_> = checks.filter_map(|check| check.apply(rule)).collect();
     match rule {
+        DefaultRule::NotAnswering(_) => {
+            all = all.into_iter().flat_map(Violation::with_other_severity).collect()
+        }
         DefaultRule::Down(limits) => {
             all.extend(facts.health.removed_servers().map(|finding| Violation {
                 pending_for: nanos(limits.pending_for.0),
@@ -27,8 +31,10 @@ pub(super) fn evaluate(rule: DefaultRule, facts: &RuleFacts<'_>) -> Vec<Violatio
         }
         DefaultRule::HealthCritical | DefaultRule::HealthCheck => {
             // A template or a pattern may stand for stdio tools, which have containers only during a call.
-            let is_expected = |target: &&String| match facts.health.state.activity.deployments.get(*target) {
-                Some(own) => !own.is_stand_in,
+            let known = &facts.health.state.activity.deployments;
+            let first = |name: &str| known.range(ServerId::from(name)..).next();
+            let is_expected = |target: &&String| match first(target).filter(|(id, _)| id.name == **target) {
+                Some((_, own)) => !own.is_stand_in,
                 None => matches!(rule, DefaultRule::HealthCritical),
             };
             let targets = facts.health.settings.targets.iter().filter(is_expected);
@@ -80,12 +86,17 @@ impl ContainerCheck<'_> {
                 (facts.to_violation(self.health.of(Rule::OutOfMemory)?), self.is_reported(Rule::CrashLoop))
             }
             DefaultRule::NotAnswering(_) => {
-                let finding =
-                    Finding { severity: Severity::Hung, ..self.health.of(Rule::NotAnswering)?.clone() };
+                let finding = self.health.of(Rule::NotAnswering)?;
+                // The start period of a restart must not end the alert.
+                let severity = if container.is_in_start_period() { Severity::Hung } else { finding.severity };
+                let finding = Finding { severity, ..finding.clone() };
                 let see = argument(&container.record.name).map(|name| format!("mcpp tools {name}"));
                 let is_stopping = container.record.exit_cause == ExitCause::Requested;
                 let found = facts.to_violation(&finding).annotate("see", see.unwrap_or_default());
-                (found, container.may_be_busy() || is_stopping)
+                // A balancer without replicas answers 503.
+                let is_empty = self.is_reported(Rule::ReplicasMissing)
+                    && container.status.group.as_ref().is_some_and(|group| group.serving() == 0);
+                (found, container.may_be_busy() || is_stopping || is_empty)
             }
             DefaultRule::HealthCheck => {
                 let finding = self.health.of(Rule::HealthCheck)?;
@@ -147,8 +158,9 @@ impl ContainerCheck<'_> {
     /// Reports the warnings that have no rule of their own.
     fn health_warning(&self) -> Option<(Violation, bool)> {
         let container = Some(self.container).filter(|one| !one.is_stopped_by_request())?;
-        let has_own_rule =
-            |one: &Finding| matches!(one.rule, Rule::ToolFailing | Rule::Slower | Rule::OutOfMemory);
+        let has_own_rule = |one: &Finding| {
+            matches!(one.rule, Rule::ToolFailing | Rule::RequestsRefused | Rule::Slower | Rule::OutOfMemory)
+        };
         let rest = Health(self.health.0.iter().filter(|one| !has_own_rule(one)).cloned().collect());
         (rest.level() >= HealthLevel::Warning).then(|| {
             // A start is briefly busy.
@@ -195,7 +207,8 @@ fn missing(target: &str, facts: &RuleFacts<'_>) -> Option<Violation> {
 /// Whether the server of an alert has not run again. Without its record it would pass for a leftover, or be unknown.
 pub(super) fn is_still_down(alert: &Alert, facts: &Facts<'_>) -> bool {
     let Some(name) = alert.label("deployment") else { return false };
-    if let Some(container) = facts.containers().find(|one| one.record.name == name) {
+    let id = labelled_server(name, &alert.labels);
+    if let Some(container) = facts.containers().find(|one| one.record.id() == id) {
         return !container.is_running() && !container.is_stopped_by_request();
     }
     let template = alert.label("template").unwrap_or(name);
@@ -203,15 +216,16 @@ pub(super) fn is_still_down(alert: &Alert, facts: &Facts<'_>) -> bool {
         && facts.now - alert.starts_at < DAY
         && !facts
             .containers()
+            .filter(|one| one.poll.host == id.host)
             .any(|one| is_successor(&one.status.deployment, name, template, alert.starts_at))
 }
 
 pub(super) fn resolution(rule: DefaultRule, instance: &Instance, facts: &RuleFacts<'_>) -> Option<String> {
-    let name = instance.alert.labels.get("deployment")?;
+    let name = labelled_server(instance.alert.label("deployment")?, &instance.alert.labels);
     let mut containers = facts.containers.iter().map(|(container, _)| container);
     // A poll may meet a container in the middle of its removal.
     let container = containers
-        .find(|one| one.record.name == *name)
+        .find(|one| one.record.id() == name)
         .filter(|one| one.status.deployment.state != ContainerState::Removing);
     let outcome = match (container, rule) {
         (None, _) => "was removed",

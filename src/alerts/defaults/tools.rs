@@ -3,39 +3,64 @@
 use super::RuleFacts;
 use crate::activity::counts::Service;
 use crate::alerts::instances::{Instance, Violation};
-use crate::health::Finding;
-use crate::health::tool_rules::tool_name;
+use crate::health::wording::tool_name;
 use crate::health::wording::{count, past_time, time_of_day};
+use crate::health::{Finding, tool_rules, unserved};
 use crate::output::human::time_span;
 
 /// Prefixes a text with the service, which a plain log file does not have.
 pub(super) fn about(service: &Service, text: &str) -> String {
-    if service.name.is_empty() { text.to_owned() } else { format!("{}: {text}", service.name) }
+    if service.id.name.is_empty() { text.to_owned() } else { format!("{}: {text}", service.id) }
+}
+
+pub(super) fn failing(facts: &RuleFacts<'_>) -> Vec<Violation> {
+    let findings = tool_rules::failing(&facts.health);
+    findings.iter().flat_map(|finding| describe_failing(finding, facts).with_other_severity()).collect()
+}
+
+/// Reports the servers that refuse their clients, unless the refused calls already count as a tool's failures.
+pub(super) fn refusing(facts: &RuleFacts<'_>) -> Vec<Violation> {
+    let findings = unserved::refusing(&facts.health);
+    let is_needed = !findings.is_empty() && facts.rules.iter().any(|rule| rule.name() == "tool_failing");
+    let failing = if is_needed { tool_rules::failing(&facts.health) } else { Vec::new() };
+    let describe = |finding: &Finding| {
+        let explains = |tool: &Finding| tool.service == finding.service && tool.cause.contains("(HTTP ");
+        let resolved = about(&finding.service, "has stopped refusing its clients.");
+        let found = facts.to_violation(finding).annotate("resolved", resolved);
+        Violation { only_sustains: failing.iter().any(explains), ..found }
+    };
+    findings.iter().map(describe).collect()
 }
 
 /// Adds the state of the other tools, and announces a new cause.
-pub(super) fn failing(finding: &Finding, facts: &RuleFacts<'_>) -> Option<Violation> {
-    let (name, tools) = (finding.tool()?, &facts.health.state.history.services.get(&finding.service)?.tools);
-    let mut others = tools.iter().filter(|(other, _)| *other != name);
+fn describe_failing(finding: &Finding, facts: &RuleFacts<'_>) -> Violation {
+    let (name, found) = (finding.tool().unwrap_or_default(), facts.to_violation(finding));
+    let Some(history) = facts.health.state.history.services.get(&finding.service) else { return found };
+    let mut others = history.tools.iter().filter(|(other, _)| *other != name);
     let others_work = others.clone().all(|(_, tool)| Some(tool.last_failure) < finding.since)
         && others.any(|(other, tool)| !other.is_empty() && Some(tool.last_success) >= finding.since);
     let before = [facts.redeployment(&finding.service), others_work.then(|| "Other tools work.".to_owned())];
-    let outage = tools.get(name)?.outage.as_ref()?;
-    let update = match outage.new_cause_since {
+    let tool = history.tools.get(name).filter(|tool| tool.has_outage_since(finding.since));
+    let update = tool.and_then(|tool| tool.outage.as_ref()).and_then(|outage| match outage.new_cause_since {
         Some(since) => Some(format!("It has a new cause since {}.", time_of_day(since))),
         None => {
             outage.milder_share.map(|_| format!("It fails more often since {}.", time_of_day(outage.since)))
         }
-    };
-    let found = facts.to_violation(finding).annotate("update", update.unwrap_or_default());
-    Some(found.annotate("before", before.into_iter().flatten().collect::<Vec<_>>().join(" ")))
+    });
+    let found = found.annotate("update", update.unwrap_or_default());
+    found.annotate("before", before.into_iter().flatten().collect::<Vec<_>>().join(" "))
 }
 
 pub(super) fn failing_resolution(instance: &Instance, facts: &RuleFacts<'_>) -> Option<String> {
     let service = Service::from_labels(&instance.alert.labels);
     let name = instance.alert.label("tool").unwrap_or_default();
     let tool = facts.health.state.history.services.get(&service)?.tools.get(name)?;
-    let outage = tool.outage.as_ref()?;
+    let Some(outage) = tool.outage.as_ref().filter(|outage| outage.last_failure >= instance.alert.starts_at)
+    else {
+        let outcome =
+            if tool.last_success > instance.alert.starts_at { "works again" } else { "has no more calls" };
+        return Some(about(&service, &format!("{} {outcome}.", tool_name(name))));
+    };
     let outcome = match outage.is_over || tool.last_success >= tool.last_failure {
         true => "works again".to_owned(),
         false => format!("has not failed since {}", past_time(tool.last_failure, facts.health.now)),

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::*;
 use crate::activity::counts::{
-    DurationSummary as _, Emitter, ErrorLine, Occurrences, Service, ToolCounts, Traffic,
+    DurationSummary as _, Emitter, ErrorLine, Occurrences, Service, ToolCounts, Traffic, add_cause,
 };
 use crate::activity::periods::window_end;
 use crate::alerts::config::AlertsReader;
@@ -16,6 +16,8 @@ use crate::platform::mcp::McpError;
 use crate::platform::probe::{FailedAddress, ProbeError};
 use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Usage;
+
+mod unserved;
 
 const STEP: Nanos = 15 * SECOND;
 const START: Nanos = 20_000 * DAY + LATENESS;
@@ -78,7 +80,7 @@ impl Host {
 
     fn emitter(&mut self) -> Emitter {
         Emitter {
-            deployment: self.container().deployment.name.clone(),
+            deployment: self.container().deployment.name.as_str().into(),
             service: Service::new("", "github", ""),
         }
     }
@@ -354,7 +356,7 @@ fn coverage_is_lost_only_with_traffic_beyond_probes() {
         host.container().deployment.health = Some(HealthCheck::Healthy);
         let traffic = |host: &mut Host| {
             let emitter = host.emitter();
-            host.counts.traffic.add(host.seen.now, emitter, Traffic { records: 5, requests });
+            host.counts.traffic.add(host.seen.now, emitter, Traffic { records: 5, requests, refusals: None });
         };
         assert_eq!([host.run(29, traffic), host.run(2, traffic)], ["", rule]);
         assert_eq!(host.run(1, |host| host.calls(1, 0)), "");
@@ -557,7 +559,7 @@ fn a_tool_that_fails_during_an_upgrade_keeps_its_alert() {
     saved["series"]["deployments"]["web"]["recent"] =
         serde_json::json!({ host.seen.now.to_string(): [9, 3] });
     let state: EvaluatorState = serde_json::from_str(&saved.to_string()).unwrap();
-    assert_eq!(state.health.activity.deployments["web"].calls_after(0).errors(), Some(3));
+    assert_eq!(state.health.activity.deployments[&"web".into()].calls_after(0).errors(), Some(3));
     host.evaluator = Evaluator::new(host.evaluator.config.clone(), state, None);
     assert_eq!((host.wait(1).as_str(), host.transitions.len()), ("tool_failing", 1));
     assert_eq!(host.run(2, |host| host.calls(4, 0)), "");
@@ -647,7 +649,7 @@ fn invented_tool_names_keep_the_totals_and_hide_no_outage() {
     assert_eq!(host.wait(1), "tool_failing");
     assert!(host.last("summary").contains("search fails"));
     assert!(host.evaluator.problems().any(|text| text.starts_with("too many")));
-    let totals = &host.evaluator.state.health.activity.deployments["web"].totals;
+    let totals = &host.evaluator.state.health.activity.deployments[&"web".into()].totals;
     assert_eq!((totals.values().map(|tool| tool.calls).sum::<u64>(), totals.len()), (90_015, 10_001));
     host.evaluator.close_windows(host.seen.now + 16 * MINUTE);
     assert!(serde_json::to_vec(host.evaluator.state()).unwrap().len() < 5_000, "idle names make room");
@@ -659,7 +661,11 @@ fn many_busy_tools_get_coarse_windows_with_one_cause() {
     for step in 0..12 {
         for name in 0..2_000 {
             let mut counts = ToolCounts { calls: 10, failures: 1, ..ToolCounts::default() };
-            counts.add_cause(format!("cause {step}"), Occurrences { count: 1, ..Occurrences::default() });
+            add_cause(
+                &mut counts.causes,
+                format!("cause {step}"),
+                Occurrences { count: 1, ..Occurrences::default() },
+            );
             host.log(&name.to_string(), counts);
         }
         host.step();
@@ -676,7 +682,7 @@ fn removed_containers_leave_the_state_and_a_quiet_one_stays() {
     let mut host = Host::new("{}");
     host.calls(1, 0);
     for name in (0..500).map(|number| format!("job-{number}")) {
-        let emitter = Emitter { deployment: name.clone(), ..host.emitter() };
+        let emitter = Emitter { deployment: name.as_str().into(), ..host.emitter() };
         let counts = ToolCounts { calls: 1, ..ToolCounts::default() };
         host.counts.tools.add(window_end(host.seen.now, STEP), (emitter, "search".into()), counts);
         let events = RecentEvents { name: Some(name.clone()), ended: true, ..RecentEvents::default() };
@@ -685,7 +691,7 @@ fn removed_containers_leave_the_state_and_a_quiet_one_stays() {
     host.wait(9);
     assert_eq!(host.evaluator.state.health.activity.deployments.len(), 501);
     host.wait(2);
-    assert_eq!(host.evaluator.state.health.activity.deployments["web"].totals["search"].calls, 1);
+    assert_eq!(host.evaluator.state.health.activity.deployments[&"web".into()].totals["search"].calls, 1);
     assert!(serde_json::to_vec(host.evaluator.state()).unwrap().len() < 3_000);
 }
 
@@ -767,4 +773,67 @@ fn a_group_scales_by_promql_and_reports_missing_replicas() {
         assert_eq!(host.run(2, |host| host.calls(calls, 0)), "replicas_missing");
         assert_eq!(host.scale_queries, [holds], "{template} {calls}");
     }
+}
+
+#[test]
+fn slower_lasts_while_calls_are_slow_even_if_they_are_few() {
+    let mut host = Host::new("evaluation_interval: 15s");
+    let timed = |calls: u64, millis: Nanos| {
+        move |host: &mut Host| {
+            let mut counts: ToolCounts = ToolCounts { calls, ..ToolCounts::default() };
+            (0..calls).for_each(|_| counts.durations.add(millis * 1_000_000));
+            host.log("search", counts);
+        }
+    };
+    host.run(1, timed(10, 100));
+    host.wait(15);
+    assert_eq!(host.run(60, timed(2, 5_000)), "slower");
+    for _ in 0..2 * 24 * 6 {
+        timed(1, 5_000)(&mut host);
+        host.wait(10);
+    }
+    assert_eq!((host.wait(1), host.transitions.len()), ("slower".into(), 1));
+    assert_eq!(host.run(15, timed(2, 100)), "");
+}
+
+#[test]
+fn a_server_that_ended_with_its_engine_before_the_first_poll_is_down() {
+    for (age, expected) in [(MINUTE, "down"), (DAY, "")] {
+        let mut host = Host::new("{}");
+        *host.container() = running("other", "github:1.8", START - 2 * DAY);
+        host.exit(false, false);
+        host.details().finished = Some(host.seen.now - age);
+        assert_eq!(host.wait(3), expected);
+    }
+}
+
+#[test]
+fn namesakes_on_two_engines_have_their_own_alerts() {
+    let mut host = Host::new("alerts: [{ name: status, condition: mcp_deployment_status < 1 }]");
+    let mut twin = running("web", "github:1.8", START);
+    twin.deployment.id = "twin".into();
+    let (engine, name) = ("tcp://web-2".to_owned(), "web-2".to_owned());
+    let poll =
+        EnginePoll { engine, host: name, began: Some(START), statuses: vec![twin], ..EnginePoll::default() };
+    host.seen.engines.push(poll);
+    let deployment = host.seen.engines[1].id_of(&host.seen.engines[1].statuses[0].deployment);
+    let key =
+        (Emitter { service: Service::new(deployment.clone(), "github", ""), deployment }, "search".into());
+    host.counts.tools.add(host.seen.now, key, ToolCounts { calls: 9, failures: 9, ..ToolCounts::default() });
+    host.calls(900, 0);
+    assert_eq!(host.wait(1), "status tool_failing");
+    assert!(host.evaluator.alerts(true).all(|alert| alert.label("engine") == Some("web-2")));
+    assert!(
+        host.evaluator
+            .alerts(true)
+            .any(|one| one.summary().starts_with("github@web-2: search fails, 9 of 9"))
+    );
+}
+
+#[test]
+fn a_container_that_its_engine_does_not_answer_for_is_reported() {
+    let mut host = Host::new("{}");
+    host.container().deployment.details = None;
+    assert_eq!([host.wait(1), host.wait(2)], ["", "mcpp_blind"]);
+    assert!(host.last("summary").contains("does not answer for web"));
 }

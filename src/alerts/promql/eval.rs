@@ -12,6 +12,7 @@ use super::{EvalError, Query, SelectorUse};
 use crate::alerts::alert::Labels;
 use crate::alerts::label_set::LabelSet;
 use crate::alerts::series_store::{Millis, SeriesStore, StoredSeries, before};
+use crate::event::ServerId;
 
 /// Limit on the samples that one evaluation reads from ranges: the default of Prometheus.
 pub const MAX_SAMPLES: usize = 50_000_000;
@@ -25,7 +26,7 @@ pub fn evaluate(
     query: &Query,
     store: &SeriesStore,
     now: Millis,
-    describe: &dyn Fn(&str) -> Labels,
+    describe: &dyn Fn(&ServerId) -> Labels,
 ) -> Result<Vector, EvalError> {
     QueryEvaluator { selectors: &query.selectors, store, describe, now, budget: MAX_SAMPLES }
         .vector(&query.root)
@@ -34,7 +35,7 @@ pub fn evaluate(
 struct QueryEvaluator<'a> {
     selectors: &'a [SelectorUse],
     store: &'a SeriesStore,
-    describe: &'a dyn Fn(&str) -> Labels,
+    describe: &'a dyn Fn(&ServerId) -> Labels,
     now: Millis,
     budget: usize,
 }
@@ -84,7 +85,8 @@ impl<'a> QueryEvaluator<'a> {
         let (selector, describe, mut described) = (&self.selectors[index], self.describe, HashMap::new());
         let selected = self.store.series(&selector.metric).filter_map(move |series| {
             let (mut labels, deployment) = (series.labels.clone(), series.labels.get("deployment"));
-            labels.add_missing(described.entry(deployment).or_insert_with(|| describe(deployment).into()));
+            let deployment = ServerId::from_labels(deployment, |key| Some(series.labels.get(key)));
+            labels.add_missing(described.entry(deployment).or_insert_with_key(|id| describe(id).into()));
             let is_match =
                 selector.matchers.iter().all(|matcher| matcher.is_match(labels.get(&matcher.name)));
             is_match.then_some((labels, series))

@@ -206,8 +206,13 @@ impl Controls {
         if !self.filter.is_empty() || self.order != SortOrder::Worst {
             let matches = |entry: &&FleetEntry| {
                 let name = fleet.full_name(entry);
-                let mut words =
-                    vec![entry.state().label(), &entry.name, &name, &entry.service.name, &entry.service.team];
+                let mut words = vec![
+                    entry.state().label(),
+                    &entry.name,
+                    &name,
+                    &entry.service.id.name,
+                    &entry.service.team,
+                ];
                 words.extend(entry.findings.iter().flat_map(|one| [one.why.as_str(), one.cause.as_str()]));
                 words.extend(entry.alerts.iter().flat_map(|one| ["alert", one.text.as_str()]));
                 matches_filter(&words.join(" "), &self.filter)

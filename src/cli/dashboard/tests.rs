@@ -3,7 +3,9 @@ use ratatui::crossterm::event::{Event, KeyCode};
 use ratatui::layout::Rect;
 
 use super::*;
-use crate::activity::counts::{Emitter, LogCounts, MAX_TOOLS, Occurrences, Service, ToolCounts};
+use crate::activity::counts::{
+    Emitter, LogCounts, MAX_TOOLS, Occurrences, OpenCalls, Service, ToolCounts, add_cause,
+};
 use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
 use crate::event::{DAY, MINUTE, SECOND};
 use crate::fleet::snapshot::calls::{MAX_TOOL_ROWS, ToolReport};
@@ -49,7 +51,11 @@ impl TestEngine {
         let (time, mut all) = (NOW - minutes_ago * MINUTE + SECOND, LogCounts::default());
         let mut counts = ToolCounts { calls, failures, ..ToolCounts::default() };
         if failures > 0 {
-            counts.add_cause(String::new(), Occurrences { count: failures, latest: (time, reason.into()) });
+            add_cause(
+                &mut counts.causes,
+                String::new(),
+                Occurrences { count: failures, latest: (time, reason.into()) },
+            );
         }
         let emitter = Emitter { deployment: name.into(), service: Service::new(name, "github", "") };
         all.tools.add(time, (emitter, tool.into()), counts);
@@ -138,10 +144,10 @@ fn calls_and_failures_are_each_unknown_unless_the_log_shows_them() {
     ] {
         engine.deploy(name, ContainerState::Running, 10);
         engine.log(name, 1, counts);
-        engine.health.activity.touch(name, NOW).unwrap().log.coverage = Some(shows.into());
+        engine.health.activity.touch(&name.into(), NOW).unwrap().log.coverage = Some(shows.into());
     }
     engine.expect("sss", 80, r"ok +a .* 3 +– *\n.* both .* 2 +0 *\n.* failures .* – +1 ");
-    engine.expect("ssss", 80, r"ok +failures .*\n.* both .*\n ok +a ");
+    engine.expect("ssss", 80, r"up +failures .*\n.* both .*\n ok +a ");
     engine.expect("g", 160, r"(?s)Busiest servers.* a +3 +– .* both +2 +0 .* failures +– +1 ");
     engine.expect("ojt", 80, "push +3 +– ");
 }
@@ -150,8 +156,8 @@ fn calls_and_failures_are_each_unknown_unless_the_log_shows_them() {
 fn open_calls_and_old_errors_are_on_the_page_of_their_server() {
     let mut engine = running("a");
     engine.log("a", 40, [1, 1]);
-    let open = [("push".to_owned(), (2, NOW - 3 * MINUTE))];
-    engine.health.activity.touch("a", NOW).unwrap().log.in_flight = Some(open.into());
+    let open = [("push".to_owned(), OpenCalls::new(vec![NOW - 3 * MINUTE; 2]))];
+    engine.health.activity.touch(&"a".into(), NOW).unwrap().log.in_flight = Some(open.into());
     engine.expect("oj\n", 100, r"2 calls running, the oldest for 3 ?m.*\n.*\n push .* 403");
 }
 
@@ -244,7 +250,7 @@ fn invented_tool_names_are_counted_in_bounded_memory() {
     (0..names).for_each(|n| engine.log_tool("a", (&n.to_string(), ""), 1, [1, 0]));
     let calls = engine.fleet().entries[0].server.as_ref().unwrap().status.calls.calls();
     assert_eq!((calls, engine.report().rows.len()), (Some(names as u64), MAX_TOOL_ROWS + 1));
-    assert_eq!(engine.health.activity.deployments["a"].totals.len(), MAX_TOOLS + 1);
+    assert_eq!(engine.health.activity.deployments[&"a".into()].totals.len(), MAX_TOOLS + 1);
 }
 
 #[test]

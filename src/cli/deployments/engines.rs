@@ -35,22 +35,25 @@ impl EngineSetFlags {
 
     /// Returns each distinct engine of valid flags, not yet connected.
     pub(in crate::cli) fn to_engines(&self) -> Vec<ListedEngine> {
-        let engine = |name, host| ListedEngine {
-            name,
-            choice: EngineFlags { host, backend: self.backend }.to_choice().unwrap_or_default(),
-            client: None,
-            containers: Ok(Vec::new()),
-        };
         let mut hosts: Vec<&String> = Vec::new();
         for host in &self.host {
             if !hosts.iter().any(|known| Address::parse(known, None) == Address::parse(host, None)) {
                 hosts.push(host);
             }
         }
-        if hosts.len() < 2 {
-            return vec![engine(None, self.host.first().cloned())];
+        let choice = |host| EngineFlags { host, backend: self.backend }.to_choice().unwrap_or_default();
+        let mut choices: Vec<_> = hosts.into_iter().map(|host| choice(Some(host.clone()))).collect();
+        if choices.is_empty() {
+            choices.push(choice(None));
         }
-        hosts.iter().map(|host| engine(Some(unique_name(host, &hosts)), Some((*host).clone()))).collect()
+        let all = Vec::from_iter(&choices);
+        let engine = |choice: &EngineChoice| ListedEngine {
+            name: choice.name_among(&all),
+            choice: choice.clone(),
+            client: None,
+            containers: Ok(Vec::new()),
+        };
+        choices.iter().map(engine).collect()
     }
 
     /// Connects to every engine, lists its containers and prints the errors. Fails if no engine responds.
@@ -68,27 +71,6 @@ impl EngineSetFlags {
         }
         errors.for_each(crate::cli::print_notice);
         Ok(engines)
-    }
-}
-
-/// The shortest name of `host` that no other address has.
-fn unique_name(host: &str, all: &[&String]) -> String {
-    let is_unique = |name: &String| all.iter().filter(|other| short_names(other).contains(name)).count() == 1;
-    short_names(host).into_iter().find(is_unique).unwrap_or_else(|| host.to_owned())
-}
-
-/// Possible names of an address, shortest first.
-fn short_names(host: &str) -> Vec<String> {
-    match Address::parse(host, None) {
-        Ok(Address::Tcp { host, port } | Address::Tls { host, port, .. }) => {
-            let machine = host.split('.').next().filter(|first| first.starts_with(char::is_alphabetic));
-            vec![machine.unwrap_or(&host).to_owned(), host.clone(), format!("{host}:{port}")]
-        }
-        Ok(Address::Unix(path)) => {
-            let parts = [path.file_stem(), path.parent().and_then(|dir| dir.file_name())];
-            parts.into_iter().flatten().map(|part| part.to_string_lossy().into_owned()).collect()
-        }
-        Err(_) => Vec::new(),
     }
 }
 

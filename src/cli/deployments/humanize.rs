@@ -1,6 +1,6 @@
 //! Human-readable formatting of health levels and ports.
 
-use crate::health::{HealthLevel, Thresholds};
+use crate::health::{DeploymentHealth, HealthLevel, Thresholds};
 use crate::output::human::{bytes, percent};
 use crate::platform::Deployment;
 use crate::platform::deployment::Port;
@@ -14,6 +14,14 @@ pub(in crate::cli) fn level(level: HealthLevel) -> &'static str {
         HealthLevel::Critical => "❌ Critical",
         HealthLevel::Unknown => "❔ Unknown",
     }
+}
+
+/// The icon and name of a deployment without findings, of which mcpp knows only that its container runs.
+pub(in crate::cli) const RUNNING: &str = "⚪ Running";
+
+/// Returns the icon and name of a deployment's health.
+pub(in crate::cli) fn health(one: &DeploymentHealth) -> &'static str {
+    if one.only_runs() { RUNNING } else { level(one.health.level()) }
 }
 
 /// Returns a traffic-light icon for a deployment's resource usage.

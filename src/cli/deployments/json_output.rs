@@ -88,6 +88,7 @@ pub(in crate::cli) fn nested(
             template: object! { name: Quoted(template(one)) },
             status: object! {
                 health: observed.health.level().as_str(),
+                unverified: observed.only_runs().then_some(true),
                 state: Quoted(one.state_name()),
                 uptime_seconds: uptime_seconds(observed),
                 reasons: non_empty(observed.health.reasons().into_iter().map(Quoted)),

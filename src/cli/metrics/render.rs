@@ -73,7 +73,7 @@ impl MetricsView<'_> {
             let cells = [
                 Some(one.name.clone()),
                 one.template.clone(),
-                Some(humanize::level(status.health.level()).to_owned()),
+                Some(humanize::health(status).to_owned()),
                 status.uptime().map(human::time_span),
                 usage.and_then(|usage| usage.cpu_percent).map(human::percent),
                 usage.and_then(|usage| usage.memory).map(human::bytes),

@@ -201,6 +201,7 @@ fn container_origin(block: &InputBlock) -> Origin {
         template: block.labels.get("template").map(String::as_str).or(template_of(name)).map(str::to_owned),
         container: Some(name.to_owned()),
         image: block.image.clone(),
+        host: None,
         is_one_call: crate::platform::deployment::is_one_call(name, &labels, None),
         labels,
     }

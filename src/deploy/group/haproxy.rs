@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::deploy::spec::{
     ContainerSpec, ImageSpec, NetworkAttachment, PortSpec, Readiness, object, platform_labels,
 };
+use crate::event::ErrorClass;
 use crate::platform::group::{
     Algorithm, BALANCER, BALANCER_DIR, GROUP, GroupState, GroupStatus, Member, balancer_host, balancer_name,
     replica_host,
@@ -21,7 +22,7 @@ pub const PORT: u16 = 8080;
 pub const CONFIG: &str = "haproxy.cfg";
 
 /// Counts the changes to `haproxy.cfg` and `outcome.lua` that running balancers should load.
-const GENERATION: u32 = 1;
+const GENERATION: u32 = 2;
 
 /// The use of a balancer's files.
 #[derive(Clone, Copy)]
@@ -57,6 +58,13 @@ pub fn has_settings(status: &GroupStatus) -> bool {
     let (generation, values) = status.description.split_once('/').unwrap_or_default();
     generation.parse().is_ok_and(|loaded: u32| loaded >= GENERATION)
         && values == describe_settings(&status.state)
+}
+
+/// The Lua filter, with the phrases that classify a failure.
+fn outcome_filter() -> String {
+    let entry = |(phrase, class): (&str, ErrorClass)| format!("{{ {phrase:?}, {:?} }}", class.as_str());
+    let phrases: Vec<String> = ErrorClass::blame_phrases().map(entry).collect();
+    include_str!("outcome.lua").replace("{phrases}", &phrases.join(", "))
 }
 
 /// The balancer's files by name, [`CONFIG`] last.
@@ -95,7 +103,7 @@ pub fn files(group: &str, state: &GroupState, purpose: Purpose<'_>) -> [(&'stati
             describe_settings(state)
         );
     }
-    [("outcome.lua", include_str!("outcome.lua").to_owned()), ("names.map", names), (CONFIG, config)]
+    [("outcome.lua", outcome_filter()), ("names.map", names), (CONFIG, config)]
 }
 
 /// The runtime commands that make the servers match `state`. Weights rise before others fall, so some replica always has one.

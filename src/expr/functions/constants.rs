@@ -1,7 +1,5 @@
 //! Compiles the arguments that must be literals, so that mistakes in them are found before the run.
 
-use core::net::IpAddr;
-
 use chrono::format::{Item, StrftimeItems};
 use ipnet::IpNet;
 use regex::bytes::Regex;
@@ -75,8 +73,8 @@ impl CompiledArguments {
                 self.zone = Some(DefaultZone::parse(text).ok_or_else(|| invalid("a time zone", help))?);
             }
             ConstantKind::Networks => {
-                let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-                self.networks.push(network.map_err(|_| invalid("a network", "10.0.0.0/8 or fd00::/8"))?);
+                let network = units::parse_network(text);
+                self.networks.push(network.ok_or_else(|| invalid("a network", "10.0.0.0/8 or fd00::/8"))?);
             }
         }
         Ok(())

@@ -21,6 +21,7 @@ use crate::health::scaling::{Autoscaler, Load};
 use crate::platform::Client;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::group::managed_groups;
+use crate::platform::liveness::ProbeFault;
 use crate::platform::status_collector::DeploymentStatus;
 
 /// The pause after chores that remain undone. It doubles up to [`MAX_BACKOFF`].
@@ -209,7 +210,10 @@ impl Keeper {
     }
 }
 
-/// How long a container has not answered probes.
+/// How long a container has failed its probes. A replacement would not help one that has never passed them.
 fn silent_for(status: &DeploymentStatus) -> Option<Duration> {
+    if status.probe_fault == Some(ProbeFault::Doubtful) {
+        return None;
+    }
     Some(Duration::from_nanos((status.at - status.unresponsive_since?).max(0).unsigned_abs()))
 }

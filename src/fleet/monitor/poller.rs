@@ -32,6 +32,8 @@ pub(super) struct Poller {
     /// The latest results of the groups' triggers in PromQL.
     pub scale_queries: RefCell<BTreeMap<String, bool>>,
     engine: EngineChoice,
+    /// See [`EnginePoll::host`].
+    host: String,
     watch: EngineWatch,
     restarts: RefCell<Vec<Restart>>,
     wake: Notify,
@@ -41,6 +43,7 @@ impl Poller {
     /// Starts watching the containers that the rules cover, among the `selections` of the engine's sources.
     pub fn start(
         (engine, selections): (EngineChoice, Vec<ResolvedSelection>),
+        host: String,
         config: &AlertsConfig,
     ) -> Poller {
         let named = Selection { targets: config.deployments.clone(), ..Selection::default() };
@@ -57,7 +60,8 @@ impl Poller {
             WatchSettings { limits, probes, ..WatchSettings::new(refresh, selects) },
         );
         let (restarts, wake, scale_queries) = Default::default();
-        Poller { latest: RefCell::new(watch.to_poll()), scale_queries, engine, watch, restarts, wake }
+        let latest = RefCell::new(EnginePoll { host: host.clone(), ..watch.to_poll() });
+        Poller { latest, scale_queries, engine, host, watch, restarts, wake }
     }
 
     /// Queues a restart.
@@ -74,7 +78,7 @@ impl Poller {
             tokio::select! {
                 began = self.watch.wait_for_poll(after) => {
                     after = began;
-                    let poll = self.watch.to_poll();
+                    let poll = EnginePoll { host: self.host.clone(), ..self.watch.to_poll() };
                     self.latest.replace(poll.clone());
                     let Some(client) = self.watch.state().client.clone().filter(|_| poll.has_succeeded()) else { continue };
                     let (groups, queries) = (watched_groups(&poll), self.scale_queries.borrow().clone());
@@ -103,7 +107,7 @@ impl Poller {
     async fn restart(&self, Restart { status, summary, .. }: &Restart, report: &MonitorReporter) {
         let client = self.watch.state().client.clone();
         let Some(client) = client.filter(|_| self.watch.state().error.is_none()) else { return };
-        let (event, text) = match self.watch.restart_if_unchanged(&client, &status.deployment).await {
+        let (event, text) = match self.watch.restart_if_unchanged(&client, status).await {
             Ok(true) => ("restarted", summary.clone()),
             Ok(false) => ("restart_skipped", summary.clone()),
             Err(error) => ("restart_failed", format!("{summary}: {error}")),

@@ -104,7 +104,7 @@ impl RecordedContainers {
             let counts = ToolCounts { calls, rejected: errors, ..ToolCounts::default() };
             self.health.activity.add(
                 now,
-                &Emitter { deployment: name.clone(), ..Emitter::default() },
+                &Emitter { deployment: name.as_str().into(), ..Emitter::default() },
                 "",
                 &counts,
                 false,

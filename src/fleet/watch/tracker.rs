@@ -288,7 +288,9 @@ impl ContainerTracker {
     fn has_changed(&self, listed: &Deployment) -> bool {
         let state = self.shared.state.borrow();
         let known = state.containers.get(&listed.id).filter(|_| self.inspected.contains(&listed.id));
-        known.is_none_or(|known| known.deployment.state != listed.state)
+        known.is_none_or(|known| {
+            known.deployment.state != listed.state || known.deployment.dead_proxy != listed.dead_proxy
+        })
     }
 
     /// Reads the stream until it has the exits since the previous poll, because it can lag behind the list.

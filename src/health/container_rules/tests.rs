@@ -3,6 +3,9 @@ use crate::event::{DAY, MINUTE, Nanos, SECOND};
 use crate::health::testing::{NOW, event, running};
 use crate::health::{EnginePoll, Facts, HealthSettings, HealthState};
 use crate::platform::deployment::{ContainerState, Details, HealthCheck};
+use crate::platform::liveness::ProbeFault;
+use crate::platform::mcp::McpError;
+use crate::platform::probe::{FailedAddress, Probe, ProbeError};
 use crate::platform::resource_usage::UsageSample;
 use crate::platform::status_collector::DeploymentStatus;
 
@@ -190,5 +193,33 @@ fn failing_calls_cause_a_warning_only_where_they_occur() {
         counts.tools.add(NOW, key("list"), ToolCounts { calls: others, ..Default::default() });
         let found = judge(EnginePoll { statuses: vec![container("")], ..EnginePoll::default() }, counts);
         assert!(found.starts_with(expected), "{found}");
+    }
+}
+
+#[test]
+fn a_start_with_the_engine_is_no_restart() {
+    let mut status = container("60 start");
+    (details(&mut status).finished, details(&mut status).restarts) = (Some(NOW - 2 * MINUTE), Some(2));
+    assert_eq!(judged(status), "healthy ok");
+}
+
+#[test]
+fn a_failed_probe_is_an_outage_unless_clients_succeed() {
+    let error = McpError::Status { status: 500.try_into().unwrap(), said: String::new() };
+    let failed = Err(ProbeError::AllFailed(vec![FailedAddress { url: "/mcp".into(), error }]));
+    let (empty, returned) =
+        (Ok(Probe::default()), "fails its probe: /mcp returned 500 Internal Server Error");
+    for (probe, fault, calls, expected) in [
+        (&failed, ProbeFault::Doubtful, 0, format!("critical DOWN {returned}")),
+        (&failed, ProbeFault::Broken, 1, format!("warning WARN {returned}")),
+        (&empty, ProbeFault::Broken, 0, "critical DOWN lists no tools".into()),
+        (&empty, ProbeFault::Doubtful, 0, "warning WARN lists no tools".into()),
+    ] {
+        let (probe, probe_fault) = (Some(probe.clone()), Some(fault));
+        let status = DeploymentStatus { probe, probe_fault, unresponsive_since: Some(NOW), ..container("") };
+        let (mut counts, service) = (LogCounts::default(), Service::new("", "github", ""));
+        let key = (Emitter { deployment: "web".into(), service }, "push".into());
+        counts.tools.add(NOW, key, ToolCounts { calls, ..Default::default() });
+        assert_eq!(judge(EnginePoll { statuses: vec![status], ..EnginePoll::default() }, counts), expected);
     }
 }

@@ -24,6 +24,9 @@ const USUAL_PORT: u16 = 8000;
 /// Networks in which containers cannot reach each other by name.
 const UNNAMED_NETWORKS: [&str; 4] = ["bridge", "host", "none", "podman"];
 
+/// Follows each new address for clients, which refuse a server whose OAuth metadata names another one.
+const OAUTH: &str = ", and if the server uses OAuth, make that its resource URL";
+
 /// Stands for a command that mcpp cannot know.
 const UNKNOWN_COMMAND: [&str; 2] = ["COMMAND", "ARGS…"];
 
@@ -133,7 +136,7 @@ pub(super) fn for_file(name: &str, evidence: &Evidence, installation: &Installat
     let upstream = format!("http://127.0.0.1:{port}");
     let words = [program, "proxy", "--as", &name, "--log", log, "--listen", &listen, "--upstream", &upstream];
     let description = format!(
-        "run this beside the server and point its clients to {listen}; {}",
+        "run this beside the server and point its clients to {listen}{OAUTH}; {}",
         how_to_read(installation)
     );
     complete_fix("relay_shell", PasteTarget::Shell, &description, &shell_line(words))
@@ -180,7 +183,9 @@ impl ContainerChange<'_> {
             None => "wrap --".to_owned(),
             Some(ProxyPorts { server, listen, .. }) => {
                 let address = self.listen_address();
-                format!("proxy --listen {address}:{listen} --upstream http://127.0.0.1:{server} --")
+                // On the loopback address, servers built with a Go SDK refuse every host name but `localhost`.
+                let host = if self.is_loopback { "127.0.0.1" } else { address };
+                format!("proxy --listen {address}:{listen} --upstream http://{host}:{server} --")
             }
         };
         line.split(' ').map(str::to_owned).collect()
@@ -234,15 +239,24 @@ impl ContainerChange<'_> {
                 remarks += &format!("; replace {server} if the server listens on another port");
             }
             if self.listen_address() != "0.0.0.0" {
-                remarks += &format!("; point clients to {}:{listen}", self.listen_address());
+                remarks += &format!("; point clients to {}:{listen}{OAUTH}", self.listen_address());
             } else if self.moved_mappings().is_empty() {
-                remarks += &format!("; point clients to port {listen} instead of {server}");
+                remarks += &format!("; point clients to port {listen} instead of {server}{OAUTH}");
             } else if self.named_network().is_some() {
-                remarks +=
-                    &format!("; point clients in other containers to port {listen} instead of {server}");
+                remarks += &format!(
+                    "; point clients in other containers to port {listen} instead of {server}{OAUTH}"
+                );
             }
         }
-        remarks + &self.installation.preparation()
+        remarks + &self.installation.preparation() + &self.final_check()
+    }
+
+    /// The step that tests a proxy, with a leading separator.
+    fn final_check(&self) -> String {
+        let name = shell_line([self.deployment.name.as_str()]);
+        self.proxy
+            .map(|_| format!("; then `mcpp doctor {name}` checks that a client gets through"))
+            .unwrap_or_default()
     }
 
     fn named_network(&self) -> Option<&str> {
@@ -328,8 +342,9 @@ impl ContainerChange<'_> {
         let image = ["--label", "mcpp.collect=true", "--entrypoint", MOUNT, self.image()];
         let proxy = ["proxy", "--as", server, "--listen", &listen, "--upstream", &upstream];
         let description = format!(
-            "leave the server as it is, start a proxy container, and point clients to {name}:{port}{}",
-            self.installation.preparation()
+            "leave the server as it is, start a proxy container, and point clients to {name}:{port}{OAUTH}{}{}",
+            self.installation.preparation(),
+            self.final_check(),
         );
         let snippet = shell_line(docker.into_iter().chain(image).chain(proxy));
         Some(complete_fix("relay_sidecar", PasteTarget::Shell, &description, &snippet))

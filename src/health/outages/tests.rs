@@ -1,5 +1,5 @@
 use crate::activity::causes::cause_key;
-use crate::activity::counts::{Emitter, LogCounts, Occurrences, Service, ToolCounts};
+use crate::activity::counts::{Emitter, LogCounts, Occurrences, Service, ToolCounts, add_cause};
 use crate::activity::periods::window_end;
 use crate::activity::tool_events::ToolEvent;
 use crate::event::{Cell, DAY, ErrorClass, HOUR, MINUTE, Nanos, SECOND};
@@ -20,7 +20,11 @@ fn calls(
         let event = ToolEvent { index: 0, name: Cell::Missing, is_call: true, error, duration: None };
         let mut counts = ToolCounts::of_event(&event, time);
         if let Some(text) = text {
-            counts.add_cause(cause_key(text), Occurrences { count: 1, latest: (time, text.into()) });
+            add_cause(
+                &mut counts.causes,
+                cause_key(text),
+                Occurrences { count: 1, latest: (time, text.into()) },
+            );
         }
         (time, counts)
     })

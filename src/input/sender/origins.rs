@@ -49,6 +49,9 @@ fn aliases(origin: &Origin) -> impl Iterator<Item = &str> {
 impl OriginEntries {
     fn insert(&mut self, key: String, name: &str, origin: Arc<SharedOrigin>) {
         let same = self.remove(&key).filter(|old| old.origin.origin.container == origin.origin.container);
+        if same.as_ref().is_some_and(|old| old.origin.has_call_lines.load(Ordering::Relaxed)) {
+            origin.has_call_lines.store(true, Ordering::Relaxed);
+        }
         let spans_since = same.and_then(|old| old.spans_since);
         for alias in aliases(&origin.origin) {
             self.keys_by_alias.entry(alias.to_owned()).or_default().push(key.clone());
@@ -103,11 +106,8 @@ impl PartitionOrigins {
         let entries = self.lock();
         let entry = entries.by_key.get(&partition.key)?;
         let mut origin = entry.origin.clone();
-        if let Some(since) = entry.spans_since {
-            let mut observed = origin.observed.clone();
-            observed.periods.push(since..Nanos::MAX);
-            observed.has_observer = true;
-            origin = SharedOrigin::with_observed(origin.origin.clone(), observed);
+        if entry.spans_since.is_some() {
+            Arc::make_mut(&mut origin).observed.spans_since = entry.spans_since;
         }
         Some(PartitionId {
             key: partition.key.clone(),
@@ -119,8 +119,9 @@ impl PartitionOrigins {
     }
 
     /// Returns the origin of the container that an OpenTelemetry resource describes: by its id, else by `host.name`,
-    /// else by an equal name. With `calls_since`, the container's log counts no tool calls from that time on.
-    pub fn join_resource(&self, resource: &Origin, calls_since: Option<Nanos>) -> Option<Origin> {
+    /// else by an equal name. With `calls_since`, the container's log counts no tool calls from that time on, unless
+    /// a relay writes it.
+    pub fn join_resource(&self, resource: &Origin, calls_since: Option<Nanos>) -> Option<Arc<SharedOrigin>> {
         let OriginEntries { by_key, keys_by_alias, .. } = &mut *self.lock();
         let host = resource.labels.iter().find(|(key, _)| key == "host.name").map(|(_, host)| host.as_str());
         // The resource's container is a name if it has no id.
@@ -135,7 +136,7 @@ impl PartitionOrigins {
                 self.version.fetch_add(1, Ordering::Release);
             }
         }
-        Some(by_key.get(keys.last()?)?.origin.origin.clone())
+        Some(by_key.get(keys.last()?)?.origin.clone())
     }
 }
 
@@ -179,7 +180,8 @@ mod tests {
             (resource("shop", Some(&foreign), ""), None),
             (resource("other", None, ""), None),
         ] {
-            let joined = origins.join_resource(&resource, None).and_then(|origin| origin.container);
+            let joined =
+                origins.join_resource(&resource, None).and_then(|joined| joined.origin.container.clone());
             assert_eq!(joined, expected.map(|id| id.repeat(64)), "{resource:?}");
         }
     }

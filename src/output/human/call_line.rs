@@ -34,6 +34,13 @@ pub struct CallLine {
     pub reason: String,
 }
 
+/// The HTTP status in a proxy's line.
+pub fn http_status(event: &Event<'_>) -> Option<u16> {
+    let mut text = Vec::new();
+    write_value(event.batch.own_value(event.row(), b"http.response.status_code"), &mut text);
+    str::from_utf8(&text).ok()?.parse().ok()
+}
+
 impl CallLine {
     /// Collects the facts of one record.
     pub fn from_event(event: &Event<'_>) -> CallLine {
@@ -52,7 +59,10 @@ impl CallLine {
         let mut reason =
             tool.filter(|_| failed).map(|tool| failure_reason::find(event, &tool)).unwrap_or_default();
         if failed && reason.is_empty() && class != "tool" {
-            reason = class;
+            reason = match http_status(event).filter(|status| *status >= 300) {
+                Some(status) => format!("{class} (HTTP {status})"),
+                None => class,
+            };
         }
         // An unnamed duration alone is the transport's, and does not imply success.
         let answered = ended && !counts_call || duration.is_some() && (counts_call || !name.is_empty());

@@ -72,7 +72,7 @@ fn service_of_the_same_project_precedes_a_container_name() {
     ];
     let links = linked(&select("b-shop-2"), &all);
     assert_eq!(counts_as(&links), Some(("b-shop-1", "b1")));
-    assert_eq!(["s", "a", "b1", "b2"].map(|id| links.observed(id).has_observer), [false, false, true, true]);
+    assert_eq!(["s", "a", "b1", "b2"].map(|id| links.observed(id).has_proxy), [false, false, true, true]);
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn proxy_observes_from_its_creation_to_its_latest_exit() {
         links.on_inspected(&created);
         links.relink();
         assert_eq!(periods(&links, "s"), [(10, until)], "{action}");
-        assert_eq!(links.observed("s").has_observer, action != "destroy");
+        assert_eq!(links.observed("s").has_proxy, action != "destroy");
     }
 }
 

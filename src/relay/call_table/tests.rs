@@ -110,7 +110,7 @@ fn equal_ids_of_different_sessions_and_exchanges_stay_apart() {
         .call(1, "c")
         .on(4, Some(7))
         .call(1, "d");
-    t.on(5, None).cancel(1).expect(&[]);
+    t.on(5, Some(9)).cancel(1).expect(&[]);
     t.on(4, Some(7)).answer(1, json!({})).on(6, Some(8)).cancel(1).on(3, None).answer(1, json!({}));
     t.table.on_session_end(Scope::Session(7), t.now);
     t.expect(&["d ok 0", "b cancelled 0", "c ok 0", "a lost 0"]).expect_empty();
@@ -181,9 +181,7 @@ fn task_without_a_session_is_found_from_another_exchange() {
 fn unanswered_call_is_settled_by_the_end_of_its_exchange() {
     use ExchangeEnd::*;
     for (version, session, status, end, expected) in [
-        ("2025-11-25", None, Some(401), Complete, &[][..]),
-        ("2025-11-25", Some(1), Some(307), Complete, &[]),
-        ("2025-11-25", None, Some(429), Complete, &["a protocol 0"]),
+        ("2025-11-25", None, Some(429), Complete, &["a protocol 0"][..]),
         ("2025-11-25", None, Some(500), Broken, &["a protocol 0"]),
         ("2025-11-25", None, Some(200), Complete, &["a protocol 0"]),
         ("2025-11-25", None, Some(200), Opaque, &["a ok 0"]),
@@ -227,4 +225,62 @@ fn open_calls_and_remembered_clients_are_bounded() {
     assert_eq!(t.table.peers.values().map(|(exchange, _)| *exchange).min(), Some(12_291));
     t.wait(MAX_AGE.as_secs()).expect_empty();
     assert_eq!(t.table.reporter.len(), MAX_OPEN_CALLS);
+}
+
+#[test]
+fn cancellation_without_a_session_ends_the_oldest_call_of_its_address() {
+    let mut t = Traffic::new();
+    for (exchange, address, tool) in [(1, 1, "other"), (2, 2, "old"), (3, 2, "new")] {
+        t.on(exchange, None).channel.address = Some([10, 0, 0, address].into());
+        t.call(1, tool);
+    }
+    t.on(4, None).channel.address = Some([10, 0, 0, 2].into());
+    t.wait(5).cancel(2).cancel(1).on(2, None).answer(1, json!({})).expect(&["old cancelled 5"]);
+}
+
+#[test]
+fn refused_call_is_a_failure_unless_it_is_repeated_or_a_strangers() {
+    let mut t = Traffic::new();
+    let refuse = |t: &mut Traffic, exchange, session, id: u64, tool, status| {
+        t.on(exchange, session).call(id, tool).end(Some(status), ExchangeEnd::Complete, None);
+    };
+    t.on(1, Some(7)).call(1, "known").answer(1, json!({})).expect(&["known ok 0"]);
+
+    refuse(&mut t, 2, Some(7), 2, "known", 307);
+    refuse(&mut t, 3, Some(7), 2, "known", 401);
+    t.on(4, Some(7)).call(2, "known").answer(2, json!({})).wait(10).expect(&["known ok 0"]);
+
+    refuse(&mut t, 5, Some(7), 3, "known", 404);
+    t.on(6, None).client(json!({ "id": 0, "method": "initialize" }));
+    t.table.on_session_start(Scope::Exchange(6), Scope::Session(8));
+    t.on(7, Some(8)).call(1, "known").answer(1, json!({})).wait(10).expect(&["known ok 0"]);
+
+    // The call of an older session is another client's.
+    refuse(&mut t, 8, Some(7), 4, "known", 400);
+    t.on(9, Some(8)).call(2, "known").answer(2, json!({})).wait(9).expect(&["known ok 0"]);
+    t.wait(1).expect(&["known protocol 0"]);
+
+    refuse(&mut t, 10, None, 1, "invented", 401);
+    refuse(&mut t, 11, Some(9), 1, "invented", 403);
+    refuse(&mut t, 12, Some(7), 5, "since_restart", 400);
+    assert!(!t.table.has_waiting_client());
+    t.table.abandon_all(t.now);
+    t.expect(&[" protocol 0"]).expect_empty();
+}
+
+#[test]
+fn codes_that_ask_for_a_repetition_count_only_without_one() {
+    let error = |id: u64, code: i64| json!({ "id": id, "error": { "code": code, "message": "again" } });
+    let mut t = Traffic::new();
+    t.call(1, "a").server(error(1, -32042)).wait(60).expect(&[]);
+    t.call(2, "a").server(error(2, -32022)).call(3, "a").answer(3, json!({})).wait(60).expect(&["a ok 0"]);
+    t.call(4, "b").server(error(4, -32020)).wait(10).expect(&["b protocol 0"]);
+    t.channel.version = Some("2026-07-28".into());
+    t.call(5, "a").server(error(5, -32042)).expect(&["a protocol 0"]).expect_empty();
+}
+
+#[test]
+fn call_that_stays_open_is_reported_again() {
+    let mut t = Traffic::new();
+    t.call(1, "a").wait(10).wait(599).expect(&["a running 10"]).wait(1).expect(&["a running 610"]);
 }

@@ -3,7 +3,7 @@
 //! The exchange ends when both of its bodies are dropped, so a client that leaves at any point is noticed.
 
 use std::collections::hash_map::Entry;
-use std::net::SocketAddr;
+use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -13,6 +13,7 @@ use hyper::http::{request, response};
 use hyper::{HeaderMap, Method, StatusCode};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::lockout::RequestKind;
 use super::{Proxy, headers};
 use crate::lexer::sse::{EventParser, EventPart};
 use crate::relay::call_table::{Channel, ExchangeEnd, Scope, label, trace_id};
@@ -35,6 +36,7 @@ pub(super) struct Exchange {
 struct ExchangeState {
     channel: Channel,
     requests: Scanner,
+    kind: RequestKind,
     responses: Scanner,
     /// The parser of the response, if it is an event stream.
     events: Option<EventParser>,
@@ -48,7 +50,7 @@ struct ExchangeState {
 
 impl Exchange {
     /// Begins the exchange of a request.
-    pub fn begin(proxy: &Arc<Proxy>, peer: SocketAddr, head: &request::Parts) -> Arc<Exchange> {
+    pub fn begin(proxy: &Arc<Proxy>, client: IpAddr, head: &request::Parts) -> Arc<Exchange> {
         let exchange = proxy.last_exchange.fetch_add(1, Ordering::Relaxed) + 1;
         let header = |name| head.headers.get(name).map(HeaderValue::as_bytes);
         let endpoint = || {
@@ -62,7 +64,7 @@ impl Exchange {
             scope: session.map_or(Scope::Exchange(exchange), Scope::Session),
             exchange,
             is_endpoint: endpoint.is_some(),
-            address: Some(peer.ip().to_canonical()),
+            address: Some(client),
             version: header(PROTOCOL_VERSION).and_then(label),
             trace_id: header(TRACEPARENT).and_then(trace_id),
             status: None,
@@ -73,6 +75,7 @@ impl Exchange {
         let state = ExchangeState {
             channel,
             requests: Scanner::new(proxy.watcher.options.arguments),
+            kind: RequestKind::Other,
             responses: Scanner::new(proxy.watcher.options.results),
             events: None,
             is_compressed: false,
@@ -88,10 +91,16 @@ impl Exchange {
         if self.method != Method::POST {
             return;
         }
-        let ExchangeState { requests, channel, .. } = &mut *lock(&self.state);
+        let ExchangeState { requests, kind, channel, .. } = &mut *lock(&self.state);
         requests.push(piece, |message| {
+            *kind = RequestKind::of(&message).max(*kind);
             self.proxy.watcher.table().on_client_message(channel, &message, Instant::now())
         });
+    }
+
+    /// The kind of the request, as far as its body has been scanned.
+    pub fn request_kind(&self) -> RequestKind {
+        lock(&self.state).kind
     }
 
     /// Applies the response's status and headers. Returns whether its body may be a stream of the old SSE transport.

@@ -3,12 +3,13 @@
 //! * `Host` and `Origin` are kept, because servers check them and build redirects and OAuth metadata from them.
 //! * If `Host` is replaced, the server cannot detect DNS rebinding, so the proxy checks both headers itself.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::http::uri::{Authority, PathAndQuery};
 use hyper::{HeaderMap, StatusCode, Version};
+use ipnet::IpNet;
 
 use super::ProxyOptions;
 
@@ -73,6 +74,25 @@ impl HostRewrite {
         }
         Ok(())
     }
+}
+
+/// The host that the client has asked for.
+pub(super) fn requested_host(head: &Parts) -> Option<HeaderValue> {
+    head.uri.authority().map(header_value).or_else(|| head.headers.get(header::HOST).cloned())
+}
+
+/// The client's address. Each trusted proxy appends its own peer to `X-Forwarded-For`; earlier entries may be forged.
+pub(super) fn client_address(peer: IpAddr, headers: &HeaderMap, trusted: &[IpNet]) -> IpAddr {
+    let mut address = peer.to_canonical();
+    let lists = headers.get_all("x-forwarded-for").iter().rev();
+    let mut entries = lists.flat_map(|list| list.as_bytes().rsplit(|byte| *byte == b','));
+    while trusted.iter().any(|network| network.contains(&address))
+        && let Some(Ok(entry)) = entries.next().map(|entry| str::from_utf8(entry.trim_ascii()))
+        && let Some(next) = parse_address(entry).or_else(|| Some(entry.parse::<SocketAddr>().ok()?.ip()))
+    {
+        address = next.to_canonical();
+    }
+    address
 }
 
 /// Turns a client's request into the one for the upstream.
@@ -156,11 +176,11 @@ pub(super) fn split_origin(url: &[u8]) -> Option<(Authority, usize)> {
     Some((Authority::try_from(&rest[..end]).ok()?, url.len() - rest.len() + end))
 }
 
-fn parse_address(host: &str) -> Option<IpAddr> {
+pub(super) fn parse_address(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
 }
 
-fn is_loopback(host: &str) -> bool {
+pub(super) fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || parse_address(host).is_some_and(|address| address.is_loopback())
 }
 
@@ -178,6 +198,7 @@ mod tests {
             listen: ([127, 0, 0, 1], 9000).into(),
             upstream: "http://shop:8000/mcp".parse().unwrap(),
             host: host.map(|host| HostRewrite { host: Authority::from_static(host), allowed }),
+            trusted_proxies: Vec::new(),
             command: Vec::new(),
         }
     }
@@ -227,6 +248,23 @@ mod tests {
                 prepare(&headers[..1 + usize::from(!origin.is_empty())], &options(Some("localhost:8000")));
             let found = found.map(|head| assert_eq!(head.headers["host"], "localhost:8000"));
             assert_eq!(found.map_or_else(|status| status.as_u16(), |()| 200), status, "{host} {origin}");
+        }
+    }
+
+    #[test]
+    fn only_trusted_proxies_name_the_client() {
+        let trusted = ["10.0.0.0/8".parse().unwrap()];
+        for (peer, forwarded, client) in [
+            ("10.0.0.1", "203.0.113.7", "203.0.113.7"),
+            ("::ffff:10.0.0.1", "198.51.100.1, 203.0.113.7:4711, 10.0.0.2", "203.0.113.7"),
+            ("10.0.0.1", "198.51.100.1|[2001:db8::1]:80", "2001:db8::1"),
+            ("10.0.0.1", "198.51.100.1, unknown", "10.0.0.1"),
+            ("192.0.2.1", "203.0.113.7", "192.0.2.1"),
+        ] {
+            let lines =
+                forwarded.split('|').map(|line| ("x-forwarded-for".parse().unwrap(), line.parse().unwrap()));
+            let found = client_address(peer.parse().unwrap(), &HeaderMap::from_iter(lines), &trusted);
+            assert_eq!(found.to_string(), client, "{peer} {forwarded}");
         }
     }
 

@@ -1,17 +1,26 @@
-//! The server behind the proxy: its address and the connection pool.
+//! The server behind the proxy: its address, the route to it and the connection pool.
+//!
+//! * An unspecified address, such as 0.0.0.0, stands for the address at which the client reaches this machine. A server
+//!   therefore sees a remote client as remote: some refuse its `Host` on the loopback address, and some trust it there.
+//! * `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` apply, except to this machine and to a container's name. Docker sets them
+//!   in every container, and no outside proxy can reach those.
 
 use std::fmt;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::str::FromStr;
 use std::time::Duration;
 
-use hyper::Uri;
+use hyper::header::PROXY_AUTHORIZATION;
 use hyper::http::uri::{Authority, PathAndQuery, Scheme};
+use hyper::{Request, Uri};
 use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::{Client, ResponseFuture};
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 
 use super::bodies::RequestBody;
 use super::connector::Connector;
+use super::headers::{is_loopback, parse_address};
 use crate::net::tls::ServerVerifier;
 use crate::relay::RelayError;
 
@@ -20,7 +29,49 @@ use crate::relay::RelayError;
 const POOL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pool of connections to the upstream.
-pub(super) type UpstreamClient = Client<HttpsConnector<Connector>, RequestBody>;
+#[derive(Debug)]
+pub(super) struct UpstreamClient {
+    pool: Client<HttpsConnector<Connector>, RequestBody>,
+    upstream: Upstream,
+    forward_proxy: Option<Intercept>,
+}
+
+impl UpstreamClient {
+    /// Sends a request of `peer`.
+    pub fn send(&self, mut request: Request<RequestBody>, peer: SocketAddr) -> ResponseFuture {
+        if self.upstream.is_this_machine()
+            && let Some(own) = own_address_for(peer)
+            && let Ok(authority) = SocketAddr::new(own, self.upstream.port()).to_string().parse()
+            && let Some(target) = request.uri().path_and_query().cloned()
+        {
+            *request.uri_mut() = Upstream { authority, ..self.upstream.clone() }.uri(target);
+        }
+        // Over HTTPS the credentials go with the tunnel's request.
+        if self.upstream.scheme == Scheme::HTTP
+            && let Some(credentials) = self.forward_proxy.as_ref().and_then(Intercept::basic_auth)
+        {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, credentials.clone());
+        }
+        self.pool.request(request)
+    }
+
+    /// Names the forward proxy, with a leading space; empty for a direct connection.
+    pub fn describe_route(&self) -> String {
+        let proxy = self.forward_proxy.as_ref().and_then(|proxy| proxy.uri().authority());
+        proxy.map(|proxy| format!(" through the proxy {proxy}")).unwrap_or_default()
+    }
+}
+
+/// The address of this machine that faces `peer`, unless that is a loopback address. No packet is sent.
+fn own_address_for(peer: SocketAddr) -> Option<IpAddr> {
+    let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+    if peer.ip().is_loopback() {
+        return None;
+    }
+    let socket = UdpSocket::bind(if peer.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+    socket.connect(peer).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
 
 /// The scheme, host and port of the server.
 #[derive(Clone, Debug)]
@@ -66,6 +117,26 @@ impl Upstream {
         self.authority.port_u16().unwrap_or(if self.scheme == Scheme::HTTPS { 443 } else { 80 })
     }
 
+    /// Whether it is a plain HTTP server on any address of this machine.
+    fn is_this_machine(&self) -> bool {
+        self.scheme == Scheme::HTTP
+            && parse_address(self.authority.host()).is_some_and(|ip| ip.is_unspecified())
+    }
+
+    /// The `Host` that the server most likely accepts.
+    pub(super) fn own_host(&self) -> String {
+        if self.is_this_machine() { format!("localhost:{}", self.port()) } else { self.authority.to_string() }
+    }
+
+    /// The forward proxy that the environment names for it, if that speaks plain HTTP.
+    fn forward_proxy(&self) -> Option<Intercept> {
+        let host = self.authority.host();
+        let is_local =
+            is_loopback(host) || parse_address(host).map_or(!host.contains('.'), |ip| ip.is_unspecified());
+        let found = Matcher::from_env().intercept(&self.uri(PathAndQuery::from_static("/")));
+        found.filter(|proxy| !is_local && proxy.uri().scheme() == Some(&Scheme::HTTP))
+    }
+
     /// `HOST:PORT`.
     pub(super) fn socket_address(&self) -> String {
         format!("{}:{}", self.authority.host(), self.port())
@@ -88,10 +159,14 @@ impl Upstream {
             return Err(RelayError::NoRootCertificates);
         }
         let tls = verifier.into_config().with_no_client_auth();
-        let mut pool = Client::builder(TokioExecutor::new());
-        Ok(pool
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(POOL_TIMEOUT)
-            .build((Connector::new(), tls).into()))
+        let forward_proxy = self.forward_proxy();
+        let connector = Connector::new(forward_proxy.clone(), self.is_this_machine());
+        let mut builder = Client::builder(TokioExecutor::new());
+        builder.pool_timer(TokioTimer::new()).pool_idle_timeout(POOL_TIMEOUT);
+        Ok(UpstreamClient {
+            pool: builder.build((connector, tls).into()),
+            upstream: self.clone(),
+            forward_proxy,
+        })
     }
 }

@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 
+use crate::event::server_id::NAMESPACE_LABEL;
 use crate::event::{Origin, is_container_id};
 use crate::input::decode::{owner_of_pod, template_of};
 
@@ -86,6 +87,7 @@ pub(in crate::sources) fn container_origin(
         deployment: Some(name.or(id.get(..12)).unwrap_or(id).to_owned()),
         container: Some(id.to_owned()),
         image: image.map(str::to_owned),
+        host: None,
         is_one_call: crate::platform::deployment::is_one_call(name.unwrap_or_default(), &labels, None),
         labels,
     }
@@ -103,7 +105,7 @@ fn from_pod_path(path: &Path) -> Option<ContainerInfo> {
     }
     let owner = owner_of_pod(pod);
     let labels = [
-        ("io.kubernetes.pod.namespace", namespace),
+        (NAMESPACE_LABEL, namespace),
         ("io.kubernetes.pod.name", pod),
         ("io.kubernetes.pod.uid", uid),
         ("io.kubernetes.container.name", container),
@@ -113,6 +115,7 @@ fn from_pod_path(path: &Path) -> Option<ContainerInfo> {
         deployment: Some(owner.to_owned()),
         container: Some(format!("{pod}/{container}")),
         image: None,
+        host: None,
         is_one_call: false,
         labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec(),
     };

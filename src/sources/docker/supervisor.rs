@@ -3,6 +3,7 @@
 //! * It subscribes to events before listing containers, so that no change is missed.
 //! * After a reconnect it lists the containers again and every reader checks for new data.
 //! * It retries an unreachable engine, except with `once`, where that is an error.
+//! * A container whose inspection hangs delays no other. It is inspected again in the background.
 //! * A new container's log file is opened as soon as it appears, even before the container is inspected.
 //! * A container that ran but was removed before its log could be opened is reported as a gap.
 //! * A removed container is forgotten once its reader has ended: its partitions are retired, and leave the checkpoint when
@@ -23,6 +24,7 @@ use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::timeout;
 use tokio_stream::StreamExt as _;
 
 use super::api_reader::{ApiReader, ContainerLifecycle, ReadOutcome};
@@ -54,6 +56,9 @@ use crate::telemetry::health::SourceHealth;
 use crate::telemetry::read_counters::GapCause;
 
 const MAX_CONCURRENT_INSPECTS: usize = 16;
+
+/// How long other containers wait for an inspection. The engine does not answer for a container whose lock is stuck.
+const INSPECT_PATIENCE: Duration = Duration::from_secs(2);
 
 /// How often the readers of removed containers are checked for their end.
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -109,6 +114,7 @@ pub(super) async fn run(
     let mut supervisor = Supervisor {
         gap_receiver,
         inspections: JoinSet::new(),
+        late: HashSet::new(),
         unselected: HashSet::new(),
         early_files: EarlyFiles::new(!mode.once && source.read != ReadMethod::Api),
         log_dir: None,
@@ -257,6 +263,8 @@ struct Supervisor {
     unreadable: Vec<String>,
     /// In-flight inspect requests for new containers.
     inspections: JoinSet<(String, Result<Deployment, ClientError>)>,
+    /// Containers of the first list whose inspection has not ended.
+    late: HashSet<String>,
     /// Containers that do not match the selection.
     unselected: HashSet<String>,
     /// The log files of new containers.
@@ -484,7 +492,11 @@ impl Supervisor {
                     (one, result)
                 });
             }
-            while let Some(joined) = inspections.join_next().await {
+            let mut waiting: BTreeMap<&str, &str> = group.iter().map(|one| (&*one.id, &*one.name)).collect();
+            // A single read needs every container.
+            let patience = if self.mode.once { Duration::MAX } else { INSPECT_PATIENCE };
+            while let Ok(Some(joined)) = timeout(patience, inspections.join_next()).await {
+                joined.iter().for_each(|(one, _)| _ = waiting.remove(&*one.id));
                 match joined {
                     Ok((one, Ok(()))) => self.add(one, at_start),
                     // It was removed meanwhile.
@@ -497,6 +509,14 @@ impl Supervisor {
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                     Err(_) => {}
                 }
+            }
+            for (id, name) in waiting {
+                tracing::warn!(
+                    container = name,
+                    "the container engine is slow to inspect a container; its log is read later"
+                );
+                self.late.extend(at_start.then(|| id.to_owned()));
+                self.spawn_inspect(id);
             }
         }
         if at_start {
@@ -785,12 +805,17 @@ impl Supervisor {
             self.relink();
         }
         match result {
-            Ok(container) if self.is_selected(&container) => self.add(container, false),
+            Ok(container) if self.is_selected(&container) => {
+                let at_start = self.late.remove(id);
+                self.add(container, at_start);
+            }
             Ok(container) => {
                 self.take_early_file(id);
                 self.known.remove(id);
                 self.unselected.insert(container.id);
             }
+            // The event stream shows whether the engine itself is unreachable.
+            Err(ClientError::Timeout { .. }) => self.spawn_inspect(id),
             Err(error) if error.is_transient() => return Err(error),
             // It was already removed.
             Err(ClientError::NotFound { .. }) => self.on_vanished(id),
@@ -1000,9 +1025,13 @@ async fn inspect_relays(client: &Client, all: &mut [Deployment]) -> Result<(), C
     let mut relays: Vec<&mut Deployment> =
         all.iter_mut().filter(|one| one.proxy_for.is_some() || one.runs_relay()).collect();
     for group in relays.chunks_mut(MAX_CONCURRENT_INSPECTS) {
-        let results = join_all(group.iter_mut().map(|one| client.inspect_into(one, false))).await;
-        // The inspection of selected containers reports the other errors.
-        if let Some(error) = results.into_iter().filter_map(Result::err).find(ClientError::is_transient) {
+        let results =
+            join_all(group.iter_mut().map(|one| timeout(INSPECT_PATIENCE, client.inspect_into(one, false))))
+                .await;
+        // The inspection of selected containers reports the other errors, and completes a late one.
+        if let Some(error) =
+            results.into_iter().flatten().filter_map(Result::err).find(ClientError::is_transient)
+        {
             return Err(error);
         }
     }

@@ -12,12 +12,13 @@
 //! If the pipeline also reads the resource's container, the origin is that container's, with the resource's labels added.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use crate::event::escape::unescape_into;
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{
-    Batch, Cell, EventId, EventKey, Field, FlushReason, Level, Nanos, Origin, RecordField, Row, RowFlags,
-    SharedOrigin, Span, StageState, Value, span_fields, template_of,
+    Batch, Cell, EventId, EventKey, Field, FlushReason, Level, Nanos, ObservedElsewhere, Origin, RecordField,
+    Row, RowFlags, SharedOrigin, Span, StageState, Value, span_fields, template_of, unix_now,
 };
 use crate::input::Decoder;
 use crate::input::sender::PartitionOrigins;
@@ -99,10 +100,17 @@ impl Decoder for OtlpDecoder {
 
 impl OtlpDecoder {
     fn join(&self, resource: Origin) -> CurrentOrigin {
-        let Some(mut container) = self.containers.join_resource(&resource, None) else {
+        let Some(log) = self.containers.join_resource(&resource, None) else {
             return CurrentOrigin { origin: SharedOrigin::new(resource), joined: None };
         };
+        let mut container = log.origin.clone();
         container.labels.extend(resource.labels.iter().cloned());
+        // Spans show neither a client's timeouts nor the rounds of a call, so a relay's lines count instead.
+        if log.has_call_lines.load(Ordering::Relaxed) || log.observed.is_proxied(unix_now()) {
+            let periods = Vec::from_iter(Some(Nanos::MIN..Nanos::MAX));
+            let observed = ObservedElsewhere { periods, has_proxy: true, spans_since: None };
+            return CurrentOrigin { origin: SharedOrigin::with_observed(container, observed), joined: None };
+        }
         CurrentOrigin { origin: SharedOrigin::new(container), joined: Some(resource) }
     }
 }

@@ -50,21 +50,27 @@ pub fn recognise(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool 
             line(CallPhase::End).with_outcome(None).with_duration(millis(b"duration_ms"))
         }
         b"tool call failed" => {
-            // A balancer logs only the code of a JSON-RPC error.
-            let class =
-                ErrorClass::parse(plain(member(record, b"error.type"), &mut Vec::new())).or_else(|| {
-                    let code = plain(member(record, b"rpc.response.status_code"), &mut Vec::new()).to_vec();
-                    Some(ErrorClass::from_code(str::from_utf8(&code).ok()?.parse().ok()?, b""))
-                });
-            line(CallPhase::End)
-                .with_outcome(class.or(Some(ErrorClass::Tool)))
-                .with_duration(millis(b"duration_ms"))
+            let class = match ErrorClass::parse(plain(member(record, b"error.type"), &mut Vec::new())) {
+                Some(class) => Some(class),
+                // A balancer logs only the code of a JSON-RPC error.
+                None => {
+                    rpc_code(record).map_or(Some(ErrorClass::Tool), |code| ErrorClass::from_code(code, b""))
+                }
+            };
+            match class {
+                Some(_) => line(CallPhase::End).with_outcome(class).with_duration(millis(b"duration_ms")),
+                None => line(CallPhase::Withdrawn),
+            }
         }
         _ => return true,
     };
     seen.id = hash(plain(member(record, b"mcpp.call"), &mut scratch));
-    found.add(seen, plain(member(record, b"gen_ai.tool.name"), &mut scratch));
+    found.add_verbatim(seen, plain(member(record, b"gen_ai.tool.name"), &mut scratch));
     true
+}
+
+fn rpc_code(record: &RecordView<'_>) -> Option<i64> {
+    str::from_utf8(plain(member(record, b"rpc.response.status_code"), &mut Vec::new())).ok()?.parse().ok()
 }
 
 /// Returns the origin that a call line names with `service.name`, unless its source knows the deployment. A balancer's

@@ -834,6 +834,10 @@ impl ContainerCalls {
     }
 
     fn on_running(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
+        // A relay repeats the line about a call that stays open.
+        if self.open.iter().any(|call| call.id == seen.id && call.is_watched()) {
+            return RecordOutcome::uncounted(name);
+        }
         // The key is late, because the call may stay open for any time.
         let mut start = RecordRef { key: record.key.to_late(), ..*record };
         if record.event_time() != NO_TIME {

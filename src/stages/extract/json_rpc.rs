@@ -263,7 +263,7 @@ fn parse_python_repr(text: &[u8], found: &mut Observations<'_>) -> bool {
             let end = rest.iter().position(|b| !(b.is_ascii_digit() || *b == b'-'))?;
             std::str::from_utf8(&rest[..end]).ok()?.parse().ok()
         });
-        found.add(seen.with_outcome(Some(ErrorClass::from_code(code.unwrap_or(0), &text[at..]))), b"");
+        found.add(seen.with_outcome(ErrorClass::from_code(code.unwrap_or(0), &text[at..])), b"");
     } else {
         return false;
     }
@@ -288,12 +288,12 @@ fn parse_js_object(object: &[u8], view: u32, wrappers: usize, found: &mut Observ
     let (result, error) = (member(b"result"), member(b"error"));
     if member(b"method") == b"'tools/call'" {
         match js_object::string(js_object::member(member(b"params"), b"name")) {
-            Some(name) => found.add(seen(CallPhase::Start), name),
+            Some(name) => found.add_verbatim(seen(CallPhase::Start), name),
             // A summary of the request must not take precedence over lines that name the tool.
             None => found.add(Observation::new(CallFormat::Bare, CallPhase::Start), b""),
         }
     } else if let Value::Int(code) = js_object::value(js_object::member(error, b"code")) {
-        found.add(seen(CallPhase::End).with_outcome(Some(ErrorClass::from_code(code, error))), b"");
+        found.add(seen(CallPhase::End).with_outcome(ErrorClass::from_code(code, error)), b"");
     } else if !result.is_empty() {
         let failed = js_object::member(result, b"isError") == b"true";
         found.add(seen(CallPhase::End).with_outcome(failed.then(|| ErrorClass::from_text(result))), b"");
@@ -337,7 +337,7 @@ impl<'a> RpcMessage<'a> {
             };
             let mut plain = Vec::new();
             escape::unescape_into(name, &mut plain);
-            return found.add(seen, &plain);
+            return found.add_verbatim(seen, &plain);
         }
         if !self.method.is_empty() || (self.result.is_empty() && self.error.is_empty()) {
             return;
@@ -349,7 +349,7 @@ impl<'a> RpcMessage<'a> {
                 Value::Int(code) => code,
                 _ => 0,
             };
-            seen.error = Some(ErrorClass::from_code(code, self.error));
+            seen.error = ErrorClass::from_code(code, self.error);
         } else if json::get_path(self.result, b"isError") == Value::Bool(true) {
             seen.error = Some(ErrorClass::from_text(&self.result[..self.result.len().min(600)]));
         }

@@ -292,6 +292,15 @@ impl Observations<'_> {
         }
     }
 
+    /// Like [`Observations::add`], for a name that is copied from the request. It may have spaces between its words.
+    pub fn add_verbatim(&mut self, seen: Observation, name: &[u8]) {
+        if name.len() <= NAME_MAX && name.split(|byte| *byte == b' ').all(is_name) {
+            self.add_named(seen, name);
+        } else {
+            self.seen.push(seen);
+        }
+    }
+
     /// Adds an observation with a name that [`take_name`] has already validated.
     #[inline]
     pub fn add_named(&mut self, mut seen: Observation, name: &[u8]) {

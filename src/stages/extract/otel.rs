@@ -13,14 +13,12 @@ pub use printed::spans;
 
 use super::observation::{CallFormat, CallPhase, Observation, Observations, RecognizerScratch, hash};
 use super::span_history::NO_PARENT;
+use crate::event::error_class::INVALID_PARAMS;
 use crate::event::{Batch, ErrorClass, Field, Value, span_fields};
 use crate::output::template::write_value;
 
 /// The `id` of a span without one.
 const NO_ID: u64 = 2;
-
-/// JSON-RPC's code for invalid parameters, which MCP also uses for an unknown tool.
-const INVALID_PARAMS: i64 = -32602;
 
 /// A span in any encoding. Texts are empty if they are missing.
 struct SpanView<'a> {
@@ -84,7 +82,7 @@ fn observe(span: &SpanView<'_>, found: &mut Observations<'_>) {
     seen.parent =
         span_key(span.trace_id, span.parent_id).filter(|_| !span.has_remote_parent).unwrap_or(NO_PARENT);
     seen.wording = hash(span.service.as_bytes()) as u32;
-    found.add(seen, tool.unwrap_or_default().as_bytes());
+    found.add_verbatim(seen, tool.unwrap_or_default().as_bytes());
 }
 
 /// The observation of a call without ids.
@@ -125,7 +123,7 @@ fn error_class(span: &SpanView<'_>) -> Option<ErrorClass> {
     match code {
         // The TypeScript SDK marks a call with invalid arguments as an error, but not one of an unknown tool.
         Some(INVALID_PARAMS) if !is_marked => Some(ErrorClass::UnknownTool),
-        Some(code) => Some(ErrorClass::from_code(code, text.as_bytes())),
+        Some(code) => ErrorClass::from_code(code, text.as_bytes()),
         None => is_marked.then(|| ErrorClass::from_text(text.as_bytes())),
     }
 }

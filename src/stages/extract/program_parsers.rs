@@ -62,7 +62,7 @@ fn csharp_sdk(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
         if rest.starts_with(b"completed") {
             found.add(end, b"");
         } else if rest.starts_with(b"failed") {
-            found.add(end.with_outcome(Some(ErrorClass::from_code(0, record.text))), b"");
+            found.add(end.with_outcome(ErrorClass::from_code(0, record.text)), b"");
         }
         return true;
     }
@@ -161,7 +161,7 @@ fn access_log(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     if matches!(status, 408 | 504) {
         seen = seen.with_outcome(Some(ErrorClass::Timeout));
     } else if code.is_some() || !reason.is_empty() || !(200..400).contains(&status) {
-        seen = seen.with_outcome(Some(ErrorClass::from_code(code.unwrap_or(0), reason)));
+        seen = seen.with_outcome(ErrorClass::from_code(code.unwrap_or(0), reason));
     }
     found.add(seen, name);
     true

@@ -69,7 +69,7 @@ pub fn rmcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
         let code = debug("ErrorCode(").and_then(|at| number(&body[at + 10..])).unwrap_or(0);
         // This line is the same in both formats.
         for seen in [seen, summary] {
-            found.add(seen.with_outcome(Some(ErrorClass::from_code(code, body))), b"");
+            found.add(seen.with_outcome(ErrorClass::from_code(code, body)), b"");
         }
     } else if debug("CallToolResult").is_some() {
         let failed = debug("is_error: Some(true)").map(|_| ErrorClass::from_text(body));

@@ -148,7 +148,7 @@ fn phrases_inside_an_error_text_are_ignored() {
 {"event": "request_start", "method": "tools/call"}
 {"event": "request_error", "method": "tools/call", "duration_ms": 195.63, "error": "Invalid params: Error calling tool 'fail': bad q"}"#;
     let found = run(&Lines::untimed(text));
-    assert!(found.contains(&"4 call invalid_params 195630us fail".to_owned()), "{found:?}");
+    assert!(found.contains(&"4 call tool 195630us fail".to_owned()), "{found:?}");
 }
 
 #[test]

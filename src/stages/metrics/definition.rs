@@ -1,5 +1,6 @@
 //! Metric definitions: their sources and labels.
 
+use std::borrow::Cow;
 use std::io::Write as _;
 use std::sync::Arc;
 
@@ -321,9 +322,7 @@ impl SeriesKeys<'_> {
         self.key.clear();
         for ((_, field), cursor) in self.group.labels.iter().zip(&mut self.cursors) {
             if *field == Field::DEPLOYMENT {
-                self.key.extend_from_slice(truncate(
-                    deployment_of(self.batch, usize::from(row.origin)).as_bytes(),
-                ));
+                self.key.extend_from_slice(deployment_of(self.batch, usize::from(row.origin)).as_bytes());
             } else {
                 self.value.clear();
                 write_label(
@@ -343,9 +342,15 @@ impl SeriesKeys<'_> {
     }
 }
 
-/// The deployment under which an origin counts, falling back to the partition name.
-pub fn deployment_of(batch: &Batch, origin: usize) -> &str {
-    batch.origins[origin].origin.counted_as().unwrap_or(&batch.partition.name)
+/// The [key](crate::event::ServerId::to_key) of the deployment under which an origin counts, falling back to the
+/// partition's name.
+pub fn deployment_of(batch: &Batch, origin: usize) -> Cow<'_, str> {
+    let origin = &batch.origins[origin].origin;
+    let name = origin.counted_as().unwrap_or(&batch.partition.name);
+    let name = &name[..name.floor_char_boundary(MAX_VALUE_BYTES)];
+    // Without a name, the identity allocates only for a scope.
+    let scope = batch.server_id(origin, String::new());
+    if scope.scope_labels().next().is_none() { name.into() } else { scope.with_name(name).to_key().into() }
 }
 
 /// Truncates UTF-8 text to the value limit at a character boundary.

@@ -386,20 +386,20 @@ fn tool_metrics_can_be_read_from_saved_state() {
     let tools = aggregator(json!({ "own": [{ "counter": "events_total" }], "max_series": 5 }));
     let mut total = tools.restore(None);
     add(&*tools, &mut total, &[extracted(LINES)]);
-    let found = saved_tools(&tools.save(&total)).unwrap();
+    let found = saved_tools(&tools.save(&total), |_| true).unwrap();
     let all = tools.snapshot(&total);
     let of_tools = |family: &&MetricFamily| family.name.starts_with("mcp_tool") && !family.series.is_empty();
     assert_eq!(found.families.iter().filter(of_tools).count(), 3);
     assert!(found.families.iter().filter(of_tools).all(|family| all.families.contains(family)));
     let others = aggregator(json!({ "tools": false, "own": [{ "counter": "events_total" }] }));
-    assert_eq!(saved_tools(&others.save(&others.restore(None))), None);
+    assert_eq!(saved_tools(&others.save(&others.restore(None)), |_| true), None);
     // After a filter, the stage may have missed calls.
     let (input, dir) = (open_schema().to_filtered(), std::path::Path::new("."));
     let (_, input) = stage_in("extract", json!("tools"), dir, &input).unwrap();
     let Ok((Stage::Aggregator(sifted), _)) = stage_in("metrics", json!("tools"), dir, &input) else {
         panic!("no fold")
     };
-    assert_eq!(saved_tools(&sifted.save(&total)), None);
+    assert_eq!(saved_tools(&sifted.save(&total), |_| true), None);
 }
 
 #[test]
@@ -460,6 +460,35 @@ fn call_in(number: usize, is_one_call: bool) -> Batch {
     batch.origins[0] = SharedOrigin::new(origin);
     Arc::get_mut(&mut batch.partition).unwrap().origin = batch.origins[0].clone();
     batch
+}
+
+#[test]
+fn namesakes_in_other_namespaces_and_on_other_engines_have_their_own_series() {
+    let aggregator = aggregator(json!("tools"));
+    let call = |number: usize, namespace: &str, host: Option<&str>| {
+        let mut batch = extracted(&["Tool 'x' completed in 2ms"]);
+        batch.origins[0] = SharedOrigin::new(Origin {
+            deployment: Some("git".into()),
+            container: Some(format!("{number:064x}")),
+            labels: vec![("io.kubernetes.pod.namespace".into(), namespace.into())],
+            host: host.map(str::to_owned),
+            ..Origin::default()
+        });
+        Arc::get_mut(&mut batch.partition).unwrap().origin = batch.origins[0].clone();
+        batch
+    };
+    let mut total = aggregator.restore(None);
+    let batches =
+        [call(1, "", None), call(2, "prod", None), call(2, "prod", None), call(3, "", Some("web-2"))];
+    add(&*aggregator, &mut total, &batches);
+    let saved = aggregator.save(&total);
+    let mut calls =
+        samples_of(&exposition(&*aggregator, &aggregator.restore(Some(&saved))), "mcp_tool_calls_total");
+    calls.sort();
+    let series = |rest: &str| format!(r#"mcp_tool_calls_total{{deployment="git",tool="x"{rest}"#);
+    assert_eq!(calls, [r#",engine="web-2"} 1"#, r#",namespace="prod"} 2"#, "} 1"].map(series));
+    let own = saved_tools(&saved, |id| id.ends_with('3')).unwrap();
+    assert_eq!(Vec::from_iter(own.families[0].series.iter().map(|one| one.label("engine"))), [Some("web-2")]);
 }
 
 #[test]

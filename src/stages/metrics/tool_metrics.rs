@@ -137,7 +137,7 @@ pub fn for_each_deployment(
         found.labels = labels.values(&batch.origins[origin].origin);
     }
     // A proxy or spans report every signal, also for a container that is newer than their last call.
-    found[0].covered = Signals::all(batch.partition.origin.observed.has_observer);
+    found[0].covered = Signals::all(batch.partition.origin.has_observer());
     let mut has_coverage = vec![false; batch.origins.len()];
     for calls in &batch.calls {
         let Some(found) = found.get_mut(usize::from(calls.origin)) else { continue };
@@ -173,7 +173,7 @@ pub fn for_each_deployment(
         }
     }
     for (origin, found) in found.into_iter().enumerate() {
-        f(deployment_of(batch, origin), found);
+        f(&deployment_of(batch, origin), found);
     }
 }
 

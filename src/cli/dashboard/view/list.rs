@@ -9,7 +9,8 @@ use ratatui::text::{Line, Span};
 
 use super::log;
 use super::pane::{
-    Pane, alert_mark, alert_state, call_columns, clock, column, justify, short_time, state, widest,
+    Pane, alert_mark, alert_state, call_columns, clock, column, justify, running_state, short_time, state,
+    widest,
 };
 use crate::cli::dashboard::controls::{ClickTarget, Controls, ListRow, SortOrder};
 use crate::cli::status::group;
@@ -79,7 +80,11 @@ impl ListColumns {
         let is_alert = entry.leading_alert().is_some();
         let host = if is_alert && entry.server.is_none() { "" } else { &fleet.hosts[entry.engine] };
         let mut line = Line::from(vec![
-            if is_alert { alert_state(entry.urgency()) } else { state(entry.state()) },
+            match entry {
+                _ if is_alert => alert_state(entry.urgency()),
+                _ if entry.only_runs() => running_state(),
+                _ => state(entry.state()),
+            },
             column(&entry.name, self.name).bold(),
             column(&entry.service.team, self.team).into(),
             column(host, self.host).into(),
@@ -151,7 +156,9 @@ fn fold_line(fleet: &Fleet, is_unfolded: bool, width: usize) -> Line<'static> {
         1 => "; 1 does not show tool calls".to_owned(),
         several => format!("; {several} of them do not show tool calls"),
     };
-    let line = vec![state(EntryState::Ok), count(healthy().count() as u64, "server").into(), remark.dim()];
+    let word =
+        if healthy().all(|(entry, _)| entry.only_runs()) { running_state() } else { state(EntryState::Ok) };
+    let line = vec![word, count(healthy().count() as u64, "server").into(), remark.dim()];
     justify(line.into(), " ", &[if is_unfolded { "[o] fold" } else { "[o] open" }], width)
 }
 

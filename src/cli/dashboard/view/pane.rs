@@ -235,3 +235,8 @@ pub(super) fn call_columns(calls: &RecentCalls) -> [Span<'static>; 2] {
     let failures = cell(calls.failures());
     [cell(calls.calls()).into(), if calls.counts.failures > 0 { failures.red() } else { failures.dim() }]
 }
+
+/// The state of a server without findings, of which mcpp knows only that its container runs.
+pub(super) fn running_state() -> Span<'static> {
+    Span::styled(format!("{:7}", "up"), Style::new())
+}

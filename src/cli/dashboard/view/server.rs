@@ -3,7 +3,9 @@
 use ratatui::style::Stylize as _;
 use ratatui::text::{Line, Span};
 
-use super::pane::{Pane, alert_mark, alert_state, call_columns, column, hanging, short_time, state, widest};
+use super::pane::{
+    Pane, alert_mark, alert_state, call_columns, column, hanging, running_state, short_time, state, widest,
+};
 use super::{Scene, chart, log};
 use crate::cli::dashboard::controls::Controls;
 use crate::cli::status::to_facts;
@@ -44,7 +46,11 @@ fn reasons(entry: &FleetEntry, fleet: &Fleet, width: usize) -> Vec<Line<'static>
         ));
     }
     if lines.is_empty() {
-        lines.push(vec![state(EntryState::Ok), "no problem found".into()].into());
+        lines.push(if entry.only_runs() {
+            vec![running_state(), "it runs; no probe or recent call shows that it works".into()].into()
+        } else {
+            vec![state(EntryState::Ok), "no problem found".into()].into()
+        });
     }
     if let Some(silence) = &entry.silence {
         let text =

@@ -50,14 +50,14 @@ fn published_port_moves_to_the_proxy() {
     let all = advise(&shop(ports), &command(&[], &["python", "a.py"]));
     assert!(
         all[0].snippet.ends_with(
-            " -p 80:18001 --entrypoint /mcpp shop:1 proxy --listen 0.0.0.0:18001 --upstream http://127.0.0.1:8000 -- \
+            " -p 80:18001 --entrypoint /mcpp shop:1 proxy --listen 0.0.0.0:18001 --upstream http://0.0.0.0:8000 -- \
              python a.py"
         ),
         "{all:?}"
     );
     assert_eq!(all[0].snippet.matches(" -p ").count(), 1);
-    assert!(all[0].description.ends_with("without its `-p` for port 8000"), "{all:?}");
-    assert!(all[1].description.ends_with("publish 80:18001 instead"), "{all:?}");
+    assert!(all[0].description.contains("without its `-p` for port 8000;"), "{all:?}");
+    assert!(all[1].description.contains("publish 80:18001 instead; then `mcpp doctor shop`"), "{all:?}");
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn compose_change_keeps_other_ports_and_dollar_signs() {
         advise(&deployment, &command(&["sh", "-c"], &["serve \"$HOME\""]))[0].snippet,
         r#"services:
   shop:
-    entrypoint: ["/mcpp", "proxy", "--listen", "0.0.0.0:18000", "--upstream", "http://127.0.0.1:8000", "--"]
+    entrypoint: ["/mcpp", "proxy", "--listen", "0.0.0.0:18000", "--upstream", "http://0.0.0.0:8000", "--"]
     command: ["sh", "-c", "serve \"$$HOME\""]
     volumes: ["/opt/my tools/mcpp:/mcpp:ro"]
     ports: ["127.0.0.1:8000:18000", "[::1]:9090:9090"]"#
@@ -100,7 +100,10 @@ fn clients_of_an_unpublished_port_get_a_new_address() {
         advise(&shop(vec![port(8000, None)]), &details)
     };
     let all = in_network("backend");
-    assert!(all[0].description.contains("port 18000 instead of 8000"), "{all:?}");
+    assert!(
+        all[0].description.contains("port 18000 instead of 8000, and if the server uses OAuth"),
+        "{all:?}"
+    );
     assert!(all[2].snippet.contains("--network backend "), "{all:?}");
     assert!(all[2].snippet.ends_with("proxy --as shop --listen 0.0.0.0:8000 --upstream http://shop:8000"));
     let all = in_network("host");

@@ -1,0 +1,114 @@
+//! Outages in which few or no calls count as failures.
+
+use super::*;
+use crate::activity::counts::{OpenCalls, Refusals};
+use crate::event::ErrorClass;
+
+impl Host {
+    fn rejections(&mut self, successes: u64, rejected: u64) {
+        let (calls, rejected_as) = (successes + rejected, Some(ErrorClass::InvalidParams));
+        self.log("search", ToolCounts { calls, rejected, rejected_as, ..ToolCounts::default() });
+    }
+
+    fn timed_call(&mut self, seconds: Nanos, failures: u64) {
+        let mut counts: ToolCounts = ToolCounts { calls: 1, failures, ..ToolCounts::default() };
+        counts.durations.add(seconds * SECOND);
+        self.log("search", counts);
+    }
+
+    /// Replaces the open calls with so many that start now.
+    fn open_calls(&mut self, count: usize) {
+        let open = (count > 0).then(|| ("search".to_owned(), OpenCalls::new(vec![self.seen.now; count])));
+        self.counts.states.entry("web".into()).or_default().in_flight = Some(open.into_iter().collect());
+    }
+
+    fn refusals(&mut self, count: u64) {
+        let (emitter, refusals) = (self.emitter(), Some(Refusals { count, status: 401 }));
+        self.counts.traffic.add(
+            window_end(self.seen.now, STEP),
+            emitter,
+            Traffic { refusals, ..Traffic::default() },
+        );
+    }
+
+    fn severities(&self) -> Vec<&str> {
+        self.evaluator.alerts(true).filter_map(|alert| alert.label("severity")).collect()
+    }
+}
+
+#[test]
+fn a_tool_that_rejects_every_call_after_it_worked_pages() {
+    let mut host = Host::new("{}");
+    assert_eq!(host.run(5, |host| host.rejections(0, 5)), "");
+    assert_eq!(host.run(5, |host| host.rejections(1, 9)), "");
+    host.rejections(0, 50);
+    host.step();
+    assert_eq!(host.run(1, |host| host.calls(1, 0)), "");
+    assert_eq!(host.transitions, []);
+
+    assert_eq!(host.run(2, |host| host.rejections(0, 3)), "tool_failing");
+    assert!(host.last("summary").starts_with("github: search rejects every call for wrong arguments"));
+    assert_eq!((host.severities(), host.transitions.len()), (vec!["critical"], 1));
+    assert_eq!(host.run(1, |host| host.calls(1, 0)), "");
+    assert_eq!(host.last("resolved"), "github: search works again.");
+}
+
+#[test]
+fn open_calls_warn_and_many_page_without_ending_the_warning() {
+    let mut host = Host::new("{}");
+    host.open_calls(1);
+    assert_eq!([host.wait(1), host.wait(1)], ["", "tool_failing"]);
+    assert!(host.last("summary").starts_with("github: search does not answer, 1 call open for"));
+    assert_eq!(host.severities(), ["warning"]);
+    let stuck = OpenCalls::new(vec![host.seen.now - 2 * MINUTE; 5]);
+    host.counts.states.entry("web".into()).or_default().in_flight = Some([("search".into(), stuck)].into());
+    host.wait(1);
+    assert_eq!(host.severities(), ["critical", "warning"]);
+    host.open_calls(0);
+    assert_eq!(host.wait(1), "");
+}
+
+#[test]
+fn a_long_call_is_no_fault_of_a_tool_that_is_that_slow_or_serves_others() {
+    let mut host = Host::new("{}");
+    host.open_calls(1);
+    assert_eq!(host.run(10, |host| host.calls(1, 0)), "");
+    assert_eq!(host.wait(10), "");
+    host.timed_call(300, 0);
+    host.step();
+    host.open_calls(9);
+    assert_eq!([host.wait(9), host.wait(2)], ["", "tool_failing"]);
+}
+
+#[test]
+fn a_second_timeout_in_a_row_is_reported_before_there_are_five() {
+    let mut host = Host::new("{}");
+    host.timed_call(100, 1);
+    assert_eq!(host.wait(2), "");
+    host.timed_call(1, 0);
+    host.step();
+    host.timed_call(60, 1);
+    host.open_calls(1);
+    assert_eq!(host.wait(1), "tool_failing");
+    assert!(host.last("summary").ends_with("1 call failed after 1 min in all"), "{}", host.last("summary"));
+}
+
+#[test]
+fn refused_clients_page_after_a_minute_without_a_success() {
+    let mut host = Host::new("{}");
+    host.run(5, |host| {
+        host.refusals(3);
+        host.calls(1, 0);
+    });
+    host.refusals(50);
+    host.wait(1);
+    host.calls(1, 0);
+    host.step();
+    assert_eq!(host.transitions, []);
+    assert_eq!(host.run(2, |host| host.refusals(1)), "requests_refused");
+    assert!(
+        host.last("summary").starts_with("github: refuses its clients with 401 Unauthorized, 5 requests")
+    );
+    assert_eq!(host.severities(), ["critical"]);
+    assert_eq!(host.run(1, |host| host.calls(1, 0)), "");
+}

@@ -1,0 +1,190 @@
+//! The alerts of the monitors that share a view's data directory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::activity::counts::Service;
+use crate::alerts::alert::Alert;
+use crate::alerts::status::read_all;
+use crate::event::{MINUTE, Nanos, is_container_id};
+use crate::health::{DeploymentHealth, Finding, Rule, Severity, Subject};
+use crate::output::human::time_span;
+use crate::platform::deployment::ContainerState;
+
+/// A monitor evaluates at least once a minute. One that has not for this long is suspended or stuck.
+const MAX_AGE: Nanos = 5 * MINUTE;
+
+/// Alerts that change no deployment's health.
+const NO_HEALTH: [&str; 4] = ["silent", "coverage_lost", "log_disk", "mcpp_blind"];
+
+/// Alerts about facts of the container engine, which every view has from a later poll of its own.
+const POLLED: [&str; 5] = ["down", "health_critical", "health_warning", "replicas_missing", "canary_failing"];
+
+/// A firing alert on display.
+#[derive(Clone)]
+pub(crate) struct FiringAlert {
+    pub(crate) alert: Alert,
+    /// The rule's name and the summary.
+    pub(crate) text: String,
+    pub(crate) is_silenced: bool,
+    /// The ids of the containers that the monitor has polled on the alert's engine; `None` if it knows none.
+    pub(crate) containers: Option<Arc<BTreeSet<String>>>,
+}
+
+impl FiringAlert {
+    /// The state that the alert ranks with.
+    pub(crate) fn urgency(&self) -> Severity {
+        if self.alert.is_critical() { Severity::Down } else { Severity::Warning }
+    }
+
+    /// The deployment that it names, or else the template.
+    pub(crate) fn subject(&self) -> Option<&str> {
+        self.alert.label("deployment").or(self.alert.label("template"))
+    }
+
+    /// Whether it may concern the container engine that has the containers with these ids.
+    pub(crate) fn concerns_engine<'a>(&self, ids: impl Iterator<Item = &'a str>) -> bool {
+        let mut ids = ids.filter(|id| is_container_id(id)).peekable();
+        let is_comparable = ids.peek().is_some();
+        self.alert.label("namespace").is_none()
+            && self.containers.as_ref().is_none_or(|own| !is_comparable || ids.any(|id| own.contains(id)))
+    }
+
+    /// The finding that it adds to a running server, if it names that server and tells the view something new.
+    fn to_finding(&self, one: &DeploymentHealth) -> Option<Finding> {
+        let (alert, deployment) = (&self.alert, &one.deployment);
+        let is_named = match alert.label("deployment") {
+            Some(name) => name == deployment.name,
+            None => alert.label("template").is_some_and(|name| deployment.template.as_deref() == Some(name)),
+        };
+        let is_known = NO_HEALTH.contains(&alert.name())
+            || POLLED.contains(&alert.name())
+            || one.health.0.iter().any(|finding| self.repeats(finding));
+        if !is_named || is_known || deployment.state != ContainerState::Running {
+            return None;
+        }
+        let severity = match alert.name() {
+            _ if !alert.is_critical() => Severity::Warning,
+            "not_answering" if !matches!(one.probe, Some(Ok(_))) || one.probe_fault.is_some() => {
+                Severity::Hung
+            }
+            _ => Severity::Failing,
+        };
+        let (service, subject) =
+            (Service::from_labels(&alert.labels), Subject::Deployment(deployment.name.clone()));
+        let found = Finding::new(Rule::Alert, severity, &service, subject, format!("alert {}", self.text));
+        Some(Finding { since: Some(alert.starts_at), ..found })
+    }
+
+    /// Whether it is the default alert that reports `finding`.
+    pub(crate) fn repeats(&self, finding: &Finding) -> bool {
+        let (name, label) = (self.alert.name(), |name| self.alert.label(name));
+        let has_subject = match &finding.subject {
+            Subject::Deployment(name) => label("deployment") == Some(name),
+            Subject::Tool(tool) => {
+                self.subject() == Some(&finding.service.id.name) && label("tool").unwrap_or_default() == tool
+            }
+            Subject::Service => self.subject() == Some(&finding.service.id.name),
+            Subject::Disk(mount) => label("mountpoint") == Some(mount),
+            Subject::Engine => label("cause") == Some("engine"),
+        };
+        // These alerts may also quote the findings of other rules.
+        let may_quote = matches!(name, "health_critical" | "health_warning" | "crash_loop");
+        has_subject && (name == finding.rule.alert_name() || may_quote && self.text.contains(&finding.why))
+    }
+}
+
+impl From<Alert> for FiringAlert {
+    fn from(alert: Alert) -> FiringAlert {
+        let (name, summary) = (alert.name(), alert.summary());
+        let text = if summary.ends_with(name) { summary } else { format!("{name}: {summary}") };
+        FiringAlert { alert, text, is_silenced: false, containers: None }
+    }
+}
+
+/// Returns the current alerts, most urgent first, and a note about each monitor whose alerts are unknown.
+pub(crate) fn read(data_dir: &Path, now: Nanos) -> (Vec<FiringAlert>, Vec<String>) {
+    let (mut alerts, mut notes) = (Vec::new(), Vec::new());
+    for status in read_all(data_dir) {
+        match status {
+            Ok(one) if one.running && now.saturating_sub(one.updated_at) < MAX_AGE => {
+                let engines = one.containers.into_iter().map(|(engine, ids)| (engine, Arc::new(ids)));
+                let engines = BTreeMap::from_iter(engines);
+                alerts.extend(one.firing.into_iter().map(|alert| {
+                    let containers = engines.get(alert.label("engine").unwrap_or_default()).cloned();
+                    FiringAlert { containers, ..FiringAlert::from(alert) }
+                }));
+            }
+            Ok(one) => {
+                let age = time_span(now.saturating_sub(one.updated_at));
+                notes.push(format!("no alerts from {}, which stopped {age} ago", one.pipeline));
+            }
+            Err(why) => notes.push(why),
+        }
+    }
+    alerts.sort_by_key(|one| (one.urgency(), one.alert.starts_at));
+    // A problem that has become critical sustains its warning, which says nothing more.
+    let mut seen = BTreeSet::new();
+    alerts.retain(|one| {
+        let mut labels = one.alert.labels.clone();
+        labels.remove("severity");
+        let is_new = seen.insert((labels, one.containers.clone()));
+        is_new || one.alert.is_critical()
+    });
+    (alerts, notes)
+}
+
+/// Adds the firing alerts to the findings of one container engine's deployments, because a monitor probes and looks
+/// further back.
+pub(crate) fn add_findings(alerts: &[FiringAlert], all: &mut [DeploymentHealth]) {
+    for alert in alerts {
+        if !alert.concerns_engine(all.iter().map(|one| &*one.deployment.id)) {
+            continue;
+        }
+        for one in &mut *all {
+            let found = alert.to_finding(one);
+            one.health.0.extend(found);
+            one.health.0.sort_by_key(|finding| finding.severity);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::testing::{NOW, running};
+    use crate::health::{EnginePoll, Facts, HealthSettings, HealthState};
+
+    #[test]
+    fn an_alert_is_a_finding_only_of_its_own_server() {
+        let [own, other] = ["a", "b"].map(|digit| digit.repeat(64));
+        for (labels, polled, expected) in [
+            ("alertname=not_answering deployment=web severity=critical", &own, "critical"),
+            ("alertname=not_answering deployment=web severity=critical", &other, "healthy"),
+            ("alertname=not_answering deployment=web namespace=prod", &own, "healthy"),
+            ("alertname=not_answering deployment=db template=github", &own, "healthy"),
+            ("alertname=quota template=github severity=critical", &own, "warning"),
+            ("alertname=down deployment=web severity=critical", &own, "healthy"),
+            ("alertname=log_disk deployment=web", &own, "healthy"),
+        ] {
+            let mut status = running("web", "github:1", NOW);
+            status.deployment.id.clone_from(&own);
+            let engines = &[EnginePoll { statuses: vec![status], ..EnginePoll::default() }];
+            let (mut state, settings) = (HealthState::default(), &HealthSettings::default());
+            state.update(engines, NOW, settings);
+            let mut all = Facts { now: NOW, settings, state: &state, engines }.deployments();
+            let pairs = labels.split(' ').filter_map(|pair| pair.split_once('='));
+            let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
+            let alert = Alert {
+                labels: pairs.collect(),
+                annotations: BTreeMap::new(),
+                starts_at: NOW,
+                ends_at: None,
+            };
+            let containers = Some(Arc::new([polled.clone()].into()));
+            add_findings(&[FiringAlert { containers, ..alert.into() }], &mut all);
+            assert_eq!(all[0].health.level().as_str(), expected, "{labels}");
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Tells a refusal that keeps a client out from those that every server sends: to strangers, to mcpp's probes, and as
+//! the first step of OAuth or of the choice of a transport.
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use hyper::header::{AUTHORIZATION, USER_AGENT};
+use hyper::{HeaderMap, StatusCode};
+
+use crate::relay::scanner::Message;
+
+/// What a request asks for. A batch has the greatest kind of its messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum RequestKind {
+    /// Nothing that a client needs: a notification, a test of the revision, or no message at all.
+    Other,
+    /// An MCP request, such as `initialize`.
+    Request,
+    /// A tool call.
+    Call,
+}
+
+impl RequestKind {
+    pub fn of(message: &Message) -> RequestKind {
+        match (&message.method[..], &message.id) {
+            (_, None) | (b"" | b"server/discover", _) => RequestKind::Other,
+            (b"tools/call", _) => RequestKind::Call,
+            _ => RequestKind::Request,
+        }
+    }
+}
+
+/// The sender of a request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Requester {
+    pub address: IpAddr,
+    has_credentials: bool,
+    is_probe: bool,
+}
+
+impl Requester {
+    pub fn new(address: IpAddr, headers: &HeaderMap) -> Requester {
+        let is_key =
+            |name: &str| name.ends_with("key") && !name.starts_with("sec-") || name.ends_with("token");
+        Requester {
+            address,
+            has_credentials: headers.keys().any(|name| name == AUTHORIZATION || is_key(name.as_str())),
+            is_probe: headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"mcpp/")),
+        }
+    }
+}
+
+/// Whether the latest request of a client was refused.
+#[derive(Debug, Default)]
+pub(super) struct Lockout(AtomicBool);
+
+impl Lockout {
+    /// Applies a response, and returns whether it keeps a client out: it refuses a call, or a second request in a row.
+    pub fn observe(&self, from: Requester, kind: RequestKind, status: StatusCode) -> bool {
+        let is_challenge = status == StatusCode::UNAUTHORIZED && !from.has_credentials;
+        if from.is_probe || kind == RequestKind::Other || is_challenge || status.is_redirection() {
+            return false;
+        }
+        let is_refused = status.as_u16() >= 400;
+        let was_refused = self.0.swap(is_refused, Ordering::Relaxed);
+        is_refused && (was_refused || kind == RequestKind::Call)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_client_that_stays_refused_is_locked_out() {
+        use RequestKind::{Call, Other, Request};
+        let lockout = Lockout::default();
+        let (token, probe, none) =
+            (("authorization", "Bearer a"), ("user-agent", "mcpp/1"), ("accept", "*/*"));
+        for (at, ((name, value), kind, status, expected)) in [
+            (none, Request, 401, false),
+            (none, Call, 401, false),
+            (token, Request, 401, false),
+            (token, Request, 200, false),
+            (token, Request, 401, false),
+            (probe, Request, 200, false),
+            (probe, Request, 500, false),
+            (token, Other, 400, false),
+            (("x-api-key", "a"), Request, 401, true),
+            (none, Request, 502, true),
+            (token, Request, 200, false),
+            (none, Call, 400, true),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            let headers = HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())]);
+            let from = Requester::new([10, 0, 0, 1].into(), &headers);
+            assert_eq!(lockout.observe(from, kind, status.try_into().unwrap()), expected, "request {at}");
+        }
+    }
+}
