@@ -203,8 +203,7 @@ fn add_logged_causes(all: &mut BatchTools, batch: &Batch, rows: &[TimedRow]) {
         if ![Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION].into_iter().all(is_missing) {
             continue;
         }
-        let reason =
-            failure_reason::of_error(&Event { batch, index }, batch.text.plain(row.message, &mut Vec::new()));
+        let reason = failure_reason::of_tool_error(&Event { batch, index }, tool);
         if !reason.is_empty() && !ErrorClass::from_text(reason.as_bytes()).is_callers_fault() {
             let counts = all.entry((row.origin, end)).or_default().entry(tool.to_vec()).or_default();
             add_cause(
@@ -295,7 +294,12 @@ fn record_coverage(delta: &mut LogCounts, batch: &Batch) {
                 let tool = label_text(Value::Text(call.tool.as_deref().unwrap_or_default().as_bytes()));
                 starts.entry(tool).or_default().push(call.since);
             }
-            starts.into_iter().map(|(tool, starts)| (tool, OpenCalls::new(starts))).collect()
+            let is_watched = running.iter().any(|call| call.is_watched);
+            let summarise = |(tool, starts)| {
+                let all = OpenCalls::new(starts);
+                (tool, if is_watched { all } else { OpenCalls { starts: Vec::new(), ..all } })
+            };
+            starts.into_iter().map(summarise).collect()
         });
         let id = batch.server_id(origin, label_text(Value::Text(deployment.as_bytes())));
         let state = delta.states.entry(id).or_default();

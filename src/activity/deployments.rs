@@ -116,6 +116,12 @@ impl RecentCalls {
 }
 
 impl Deployments {
+    /// Looks up a container of a single engine, whose name is unique there.
+    pub fn by_name(&self, name: &str) -> Option<&DeploymentActivity> {
+        let first = self.deployments.range(ServerId::from(name)..).next();
+        first.filter(|(id, _)| id.name == name).map(|(_, own)| own)
+    }
+
     /// Returns a deployment's entry and marks it as active at `time`; `None` at the limit.
     pub fn touch(&mut self, deployment: &ServerId, time: Nanos) -> Option<&mut DeploymentActivity> {
         if self.deployments.len() >= MAX_TRACKED && !self.deployments.contains_key(deployment) {
@@ -213,6 +219,14 @@ impl DeploymentActivity {
     pub fn tools_after(&self, time: Nanos) -> impl Iterator<Item = (&String, ToolCounts)> {
         let tools = self.totals.iter();
         tools.map(move |(name, totals)| (name, ToolCounts::sum(totals.windows.range(time + 1..))))
+    }
+
+    /// Whether a window that ends after `time` is known to have a successful call.
+    pub fn has_success_after(&self, time: Nanos) -> bool {
+        self.recent.range(time + 1..).any(|(_, counts)| counts.has_success())
+            || self.totals.values().any(|tool| {
+                tool.last_seen > time.max(tool.last_failure).max(tool.last_rejection) && tool.calls > 0
+            })
     }
 
     /// The calls in the windows that end after `time`, without their durations and causes.

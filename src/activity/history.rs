@@ -74,6 +74,9 @@ pub struct ToolHistory {
     pub errors_in_a_row: Option<ErrorStreak>,
     /// The longest success of the last week, and the end of its window.
     pub longest_success: (Nanos, Nanos),
+    /// The end of the latest window with a success that has a duration. At the end of a log, an open call counts without one.
+    #[serde(default)]
+    pub last_answer: Nanos,
     /// The lasting slowdown. Its durations stay out of `days` and `earliest`.
     pub slow_period: Option<SlowPeriod>,
 }
@@ -305,6 +308,7 @@ impl History {
                 rewind(&mut tool.windows, by);
                 tool.last_failure -= by;
                 tool.last_success -= by;
+                tool.last_answer -= by;
                 tool.tracked_until -= by;
                 (tool.streak, tool.errors_in_a_row) = (None, None);
                 tool.slow_period.iter_mut().for_each(|period| period.since -= by);
@@ -378,6 +382,9 @@ impl ToolHistory {
         let longest = counts.durations.max().unwrap_or(0);
         if counts.has_success() {
             self.last_success = self.last_success.max(end);
+            if counts.durations.count() > counts.errors() {
+                self.last_answer = self.last_answer.max(end);
+            }
             self.errors_in_a_row.take_if(|streak| streak.since <= end);
             if counts.failures == 0
                 && (longest >= self.longest_success.0 || end - self.longest_success.1 > WEEK)

@@ -179,8 +179,8 @@ impl DefaultRule {
         match self {
             Self::ToolFailing(_) => tools::failing_resolution(instance, facts),
             Self::Silent(_) => tools::silent_resolution(instance, facts),
+            Self::RequestsRefused => tools::refusing_resolution(instance, facts),
             Self::Slower(_)
-            | Self::RequestsRefused
             | Self::CoverageLost(_)
             | Self::LogDisk
             | Self::ReplicasMissing

@@ -162,8 +162,15 @@ impl Unobserved {
     /// Whether an alert with these labels may depend on an unobserved container.
     fn affects(&self, labels: &Labels) -> bool {
         let name = labels.get("deployment").or_else(|| labels.get("template"));
-        name.map_or(self.engines > 0, |name| self.names.contains(&labelled_server(name, labels)))
+        name.map_or(self.engines > 0, |name| {
+            candidates(name, labels).iter().any(|id| self.names.contains(id))
+        })
     }
+}
+
+/// The servers that labels may name, because a rule may add its own label `namespace` or `engine`.
+fn candidates(name: &str, labels: &Labels) -> [ServerId; 2] {
+    [labelled_server(name, labels), name.into()]
 }
 
 /// The rules to evaluate.
@@ -669,9 +676,9 @@ impl Evaluator {
 
     /// Adds the template and team of the deployment, and the host.
     fn enrich(&self, labels: &Labels) -> Labels {
-        let series = labels
-            .get("deployment")
-            .and_then(|name| self.state.health.activity.deployments.get(&labelled_server(name, labels)));
+        let series = labels.get("deployment").and_then(|name| {
+            candidates(name, labels).iter().find_map(|id| self.state.health.activity.deployments.get(id))
+        });
         let mut all = series.map(|series| series.service.to_labels()).unwrap_or_default();
         all.extend(self.host.clone().map(|host| ("host".to_owned(), host)));
         all.extend(labels.clone());

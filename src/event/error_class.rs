@@ -168,7 +168,11 @@ impl Hint {
         let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
         let ends_word = !after.first().is_some_and(is_word);
         match self {
-            Hint::ToolHasRun | Hint::WrongArguments => true,
+            Hint::ToolHasRun => true,
+            // Python's SDKs put these words before an exception of the tool's own code.
+            Hint::WrongArguments => ![&b"Error calling tool '"[..], b"Error executing tool "]
+                .iter()
+                .any(|words| memchr::memmem::find(before, words).is_some()),
             Hint::UnknownTool => ends_word,
             Hint::NotFound => ends_with_tool(before),
             Hint::Validation => {
@@ -189,7 +193,10 @@ impl Hint {
 fn ends_with_tool(text: &[u8]) -> bool {
     let text = text.to_ascii_lowercase();
     let before_name = &text[..memchr::memrchr(b' ', &text).unwrap_or(0)];
-    ["tool", "tool named", "tool with name"].iter().any(|words| before_name.ends_with(words.as_bytes()))
+    !text.ends_with(b":")
+        && ["tool", "tool named", "tool with name"]
+            .iter()
+            .any(|words| before_name.ends_with(words.as_bytes()))
 }
 
 /// Searches for all phrases at once; most texts contain none.
@@ -241,6 +248,9 @@ mod tests {
             ("KeyError: 'timeout'", ErrorClass::Tool),
             ("REQUEST_TIMEOUT is not set", ErrorClass::Tool),
             ("MCP error -32602: Tool nope not found", ErrorClass::UnknownTool),
+            ("Error calling tool 'fetch': Not Found", ErrorClass::Tool),
+            ("Error calling tool 'ask': 400 Missing required parameter: 'model'", ErrorClass::Tool),
+            ("Error executing tool add: 1 validation error for addArguments", ErrorClass::InvalidParams),
             ("Error executing tool read: File 'a.txt' not found", ErrorClass::Tool),
         ] {
             assert_eq!(ErrorClass::from_text(text.as_bytes()), class, "{text}");

@@ -110,4 +110,6 @@ pub struct CallInFlight {
     pub tool: Option<Arc<str>>,
     /// Start time; [`NO_TIME`](super::NO_TIME) if unknown.
     pub since: Nanos,
+    /// Whether a relay will log its end. A server may log none for a cancelled call.
+    pub is_watched: bool,
 }

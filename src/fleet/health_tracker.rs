@@ -253,7 +253,7 @@ impl HealthTracker {
     }
 
     fn lacks_calls(&self, name: &str) -> bool {
-        let own = self.state.activity.deployments.get(&name.into());
+        let own = self.state.activity.by_name(name);
         own.is_none_or(|own| own.totals.values().all(|tool| tool.calls == 0))
     }
 }

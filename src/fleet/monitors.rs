@@ -21,6 +21,9 @@ const NO_HEALTH: [&str; 4] = ["silent", "coverage_lost", "log_disk", "mcpp_blind
 /// Alerts about facts of the container engine, which every view has from a later poll of its own.
 const POLLED: [&str; 5] = ["down", "health_critical", "health_warning", "replicas_missing", "canary_failing"];
 
+/// The default alerts that need only a log, and so may be about a pod.
+const OF_LOGS: [&str; 5] = ["tool_failing", "requests_refused", "slower", "silent", "coverage_lost"];
+
 /// A firing alert on display.
 #[derive(Clone)]
 pub(crate) struct FiringAlert {
@@ -47,8 +50,14 @@ impl FiringAlert {
     pub(crate) fn concerns_engine<'a>(&self, ids: impl Iterator<Item = &'a str>) -> bool {
         let mut ids = ids.filter(|id| is_container_id(id)).peekable();
         let is_comparable = ids.peek().is_some();
-        self.alert.label("namespace").is_none()
-            && self.containers.as_ref().is_none_or(|own| !is_comparable || ids.any(|id| own.contains(id)))
+        // A user's rule may add this label to an alert about a polled container.
+        let is_pod = self.alert.label("namespace").is_some()
+            && (self.containers.is_none() || OF_LOGS.contains(&self.alert.name()));
+        !is_pod && self.containers.as_ref().is_none_or(|own| !is_comparable || ids.any(|id| own.contains(id)))
+    }
+
+    fn fits_team(&self, one: &DeploymentHealth) -> bool {
+        self.alert.label("team").is_none_or(|team| one.team.is_empty() || one.team == team)
     }
 
     /// The finding that it adds to a running server, if it names that server and tells the view something new.
@@ -56,11 +65,12 @@ impl FiringAlert {
         let (alert, deployment) = (&self.alert, &one.deployment);
         let is_named = match alert.label("deployment") {
             Some(name) => name == deployment.name,
-            None => alert.label("template").is_some_and(|name| deployment.template.as_deref() == Some(name)),
+            None => {
+                alert.label("template").is_some_and(|name| deployment.template.as_deref() == Some(name))
+                    && self.fits_team(one)
+            }
         };
-        let is_known = NO_HEALTH.contains(&alert.name())
-            || POLLED.contains(&alert.name())
-            || one.health.0.iter().any(|finding| self.repeats(finding));
+        let is_known = NO_HEALTH.contains(&alert.name()) || POLLED.contains(&alert.name());
         if !is_named || is_known || deployment.state != ContainerState::Running {
             return None;
         }
@@ -139,7 +149,9 @@ pub(crate) fn read(data_dir: &Path, now: Nanos) -> (Vec<FiringAlert>, Vec<String
 /// further back.
 pub(crate) fn add_findings(alerts: &[FiringAlert], all: &mut [DeploymentHealth]) {
     for alert in alerts {
-        if !alert.concerns_engine(all.iter().map(|one| &*one.deployment.id)) {
+        let mut of_team = all.iter().filter(|one| alert.fits_team(one));
+        let is_shown = of_team.any(|one| one.health.0.iter().any(|finding| alert.repeats(finding)));
+        if is_shown || !alert.concerns_engine(all.iter().map(|one| &*one.deployment.id)) {
             continue;
         }
         for one in &mut *all {
@@ -162,7 +174,9 @@ mod tests {
         for (labels, polled, expected) in [
             ("alertname=not_answering deployment=web severity=critical", &own, "critical"),
             ("alertname=not_answering deployment=web severity=critical", &other, "healthy"),
-            ("alertname=not_answering deployment=web namespace=prod", &own, "healthy"),
+            ("alertname=tool_failing deployment=web namespace=prod", &own, "healthy"),
+            ("alertname=quota deployment=web namespace=prod", &own, "warning"),
+            ("alertname=quota template=github team=b", &own, "healthy"),
             ("alertname=not_answering deployment=db template=github", &own, "healthy"),
             ("alertname=quota template=github severity=critical", &own, "warning"),
             ("alertname=down deployment=web severity=critical", &own, "healthy"),
@@ -174,6 +188,7 @@ mod tests {
             let (mut state, settings) = (HealthState::default(), &HealthSettings::default());
             state.update(engines, NOW, settings);
             let mut all = Facts { now: NOW, settings, state: &state, engines }.deployments();
+            all[0].team = "a".to_owned();
             let pairs = labels.split(' ').filter_map(|pair| pair.split_once('='));
             let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
             let alert = Alert {

@@ -321,7 +321,15 @@ impl Fleet {
             let server = ServerSummary {
                 disk: one.written.into_iter().chain(log_bytes).reduce(u64::saturating_add),
                 last_logged: feed.containers.get(&one.id).and_then(|own| own.last_logged),
-                status: DeploymentHealth { id, status, machine, health, recent_restarts, calls },
+                status: DeploymentHealth {
+                    id,
+                    team: entry.service.team.clone(),
+                    status,
+                    machine,
+                    health,
+                    recent_restarts,
+                    calls,
+                },
             };
             self.entries.push(FleetEntry { since, server: Some(server), ..entry });
         }

@@ -173,14 +173,24 @@ impl Container<'_> {
 
     /// A server may fail only the probe, which has no credentials, so a client's success makes that a warning.
     pub(super) fn hang(&self) -> Option<Finding> {
-        let since = Some(self.record.unresponsive_since.filter(|_| self.is_running())?);
-        let serves = || self.counts_after(self.now - MINUTE).counts.has_success();
-        let (severity, why) = match (self.status.probe_fault, &self.status.probe) {
+        let since = self.record.unresponsive_since.filter(|_| self.is_running())?;
+        let fault = match self.status.probe_fault {
+            None | Some(ProbeFault::Doubtful) if self.record.is_broken => Some(ProbeFault::Broken),
+            fault => fault,
+        };
+        // A server that has never passed the probe may be idle between its clients' calls.
+        let start = if fault == Some(ProbeFault::Doubtful) { since } else { self.now }.min(self.now - MINUTE);
+        let serves = || self.activity.is_some_and(|own| own.has_success_after(start));
+        let (severity, why) = match (fault, &self.status.probe) {
             _ if self.is_in_start_period() => {
                 (Severity::Warning, "has started but does not answer yet".to_owned())
             }
-            (Some(ProbeFault::Broken | ProbeFault::Doubtful), Some(Err(error))) => {
-                let severity = if serves() { Severity::Warning } else { Severity::Down };
+            (Some(ProbeFault::Broken | ProbeFault::Doubtful | ProbeFault::Limited), Some(Err(error))) => {
+                let severity = if fault == Some(ProbeFault::Limited) || serves() {
+                    Severity::Warning
+                } else {
+                    Severity::Down
+                };
                 (severity, mask_text(&format!("fails its probe: {}", error.worst())))
             }
             (Some(ProbeFault::Broken), _) if !serves() => (Severity::Down, "lists no tools".to_owned()),
@@ -189,7 +199,7 @@ impl Container<'_> {
             }
             _ => (Severity::Hung, "runs but does not answer".to_owned()),
         };
-        Some(Finding { since, ..self.finding(Rule::NotAnswering, severity, why) })
+        Some(Finding { since: Some(since), ..self.finding(Rule::NotAnswering, severity, why) })
     }
 
     fn failing_check(&self) -> Option<Finding> {

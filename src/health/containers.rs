@@ -15,6 +15,7 @@ use crate::activity::counts::{ErrorLine, MAX_STDERR_AGE, Merge as _, Service};
 use crate::activity::deployments::{DeploymentActivity, RecentCalls};
 use crate::event::{DAY, MINUTE, Nanos, SECOND, ServerId, nanos};
 use crate::platform::deployment::{ContainerState, Deployment, Details, HealthCheck};
+use crate::platform::liveness::ProbeFault;
 use crate::platform::mcp::McpError;
 use crate::platform::probe::ProbeError;
 use crate::platform::recent_events::{Crash, fits_a_stop};
@@ -76,6 +77,8 @@ pub struct ContainerRecord {
     has_answered: bool,
     /// Start of the latest run that answered a probe.
     answered_run: Option<Nanos>,
+    /// Whether it has failed its probes after it had listed tools, and has passed none since. A restart does not mend that.
+    pub(super) is_broken: bool,
     /// The first of the consecutive polls in which it was unresponsive.
     pub(super) unresponsive_since: Option<Nanos>,
     /// The time of the latest OOM kill.
@@ -115,11 +118,7 @@ impl ContainerRecord {
         let has_calls = activity.is_some_and(|own| !own.totals.is_empty());
         self.has_served |= details.publishes_ports || has_calls && !details.uses_stdio();
         self.is_removed_on_exit = details.auto_remove && !details.serves_one_client();
-        if matches!(status.probe, Some(Ok(_))) && status.probe_fault.is_none() {
-            (self.has_answered, self.answered_run) = (true, details.started);
-        }
-        self.unresponsive_since =
-            status.unresponsive_since.map(|_| self.unresponsive_since.unwrap_or(status.at).min(status.at));
+        self.follow_probe(status, details);
         self.out_of_memory = self.out_of_memory.max(status.events.out_of_memory);
         if details.out_of_memory {
             // The flag lasts until the next start, so only these times are certain.
@@ -138,6 +137,21 @@ impl ContainerRecord {
         let forgotten =
             details.finished.filter(|end| !status.deployment.state.is_active() && is_forgotten(end));
         self.explain_exits(status.events.exits.iter().chain(&forgotten), activity);
+    }
+
+    fn follow_probe(&mut self, status: &DeploymentStatus, details: &Details) {
+        if let Some(probe) = &status.probe {
+            let fails =
+                probe.as_ref().map_or_else(|error| !error.needs_credentials(), |probe| probe.tools == 0);
+            self.is_broken = self.is_broken && fails
+                || status.probe_fault == Some(ProbeFault::Broken) && status.unresponsive_since.is_some();
+            if probe.is_ok() && status.probe_fault.is_none() && !self.is_broken {
+                (self.has_answered, self.answered_run) = (true, details.started);
+            }
+        }
+        let is_unresponsive = status.unresponsive_since.is_some() || self.is_broken && status.probe.is_some();
+        self.unresponsive_since =
+            is_unresponsive.then(|| self.unresponsive_since.unwrap_or(status.at).min(status.at));
     }
 
     /// Decides why the latest run ended; see [`EnginePoll::omits_stops`].

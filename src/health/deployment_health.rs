@@ -19,6 +19,8 @@ use crate::platform::status_collector::DeploymentStatus;
 pub struct DeploymentHealth {
     /// Its identity.
     pub id: ServerId,
+    /// Its team; empty if unknown.
+    pub team: String,
     /// Its poll.
     pub status: DeploymentStatus,
     /// The capacity of its host.
@@ -96,6 +98,7 @@ impl<'a> Facts<'a> {
         let start = self.now - self.settings.limits.tool_window;
         let describe = |(container, health): (Container<'_>, Health)| DeploymentHealth {
             id: container.record.id(),
+            team: container.record.service.team.clone(),
             status: container.status.clone(),
             machine: container.poll.machine,
             health,

@@ -10,7 +10,7 @@ use super::finding::about_tool;
 use super::thresholds::ToolFailing;
 use super::wording::{count, past_time};
 use super::{Facts, Finding, Rule, Severity, Subject};
-use crate::activity::counts::{MAX_OPEN_STARTS, Merge as _, OpenCalls, Refusals, Service};
+use crate::activity::counts::{Durations, MAX_OPEN_STARTS, Merge as _, OpenCalls, Refusals, Service};
 use crate::activity::history::{ErrorStreak, ServiceHistory, ToolHistory};
 use crate::event::{DAY, ErrorClass, MINUTE, Nanos, SECOND, nanos};
 use crate::output::human::time_span;
@@ -68,6 +68,14 @@ pub(super) fn open_calls<'a>(facts: &Facts<'a>) -> BTreeMap<(&'a Service, &'a st
     all
 }
 
+/// The median duration. It includes timeouts, so a known longest success limits it.
+fn usual_duration(tool: &ToolHistory) -> Nanos {
+    let mut all = Durations::default();
+    tool.days.values().for_each(|day| all.merge(day.clone()));
+    let median = all.quantile(0.5).map_or(0, |seconds| (seconds * 1e9) as Nanos);
+    if tool.longest_success.0 > 0 { median.min(tool.longest_success.0) } else { median }
+}
+
 /// Reports a tool that keeps its clients waiting. One slow call may be no fault, so only many are more than a warning.
 pub(super) fn unanswered(
     facts: &Facts<'_>,
@@ -77,8 +85,10 @@ pub(super) fn unanswered(
     open: &[&OpenCalls],
 ) -> Option<Finding> {
     let (limits, now) = (facts.settings.limits.tool_failing, facts.now);
-    let (longest, last_success) = tool.map_or((0, 0), |tool| (tool.longest_success.0, tool.last_success));
-    let patience = nanos(limits.unanswered_for.0).max(longest.saturating_mul(2));
+    let (longest, last_success) = tool.map_or((0, 0), |tool| (tool.longest_success.0, tool.last_answer));
+    let patience_for = |usual: Nanos| nanos(limits.unanswered_for.0).max(usual.saturating_mul(2));
+    // The longest success may be the end of an earlier hang, so it excuses only single calls.
+    let patience = patience_for(tool.filter(|_| !open.is_empty()).map_or(0, usual_duration));
     // A relay gives up a call after a day, so an older one has outlived its relay.
     let starts = || open.iter().flat_map(|calls| &calls.starts).copied().filter(|start| now - start < DAY);
     let is_many = starts().filter(|start| now - start >= patience).count() as u64
@@ -90,7 +100,8 @@ pub(super) fn unanswered(
     let is_repeated = failed.is_some_and(|streak| {
         streak.failures > 1 && streak.waited / streak.failures.cast_signed() > OVERLAP / 2
     });
-    let is_stalled = waited >= patience && (waiting_since.is_some() || is_repeated);
+    let is_stalled =
+        waited >= patience.max(patience_for(longest)) && (waiting_since.is_some() || is_repeated);
     if !is_many && !is_stalled {
         return None;
     }

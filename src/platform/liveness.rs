@@ -37,6 +37,8 @@ pub enum ProbeFault {
     Broken,
     /// The answer was a server error or offered nothing, as it may be for any client without credentials.
     Doubtful,
+    /// The server limits the rate of requests, which the probes themselves may have exhausted.
+    Limited,
 }
 
 /// The recent probes of one container.
@@ -80,7 +82,7 @@ impl Liveness {
                 return;
             }
             self.unanswered.push(begun);
-            if self.unanswered.len() >= limits.count as usize {
+            if self.unanswered.len() >= limits.count as usize || self.fault == Some(ProbeFault::Limited) {
                 self.unresponsive_since.get_or_insert(now);
                 return;
             }
@@ -114,6 +116,8 @@ impl Liveness {
             |is_so: fn(&McpError) -> bool| !answers.is_empty() && answers.iter().all(|error| is_so(error));
         if all(|error| *error == McpError::Timeout) {
             Some(ProbeFault::Silent)
+        } else if all(McpError::is_rate_limit) {
+            Some(ProbeFault::Limited)
         } else if self.has_listed && !all(McpError::is_probe_limit) {
             Some(ProbeFault::Broken)
         } else {
@@ -130,7 +134,7 @@ mod tests {
 
     #[test]
     fn an_error_is_a_fault_if_it_blames_the_server_or_follows_a_listing() {
-        use ProbeFault::{Broken, Doubtful, Silent};
+        use ProbeFault::{Broken, Doubtful, Limited, Silent};
         let status = |code: u16| McpError::Status { status: code.try_into().unwrap(), said: String::new() };
         let rpc = |code| McpError::Rpc { code, message: String::new() };
         let refused = || McpError::Unreachable("refused".into());
@@ -140,6 +144,7 @@ mod tests {
             (vec![status(404)], true, false, None),
             (vec![status(404)], true, true, Some(Broken)),
             (vec![status(401)], true, true, Some(Broken)),
+            (vec![status(429)], true, true, Some(Limited)),
             (vec![McpError::TooLarge], true, true, None),
             (vec![status(500), status(404)], false, false, Some(Doubtful)),
             (vec![status(500), status(401)], false, false, None),

@@ -221,6 +221,10 @@ impl McpError {
         }
     }
 
+    pub(super) fn is_rate_limit(&self) -> bool {
+        matches!(self, McpError::Status { status: StatusCode::TOO_MANY_REQUESTS, .. })
+    }
+
     /// Whether the answer exceeds a limit that only this client has.
     pub(super) fn is_probe_limit(&self) -> bool {
         matches!(self, McpError::TooLarge | McpError::TooManyPages)

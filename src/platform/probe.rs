@@ -93,6 +93,13 @@ pub enum ProbeError {
 }
 
 impl ProbeError {
+    /// Whether the server has asked for credentials.
+    pub fn needs_credentials(&self) -> bool {
+        matches!(self, ProbeError::AllFailed(tried) if tried.iter().any(|one| {
+            matches!(one.error, McpError::Status { status, .. } if matches!(status.as_u16(), 401 | 403))
+        }))
+    }
+
     /// The most telling of the failed addresses: an answer to the right path, else any answer.
     pub fn worst(&self) -> String {
         let ProbeError::AllFailed(tried) = self else { return self.to_string() };

@@ -52,7 +52,7 @@ const MAX_LABEL: usize = 64;
 pub const MAX_TEXT: usize = 800;
 
 /// The first revision without sessions. In it, closing the connection cancels a call.
-const STATELESS_REVISION: &str = "2026-07-28";
+pub(super) const STATELESS_REVISION: &str = "2026-07-28";
 
 /// The range in which a request id is unique.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -205,9 +205,15 @@ impl Proxy {
             Some(client) => drop(tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response)))),
             None => headers::remove_hop_by_hop(response.headers_mut()),
         }
-        let repeats_post = is_post && matches!(response.status().as_u16(), 307 | 308);
-        if let Some(location) = response.headers_mut().get_mut(LOCATION) {
-            self.keep_redirect(location, host.as_ref(), repeats_post);
+        let status = response.status();
+        let moves_calls =
+            is_post && matches!(status.as_u16(), 307 | 308) || exchange.request_kind() != RequestKind::Other;
+        if let Some(location) = response
+            .headers_mut()
+            .get_mut(LOCATION)
+            .filter(|_| status.is_redirection() || self.options.host.is_some())
+        {
+            self.keep_redirect(location, host.as_ref(), moves_calls);
         }
         let (mut head, body) = response.into_parts();
         let body = ResponseBody::boxed(&mut head, body, exchange);
@@ -238,16 +244,16 @@ impl Proxy {
 
     /// Makes a redirect to the server itself relative, and reports one that leads calls past the proxy. `host` is the
     /// one that the client has asked for.
-    fn keep_redirect(&self, location: &mut HeaderValue, host: Option<&HeaderValue>, repeats_post: bool) {
+    fn keep_redirect(&self, location: &mut HeaderValue, host: Option<&HeaderValue>, moves_calls: bool) {
         let Some((target, _)) = headers::split_origin(location.as_bytes()) else { return };
-        let leaves = repeats_post && host.is_none_or(|host| host != target.as_str());
+        let leaves = host.is_none_or(|host| host != target.as_str());
         // The server builds any redirect from a replaced `Host`, under which the client cannot reach it.
         if (leaves || self.options.host.is_some())
             && let Some(length) = headers::own_origin(location.as_bytes(), &self.options)
             && let Ok(relative) = location.as_bytes()[length..].try_into()
         {
             *location = relative;
-        } else if leaves && !self.has_reported_redirect.swap(true, Ordering::Relaxed) {
+        } else if leaves && moves_calls && !self.has_reported_redirect.swap(true, Ordering::Relaxed) {
             self.warn(&format!(
                 "the server redirects requests to {}, so calls may go past this proxy uncounted; give clients the \
                  server's exact path, or make the proxy's address the server's public URL",

@@ -50,7 +50,7 @@ fn the_documented_files_are_valid_once_there_is_a_mail_server() {
     check().assert_stderr_contains("alert-config.json");
     let email = json!({ "smtp_server": "mail.invalid", "smtp_port": "25", "from": "a@b.invalid", "to": "c@b.invalid" });
     write_file(dir.path(), "alert-config.json", json!({ "email": email }).to_string());
-    assert!(check().assert_code(0).text().contains("alert-config.json: good\n18 alert rules; receivers: "));
+    assert!(check().assert_code(0).text().contains("alert-config.json: good\n19 alert rules; receivers: "));
 }
 
 #[test]
@@ -241,9 +241,10 @@ alerts:
     - { name: up, condition: 'absent(depth) and mcpp_start_time_seconds < time() - 3' }
     - { name: tokens, condition: 'sum by (template) (increase(tokens_total[1m])) > 400' }
     - { name: deep, condition: 'depth == 500 and histogram_quantile(0.5, size_bucket) > 10' }";
-    for (right, wrong, remedy) in
-        [("(depth)", "(dept)", "`depth`"), ("by (template)", "by (tool)", "deployment, team, template")]
-    {
+    for (right, wrong, remedy) in [
+        ("(depth)", "(dept)", "`depth`"),
+        ("by (template)", "by (tool)", "deployment, namespace, team, template"),
+    ] {
         write_file(dir.path(), "p.yaml", pipeline.replace(right, wrong));
         mcpp(["check", "p.yaml"])
             .current_dir(dir.path())

@@ -83,7 +83,7 @@ const SERVERS: [Troubled; 10] = [
     Troubled {
         name: "misused",
         script: r#"for i in $(seq 18); do echo "Tool 'read' completed in 1ms"; done
-            for i in $(seq 12); do echo "Tool 'read' failed after 1ms: 1 validation error"; done"#,
+            for i in $(seq 12); do echo "Tool 'read' failed after 1ms: 1 validation error for call[read]"; done"#,
         options: &[],
         words: "warning 0.5 WARN health_warning:warning",
         reason: "12 of 30 tool calls failed",

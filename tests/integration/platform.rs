@@ -410,8 +410,8 @@ fn status_is_nested_and_has_no_nulls() {
     assert_eq!((b["status"].get("uptime_seconds"), b["container"].get("memory_usage")), (None, None));
     assert_eq!((&c["template"]["name"], c["status"].get("uptime_seconds")), (&json!("unknown"), None));
     assert_eq!(c["container"].get("cpu_percent"), None);
-    let summary = json!({ "total_deployments": 3, "running_deployments": 2, "healthy": 1, "warning": 1,
-        "critical": 1, "unknown": 0 });
+    let summary = json!({ "total_deployments": 3, "running_deployments": 2, "healthy": 0, "warning": 1,
+        "critical": 1, "unknown": 1 });
     assert_eq!(status["summary"], summary);
 }
 
@@ -456,7 +456,10 @@ fn thresholds_can_be_set() {
         .env("MCPP_CPU_WARNING", "90")
         .output()
         .assert_code(0);
-    assert_eq!(set.text(), "✅ Healthy  mcp-a\n");
+    assert_eq!(
+        set.text(),
+        "⚪ Running  mcp-a\n  no probe, health check or recent call shows that it works\n"
+    );
     run(&engine, &["status", "--refresh", "0"]).assert_code(2);
     run(&engine, &["status", "--health-only", "--detailed"]).assert_code(2);
 }
@@ -570,7 +573,7 @@ fn watch_waits_for_an_unreachable_engine() {
         hides.then(|| Reply::Bytes(Vec::new()))
     });
     let watching = with(&engine, &["status", "--watch", "--refresh", "1", "--health-only"]).start();
-    let looks = || watching.stdout_so_far().matches("✅ Healthy │").count();
+    let looks = || watching.stdout_so_far().matches("⚪ Running │").count();
     crate::harness::wait_until("a look", || looks() >= 1);
     away.store(true, Ordering::SeqCst);
     // Wait for two more failed polls.

@@ -346,6 +346,8 @@ fn redirect_stays_on_the_proxy_or_is_reported() {
         let response = exchange.reply("307 Temporary Redirect", &format!("Location: {sent}\r\n"), "");
         assert!(response.contains(&format!("location: {received}\r\n")), "{response}");
     }
+    let moved = proxy.send("GET /sse", "", "").reply("301 Moved", &format!("Location: {own}\r\n"), "");
+    assert!(moved.contains("location: /mcp/\r\n"), "{moved}");
     let log = proxy.finish();
     assert!(
         log.matches("redirects requests").count() == 1 && log.contains("to b.example, so calls"),

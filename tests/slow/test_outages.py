@@ -77,12 +77,13 @@ NO_REPLICA = r"0 of \d live replicas"
 NO_CALL = {"probe": "the probe calls no tool, and the server's log shows no failure of its own"}
 NO_TOKEN = {"probe": "the probe has no credentials, so it gets 401 before and after"}
 NO_END = {"group": "the balancer logs a call only when it ends or is cancelled"}
+OWN_LIMIT = {"probe": "the probes may have exhausted the limit themselves, so it is only a warning"}
 NEW_SESSION = {"probe": "each probe opens a new session, which works"}
 
 TABLE = [
     Row("healthy", "", ""),
     Row("http-500", "500", rf"500 Internal Server Error|{FAILS}|{NO_REPLICA}", r"\b500\b", HTTP),
-    Row("http-429", "429", rf"429 Too Many Requests|{FAILS}", r"\b429\b", HTTP),
+    Row("http-429", "429", rf"429 Too Many Requests|{FAILS}", r"\b429\b", HTTP, OWN_LIMIT),
     Row("http-404", "404", r"404 Not Found|fails, \d+ of \d+", r"\b404\b", HTTP),
     Row("html-page", "html", rf"fails its probe|{FAILS}", "", HTTP),
     Row("internal-error", "internal", rf"fails its probe|{FAILS}", "-32603|Internal error", HTTP),

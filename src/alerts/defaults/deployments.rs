@@ -4,7 +4,7 @@ use super::{DefaultRule, RuleFacts};
 use crate::activity::counts::labelled_server;
 use crate::alerts::alert::{Alert, Labels};
 use crate::alerts::instances::{Instance, Violation};
-use crate::event::{DAY, MINUTE, Nanos, ServerId, nanos};
+use crate::event::{DAY, MINUTE, Nanos, nanos};
 use crate::health::containers::{Container, ExitCause, REMOVED_AFTER_CRASH, is_successor};
 use crate::health::wording::{argument, count, past_time};
 use crate::health::{EnginePoll, Facts, Finding, Health, HealthLevel, Rule, Severity};
@@ -31,10 +31,8 @@ pub(super) fn evaluate(rule: DefaultRule, facts: &RuleFacts<'_>) -> Vec<Violatio
         }
         DefaultRule::HealthCritical | DefaultRule::HealthCheck => {
             // A template or a pattern may stand for stdio tools, which have containers only during a call.
-            let known = &facts.health.state.activity.deployments;
-            let first = |name: &str| known.range(ServerId::from(name)..).next();
-            let is_expected = |target: &&String| match first(target).filter(|(id, _)| id.name == **target) {
-                Some((_, own)) => !own.is_stand_in,
+            let is_expected = |target: &&String| match facts.health.state.activity.by_name(target) {
+                Some(own) => !own.is_stand_in,
                 None => matches!(rule, DefaultRule::HealthCritical),
             };
             let targets = facts.health.settings.targets.iter().filter(is_expected);

@@ -25,11 +25,22 @@ pub(super) fn refusing(facts: &RuleFacts<'_>) -> Vec<Violation> {
     let failing = if is_needed { tool_rules::failing(&facts.health) } else { Vec::new() };
     let describe = |finding: &Finding| {
         let explains = |tool: &Finding| tool.service == finding.service && tool.cause.contains("(HTTP ");
-        let resolved = about(&finding.service, "has stopped refusing its clients.");
-        let found = facts.to_violation(finding).annotate("resolved", resolved);
-        Violation { only_sustains: failing.iter().any(explains), ..found }
+        Violation { only_sustains: failing.iter().any(explains), ..facts.to_violation(finding) }
     };
     findings.iter().map(describe).collect()
+}
+
+/// Clients that have given up are no recovery.
+pub(super) fn refusing_resolution(instance: &Instance, facts: &RuleFacts<'_>) -> Option<String> {
+    let (service, now) = (Service::from_labels(&instance.alert.labels), facts.health.now);
+    let history = facts.health.state.history.services.get(&service)?;
+    if history.last_success > instance.alert.starts_at {
+        return Some(about(&service, "serves its clients again."));
+    }
+    let since = past_time(history.refusals.keys().next_back().map_or(now, |end| now.min(*end)), now);
+    let outcome =
+        format!("has had no successful call, and no refusal since {since}; its clients may have given up.");
+    Some(about(&service, &outcome))
 }
 
 /// Adds the state of the other tools, and announces a new cause.

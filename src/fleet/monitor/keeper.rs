@@ -212,7 +212,7 @@ impl Keeper {
 
 /// How long a container has failed its probes. A replacement would not help one that has never passed them.
 fn silent_for(status: &DeploymentStatus) -> Option<Duration> {
-    if status.probe_fault == Some(ProbeFault::Doubtful) {
+    if matches!(status.probe_fault, Some(ProbeFault::Doubtful | ProbeFault::Limited)) {
         return None;
     }
     Some(Duration::from_nanos((status.at - status.unresponsive_since?).max(0).unsigned_abs()))

@@ -73,11 +73,8 @@ impl ToolReport {
         // A recreated container continues the counts of its name.
         let names: BTreeSet<_> = lineage.iter().map(|one| &one.name).collect();
         let mut chart = CallChart::default();
-        names
-            .into_iter()
-            .filter_map(|name| all.deployments.get(&name.as_str().into()))
-            .for_each(|own| chart.add(own, now));
-        let own = lineage.last().and_then(|one| all.deployments.get(&one.name.as_str().into()));
+        names.into_iter().filter_map(|name| all.by_name(name)).for_each(|own| chart.add(own, now));
+        let own = lineage.last().and_then(|one| all.by_name(&one.name));
         ToolReport {
             rows: own.map(|own| to_rows(own, now)).unwrap_or_default(),
             chart,

@@ -26,6 +26,7 @@ use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::{self, Environment};
 use crate::platform::events::{ContainerAction, ContainerEvent};
 use crate::platform::group::managed_groups;
+use crate::platform::liveness::ProbeFault;
 use crate::platform::probe::Prober;
 use crate::platform::resource_usage::{UsageSample, UsageSampler};
 use crate::platform::status_collector::{EVENT_HISTORY, MAX_CONCURRENCY, RunMeasurements, StatusCollector};
@@ -368,7 +369,8 @@ impl ContainerTracker {
         });
         let Some((prober, probes)) = self.prober.clone().zip(settings.probes) else { return };
         let ((engine, shared, one), mut liveness) = (context(), known.run.liveness.clone());
-        let has_answer = liveness.result.is_some() && liveness.unresponsive_since.is_none();
+        let has_answer = liveness.result.is_some() && liveness.unresponsive_since.is_none()
+            || liveness.fault == Some(ProbeFault::Limited);
         own.probe.start_if_due(
             poll,
             if has_answer { probes.interval } else { settings.refresh },

@@ -212,6 +212,7 @@ fn a_failed_probe_is_an_outage_unless_clients_succeed() {
     for (probe, fault, calls, expected) in [
         (&failed, ProbeFault::Doubtful, 0, format!("critical DOWN {returned}")),
         (&failed, ProbeFault::Broken, 1, format!("warning WARN {returned}")),
+        (&failed, ProbeFault::Limited, 0, format!("warning WARN {returned}")),
         (&empty, ProbeFault::Broken, 0, "critical DOWN lists no tools".into()),
         (&empty, ProbeFault::Doubtful, 0, "warning WARN lists no tools".into()),
     ] {
@@ -221,5 +222,34 @@ fn a_failed_probe_is_an_outage_unless_clients_succeed() {
         let key = (Emitter { deployment: "web".into(), service }, "push".into());
         counts.tools.add(NOW, key, ToolCounts { calls, ..Default::default() });
         assert_eq!(judge(EnginePoll { statuses: vec![status], ..EnginePoll::default() }, counts), expected);
+    }
+}
+
+#[test]
+fn only_a_listing_or_a_request_for_credentials_ends_a_probe_s_failure() {
+    let refusal = |status: u16| {
+        let error = McpError::Status { status: status.try_into().unwrap(), said: String::new() };
+        Some(Err(ProbeError::AllFailed(vec![FailedAddress { url: "/mcp".into(), error }])))
+    };
+    let (mut state, settings) = (HealthState::default(), &HealthSettings::default());
+    let broken = Some(ProbeFault::Broken);
+    // Without a fault, the probe is that of a new run or process, which has seen no tools.
+    for (probe, probe_fault, expected) in [
+        (refusal(404), broken, "critical"),
+        (None, None, "healthy"),
+        (refusal(404), None, "critical"),
+        (Some(Ok(Probe::default())), None, "critical"),
+        (Some(Ok(Probe { tools: 1, ..Probe::default() })), None, "healthy"),
+        (refusal(404), None, "healthy"),
+        (refusal(401), broken, "critical"),
+        (refusal(401), None, "healthy"),
+    ] {
+        let unresponsive_since = probe_fault.map(|_| NOW);
+        let status =
+            DeploymentStatus { probe: probe.clone(), probe_fault, unresponsive_since, ..container("") };
+        let engines = &[EnginePoll { statuses: vec![status], ..EnginePoll::default() }];
+        state.update(engines, NOW, settings);
+        let (_, health) = Facts { now: NOW, settings, state: &state, engines }.health().remove(0);
+        assert_eq!(health.level().as_str(), expected, "{probe:?}");
     }
 }

@@ -33,6 +33,11 @@ pub fn of_error(event: &Event<'_>, message: &[u8]) -> String {
     find_in(event, &ToolSummary::from_event(event).unwrap_or_default(), message)
 }
 
+/// Like [`of_error`], for a record that names a tool but counts nothing.
+pub fn of_tool_error(event: &Event<'_>, name: &[u8]) -> String {
+    find(event, &ToolSummary { name: clean(name, true).into_owned(), ..ToolSummary::default() })
+}
+
 /// Returns the sanitised reason from an error field, else from the message. Empty if the record gives none.
 pub(super) fn find(event: &Event<'_>, tool: &ToolSummary<'_>) -> String {
     find_in(event, tool, event.batch.text.plain(event.row().message, &mut Vec::new()))

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use hyper::header::{AUTHORIZATION, USER_AGENT};
 use hyper::{HeaderMap, StatusCode};
 
+use crate::relay::call_table::STATELESS_REVISION;
 use crate::relay::scanner::Message;
 
 /// What a request asks for. A batch has the greatest kind of its messages.
@@ -16,6 +17,8 @@ pub(super) enum RequestKind {
     Other,
     /// An MCP request, such as `initialize`.
     Request,
+    /// A request for the tools.
+    Listing,
     /// A tool call.
     Call,
 }
@@ -25,6 +28,7 @@ impl RequestKind {
         match (&message.method[..], &message.id) {
             (_, None) | (b"" | b"server/discover", _) => RequestKind::Other,
             (b"tools/call", _) => RequestKind::Call,
+            (b"tools/list", _) => RequestKind::Listing,
             _ => RequestKind::Request,
         }
     }
@@ -36,6 +40,7 @@ pub(super) struct Requester {
     pub address: IpAddr,
     has_credentials: bool,
     is_probe: bool,
+    is_stateless: bool,
 }
 
 impl Requester {
@@ -46,6 +51,9 @@ impl Requester {
             address,
             has_credentials: headers.keys().any(|name| name == AUTHORIZATION || is_key(name.as_str())),
             is_probe: headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"mcpp/")),
+            is_stateless: headers
+                .get("mcp-protocol-version")
+                .is_some_and(|one| one.as_bytes() >= STATELESS_REVISION.as_bytes()),
         }
     }
 }
@@ -58,7 +66,11 @@ impl Lockout {
     /// Applies a response, and returns whether it keeps a client out: it refuses a call, or a second request in a row.
     pub fn observe(&self, from: Requester, kind: RequestKind, status: StatusCode) -> bool {
         let is_challenge = status == StatusCode::UNAUTHORIZED && !from.has_credentials;
-        if from.is_probe || kind == RequestKind::Other || is_challenge || status.is_redirection() {
+        // The stateless revision sends an unknown method or wrong parameters with these statuses.
+        let is_answer =
+            from.is_stateless && matches!(status.as_u16(), 400 | 404) && kind != RequestKind::Listing;
+        if from.is_probe || kind == RequestKind::Other || is_challenge || is_answer || status.is_redirection()
+        {
             return false;
         }
         let is_refused = status.as_u16() >= 400;
@@ -73,10 +85,11 @@ mod tests {
 
     #[test]
     fn only_a_client_that_stays_refused_is_locked_out() {
-        use RequestKind::{Call, Other, Request};
+        use RequestKind::{Call, Listing, Other, Request};
         let lockout = Lockout::default();
         let (token, probe, none) =
             (("authorization", "Bearer a"), ("user-agent", "mcpp/1"), ("accept", "*/*"));
+        let stateless = ("mcp-protocol-version", "2026-07-28");
         for (at, ((name, value), kind, status, expected)) in [
             (none, Request, 401, false),
             (none, Call, 401, false),
@@ -90,6 +103,9 @@ mod tests {
             (none, Request, 502, true),
             (token, Request, 200, false),
             (none, Call, 400, true),
+            (stateless, Request, 404, false),
+            (stateless, Call, 400, false),
+            (stateless, Listing, 404, true),
         ]
         .into_iter()
         .enumerate()

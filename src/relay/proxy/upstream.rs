@@ -131,8 +131,9 @@ impl Upstream {
     /// The forward proxy that the environment names for it, if that speaks plain HTTP.
     fn forward_proxy(&self) -> Option<Intercept> {
         let host = self.authority.host();
-        let is_local =
-            is_loopback(host) || parse_address(host).map_or(!host.contains('.'), |ip| ip.is_unspecified());
+        let is_local = matches!(host, "host.docker.internal" | "host.containers.internal")
+            || is_loopback(host)
+            || parse_address(host).map_or(!host.contains('.'), |ip| ip.is_unspecified());
         let found = Matcher::from_env().intercept(&self.uri(PathAndQuery::from_static("/")));
         found.filter(|proxy| !is_local && proxy.uri().scheme() == Some(&Scheme::HTTP))
     }

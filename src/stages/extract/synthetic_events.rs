@@ -134,8 +134,11 @@ pub fn insert(
 
 /// Returns a container's current signal coverage and in-flight calls.
 pub fn call_coverage(origin: usize, container: &ContainerCalls, names: &ToolNames) -> ToolCallCoverage {
-    let running =
-        |call: &ToolCall| CallInFlight { tool: names.shared(call.name), since: call.place.event_time() };
+    let running = |call: &ToolCall| CallInFlight {
+        tool: names.shared(call.name),
+        since: call.place.event_time(),
+        is_watched: call.is_watched(),
+    };
     ToolCallCoverage {
         origin: u16::try_from(origin).unwrap_or(0),
         shows: container.covers(),

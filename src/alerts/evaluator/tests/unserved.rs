@@ -72,12 +72,21 @@ fn open_calls_warn_and_many_page_without_ending_the_warning() {
 fn a_long_call_is_no_fault_of_a_tool_that_is_that_slow_or_serves_others() {
     let mut host = Host::new("{}");
     host.open_calls(1);
-    assert_eq!(host.run(10, |host| host.calls(1, 0)), "");
+    assert_eq!(host.run(10, |host| host.timed_call(300, 0)), "");
     assert_eq!(host.wait(10), "");
-    host.timed_call(300, 0);
-    host.step();
     host.open_calls(9);
     assert_eq!([host.wait(9), host.wait(2)], ["", "tool_failing"]);
+}
+
+#[test]
+fn an_earlier_hang_or_a_call_without_an_end_excuses_no_hang() {
+    let mut host = Host::new("{}");
+    host.run(2, |host| host.timed_call(1, 0));
+    host.timed_call(3600, 0);
+    host.step();
+    host.open_calls(5);
+    assert_eq!(host.run(2, |host| host.calls(1, 0)), "tool_failing");
+    assert_eq!(host.severities(), ["critical"]);
 }
 
 #[test]
@@ -111,4 +120,8 @@ fn refused_clients_page_after_a_minute_without_a_success() {
     );
     assert_eq!(host.severities(), ["critical"]);
     assert_eq!(host.run(1, |host| host.calls(1, 0)), "");
+    assert_eq!(host.last("resolved"), "github: serves its clients again.");
+    host.run(2, |host| host.refusals(1));
+    assert_eq!(host.wait(6), "");
+    assert!(host.last("resolved").starts_with("github: has had no successful call, and no refusal since"));
 }
