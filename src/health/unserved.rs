@@ -1,6 +1,6 @@
 //! Finds the tools and servers that serve no client, although few or none of their calls count as failures.
 //!
-//! * A tool that has worked and then rejects every call is broken, whoever its errors blame.
+//! * A tool that has worked and then rejects every call is broken, even if its errors blame the caller.
 //! * A tool does not answer if clients wait for it, in open calls or in calls that time out one after another.
 //! * A server refuses its clients if its proxy says so, and no call succeeds.
 

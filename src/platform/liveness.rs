@@ -54,6 +54,8 @@ pub struct Liveness {
     pub unresponsive_since: Option<Nanos>,
     /// Start times of the faulty probes in a row.
     unanswered: Vec<Instant>,
+    /// The number of probes in a row without any answer.
+    silent_probes: u32,
     /// Whether a connection has ever succeeded.
     has_connected: bool,
     /// Whether this run has listed a tool.
@@ -73,9 +75,9 @@ impl Liveness {
             deployment.label(LABEL).is_some() || deployment.ports.iter().any(|port| port.published.is_some());
         loop {
             let begun = Instant::now();
-            self.result = prober.measure(deployment).await;
+            let result = prober.measure(deployment).await;
             self.took = begun.elapsed();
-            self.fault = self.find_fault(is_published);
+            self.apply(result, is_published, limits.count);
             if self.fault.is_none() {
                 self.unanswered.clear();
                 self.unresponsive_since = None;
@@ -87,6 +89,22 @@ impl Liveness {
                 return;
             }
             sleep_until(begun + RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Records a result. An error tells more than a timeout, so only `count` timeouts in a row replace it.
+    fn apply(&mut self, result: Option<Result<Probe, ProbeError>>, is_published: bool, count: u32) {
+        let previous = std::mem::replace(&mut self.result, result);
+        let fault = self.find_fault(is_published);
+        let is_silent = fault == Some(ProbeFault::Silent);
+        self.silent_probes = if is_silent { self.silent_probes.saturating_add(1) } else { 0 };
+        if is_silent
+            && self.silent_probes < count
+            && self.fault.is_some_and(|known| known != ProbeFault::Silent)
+        {
+            self.result = previous;
+        } else {
+            self.fault = fault;
         }
     }
 
@@ -162,6 +180,18 @@ mod tests {
                 Liveness { result, has_connected: has_listed, has_listed, ..Liveness::default() };
             assert_eq!(liveness.find_fault(is_published), expected, "{errors:?}");
         }
+    }
+
+    #[test]
+    fn only_timeouts_in_a_row_replace_an_error() {
+        use McpError::{CutStream, Timeout};
+        let mut liveness = Liveness::default();
+        let is_silent = [CutStream, Timeout, Timeout, CutStream, Timeout, Timeout, Timeout].map(|error| {
+            let tried = vec![FailedAddress { url: String::new(), error }];
+            liveness.apply(Some(Err(ProbeError::AllFailed(tried))), true, 3);
+            liveness.fault == Some(ProbeFault::Silent)
+        });
+        assert_eq!(is_silent, [false, false, false, false, false, false, true]);
     }
 
     #[test]

@@ -24,7 +24,10 @@ pub(super) fn refusing(facts: &RuleFacts<'_>) -> Vec<Violation> {
     let is_needed = !findings.is_empty() && facts.rules.iter().any(|rule| rule.name() == "tool_failing");
     let failing = if is_needed { tool_rules::failing(&facts.health) } else { Vec::new() };
     let describe = |finding: &Finding| {
-        let explains = |tool: &Finding| tool.service == finding.service && tool.cause.contains("(HTTP ");
+        let history = facts.health.state.history.services.get(&finding.service);
+        let status = history.and_then(|own| own.refusals.values().next_back()).map_or(0, |last| last.status);
+        let cause = format!("(HTTP {status})");
+        let explains = |tool: &Finding| tool.service == finding.service && tool.cause.contains(&cause);
         Violation { only_sustains: failing.iter().any(explains), ..facts.to_violation(finding) }
     };
     findings.iter().map(describe).collect()

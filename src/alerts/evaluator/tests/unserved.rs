@@ -1,7 +1,7 @@
 //! Outages in which few or no calls count as failures.
 
 use super::*;
-use crate::activity::counts::{OpenCalls, Refusals};
+use crate::activity::counts::{self, OpenCalls, Refusals};
 use crate::event::ErrorClass;
 
 impl Host {
@@ -124,4 +124,17 @@ fn refused_clients_page_after_a_minute_without_a_success() {
     host.run(2, |host| host.refusals(1));
     assert_eq!(host.wait(6), "");
     assert!(host.last("resolved").starts_with("github: has had no successful call, and no refusal since"));
+}
+
+#[test]
+fn only_failures_with_the_same_status_explain_refusals() {
+    for (cause, is_reported) in [("protocol (HTTP 401)", false), ("lost (HTTP 503)", true)] {
+        let mut host = Host::new("{}");
+        let occurrences = counts::Occurrences { count: 9, latest: (host.seen.now, cause.to_owned()) };
+        let causes = [(cause.to_owned(), occurrences)].into();
+        host.log("search", ToolCounts { calls: 9, failures: 9, causes, ..ToolCounts::default() });
+        let firing = host.run(2, |host| host.refusals(1));
+        assert!(firing.contains("tool_failing"), "{firing}");
+        assert_eq!(firing.contains("requests_refused"), is_reported, "{cause}");
+    }
 }
