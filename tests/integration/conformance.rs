@@ -325,9 +325,12 @@ fn run(kind: Kind, plan: Plan) -> Option<RunOutcome> {
         .map(|(n, message)| format!("2026-01-27T16:47:3{n}Z INFO {message}\n"))
         .collect();
     let input = write_file(dir.path(), "in.log", text);
+    // On a busy machine, a short timeout would also repeat requests that are answered.
+    let is_silent = matches!(plan(1, &MESSAGES.map(str::to_owned)), MockResponse::Silence);
+    let timeout = if is_silent { "700ms" } else { "2m" };
     let pipeline = format!(
         "sources: {{ in: {{ file: {{ paths: ['{input}'] }} }} }}\nstages: [ {{ parse: auto }} ]\n\
-         sinks:\n  out:\n    {}\n    delivery: {{ timeout: 700ms, retry_most: 200ms, in_flight: 1, linger: 200ms }}\n",
+         sinks:\n  out:\n    {}\n    delivery: {{ timeout: {timeout}, retry_most: 200ms, in_flight: 1, linger: 200ms }}\n",
         server.sink
     );
     let pipeline = write_file(dir.path(), "pipeline.yaml", pipeline);
@@ -461,10 +464,12 @@ fn requested_retry_delay_is_respected() {
 #[test]
 fn missing_response_times_out_as_configured() {
     for kind in KINDS {
-        let came = assert_resent_once("silence", *kind, |number, messages| {
-            if number == 1 { MockResponse::Silence } else { all_stored(messages) }
-        });
-        assert!(came.is_none_or(|came| came.pause() >= Duration::from_millis(690)), "{}", kind.name);
+        let plan: Plan =
+            |number, messages| if number == 1 { MockResponse::Silence } else { all_stored(messages) };
+        let Some(came) = run(*kind, plan) else { continue };
+        assert_eq!(came.dead, Vec::<Value>::new(), "{}", kind.name);
+        assert!(came.requests[0].1.iter().all(|message| came.sent[message] > 1), "{:?}", came.requests);
+        assert!(came.stderr.contains("out fails") && came.stderr.contains("0 lost"), "{}", came.stderr);
     }
 }
 

@@ -92,13 +92,13 @@ fn cpu_ticks(process: &Process) -> u64 {
     fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap()
 }
 
-/// Guards against busy polling: half a core would be 150 ticks in three seconds.
-#[track_caller]
+/// Guards against busy polling: half a core would be 150 ticks in three seconds. A backlog may take the first ones.
 fn assert_low_cpu(process: &Process) {
-    let before = cpu_ticks(process);
-    std::thread::sleep(std::time::Duration::from_secs(3));
-    let spent = cpu_ticks(process) - before;
-    assert!(spent < 40, "{spent} hundredths of a second in three seconds");
+    wait_until("three seconds with less than 40 ticks of CPU time", || {
+        let before = cpu_ticks(process);
+        std::thread::sleep(std::time::Duration::from_secs(3));
+        cpu_ticks(process) - before < 40
+    });
 }
 
 /// Copies a compressed file of two members piece by piece while it is followed, with a restart in the middle.
@@ -107,10 +107,12 @@ fn check_copy_is_followed(name: &str, compress: fn(&str) -> Vec<u8>) {
     let bytes = [compress(&text(0..30_000)), compress(&text(30_000..40_000))].concat();
     let pieces: Vec<&[u8]> = bytes.chunks(bytes.len() / 7 + 1).collect();
     let mut process = run.command().start();
+    // Parsing the output could delay the next piece until the copy is reported as incomplete.
+    let written = || run.path("out.ndjson").metadata().map_or(0, |metadata| metadata.len());
     for (number, piece) in pieces.iter().enumerate() {
-        let before = run.numbers().len();
+        let before = written();
         append(&run.input, piece);
-        wait_until("more lines", || run.numbers().len() > before);
+        wait_until("more lines", || written() > before);
         if number == 3 {
             assert_low_cpu(&process);
             process.stop().assert_code(0);

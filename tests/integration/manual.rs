@@ -228,10 +228,16 @@ fn opensearch_tutorial_finds_the_error() {
     let steps = steps
         .replace("localhost:9200", search.url().trim_start_matches("http://"))
         .replace("mcp-platform", &indices.name)
-        .replace("--name demo", &format!("--name {name} --network none"))
+        .replace("--name demo", &format!("--name {name} --label tutorial={name} --network none"))
         .replace(" busybox ", &format!(" {} ", crate::harness::services::BUSYBOX));
-    let surroundings =
-        [("DOCKER_HOST", engine.host()), ("ELASTICSEARCH", search.url()), ("INDEX", &indices.name)];
+    // The errors of other tests' containers would fill the first page of hits.
+    let label = format!("tutorial={name}");
+    let surroundings = [
+        ("DOCKER_HOST", engine.host()),
+        ("ELASTICSEARCH", search.url()),
+        ("INDEX", &indices.name),
+        ("LABEL", &label),
+    ];
     let exports: String =
         surroundings.iter().map(|(key, value)| format!("export {key}='{value}'\n")).collect();
     let directory = tempfile::tempdir().unwrap();
