@@ -65,6 +65,12 @@ pub struct StopArgs {
     engine: EngineFlags,
 }
 
+impl StopArgs {
+    fn verb(&self) -> &'static str {
+        if self.remove { "stop and remove" } else { "stop" }
+    }
+}
+
 /// Stops the deployments, and prints a line for each.
 pub fn run(args: &StopArgs) -> CommandResult {
     // Signals keep their default action: the engine completes a stop that has begun.
@@ -99,7 +105,7 @@ pub fn run(args: &StopArgs) -> CommandResult {
         let units: BTreeSet<&str> =
             chosen.iter().map(|one| one.group().filter(|_| is_in_group(one)).unwrap_or(&one.id)).collect();
         let names: Vec<String> = chosen.iter().map(|one| blank_controls(&one.name)).collect();
-        let verb = if args.remove { "stop and remove" } else { "stop" };
+        let verb = args.verb();
         if chosen.is_empty() {
             print_notice("no selected deployment is running");
             return Ok(DONE);
@@ -117,27 +123,37 @@ pub fn run(args: &StopArgs) -> CommandResult {
             chosen.retain(|one| !is_in_group(one));
             chosen.extend(list().await?.into_iter().filter(|one| is_in_group(one) && is_due(one)));
         }
-        // Balancers come last: they pass on the last responses, and a monitor starts one whose replicas run.
-        chosen.sort_by_key(|one| (one.is_balancer(), one.name.clone()));
-        let (servers, balancers) = chosen.split_at(chosen.partition_point(|one| !one.is_balancer()));
-        let mut code = DONE;
-        for part in [servers, balancers] {
-            let stops =
-                futures_util::stream::iter(part).map(async |one| (one, stop(&client, one, args).await));
-            let mut stops = stops.buffered(CONCURRENCY);
-            while let Some((one, result)) = stops.next().await {
-                let name = blank_controls(&one.name);
-                match result {
-                    Ok(outcome) => code = code.max(print(&format!("{name} {outcome}\n"))),
-                    Err(error) => {
-                        print_notice(&blank_controls(&format!("cannot {verb} {name}: {error}")));
-                        code = FAILED;
-                    }
-                }
-            }
+        let mut code = stop_all(&client, chosen, args).await;
+        // A monitor that has just lost its lock may still have started a container.
+        let late = list().await?.into_iter().filter(|one| is_in_group(one) && is_due(one));
+        if code == DONE {
+            code = stop_all(&client, late.collect(), args).await;
         }
         Ok(code)
     })
+}
+
+/// Stops containers, prints a line for each, and returns the exit code.
+async fn stop_all(client: &Client, mut chosen: Vec<Deployment>, args: &StopArgs) -> u8 {
+    // Balancers come last: they pass on the last responses, and a monitor starts one whose replicas run.
+    chosen.sort_by_key(|one| (one.is_balancer(), one.name.clone()));
+    let (servers, balancers) = chosen.split_at(chosen.partition_point(|one| !one.is_balancer()));
+    let mut code = DONE;
+    for part in [servers, balancers] {
+        let stops = futures_util::stream::iter(part).map(async |one| (one, stop(client, one, args).await));
+        let mut stops = stops.buffered(CONCURRENCY);
+        while let Some((one, result)) = stops.next().await {
+            let name = blank_controls(&one.name);
+            match result {
+                Ok(outcome) => code = code.max(print(&format!("{name} {outcome}\n"))),
+                Err(error) => {
+                    print_notice(&blank_controls(&format!("cannot {} {name}: {error}", args.verb())));
+                    code = FAILED;
+                }
+            }
+        }
+    }
+    code
 }
 
 /// Asks on a terminal; elsewhere the answer is no.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Group, Rollout, RolloutOptions, split_colour};
+use super::{Group, Rollout, RolloutOptions, has_running_replica, split_colour};
 use crate::config::Interval;
 use crate::deploy::{DeployError, Deployer};
 use crate::event::Nanos;
@@ -133,6 +133,8 @@ impl Deployer {
         balancer.state == ContainerState::Running
             && state.effective_policy().failover_after.is_some_and(|timeout| silent_for >= timeout.0)
             && GroupStatus::read(&self.client, group).await.is_err()
+            // A balancer that is being stopped does not answer either. Its replicas have stopped before it.
+            && self.client.containers(false).await.is_ok_and(|all| has_running_replica(group, &all))
     }
 
     /// Restarts a balancer that [hangs](Deployer::is_hung). Sessions survive that.
