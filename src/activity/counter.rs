@@ -289,15 +289,15 @@ fn record_coverage(delta: &mut LogCounts, batch: &Batch) {
         let is_informative = !origin.is_one_call || calls.shows != Signals::all(false);
         let Some(deployment) = origin.counted_as().filter(|_| is_informative) else { continue };
         let in_flight = calls.running.as_ref().filter(|_| !origin.is_one_call).map(|running| {
-            let mut starts = BTreeMap::<_, Vec<_>>::new();
+            let mut starts = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
             for call in running {
                 let tool = label_text(Value::Text(call.tool.as_deref().unwrap_or_default().as_bytes()));
-                starts.entry(tool).or_default().push(call.since);
+                let (all, watched) = starts.entry(tool).or_default();
+                all.push(call.since);
+                watched.extend(call.is_watched.then_some(call.since));
             }
-            let is_watched = running.iter().any(|call| call.is_watched);
-            let summarise = |(tool, starts)| {
-                let all = OpenCalls::new(starts);
-                (tool, if is_watched { all } else { OpenCalls { starts: Vec::new(), ..all } })
+            let summarise = |(tool, (all, watched))| {
+                (tool, OpenCalls { starts: OpenCalls::new(watched).starts, ..OpenCalls::new(all) })
             };
             starts.into_iter().map(summarise).collect()
         });

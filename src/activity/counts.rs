@@ -545,7 +545,7 @@ pub struct OpenCalls {
 }
 
 impl OpenCalls {
-    /// Summarises the starts of at least one call.
+    /// Summarises the starts of calls.
     pub fn new(mut starts: Vec<Nanos>) -> OpenCalls {
         starts.sort_unstable();
         let (count, oldest) = (starts.len() as u64, starts.first().copied().unwrap_or(NO_TIME));

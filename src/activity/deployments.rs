@@ -68,6 +68,9 @@ pub struct ToolTotals {
     /// The end of the latest window with a rejection.
     #[serde(default)]
     pub last_rejection: Nanos,
+    /// The end of the latest window with a success.
+    #[serde(default)]
+    pub last_success: Nanos,
     /// The time and text of the latest failure, for display.
     #[serde(skip)]
     pub last_error: Option<(Nanos, String)>,
@@ -167,6 +170,7 @@ impl Deployments {
         totals.last_seen = totals.last_seen.max(end);
         totals.last_failure = totals.last_failure.max(if failures > 0 { end } else { 0 });
         totals.last_rejection = totals.last_rejection.max(if rejected > 0 { end } else { 0 });
+        totals.last_success = totals.last_success.max(if counts.has_success() { end } else { 0 });
         if is_shown {
             let latest = counts.all_causes().map(|(_, cause)| &cause.latest).max();
             totals.last_error = totals.last_error.take().max(latest.cloned());
@@ -209,6 +213,7 @@ impl Deployments {
             for totals in own.totals.values_mut() {
                 totals.last_failure -= by;
                 totals.last_rejection -= by;
+                totals.last_success -= by;
             }
         }
     }
@@ -223,10 +228,7 @@ impl DeploymentActivity {
 
     /// Whether a window that ends after `time` is known to have a successful call.
     pub fn has_success_after(&self, time: Nanos) -> bool {
-        self.recent.range(time + 1..).any(|(_, counts)| counts.has_success())
-            || self.totals.values().any(|tool| {
-                tool.last_seen > time.max(tool.last_failure).max(tool.last_rejection) && tool.calls > 0
-            })
+        self.totals.values().any(|tool| tool.last_success > time)
     }
 
     /// The calls in the windows that end after `time`, without their durations and causes.

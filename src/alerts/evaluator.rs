@@ -169,8 +169,9 @@ impl Unobserved {
 }
 
 /// The servers that labels may name, because a rule may add its own label `namespace` or `engine`.
-fn candidates(name: &str, labels: &Labels) -> [ServerId; 2] {
-    [labelled_server(name, labels), name.into()]
+fn candidates(name: &str, labels: &Labels) -> [ServerId; 3] {
+    let labelled = labelled_server(name, labels);
+    [labelled.clone(), ServerId { namespace: String::new(), ..labelled }, name.into()]
 }
 
 /// The rules to evaluate.

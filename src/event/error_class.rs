@@ -167,13 +167,15 @@ impl Hint {
     fn applies(self, before: &[u8], after: &[u8]) -> bool {
         let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
         let ends_word = !after.first().is_some_and(is_word);
+        // Python's SDKs put these words before an exception of the tool's own code.
+        let is_raised = || {
+            let prefixes = [&b"Error calling tool '"[..], b"Error executing tool "];
+            prefixes.iter().any(|words| memchr::memmem::find(before, words).is_some())
+        };
         match self {
             Hint::ToolHasRun => true,
-            // Python's SDKs put these words before an exception of the tool's own code.
-            Hint::WrongArguments => ![&b"Error calling tool '"[..], b"Error executing tool "]
-                .iter()
-                .any(|words| memchr::memmem::find(before, words).is_some()),
-            Hint::UnknownTool => ends_word,
+            Hint::WrongArguments => !is_raised(),
+            Hint::UnknownTool => ends_word && !is_raised(),
             Hint::NotFound => ends_with_tool(before),
             Hint::Validation => {
                 let model = after.split(|byte| !is_word(byte)).next().unwrap_or_default();
@@ -249,6 +251,7 @@ mod tests {
             ("REQUEST_TIMEOUT is not set", ErrorClass::Tool),
             ("MCP error -32602: Tool nope not found", ErrorClass::UnknownTool),
             ("Error calling tool 'fetch': Not Found", ErrorClass::Tool),
+            ("Error calling tool 'ask': 400 Unknown tool type 'search'", ErrorClass::Tool),
             ("Error calling tool 'ask': 400 Missing required parameter: 'model'", ErrorClass::Tool),
             ("Error executing tool add: 1 validation error for addArguments", ErrorClass::InvalidParams),
             ("Error executing tool read: File 'a.txt' not found", ErrorClass::Tool),

@@ -150,7 +150,11 @@ pub(crate) fn read(data_dir: &Path, now: Nanos) -> (Vec<FiringAlert>, Vec<String
 pub(crate) fn add_findings(alerts: &[FiringAlert], all: &mut [DeploymentHealth]) {
     for alert in alerts {
         let mut of_team = all.iter().filter(|one| alert.fits_team(one));
-        let is_shown = of_team.any(|one| one.health.0.iter().any(|finding| alert.repeats(finding)));
+        // A view's warning must not hide a page about the same thing.
+        let shows = |finding: &Finding| {
+            alert.repeats(finding) && (!alert.alert.is_critical() || finding.severity < Severity::Warning)
+        };
+        let is_shown = of_team.any(|one| one.health.0.iter().any(shows));
         if is_shown || !alert.concerns_engine(all.iter().map(|one| &*one.deployment.id)) {
             continue;
         }

@@ -179,7 +179,9 @@ impl Container<'_> {
             fault => fault,
         };
         // A server that has never passed the probe may be idle between its clients' calls.
-        let start = if fault == Some(ProbeFault::Doubtful) { since } else { self.now }.min(self.now - MINUTE);
+        let idle_since = since.max(self.now - self.settings.limits.tool_window);
+        let start = if fault == Some(ProbeFault::Doubtful) { idle_since } else { self.now };
+        let start = start.min(self.now - MINUTE);
         let serves = || self.activity.is_some_and(|own| own.has_success_after(start));
         let (severity, why) = match (fault, &self.status.probe) {
             _ if self.is_in_start_period() => {

@@ -141,15 +141,19 @@ impl ContainerRecord {
 
     fn follow_probe(&mut self, status: &DeploymentStatus, details: &Details) {
         if let Some(probe) = &status.probe {
-            let fails =
-                probe.as_ref().map_or_else(|error| !error.needs_credentials(), |probe| probe.tools == 0);
+            let fails = match probe {
+                Ok(probe) => probe.tools == 0,
+                Err(error) => !error.needs_credentials() && !error.exceeds_probe_limit(),
+            };
             self.is_broken = self.is_broken && fails
                 || status.probe_fault == Some(ProbeFault::Broken) && status.unresponsive_since.is_some();
             if probe.is_ok() && status.probe_fault.is_none() && !self.is_broken {
                 (self.has_answered, self.answered_run) = (true, details.started);
             }
         }
-        let is_unresponsive = status.unresponsive_since.is_some() || self.is_broken && status.probe.is_some();
+        // A poll may come before the first probe of a new run.
+        let is_probed = status.probe.is_some() || details.started > Some(status.at - MINUTE);
+        let is_unresponsive = status.unresponsive_since.is_some() || self.is_broken && is_probed;
         self.unresponsive_since =
             is_unresponsive.then(|| self.unresponsive_since.unwrap_or(status.at).min(status.at));
     }

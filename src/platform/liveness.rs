@@ -100,12 +100,17 @@ impl Liveness {
         self.silent_probes = if is_silent { self.silent_probes.saturating_add(1) } else { 0 };
         if is_silent
             && self.silent_probes < count
-            && self.fault.is_some_and(|known| known != ProbeFault::Silent)
+            && matches!(self.fault, Some(ProbeFault::Broken | ProbeFault::Doubtful))
         {
             self.result = previous;
-        } else {
-            self.fault = fault;
+            return;
         }
+        // Probes that met a rate limit do not count towards another fault.
+        if self.fault == Some(ProbeFault::Limited) && fault != self.fault {
+            self.unanswered.clear();
+            self.unresponsive_since = None;
+        }
+        self.fault = fault;
     }
 
     /// Classifies the latest result, and records whether it had a connection and tools.
@@ -192,6 +197,20 @@ mod tests {
             liveness.fault == Some(ProbeFault::Silent)
         });
         assert_eq!(is_silent, [false, false, false, false, false, false, true]);
+    }
+
+    #[test]
+    fn a_rate_limit_does_not_count_towards_another_fault() {
+        let mut liveness = Liveness {
+            fault: Some(ProbeFault::Limited),
+            unanswered: vec![Instant::now(); 3],
+            unresponsive_since: Some(1),
+            ..Liveness::default()
+        };
+        let tried = vec![FailedAddress { url: String::new(), error: McpError::Timeout }];
+        liveness.apply(Some(Err(ProbeError::AllFailed(tried))), true, 3);
+        assert_eq!((liveness.fault, liveness.unresponsive_since), (Some(ProbeFault::Silent), None));
+        assert!(liveness.unanswered.is_empty());
     }
 
     #[test]

@@ -100,6 +100,11 @@ impl ProbeError {
         }))
     }
 
+    /// Whether an answer has exceeded a limit that only the probe has.
+    pub fn exceeds_probe_limit(&self) -> bool {
+        matches!(self, ProbeError::AllFailed(tried) if tried.iter().any(|one| one.error.is_probe_limit()))
+    }
+
     /// The most telling of the failed addresses: an answer to the right path, else any answer.
     pub fn worst(&self) -> String {
         let ProbeError::AllFailed(tried) = self else { return self.to_string() };

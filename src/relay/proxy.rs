@@ -174,7 +174,7 @@ impl Proxy {
         if let Err(refusal) = headers::prepare_request(&mut head, &self.options) {
             let (status, kind) =
                 (refusal.status(), if is_post { RequestKind::Request } else { RequestKind::Other });
-            let is_locked_out = self.lockout.observe(from, kind, status);
+            let is_locked_out = self.lockout.observe(from, kind, status, false);
             self.watcher.table().reporter.warn_refused(&refusal.to_string(), status, address, is_locked_out);
             return text_response(status, format!("{refusal}\n"));
         }
@@ -186,13 +186,13 @@ impl Proxy {
             Err(error) => {
                 let response = self.bad_gateway(&error, body, &exchange).await;
                 if response.status() == StatusCode::BAD_GATEWAY {
-                    self.report_refusal(response.status(), from, exchange.request_kind(), is_post);
+                    self.report_refusal(&response, from, exchange.request_kind(), is_post);
                 }
                 return response;
             }
         };
         self.is_upstream_down.store(false, Ordering::Relaxed);
-        self.report_refusal(response.status(), from, exchange.request_kind(), is_post);
+        self.report_refusal(&response, from, exchange.request_kind(), is_post);
         if is_post
             && (is_compressed || headers::is_compressed(response.headers()))
             && !self.has_reported_compression.swap(true, Ordering::Relaxed)
@@ -262,8 +262,16 @@ impl Proxy {
         }
     }
 
-    fn report_refusal(&self, status: StatusCode, from: Requester, kind: RequestKind, is_post: bool) {
-        let is_locked_out = self.lockout.observe(from, kind, status);
+    fn report_refusal<B>(
+        &self,
+        response: &hyper::Response<B>,
+        from: Requester,
+        kind: RequestKind,
+        is_post: bool,
+    ) {
+        let (status, content_type) = (response.status(), response.headers().get(hyper::header::CONTENT_TYPE));
+        let is_json = content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/json"));
+        let is_locked_out = self.lockout.observe(from, kind, status, is_json);
         // Clients routinely try a stream, a DELETE or OAuth metadata that the server does not offer.
         let is_routine = !is_post && matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED);
         // A call's own line reports a server error.

@@ -564,17 +564,35 @@ fn a_balancer_tells_wrong_arguments_and_reports_a_client_that_is_kept_out() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 1");
     let mut session = Session::open(&site).unwrap();
-    let wrong =
-        json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": { "name": "who", "wrong": 1 } });
-    session.send("POST", &wrong).unwrap();
-    session.id += "-forgotten";
+    let call = |params| json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params });
+    let mut expected = Vec::new();
+    for (text, class) in [
+        ("1 validation error for call[who]", "invalid_params"),
+        ("Missing required parameter: 'model'", "invalid_params"),
+        ("Error calling tool 'who': 400 Missing required parameter: 'model'", "tool"),
+        ("Error calling tool 'who': 400 Unknown tool type", "tool"),
+        ("Error executing tool who: 1 validation error for whoArguments", "invalid_params"),
+        ("unknown toolchain 'nightly'", "tool"),
+        ("Tool nope not found", "unknown_tool"),
+    ] {
+        session.send("POST", &call(json!({ "name": "who", "wrong": text }))).unwrap();
+        expected.push(class);
+    }
+    // The stateless revision answers wrong parameters with the status 400, but never a call with 404.
+    let id = session.id.clone();
+    session.id += "\r\nmcp-protocol-version: 2026-07-28";
+    session.send("POST", &call(json!({ "name": "invented", "status": 400 }))).unwrap_err();
+    expected.push("invalid_params");
+    session.send("POST", &call(json!({ "name": "invented", "status": 404 }))).unwrap_err();
+    session.id = id + "-forgotten";
     session.call("invented").unwrap_err();
     let list = json!({ "jsonrpc": "2.0", "id": 2, "method": "tools/list" });
     session.send("POST", &list).unwrap_err();
     let events = || run(&site, "logs SITE --format json").json();
     let refusals = || Vec::from_iter(events().into_iter().filter(|event| event["mcpp.locked_out"] == true));
-    wait_until("the refusals", || refusals().len() == 2);
-    assert!(refusals().iter().all(|event| event["http.response.status_code"] == 404 && !event.to_string().contains("invented")));
+    wait_until("the refusals", || refusals().len() == 3);
+    assert!(refusals().iter().all(|event| event["http.response.status_code"] == 404));
     let calls = events().into_iter().filter(|event| event["tool_call"] == true);
-    assert_eq!(Vec::from_iter(calls.map(|event| event["tool_error"].clone())), ["invalid_params"]);
+    assert_eq!(Vec::from_iter(calls.map(|event| event["tool_error"].clone())), expected);
+    assert!(events().iter().all(|event| !event.to_string().contains("invented")));
 }

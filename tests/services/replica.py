@@ -31,7 +31,7 @@ def outcome(request):
     if method == "tools/list" and FAULT != "list":
         return {"result": {"tools": [{"name": name, "inputSchema": {"type": "object"}} for name in TOOLS]}}
     if method == "tools/call" and "wrong" in request["params"]:
-        text = "1 validation error for call[who]"
+        text = request["params"]["wrong"]
         return {"result": {"content": [{"type": "text", "text": text}], "isError": True}}
     if method == "tools/call" and request["params"]["name"] in TOOLS:
         text = f"{os.environ.get('VERSION', '1')} {socket.gethostname()}"
@@ -70,6 +70,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             SESSIONS.add(session)
         if session not in SESSIONS and (request["method"], FAULT) != ("server/discover", "discover"):
             self.answer(404 if session else 400)
+        elif "status" in request.get("params", {}):
+            self.answer(request["params"]["status"], {"jsonrpc": "2.0", "id": request["id"], **outcome(request)})
         elif "endless" in request.get("params", {}):
             self.answer(200, length=1)
             time.sleep(3600)

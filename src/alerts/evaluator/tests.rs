@@ -602,6 +602,18 @@ fn template_and_team_join_all_series_without_a_burst_or_a_new_identity() {
 }
 
 #[test]
+fn a_rule_with_its_own_namespace_label_keeps_the_team_of_its_deployment() {
+    let mut host = Host::new(
+        "alerts: [{ name: big, condition: mcp_deployment_memory_bytes > 1, labels: { namespace: prod } }]",
+    );
+    host.container().deployment.labels.push(("team".into(), "red".into()));
+    host.container().usage = Some(Usage { memory: Some(2), ..Usage::default() });
+    assert_eq!(host.wait(1), "big");
+    let alert = &host.transitions[0].alert;
+    assert_eq!((alert.label("namespace"), alert.label("team")), (Some("prod"), Some("red")));
+}
+
+#[test]
 fn a_rule_on_both_clocks_keeps_firing_while_the_first_poll_is_missing() {
     let mut host = Host::new(
         "alerts: [{ name: mix, condition: 'sum by (deployment) (mcp_tool_calls_total) / mcp_deployment_memory_bytes' }]",

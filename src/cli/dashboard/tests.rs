@@ -7,6 +7,7 @@ use crate::activity::counts::{
     Emitter, LogCounts, MAX_TOOLS, Occurrences, OpenCalls, Service, ToolCounts, add_cause,
 };
 use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
+use crate::event::server_id::NAMESPACE_LABEL;
 use crate::event::{DAY, MINUTE, SECOND};
 use crate::fleet::snapshot::calls::{MAX_TOOL_ROWS, ToolReport};
 use crate::fleet::snapshot::feed::{EngineFeed, FeedUpdate, MAX_REMOVED_CONTAINERS};
@@ -159,6 +160,18 @@ fn open_calls_and_old_errors_are_on_the_page_of_their_server() {
     let open = [("push".to_owned(), OpenCalls::new(vec![NOW - 3 * MINUTE; 2]))];
     engine.health.activity.touch(&"a".into(), NOW).unwrap().log.in_flight = Some(open.into());
     engine.expect("oj\n", 100, r"2 calls running, the oldest for 3 ?m.*\n.*\n push .* 403");
+}
+
+#[test]
+fn a_pod_has_its_tool_table_and_chart() {
+    let mut engine = running("a");
+    engine.poll.statuses[0].deployment.labels.push((NAMESPACE_LABEL.into(), "prod".into()));
+    let id = engine.poll.id_of(&engine.poll.statuses[0].deployment);
+    engine.log(&id.to_key(), 1, [3, 1]);
+    engine.fleet();
+    let report = engine.report();
+    let rows = Vec::from_iter(report.rows.iter().map(|row| (row.name.as_str(), row.calls.counts.calls)));
+    assert_eq!((rows, report.chart.oldest()), (vec![("push", 3)], Some(1)));
 }
 
 #[test]

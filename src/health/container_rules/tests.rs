@@ -1,3 +1,4 @@
+use crate::activity::counter::ActivityCounter;
 use crate::activity::counts::{Emitter, LogCounts, Service, ToolCounts};
 use crate::event::{DAY, MINUTE, Nanos, SECOND};
 use crate::health::testing::{NOW, event, running};
@@ -8,6 +9,8 @@ use crate::platform::mcp::McpError;
 use crate::platform::probe::{FailedAddress, Probe, ProbeError};
 use crate::platform::resource_usage::UsageSample;
 use crate::platform::status_collector::DeploymentStatus;
+use crate::stages::extract::Extract;
+use crate::stages::{self, Scan as _};
 
 /// Builds a container that was created a day ago from events such as `90 kill:15`, where 90 is the age in seconds.
 fn container(events: &str) -> DeploymentStatus {
@@ -251,5 +254,41 @@ fn only_a_listing_or_a_request_for_credentials_ends_a_probe_s_failure() {
         state.update(engines, NOW, settings);
         let (_, health) = Facts { now: NOW, settings, state: &state, engines }.health().remove(0);
         assert_eq!(health.level().as_str(), expected, "{probe:?}");
+    }
+    // A restart does not end the failure, although its first poll has no probe.
+    let (probe, unresponsive_since) = (refusal(404), Some(NOW));
+    let failing = DeploymentStatus { probe, probe_fault: broken, unresponsive_since, ..container("") };
+    let mut restarted = container("");
+    restarted.deployment.details.as_mut().unwrap().started = Some(NOW - 1);
+    let mut rules = Vec::new();
+    for status in [failing, restarted] {
+        let engines = &[EnginePoll { statuses: vec![status], ..EnginePoll::default() }];
+        state.update(engines, NOW, settings);
+        let (_, health) = Facts { now: NOW, settings, state: &state, engines }.health().remove(0);
+        rules.push(health.0.iter().any(|finding| finding.rule == crate::health::Rule::NotAnswering));
+    }
+    assert_eq!(rules, [true, true]);
+}
+
+#[test]
+fn only_the_open_calls_of_a_relay_show_a_hang() {
+    let own = "tool call started tool=push request_id=ID";
+    let relayed = r#"{"time":"t","level":"info","logger":"mcpp.wrap","message":"tool call running","mcpp.call":"p-ID","gen_ai.tool.name":"push","mcpp.elapsed_ms":10000}"#;
+    for (start, hangs) in [(own, false), (relayed, true)] {
+        // The first line shows that the server logs the ends of its calls.
+        let mut lines = vec!["tool call finished tool=list duration_ms=5".to_owned()];
+        lines.extend((1..=5).map(|id| start.replace("ID", &id.to_string())));
+        let (mut batch, extract) = (stages::testing::batch(&lines), Extract::tools());
+        for row in &mut batch.rows {
+            (row.engine_time, row.timestamp) = (NOW - 5 * MINUTE, NOW - 5 * MINUTE);
+        }
+        extract.apply(&mut extract.new_state(), &mut batch, 0);
+        let mut counts = LogCounts::default();
+        ActivityCounter::new(15 * SECOND, None, "team").count(&mut counts, &batch);
+        let (id, log) = counts.states.first_key_value().unwrap();
+        assert_eq!(log.in_flight.as_ref().unwrap()["push"].count, 5, "{start}");
+        let status = DeploymentStatus { at: NOW, ..running(&id.name, "github:1", NOW - DAY) };
+        let verdict = judge(EnginePoll { statuses: vec![status], ..EnginePoll::default() }, counts);
+        assert_eq!(verdict.contains("push does not answer"), hangs, "{verdict}");
     }
 }

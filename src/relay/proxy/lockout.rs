@@ -63,12 +63,17 @@ impl Requester {
 pub(super) struct Lockout(AtomicBool);
 
 impl Lockout {
-    /// Applies a response, and returns whether it keeps a client out: it refuses a call, or a second request in a row.
-    pub fn observe(&self, from: Requester, kind: RequestKind, status: StatusCode) -> bool {
+    /// Applies a response, which `is_json` or not, and returns whether it keeps a client out: it refuses a call, or a
+    /// second request in a row.
+    pub fn observe(&self, from: Requester, kind: RequestKind, status: StatusCode, is_json: bool) -> bool {
         let is_challenge = status == StatusCode::UNAUTHORIZED && !from.has_credentials;
-        // The stateless revision sends an unknown method or wrong parameters with these statuses.
-        let is_answer =
-            from.is_stateless && matches!(status.as_u16(), 400 | 404) && kind != RequestKind::Listing;
+        // The stateless revision sends wrong parameters with the status 400, and an unknown method with 404.
+        let is_answer = from.is_stateless
+            && is_json
+            && matches!(
+                (status.as_u16(), kind),
+                (400 | 404, RequestKind::Request) | (400, RequestKind::Call)
+            );
         if from.is_probe || kind == RequestKind::Other || is_challenge || is_answer || status.is_redirection()
         {
             return false;
@@ -106,13 +111,18 @@ mod tests {
             (stateless, Request, 404, false),
             (stateless, Call, 400, false),
             (stateless, Listing, 404, true),
+            (stateless, Call, 404, true),
         ]
         .into_iter()
         .enumerate()
         {
             let headers = HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())]);
             let from = Requester::new([10, 0, 0, 1].into(), &headers);
-            assert_eq!(lockout.observe(from, kind, status.try_into().unwrap()), expected, "request {at}");
+            let status = status.try_into().unwrap();
+            assert_eq!(lockout.observe(from, kind, status, true), expected, "request {at}");
+            if (name, kind) == (stateless.0, Call) {
+                assert!(Lockout::default().observe(from, kind, status, false), "request {at} without JSON");
+            }
         }
     }
 }

@@ -171,3 +171,30 @@ impl Upstream {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::env;
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn the_host_of_a_container_is_reached_without_the_forward_proxy() {
+        const PROXY: &str = "http://proxy.invalid:3128";
+        // Setting a variable is unsafe, so the test repeats itself in a process that has it.
+        if env::var("HTTP_PROXY").as_deref() != Ok(PROXY) {
+            let mut child = Command::new(env::current_exe().unwrap());
+            child.arg("the_host_of_a_container_is_reached_without_the_forward_proxy");
+            let output = child.env("HTTP_PROXY", PROXY).env("NO_PROXY", "other.invalid").output().unwrap();
+            assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
+            return;
+        }
+        for (host, is_direct) in
+            [("host.docker.internal", true), ("host.containers.internal", true), ("mcp.invalid", false)]
+        {
+            let upstream: Upstream = format!("http://{host}:8000").parse().unwrap();
+            assert_eq!(upstream.forward_proxy().is_none(), is_direct, "{host}");
+        }
+    }
+}
