@@ -22,6 +22,7 @@ mod help;
 pub mod import;
 pub mod init;
 pub mod inputs;
+pub mod lifecycle;
 pub mod list;
 pub mod logs;
 pub mod metrics;
@@ -38,7 +39,6 @@ mod run_report;
 mod signals;
 pub mod spool;
 pub mod status;
-pub mod stop;
 pub mod tap;
 mod terminal;
 pub mod test;
@@ -156,8 +156,12 @@ enum CliCommand {
     /// End a group's canary, or else return to its previous version.
     Rollback(rollouts::RollbackArgs),
     /// Stop deployments gracefully.
-    Stop(stop::StopArgs),
-    /// Write deployments and their data to an archive.
+    Stop(lifecycle::StopArgs),
+    /// Start stopped deployments, and wait until they answer.
+    Start(lifecycle::StartArgs),
+    /// Restart deployments, and wait until they answer.
+    Restart(lifecycle::StartArgs),
+    /// Write deployments and their data to an archive, or verify one.
     Backup(backup::BackupArgs),
     /// Create deployments and their data from a backup.
     Restore(restore::RestoreArgs),
@@ -296,7 +300,9 @@ fn dispatch(cli: Cli) -> CommandResult {
         Some(CliCommand::Deploy(args)) => deploy::run(&args),
         Some(CliCommand::Promote(args)) => rollouts::promote(&args),
         Some(CliCommand::Rollback(args)) => rollouts::rollback(&args),
-        Some(CliCommand::Stop(args)) => stop::run(&args),
+        Some(CliCommand::Stop(args)) => lifecycle::stop(&args),
+        Some(CliCommand::Start(args)) => lifecycle::start(&args, false),
+        Some(CliCommand::Restart(args)) => lifecycle::start(&args, true),
         Some(CliCommand::Backup(args)) => backup::run(&args),
         Some(CliCommand::Restore(args)) => restore::run(&args),
         Some(CliCommand::Dlq(args)) => dlq::run(&args),
@@ -377,5 +383,6 @@ fn in_background(work: impl FnOnce() + Send + 'static) {
 /// Prints a message to stderr, clearing the status line first.
 fn print_notice(message: &str) {
     let _guard = clear_status_line();
-    eprintln!("mcpp: {message}");
+    // A closed terminal must not keep a command from undoing its changes.
+    drop(writeln!(io::stderr(), "mcpp: {message}"));
 }

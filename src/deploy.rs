@@ -1,9 +1,20 @@
 //! Deploys, backs up and restores MCP servers.
 //!
+//! Four rules hold for everything here:
+//!
+//! 1. **Only what was named exactly is stopped, replaced or removed.** A command that reads undoes nothing, and no volume
+//!    or directory that a server may have written to is deleted.
+//! 2. **A backup is consistent, or it says that it is not.**
+//! 3. **A restore brings back all that it can.**
+//! 4. **An update loses nothing in silence**: neither a setting, nor data, nor the version that serves.
+//!
+//! The parts:
+//!
 //! * Deciding changes nothing. [`new_deployment`] and [`restore`] turn a request and the [`engine_state`] into a
 //!   [`plan::Plan`], which a dry run prints.
-//! * The [`executor`] applies a plan in one [`transaction`]: after a failure, Ctrl-C or a kill, every step is undone.
+//! * The [`executor`] applies a plan in one [`transaction`]: after a failure, a signal or a kill, its steps are undone.
 //! * A [`group`] has replicas behind a balancer, and plans of its own. [`render`] writes files for other programs instead.
+//! * [`lifecycle`] stops and starts existing containers.
 //! * Data is never overwritten in place. A restore fills a new directory or volume, and keeps the old one.
 //!
 //! The data path does not use this module.
@@ -19,15 +30,18 @@ pub mod group_lock;
 pub mod host;
 pub mod image;
 mod journal;
+pub mod lifecycle;
 pub mod limits;
 pub mod manifest;
 mod mount_data;
 pub mod new_deployment;
 pub mod plan;
+pub mod previous_version;
 pub mod readiness;
 pub mod render;
 pub mod restore;
 pub mod secrets;
+mod sparse;
 pub mod spec;
 mod subnets;
 pub mod template;
@@ -38,9 +52,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::platform::{Client, ClientError};
+use crate::platform::{Client, ClientError, Deployment};
 
 /// Why a command did not finish.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -104,6 +119,21 @@ pub trait Reporter: Send + Sync {
     fn progress(&self, done: u64, total: u64);
 }
 
+/// What a command is for, which limits what it may undo of a killed one. Its JSON form is part of the journal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Intent {
+    /// It only reads deployments.
+    Read,
+    /// It deploys under this name, or else this template.
+    Deploy(String),
+    /// It restores a backup.
+    Restore,
+    /// It changes deployments in another way.
+    #[default]
+    Change,
+}
+
 /// The container engine, its machine, and the user of a command.
 #[derive(Clone)]
 pub struct Deployer {
@@ -118,18 +148,37 @@ pub struct Deployer {
     /// Whether it works for a monitor. It then yields to other commands, and keeps no journal: a group's state reveals
     /// the leftovers of a kill.
     pub is_unattended: bool,
+    /// What its command is for.
+    pub intent: Intent,
 }
 
 impl Deployer {
     /// A deployer for work on existing groups, which needs no file of the host, and ignores signals.
     pub fn for_groups(client: Client, reporter: Arc<dyn Reporter>, is_unattended: bool) -> Deployer {
         let stop = watch::channel(false).1;
-        Deployer { client, host: host::Host::default(), reporter, stop, is_unattended }
+        Deployer {
+            client,
+            host: host::Host::default(),
+            reporter,
+            stop,
+            is_unattended,
+            intent: Intent::Change,
+        }
     }
 
     /// A failure that a container's last log lines may explain.
     async fn with_log(&self, container: &str, why: String) -> DeployError {
         DeployError::NotReady { why, log: self.client.last_lines(container, readiness::LOG_LINES).await }
+    }
+
+    /// Describes the container with this name or id. Only the engine's list has the published ports that a probe needs.
+    async fn find_container(&self, name: &str) -> Result<Deployment, DeployError> {
+        let listed =
+            self.client.containers(false).await?.into_iter().find(|one| one.name == name || one.id == name);
+        let mut container =
+            listed.ok_or_else(|| DeployError::Failed(format!("{name} was removed meanwhile")))?;
+        self.client.inspect_into(&mut container, false).await?;
+        Ok(container)
     }
 
     /// Cancels `work` at a signal. Requests that create something must not be cancelled, since their result would be

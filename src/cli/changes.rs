@@ -9,14 +9,14 @@ use indicatif::ProgressBar;
 use tokio::sync::watch;
 
 use super::engine_flags::{self, EngineFlags};
-use super::{CommandError, CommandResult, FAILED, INTERRUPTED, fail, print, print_notice, signals};
+use super::{CommandError, CommandResult, DONE, FAILED, INTERRUPTED, fail, print, print_notice, signals};
 use crate::deploy::host::Host;
 use crate::deploy::limits::format_cpus;
 use crate::deploy::plan::Plan;
 use crate::deploy::readiness::Launched;
 use crate::deploy::secrets::{self, mask, mask_value};
 use crate::deploy::spec::{ContainerSpec, Readiness};
-use crate::deploy::{DeployError, Deployer, Reporter};
+use crate::deploy::{DeployError, Deployer, Intent, Reporter};
 use crate::output::human::table::pairs;
 use crate::output::human::{bytes, grouped};
 
@@ -55,6 +55,7 @@ impl Reporter for Terminal {
 /// Runs a command, which returns its output and exit code. The first signal makes it undo its changes.
 pub(super) fn run(
     engine: &EngineFlags,
+    intent: Intent,
     is_dry_run: bool,
     command: impl AsyncFnOnce(&Deployer) -> Result<(String, u8), CommandError>,
 ) -> CommandResult {
@@ -63,8 +64,10 @@ pub(super) fn run(
         let client = engine.connect().await?;
         let host = Host::current(client.address().is_local()).map_err(|why| fail(&why))?;
         let (sender, stop) = watch::channel(false);
+        signals::stop_at_hangup(sender.clone())?;
         signals::listen(sender, INTERRUPTED)?;
-        let deployer = Deployer { client, host, reporter: terminal.clone(), stop, is_unattended: false };
+        let deployer =
+            Deployer { client, host, reporter: terminal.clone(), stop, is_unattended: false, intent };
         if !is_dry_run {
             deployer.recover().await;
         }
@@ -94,6 +97,13 @@ impl From<DeployError> for CommandError {
             }
         }
     }
+}
+
+/// One line per container, and the exit code. Prints the errors of those that are not ready.
+pub(super) fn report_launched(all: &[Launched]) -> (String, u8) {
+    let failures = all.iter().filter_map(|one| one.failure.clone());
+    let code = failures.map(|error| CommandError::from(error).print()).max();
+    (launched_text(all), code.unwrap_or(DONE))
 }
 
 /// One line per container.

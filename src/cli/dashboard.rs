@@ -248,7 +248,7 @@ impl<'a> Dashboard<'a> {
         self.controls.notice = Some(Notice::info(format!("waiting for {name} to {}", operation.verb())));
         let (request, done): (BoxFuture<'static, _>, _) = match operation {
             Operation::Stop => (watch.stop(client, id), "stopped"),
-            Operation::Restart => (Box::pin(async move { client.restart(&id).await }), "restarted"),
+            Operation::Restart => (Box::pin(async move { client.restart(&id, None).await }), "restarted"),
         };
         self.requests.spawn(async move {
             match request.await {

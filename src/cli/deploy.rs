@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use serde_json::Value;
@@ -9,20 +10,21 @@ use serde_json::Value;
 use super::changes::{self, launched_text, plan_text};
 use super::engine_flags::{EngineBackend, EngineFlags};
 use super::rollouts::RolloutFlags;
+use super::status::parse_seconds;
 use super::{
     BAD_FILE, CommandError, CommandResult, DONE, check, fail, print, print_notice, required_data_dir, usage,
 };
-use crate::deploy::Deployer;
 use crate::deploy::configuration::{self, ConfigValues};
 use crate::deploy::group::ha_config::{self, HaConfig};
 use crate::deploy::group::{GroupRequest, MAX_REPLICAS, Strategy, split_colour};
 use crate::deploy::host::Host;
-use crate::deploy::limits::NANO_CPU_STEP;
+use crate::deploy::limits::{NANO_CPU_STEP, RecordedUsage};
 use crate::deploy::new_deployment::{DeployRequest, template_name_of};
 use crate::deploy::render::{RenderTarget, Rendered, render};
 use crate::deploy::secrets::mask;
 use crate::deploy::spec::{Limits, check_name};
 use crate::deploy::template::TemplateDirs;
+use crate::deploy::{Deployer, Intent};
 use crate::fleet::trends;
 use crate::output::human::blank_controls;
 use crate::plan::files::read_file;
@@ -107,6 +109,9 @@ pub struct DeployArgs {
     /// Fail instead of pulling a missing image.
     #[arg(long)]
     no_pull: bool,
+    /// Pull the image even if the engine has it, because its tag may have moved.
+    #[arg(long, conflicts_with = "no_pull")]
+    pull: bool,
     #[command(flatten)]
     rollout: RolloutFlags,
     /// Container engine address, which other commands take as --host.
@@ -126,7 +131,8 @@ pub struct DeployArgs {
 #[derive(Clone, Debug, Args)]
 
 struct GroupFlags {
-    /// Run replicas behind a balancer, and replace them without losing a call: rolling.
+    /// Run replicas behind a balancer. `rolling` replaces them without losing a call. `recreate` stops the old ones
+    /// first, for a server that locks its data.
     #[arg(long, value_parser = parse_strategy)]
     strategy: Option<String>,
     /// Run this many replicas. Default: the group's, else 1.
@@ -141,6 +147,12 @@ struct GroupFlags {
     /// Deploy a version that removes a tool in use, or a canary with other protocol versions.
     #[arg(long)]
     force: bool,
+    /// Carry over no variables, mounts, limits or command from the group's live version.
+    #[arg(long)]
+    reset: bool,
+    /// Keep the old replicas this long, and return to them if the new version fails meanwhile.
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_seconds)]
+    watch: Duration,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -152,8 +164,8 @@ enum RenderFlag {
 }
 
 fn parse_strategy(text: &str) -> Result<String, String> {
-    let others = "write rolling; for the others, use --canary 10% or --name GROUP-blue";
-    if text == "rolling" { Ok(text.to_owned()) } else { Err(others.to_owned()) }
+    let others = "write rolling or recreate; for the others, use --canary 10% or --name GROUP-blue";
+    if matches!(text, "rolling" | "recreate") { Ok(text.to_owned()) } else { Err(others.to_owned()) }
 }
 
 fn parse_percent(text: &str) -> Result<f64, String> {
@@ -241,6 +253,7 @@ impl DeployArgs {
                 .transpose()
                 .map_err(failed)?
                 .unwrap_or_default(),
+            ..ConfigValues::default()
         };
         let dirs = TemplateDirs::current();
         let (template_name, template) = match &self.template {
@@ -258,13 +271,12 @@ impl DeployArgs {
         }
         let network = std::env::var("MCP_PLATFORM_NETWORK_NAME").ok().filter(|name| !name.is_empty());
         let network = check_name(network.as_deref().unwrap_or("mcp-platform"));
-        let data_dir = self.optimize.then(|| required_data_dir(self.data_dir.as_deref())).transpose()?;
         // Before the first `mcpp run` there is none.
-        if let Some(dir) = data_dir.as_ref().filter(|dir| self.data_dir.is_some() && !dir.is_dir()) {
+        if let Some(dir) = self.data_dir.as_ref().filter(|dir| self.optimize && !dir.is_dir()) {
             print_notice(&format!("there is no data directory {}", dir.display()));
         }
         Ok(DeployRequest {
-            usage: data_dir.map(|dir| trends::usage::of_template(&dir, &template_name)),
+            usage: self.usage_of(&template_name)?,
             template_name,
             template: template.unwrap_or_default(),
             image: self.image.clone(),
@@ -284,8 +296,15 @@ impl DeployArgs {
             network: network.map_err(|why| failed(format!("MCP_PLATFORM_NETWORK_NAME: {why}")))?,
             limits: Limits { memory: self.memory, nano_cpus: self.cpu },
             may_pull: !self.no_pull,
+            must_pull: self.pull,
+            previous: None,
             balancer_replaces: None,
         })
+    }
+
+    fn usage_of(&self, template: &str) -> Result<Option<RecordedUsage>, CommandError> {
+        let data_dir = self.optimize.then(|| required_data_dir(self.data_dir.as_deref())).transpose()?;
+        Ok(data_dir.map(|dir| trends::usage::of_template(&dir, template)))
     }
 
     /// Returns `None` for a plain deployment.
@@ -324,6 +343,9 @@ impl DeployArgs {
             strategy,
             has_address: self.address.is_some(),
             balancer_image: image.unwrap_or_else(|| BALANCER_IMAGE.to_owned()),
+            is_exclusive: self.group.strategy.as_ref().map(|strategy| strategy == "recreate"),
+            inherits: !self.group.reset,
+            watch: self.group.watch,
         }))
     }
 }
@@ -337,7 +359,7 @@ fn read_ha_config(path: &Path) -> Result<HaConfig, CommandError> {
 
 /// Plans the deployment, and prints or applies the plan.
 pub fn run(args: &DeployArgs) -> CommandResult {
-    let request = args.to_request()?;
+    let mut request = args.to_request()?;
     let group = args.to_group_request(&request.template_name)?;
     if let Some(target) = args.render {
         let target = match target {
@@ -350,14 +372,21 @@ pub fn run(args: &DeployArgs) -> CommandResult {
         return Ok(print(&text));
     }
     let (engine, flags) = (EngineFlags { host: args.host.clone(), backend: args.backend }, &args.rollout);
-    changes::run(&engine, flags.dry_run, async |deployer| {
-        let Some(wanted) = &group else { return deploy_plain(deployer, &request, flags).await };
+    let intent = Intent::Deploy(args.name.as_ref().unwrap_or(&request.template_name).clone());
+    changes::run(&engine, intent, flags.dry_run, async |deployer| {
+        let Some(wanted) = &group else { return deploy_plain(deployer, request, flags).await };
+        let group = deployer.find_group(&wanted.name).await?;
+        // Views and alerts call a group by its template, so one of a bare image takes its own name for that.
+        let template = group.as_ref().map_or(&wanted.name, |group| &group.status.state.template);
+        if args.template.is_none() && *template != request.template_name {
+            (request.template_name, request.usage) = (template.clone(), args.usage_of(template)?);
+        }
         if !flags.dry_run {
             // A long pull must not hold the lock.
-            let group = deployer.find_group(&wanted.name).await?;
             deployer
                 .pull_all(&deployer.plan_version(&request, wanted, group.as_ref()).await?.changes)
                 .await?;
+            request.must_pull = false;
         }
         let (group, lock) = flags.open(deployer, &wanted.name).await?;
         let rollout = deployer.plan_version(&request, wanted, group.as_ref()).await?;
@@ -367,14 +396,15 @@ pub fn run(args: &DeployArgs) -> CommandResult {
 
 async fn deploy_plain(
     deployer: &Deployer,
-    request: &DeployRequest,
+    mut request: DeployRequest,
     flags: &RolloutFlags,
 ) -> Result<(String, u8), CommandError> {
-    let mut plan = deployer.plan_deployment(request).await?;
+    let mut plan = deployer.plan_deployment(&request).await?;
     if !flags.dry_run && !plan.pulls.is_empty() {
         // The image names its port, and the engine may change during a long pull.
         deployer.pull_all(&plan).await?;
-        plan = deployer.plan_deployment(request).await?;
+        request.must_pull = false;
+        plan = deployer.plan_deployment(&request).await?;
     }
     plan.notes.iter().for_each(|note| deployer.reporter.notice(note));
     let output = match flags.dry_run {

@@ -19,8 +19,10 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 
 /// Binds an environment variable to every flag of a command and its subcommands.
 pub(super) fn bind(command: Command, prefix: &str) -> Command {
-    let makes_changes =
-        matches!(command.get_name(), "deploy" | "promote" | "rollback" | "stop" | "backup" | "restore");
+    let makes_changes = matches!(
+        command.get_name(),
+        "deploy" | "promote" | "rollback" | "stop" | "start" | "restart" | "backup" | "restore"
+    );
     let is_watch = matches!(command.get_name(), "dashboard" | "monitor");
     let lists_fleet = is_watch || matches!(command.get_name(), "list" | "status" | "doctor");
     let command = command.mut_args(|arg| match arg.get_long() {

@@ -11,7 +11,7 @@ const TASKS: [(&str, &[&str]); 6] = [
     ("Forward logs with a pipeline", &["init", "check", "test", "run", "tap", "import"]),
     ("Watch servers", &["list", "status", "dashboard", "tools", "metrics", "monitor", "alerts"]),
     ("See and tune tool calls", &["doctor", "wrap", "proxy", "analyze-performance", "benchmark"]),
-    ("Deploy servers", &["deploy", "promote", "rollback", "stop", "backup", "restore"]),
+    ("Deploy servers", &["deploy", "promote", "rollback", "stop", "start", "restart", "backup", "restore"]),
     (OTHER, &["dlq", "spool", "healthcheck", "list-deployments", "completions", "man"]),
 ];
 
@@ -36,10 +36,10 @@ const HEADINGS: [(&str, &str, &str); 13] = [
     ),
     ("logs", "Output", "format output timestamps utc color no-color quiet redact to header"),
     ("analyze", "Report", "where compare assert format output top color"),
-    ("deploy", "Server", "image name config config-file env override volumes transport url no-pull"),
+    ("deploy", "Server", "image name config config-file env override volumes transport url pull no-pull"),
     ("deploy", "Port and limits", "port host memory cpu optimize data-dir"),
-    ("deploy", "Groups", "strategy instances canary ha-config drain force"),
-    ("stop", "Selection", "template"),
+    ("deploy", "Groups", "strategy instances canary ha-config watch reset drain force"),
+    ("stop start restart", "Selection", "template"),
     ("", "Selection", "all label project"),
     ("", "Container engine", "engine host backend"),
     (
@@ -56,7 +56,7 @@ const RARE: [(&str, &str); 5] = [
     ("", "log rules backend color no-color timezone threads"),
     ("logs", "as strict grep exclude tool after-context before-context timestamps utc quiet header project"),
     ("analyze query", "as utc quiet project top"),
-    ("deploy", "override transport url no-pull data-dir force engine drain"),
+    ("deploy", "override transport url no-pull data-dir force engine drain watch reset"),
     (
         "status",
         "probe-timeout cpu-warning memory-warning sustained restarts-critical restart-window \

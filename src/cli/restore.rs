@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::changes::{self, launched_text, plan_text};
+use super::changes::{self, plan_text, report_launched};
 use super::engine_flags::EngineFlags;
 use super::status::parse_seconds;
 use super::terminal::terminal_width;
 use super::{CommandError, CommandResult, DONE, FAILED};
-use crate::deploy::DeployError;
 use crate::deploy::restore::{Recovered, RestoreOptions};
 use crate::deploy::secrets::mask;
 use crate::deploy::template::custom_dir;
+use crate::deploy::{DeployError, Intent};
 use crate::output::human::table::{TableCell, framed};
 
 const EXAMPLES: &str = "\
@@ -22,15 +22,15 @@ Examples:
   mcpp restore backup-20250127.tar.gz demo-prod --force
   mcpp restore --disaster-recovery --cluster-config
 
-The whole archive is verified first. If a deployment then fails to start, every change is undone, except with
---disaster-recovery.";
+The whole archive is verified first. A deployment that then fails to start stays and is reported. If it would replace
+one that works, every change is undone instead.";
 
 /// Arguments of `mcpp restore`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct RestoreArgs {
     /// The backup. Default with --disaster-recovery: the newest intact backup of everything, among ~/.mcp/backups and
-    /// ./backup-*.tar.gz.
+    /// ./backup-*.tar.gz, with the newest data among them.
     #[arg(value_name = "FILE", required_unless_present = "disaster_recovery")]
     file: Option<PathBuf>,
     /// Restore only these deployments.
@@ -60,17 +60,18 @@ pub struct RestoreArgs {
 
 /// Verifies the backup, and prints or applies the plan.
 pub fn run(args: &RestoreArgs) -> CommandResult {
-    let options = RestoreOptions {
+    let mut options = RestoreOptions {
         names: args.names.clone(),
         force: args.force,
         keeps_data: args.keep_data,
         is_disaster_recovery: args.disaster_recovery,
         with_cluster_config: args.cluster_config,
         templates_dir: custom_dir(),
+        filled: Vec::new(),
     };
-    changes::run(&args.engine, args.dry_run, async |deployer| {
-        let archive = match &args.file {
-            Some(path) => deployer.verify(path).await?,
+    changes::run(&args.engine, Intent::Restore, args.dry_run, async |deployer| {
+        let (archive, others) = match &args.file {
+            Some(path) => (deployer.verify(path).await?, Vec::new()),
             None => deployer.find_newest().await?,
         };
         deployer.reporter.notice(&format!(
@@ -78,8 +79,10 @@ pub fn run(args: &RestoreArgs) -> CommandResult {
             archive.path.display(),
             archive.manifest.created
         ));
+        let filled = deployer.fill_from(&archive, &others, &mut options, args.dry_run).await?;
         if args.dry_run {
-            let (plan, problems) = deployer.plan_restore(&archive, &options, &[]).await?.into_single();
+            let (mut plan, problems) = deployer.plan_restore(&archive, &options, &[]).await?.into_single();
+            plan.extend(filled);
             if !problems.is_empty() && !args.disaster_recovery {
                 return Err(DeployError::Refused(problems).into());
             }
@@ -90,7 +93,7 @@ pub fn run(args: &RestoreArgs) -> CommandResult {
             let (recovered, data_error) = deployer.recover_disaster(&archive, &options, args.timeout).await?;
             return Ok(report(recovered, data_error));
         }
-        Ok((launched_text(&deployer.restore(&archive, &options, args.timeout).await?), DONE))
+        Ok(report_launched(&deployer.restore(&archive, &options, args.timeout).await?))
     })
 }
 
@@ -100,8 +103,10 @@ fn report(recovered: Vec<Recovered>, data_error: Option<DeployError>) -> (String
     let mut rows = Vec::new();
     for Recovered { name, outcome } in recovered {
         let state = outcome.unwrap_or_else(|error| {
+            let state =
+                if matches!(error, DeployError::NotReady { .. }) { "does not serve" } else { "is missing" };
             code = CommandError::from(error).print();
-            "is missing; see the error above".to_owned()
+            format!("{state}; see the error above")
         });
         rows.push(vec![TableCell::new(&name), TableCell::new(&mask(&state))]);
     }

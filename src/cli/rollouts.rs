@@ -11,10 +11,10 @@ use super::terminal::terminal_width;
 use super::{CommandError, CommandResult, DONE, fail, print};
 use crate::activity::counts::ToolCounts;
 use crate::config::suggest;
-use crate::deploy::Deployer;
 use crate::deploy::group::{Group, Rollout, RolloutOptions};
 use crate::deploy::group_lock::GroupLock;
 use crate::deploy::spec::check_name;
+use crate::deploy::{Deployer, Intent};
 use crate::fleet::group_calls::{self, CanaryWatch};
 use crate::health::canary::{CanaryTrial, Verdict, p95};
 use crate::health::wording::count;
@@ -35,8 +35,9 @@ A canary is first compared with the live version, tool by tool. After a colour i
 const ROLLBACK_EXAMPLES: &str = "\
 Examples:
   mcpp rollback demo
+  mcpp rollback demo --to 3
 
-A second rollback returns to the version that the first one left.";
+Each rollback takes one more step, unless it has --to. Repeating an interrupted one only finishes it.";
 
 /// The flags of every command that moves a group's traffic.
 #[derive(Clone, Debug, Args)]
@@ -75,6 +76,9 @@ pub struct RollbackArgs {
     /// The group, or one of its containers.
     #[arg(value_name = "GROUP", value_parser = check_name)]
     name: String,
+    /// Return to this revision, the live or the previous one. Repeating that changes nothing.
+    #[arg(long, value_name = "REVISION")]
+    to: Option<u32>,
     #[command(flatten)]
     rollout: RolloutFlags,
     #[command(flatten)]
@@ -113,6 +117,9 @@ impl RolloutFlags {
         let options = RolloutOptions { timeout: self.timeout, drain: Some(self.drain), force };
         let calls = async |container: &str, since| group_calls::by_tool(engine, container, since).await;
         let mut launched = deployer.roll_out(&rollout, lock, options, calls).await?;
+        if matches!(deployer.intent, Intent::Deploy(_)) {
+            deployer.confirm(&rollout, options).await?;
+        }
         let is_idle = |name: &str| rollout.after.with_role(Role::Idle).any(|one| one.name == name);
         let is_member = |name: &str| rollout.after.members.iter().any(|one| one.name == name);
         // The balancer's address replaces those of the replicas, except for an idle one that is there to be tried.
@@ -172,7 +179,7 @@ async fn open_named(
 /// Gives all traffic to a canary's or an idle colour's version.
 pub fn promote(args: &PromoteArgs) -> CommandResult {
     let engine = args.engine.to_choice()?;
-    changes::run(&args.engine, args.rollout.dry_run, async |deployer| {
+    changes::run(&args.engine, Intent::Change, args.rollout.dry_run, async |deployer| {
         let (group, lock) = open_named(deployer, &args.name, &args.rollout).await?;
         let member = group.promotable(&args.name)?;
         if let Some(canary) = group.status.state.canary.as_ref().filter(|_| member.role == Role::Canary) {
@@ -199,9 +206,14 @@ pub fn promote(args: &PromoteArgs) -> CommandResult {
 /// Ends a canary, or else returns to the previous version.
 pub fn rollback(args: &RollbackArgs) -> CommandResult {
     let engine = args.engine.to_choice()?;
-    changes::run(&args.engine, args.rollout.dry_run, async |deployer| {
+    changes::run(&args.engine, Intent::Change, args.rollout.dry_run, async |deployer| {
         let (group, lock) = open_named(deployer, &args.name, &args.rollout).await?;
-        args.rollout.finish(deployer, &engine, (deployer.plan_rollback(&group).await?, lock), false).await
+        let rollout = deployer.plan_rollback(&group, args.to).await?;
+        let output = args.rollout.finish(deployer, &engine, (rollout, lock), false).await?;
+        if !args.rollout.dry_run {
+            deployer.end_rollback(&group.status.name).await?;
+        }
+        Ok(output)
     })
 }
 

@@ -107,6 +107,22 @@ pub(super) fn listen(stop: watch::Sender<bool>, forced_exit_code: u8) -> Result<
     Ok(caught)
 }
 
+/// Sets `stop` at SIGHUP, which a dropped terminal may send several times. Under `nohup` it stays ignored. Needs a runtime.
+pub(super) fn stop_at_hangup(stop: watch::Sender<bool>) -> Result<(), CommandError> {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    // The lowest bit stands for SIGHUP.
+    if ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1) {
+        return Ok(());
+    }
+    let mut hangup = signal(SignalKind::hangup()).map_err(cannot_listen)?;
+    tokio::spawn(async move {
+        hangup.recv().await;
+        stop.send_replace(true);
+    });
+    Ok(())
+}
+
 fn cannot_listen(cause: std::io::Error) -> CommandError {
     fail(&format!("cannot listen for signals: {cause}"))
 }

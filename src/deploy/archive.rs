@@ -8,12 +8,13 @@
 //!
 //! * Writing and reading apply the same checks, so a backup that succeeds can be read.
 //! * No entry has an absolute path or `..`, and none is below a link.
-//! * Memory does not depend on the size or number of files, except for 16 bytes per symbolic link.
+//! * Memory does not depend on the size or number of files, except for 16 bytes per symbolic link, and the names of
+//!   up to 1,024 sparse files per section.
 
 mod entry;
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, Write};
 use std::path::{Path, PathBuf};
@@ -26,7 +27,8 @@ use tar::Builder;
 
 use super::manifest::Manifest;
 pub use entry::SectionSummary;
-use entry::{FileEntry, SectionCheck, for_each_entry, invalid, to_hex};
+pub(super) use entry::{FileEntry, HOLE_SIZE};
+use entry::{SectionCheck, for_each_entry, invalid, to_hex};
 
 const MANIFEST: &str = "manifest.json";
 const CHECKSUMS: &str = "checksums.json";
@@ -91,9 +93,14 @@ impl ArchiveWriter {
             check.add(&entry, content, |content| entry.write(&mut self.tar, &to, content))?;
             Ok(true)
         })?;
-        let (summary, checksum) = check.finish();
+        let (summary, checksum, _) = check.finish();
         self.checksums.insert(to, checksum);
         Ok(summary)
+    }
+
+    /// The checksum of an appended section.
+    pub fn checksum_of(&self, section: usize) -> Option<&String> {
+        self.checksums.get(&section_root(section))
     }
 
     /// Completes the archive and makes it durable. Returns its size.
@@ -106,8 +113,52 @@ impl ArchiveWriter {
     }
 }
 
-/// Where a section is extracted to: a stream for a tar archive, and the name that its root gets there.
-pub(super) type SectionOutput = (Box<dyn Write>, PathBuf);
+/// The checksum that [`ArchiveWriter::append`] would give a section.
+pub(super) fn checksum(input: impl Read, root: &Path, progress: Progress<'_>) -> io::Result<String> {
+    let mut check = SectionCheck::default();
+    for_each_entry(Counted { inner: input, count: &Cell::new(0), progress }, |entry, content| {
+        check.add(&entry.below(root)?, content, discard).map(|()| true)
+    })?;
+    Ok(check.finish().1)
+}
+
+fn discard(content: &mut dyn Read) -> io::Result<()> {
+    io::copy(content, &mut io::sink()).map(drop)
+}
+
+/// Receives the entries of a section, with paths relative to its root.
+pub(super) trait SectionSink {
+    /// Takes an entry, and as much of its content as it needs.
+    fn add(&mut self, entry: &FileEntry, content: &mut dyn Read) -> io::Result<()>;
+
+    /// Follows the last entry.
+    fn finish(&mut self) -> io::Result<()>;
+}
+
+/// Where a section is extracted to.
+pub(super) type SectionOutput = Box<dyn SectionSink>;
+
+/// Writes a section as a tar archive.
+pub(super) struct TarSink<W: Write> {
+    pub tar: Builder<W>,
+    /// The name that the section's root gets.
+    pub root: PathBuf,
+    /// The files that are written without their content.
+    pub emptied: BTreeSet<PathBuf>,
+}
+
+impl<W: Write> SectionSink for TarSink<W> {
+    fn add(&mut self, entry: &FileEntry, content: &mut dyn Read) -> io::Result<()> {
+        match self.emptied.contains(&entry.path) {
+            true => entry.emptied().write(&mut self.tar, &self.root, io::empty()),
+            false => entry.write(&mut self.tar, &self.root, content),
+        }
+    }
+
+    fn finish(&mut self) -> io::Result<()> {
+        self.tar.finish().and_then(|()| self.tar.get_mut().flush())
+    }
+}
 
 /// A backup that has been read to its end and is intact. The file stays open, so it cannot be exchanged.
 pub struct Archive {
@@ -118,6 +169,8 @@ pub struct Archive {
     pub manifest: Manifest,
     /// The extent of each section.
     pub sections: Vec<SectionSummary>,
+    /// The files of each section that have many zeros.
+    pub(super) sparse_files: Vec<BTreeSet<PathBuf>>,
     checksums: BTreeMap<PathBuf, String>,
 }
 
@@ -134,12 +187,20 @@ impl Archive {
     }
 
     /// Reads and verifies the whole file. The error is a message for the user.
-    pub(super) fn open(path: &Path, progress: Progress<'_>) -> Result<Archive, String> {
+    pub fn open(path: &Path, progress: Progress<'_>) -> Result<Archive, String> {
         let open = || {
             let file = File::open(path)?;
-            let Scan { manifest, summaries, checksums, .. } = Scan::run(&file, progress, &mut |_| None)?;
+            let Scan { manifest, summaries, sparse_files, checksums, .. } =
+                Scan::run(&file, progress, &mut |_| None)?;
             let manifest = manifest.ok_or_else(foreign)?;
-            Ok(Archive { file, path: path.to_owned(), manifest, sections: summaries, checksums })
+            Ok(Archive {
+                file,
+                path: path.to_owned(),
+                manifest,
+                sections: summaries,
+                sparse_files,
+                checksums,
+            })
         };
         open().map_err(|cause| describe(path, &cause))
     }
@@ -188,8 +249,9 @@ struct Scan {
     manifest: Option<Manifest>,
     /// The section that is being read, which follows those in `summaries`.
     section: SectionCheck,
-    output: Option<(Builder<Box<dyn Write>>, PathBuf)>,
+    output: Option<SectionOutput>,
     summaries: Vec<SectionSummary>,
+    sparse_files: Vec<BTreeSet<PathBuf>>,
     checksums: BTreeMap<PathBuf, String>,
     is_complete: bool,
 }
@@ -233,15 +295,16 @@ impl Scan {
             if entry.path.starts_with(&root) {
                 let entry = entry.below(&root)?;
                 if entry.is_root() {
-                    self.output = output(index).map(|(stream, root)| (Builder::new(stream), root));
+                    self.output = output(index);
                 }
-                return self.section.add(&entry, content, |content| match &mut self.output {
-                    Some((tar, root)) => entry.write(tar, root, content),
-                    None => io::copy(content, &mut io::sink()).map(drop),
+                return self.section.add(&entry, content, |content| {
+                    self.output.as_mut().map_or(Ok(()), |sink| sink.add(&entry, content))?;
+                    discard(content)
                 });
             }
-            self.output.take().map_or(Ok(()), |(tar, _)| tar.into_inner()?.flush())?;
-            let (summary, checksum) = std::mem::take(&mut self.section).finish();
+            self.output.take().map_or(Ok(()), |mut sink| sink.finish())?;
+            let (summary, checksum, sparse_files) = std::mem::take(&mut self.section).finish();
+            self.sparse_files.push(sparse_files);
             self.summaries.push(summary);
             self.checksums.insert(root, checksum);
         }

@@ -2,8 +2,12 @@
 //!
 //! * The file has a temporary name until it is complete, and only its owner may read it.
 //! * Data that several deployments mount is stored once.
+//! * All data is read a second time. If both readings agree, the copy is the data of the moment between them. Otherwise the
+//!   file is discarded, so the [`Consistency`] in the manifest of a finished one is true.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod pause;
+
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
@@ -11,11 +15,11 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 
-use super::archive::ArchiveWriter;
+use super::archive::{self, ArchiveWriter};
 use super::engine_state::EngineState;
 use super::host::resolve_links;
 use super::image::{self, split_reference};
-use super::manifest::{Manifest, NetworkSpec, Section, VERSION, VolumeSpec};
+use super::manifest::{Consistency, Manifest, NetworkSpec, Section, VERSION, VolumeSpec};
 use super::mount_data::{self, SectionInput};
 use super::spec::{ContainerSpec, DEFAULT_BRIDGE, MountSource, Readiness, texts};
 use super::{DeployError, Deployer};
@@ -23,10 +27,12 @@ use crate::checkpoint::data_dir::sync_parent_dir;
 use crate::event::time::{to_rfc3339, unix_now};
 use crate::platform::Deployment;
 use crate::platform::client::percent_encode;
-use crate::platform::deployment::ContainerState;
 use crate::platform::probe::Prober;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A container that its restart policy has started again within this time counts as crashing.
+const CRASH_LOOP_RUN: Duration = Duration::from_secs(120);
 
 /// The number of containers that are described at once.
 const CONCURRENCY: usize = 16;
@@ -43,6 +49,8 @@ pub struct BackupRequest {
     pub includes_data: bool,
     /// Whether to freeze the containers that use the data meanwhile.
     pub pauses: bool,
+    /// Whether data that changes is stored as it is, instead of being copied again under a pause.
+    pub allows_changes: bool,
     /// The file to write or replace.
     pub output: PathBuf,
 }
@@ -57,6 +65,14 @@ pub struct BackupSummary {
     pub size: u64,
 }
 
+/// The result of one copy of the data.
+enum Attempt {
+    /// The backup is complete.
+    Written(BackupSummary),
+    /// This section has changed meanwhile.
+    Changed(String),
+}
+
 impl Deployer {
     /// Writes a backup, or leaves nothing behind.
     pub async fn backup(&self, request: &BackupRequest) -> Result<BackupSummary, DeployError> {
@@ -67,9 +83,10 @@ impl Deployer {
                 output.display()
             )));
         }
+        // Another backup's pause would make the servers look as if they did not answer.
+        let _turn = self.wait_for_other_backups(request.includes_data).await?;
         let manifest = self.interruptible(self.describe_all(request)).await?;
-        let (state, mut inputs, mut users) =
-            (EngineState::read(&self.client).await?, Vec::new(), BTreeMap::new());
+        let (state, mut inputs) = (EngineState::read(&self.client).await?, Vec::new());
         for section in &manifest.sections {
             let (input, source) = match section {
                 Section::Templates(path) => (SectionInput::Directory(path), &MountSource::Path(path.clone())),
@@ -82,7 +99,6 @@ impl Deployer {
             }
             let sharing =
                 state.containers.iter().filter(|one| one.mounts.iter().any(|mount| source.contains(mount)));
-            users.extend(sharing.clone().filter(|one| one.is_running).map(|one| (&one.name, &one.id)));
             let others = sharing.filter(|one| manifest.containers.iter().all(|spec| spec.name != one.name));
             let others: Vec<&str> = others.map(|one| one.name.as_str()).collect();
             if !others.is_empty() {
@@ -90,27 +106,82 @@ impl Deployer {
             }
             inputs.push(input);
         }
+        let mut consistency = if request.pauses { Consistency::Paused } else { Consistency::Unchanged };
+        loop {
+            let manifest =
+                Manifest { consistency: (!inputs.is_empty()).then_some(consistency), ..manifest.clone() };
+            let pauses = request.pauses || consistency == Consistency::Paused;
+            let groups = if pauses { self.lock_groups_to_pause(&manifest).await? } else { Vec::new() };
+            let attempt = self.write_archive(&manifest, &inputs, output, pauses).await;
+            self.release_paused_groups(groups).await;
+            let changed = match attempt? {
+                Attempt::Written(summary) => return Ok(summary),
+                Attempt::Changed(name) => format!("{name} changed during the copy"),
+            };
+            let next;
+            (consistency, next) = match consistency {
+                Consistency::Changed => {
+                    return Err(DeployError::Failed(format!(
+                        "{changed}, which broke it off; try again, or add --pause"
+                    )));
+                }
+                _ if request.allows_changes => (Consistency::Changed, "the backup may be inconsistent"),
+                Consistency::Unchanged => {
+                    (Consistency::Paused, "repeating it while the containers that use the data are paused")
+                }
+                Consistency::Paused => {
+                    return Err(DeployError::Failed(format!(
+                        "{changed}, although its containers were paused; stop the program that writes there, or add \
+                         --allow-changes"
+                    )));
+                }
+            };
+            self.reporter.notice(&format!("{changed}; {next}"));
+        }
+    }
+
+    /// Writes the file, unless the data is less consistent than the manifest says.
+    async fn write_archive(
+        &self,
+        manifest: &Manifest,
+        inputs: &[SectionInput<'_>],
+        output: &Path,
+        pauses: bool,
+    ) -> Result<Attempt, DeployError> {
         self.transaction(async |transaction| {
             let failed = |cause| DeployError::from_file("write", output, &cause);
             transaction.create_directory(output.parent().unwrap_or(Path::new("/")))?;
             let temporary = transaction.temporary_beside(output)?;
             let file = File::options().write(true).create_new(true).mode(0o600).open(&temporary);
-            let mut writer = file.and_then(|file| ArchiveWriter::new(file, &manifest)).map_err(failed)?;
-            for (name, id) in users.into_iter().filter(|_| request.pauses) {
-                if self.client.inspect(id).await?.state == ContainerState::Running {
-                    transaction.pause(id, name).await?;
-                }
+            let mut writer = file.and_then(|file| ArchiveWriter::new(file, manifest)).map_err(failed)?;
+            let changed = |input: &SectionInput<'_>| {
+                std::fs::remove_file(&temporary).map(|()| Attempt::Changed(input.to_string())).map_err(failed)
+            };
+            if pauses {
+                transaction.pause_users(manifest).await?;
             }
             let mut data_bytes = 0;
             for input in inputs {
-                let is_mount = matches!(input, SectionInput::Mount(..));
-                let summary;
-                (writer, summary) = mount_data::save(transaction, writer, input, output).await?;
-                data_bytes += if is_mount { summary.bytes } else { 0 };
+                self.reporter.notice(&format!("saving {input}"));
+                let appended = mount_data::read(transaction, *input, output, move |tar, root, progress| {
+                    writer.append(tar, root, progress).map(|summary| (writer, summary))
+                });
+                let Some((next, summary)) = appended.await? else { return changed(input) };
+                writer = next;
+                data_bytes += if matches!(input, SectionInput::Mount(..)) { summary.bytes } else { 0 };
+            }
+            let is_checked = manifest.consistency != Some(Consistency::Changed);
+            for (index, input) in inputs.iter().enumerate().filter(|_| is_checked) {
+                let again = mount_data::read(transaction, *input, output, |tar, root, progress| {
+                    archive::checksum(tar, root, progress)
+                });
+                if again.await?.as_ref() != writer.checksum_of(index) {
+                    return changed(input);
+                }
             }
             let size = writer.finish().map_err(failed)?;
             std::fs::rename(&temporary, output).and_then(|()| sync_parent_dir(output)).map_err(failed)?;
-            Ok(BackupSummary { deployments: manifest.containers.len(), data_bytes, size })
+            Ok(Attempt::Written(BackupSummary { deployments: manifest.containers.len(), data_bytes, size }))
         })
         .await
     }
@@ -225,11 +296,28 @@ impl Deployer {
         };
         // A restore demands no more of a server than it does today.
         let readiness = match one.state.is_active() {
-            true if !one.is_balancer() && prober.list_tools(one, None).await.is_ok() => Readiness::ListsTools,
-            true => Readiness::Runs,
+            true if one.is_balancer() => Readiness::Runs,
+            true => match prober.list_tools(one, None).await {
+                Ok(_) => Readiness::ListsTools,
+                Err(error) if error.needs_credentials() => Readiness::AnswersHttp,
+                Err(_) => Readiness::Runs,
+            },
             false => Readiness::Created,
         };
         let mut spec = ContainerSpec::from_engine(&described, readiness);
+        let is_recent = |time: &str| {
+            chrono::DateTime::parse_from_rfc3339(time)
+                .is_ok_and(|time| time > chrono::Utc::now() - CRASH_LOOP_RUN)
+        };
+        spec.was_crashing = readiness == Readiness::Runs
+            && described["RestartCount"].as_u64() > Some(0)
+            && described["State"]["FinishedAt"].as_str().is_some_and(is_recent);
+        // The other container gets a new id at a restore.
+        for (key, id) in spec.shared_namespaces() {
+            if let Ok(other) = self.client.inspect(&id).await {
+                spec.settings["HostConfig"][key] = format!("container:{}", other.name).into();
+            }
+        }
         if one.is_balancer() {
             spec.group_state = Some(self.download_state(one).await?.to_line());
         }

@@ -1,6 +1,6 @@
 //! Turns a template's settings and the user's values into variables, mounts and arguments, as the platform does.
 //!
-//! Later sources win: the template's variables, its defaults, the configuration file, `--config`, `--env`, `--override`.
+//! Later sources win: the template's variables, its defaults, the previous version's, the configuration file, `--config`, `--env`, `--override`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -41,6 +41,8 @@ pub struct ConfigValues {
     pub env: Vec<(String, String)>,
     /// `--override`
     pub overrides: Vec<(String, String)>,
+    /// The variables that are carried over from the previous version.
+    pub inherited: BTreeMap<String, String>,
 }
 
 /// The settings in a configuration file.
@@ -56,6 +58,8 @@ pub struct ConfigFile {
 pub(super) struct Configuration {
     pub variables: BTreeMap<String, String>,
     pub secret_variables: BTreeSet<String>,
+    /// The names of the variables that the user gives.
+    pub given: BTreeSet<String>,
     /// Paths of the host, each with `INSIDE` or `INSIDE:OPTIONS`.
     pub mounts: Vec<(String, String)>,
     pub arguments: Vec<String>,
@@ -107,6 +111,15 @@ fn default_text(property: &Property) -> Option<String> {
     }
 }
 
+fn rename_reserved(mut variables: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    for key in RESERVED {
+        if let Some(value) = variables.remove(key) {
+            variables.insert(format!("MCP_{}", key.to_uppercase()), value);
+        }
+    }
+    variables
+}
+
 impl Configuration {
     /// `to_absolute` resolves a path of the host.
     pub fn new(
@@ -115,24 +128,27 @@ impl Configuration {
         to_absolute: impl Fn(&str) -> String,
     ) -> Configuration {
         let mut all = Configuration::default();
-        let fixed = template.environment_variables.iter().flatten();
-        all.variables.extend(fixed.map(|(name, value)| (name.clone(), to_variable_text(value, ","))));
-        let defaults =
-            template.properties().filter_map(|(name, one)| Some((one.variable(name), default_text(one)?)));
-        all.variables.extend(defaults);
         all.add_file(template, &values.file);
         values.config.iter().for_each(|(key, value)| all.add_setting(template, key, value));
         all.variables.extend(values.env.iter().cloned());
-        for key in RESERVED {
-            if let Some(value) = all.variables.remove(key) {
-                all.variables.insert(format!("MCP_{}", key.to_uppercase()), value);
-            }
-        }
         all.variables
             .extend(values.overrides.iter().map(|(key, value)| (format!("OVERRIDE_{key}"), value.clone())));
+        let fixed = template.environment_variables.iter().flatten();
+        let fixed = fixed.map(|(name, value)| (name.clone(), to_variable_text(value, ",")));
+        let defaults =
+            template.properties().filter_map(|(name, one)| Some((one.variable(name), default_text(one)?)));
+        let [defaults, own] =
+            [fixed.chain(defaults).collect(), std::mem::take(&mut all.variables)].map(rename_reserved);
+        // The mounts and arguments of an inherited value are carried over by themselves.
+        let is_inherited =
+            |variable: &String| values.inherited.contains_key(variable) && !own.contains_key(variable);
+        let with_paths =
+            Vec::from_iter(template.properties().filter(|(name, one)| !is_inherited(&one.variable(name))));
+        all.given = own.keys().cloned().collect();
+        all.variables = defaults.into_iter().chain(values.inherited.clone()).chain(own).collect();
         all.find_secrets(template);
         all.problems.extend(config_schema::validate(template, &all.variables));
-        template.properties().for_each(|(name, property)| all.take_paths(name, property, &to_absolute));
+        with_paths.into_iter().for_each(|(name, property)| all.take_paths(name, property, &to_absolute));
         all
     }
 

@@ -32,6 +32,8 @@ pub struct ExistingContainer {
     pub(super) group: Option<String>,
     pub(super) is_replica: bool,
     pub(super) image_id: String,
+    /// The id of the container whose network it shares.
+    pub(super) network_owner: Option<String>,
     ports: Vec<PortSpec>,
     pub(super) mounts: Vec<MountSource>,
 }
@@ -58,6 +60,11 @@ impl EngineState {
 
     pub(super) fn container(&self, name: &str) -> Option<&ExistingContainer> {
         self.containers.iter().find(|container| container.name == name)
+    }
+
+    /// The containers that share the network of the one with this id.
+    pub(super) fn sidecars_of(&self, id: &str) -> impl Iterator<Item = &ExistingContainer> {
+        self.containers.iter().filter(move |one| one.network_owner.as_deref() == Some(id))
     }
 
     /// Names what occupies a port: a container, or "another program". The containers in `leaving` do not count.
@@ -110,6 +117,9 @@ impl ExistingContainer {
             group: listed["Labels"][GROUP].as_str().map(str::to_owned),
             is_replica: listed["Labels"][SLOT].is_string(),
             image_id: text(&listed["ImageID"]),
+            network_owner: text(&listed["HostConfig"]["NetworkMode"])
+                .strip_prefix("container:")
+                .map(str::to_owned),
             ports: elements(&listed["Ports"]).iter().filter_map(port).collect(),
             mounts: elements(&listed["Mounts"]).iter().filter_map(MountSource::from_engine).collect(),
         }

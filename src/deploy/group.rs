@@ -12,9 +12,11 @@ pub(super) mod haproxy;
 pub(super) mod new_version;
 pub(super) mod replica;
 mod rollout;
+mod start;
 mod switch;
 mod tool_changes;
 mod upkeep;
+mod watch;
 
 use futures_util::future::join_all;
 
@@ -27,6 +29,7 @@ use super::group_lock::GroupLock;
 use super::{DeployError, Deployer};
 use crate::event::{Nanos, unix_now};
 use crate::health::wording::count;
+use crate::platform::deployment::ContainerState;
 use crate::platform::group::{GroupState, GroupStatus, Member, Role, balancer_name};
 use crate::platform::{ClientError, Deployment};
 
@@ -80,8 +83,13 @@ impl Group {
     /// The state without the replicas that were removed or have drained, and a line about each of the latter.
     fn settled(&self, now: Nanos) -> (GroupState, Vec<String>) {
         let (mut state, mut notes) = (self.status.state.clone(), Vec::new());
+        state.watched_until.take_if(|end| *end <= now);
+        let is_watched = state.watched_until.is_some();
         state.members.retain(|member| {
             let Role::Draining { until } = member.role else { return self.container(member).is_some() };
+            if is_watched && Some(member.revision) == state.previous && self.is_running(member) {
+                return true;
+            }
             let slot = self.status.slots.get(&member.slot).filter(|_| self.is_running(member));
             let (sessions, requests) = slot.map_or((0, 0), |slot| (slot.sessions, slot.requests));
             if sessions + requests == 0 {
@@ -115,7 +123,10 @@ impl Group {
     /// The containers that the state does not need.
     fn leftovers(&self) -> impl Iterator<Item = &Deployment> {
         self.containers.iter().filter(|one| match one.is_standby() {
-            true => self.kept_revisions().all(|kept| one.revision() != Some(kept)),
+            true => {
+                self.status.state.watched_until.is_none()
+                    && self.kept_revisions().all(|kept| one.revision() != Some(kept))
+            }
             false => self.status.state.member(one).is_none(),
         })
     }
@@ -185,6 +196,23 @@ impl Deployer {
         self.find_group(name).await?.ok_or_else(removed)
     }
 
+    /// Changes the saved state and tidies the group, unless a signal has arrived or another command has the group.
+    async fn amend(&self, name: &str, change: impl FnOnce(&mut GroupState)) -> Result<(), DeployError> {
+        let amended = async {
+            self.check_interrupted()?;
+            let lock = self.lock_group(name).await?;
+            let status = self.read_status(name).await?;
+            let mut state = status.state.clone();
+            change(&mut state);
+            self.save_state(&status, &state, &lock).await?;
+            self.tidy(name, &lock).await
+        };
+        match amended.await {
+            Ok(_) | Err(DeployError::Interrupted | DeployError::Busy(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Makes the balancer and the containers match the saved state, and returns the result.
     async fn tidy(&self, name: &str, lock: &GroupLock) -> Result<Group, DeployError> {
         let mut group = self.existing_group(name).await?;
@@ -219,7 +247,7 @@ impl Deployer {
                     self.client.stop(&one.id, None).await?;
                 }
                 // A replica may have written to its anonymous volumes.
-                self.client.remove(&one.id, one.is_standby()).await
+                self.client.remove(&one.id, one.is_standby() && one.state == ContainerState::Created).await
             };
             if let Some(error) =
                 removal.await.err().filter(|error| !matches!(error, ClientError::NotFound { .. }))
@@ -228,6 +256,16 @@ impl Deployer {
             }
         });
         is_changed |= !join_all(removals).await.is_empty();
+        // A command that was killed may have stopped the live version for a newer one.
+        if group.leftovers().any(|one| one.revision() > Some(group.status.state.last_revision)) {
+            let live = group.status.state.with_role(Role::Live).filter_map(|member| group.container(member));
+            for one in live.filter(|one| !one.state.is_active()) {
+                self.reporter.notice(&format!("starting {}, which does not run", one.name));
+                if let Err(error) = self.client.start(&one.id).await {
+                    self.reporter.notice(&format!("cannot start {}: {error}", one.name));
+                }
+            }
+        }
         if group.needs_reload() {
             self.reload(&group.status, lock).await?;
             is_changed = true;

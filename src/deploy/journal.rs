@@ -3,7 +3,10 @@
 //! * A step is recorded before it is taken, so undoing must accept that it never happened.
 //! * Undoing twice is harmless: each step recognises what it made, by id, inode or label.
 //! * An unlocked journal belongs to a command that was killed. Its changes are undone, unless its servers were being
-//!   started and may be in use: they have restored data, a balancer names them, or an hour has passed. Its work is then completed.
+//!   started and may be in use: they have restored data, a balancer names them, an hour has passed, or they replace none and
+//!   the present command is no repetition. Its work is then completed.
+//! * A command that reads finishes only the journals of others that read.
+//! * Data that a server may have written to is never removed.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -14,8 +17,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::spec::{MountSource, elements};
-use super::{DeployError, Deployer, random_suffix};
+use super::spec::{MountSource, elements, text};
+use super::{DeployError, Deployer, Intent, random_suffix};
 use crate::checkpoint::data_dir::create_private_dir;
 use crate::platform::ClientError;
 use crate::platform::client::percent_encode;
@@ -30,7 +33,7 @@ const UNDO_WITHIN: Duration = Duration::from_secs(3600);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Undo {
-    /// `id` may be a name that is unique to the transaction.
+    /// `id` may be a name that is unique to the transaction. The volumes of a container that has run always stay.
     RemoveContainer {
         id: String,
         with_volumes: bool,
@@ -77,6 +80,8 @@ pub(super) enum Undo {
 enum Record {
     /// The first line: the container engine's address.
     Engine(String),
+    /// The second line.
+    Intent(Intent),
     Undo(Undo),
     /// Only starts remain. These steps complete the transaction without waiting for the servers.
     Launch(Vec<Undo>),
@@ -93,13 +98,15 @@ pub(super) struct Journal {
     /// `None` if the steps are only in memory.
     file: Option<(PathBuf, File)>,
     steps: Vec<Undo>,
+    /// Whether servers may have written to the restored data.
+    has_launched: bool,
 }
 
 impl Journal {
     pub fn create(deployer: &Deployer) -> Result<Journal, DeployError> {
         let (id, dir) = (random_suffix(), deployer.host.pending_dir());
         if deployer.is_unattended {
-            return Ok(Journal { id, file: None, steps: Vec::new() });
+            return Ok(Journal { id, file: None, steps: Vec::new(), has_launched: false });
         }
         let path = dir.join(format!("{id}.ndjson"));
         let open = || {
@@ -108,9 +115,10 @@ impl Journal {
             file.lock().map(|()| file)
         };
         let file = open().map_err(|cause| DeployError::from_file("create", &path, &cause))?;
-        let mut journal = Journal { id, file: Some((path, file)), steps: Vec::new() };
+        let mut journal = Journal { id, file: Some((path, file)), steps: Vec::new(), has_launched: false };
         journal
             .append(&Record::Engine(deployer.client.address().to_string()))
+            .and_then(|()| journal.append(&Record::Intent(deployer.intent.clone())))
             .inspect_err(|_| journal.delete())?;
         Ok(journal)
     }
@@ -137,6 +145,7 @@ impl Journal {
 
     /// Records how to complete the transaction after a kill. The steps are taken last first.
     pub fn launch(&mut self, completion: Vec<Undo>) -> Result<(), DeployError> {
+        self.has_launched = true;
         self.append(&Record::Launch(completion))
     }
 
@@ -155,12 +164,15 @@ impl Journal {
     /// Replaces the steps with those that clean up after a success.
     pub fn commit(&mut self, cleanup: Vec<Undo>) -> Result<(), DeployError> {
         self.append(&Record::Commit(cleanup.clone()))?;
-        self.steps = cleanup;
+        (self.steps, self.has_launched) = (cleanup, false);
         Ok(())
     }
 
     /// Takes the steps, last first, and deletes the journal. It stays if a container cannot be removed.
-    pub async fn finish(self, deployer: &Deployer) {
+    pub async fn finish(mut self, deployer: &Deployer) {
+        if self.has_launched {
+            self.keep_restored_data(deployer);
+        }
         for step in self.steps.iter().rev() {
             match step.run(deployer).await {
                 Ok(()) | Err(ClientError::NotFound { .. }) => {}
@@ -168,12 +180,33 @@ impl Journal {
                     deployer.reporter.notice(&format!("cannot clean up: {error}"));
                 }
                 Err(error) => {
-                    let next = "the next `mcpp deploy`, `backup` or `restore` tries again";
+                    let next = "the next command that changes deployments tries again";
                     return deployer.reporter.notice(&format!("cannot clean up: {error}; {next}"));
                 }
             }
         }
         self.delete();
+    }
+
+    /// Drops the steps that would remove restored data.
+    fn keep_restored_data(&mut self, deployer: &Deployer) {
+        let all = self.steps.clone();
+        self.steps.retain(|step| {
+            let kept = match step {
+                Undo::RemoveVolume { name, .. } => format!("the restored volume {name} is kept"),
+                Undo::RemoveTemporary { path } => {
+                    let restored = all.iter().find_map(|other| match other {
+                        Undo::Move { from, to, .. } if to == path => Some(from),
+                        _ => None,
+                    });
+                    let Some(restored) = restored else { return true };
+                    format!("the restored {} is kept as {}", restored.display(), path.display())
+                }
+                _ => return true,
+            };
+            deployer.reporter.notice(&format!("{kept}, because a server may have written to it"));
+            false
+        });
     }
 
     /// Finishes the journals that killed commands have left for this engine.
@@ -199,40 +232,42 @@ impl Journal {
         {
             return None;
         }
-        let (mut steps, mut completion, mut is_handed_over) = (Vec::new(), None, false);
+        let (mut steps, mut completion, mut intent) = (Vec::new(), None, Intent::Change);
+        let (mut has_launched, mut is_final) = (false, false);
         for record in records {
             match record {
+                Record::Intent(own) => intent = own,
                 Record::Undo(step) => steps.push(step),
-                Record::Launch(remaining) => completion = Some(remaining),
-                Record::Handover(remaining) => (completion, is_handed_over) = (Some(remaining), true),
-                Record::Abort | Record::Engine(_) => completion = None,
-                Record::Commit(steps) => {
-                    return Some(Journal { id: String::new(), file: Some((path, file)), steps });
+                Record::Launch(remaining) => (completion, has_launched) = (Some(remaining), true),
+                Record::Handover(remaining) | Record::Commit(remaining) => {
+                    (completion, is_final) = (Some(remaining), true);
                 }
+                Record::Abort | Record::Engine(_) => completion = None,
             }
+        }
+        if deployer.intent == Intent::Read && intent != Intent::Read {
+            deployer.reporter.notice(
+                "a command that was killed has left unfinished changes, which may be part of this result; \
+                 the next command that changes deployments, such as `mcpp start`, settles them",
+            );
+            return None;
         }
         let is_old = metadata.modified().ok()?.elapsed().is_ok_and(|age| age > UNDO_WITHIN);
         let has_data = steps.iter().any(|step| matches!(step, Undo::Move { .. } | Undo::RemoveVolume { .. }));
-        if let Some(steps) = completion.filter(|_| is_old || has_data || is_handed_over) {
+        // Completing a replacement would give up a server that worked for one that may not.
+        let replaces = completion.iter().flatten().any(|step| matches!(step, Undo::RemoveContainer { .. }));
+        let is_unnamed = intent != deployer.intent && !replaces;
+        let file = Some((path, file));
+        if let Some(steps) = completion.filter(|_| is_final || is_old || has_data || is_unnamed) {
             deployer.reporter.notice(
                 "completing the work of a command that was killed; check its servers with `mcpp status`",
             );
-            return Some(Journal { id: String::new(), file: Some((path, file)), steps });
+            return Some(Journal { id: String::new(), file, steps, has_launched: false });
         }
         deployer.reporter.notice("undoing the changes of a command that was killed");
-        for step in steps.clone().iter().filter(|_| is_old) {
-            let Undo::Move { from, to, .. } = step else { continue };
-            let count = steps.len();
-            steps.retain(|step| !matches!(step, Undo::RemoveTemporary { path } if path == to));
-            if steps.len() < count {
-                deployer.reporter.notice(&format!(
-                    "what it restored as {} is kept as {}",
-                    from.display(),
-                    to.display()
-                ));
-            }
-        }
-        Some(Journal { id: String::new(), file: Some((path, file)), steps })
+        // After so long, any container may have used the data.
+        let has_moved = steps.iter().any(|step| matches!(step, Undo::Move { .. }));
+        Some(Journal { id: String::new(), file, steps, has_launched: has_launched || is_old && has_moved })
     }
 }
 
@@ -260,7 +295,20 @@ impl Undo {
             }
         };
         match self {
-            Undo::RemoveContainer { id, with_volumes } => client.remove(id, *with_volumes).await?,
+            Undo::RemoveContainer { id, with_volumes: false } => client.remove(id, false).await?,
+            Undo::RemoveContainer { id, with_volumes: true } => {
+                let described = describe("containers", id, "/json").await?;
+                let has_run = !text(&described["State"]["StartedAt"]).starts_with("0001-");
+                client.remove(id, !has_run).await?;
+                let sources = elements(&described["Mounts"]).iter().filter_map(MountSource::from_engine);
+                for volume in sources.filter(|source| has_run && matches!(source, MountSource::Volume(_))) {
+                    let name = text(&described["Name"]);
+                    let name = name.trim_start_matches('/');
+                    deployer
+                        .reporter
+                        .notice(&format!("the {volume} of {name} is kept, because it may hold data"));
+                }
+            }
             Undo::Rename { id, name } => {
                 if describe("containers", id, "/json").await?["Name"] != format!("/{name}") {
                     client.rename(id, name).await?;

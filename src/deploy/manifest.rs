@@ -34,6 +34,21 @@ pub struct Manifest {
     pub volumes: BTreeMap<String, VolumeSpec>,
     /// What each section of the archive holds: the one at index N is `data/N`.
     pub sections: Vec<Section>,
+    /// How its data was checked for changes during the copy; `None` if it has no data, or was not checked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
+}
+
+/// Whether the data of a backup is that of one moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Consistency {
+    /// A second reading found the same data.
+    Unchanged,
+    /// The same, while the containers that use it were frozen.
+    Paused,
+    /// It was changing.
+    Changed,
 }
 
 /// The origin of a tree of files.
@@ -122,6 +137,25 @@ impl VolumeSpec {
 }
 
 impl Manifest {
+    /// The mounts whose data it has.
+    pub fn mounts(&self) -> impl Iterator<Item = &MountSource> {
+        self.sections.iter().filter_map(|section| match section {
+            Section::Mount(source) => Some(source),
+            Section::Templates(_) => None,
+        })
+    }
+
+    /// Says whether it has data, and whether that can be trusted.
+    pub fn describe_data(&self) -> &'static str {
+        match self.consistency {
+            _ if self.mounts().next().is_none() => "it has no data",
+            Some(Consistency::Unchanged) => "its data is consistent",
+            Some(Consistency::Paused) => "its data is consistent, and was copied under a pause",
+            Some(Consistency::Changed) => "its data changed during the copy, and may be inconsistent",
+            None => "its data was not checked for changes during the copy",
+        }
+    }
+
     /// Parses and validates a manifest. The error completes "the backup …".
     pub(super) fn parse(bytes: &[u8]) -> Result<Manifest, String> {
         #[derive(Deserialize)]

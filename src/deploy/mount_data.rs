@@ -4,6 +4,8 @@
 //!   without root, and the deployment's own container is not locked.
 //! * A copy container is never started, except to read on Podman, whose API loses owners.
 
+use std::collections::BTreeSet;
+use std::fmt;
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,13 +13,15 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::archive::{Archive, ArchiveWriter, BUFFER_SIZE, SectionOutput, SectionSummary};
+use super::archive::{Archive, BUFFER_SIZE, Progress, SectionOutput, TarSink};
 use super::host::has_data;
 use super::plan::DataRestore;
-use super::spec::{MountSource, object};
+use super::sparse::SparseFiller;
+use super::spec::{MountSource, object, text};
 use super::transaction::Transaction;
 use super::{DeployError, Deployer};
 use crate::platform::EngineProduct;
+use crate::platform::client::percent_encode;
 
 /// The mount point in a copy container, below `/`.
 const MOUNT_POINT: &str = "mcpp-copy";
@@ -25,8 +29,17 @@ const MOUNT_POINT: &str = "mcpp-copy";
 /// The number of buffers between the engine's connection and the archive's thread.
 const QUEUE_LENGTH: usize = 16;
 
-/// The messages of tar that leave its archive valid.
-const TAR_WARNINGS: [&str; 3] = ["file changed as we read it", "removed before we read it", "socket ignored"];
+/// The messages of GNU's and BusyBox's tar about a socket, or a file that changes. Comparing two readings finds the latter.
+const TAR_WARNINGS: [&str; 8] = [
+    "socket ignored",
+    "file changed as we read it",
+    "removed before we read it",
+    "shrank by",
+    "short read",
+    "No such file or directory",
+    "error exit delayed",
+    "due to previous errors",
+];
 
 struct ChannelReader {
     receiver: mpsc::Receiver<Vec<u8>>,
@@ -101,6 +114,7 @@ async fn create_copy_container(
 }
 
 /// Where a section of a new backup comes from.
+#[derive(Clone, Copy)]
 pub(super) enum SectionInput<'a> {
     /// A mount, and an image for its copy container.
     Mount(&'a MountSource, &'a str),
@@ -108,28 +122,32 @@ pub(super) enum SectionInput<'a> {
     Directory(&'a Path),
 }
 
-/// Appends a section to the backup that is being written for `output`.
-pub(super) async fn save(
+impl fmt::Display for SectionInput<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            SectionInput::Mount(source, _) => source.fmt(f),
+            SectionInput::Directory(path) => path.display().fmt(f),
+        }
+    }
+}
+
+/// Passes a section to `consume`, as a tar archive and the name of its root. Returns `None` if that archive breaks off, as
+/// it does when a file changes its size. `output` is the file that `consume` writes.
+pub(super) async fn read<T: Send + 'static>(
     transaction: &mut Transaction<'_>,
-    mut writer: ArchiveWriter,
     input: SectionInput<'_>,
     output: &Path,
-) -> Result<(ArchiveWriter, SectionSummary), DeployError> {
+    consume: impl FnOnce(&mut dyn Read, &Path, Progress<'_>) -> io::Result<T> + Send + 'static,
+) -> Result<Option<T>, DeployError> {
     let (deployer, (sender, receiver)) = (transaction.deployer, mpsc::channel(QUEUE_LENGTH));
-    let name = match input {
-        SectionInput::Mount(source, _) => source.to_string(),
-        SectionInput::Directory(path) => path.display().to_string(),
-    };
-    deployer.reporter.notice(&format!("saving {name}"));
-    let written = deployer.in_thread(0, move |progress| {
-        let summary = writer.append(ChannelReader::new(receiver), MOUNT_POINT.as_ref(), progress)?;
-        io::Result::Ok((writer, summary))
+    let consumed = deployer.in_thread(0, move |progress| {
+        consume(&mut ChannelReader::new(receiver), MOUNT_POINT.as_ref(), progress)
     });
     let read = match input {
         SectionInput::Mount(source, image) => {
             let mount = source.to_engine(&format!("/{MOUNT_POINT}"), true);
             let id = create_copy_container(transaction, image, mount).await?;
-            let read = deployer.interruptible(read_mount(deployer, &id, &name, sender)).await;
+            let read = deployer.interruptible(read_mount(deployer, &id, &input.to_string(), sender)).await;
             deployer.client.remove(&id, false).await?;
             read
         }
@@ -145,16 +163,15 @@ pub(super) async fn save(
             read.await.map_err(|cause| DeployError::from_file("read", path, &cause))
         }
     };
-    match (written.await, read) {
+    match (consumed.await, read) {
         (Err(cause), _) if cause.raw_os_error().is_some() => {
             Err(DeployError::from_file("write", output, &cause))
         }
         (_, Err(error)) => Err(error),
-        (Err(cause), _) => {
-            let remedy = "if its files change during the backup, add --pause";
-            Err(DeployError::Failed(format!("cannot read {name}: {cause}; {remedy}")))
+        (Err(cause), _) if cause.kind() == io::ErrorKind::InvalidData => {
+            Err(DeployError::Failed(format!("cannot read {input}: {cause}")))
         }
-        (Ok(written), Ok(())) => Ok(written),
+        (consumed, Ok(())) => deployer.check_interrupted().map(|()| consumed.ok()),
     }
 }
 
@@ -179,11 +196,6 @@ async fn read_mount(
         stderr.lines().find(|line| !TAR_WARNINGS.iter().any(|warning| line.contains(warning)))
     {
         return Err(DeployError::Failed(format!("cannot read {name}: {error}")));
-    }
-    if stderr.contains(TAR_WARNINGS[0]) {
-        deployer
-            .reporter
-            .notice(&format!("files in {name} changed during the backup; --pause prevents that"));
     }
     Ok(())
 }
@@ -221,14 +233,15 @@ struct Upload {
     root: PathBuf,
 }
 
-/// Fills new volumes, and temporary paths beside the targets, in one pass over the archive.
+/// Fills new volumes, and temporary paths beside the targets, in one pass over the archive. Sparse files take another.
 pub(super) async fn stage(
     transaction: &mut Transaction<'_>,
     archive: &Arc<Archive>,
     all: &[DataRestore],
 ) -> Result<Vec<StagedData>, DeployError> {
     let (deployer, mount_point) = (transaction.deployer, format!("/{MOUNT_POINT}"));
-    let (mut staged, mut outputs, mut uploads) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut staged, mut outputs, mut uploads, mut fillers) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for data in all {
         let (mounted, root) = match &data.target {
             MountSource::Path(target) => {
@@ -242,6 +255,24 @@ pub(super) async fn stage(
             }
             volume => (volume.clone(), PathBuf::from(".")),
         };
+        let mut emptied = archive.sparse_files[data.section].clone();
+        if !emptied.is_empty() {
+            match local_path(deployer, &mounted).await? {
+                Some(dir) => {
+                    let root = dir.join(&root).components().collect();
+                    fillers.push((data.section, SparseFiller { root, files: emptied.clone() }));
+                }
+                None => {
+                    let remedy =
+                        "restore as root on the engine's machine, or run `fallocate --dig-holes` afterwards";
+                    deployer.reporter.notice(&format!(
+                        "the sparse files of {} are written in full; {remedy}",
+                        data.target
+                    ));
+                    emptied = BTreeSet::new();
+                }
+            }
+        }
         let through = data.image.clone().map(|image| (mounted.to_engine(&mount_point, false), image));
         let upload = match mounted {
             MountSource::Path(dir) if through.is_none() => Upload { through, dir, root },
@@ -257,15 +288,15 @@ pub(super) async fn stage(
             },
         };
         let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
-        outputs.push((data.section, Some(sender), upload.root.clone()));
+        outputs.push((data.section, (sender, upload.root.clone(), emptied)));
         uploads.push((data, upload, receiver));
     }
     uploads.sort_by_key(|(data, ..)| data.section);
     let reader = archive.clone();
     let extracted = deployer.in_thread(archive.size(), move |progress| {
         reader.extract(progress, &mut |index| -> Option<SectionOutput> {
-            let (_, sender, root) = outputs.iter_mut().find(|(section, ..)| *section == index)?;
-            Some((Box::new(ChannelWriter::buffered(sender.take()?)), root.clone()))
+            let (sender, root, emptied) = take_section(&mut outputs, index)?;
+            Some(Box::new(TarSink { tar: tar::Builder::new(ChannelWriter::buffered(sender)), root, emptied }))
         })
     });
     let uploaded = async {
@@ -277,7 +308,31 @@ pub(super) async fn stage(
     };
     // After a failed upload, the thread ends because its channels are closed.
     let (uploaded, extracted): (Result<(), DeployError>, _) = (uploaded.await, extracted.await);
-    uploaded.and(extracted.map_err(DeployError::Failed)).map(|()| staged)
+    uploaded.and(extracted.map_err(DeployError::Failed))?;
+    if !fillers.is_empty() {
+        let reader = archive.clone();
+        let filled = deployer.in_thread(archive.size(), move |progress| {
+            reader.extract(progress, &mut |index| Some(Box::new(take_section(&mut fillers, index)?)))
+        });
+        filled.await.map_err(|why| DeployError::Failed(format!("cannot restore a sparse file: {why}")))?;
+    }
+    Ok(staged)
+}
+
+fn take_section<T>(all: &mut Vec<(usize, T)>, index: usize) -> Option<T> {
+    all.iter().position(|(section, _)| *section == index).map(|at| all.swap_remove(at).1)
+}
+
+/// The directory of a mount, if this process may write to any file there.
+async fn local_path(deployer: &Deployer, source: &MountSource) -> Result<Option<PathBuf>, DeployError> {
+    let path = match source {
+        MountSource::Path(path) => path.clone(),
+        MountSource::Volume(name) => {
+            let described = deployer.client.describe(&format!("/volumes/{}", percent_encode(name))).await?;
+            text(&described.unwrap_or_default()["Mountpoint"]).into()
+        }
+    };
+    Ok((deployer.host.is_local && rustix::process::geteuid().is_root() && path.is_dir()).then_some(path))
 }
 
 impl Upload {

@@ -1,5 +1,7 @@
 //! Plans a single deployment from a template and flags, with the platform's names, labels, network and variables.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use super::configuration::{ConfigValues, Configuration};
@@ -9,6 +11,7 @@ use super::image::{self, Pull, check_reference, split_reference, with_tag};
 use super::limits::{RecordedUsage, format_cpus};
 use super::manifest::NetworkSpec;
 use super::plan::Plan;
+use super::previous_version::{COMMAND, GIVEN_LABEL, IMAGE, PreviousVersion};
 use super::secrets;
 use super::spec::{
     ContainerSpec, ImageSpec, Limits, MountSource, MountSpec, NetworkAttachment, PortSpec, Readiness,
@@ -26,6 +29,9 @@ const DEFAULT_PORT: u16 = 8080;
 
 /// The transports of an image or template that lists none.
 const TRANSPORTS: [&str; 3] = ["http", "streamable-http", "sse"];
+
+/// The variables that mcpp sets for every server.
+pub(super) const OWN_VARIABLES: [&str; 3] = ["MCP_HOST", "MCP_TRANSPORT", "MCP_PORT"];
 
 /// What to deploy.
 #[derive(Clone, Default)]
@@ -62,6 +68,10 @@ pub struct DeployRequest {
     pub usage: Option<RecordedUsage>,
     /// Whether a missing image may be pulled.
     pub may_pull: bool,
+    /// Whether the image is pulled even if the engine has it.
+    pub must_pull: bool,
+    /// The version whose settings apply where no others are given.
+    pub previous: Option<PreviousVersion>,
     /// For a replica: the containers whose ports its balancer may take. It publishes only the server's port.
     pub balancer_replaces: Option<Vec<String>>,
 }
@@ -119,9 +129,65 @@ impl DeployRequest {
         self.to_plan(reference, &image, &EngineState::default(), &Host { is_local: false, ..host.clone() })
     }
 
+    /// The image in place of the template's, which the previous version may have had.
+    fn given_image(&self) -> Option<&String> {
+        let previous = self.previous.as_ref().filter(|previous| previous.was_given(IMAGE) == Some(true));
+        self.image.as_ref().or(previous.map(|previous| &previous.spec.image.reference))
+    }
+
+    /// The command, followed by the `arguments` of the settings, or else those of the previous version. Completes `given`.
+    fn choose_arguments(
+        &self,
+        arguments: Vec<String>,
+        given: &mut BTreeSet<String>,
+    ) -> Result<Vec<String>, String> {
+        given.extend((!self.command.is_empty()).then(|| COMMAND.to_owned()));
+        let own = [self.command.clone(), arguments].concat();
+        let Some(previous) = self.previous.as_ref().filter(|old| !old.spec.arguments.is_empty()) else {
+            return Ok(own);
+        };
+        let settings = self
+            .template
+            .properties()
+            .filter(|(_, one)| one.command_arg)
+            .map(|(name, one)| one.variable(name));
+        let (repeated, mut missing): (Vec<_>, Vec<_>) =
+            settings.chain([COMMAND.to_owned()]).partition(|part| given.contains(part));
+        missing.retain(|part| previous.was_given(part).unwrap_or(repeated.is_empty()));
+        if missing.is_empty() {
+            return Ok(own);
+        }
+        if !repeated.is_empty() {
+            return Err(format!(
+                "the command of the live version also has words from `{}`; give all its parts again, or add --reset",
+                missing.join("`, `")
+            ));
+        }
+        given.extend(missing);
+        Ok(previous.spec.arguments.clone())
+    }
+
+    /// The mounts of the previous version, except those of the settings that are `given` again.
+    fn inherited_mounts(&self, given: &BTreeSet<String>) -> Vec<MountSpec> {
+        let Some(PreviousVersion { spec, .. }) = &self.previous else { return Vec::new() };
+        let mut mounts = spec.mounts.clone();
+        for (name, one) in self
+            .template
+            .properties()
+            .filter(|(name, one)| one.volume_mount && given.contains(&one.variable(name)))
+        {
+            let value = spec.variables.get(&one.variable(name)).map_or("", String::as_str);
+            mounts.retain(|mount| {
+                one.words(value).all(|word| word != mount.target)
+                    && !(one.command_arg && spec.arguments.contains(&mount.target))
+            });
+        }
+        mounts
+    }
+
     fn image_reference(&self) -> Result<String, String> {
         let tag = self.template.docker_tag.as_ref().map(|tag| to_variable_text(tag, ""));
-        let reference = match (&self.image, &self.template.docker_image) {
+        let reference = match (self.given_image(), &self.template.docker_image) {
             (Some(image), _) => with_tag(image, "latest"),
             (None, Some(image)) => {
                 with_tag(image, tag.as_deref().filter(|tag| !tag.is_empty()).unwrap_or("latest"))
@@ -144,10 +210,18 @@ impl DeployRequest {
         host: &Host,
     ) -> Result<Plan, DeployError> {
         let transport = self.choose_transport().map_err(DeployError::refused)?;
-        let Configuration { mut variables, secret_variables, mounts, arguments, notes, mut problems } =
-            Configuration::new(&self.template, &self.values, |path| {
-                host.to_absolute(path).display().to_string()
-            });
+        let previous = self.previous.as_ref().map(|previous| &previous.spec);
+        let inherited = self.previous.iter().flat_map(PreviousVersion::variables).collect();
+        let values = ConfigValues { inherited, ..self.values.clone() };
+        let Configuration {
+            mut variables,
+            secret_variables,
+            mut given,
+            mounts,
+            arguments,
+            notes,
+            mut problems,
+        } = Configuration::new(&self.template, &values, |path| host.to_absolute(path).display().to_string());
         let mut plan = Plan { secret_variables, notes, ..Plan::default() };
         let name = self.name.clone().unwrap_or_else(|| generated_name(&self.template_name));
         if state.container(&name).is_some() {
@@ -169,7 +243,7 @@ impl DeployRequest {
                 )),
             }
         }
-        match (image.is_present, self.may_pull) {
+        match (image.is_present && !self.must_pull, self.may_pull) {
             (true, _) => {}
             (false, true) => plan.pulls.push(Pull { reference: reference.clone(), tag_as: None }),
             (false, false) => {
@@ -183,6 +257,12 @@ impl DeployRequest {
         plan.notes.extend(
             self.usage.iter().flat_map(|usage| usage.fill(&mut limits, &self.template_name, state.cpus)),
         );
+        if let Some(old) = previous.map(|spec| spec.limits) {
+            limits = Limits {
+                memory: limits.memory.or(old.memory),
+                nano_cpus: limits.nano_cpus.or(old.nano_cpus),
+            };
+        }
         if let Some((wanted, count)) =
             limits.nano_cpus.zip(state.cpus).filter(|(wanted, count)| wanted.div_ceil(1_000_000_000) > *count)
         {
@@ -192,8 +272,10 @@ impl DeployRequest {
             ));
         }
         let configured_port = variables.get("MCP_PORT").and_then(|port| port.parse().ok());
-        let mut ports =
-            self.choose_ports(configured_port.or(image.exposed_port)).map_err(DeployError::refused)?;
+        let (old_port, old_path) = previous.and_then(ContainerSpec::endpoint).unzip();
+        let mut ports = self
+            .choose_ports(configured_port.or(image.exposed_port).or(old_port))
+            .map_err(DeployError::refused)?;
         if self.balancer_replaces.is_some() {
             let omitted = ports.drain(1..).map(|port| port.container_port);
             plan.notes.extend(omitted.map(|port| {
@@ -211,11 +293,9 @@ impl DeployRequest {
                 plan.notes.push(format!("{busy}, so a free one is published"));
             }
         }
-        for (name, value, flag) in [
-            ("MCP_HOST", "0.0.0.0", "--host"),
-            ("MCP_TRANSPORT", transport, "--transport"),
-            ("MCP_PORT", &ports[0].container_port.to_string(), "--port PORT:INSIDE"),
-        ] {
+        let port = ports[0].container_port.to_string();
+        let own = [("0.0.0.0", "--host"), (transport, "--transport"), (&port, "--port PORT:INSIDE")];
+        for (name, (value, flag)) in OWN_VARIABLES.into_iter().zip(own) {
             let replaced = variables.insert(name.to_owned(), value.to_owned()).filter(|old| old != value);
             if self
                 .values
@@ -231,16 +311,25 @@ impl DeployRequest {
         let unmarked = plan.secret_variables.iter().filter(|name| !secrets::is_secret(name, ""));
         let unmarked = Vec::from_iter(unmarked.map(String::as_str)).join(",");
         labels.extend((!unmarked.is_empty()).then(|| (secrets::LABEL.to_owned(), unmarked)));
-        labels.extend(self.path.clone().map(|path| (probe::LABEL.to_owned(), path)));
+        let path = self.path.as_deref().or(old_path.filter(|path| !path.is_empty()));
+        labels.extend(path.map(|path| (probe::LABEL.to_owned(), path.to_owned())));
+        let mounts = self.choose_mounts(self.inherited_mounts(&given), &mounts, host, &mut problems);
+        let arguments = self.choose_arguments(arguments, &mut given).map_err(DeployError::refused)?;
+        plan.hides_arguments = previous.is_some_and(|old| old.arguments == arguments);
+        if self.balancer_replaces.is_some() {
+            given.extend(values.inherited.into_keys().chain(self.given_image().map(|_| IMAGE.to_owned())));
+            labels.insert(GIVEN_LABEL.to_owned(), Vec::from_iter(given).join(","));
+        }
         let mut spec = ContainerSpec {
             name,
             image: ImageSpec { reference, ..ImageSpec::default() },
             variables,
-            arguments: [self.command.clone(), arguments].concat(),
+            arguments,
             labels,
             group_state: None,
+            was_crashing: false,
             ports,
-            mounts: self.choose_mounts(&mounts, host, &mut problems),
+            mounts,
             networks: vec![NetworkAttachment { name: self.network.clone(), ..NetworkAttachment::default() }],
             limits,
             readiness: if transport == "sse" { Readiness::AnswersHttp } else { Readiness::ListsTools },
@@ -309,9 +398,11 @@ impl DeployRequest {
         Ok(pairs.into_iter().map(to_spec).collect())
     }
 
-    /// The platform's mounts, then those of the settings and of `--volumes`. A later one replaces one with its target.
+    /// The platform's mounts, then those of the previous version, the settings and `--volumes`. A later one replaces one
+    /// with its target.
     fn choose_mounts(
         &self,
+        inherited: Vec<MountSpec>,
         of_settings: &[(String, String)],
         host: &Host,
         problems: &mut Vec<String>,
@@ -331,14 +422,15 @@ impl DeployRequest {
             };
             all.extend(targets.iter().enumerate().map(|(at, target)| (source(at), text(target))));
         }
+        let defaults = all.len();
         all.extend(
             of_settings
                 .iter()
                 .chain(&self.volumes)
                 .map(|(path, inside)| (host.to_absolute(path), inside.clone())),
         );
-        let mut mounts: Vec<MountSpec> = Vec::new();
-        for (path, inside) in all {
+        let mut mounts = inherited.clone();
+        for (at, (path, inside)) in all.into_iter().enumerate() {
             let (target, options) = inside.split_once(':').unwrap_or((&inside, ""));
             let options: Vec<String> =
                 options.split(',').filter(|one| !matches!(*one, "" | "rw")).map(str::to_owned).collect();
@@ -347,6 +439,9 @@ impl DeployRequest {
             {
                 problems
                     .push(format!("cannot mount {} at '{inside}'; write /PATH or /PATH:ro", path.display()));
+            }
+            if at < defaults && inherited.iter().any(|mount| mount.target == target) {
+                continue;
             }
             mounts.retain(|mount| mount.target != target);
             mounts.push(MountSpec {

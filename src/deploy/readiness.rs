@@ -25,7 +25,7 @@ const FIRST_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) const LOG_LINES: usize = 20;
 
-/// A container that has reached its planned state.
+/// A container that was to reach a planned state.
 #[derive(Clone, Debug)]
 pub struct Launched {
     /// Its name.
@@ -34,6 +34,15 @@ pub struct Launched {
     pub state: String,
     /// Its tools, if they were checked.
     pub listing: Option<Arc<ToolListing>>,
+    /// Why it has not reached that state, for commands that continue then.
+    pub failure: Option<DeployError>,
+}
+
+impl Launched {
+    pub(super) fn failed(name: &str, error: DeployError) -> Launched {
+        let state = "does not serve; see the error above".to_owned();
+        Launched { name: name.to_owned(), state, listing: None, failure: Some(error) }
+    }
 }
 
 /// `listed` is the container's entry in the engine's list. If that is inspected, its earlier restarts are no failure.
@@ -47,7 +56,7 @@ pub(super) async fn wait_until_ready(
     let removed = || DeployError::Failed(format!("{name} was removed while it started"));
     let mut container = listed.ok_or_else(removed)?.clone();
     let restarts = container.details.as_ref().and_then(|details| details.restarts).unwrap_or(0);
-    let reached = |state: String| Launched { name: name.clone(), state, listing: None };
+    let reached = |state: String| Launched { name: name.clone(), state, listing: None, failure: None };
     if spec.readiness == Readiness::Created {
         return Ok(reached("is created and stopped, as it was".to_owned()));
     }
@@ -134,7 +143,7 @@ pub(super) async fn wait_until_ready(
 }
 
 /// Says how a container has ended, even if its restart policy has started it again.
-fn describe_exit(container: &Deployment, earlier_restarts: u64) -> Option<String> {
+pub(super) fn describe_exit(container: &Deployment, earlier_restarts: u64) -> Option<String> {
     let details = container.details.as_deref()?;
     if container.state == ContainerState::Running && details.restarts.unwrap_or(0) <= earlier_restarts {
         return None;

@@ -15,7 +15,7 @@ use super::DeployError;
 use super::group::new_version::check_transport;
 use super::group::{GroupRequest, Strategy};
 use super::host::Host;
-use super::new_deployment::DeployRequest;
+use super::new_deployment::{DeployRequest, OWN_VARIABLES};
 use super::secrets::mask_value;
 use super::spec::ContainerSpec;
 use crate::output::json_yaml::{Quoted, to_yaml};
@@ -49,6 +49,8 @@ struct Workload<'a> {
     instances: u16,
     policy: Option<&'a Policy>,
     drain: Duration,
+    /// Whether the old replicas stop before the new ones start.
+    is_exclusive: bool,
 }
 
 /// Renders a deployment, with the replicas of `group` if it has one.
@@ -79,13 +81,16 @@ pub fn render(
         ));
     }
     let is_secret = |(name, value): &(String, String)| {
-        plan.secret_variables.contains(name) || mask_value(value) != *value
+        // A secret may happen to equal the value of one of mcpp's own variables.
+        !OWN_VARIABLES.contains(&name.as_str())
+            && (plan.secret_variables.contains(name) || mask_value(value) != *value)
     };
     let (secrets, plain): (BTreeMap<_, _>, _) = server.variables.into_iter().partition(is_secret);
     server.variables = plain;
     let (template, secrets) = (&request.template_name, secrets.into_keys().collect());
     let name = request.name.as_ref().unwrap_or(template);
-    let workload = Workload { name, template, server, secrets, instances, policy, drain };
+    let is_exclusive = group.is_some_and(|group| group.is_exclusive == Some(true));
+    let workload = Workload { name, template, server, secrets, instances, policy, drain, is_exclusive };
     let documents = match target {
         RenderTarget::Kubernetes => kubernetes::manifests(&workload, host, &mut plan.notes),
         RenderTarget::Compose => vec![compose::file(&workload, group, &mut plan.notes)],

@@ -11,9 +11,21 @@ pub const HIDDEN: &str = "***";
 /// The label that lists a container's secret variables whose names do not look secret. A copy or a backup has no template.
 pub(super) const LABEL: &str = "mcpp.secret-variables";
 
-/// Whether a variable looks like a secret by its name.
+/// Words that name a secret only as a whole, unlike in `PATH`.
+const SECRET_WORDS: [&str; 3] = ["pat", "pw", "dsn"];
+
+/// Words that make a number a quantity, as in `MAX_TOKENS` or `SESSION_TIMEOUT`.
+const QUANTITY_WORDS: [&str; 11] =
+    ["max", "min", "limit", "timeout", "ttl", "seconds", "size", "length", "count", "port", "tokens"];
+
+/// Whether a variable or a flag looks like a secret by its name.
 pub(super) fn is_secret(name: &str, value: &str) -> bool {
-    secret_masking::is_credential(name) && !["true", "false", "none"].contains(&value.to_lowercase().as_str())
+    let name = name.to_lowercase();
+    let has = |words: &[&str]| name.split(['_', '-', '.']).any(|word| words.contains(&word));
+    let is_quantity = value.parse::<u64>().is_ok() && has(&QUANTITY_WORDS);
+    (secret_masking::is_credential(&name) || has(&SECRET_WORDS))
+        && !is_quantity
+        && !["true", "false", "none"].contains(&value.to_lowercase().as_str())
 }
 
 /// Makes [`mask`] hide a value, also if a log shows one line of it.
@@ -42,6 +54,9 @@ pub(super) fn register_arguments(arguments: &[String]) {
             if let Some((flag, value)) = word.split_once('=').or(next.map(|next| (*word, *next)))
                 // The last word names the value: `--session-timeout` and `--key-file` have no secret.
                 && flag.rsplit(['-', '_']).next().is_some_and(|noun| is_secret(noun, value))
+                && is_secret(flag, value)
+                // A switch such as `--no-auth` takes no value.
+                && !["--no-", "--disable-", "--skip-", "--without-"].iter().any(|start| flag.starts_with(start))
             {
                 register(value.trim_matches(['"', '\'']));
             }

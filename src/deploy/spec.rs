@@ -44,6 +44,9 @@ pub struct ContainerSpec {
     /// For a balancer: the first line of its configuration, which has the group's state and that format's version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group_state: Option<String>,
+    /// Whether it was in a crash loop during its backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_crashing: bool,
 }
 
 /// An image.
@@ -186,6 +189,17 @@ impl ContainerSpec {
         self.labels.get(GROUP).map(String::as_str)
     }
 
+    /// The settings of `HostConfig` by which it joins another container's namespaces, each with that one's id or name.
+    pub(super) fn shared_namespaces(&self) -> Vec<(&'static str, String)> {
+        let other = |key: &'static str| {
+            Some((
+                key,
+                self.settings.get("HostConfig")?[key].as_str()?.strip_prefix("container:")?.to_owned(),
+            ))
+        };
+        ["NetworkMode", "PidMode", "IpcMode", "UTSMode"].into_iter().filter_map(other).collect()
+    }
+
     /// The port on which its server listens, and its path if that is not the default.
     pub(super) fn endpoint(&self) -> Option<(u16, &str)> {
         let label = self.labels.get(probe::LABEL).map_or("", String::as_str);
@@ -228,7 +242,12 @@ impl ContainerSpec {
             // Docker would allow as much again in swap.
             host["MemorySwap"] = json!(self.limits.memory);
         }
-        if let Some(network) = self.networks.first() {
+        let shares_network = text(&host["NetworkMode"]).starts_with("container:");
+        if shares_network {
+            // The engine reports these for such a container, but refuses them.
+            (body["Hostname"], host["PortBindings"]) = (Value::Null, Value::Null);
+            exposed.clear();
+        } else if let Some(network) = self.networks.first() {
             host["NetworkMode"] = json!(network.name);
             body["NetworkingConfig"] = json!({ "EndpointsConfig": { &network.name: network.to_endpoint() } });
         }
@@ -288,10 +307,11 @@ impl ContainerSpec {
             readiness,
             settings: Map::new(),
             group_state: None,
+            was_crashing: false,
         };
         spec.mounts.sort_by(|a, b| a.target.cmp(&b.target));
         let mode = text(&described["HostConfig"]["NetworkMode"]);
-        if !matches!(mode.as_str(), "host" | "none") {
+        if !matches!(mode.as_str(), "host" | "none") && !mode.starts_with("container:") {
             for (name, endpoint) in object(&described["NetworkSettings"]["Networks"]) {
                 let name = if name == "podman" { DEFAULT_BRIDGE.to_owned() } else { name };
                 let mut aliases = texts(&endpoint["Aliases"]);

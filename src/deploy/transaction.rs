@@ -26,7 +26,8 @@ pub(super) struct Transaction<'a> {
 }
 
 impl Deployer {
-    /// Undoes the changes of commands that were killed. Call it before planning.
+    /// Undoes or completes the changes of commands that were killed, as far as the intent allows.
+    /// Call it before planning.
     pub async fn recover(&self) {
         Journal::recover(self).await;
     }
@@ -113,7 +114,16 @@ impl Transaction<'_> {
             if result.is_ok() {
                 self.record(Undo::RemoveNetwork { name: name.to_owned() })?;
             }
-            result = client.create_network(spec.to_create_body(name, &ranges)).await;
+            for _ in 0..3 {
+                result = client.create_network(spec.to_create_body(name, &ranges)).await;
+                // Podman fails if another container's interface is removed while it lists them.
+                if !result
+                    .as_ref()
+                    .is_err_and(|error| error.to_string().contains("no such network interface"))
+                {
+                    break;
+                }
+            }
             if result.is_ok() {
                 break;
             }

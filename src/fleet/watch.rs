@@ -278,7 +278,7 @@ impl EngineWatch {
         if is_stopped || run(&client.inspect(&polled.id).await?) != run(polled) {
             return Ok(false);
         }
-        client.restart(&polled.id).await.map(|()| true)
+        client.restart(&polled.id, None).await.map(|()| true)
     }
 
     /// Polls at once, and samples and probes all containers.

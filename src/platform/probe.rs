@@ -100,6 +100,11 @@ impl ProbeError {
         }))
     }
 
+    /// Whether the server has refused the `Host` header.
+    pub fn refuses_host(&self) -> bool {
+        matches!(self, ProbeError::AllFailed(tried) if tried.iter().any(|one| one.error.is_refused_host()))
+    }
+
     /// Whether an answer has exceeded a limit that only the probe has.
     pub fn exceeds_probe_limit(&self) -> bool {
         matches!(self, ProbeError::AllFailed(tried) if tried.iter().any(|one| one.error.is_probe_limit()))

@@ -21,6 +21,9 @@ pub use unmatched::Unmatched;
 /// Maximum number of names suggested for an unknown target.
 const MAX_SUGGESTIONS: usize = 3;
 
+/// The length of the ids that container engines print.
+const SHORT_ID_LENGTH: usize = 12;
+
 /// Selection criteria as the user gave them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
@@ -36,6 +39,8 @@ pub struct Selection {
     pub exclude: Vec<String>,
     /// Accept globs without a match, since matching containers may appear later.
     pub allow_unmatched_globs: bool,
+    /// Refuse abbreviations: the short names of `logs`, a proxy's `--as`, and fewer than twelve digits of an id.
+    pub is_exact: bool,
 }
 
 /// A required label.
@@ -124,7 +129,9 @@ impl Target {
                 deployment.name == *word
                     || deployment.group() == Some(word)
                     || deployment.template.as_ref() == Some(word)
-                    || word.len() >= 12 && is_hex(word) && deployment.id.starts_with(word.as_str())
+                    || word.len() >= SHORT_ID_LENGTH
+                        && is_hex(word)
+                        && deployment.id.starts_with(word.as_str())
             }
         }
     }
@@ -241,7 +248,7 @@ impl Selection {
     pub fn resolve(&self, all: &[Deployment]) -> Result<ResolvedSelection, Vec<UnmatchedTarget>> {
         let (mut targets, mut misses) = (Vec::new(), Vec::new());
         for text in &self.targets {
-            match look_up(text, all) {
+            match look_up(text, all, self.is_exact) {
                 Ok(target) => targets.push(target),
                 Err(UnmatchedTarget::NotFound { .. })
                     if self.allow_unmatched_globs
@@ -271,9 +278,11 @@ impl Selection {
     }
 }
 
-fn look_up(text: &str, all: &[Deployment]) -> Result<Target, UnmatchedTarget> {
-    if let Some(target) =
-        Target::parse_qualified(text).filter(|target| all.iter().any(|one| target.matches(one)))
+fn look_up(text: &str, all: &[Deployment], is_exact: bool) -> Result<Target, UnmatchedTarget> {
+    let is_id = |digits: &str| !is_exact || digits.len() >= SHORT_ID_LENGTH;
+    if let Some(target) = Target::parse_qualified(text)
+        && !matches!(&target, Target::Id(digits) if !is_id(digits))
+        && all.iter().any(|one| target.matches(one))
     {
         return Ok(target);
     }
@@ -292,13 +301,13 @@ fn look_up(text: &str, all: &[Deployment]) -> Result<Target, UnmatchedTarget> {
     if let Some(pattern) = to_glob(text).filter(|pattern| all.iter().any(|d| pattern.matches(&d.name))) {
         return Ok(Target::Glob(pattern));
     }
-    if let Some(proxy) = all.iter().find(|deployment| deployment.proxy_for.as_deref() == Some(text)) {
+    if let Some(proxy) = all.iter().find(|one| !is_exact && one.proxy_for.as_deref() == Some(text)) {
         // No container has this name: it is a Compose service or a remote server.
         let first = proxied_by(proxy, all.iter()).into_iter().min_by_key(|target| &target.name);
         return Ok(Target::Name(first.unwrap_or(proxy).name.clone()));
     }
     let lower = text.to_ascii_lowercase();
-    if is_hex(&lower) {
+    if is_hex(&lower) && is_id(&lower) {
         let matching: Vec<&Deployment> = all.iter().filter(|d| d.id.starts_with(&lower)).collect();
         match matching.as_slice() {
             [] => {}
@@ -309,7 +318,7 @@ fn look_up(text: &str, all: &[Deployment]) -> Result<Target, UnmatchedTarget> {
             }
         }
     }
-    let mut shown = all.iter().filter(|deployment| matches_short_name(deployment, text));
+    let mut shown = all.iter().filter(|deployment| !is_exact && matches_short_name(deployment, text));
     if let (Some(one), None) = (shown.next(), shown.next()) {
         return Ok(Target::Name(one.name.clone()));
     }

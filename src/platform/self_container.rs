@@ -14,12 +14,11 @@ struct SelfContainer {
 impl SelfContainer {
     fn detect() -> SelfContainer {
         let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-        let inside = ["/.dockerenv", "/run/.containerenv"].iter().any(|path| Path::new(path).exists());
         SelfContainer::parse(
             &read("/proc/self/mountinfo"),
             &read("/proc/self/cgroup"),
             &read("/etc/hostname"),
-            inside,
+            is_inside(),
         )
     }
 
@@ -43,6 +42,11 @@ impl SelfContainer {
 
 fn is_full_id(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit())
+}
+
+/// Whether this process runs in a container.
+pub fn is_inside() -> bool {
+    ["/.dockerenv", "/run/.containerenv"].iter().any(|path| Path::new(path).exists())
 }
 
 /// Whether a full id belongs to this process's container.

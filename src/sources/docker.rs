@@ -154,6 +154,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
         }
     }
     let mut selection = Selection {
+        is_exact: false,
         all: settings.all,
         targets: settings.targets,
         labels: settings.labels.to_labels(),

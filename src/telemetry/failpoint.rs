@@ -1,7 +1,7 @@
 //! Failpoints: named points at which a test can abort the process, like `kill -9`.
 //!
 //! They are no-ops without the `faults` feature. `MCPP_FAULT=NAME:N` aborts the N-th time that failpoint NAME is
-//! reached.
+//! reached. With `MCPP_FAULT_HANGUP` set, the process gets SIGHUP instead.
 
 /// Marks a failpoint; a no-op in this build.
 #[cfg(not(feature = "faults"))]
@@ -23,6 +23,9 @@ pub fn point(name: &str) {
         && at == name
         && left.fetch_sub(1, Ordering::SeqCst) == 1
     {
+        if std::env::var_os("MCPP_FAULT_HANGUP").is_some() {
+            return drop(signal_hook::low_level::raise(signal_hook::consts::SIGHUP));
+        }
         // As with a kill, no destructor runs and nothing is flushed.
         std::process::abort();
     }

@@ -1,12 +1,13 @@
 //! `mcpp backup` and `mcpp restore`, on real container engines.
 
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
 
 use crate::deploy::facts;
 use crate::faults::Disk;
-use crate::harness::services::{Engine, docker, podman};
+use crate::harness::services::{BUSYBOX, Engine, docker, podman};
 use crate::harness::site::Site;
 use crate::harness::{require_failpoints, wait_until, write_file};
 
@@ -94,7 +95,7 @@ fn a_restore_that_fails_or_is_killed_changes_nothing_or_everything() {
             .failpoint("transaction-step", count)
             .output()
             .assert_aborted_at("a step");
-        let next = site.mcpp("backup SITE -o next.tar.gz").output().assert_code(0);
+        let next = site.mcpp("start SITE").output().assert_code(0);
         assert_eq!(site.container()["State"]["Running"], true, "step {count}");
         if next.stderr.contains("completing") {
             break;
@@ -111,7 +112,6 @@ fn a_restore_that_fails_or_is_killed_changes_nothing_or_everything() {
 
     // The image is missing; then one that exits at once takes its name.
     site.wipe();
-    let files = site.files();
     site.engine.cli(["rmi", &site.image()]);
     site.mcpp("restore b.tar.gz").output().assert_code(1).assert_stderr_contains("build or load it");
     site.engine.cli(["tag", "mcpp-test/busybox", &site.image()]);
@@ -127,12 +127,227 @@ fn a_restore_that_fails_or_is_killed_changes_nothing_or_everything() {
     ]);
     site.engine.cli(["commit", &site.name, &site.image()]);
     site.engine.cli(["rm", &site.name]);
-    site.mcpp("restore b.tar.gz")
+    let fails = |line: &str| {
+        let output = site.mcpp(line).output().assert_code(1);
+        output.assert_stderr_contains("another build").assert_stderr_contains("-a exited")
+    };
+    fails("restore b.tar.gz --timeout 1");
+    assert!(site.containers().len() == 1 && site.home().join("mcp-data/blob").exists());
+
+    // A server that works is not given up for it.
+    site.wipe();
+    let (name, data) = (format!("{}-a", site.name), site.home().join("mcp-data"));
+    let label = format!("--label=template={}", site.name);
+    let id = site.engine.cli([
+        "run",
+        "-d",
+        "--init",
+        "--name",
+        &name,
+        &label,
+        "--network=none",
+        BUSYBOX,
+        "sleep",
+        "999",
+    ]);
+    std::fs::create_dir(&data).unwrap();
+    write_file(&data, "blob", "present");
+    fails("restore b.tar.gz --timeout 1 --force").assert_stderr_contains("may have written to it");
+    assert_eq!(json!([site.container()["Id"], site.container()["State"]["Running"]]), json!([id, true]));
+    assert_eq!(std::fs::read_to_string(data.join("blob")).unwrap(), "present");
+}
+
+#[test]
+fn a_restore_brings_back_all_that_it_can() {
+    for (engine, more) in [(docker(), ""), (podman(), ""), (docker(), "--disaster-recovery")] {
+        let site = Site::guarded(engine);
+        site.mcpp("deploy SITE --name SITE-server").output().assert_code(0);
+        let (name, server) = (&site.name, site.container()["Id"].as_str().unwrap().to_owned());
+        for (suffix, flags, script) in [
+            ("a-loop", "--network=none --restart=always".to_owned(), "sleep 1; echo expired; exit 1"),
+            ("b-once", "--network=none".into(), "[ -e /tried ] || { touch /tried; exit 1; }; sleep 999"),
+            ("c-side", format!("--network=container:{server}"), "sleep 999"),
+        ] {
+            let line = format!(
+                "run -d --stop-signal=KILL --name={name}-{suffix} --label=template={name} {flags} {BUSYBOX} sh -c"
+            );
+            site.engine.cli(line.split(' ').chain([script]));
+        }
+        wait_until("the second start", || site.containers()["SITE-b-once"]["State"]["Running"] == false);
+        site.engine.cli(["start", &format!("{name}-b-once")]);
+        // Podman calls a container stopped between two restarts.
+        wait_until("a backup of the loop", || {
+            site.mcpp("backup SITE -o b.tar.gz").output().assert_code(0);
+            manifest(&site, "b.tar.gz")["containers"][0]["readiness"] == "runs"
+        });
+        site.engine.cli(["rm", "--force", &format!("{name}-c-side")]);
+        site.wipe();
+        let output = site.mcpp(&format!("restore b.tar.gz --timeout 10 {more}")).output().assert_code(1);
+        let output = output.assert_stderr_contains("| expired");
+        assert_eq!(output.text().matches("does not serve").count(), 1, "{}", output.text());
+        let all = site.containers();
+        assert!(
+            all.len() == 4 && all.values().skip(1).all(|one| one["State"]["Running"] == true),
+            "{}",
+            output.text()
+        );
+        if site.engine.host() == docker().host() {
+            let alone = site.mcpp("restore b.tar.gz SITE-server --force").output().assert_code(1);
+            alone.assert_stderr_contains("-c-side shares the network");
+            site.mcpp("restart SITE-server")
+                .output()
+                .assert_code(0)
+                .assert_stderr_contains("-c-side loses the network");
+        }
+        site.engine.cli(["rm", "--force", &format!("{name}-c-side")]);
+    }
+}
+
+fn manifest(site: &Site, file: &str) -> Value {
+    let file = std::fs::File::open(site.dir.path().join(file)).unwrap();
+    let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(file));
+    serde_json::from_reader(archive.entries().unwrap().next().unwrap().unwrap()).unwrap()
+}
+
+#[test]
+fn sparse_files_keep_their_holes() {
+    for engine in [docker(), podman()] {
+        let site = Site::guarded(engine);
+        let name = &site.name;
+        let data = site.home().join("mcp-data");
+        std::fs::create_dir(&data).unwrap();
+        let line = format!(
+            "run -d --name {name} --label template={name} --network none --env MCP_PORT=80 -v {name}:/db -v {}:/data {}",
+            data.display(),
+            site.image()
+        );
+        site.engine.cli(line.split(' '));
+        site.shell(
+            "for d in /db /data; do cd $d; echo head >f; echo tail | dd of=f bs=1M seek=20; truncate -s 30000001 f; \
+             ln f g; chown 7:8 f; chmod 440 f; touch -t 202001010000 f; done",
+        );
+        let state = || {
+            site.shell("for d in /db /data; do md5sum $d/g; stat -c '%s %h %u %a %Y' $d/f; du -m $d/f; done")
+        };
+        let before = state();
+        site.mcpp("backup SITE --include-data -o b.tar.gz").output().assert_code(0);
+        site.wipe();
+        site.mcpp("restore b.tar.gz").output().assert_code(0);
+        assert_eq!(state(), before);
+        assert!(data.join("f").metadata().unwrap().blocks() < 100);
+    }
+}
+
+#[test]
+fn a_database_under_constant_writes_is_copied_intact() {
+    const WRITER: &str = "import sqlite3
+db = sqlite3.connect('/data/notes.db', isolation_level=None)
+db.executescript('pragma synchronous=off; create table notes(id integer primary key, text); create index texts on notes(text)')
+db.executemany('insert into notes(text) values (randomblob(400))', [()] * 3000)
+open('/data/ready', 'w')
+while True:
+    db.execute('update notes set text = randomblob(400) where id % 50 = abs(random()) % 50')
+    __import__('time').sleep(0.02)";
+    const CHECK: &str = "import sqlite3, sys, tarfile
+tarfile.open(sys.argv[1] + '/b.tar.gz').extractall(sys.argv[2])
+db = sqlite3.connect(*__import__('glob').glob(sys.argv[2] + '/data/*/notes.db'))
+print(*db.execute('pragma integrity_check').fetchone(), *db.execute('select count(*) from notes').fetchone())";
+    for (engine, copies) in [(docker(), 20), (podman(), 2)] {
+        let site = Site::replicas(engine);
+        site.mcpp("deploy SITE --name SITE --timeout 4m").output().assert_code(0);
+        site.engine.cli(["exec", "-d", &site.name, "python3", "-c", WRITER]);
+        wait_until("the database", || site.home().join("mcp-data/ready").exists());
+        let mut paused = 0;
+        for _ in 0..copies {
+            site.mcpp("backup SITE --include-data -o b.tar.gz").output().assert_code(0);
+            paused += usize::from(manifest(&site, "b.tar.gz")["consistency"] == "paused");
+            let copy = crate::harness::test_dir();
+            let mut python = std::process::Command::new("python3");
+            let checked = python.args(["-c", CHECK]).args([site.dir.path(), copy.path()]).output().unwrap();
+            assert_eq!(String::from_utf8_lossy(&checked.stdout), "ok 3000\n", "{checked:?}");
+        }
+        assert!(paused > 0 && site.container()["State"]["Status"] == "running");
+    }
+}
+
+#[test]
+fn data_that_changes_despite_a_pause_fails_the_backup_or_is_marked() {
+    let site = backed_up(docker());
+    let verify = || site.mcpp("backup --verify b.tar.gz").env("DOCKER_HOST", "unix:///missing").output();
+    let is_done = AtomicBool::new(false);
+    let [refused, kept, allowed] = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let file = std::fs::File::create(site.home().join("mcp-data/counter")).unwrap();
+            for count in (0u64..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+                std::os::unix::fs::FileExt::write_all_at(&file, &count.to_le_bytes(), 0).unwrap();
+                std::thread::sleep(std::time::Duration::from_millis(1));
+            }
+        });
+        let backup = |more| site.mcpp(&format!("backup SITE --include-data -o b.tar.gz {more}")).output();
+        let outputs = [backup(""), verify(), backup("--allow-changes")];
+        is_done.store(true, Ordering::Relaxed);
+        outputs
+    });
+    refused.assert_code(1).assert_stderr_contains("mcp-data changed during the copy, although");
+    assert!(kept.assert_code(0).text().contains("its data is consistent"));
+    allowed.assert_code(0).assert_stderr_contains("may be inconsistent");
+    assert!(verify().assert_code(1).text().contains("its data changed during the copy"));
+    let file = std::fs::File::options().write(true).open(site.dir.path().join("b.tar.gz")).unwrap();
+    file.set_len(100_000).unwrap();
+    verify().assert_code(1).assert_stderr_contains("is cut off");
+}
+
+#[test]
+fn a_paused_backup_keeps_others_waiting_and_ends_at_a_hangup() {
+    let site = backed_up(docker());
+    // Reading this takes hours.
+    let huge = site.home().join("mcp-data/sparse");
+    std::fs::File::create(&huge).unwrap().set_len(1 << 40).unwrap();
+    let start = |file: &str| site.mcpp(&format!("backup SITE --include-data --pause -o {file}")).start();
+    // Docker does not describe a container while it is copied from.
+    let state = || site.engine.cli(["inspect", "--format={{.State.Status}}", &format!("{}-a", site.name)]);
+    let is_paused = || state() == "paused";
+    let first = start("c.tar.gz");
+    wait_until("the pause", is_paused);
+    first.signal("HUP");
+    first.wait().assert_code(130);
+    assert_eq!(state(), "running");
+
+    let first = start("c.tar.gz");
+    wait_until("the pause", is_paused);
+    let second = start("d.tar.gz");
+    wait_until("the second backup", || second.stderr_so_far().contains("waiting for another backup"));
+    std::fs::remove_file(huge).unwrap();
+    first.kill();
+    second.wait().assert_code(0);
+    assert_eq!(state(), "running");
+}
+
+#[test]
+fn disaster_recovery_takes_data_from_the_newest_backup_that_has_it() {
+    let site = Site::guarded(docker());
+    site.mcpp("deploy SITE --name SITE").output().assert_code(0);
+    site.mcpp("backup SITE -o part.tar.gz").output().assert_code(0);
+    as_backup_of_everything(&site, "part.tar.gz", "backup-all.tar.gz", "2026-01-01");
+    for text in ["older", "newer"] {
+        site.shell(&format!("echo {text} >/data/orders"));
+        site.mcpp("backup SITE --include-data").output().assert_code(0);
+    }
+    site.mcpp("deploy SITE --name SITE-new").output().assert_code(0);
+    site.mcpp("backup SITE-new --include-data").output().assert_code(0);
+    site.wipe();
+    let plan = site.mcpp("restore --disaster-recovery --dry-run").output().assert_code(0);
+    let plan = plan.assert_stderr_contains("-new; restore that too");
+    assert!(
+        plan.text().contains("/mcp-data (2 entries") && !plan.stderr.contains("starts empty"),
+        "{}",
+        plan.stderr
+    );
+    site.mcpp("restore --disaster-recovery")
         .output()
-        .assert_code(1)
-        .assert_stderr_contains("another build")
-        .assert_stderr_contains("-a exited");
-    assert_eq!((site.containers().len(), site.files()), (0, files));
+        .assert_code(0)
+        .assert_stderr_contains("taking data from");
+    assert_eq!(site.shell("cat /data/orders"), "newer");
 }
 
 #[test]
@@ -291,10 +506,8 @@ fn disaster_recovery_takes_the_newest_intact_backup_and_continues_after_a_failur
     let states: Vec<&str> =
         output.text().lines().filter_map(|line| line.split(['│', '|']).nth(2)).map(str::trim).collect();
     let all = site.containers();
-    let port = all["SITE-b"]["HostConfig"]["PortBindings"]["7071/tcp"][0]["HostPort"].as_str().unwrap();
-    assert_eq!(
-        states,
-        ["State", "runs, and is kept", &format!("runs on port {port}"), "is missing; see the error above"],
+    assert!(
+        matches!(states[..], ["State", "runs, and is kept", b, .., "is missing; see the error above"] if b.starts_with("answers at")),
         "{}",
         output.text()
     );

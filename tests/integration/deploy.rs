@@ -1,4 +1,4 @@
-//! `mcpp deploy` and `mcpp stop`, on real container engines.
+//! `mcpp deploy`, `stop`, `start` and `restart`, on real container engines.
 
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
@@ -233,6 +233,9 @@ fn stop_asks_before_it_stops_several() {
     // The variables of other commands do not apply.
     site.mcpp("stop SITE").env("MCPP_FORCE", "1").output().assert_code(1);
     site.mcpp("stop SITE-typo").output().assert_code(1);
+    site.mcpp(&format!("stop --remove {:.11}", site.containers()["SITE-a"]["Id"].as_str().unwrap()))
+        .output()
+        .assert_code(1);
     assert_eq!(
         (site.mcpp("stop SITE --dry-run").output().assert_code(0).text().lines().count(), running()),
         (2, 2)
@@ -241,6 +244,59 @@ fn stop_asks_before_it_stops_several() {
     assert_eq!((running(), &site.containers()["SITE-a"]["State"]["ExitCode"]), (1, &json!(0)));
     site.mcpp("stop SITE --force --remove").output().assert_code(0);
     assert!(site.containers().is_empty());
+}
+
+#[test]
+fn start_and_restart_wait_for_the_server() {
+    for engine in [docker(), podman()] {
+        let site = Site::guarded(engine);
+        site.mcpp("deploy SITE --name SITE-preprod").output().assert_code(0);
+        for verb in ["stop --remove", "start", "restart", "backup"] {
+            site.mcpp(&format!("{verb} SITE-prod"))
+                .output()
+                .assert_code(1)
+                .assert_stderr_contains("no deployment");
+        }
+        let started = || site.container()["State"]["StartedAt"].clone();
+        for (before, line, is_new_run) in [
+            ("stop", "start", true),
+            ("start", "start", false),
+            ("pause", "start", false),
+            ("start", "restart", true),
+        ] {
+            site.engine.try_cli([before, &format!("{}-preprod", site.name)]);
+            let previous = started();
+            let output = site.mcpp(&format!("{line} SITE-preprod")).output().assert_code(0);
+            assert!(output.text().contains("-preprod answers at http://127.0.0.1:"), "{}", output.text());
+            assert_eq!(started() != previous, is_new_run, "{before} {line}");
+        }
+    }
+}
+
+#[test]
+fn only_a_repeated_deploy_removes_the_server_of_a_killed_one_and_its_volume_stays() {
+    require_failpoints();
+    let site = Site::guarded(docker());
+    write_file(site.dir.path(), "Dockerfile", format!("FROM {}\nVOLUME /state", site.image()));
+    site.engine.cli(["build", "--quiet", "--tag", &site.image(), site.dir.path().to_str().unwrap()]);
+    let kill = || site.mcpp("deploy SITE --name SITE-a").failpoint("transaction-worked", 1).output();
+    kill().assert_aborted_at("the end");
+    site.shell("echo order >/state/file");
+    let container = site.container();
+    let volume =
+        container["Mounts"].as_array().unwrap().iter().find_map(|mount| mount["Name"].as_str()).unwrap();
+    site.mcpp("backup SITE-a -o b.tar.gz")
+        .output()
+        .assert_code(0)
+        .assert_stderr_contains("unfinished changes");
+    assert_eq!(site.container()["Id"], container["Id"]);
+    site.mcpp("deploy SITE --name SITE-a").output().assert_code(0).assert_stderr_contains(volume);
+    site.engine.cli(["volume", "rm", volume]);
+
+    site.wipe();
+    kill().assert_aborted_at("the end");
+    site.mcpp("deploy SITE --name SITE-b").output().assert_code(0).assert_stderr_contains("completing");
+    assert_eq!(site.containers().len(), 2);
 }
 
 /// A registry on loopback with one user.
@@ -286,6 +342,12 @@ fn images_are_pulled_with_stored_credentials_and_restored_by_digest() {
         .output()
         .assert_code(0)
         .assert_stderr_contains("pulling");
+    let before = facts(&site.container());
+    // The tag has moved: the engine has another image under it.
+    site.wipe();
+    site.engine.cli(["tag", BUSYBOX, &image]);
+    site.mcpp(&format!("{line} --pull")).env("DOCKER_CONFIG", credentials).output().assert_code(0);
+    assert_eq!(facts(&site.container())["image"], before["image"]);
     let before = facts(&site.container());
     site.mcpp("backup SITE -o b.tar.gz").output().assert_code(0).assert_no_stderr();
     site.wipe();

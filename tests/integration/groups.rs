@@ -37,8 +37,9 @@ impl Session {
     fn open(site: &Site) -> Result<Session, String> {
         let mut session = Session { port: site.port.clone(), id: String::new() };
         let response = session.send("POST", &json!({ "jsonrpc": "2.0", "id": 0, "method": "initialize" }))?;
-        let id = response.lines().find_map(|line| line.strip_prefix("mcp-session-id: "));
-        session.id = id.ok_or(response.clone())?.to_owned();
+        let mut headers = response.lines().filter_map(|line| line.split_once(": "));
+        let id = headers.find(|(name, _)| name.eq_ignore_ascii_case("mcp-session-id"));
+        session.id = id.ok_or(response.clone())?.1.to_owned();
         Ok(session)
     }
 
@@ -92,7 +93,7 @@ fn sample(site: &Site, sessions: usize, tool: &str) -> BTreeMap<String, BTreeSet
 
 /// The number of replicas that serve each version: `1×3 2×1`. With shares of 10 % or more, chance hides none.
 #[track_caller]
-fn serving(site: &Site) -> String {
+pub fn serving(site: &Site) -> String {
     let all = sample(site, 200, "who").into_iter();
     all.map(|(version, hosts)| format!("{version}×{}", hosts.len())).collect::<Vec<_>>().join(" ")
 }
@@ -418,8 +419,10 @@ fn the_history_of_a_group_has_its_replicas_names_and_no_redeploy_of_its_balancer
     assert_eq!(run(&site, "analyze SITE --format json").json_document()["changes"], json!([]));
     let first = replicas(&site).pop().unwrap();
     deploy(&site, "--instances 1 --env VERSION=2");
-    let report = run(&site, "analyze SITE --format json").json_document();
-    assert_eq!(report["exits"][0]["deployment"], first);
+    // Podman's cleanup process writes the event, possibly after the container is removed.
+    wait_until("the first replica's exit", || {
+        run(&site, "analyze SITE --format json").json_document()["exits"][0]["deployment"] == first
+    });
 }
 
 #[test]
@@ -595,4 +598,156 @@ fn a_balancer_tells_wrong_arguments_and_reports_a_client_that_is_kept_out() {
     let calls = events().into_iter().filter(|event| event["tool_call"] == true);
     assert_eq!(Vec::from_iter(calls.map(|event| event["tool_error"].clone())), expected);
     assert!(events().iter().all(|event| !event.to_string().contains("invented")));
+
+    session.id = session.id.replace("-forgotten", "");
+    let text = format!("no \"C:\\x\"\n\u{7}é {}", "ü".repeat(300));
+    session.send("POST", &call(json!({ "name": "who", "wrong": text }))).unwrap();
+    let texts = || {
+        Vec::from_iter(events().iter().filter_map(|event| event["error.message"].as_str().map(str::to_owned)))
+    };
+    wait_until("its text", || texts().len() == 4);
+    assert!(texts()[3].starts_with("no \"C:\\x\"  é üü") && texts()[3].len() <= 200, "{:?}", texts());
+}
+
+#[test]
+fn an_update_keeps_the_settings_that_it_does_not_name() {
+    for engine in [docker(), podman()] {
+        let site = Site::replicas(engine);
+        let template = |default: u32| {
+            let number = json!({ "type": "integer", "default": default });
+            let properties = json!({ "api_token": { "type": "string" }, "pages": number, "rows": number });
+            site.write_template(
+                json!({ "config_schema": { "required": ["api_token"], "properties": properties } }),
+            );
+        };
+        template(1);
+        deploy(
+            &site,
+            "--instances 1 -c api_token=plum-7731 -c pages=5 -v ./data:/data --memory 200m -- python3 -u /tmp/replica.py",
+        );
+        template(2);
+        let settings = || {
+            let replica = &site.containers()[&replicas(&site)[0].replace(&site.name, "SITE")];
+            let facts = crate::deploy::facts(replica).to_string();
+            ["API_TOKEN=plum-7731", "PAGES=5", "ROWS=2", "/data:/data", "209715200", "-u"]
+                .map(|part| facts.contains(part))
+        };
+        let update = deploy(&site, "--strategy rolling --env VERSION=2");
+        let update = update.assert_stderr_contains("keeps API_TOKEN, PAGES,");
+        let update = update.assert_stderr_contains("ROWS has another value; VERSION is added");
+        assert!(!update.stderr.contains("plum"));
+        assert_eq!(settings(), [true; 6]);
+        try_deploy(&site, "--strategy rolling --reset").assert_code(1).assert_stderr_contains("api_token");
+        deploy(&site, "--strategy rolling --reset -c api_token=other")
+            .assert_stderr_contains("VERSION is dropped");
+        assert_eq!(settings(), [false, false, true, false, false, false]);
+    }
+}
+
+#[test]
+fn a_version_that_fails_after_it_was_ready_is_taken_back() {
+    let site = Site::replicas(docker());
+    deploy(&site, "--instances 1");
+    deploy(&site, "--instances 1 --env VERSION=2 --watch 1");
+    let (before, session) = (replicas(&site), Session::open(&site).unwrap());
+    let update = site
+        .mcpp("deploy SITE --instances 2 --env VERSION=3 --env FAULT=crash --watch 1h --drain 0 --timeout 4m")
+        .start();
+    wait_until("the watch", || update.stderr_so_far().contains("watching"));
+    drop(Session::open(&site).unwrap().call("who"));
+    update.wait().assert_code(1).assert_stderr_contains("after it was ready");
+    assert_eq!((session.call("who").unwrap().0, replicas(&site)), ("2".to_owned(), before));
+    drop(session);
+
+    try_deploy(&site, "--instances 1 --env FAULT=published")
+        .assert_code(1)
+        .assert_stderr_contains("do not get through");
+    assert_eq!(serving(&site), "2×1");
+    deploy(&site, "--instances 1 --env FAULT=host").assert_stderr_contains("refuses clients that call it");
+}
+
+#[test]
+fn recreate_updates_a_server_that_locks_its_data() {
+    let site = Site::replicas(docker());
+    deploy(&site, "--env LOCK=/data/lock");
+    try_deploy(&site, "--strategy rolling").assert_code(1);
+    deploy(&site, "--strategy recreate --env VERSION=2 --watch 1");
+    deploy(&site, "--instances 1 --env VERSION=3");
+    try_deploy(&site, "--canary 10%").assert_code(1).assert_stderr_contains("one version at a time");
+    try_deploy(&site, "--strategy recreate --env FAULT=exit").assert_code(1);
+    run(&site, "start SITE");
+    assert_eq!(serving(&site), "3×1");
+    run(&site, "rollback SITE");
+    assert_eq!(serving(&site), "2×1");
+}
+
+#[test]
+fn a_repeated_rollback_takes_no_second_step() {
+    require_failpoints();
+    let site = Site::replicas(docker());
+    deploy(&site, "--instances 1");
+    deploy(&site, "--instances 1 --env VERSION=2");
+    deploy(&site, "--canary 50% --env VERSION=3");
+    site.mcpp("rollback SITE").failpoint("transaction-saved", 1).output().assert_aborted_at("the state");
+    run(&site, "rollback SITE").assert_stderr_contains("only finishes it");
+    assert_eq!(serving(&site), "2×1");
+    site.mcpp("rollback SITE --to 3").output().assert_code(1).assert_stderr_contains("it keeps 2 and 1");
+    for _ in 0..2 {
+        run(&site, "rollback SITE --to 1");
+        assert_eq!(serving(&site), "1×1");
+    }
+}
+
+#[test]
+fn a_trial_group_leaves_the_plain_deployment_and_has_its_own_name() {
+    let mut site = Site::replicas(docker());
+    deploy(&site, "--name SITE-prod");
+    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+    deploy(&site, &format!("--instances 1 --env VERSION=2 --port {port}"));
+    assert_eq!(serving(&site), "1×1");
+    run(&site, "stop group:SITE --remove");
+    assert_eq!(Vec::from_iter(site.containers().into_keys()), ["SITE-prod"]);
+
+    run(
+        &site,
+        &format!(
+            "deploy --image {} --name SITE-x --instances 1 --port {port}:7071 --env FAULT=ship --timeout 4m",
+            site.image()
+        ),
+    );
+    site.port = port;
+    sample(&site, 20, "ship");
+    write_file(site.dir.path(), "alerts.yaml", "evaluation_interval: 2s\n");
+    let monitor = site.mcpp("monitor SITE-x --alerts alerts.yaml").start();
+    wait_until("the alert", || {
+        sample(&site, 1, "ship");
+        monitor.stdout_so_far().contains("[tool_failing]")
+    });
+    let (output, host) = (monitor.stop(), sample(&site, 1, "ship")["1"].first().unwrap().clone());
+    run(&site, "stop SITE-x --remove");
+    assert!(
+        output.text().contains(&format!("{}-x", site.name)) && output.text().contains(&format!("1 {host}")),
+        "{}",
+        output.text()
+    );
+}
+
+#[test]
+fn a_group_serves_without_dns_but_forgets_the_address_of_a_dead_replica() {
+    let site = Site::replicas(docker());
+    deploy(&site, "--instances 2");
+    let balancer = format!("{}-balancer", site.name);
+    site.engine.cli(["stop", &replicas(&site)[0]]);
+    let servers = || {
+        let script = "echo 'show stat' | socat - /var/lib/haproxy/admin.sock";
+        site.engine.cli(["exec", &balancer, "sh", "-c", script])
+    };
+    wait_until("the name to expire", || servers().contains("MAINT (resolution)"));
+    run(&site, "restart SITE");
+    let pid = site.containers()["SITE-balancer"]["State"]["Pid"].to_string();
+    let rule = ["-t", &pid, "-n", "iptables", "-I", "OUTPUT", "-d", "127.0.0.11", "-j", "DROP"];
+    assert!(std::process::Command::new("nsenter").args(rule).status().unwrap().success());
+    // HAProxy gives up on a name after three tries, a second apart.
+    std::thread::sleep(std::time::Duration::from_secs(8));
+    assert_eq!(serving(&site), "1×2");
 }

@@ -42,6 +42,7 @@ mod http;
 mod http_source;
 mod ineffective_settings;
 mod input;
+mod interruptions;
 #[cfg(feature = "kafka")]
 mod kafka;
 #[cfg(feature = "kafka")]

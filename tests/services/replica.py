@@ -2,9 +2,11 @@
 
 FAULT is one of: exit, hang, later (it hangs if /data/hang exists), health (GET fails), list (tools/list fails), ship (that
 tool fails), no-ship (it is removed), discover (the server offers another protocol version), late (it closes
-connections until a request names its port inside the container).
+connections until a request names its port inside the container), crash (at the first call), host and published (it
+answers 421 or 500 to a request that names another port).
 """
 
+import fcntl
 import http.server
 import json
 import os
@@ -62,6 +64,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
         request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         if self.headers["Host"].endswith(":" + os.environ["MCP_PORT"]):
             STARTED.set()
+        if FAULT == "crash" and request["method"] == "tools/call":
+            os._exit(3)
+        if FAULT in ("host", "published") and not self.headers["Host"].endswith(":" + os.environ["MCP_PORT"]):
+            self.answer(421 if FAULT == "host" else 500)
+            return
         if FAULT == "late" and not STARTED.is_set():
             return
         session = self.headers["Mcp-Session-Id"]
@@ -82,6 +89,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+if os.environ.get("LOCK"):
+    fcntl.flock(os.open(os.environ["LOCK"], os.O_CREAT), fcntl.LOCK_EX | fcntl.LOCK_NB)
 if FAULT == "exit":
     sys.exit("the licence file is missing")
 if FAULT == "hang" or FAULT == "later" and os.path.exists("/data/hang"):

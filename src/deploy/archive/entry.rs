@@ -1,7 +1,7 @@
 //! The entries of tar archives: reading them in bounded memory, checking their paths, and writing them again.
 
 use std::cell::Cell;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
@@ -23,6 +23,15 @@ const PLAIN_NAME_BYTES: usize = 100;
 
 const BLOCK_SIZE: u64 = 512;
 
+/// The unit in which file systems leave out zeros.
+pub(in crate::deploy) const HOLE_SIZE: usize = 4096;
+
+/// A file with this many zeros in runs counts as sparse.
+const MIN_ZERO_BYTES: u64 = 1 << 20;
+
+/// Limit for the sparse files of a section. Further ones are restored in full.
+const MAX_SPARSE_FILES: usize = 1024;
+
 pub(super) fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why.into())
 }
@@ -32,7 +41,8 @@ pub(super) fn to_hex(digest: Digest) -> String {
 }
 
 /// What a backup keeps of a file, apart from its content.
-pub(super) struct FileEntry {
+#[derive(Clone)]
+pub(in crate::deploy) struct FileEntry {
     /// Relative, and without `.` and `..`.
     pub path: PathBuf,
     kind: EntryType,
@@ -41,7 +51,7 @@ pub(super) struct FileEntry {
     mode: u32,
     owner: (u64, u64),
     /// Seconds since the epoch.
-    modified: u64,
+    pub modified: u64,
     device: (u32, u32),
     pub size: u64,
 }
@@ -155,6 +165,11 @@ impl FileEntry {
         Ok(FileEntry { path: strip(&self.path)?, link, ..self })
     }
 
+    /// The same entry without content.
+    pub fn emptied(&self) -> FileEntry {
+        FileEntry { size: 0, ..self.clone() }
+    }
+
     pub fn is_root(&self) -> bool {
         self.path.as_os_str().is_empty()
     }
@@ -207,6 +222,7 @@ pub(super) struct SectionCheck {
     hash: Context,
     /// The hashed paths below which no entry may be.
     links: HashSet<u128>,
+    sparse_files: BTreeSet<PathBuf>,
     summary: SectionSummary,
 }
 
@@ -215,6 +231,7 @@ impl Default for SectionCheck {
         SectionCheck {
             hash: Context::new(&SHA256),
             links: HashSet::new(),
+            sparse_files: BTreeSet::new(),
             summary: SectionSummary::default(),
         }
     }
@@ -246,10 +263,13 @@ impl SectionCheck {
         ] {
             self.hash.update(&number.to_le_bytes());
         }
-        let mut hashed = Hashed { content, hash: &mut self.hash, size: 0 };
+        let mut hashed = Hashed { content, hash: &mut self.hash, size: 0, zeros: 0 };
         copy(&mut hashed)?;
         if hashed.size != size {
             return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if hashed.zeros >= MIN_ZERO_BYTES && self.sparse_files.len() < MAX_SPARSE_FILES {
+            self.sparse_files.insert(entry.path.clone());
         }
         self.summary.is_directory |= entry.is_root() && kind == EntryType::Directory;
         self.summary.entries += 1;
@@ -278,8 +298,9 @@ impl SectionCheck {
         Ok(())
     }
 
-    pub fn finish(self) -> (SectionSummary, String) {
-        (self.summary, to_hex(self.hash.finish()))
+    /// Returns the extent, the checksum and the sparse files.
+    pub fn finish(self) -> (SectionSummary, String, BTreeSet<PathBuf>) {
+        (self.summary, to_hex(self.hash.finish()), self.sparse_files)
     }
 }
 
@@ -287,6 +308,8 @@ struct Hashed<'a> {
     content: &'a mut dyn Read,
     hash: &'a mut Context,
     size: u64,
+    /// The number of bytes in pieces that have only zeros.
+    zeros: u64,
 }
 
 impl Read for Hashed<'_> {
@@ -294,6 +317,9 @@ impl Read for Hashed<'_> {
         let length = self.content.read(buffer)?;
         self.hash.update(&buffer[..length]);
         self.size += length as u64;
+        let empty =
+            buffer[..length].chunks(HOLE_SIZE).filter(|piece| **piece == [0; HOLE_SIZE][..piece.len()]);
+        self.zeros += empty.map(|piece| piece.len() as u64).sum::<u64>();
         Ok(length)
     }
 }

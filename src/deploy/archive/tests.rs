@@ -75,7 +75,9 @@ fn open(bytes: &[u8]) -> Result<Archive, String> {
 
 fn extract(archive: &Archive) -> Vec<Item> {
     let file = tempfile::NamedTempFile::new().unwrap();
-    archive.extract(&|_| Ok(()), &mut |_| Some((Box::new(file.reopen().unwrap()), "root".into()))).unwrap();
+    let sink =
+        || TarSink { tar: Builder::new(file.reopen().unwrap()), root: "root".into(), emptied: [].into() };
+    archive.extract(&|_| Ok(()), &mut |_| Some(Box::new(sink()))).unwrap();
     from_tar(&std::fs::read(file.path()).unwrap())
 }
 

@@ -27,7 +27,7 @@ const MAX_CONFIG_BYTES: usize = 1 << 20;
 
 impl Deployer {
     /// Reads a group's status from its balancer, which may have just been started.
-    pub(super) async fn read_status(&self, group: &str) -> Result<GroupStatus, DeployError> {
+    pub(in crate::deploy) async fn read_status(&self, group: &str) -> Result<GroupStatus, DeployError> {
         let (balancer, began) = (balancer_name(group), Instant::now());
         loop {
             let why = match GroupStatus::read(&self.client, group).await {

@@ -1,5 +1,7 @@
 //! Plans the deployment of a new version in a group: rolling, as a colour, or as a canary.
 
+use std::time::Duration;
+
 use serde_json::json;
 
 use super::replica::into_standby;
@@ -44,6 +46,12 @@ pub struct GroupRequest {
     pub has_address: bool,
     /// The image of a new balancer.
     pub balancer_image: String,
+    /// Whether the old replicas stop before the new ones start, in place of the group's setting.
+    pub is_exclusive: Option<bool>,
+    /// Whether the settings of the live version are carried over.
+    pub inherits: bool,
+    /// How long a version that replaces another is watched.
+    pub watch: Duration,
 }
 
 /// The group's name in `GROUP-blue` or `GROUP-green`.
@@ -71,7 +79,8 @@ impl Strategy {
     }
 }
 
-/// The plain deployment that a new group takes the place of: the one with its name, or else the template's only one.
+/// The plain deployment that a new group takes the place of: the one with its name, or else the template's only
+/// one, unless the group gets another port.
 fn find_adopted<'a>(
     request: &DeployRequest,
     wanted: &GroupRequest,
@@ -79,14 +88,18 @@ fn find_adopted<'a>(
 ) -> Option<&'a Deployment> {
     let mut plain = all.iter().filter(|one| {
         one.label("managed-by") == Some("mcp-template")
-            && one.template.as_ref() == Some(&request.template_name)
+            && (one.template.as_ref() == Some(&request.template_name) || request.template_name == one.name)
             && one.group().is_none()
             && one.project.is_none()
             && one.has_processes()
             && one.ports.iter().any(|port| port.published.is_some())
             && request.name.as_ref().is_none_or(|name| one.name == *name)
     });
-    plain.next().filter(|_| plain.next().is_none() && !matches!(wanted.strategy, Strategy::Colour(_)))
+    let only =
+        plain.next().filter(|_| plain.next().is_none() && !matches!(wanted.strategy, Strategy::Colour(_)))?;
+    let mut ports = only.ports.iter().filter_map(|port| Some(port.published.as_ref()?.1));
+    (request.name.is_some() || request.port.is_none_or(|wanted| ports.any(|port| port == wanted)))
+        .then_some(only)
 }
 
 /// Refuses a server whose sessions no balancer can follow.
@@ -134,10 +147,26 @@ impl Deployer {
             Some(holder) => Some(self.copy_of(holder).await?),
             None => None,
         };
+        rollout.after.is_exclusive = wanted.is_exclusive.unwrap_or(rollout.after.is_exclusive);
+        if rollout.after.is_exclusive && !matches!(wanted.strategy, Strategy::Rolling { .. }) {
+            return Err(DeployError::refused(format!(
+                "{name} runs one version at a time; use --strategy recreate, or end that with --strategy rolling"
+            )));
+        }
+        // After the removal of its balancer, a group's newest revision stands for the live one.
+        let live = match group {
+            Some(group) => rollout.after.live.and_then(|revision| group.source_of(revision)),
+            None => all.iter().filter(|one| one.group() == Some(name)).max_by_key(|one| one.revision()),
+        };
+        let previous = match rollout.adopted.as_ref().or(live) {
+            Some(container) => Some(self.previous_version(container).await?),
+            None => None,
+        };
         let replaced =
             [balancer_name(name)].into_iter().chain(rollout.adopted.iter().map(|one| one.name.clone()));
         let mut request =
             DeployRequest { name: None, balancer_replaces: Some(replaced.collect()), ..request.clone() };
+        request.previous = previous.clone().filter(|_| wanted.inherits);
         if let Some(present) = &present {
             let inside = present.endpoint().map(|(port, _)| port);
             if let Some(port) = present.ports.iter().find(|port| Some(port.container_port) == inside) {
@@ -152,6 +181,7 @@ impl Deployer {
         check_transport(&server)?;
         let image = image::describe(&self.client, &server.image.reference).await?.unwrap_or_default();
         server.image.id = image["Id"].as_str().map(str::to_owned);
+        rollout.changes.notes.extend(previous.iter().flat_map(|previous| previous.compare(&server)));
         let volumes = object(&image["Config"]["Volumes"]);
         let own = volumes
             .keys()
@@ -183,6 +213,10 @@ impl Deployer {
                 "a container {name} exists; run `mcpp stop --remove {name}`"
             )));
         }
+        if rollout.has_live_replica() && matches!(wanted.strategy, Strategy::Rolling { .. }) {
+            rollout.watch = wanted.watch;
+        }
+        rollout.after.is_rolling_back = false;
         rollout.add_version(server, &wanted.strategy)?;
         Ok(rollout)
     }
@@ -212,6 +246,10 @@ impl Deployer {
         if self.client.product() == EngineProduct::Docker {
             // Docker would pass the names of dead replicas to outside resolvers.
             spec.settings["HostConfig"]["Dns"] = json!(["127.0.0.1"]);
+            // With this option it answers for such names at once. Silence then means that dockerd restarts, and the
+            // replicas keep their addresses.
+            spec.settings["HostConfig"]["DnsOptions"] = json!(["ndots:1"]);
+            spec.variables.insert("HOLD_WITHOUT_DNS".to_owned(), "24h".to_owned());
         }
         spec.rotate_log(&EngineState::read(&self.client).await?.log_driver);
         if rollout.has_live_replica() && rollout.adopted.is_none() {

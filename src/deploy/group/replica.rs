@@ -43,7 +43,10 @@ pub(super) fn into_standby(mut spec: ContainerSpec, group: &str, revision: u32) 
 
 impl Deployer {
     /// Describes an existing container.
-    pub(super) async fn spec_of(&self, container: &Deployment) -> Result<ContainerSpec, DeployError> {
+    pub(in crate::deploy) async fn spec_of(
+        &self,
+        container: &Deployment,
+    ) -> Result<ContainerSpec, DeployError> {
         let described =
             self.client.describe(&format!("/containers/{}/json", percent_encode(&container.id))).await?;
         let removed = || DeployError::Failed(format!("{} was removed meanwhile; try again", container.name));
@@ -52,7 +55,10 @@ impl Deployer {
 
     /// Describes a container like this one, with the same build of its image, but with addresses and anonymous volumes of
     /// its own.
-    pub(super) async fn copy_of(&self, container: &Deployment) -> Result<ContainerSpec, DeployError> {
+    pub(in crate::deploy) async fn copy_of(
+        &self,
+        container: &Deployment,
+    ) -> Result<ContainerSpec, DeployError> {
         let mut spec = self.spec_of(container).await?;
         let named =
             image::describe(&self.client, &spec.image.reference).await?.map(|image| text(&image["Id"]));

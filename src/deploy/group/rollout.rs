@@ -1,6 +1,6 @@
 //! A planned change of a group, and its executor.
 //!
-//! The running version is not touched before every new replica is ready and in rotation.
+//! The running version is not touched before every new replica is ready and in rotation, unless the group is exclusive.
 
 use std::time::Duration;
 
@@ -22,7 +22,10 @@ use crate::platform::group::{GroupState, Member, Role, balancer_name};
 use crate::telemetry::failpoint;
 
 /// The least time that the balancer gets to put a ready replica in rotation.
-const MIN_JOIN_TIME: Duration = Duration::from_secs(15);
+pub(super) const MIN_JOIN_TIME: Duration = Duration::from_secs(15);
+
+/// The time after a watch that the command has for its last probe and for taking the lock.
+const WATCH_MARGIN: Duration = Duration::from_secs(20);
 
 const LOCKED: &str = "a group that runs comes with its lock, and a new balancer's is taken";
 
@@ -37,6 +40,8 @@ pub struct Rollout {
     pub balancer: Option<ContainerSpec>,
     /// The next state.
     pub after: GroupState,
+    /// How long the new live version is watched before the old replicas may go.
+    pub(super) watch: Duration,
     /// The group as it is.
     pub(super) group: Option<Group>,
     /// The plain deployment whose port the balancer takes over.
@@ -85,6 +90,7 @@ impl Rollout {
     pub(super) fn go_live(&mut self, revision: u32, instances: u16) {
         if self.after.live != Some(revision) {
             self.after.previous = self.after.live.replace(revision).or(self.after.previous);
+            (self.after.watched_until, self.after.is_rolling_back) = (None, false);
         }
         self.after.instances = instances;
     }
@@ -134,9 +140,21 @@ impl Rollout {
         Ok(name)
     }
 
+    /// The containers that stop before the new ones start.
+    fn stopped_first(&self) -> Vec<&Deployment> {
+        if !self.after.is_exclusive || self.changes.containers.is_empty() {
+            return Vec::new();
+        }
+        let leaving = self.after.members.iter().filter(|one| one.role != Role::Live);
+        let leaving = leaving.filter_map(|member| self.group.as_ref()?.container(member));
+        leaving.chain(&self.adopted).filter(|one| one.state.is_active()).collect()
+    }
+
     /// Describes what happens to the traffic, after the containers of [`Rollout::changes`] have started.
     pub fn steps(&self) -> Vec<String> {
-        let mut steps = Vec::from_iter(self.adopted.iter().map(|one| format!("replace {}", one.name)));
+        let mut steps =
+            Vec::from_iter(self.stopped_first().iter().map(|one| format!("stop {} first", one.name)));
+        steps.extend(self.adopted.iter().map(|one| format!("replace {}", one.name)));
         for member in &self.after.members {
             let name = &member.name;
             match (member.role, &self.after.canary) {
@@ -178,8 +196,14 @@ impl Deployer {
         calls: impl AsyncFn(&str, Nanos) -> Result<CallsByTool, String>,
     ) -> Result<Vec<Launched>, DeployError> {
         let (name, patience) = (&rollout.name, options.timeout.max(MIN_JOIN_TIME));
-        let next_state =
-            || rollout.state_to_save(options.drain.map(|time| unix_now().saturating_add(nanos(time))));
+        let next_state = || {
+            let after = |time| unix_now().saturating_add(nanos(time));
+            let mut state = rollout.state_to_save(options.drain.map(after));
+            if !rollout.watch.is_zero() {
+                state.watched_until = Some(after(rollout.watch.saturating_add(WATCH_MARGIN)));
+            }
+            state
+        };
         let joining = Vec::from_iter(
             rollout.after.members.iter().filter(|one| rollout.role_before(one).is_none()).cloned(),
         );
@@ -202,9 +226,16 @@ impl Deployer {
                 let id = self.create_balancer(transaction, name, first, &rollout.first_state()).await?;
                 lock = Some(self.start_balancer(transaction, name, &id).await?);
             }
+            let live_tools = match &rollout.tool_check {
+                Some(check) => self.interruptible(self.list_live_tools(check)).await?,
+                None => None,
+            };
+            for container in rollout.stopped_first() {
+                transaction.stop(&ExistingContainer::of(container)).await?;
+            }
             let launched = self.start_replicas(transaction, rollout, options.timeout).await?;
-            if let Some(check) = &rollout.tool_check {
-                self.interruptible(self.check_tools(check, &launched, options.force, &calls)).await?;
+            if let Some((check, old)) = rollout.tool_check.as_ref().zip(live_tools) {
+                self.interruptible(self.check_tools(check, &old, &launched, options.force, &calls)).await?;
             }
             let status = self.read_status(name).await?;
             let mut state = status.state.clone();

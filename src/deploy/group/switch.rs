@@ -30,20 +30,43 @@ impl Deployer {
         Ok(rollout)
     }
 
-    /// Plans to end the canary, or else to return to the previous revision.
-    pub async fn plan_rollback(&self, group: &Group) -> Result<Rollout, DeployError> {
-        let (state, mut rollout) = (&group.status.state, Rollout::of(group));
-        if state.canary.is_some() {
-            rollout.drain(|one| one.role == Role::Canary);
+    /// Plans to return to the revision `target`. Without one, it ends the canary, or else returns to the previous revision,
+    /// or only finishes a rollback that has not ended.
+    pub async fn plan_rollback(&self, group: &Group, target: Option<u32>) -> Result<Rollout, DeployError> {
+        let (name, state, mut rollout) = (&group.status.name, &group.status.state, Rollout::of(group));
+        if target.is_none() && state.is_rolling_back && state.canary.is_none() {
+            let note = "the last rollback had not ended, so this one only finishes it; another goes one step further";
+            rollout.changes.notes.push(note.to_owned());
             return Ok(rollout);
         }
-        let revision = state.previous.ok_or_else(|| {
-            DeployError::refused(format!("{} has no canary and no previous version", group.status.name))
+        if target.map_or(state.canary.is_some(), |target| state.live == Some(target)) {
+            rollout.drain(|one| one.role == Role::Canary);
+            rollout.after.is_rolling_back = true;
+            let next = state
+                .previous
+                .map(|revision| format!("another rollback would return to revision {revision}"));
+            rollout.changes.notes.extend(next.filter(|_| target.is_none()));
+            return Ok(rollout);
+        }
+        let revision = state.previous.filter(|previous| target.is_none_or(|target| target == *previous));
+        let revision = revision.ok_or_else(|| {
+            let kept =
+                Vec::from_iter(group.kept_revisions().map(|revision| revision.to_string())).join(" and ");
+            DeployError::refused(match target {
+                Some(target) => format!("{name} does not have revision {target}; it keeps {kept}"),
+                None => format!("{name} has no canary and no previous version"),
+            })
         })?;
         let candidate = rollout.switch_to(group, revision, &self.copy_of_revision(group, revision).await?)?;
         // A rollback is urgent, so it only reports removed tools.
         rollout.compare_tools(candidate, false, false);
+        rollout.after.is_rolling_back = true;
         Ok(rollout)
+    }
+
+    /// Records that a rollback has ended, unless a signal has arrived or another command has the group.
+    pub async fn end_rollback(&self, name: &str) -> Result<(), DeployError> {
+        self.amend(name, |state| state.is_rolling_back = false).await
     }
 
     pub(super) async fn copy_of_revision(

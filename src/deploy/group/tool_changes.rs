@@ -54,30 +54,38 @@ async fn discover(listing: &ToolListing) -> Option<Vec<String>> {
 }
 
 impl Deployer {
-    /// Reports the differences, and refuses those that would break clients.
+    /// The tools of the live version, if there is one that lists them.
+    pub(super) async fn list_live_tools(
+        &self,
+        check: &ToolCheck,
+    ) -> Result<Option<ToolListing>, DeployError> {
+        let prober = Prober::new(&self.client, PROBE_TIMEOUT)
+            .map_err(|error| DeployError::Failed(error.to_string()))?;
+        for container in check.live.iter().take(3) {
+            match prober.list_tools(container, None).await {
+                Ok((_, listing)) => return Ok(Some(listing)),
+                Err(error) if error.needs_credentials() => return Ok(None),
+                Err(_) => {}
+            }
+        }
+        if !check.live.is_empty() {
+            self.reporter.notice("the live version does not list its tools, so they are not compared");
+        }
+        Ok(None)
+    }
+
+    /// Reports the differences from the `old` tools, and refuses those that would break clients.
     pub(super) async fn check_tools(
         &self,
         check: &ToolCheck,
+        old: &ToolListing,
         launched: &[Launched],
         force: bool,
         calls: &impl AsyncFn(&str, Nanos) -> Result<CallsByTool, String>,
     ) -> Result<(), DeployError> {
         let new =
             launched.iter().find(|one| one.name == check.candidate).and_then(|one| one.listing.as_deref());
-        let Some(new) = new.filter(|_| !check.live.is_empty()) else { return Ok(()) };
-        let prober = Prober::new(&self.client, PROBE_TIMEOUT)
-            .map_err(|error| DeployError::Failed(error.to_string()))?;
-        let mut old = None;
-        for container in check.live.iter().take(3) {
-            old = prober.list_tools(container, None).await.ok();
-            if old.is_some() {
-                break;
-            }
-        }
-        let Some((_, old)) = old else {
-            self.reporter.notice("the live version does not list its tools, so they are not compared");
-            return Ok(());
-        };
+        let Some(new) = new else { return Ok(()) };
         let (removed, required) = differences(&old.tools, &new.tools);
         let lines = removed.iter().map(|tool| format!("the tool {tool} is removed")).chain(required);
         lines.for_each(|line| self.reporter.notice(&line));
@@ -96,7 +104,7 @@ impl Deployer {
                 }
             }
         }
-        if check.is_mixed && !force && discover(&old).await != discover(new).await {
+        if check.is_mixed && !force && discover(old).await != discover(new).await {
             problems.push(
                 "the canary supports other protocol versions in server/discover than the live version, so a client could \
                  discover one and call the other; deploy it as a colour, or with --strategy rolling"

@@ -140,7 +140,7 @@ impl Deployer {
     /// Restarts a balancer that [hangs](Deployer::is_hung). Sessions survive that.
     pub async fn restart_balancer(&self, balancer: &Deployment) -> Result<(), DeployError> {
         self.reporter.notice(&format!("restarting {}, which does not answer", balancer.name));
-        let restarted = self.client.restart(&balancer.id).await;
+        let restarted = self.client.restart(&balancer.id, None).await;
         restarted.map_err(|error| DeployError::from_engine(&format!("restart {}", balancer.name), &error))
     }
 

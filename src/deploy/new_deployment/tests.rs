@@ -39,7 +39,7 @@ fn request(file: Value, config: &str, env: &str) -> DeployRequest {
             file: ConfigFile { typed: file.clone(), written: file },
             config: pairs(config),
             env: pairs(env),
-            overrides: Vec::new(),
+            ..ConfigValues::default()
         },
         may_pull: true,
         ..DeployRequest::default()
@@ -229,4 +229,52 @@ fn only_a_supported_transport_with_a_port_is_deployed() {
     assert_eq!(with("sse").unwrap().containers[0].readiness, Readiness::AnswersHttp);
     assert!(with("stdio").err().unwrap().ends_with("with --transport http"));
     assert!(with("grpc").err().unwrap().ends_with("expected one of: http, sse"));
+}
+
+#[test]
+fn only_names_of_secrets_are_secret() {
+    for (name, value, expected) in [
+        ("GITHUB_PAT", "plum", true),
+        ("DB_PASSWORD", "123456", true),
+        ("ACCESS_TOKENS", "a,b", true),
+        ("MAX_TOKENS", "8000", false),
+        ("SESSION_TIMEOUT", "3600", false),
+        ("DATA_PATH", "/data", false),
+    ] {
+        assert_eq!(secrets::is_secret(name, value), expected, "{name}");
+    }
+    let words = "--max-tokens 409677 --no-auth /quince-data --api-key 409688".split(' ').map(str::to_owned);
+    secrets::register_arguments(&Vec::from_iter(words));
+    assert_eq!(secrets::mask("409677 /quince-data 409688"), "409677 /quince-data ***");
+}
+
+#[test]
+fn an_update_keeps_a_given_command_and_image_or_is_refused() {
+    let properties = json!({
+        "dirs": { "type": "string", "volume_mount": true },
+        "mode": { "type": "string", "command_arg": true, "default": "safe" },
+    });
+    let template = json!({ "name": "a", "docker_image": "a", "config_schema": { "properties": properties } });
+    let base = |config: &str| DeployRequest {
+        template: Template::parse(&template.to_string()).unwrap(),
+        balancer_replaces: Some(Vec::new()),
+        ..request(json!(null), config, "")
+    };
+    let update = |spec: &ContainerSpec, request: DeployRequest| {
+        let previous = Some(PreviousVersion { spec: spec.clone(), own_volumes: Vec::new() });
+        plan(&DeployRequest { previous, ..request }).map(|mut plan| plan.containers.remove(0))
+    };
+    let first =
+        DeployRequest { command: vec!["-r".into()], image: Some("a:2".into()), ..base("dirs=/d1 /d2") };
+    let first = plan(&first).unwrap().containers.remove(0);
+    let second = update(&first, base("")).unwrap();
+    assert_eq!(second.to_create_body(), first.to_create_body());
+    assert!(update(&second, base("mode=rw")).err().unwrap().contains("words from `--`"));
+    let third =
+        update(&second, DeployRequest { command: vec!["-w".into()], ..base("mode=rw;dirs=/d1") }).unwrap();
+    assert_eq!((third.arguments.join(" ").as_str(), third.image.reference.as_str()), ("-w rw", "a:2"));
+    assert_eq!(
+        Vec::from_iter(third.mounts.iter().map(|mount| &*mount.target)),
+        ["/data", "/logs", "/mnt/d1"]
+    );
 }

@@ -36,7 +36,10 @@ pub(super) fn manifests(workload: &Workload<'_>, host: &Host, notes: &mut Vec<St
         // Applying the file again would reset the autoscaler's number.
         "replicas": autoscaler.is_none().then_some(workload.instances),
         "selector": { "matchLabels": labels },
-        "strategy": { "type": "RollingUpdate", "rollingUpdate": { "maxSurge": "100%", "maxUnavailable": 0 } },
+        "strategy": match workload.is_exclusive {
+            true => json!({ "type": "Recreate" }),
+            false => json!({ "type": "RollingUpdate", "rollingUpdate": { "maxSurge": "100%", "maxUnavailable": 0 } }),
+        },
         "template": { "metadata": { "labels": labels }, "spec": pod(workload, &name, &labels, host, notes) },
     });
     let ports = ports.iter().map(|port| {

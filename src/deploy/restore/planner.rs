@@ -35,6 +35,8 @@ pub struct RestoreOptions {
     pub with_cluster_config: bool,
     /// The directory for custom templates, if it differs from the backup's.
     pub templates_dir: Option<PathBuf>,
+    /// The places that get their data from another backup.
+    pub filled: Vec<MountSource>,
 }
 
 /// What happens to a deployment.
@@ -126,8 +128,10 @@ impl Deployer {
                 plan.data.notes.push(format!("{} sees the previous data until it exits", container.name));
             }
         }
-        let is_restored =
-            |source: &MountSource| plan.data.data.iter().any(|data| data.target.contains(&resolved(source)));
+        let is_restored = |source: &MountSource| {
+            let mut targets = plan.data.data.iter().map(|data| &data.target).chain(&options.filled);
+            targets.any(|target| target.contains(&resolved(source)))
+        };
         let mut planned_volumes = BTreeSet::from_iter(plan.data.volumes.keys().cloned());
         for (_, decision) in &mut plan.deployments {
             let Decision::Apply(own) = decision else { continue };
@@ -140,8 +144,9 @@ impl Deployer {
             }
             // The data's plan comes first, so it creates what several deployments may share.
             let volumes = std::mem::take(&mut own.volumes);
-            for (name, volume) in volumes.into_iter().filter(|(name, _)| planned_volumes.insert(name.clone()))
-            {
+            let volumes =
+                volumes.into_iter().filter(|(name, _)| !is_restored(&MountSource::Volume(name.clone())));
+            for (name, volume) in volumes.filter(|(name, _)| planned_volumes.insert(name.clone())) {
                 if !volume.is_external() {
                     plan.data
                         .notes
@@ -266,6 +271,8 @@ impl Planner<'_> {
         let groups: BTreeSet<String> = named.filter_map(ContainerSpec::group).map(str::to_owned).collect();
         let is_in_group = |spec: &ContainerSpec| spec.group().is_some_and(|group| groups.contains(group));
         specs.retain(|spec| names.is_empty() || names.contains(&spec.name) || is_in_group(spec));
+        // A container has to run before another can join its namespaces.
+        specs.sort_by_key(|spec| !spec.shared_namespaces().is_empty());
         self.successors = self.find_successors(&specs);
         for spec in &mut specs {
             spec.mounts.iter_mut().for_each(|mount| mount.source = self.map_source(&mount.source));
@@ -328,6 +335,13 @@ impl Planner<'_> {
             Some(_) => problems.push(format!("a container {name} exists; add --force to replace it")),
             None => {}
         }
+        let sidecars = plan.replaced.iter().flat_map(|old| self.state.sidecars_of(&old.id));
+        problems.extend(sidecars.filter(|one| !all.contains(&one.name.as_str())).map(|one| {
+            format!(
+                "{} shares the network of {name}, and could not start again; restore it too, or remove it",
+                one.name
+            )
+        }));
         let mut leaving = if is_disaster_recovery { Vec::new() } else { all.to_vec() };
         leaving.extend(present.iter().filter(|_| replaces_group).map(|one| one.name.as_str()));
         for port in spec.ports.iter().filter(|_| spec.readiness != Readiness::Created) {
@@ -397,6 +411,7 @@ impl Planner<'_> {
             let target = resolved(&source);
             if is_mount && users.is_empty()
                 || plan.data.data.iter().any(|other| other.target.contains(&target))
+                || self.options.filled.iter().any(|other| other.contains(&target))
             {
                 continue;
             }

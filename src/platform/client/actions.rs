@@ -7,7 +7,7 @@ use bollard::errors::Error;
 use bollard::models::VolumeCreateRequest;
 use bollard::query_parameters::{
     CreateContainerOptions, RemoveContainerOptions, RemoveVolumeOptions, RenameContainerOptions,
-    StopContainerOptions, TagImageOptions,
+    RestartContainerOptions, StopContainerOptions, TagImageOptions,
 };
 use serde_json::{Value, from_value};
 
@@ -30,9 +30,11 @@ impl Client {
         self.act("containers", id, "/start", async |docker, id| docker.start_container(id, None).await).await
     }
 
-    /// Stops the container if it runs, then starts it. Returns once it has started.
-    pub async fn restart(&self, id: &str) -> Result<(), ClientError> {
-        self.act("containers", id, "/restart", async |docker, id| docker.restart_container(id, None).await)
+    /// Stops the container like [`Client::stop`] if it runs, then starts it. Returns once it has started.
+    pub async fn restart(&self, id: &str, grace: Option<Duration>) -> Result<(), ClientError> {
+        let options =
+            grace.map(|grace| RestartContainerOptions { t: Some(grace.as_secs() as i32), signal: None });
+        self.act("containers", id, "/restart", async |docker, id| docker.restart_container(id, options).await)
             .await
     }
 

@@ -42,6 +42,15 @@ pub struct GroupState {
     pub last_revision: u32,
     /// The slot that was assigned last.
     pub last_slot: u16,
+    /// Whether two versions must not run at once, as with `--strategy recreate`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_exclusive: bool,
+    /// Until when the live version is watched. The replicas and standbys of earlier ones stay meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watched_until: Option<Nanos>,
+    /// Whether a rollback has made this state, and has not reported its end.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rolling_back: bool,
 }
 
 /// A replica.

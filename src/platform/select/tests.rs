@@ -62,6 +62,18 @@ fn a_target_is_a_name_an_id_or_a_template() {
 }
 
 #[test]
+fn an_exact_selection_takes_no_abbreviation() {
+    let is_found =
+        |target| Selection { is_exact: true, ..targets(&[target]) }.resolve(&deployments()).is_ok();
+    for target in ["mcp-filesystem-1", "filesystem", "aa11bb22cc33", "id:aa11bb22cc33", "mcp-*-1"] {
+        assert!(is_found(target), "{target}");
+    }
+    for target in ["aa11bb", "id:a", "filesystem-10", "filesy…-10"] {
+        assert!(!is_found(target), "{target}");
+    }
+}
+
+#[test]
 fn unknown_target_suggests_a_similar_name() {
     for (target, expected) in [
         ("filesytem", "no deployment 'filesytem'; did you mean 'filesystem' (2 running)?"),

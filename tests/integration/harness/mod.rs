@@ -142,11 +142,13 @@ impl Mcpp {
             self.command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let (stdout, stderr) = (child.stdout.take().unwrap(), child.stderr.take().unwrap());
         let captured = Arc::new(Mutex::new(Vec::new()));
-        let so_far = captured.clone();
+        let errors = Arc::new(Mutex::new(Vec::new()));
+        let (so_far, errors_so_far) = (captured.clone(), errors.clone());
         Process {
             captured,
+            errors,
             stdout: Some(std::thread::spawn(move || capture(stdout, &so_far))),
-            stderr: Some(std::thread::spawn(move || read_all(stderr))),
+            stderr: Some(std::thread::spawn(move || capture(stderr, &errors_so_far))),
             feeder: None,
             child,
         }
@@ -156,12 +158,6 @@ impl Mcpp {
     pub fn output(self) -> ProcessOutput {
         self.start().wait()
     }
-}
-
-fn read_all(mut from: impl Read) -> Vec<u8> {
-    let mut all = Vec::new();
-    from.read_to_end(&mut all).unwrap();
-    all
 }
 
 /// Reads to EOF, appending to `captured` as data arrives.
@@ -179,8 +175,9 @@ fn capture(mut from: impl Read, captured: &Mutex<Vec<u8>>) {
 pub struct Process {
     child: Child,
     captured: Arc<Mutex<Vec<u8>>>,
+    errors: Arc<Mutex<Vec<u8>>>,
     stdout: Option<JoinHandle<()>>,
-    stderr: Option<JoinHandle<Vec<u8>>>,
+    stderr: Option<JoinHandle<()>>,
     feeder: Option<JoinHandle<()>>,
 }
 
@@ -203,6 +200,11 @@ impl Process {
     /// Standard output captured so far.
     pub fn stdout_so_far(&self) -> String {
         String::from_utf8_lossy(&self.captured.lock().unwrap()).into_owned()
+    }
+
+    /// Standard error captured so far.
+    pub fn stderr_so_far(&self) -> String {
+        String::from_utf8_lossy(&self.errors.lock().unwrap()).into_owned()
     }
 
     /// Whether the process has not exited yet.
@@ -265,18 +267,18 @@ impl Process {
             }
             if since.elapsed() > WAIT_TIMEOUT {
                 self.child.kill().unwrap();
-                let error = self.stderr.take().map(|thread| thread.join().unwrap()).unwrap_or_default();
-                panic!("mcpp did not exit; stderr: {}", String::from_utf8_lossy(&error));
+                self.stderr.take().into_iter().for_each(|thread| thread.join().unwrap());
+                panic!("mcpp did not exit; stderr: {}", self.stderr_so_far());
             }
             std::thread::sleep(Duration::from_millis(2));
         };
         self.stdout.take().unwrap().join().unwrap();
         let stdout = std::mem::take(&mut *self.captured.lock().unwrap());
-        let stderr = self.stderr.take().unwrap().join().unwrap();
+        self.stderr.take().unwrap().join().unwrap();
         if let Some(feeder) = self.feeder.take() {
             feeder.join().unwrap();
         }
-        ProcessOutput { status, stdout, stderr: String::from_utf8_lossy(&stderr).into_owned() }
+        ProcessOutput { status, stdout, stderr: self.stderr_so_far() }
     }
 }
 

@@ -94,6 +94,7 @@ impl Site {
             .env("MCP_CUSTOM_TEMPLATES_DIR", self.dir.path().join("templates").to_str().unwrap())
             .env("MCP_PLATFORM_NETWORK_NAME", &self.name)
             .env("MCPP_DEPLOY_HOST", "127.0.0.1")
+            .env("MCPP_DEPLOY_WATCH", "0")
             .env("MCPP_BALANCER_IMAGE", "mcpp-test/haproxy")
             .env("MCPP_DATA_DIR", self.dir.path().join("data").to_str().unwrap())
     }
