@@ -104,7 +104,7 @@ fn kill_at_each_failpoint_loses_and_duplicates_nothing() {
     require_failpoints();
     let dir = crate::harness::test_dir();
     let pipeline = pipeline(dir.path());
-    let writer = grow(logs(dir.path(), 3000), 20);
+    let writer = grow(open_logs_once(dir.path(), &pipeline, logs(dir.path(), 3000)), 20);
     let points = failpoints();
     assert!(points.len() >= 20, "{points:?}");
     for process in 0..KILLS.max(points.len()) {
@@ -122,12 +122,13 @@ fn kill_at_each_failpoint_loses_and_duplicates_nothing() {
         // A single lane runs on the reader's thread; several have their own threads.
         let lanes = if (process / points.len()).is_multiple_of(2) { "2" } else { "1" };
         let started = run(dir.path(), &pipeline).env("LANES", lanes).failpoint(point, count).start();
-        if SHUTDOWN_FAILPOINTS.contains(&point.as_str()) {
+        let done = if SHUTDOWN_FAILPOINTS.contains(&point.as_str()) {
             let before = writer.rotations();
             wait_until("a rotation", || writer.rotations() > before);
-            started.signal("TERM");
-        }
-        let done = started.wait();
+            started.stop()
+        } else {
+            started.wait()
+        };
         print!("{}", done.stderr);
         done.assert_aborted_at(&format!("{point}:{count}"));
         writer.pause(false);

@@ -2,8 +2,8 @@
 
 FAULT is one of: exit, hang, later (it hangs if /data/hang exists), health (GET fails), list (tools/list fails), ship (that
 tool fails), no-ship (it is removed), discover (the server offers another protocol version), late (it closes
-connections until a request names its port inside the container), crash (at the first call), host and published (it
-answers 421 or 500 to a request that names another port).
+connections until a request names its port inside the container), crash (at the first call), published (it answers 500
+to a request that names another port), host (it answers 421 to one that names another port of localhost).
 """
 
 import fcntl
@@ -66,7 +66,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
             STARTED.set()
         if FAULT == "crash" and request["method"] == "tools/call":
             os._exit(3)
-        if FAULT in ("host", "published") and not self.headers["Host"].endswith(":" + os.environ["MCP_PORT"]):
+        host = self.headers["Host"]
+        if not host.endswith(":" + os.environ["MCP_PORT"]) and (
+            FAULT == "published" or (FAULT == "host" and host.startswith("localhost"))
+        ):
             self.answer(421 if FAULT == "host" else 500)
             return
         if FAULT == "late" and not STARTED.is_set():

@@ -235,10 +235,7 @@ impl Process {
 
     /// Sends SIGTERM once a handler is installed, and waits for the exit.
     pub fn stop(self) -> ProcessOutput {
-        let since = Instant::now();
-        while !self.catches(15) && since.elapsed() < Duration::from_secs(10) {
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        wait_until("the handler of SIGTERM", || self.catches(15));
         self.signal("TERM");
         self.wait()
     }
