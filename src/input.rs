@@ -4,6 +4,7 @@
 //!   budget and never parses the text.
 //! * Positions are opaque to the engine: any JSON value from which the source can resume exactly.
 
+use std::any::Any;
 use std::path::Path;
 
 use serde_json::Value;
@@ -11,8 +12,6 @@ use serde_json::Value;
 use crate::config::{Diags, Settings};
 use crate::event::stage_state::{self, DynStageState, FlushReason, StageState};
 use crate::event::{Batch, BoxFuture, Field, Nanos, Presence, Schema};
-use crate::platform::discovery::EngineChoice;
-use crate::platform::select::Selection;
 
 pub mod backlog_limit;
 pub mod decode;
@@ -93,7 +92,7 @@ pub enum SourceError {
 }
 
 /// A source of log records.
-pub trait Source: Send {
+pub trait Source: Any + Send {
     /// The schema of its events.
     fn schema(&self) -> Schema;
 
@@ -112,11 +111,6 @@ pub trait Source: Send {
 
     /// A warning, if its paths match files but its other settings reject them all.
     fn selection_warning(&self) -> Option<String> {
-        None
-    }
-
-    /// The container engine and the selection of containers that it follows.
-    fn containers(&self) -> Option<(&EngineChoice, &Selection)> {
         None
     }
 

@@ -1,6 +1,8 @@
 //! mcpp collects logs of containerised MCP servers, extracts tool calls, errors and durations, and forwards them.
 //!
-//! A command ([`cli`]) reads a pipeline file ([`config`]) and checks it into a [`plan`], which the [`engine`] runs:
+//! The commands ([`cli`]) use three wings on one base.
+//!
+//! **The pipeline.** A command reads a pipeline file ([`config`]) and checks it into a [`plan`], which the [`engine`] runs:
 //!
 //! 1. [`sources`] read files, sockets or the container engine ([`platform`]); [`input`] decodes the bytes into batches
 //!    of [`event`]s.
@@ -9,10 +11,14 @@
 //! 3. [`sinks`] encode them; [`output`] batches, retries and spools the requests.
 //! 4. [`checkpoint`] tracks acknowledgements and saves the positions to resume from.
 //!
-//! [`activity`] counts the tool calls among those events, [`fleet`] watches the containers, and [`health`] judges
-//! both. [`alerts`] evaluates rules over them, and sends notifications. [`analyze`] answers questions about recorded
-//! logs. [`relay`] runs between a client and its server, and logs the calls of a server that does not. [`deploy`] starts,
-//! backs up and restores the servers.
+//! **The watcher.** [`fleet`] watches the containers, and [`health`] judges them and their tool calls. [`alerts`]
+//! evaluates rules over both, and sends notifications. [`analyze`] answers questions about recorded logs. [`coverage`]
+//! explains why a log shows no calls, and [`relay`] logs them between a client and its server.
+//!
+//! **The deployer.** [`deploy`] starts, updates, backs up and restores the servers.
+//!
+//! **The base** imports from no wing: [`activity`], [`checkpoint`], [`config`], [`event`], [`lexer`], [`masking`],
+//! [`metrics`], [`net`], [`platform`], [`telemetry`], [`text`] and [`wording`].
 //!
 //! The modules are public only for the project's tests and benchmarks. They are not a library interface and may change
 //! in any release.
@@ -24,6 +30,7 @@ pub mod analyze;
 pub mod checkpoint;
 pub mod cli;
 pub mod config;
+pub mod coverage;
 pub mod deploy;
 pub mod engine;
 pub mod event;
@@ -32,6 +39,7 @@ pub mod fleet;
 pub mod health;
 pub mod input;
 pub mod lexer;
+pub mod masking;
 pub mod metrics;
 pub mod net;
 pub mod output;
@@ -42,6 +50,8 @@ pub mod sinks;
 pub mod sources;
 pub mod stages;
 pub mod telemetry;
+pub mod text;
+pub mod wording;
 
 // The checks of the fuzz targets run with the unit tests, so they keep working without the fuzzer.
 #[cfg(test)]

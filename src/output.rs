@@ -2,12 +2,9 @@
 //! thread.
 
 pub mod beats;
-pub mod csv;
 pub mod dead_letter;
 pub mod delivery;
 mod delivery_settings;
-pub mod human;
-pub mod json_yaml;
 pub mod line_format;
 pub mod metric_sink;
 pub mod time_merge;
@@ -23,15 +20,11 @@ use crate::event::BoxFuture;
 use crate::event::reducer::{AnyAggregate, DynReducer};
 use crate::event::{Event, EventId, EventKey, FieldDemand, Lease, NO_TIME, Nanos, Schema};
 
-pub mod event_fields;
-pub mod field_names;
 pub mod http_client;
 pub mod memo;
-pub mod ndjson;
 pub mod network_sink;
 pub mod protobuf;
 pub mod request_body;
-pub mod template;
 #[cfg(test)]
 pub(crate) mod test_batch;
 

@@ -22,6 +22,8 @@ use crate::event::reducer::DynReducer;
 use crate::input::Source;
 use crate::output::AnySink;
 use crate::output::delivery::{DeliverySettings, SpoolChoice};
+use crate::platform::discovery::EngineChoice;
+use crate::platform::select::Selection;
 use crate::stages::Stage;
 use crate::stages::aggregator::DynAggregator;
 
@@ -53,6 +55,13 @@ pub struct PlannedSource {
     pub kind: &'static str,
     /// Built, not started.
     pub source: Box<dyn Source>,
+}
+
+impl PlannedSource {
+    /// The container engine and the selection of containers that it follows.
+    pub fn containers(&self) -> Option<(&EngineChoice, &Selection)> {
+        crate::sources::docker::containers_of(&*self.source)
+    }
 }
 
 /// A stage of a plan.

@@ -5,30 +5,37 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The top-level modules by layer. A module imports only from later layers.
-const LAYERS: &[&[&str]] = &[
-    &["cli"],
-    &["analyze"],
-    &["fleet"],
-    &["deploy"],
-    &["engine"],
-    &["plan"],
-    &["alerts", "relay"],
-    &["health"],
-    &["sources", "stages", "sinks"],
-    &["activity", "expr"],
-    &["input", "output"],
-    &["checkpoint", "metrics", "platform"],
+/// The top-level modules of the base, by layer. A module imports only from later layers.
+const BASE: &[&[&str]] = &[
+    &["activity"],
+    &["checkpoint", "masking", "metrics", "platform", "text"],
     &["net"],
     &["event", "config"],
-    &["lexer", "telemetry"],
+    &["lexer", "telemetry", "wording"],
+];
+
+/// The wings, each with its modules by layer. They import from the base, and only `cli` from all of them.
+const WINGS: [&[&[&str]]; 3] = [
+    &[&["engine"], &["plan"], &["sources", "stages", "sinks"], &["expr", "input", "output"]],
+    &[&["analyze"], &["fleet"], &["alerts"], &["coverage", "health", "relay"]],
+    &[&["deploy"]],
+];
+
+/// The only imports between wings. `docs/architecture.md` gives the reasons.
+const TIES: &[(&str, &[&str])] = &[
+    ("alerts", &["expr", "output", "stages"]),
+    ("analyze", &["expr", "output", "stages"]),
+    ("coverage", &["stages"]),
+    ("fleet", &["deploy", "engine", "output", "plan", "stages"]),
+    ("plan", &["alerts"]),
 ];
 
 /// The grammar of log headers is recursive: a format may embed another one.
 const RECURSIVE: &str = "stages::parse::formats";
 
 /// These modules are deterministic, so they must not use clocks, files or sockets.
-const PURE: &[&str] = &["stages", "expr", "activity", "health", "event/time_resolution"];
+const PURE: &[&str] =
+    &["stages", "expr", "activity", "health", "coverage", "masking", "event/time_resolution"];
 
 const IMPURE_NAMES: &[&str] = &[
     "tokio",
@@ -172,14 +179,23 @@ fn sibling_imports() -> BTreeSet<(String, String)> {
 }
 
 #[test]
-fn modules_import_only_from_lower_layers() {
-    let layer = |name: &str| {
-        LAYERS.iter().position(|layer| layer.contains(&name)).unwrap_or_else(|| panic!("{name} has no layer"))
+fn modules_import_only_from_the_base_and_lower_layers_of_their_wing() {
+    // The index of the wing, or `None` for the base, and the layer in it.
+    let place = |name: &str| {
+        let layer = |layers: &[&[&str]]| layers.iter().position(|layer| layer.contains(&name));
+        let in_wing = WINGS.iter().enumerate().find_map(|(at, wing)| Some((Some(at), layer(wing)?)));
+        in_wing.or(layer(BASE).map(|layer| (None, layer))).unwrap_or_else(|| panic!("{name} has no layer"))
     };
     let mut edges = sibling_imports();
     assert!(edges.contains(&("stages".into(), "event".into())), "the scan finds nothing");
-    edges.retain(|(from, to)| !from.contains("::") && layer(from) >= layer(to));
-    assert_eq!(edges, BTreeSet::new());
+    edges.retain(|(from, _)| !from.contains("::") && from != "cli");
+    edges.retain(|(from, to)| match (place(from), place(to)) {
+        ((wing, upper), (other, lower)) if wing == other => upper >= lower,
+        (_, (other, _)) => other.is_some(),
+    });
+    let ties =
+        TIES.iter().flat_map(|(from, all)| all.iter().map(|to| ((*from).to_owned(), (*to).to_owned())));
+    assert_eq!(edges, ties.collect());
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use mcpp::event::{Batch, Event, Identity};
 use mcpp::input::DynDecoder;
 use mcpp::input::decode::testing::{for_each_batch, saved};
-use mcpp::output::ndjson;
 use mcpp::stages::{Stage, testing};
+use mcpp::text::ndjson;
 use serde_json::value::RawValue;
 
 /// The events of `bytes`, read in batches of about `step` bytes. The stages' states are saved and restored after the

@@ -18,8 +18,8 @@ use crate::event::{
     Batch, DAY, ErrorClass, Event, Field, HOUR, Level, MINUTE, NO_TIME, Nanos, OutputStream, Row, RowFlags,
     SECOND, ServerId, Signals, Value,
 };
-use crate::output::human::{self, CallLine, clean, failure_reason};
-use crate::output::template::write_value;
+use crate::text::human::{self, CallLine, clean, failure_reason};
+use crate::text::template::write_value;
 
 /// The weight of the window entries that wait to be applied. The way to a monitor has up to six such collections.
 pub const MAX_LIVE_ENTRIES: usize = 20_000;

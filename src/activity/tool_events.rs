@@ -3,7 +3,7 @@
 //! `extract: tools` puts each of these on exactly one event, so every count is a plain sum.
 
 use crate::event::{Batch, Cell, Cursor, ErrorClass, Field, Nanos, Value};
-use crate::output::template::write_value;
+use crate::text::template::write_value;
 
 /// The contribution of one event to the counts of its tool.
 #[derive(Clone, Copy, Debug)]

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::activity::counts::Labels;
 use crate::event::Nanos;
-use crate::output::human::clean;
+use crate::text::human::clean;
 
 /// Longest summary, in characters.
 const MAX_SUMMARY: usize = 200;

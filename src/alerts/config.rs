@@ -24,8 +24,8 @@ use crate::config::{Diags, Interval, Settings};
 use crate::event::{DAY, MINUTE, Nanos, Schema, nanos};
 use crate::health::HealthSettings;
 use crate::health::thresholds::NotAnswering;
-use crate::health::wording::count;
 use crate::metrics::{CustomMetric, is_metric_name};
+use crate::wording::count;
 
 const MAX_RULES: usize = 1_000;
 

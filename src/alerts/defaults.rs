@@ -12,10 +12,10 @@ use super::settings::{Actions, DefaultRules, FailureAction, WarningAction};
 use crate::activity::counts::Service;
 use crate::event::{DAY, Nanos, nanos};
 use crate::health::containers::Container;
+use crate::health::phrases::{argument, logs_command, time_of_day};
 use crate::health::thresholds::{
     Blind, CoverageLost, CrashLoop, Down, NotAnswering, Silent, Slower, ToolFailing,
 };
-use crate::health::wording::{argument, logs_command, time_of_day};
 use crate::health::{Facts, Finding, Health, Rule, Severity, Subject, disk_rules, tool_rules};
 use crate::telemetry::read_counters::GapCause;
 

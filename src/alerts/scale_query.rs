@@ -4,6 +4,11 @@ use super::known_metrics::KnownMetrics;
 use super::promql::{Query, QueryError};
 use crate::config::suggest;
 
+/// Checks a trigger, and returns its text. The error has a message and its place.
+pub fn check(text: &str) -> Result<String, (String, std::ops::Range<usize>)> {
+    compile(text).map(|query| query.text().to_owned()).map_err(|error| (error.message, error.span))
+}
+
 /// Parses an expression over the built-in metrics.
 pub fn compile(text: &str) -> Result<Query, QueryError> {
     let (mut query, metrics) = (Query::parse(text)?, KnownMetrics::new(&[], &[]));

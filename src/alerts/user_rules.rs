@@ -9,8 +9,9 @@ use super::promql::{DEPLOYMENT_LABELS, EvalError, Query, Sample};
 use super::rule::{Condition, Rule};
 use super::series_store::SeriesStore;
 use crate::event::{Nanos, nanos};
-use crate::health::wording::{count, logs_command};
-use crate::output::human::time_span;
+use crate::health::phrases::logs_command;
+use crate::text::human::time_span;
+use crate::wording::count;
 
 /// The input of the user's rules.
 pub(super) struct RuleInput<'a> {

@@ -10,7 +10,7 @@ use crate::activity::counter::{error_line_has_level, event_time};
 use crate::activity::signal_evidence::SignalEvidence;
 use crate::activity::tool_events::{ToolEvent, for_each_tool_event};
 use crate::event::{Batch, Cell, Event, Field, Level, NO_TIME, Nanos, RowFlags, SharedOrigin, Value};
-use crate::output::human::{clean, failure_reason, headline};
+use crate::text::human::{clean, failure_reason, headline};
 
 /// Tool names are truncated to this length.
 const MAX_TOOL_NAME_BYTES: usize = 256;

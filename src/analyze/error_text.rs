@@ -8,8 +8,8 @@ use memchr::memmem;
 use super::traceback;
 use crate::event::{Cell, Event, Field, Value};
 use crate::lexer::pattern;
-use crate::output::human::{clean, failure_reason};
-use crate::output::template::write_value;
+use crate::text::human::{clean, failure_reason};
+use crate::text::template::write_value;
 
 /// An example keeps this many bytes from its start, and as many from its end, where a traceback has its exception.
 const EXAMPLE_PART: usize = 8 << 10;

@@ -14,8 +14,8 @@ use crate::activity::counts::Merge as _;
 use crate::event::{DAY, HOUR, Level, Nanos};
 use crate::health::Thresholds;
 use crate::lexer::pattern;
-use crate::output::human::clean;
-use crate::stages::redact::mask_text;
+use crate::masking::mask_text;
+use crate::text::human::clean;
 
 /// Records that are further than this from the others have a wrong time.
 const MAX_PAUSE: Nanos = 366 * DAY;

@@ -15,14 +15,15 @@ use crate::activity::history::ToolHistory;
 use crate::config::Interval;
 use crate::event::{Nanos, SECOND};
 use crate::fleet::trends::sample::TrendSample;
+use crate::health::phrases::tool_name;
+use crate::health::phrases::{argument, past_time};
 use crate::health::slowdown::Slowdown;
 use crate::health::thresholds::Slower;
-use crate::health::wording::tool_name;
-use crate::health::wording::{argument, count, past_time};
 use crate::health::{DeploymentHealth, HealthState, Rule, Thresholds};
-use crate::output::human::{bytes, duration, percent};
 use crate::platform::EngineProduct;
 use crate::platform::resource_usage::{Throttling, memory_limit};
+use crate::text::human::{bytes, duration, percent};
+use crate::wording::count;
 
 /// The percentage of throttled periods above which a CPU limit matters. Short bursts reach any limit now and then.
 const THROTTLED_PERCENT: f64 = 25.0;

@@ -29,10 +29,10 @@ use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::{Batch, Field, FieldDemand, RowFlags, Schema};
 use crate::expr::Expr;
 use crate::fleet::log_reader::{LogRequest, Period};
-use crate::output::human::grouped;
 use crate::output::{SendError, SummarySink};
 use crate::stages::filter::Filter;
 use crate::stages::{Map, set};
+use crate::wording::grouped;
 
 pub use print::QueryFormat;
 use print::{PAGE_ROWS, RowPrinter};

@@ -6,9 +6,10 @@ use chrono::DateTime;
 
 use super::report::{Comparison, DeploymentRow, ErrorGroup, Report, Timestamp, ToolRow};
 use crate::event::{DAY, Nanos};
-use crate::output::csv::text_cell;
-use crate::output::human::table::{Colour, TableCell, plain, truncate_middle, wrap};
-use crate::output::human::{BARS, UNKNOWN, blank_controls, clean, duration, grouped, percent, time_span};
+use crate::text::csv::text_cell;
+use crate::text::human::table::{Colour, TableCell, plain, truncate_middle, wrap};
+use crate::text::human::{BARS, UNKNOWN, blank_controls, clean, duration, percent, time_span};
+use crate::wording::grouped;
 
 /// The most columns of the sparkline.
 const SPARKLINE_COLUMNS: i128 = 30;

@@ -13,7 +13,7 @@ use crate::activity::counts::{DurationSummary as _, Durations, MAX_TRACKED, Merg
 use crate::activity::signal_evidence::SignalEvidence;
 use crate::event::{Nanos, SECOND};
 use crate::metrics::Percentiles;
-use crate::output::human::grouped;
+use crate::wording::grouped;
 
 /// Containers, counting each file without deployment names as one.
 const MAX_CONTAINERS: usize = 200_000;

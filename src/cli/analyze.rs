@@ -21,8 +21,8 @@ use crate::analyze::text::{self, TextStyle};
 use crate::analyze::totals::Totals;
 use crate::event::{Nanos, unix_now};
 use crate::fleet::log_reader::Period;
-use crate::health::wording::count;
-use crate::output::json_yaml::to_json;
+use crate::text::json_yaml::to_json;
+use crate::wording::count;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -19,16 +19,17 @@ use crate::fleet::health_tracker::{HealthTracker, SharedCounts};
 use crate::fleet::log_reader::{LogRequest, docker_source};
 use crate::fleet::trends::sample::TrendSample;
 use crate::fleet::trends::store;
-use crate::health::wording::past_time;
-use crate::health::wording::tool_name;
+use crate::health::phrases::past_time;
+use crate::health::phrases::tool_name;
 use crate::health::{DeploymentHealth, HealthSettings, HealthState};
-use crate::output::human::table::{TableCell, framed, pairs, wrap};
-use crate::output::human::{self, blank_controls};
-use crate::output::json_yaml::{decimal, non_empty, object, to_json};
 use crate::platform::Deployment;
 use crate::platform::deployment::log_target;
 use crate::platform::status_collector::StatusCollector;
 use crate::telemetry::error_chain;
+use crate::text::human::table::{TableCell, framed, pairs, wrap};
+use crate::text::human::{self, blank_controls};
+use crate::text::json_yaml::{decimal, non_empty, object, to_json};
+use crate::wording::grouped;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -183,7 +184,7 @@ fn to_text(seen: &Observations, report: &PerformanceReport, width: Option<usize>
         } else {
             tool_name(&row.tool).to_owned()
         };
-        let cells = [name, human::grouped(row.measured)].into_iter().chain(row.times.map(human::duration));
+        let cells = [name, grouped(row.measured)].into_iter().chain(row.times.map(human::duration));
         cells.map(|text| TableCell::new(&text)).collect()
     }));
     if !rows.is_empty() {

@@ -12,9 +12,9 @@ use crate::deploy::archive::Archive;
 use crate::deploy::backup::BackupRequest;
 use crate::deploy::manifest::Consistency;
 use crate::deploy::template::custom_dir;
-use crate::health::wording::count;
-use crate::output::human::{blank_controls, bytes};
 use crate::platform::select::Selection;
+use crate::text::human::{blank_controls, bytes};
+use crate::wording::count;
 
 const EXAMPLES: &str = "\
 Examples:

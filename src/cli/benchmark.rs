@@ -17,13 +17,15 @@ use super::{
 use crate::config::suggest;
 use crate::event::{Nanos, nanos};
 use crate::fleet::benchmark::{self, CallResults, Load, Measurements, ToolCall};
-use crate::health::wording::{argument, count};
-use crate::output::human::table::{TableCell, framed, pairs, wrap};
-use crate::output::human::{self, blank_controls};
-use crate::output::json_yaml::{decimal, object, to_json};
+use crate::health::phrases::argument;
 use crate::platform::Deployment;
 use crate::platform::mcp::ToolInfo;
 use crate::platform::status_collector::StatusCollector;
+use crate::text::human::table::{TableCell, framed, pairs, wrap};
+use crate::text::human::{self, blank_controls};
+use crate::text::json_yaml::{decimal, object, to_json};
+use crate::wording::count;
+use crate::wording::grouped;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -245,17 +247,13 @@ fn to_output(
 fn to_table(one: &Deployment, load: &Load, measured: &Measurements, is_stopped: bool) -> String {
     let (mut rows, mut failures, width) = (Vec::new(), String::new(), terminal_width());
     for (call, results) in load.calls.iter().zip(&measured.results) {
-        let [calls, failed] = [results.counts.calls, results.counts.failures].map(human::grouped);
+        let [calls, failed] = [results.counts.calls, results.counts.failures].map(grouped);
         let cells = [&call.tool, &calls, &failed, &format!("{:.1}", rate(results, measured))];
         let times = statistics(results).map(|time| TableCell::or_unknown(time.map(human::duration)));
         rows.push(cells.map(|text| TableCell::new(text)).into_iter().chain(times).collect());
         if let Some(cause) = results.top_cause() {
-            let line = format!(
-                "✗ {}, {} of {failed} failures: {}",
-                call.tool,
-                human::grouped(cause.count),
-                cause.latest.1
-            );
+            let line =
+                format!("✗ {}, {} of {failed} failures: {}", call.tool, grouped(cause.count), cause.latest.1);
             failures += &wrap(&blank_controls(&line), width);
         }
     }

@@ -17,8 +17,9 @@ use crate::deploy::readiness::Launched;
 use crate::deploy::secrets::{self, mask, mask_value};
 use crate::deploy::spec::{ContainerSpec, Readiness};
 use crate::deploy::{DeployError, Deployer, Intent, Reporter};
-use crate::output::human::table::pairs;
-use crate::output::human::{bytes, grouped};
+use crate::text::human::bytes;
+use crate::text::human::table::pairs;
+use crate::wording::grouped;
 
 /// A quoted log line is cut after this many characters.
 const MAX_LINE_CHARS: usize = 500;

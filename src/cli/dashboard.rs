@@ -30,8 +30,8 @@ use crate::fleet::snapshot::log_excerpt::ExcerptReader;
 use crate::fleet::snapshot::{EngineReaders, Fleet, FleetScope};
 use crate::fleet::watch::{ProbeSettings, WatchSettings};
 use crate::health::HealthSettings;
+use crate::masking::mask_text;
 use crate::platform::select::Selection;
-use crate::stages::redact::mask_text;
 use controls::{ContainerRequest, Controls, Effect, Notice, Operation, SortOrder};
 use screen::{Screen, ScreenEvent};
 

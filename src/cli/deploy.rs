@@ -14,6 +14,7 @@ use super::status::parse_seconds;
 use super::{
     BAD_FILE, CommandError, CommandResult, DONE, check, fail, print, print_notice, required_data_dir, usage,
 };
+use crate::alerts::scale_query;
 use crate::deploy::configuration::{self, ConfigValues};
 use crate::deploy::group::ha_config::{self, HaConfig};
 use crate::deploy::group::{GroupRequest, MAX_REPLICAS, Strategy, split_colour};
@@ -26,9 +27,9 @@ use crate::deploy::spec::{Limits, check_name};
 use crate::deploy::template::TemplateDirs;
 use crate::deploy::{Deployer, Intent};
 use crate::fleet::trends;
-use crate::output::human::blank_controls;
 use crate::plan::files::read_file;
 use crate::platform::deployment::parse_size;
+use crate::text::human::blank_controls;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -352,7 +353,7 @@ impl DeployArgs {
 
 fn read_ha_config(path: &Path) -> Result<HaConfig, CommandError> {
     let file = read_file(path).map_err(|error| fail(&check::describe(&error)))?;
-    let (config, report) = ha_config::parse(&file.name, &file.text);
+    let (config, report) = ha_config::parse(&file.name, &file.text, scale_query::check);
     check::print_report(&report);
     config.ok_or(CommandError::reported(BAD_FILE))
 }

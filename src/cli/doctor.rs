@@ -13,17 +13,17 @@ use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour};
 use super::{CommandError, CommandResult, fail, print, usage};
 use crate::config::units;
+use crate::coverage::{Diagnosis, Evidence, Installation, SIGNALS, SignalCoverage, diagnose, rules};
 use crate::event::{Nanos, SECOND, time, unix_now};
 use crate::fleet::log_reader::docker_source;
 use crate::fleet::proxy_check::{self, ClientAccess};
 use crate::fleet::watch::ProbeSettings;
-use crate::health::coverage::{Diagnosis, Evidence, Installation, SIGNALS, SignalCoverage, diagnose, rules};
-use crate::output::human;
-use crate::output::human::table::Colour;
-use crate::output::json_yaml::{Members, object, to_json};
 use crate::platform::Deployment;
 use crate::platform::address::Address;
 use crate::platform::deployment::proxied_by;
+use crate::text::human;
+use crate::text::human::table::Colour;
+use crate::text::json_yaml::{Members, object, to_json};
 
 mod evidence;
 

@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::{CommandResult, print, usage};
 use crate::config::suggest;
-use crate::output::human::table::pairs;
+use crate::text::human::table::pairs;
 
 const EXAMPLES: &str = "\
 Examples:

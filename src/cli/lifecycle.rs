@@ -14,9 +14,9 @@ use super::{CommandError, CommandResult, DONE, deployments, fail, print, print_n
 use crate::deploy::host::Host;
 use crate::deploy::lifecycle::{Chosen, StopOptions};
 use crate::deploy::{Deployer, Intent};
-use crate::output::human::blank_controls;
 use crate::platform::Client;
 use crate::platform::select::Selection;
+use crate::text::human::blank_controls;
 
 const STOP_EXAMPLES: &str = "\
 Examples:

@@ -13,12 +13,12 @@ use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandResult, print, status};
 use crate::fleet::health_tracker::HealthTracker;
 use crate::health::{HealthLevel, Thresholds, listed_level};
-use crate::output::human::table::{Colour, TableCell, framed};
-use crate::output::json_yaml::to_json;
 use crate::platform::Client;
 use crate::platform::deployment::{ContainerState, Deployment};
 use crate::platform::select::ResolvedSelection;
 use crate::platform::status_collector::StatusCollector;
+use crate::text::human::table::{Colour, TableCell, framed};
+use crate::text::json_yaml::to_json;
 
 const MAX_CONCURRENT_INSPECTS: usize = 16;
 

@@ -10,7 +10,7 @@ use super::terminal::terminal_width;
 use super::{CommandError, CommandResult, DONE, INTERRUPTED, USAGE, check, fail, print_notice};
 use crate::analyze::query::{Query, QueryError, QueryFormat, QueryNotes};
 use crate::event::unix_now;
-use crate::output::human::grouped;
+use crate::wording::grouped;
 
 const EXAMPLES: &str = "\
 Steps, joined by |:

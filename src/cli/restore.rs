@@ -14,7 +14,7 @@ use crate::deploy::restore::{Recovered, RestoreOptions};
 use crate::deploy::secrets::mask;
 use crate::deploy::template::custom_dir;
 use crate::deploy::{DeployError, Intent};
-use crate::output::human::table::{TableCell, framed};
+use crate::text::human::table::{TableCell, framed};
 
 const EXAMPLES: &str = "\
 Examples:

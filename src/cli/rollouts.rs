@@ -17,13 +17,13 @@ use crate::deploy::spec::check_name;
 use crate::deploy::{Deployer, Intent};
 use crate::fleet::group_calls::{self, CanaryWatch};
 use crate::health::canary::{CanaryTrial, Verdict, p95};
-use crate::health::wording::count;
-use crate::health::wording::tool_name;
-use crate::output::human::table::{TableCell, framed};
-use crate::output::human::{blank_controls, duration};
+use crate::health::phrases::tool_name;
 use crate::platform::Deployment;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::group::{Role, managed_groups};
+use crate::text::human::table::{TableCell, framed};
+use crate::text::human::{blank_controls, duration};
+use crate::wording::count;
 
 const PROMOTE_EXAMPLES: &str = "\
 Examples:

@@ -22,16 +22,17 @@ use crate::event::{Nanos, nanos};
 use crate::fleet::health_tracker::{CallVisibility, HealthTracker};
 use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::health::thresholds::{CrashLoop, NotAnswering};
-use crate::health::wording::count;
 use crate::health::{DeploymentHealth, HealthLevel, Rule, Severity, Thresholds};
-use crate::output::human;
-use crate::output::human::table::{Colour, TableCell, framed, pairs, wrap};
-use crate::output::json_yaml::{to_json, to_json_line, to_yaml};
 use crate::platform::deployment::ContainerState;
 use crate::platform::probe::Probe;
 use crate::platform::resource_usage::memory_limit;
 use crate::platform::select::ResolvedSelection;
 use crate::platform::status_collector::StatusCollector;
+use crate::text::human;
+use crate::text::human::table::{Colour, TableCell, framed, pairs, wrap};
+use crate::text::json_yaml::{to_json, to_json_line, to_yaml};
+use crate::wording::count;
+use crate::wording::grouped;
 use live_screen::LiveScreen;
 use quit_key::QuitKey;
 
@@ -454,8 +455,8 @@ fn tools(status: &DeploymentHealth) -> Option<String> {
 /// Formats the calls in the window, as far as the log shows them: `12, 7 failed, mean 211 ms, max 713 ms`.
 fn recent_calls(status: &DeploymentHealth) -> Option<String> {
     let calls = status.logged_calls()?;
-    let mut parts = Vec::from_iter(calls.calls().map(human::grouped));
-    parts.extend(calls.errors().map(|errors| format!("{} failed", human::grouped(errors))));
+    let mut parts = Vec::from_iter(calls.calls().map(grouped));
+    parts.extend(calls.errors().map(|errors| format!("{} failed", grouped(errors))));
     let durations = calls.counts.durations.mean_and_max();
     parts.extend(
         durations.map(|(mean, max)| format!("mean {}, max {}", human::duration(mean), human::duration(max))),

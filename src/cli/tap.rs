@@ -11,9 +11,9 @@ use super::data_dirs::pipeline_dirs;
 use super::{CommandResult, DONE, existing_data_dir, fail, print, print_notice, usage};
 use crate::config::suggest;
 use crate::engine::tap::protocol::{CONTROL, MAX_REQUEST_BYTES, TapReply, TapRequest, with_socket_path};
-use crate::output::human::clean_bytes;
 use crate::plan::files::read_file;
 use crate::plan::{CheckOptions, Plan};
+use crate::text::human::clean_bytes;
 
 const EXAMPLES: &str = "\
 Examples:

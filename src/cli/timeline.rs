@@ -11,7 +11,7 @@ use crate::alerts::Transition;
 use crate::alerts::notify::{Notification, details};
 use crate::event::{Nanos, time};
 use crate::fleet::monitor::{MonitorEvent, MonitorReporter};
-use crate::output::human::clean;
+use crate::text::human::clean;
 
 /// The format of a timeline.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::output::human;
-use crate::output::human::table::{TableCell, framed, wrap};
-use crate::output::json_yaml::{decimal, object, to_json, verbatim};
 use crate::platform::deployment::ContainerState;
 use crate::platform::mcp::{McpError, ToolListing};
 use crate::platform::probe::{LABEL, ProbeError, Prober};
 use crate::platform::{Client, Deployment};
+use crate::text::human;
+use crate::text::human::table::{TableCell, framed, wrap};
+use crate::text::json_yaml::{decimal, object, to_json, verbatim};
 
 use super::deployments::{self, DeploymentFormat};
 use super::engine_flags::{self, EngineFlags};

@@ -28,10 +28,10 @@ pub use upkeep::Upkeep;
 use super::group_lock::GroupLock;
 use super::{DeployError, Deployer};
 use crate::event::{Nanos, unix_now};
-use crate::health::wording::count;
 use crate::platform::deployment::ContainerState;
 use crate::platform::group::{GroupState, GroupStatus, Member, Role, balancer_name};
 use crate::platform::{ClientError, Deployment};
+use crate::wording::count;
 
 /// The greatest number of live replicas. Old and new ones together must fit the balancer's slots.
 pub const MAX_REPLICAS: u16 = 50;

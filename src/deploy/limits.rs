@@ -2,7 +2,7 @@
 
 use super::spec::Limits;
 use crate::metrics::percentiles::Percentiles;
-use crate::output::human;
+use crate::text::human;
 
 /// Fewer minutes of samples say too little.
 const MIN_MINUTES: usize = 60;

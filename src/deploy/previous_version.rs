@@ -6,8 +6,8 @@ use super::limits::format_cpus;
 use super::new_deployment::OWN_VARIABLES;
 use super::spec::{ContainerSpec, text, texts};
 use super::{DeployError, Deployer, image};
-use crate::output::human::bytes;
 use crate::platform::Deployment;
+use crate::text::human::bytes;
 
 /// The label that lists what was given, rather than the template's default: variables, [`COMMAND`] and [`IMAGE`].
 pub(super) const GIVEN_LABEL: &str = "mcpp.given";

@@ -9,11 +9,11 @@ use super::DeployError;
 
 use super::spec::{ContainerSpec, Readiness};
 use crate::config::units::Interval;
-use crate::health::wording::count;
 use crate::platform::deployment::ContainerState;
 use crate::platform::mcp::{McpError, ToolListing};
 use crate::platform::probe::{ProbeError, Prober};
 use crate::platform::{Client, ClientError, Deployment};
+use crate::wording::count;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -18,8 +18,8 @@ use super::host::Host;
 use super::new_deployment::{DeployRequest, OWN_VARIABLES};
 use super::secrets::mask_value;
 use super::spec::ContainerSpec;
-use crate::output::json_yaml::{Quoted, to_yaml};
 use crate::platform::group::{GroupState, Policy};
+use crate::text::json_yaml::{Quoted, to_yaml};
 
 /// The program that reads the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use super::spec::ContainerSpec;
 use crate::config::secret_masking;
-use crate::output::human::blank_controls;
-use crate::stages::redact::mask_text;
+use crate::masking::mask_text;
+use crate::text::human::blank_controls;
 
 /// Stands for a secret value.
 pub const HIDDEN: &str = "***";

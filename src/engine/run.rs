@@ -171,7 +171,7 @@ fn start(
             .with_backlog_limit(options.backlog_limit.clone())
             .with_part_lanes(runners().filter(|_| splits_exports).collect());
     let sources = plan.sources.len();
-    let engines = || plan.sources.iter().map(|planned| planned.source.containers().map(|(engine, _)| engine));
+    let engines = || plan.sources.iter().map(|planned| planned.containers().map(|(engine, _)| engine));
     let all = Vec::from_iter(engines().flatten());
     let hosts = Vec::from_iter(engines().map(|engine| engine?.name_among(&all)));
     for (planned, host) in plan.sources.into_iter().zip(hosts) {

@@ -10,8 +10,8 @@ use tokio::sync::Notify;
 
 use crate::event::{Batch, Event};
 use crate::expr::{EvalScratch, Expr};
-use crate::output::ndjson;
 use crate::plan::Plan;
+use crate::text::ndjson;
 use points::TapPoint;
 
 mod points;

@@ -13,8 +13,8 @@ use crate::event::{
 };
 use crate::input::DynDecoder;
 use crate::input::backlog_limit::{SKIPPED_RECORDS, Trial, TrialEvent, TrialStages};
-use crate::output::ndjson;
 use crate::plan::{Plan, PlannedStage};
+use crate::text::ndjson;
 
 use super::stage_runner::{self, BatchInput};
 

@@ -22,6 +22,9 @@ pub fn is_container_id(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
+/// The label that marks a group's balancer.
+pub const BALANCER: &str = "mcpp.balancer";
+
 /// Metadata of the container, file or service that produced a line. Rendered once, not per event. Stage
 /// state saves it under these field names.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -45,6 +48,11 @@ pub struct Origin {
 }
 
 impl Origin {
+    /// Whether the log is a balancer's.
+    pub fn is_balancer(&self) -> bool {
+        self.labels.iter().any(|(key, _)| key == BALANCER)
+    }
+
     /// The deployment under which metrics, alerts and health count its events. For a one-call container that is the
     /// template, because a series per call would never increase.
     pub fn counted_as(&self) -> Option<&str> {

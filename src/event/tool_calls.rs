@@ -9,6 +9,9 @@ use super::time::Nanos;
 /// The rank that stands for no log format. It is worse than every format's.
 pub const NO_FORMAT: u8 = u8::MAX;
 
+/// Maximum length of a tool name. MCP allows 128, but some names are prefixed with the server's name.
+pub const NAME_MAX: usize = 256;
+
 /// The member of a proxy's line about a request that was refused, like the previous one of a client.
 pub const LOCKED_OUT: &str = "mcpp.locked_out";
 

@@ -9,8 +9,8 @@ use super::value::{elements, order, order_values, plain, within_limit};
 use super::{CompareOp, Comparison, Expr, ExprNode, FieldRef, Literal, LiteralValue, Relation, ValueExpr};
 use crate::event::{Batch, Event, Field, Value, escape, json};
 use crate::expr::json_builder::JsonBuilder;
-use crate::output::ndjson::hex_digits;
-use crate::output::template::{write_field, write_value};
+use crate::text::ndjson::hex_digits;
+use crate::text::template::{write_field, write_value};
 
 /// Buffers that are reused across rows. They form a tree like the expression, so a result can borrow from its operands.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use crate::event::Value;
 use crate::event::escape::escape_into;
-use crate::output::template::write_value;
+use crate::text::template::write_value;
 
 /// Maximum size of a computed value, in bytes.
 pub const MAX_COMPUTED_LEN: usize = 1 << 20;

@@ -157,7 +157,7 @@ pub fn start(
 /// Lists the container engines that a plan reads, each with the selections of its sources.
 fn selections_by_engine(plan: &Plan) -> Vec<(EngineChoice, Vec<ResolvedSelection>)> {
     let mut all: Vec<(EngineChoice, Vec<_>)> = Vec::new();
-    for (engine, selection) in plan.sources.iter().filter_map(|planned| planned.source.containers()) {
+    for (engine, selection) in plan.sources.iter().filter_map(|planned| planned.containers()) {
         match all.iter_mut().find(|(known, _)| known == engine) {
             Some((_, selections)) => selections.push(selection.to_matcher()),
             None => all.push((engine.clone(), vec![selection.to_matcher()])),

@@ -9,8 +9,8 @@ use crate::alerts::alert::Alert;
 use crate::alerts::status::read_all;
 use crate::event::{MINUTE, Nanos, is_container_id};
 use crate::health::{DeploymentHealth, Finding, Rule, Severity, Subject};
-use crate::output::human::time_span;
 use crate::platform::deployment::ContainerState;
+use crate::text::human::time_span;
 
 /// A monitor evaluates at least once a minute. One that has not for this long is suspended or stuck.
 const MAX_AGE: Nanos = 5 * MINUTE;

@@ -1,9 +1,9 @@
 //! Checks that a client gets through a server's `mcpp proxy`. It lists the tools, and calls none.
 
-use crate::health::wording::count;
 use crate::platform::Deployment;
 use crate::platform::mcp::McpError;
 use crate::platform::probe::{self, ProbeError, Prober};
+use crate::wording::count;
 
 /// The result of the check, each with a sentence.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -20,9 +20,9 @@ use crate::health::{
     DeploymentHealth, EnginePoll, Facts, Finding, HealthSettings, HealthState, Rule, Severity, Subject,
     disk_rules,
 };
+use crate::masking::mask_text;
 use crate::platform::Deployment;
 use crate::platform::discovery::EngineChoice;
-use crate::stages::redact::mask_text;
 use calls::{CallChart, DISPLAY_WINDOW, SHOWN, ToolReport};
 use feed::EngineFeed;
 use log_excerpt::ExcerptRange;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::wording::tool_name;
+use super::phrases::tool_name;
 use crate::activity::counts::{Merge as _, ToolCounts};
 use crate::event::Nanos;
-use crate::output::human::duration;
+use crate::text::human::duration;
 
 /// Fewer failures may be chance.
 const MIN_FAILURES: u64 = 5;

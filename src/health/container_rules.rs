@@ -1,13 +1,13 @@
 //! The rules about one container.
 
 use super::containers::{Container, ExitCause, describe_exit};
-use super::wording::count;
 use super::{Finding, Rule, Severity};
 use crate::event::{MINUTE, Nanos, SECOND, nanos};
+use crate::masking::mask_text;
 use crate::platform::deployment::{ContainerState, HealthCheck};
 use crate::platform::liveness::ProbeFault;
 use crate::platform::resource_usage::UsageSample;
-use crate::stages::redact::mask_text;
+use crate::wording::count;
 
 /// A shorter run has failed to start. Docker has the same limit.
 const SHORT_RUN: Nanos = 10 * SECOND;

@@ -2,7 +2,7 @@
 
 use super::{Facts, Finding, Rule, Severity, Subject};
 use crate::activity::counts::Service;
-use crate::output::human;
+use crate::text::human;
 
 /// Percentage points by which disk usage must fall below a threshold, because rotation makes it oscillate.
 const HYSTERESIS: f64 = 1.0;

@@ -1,6 +1,6 @@
 //! The result of the rules, and its words in each view.
 
-use super::wording::tool_name;
+use super::phrases::tool_name;
 use crate::activity::counts::Service;
 use crate::event::Nanos;
 

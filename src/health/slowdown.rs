@@ -5,7 +5,7 @@ use crate::activity::counts::{Durations, Merge as _};
 use crate::activity::history::{SlowPeriod, ToolHistory};
 use crate::activity::periods::WEEK;
 use crate::event::{Nanos, nanos};
-use crate::output::human::duration;
+use crate::text::human::duration;
 
 /// The 95th percentile in seconds, if there are enough calls.
 fn p95<'a>(parts: impl IntoIterator<Item = &'a Durations>, min_calls: u64) -> Option<f64> {

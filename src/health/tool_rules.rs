@@ -1,15 +1,16 @@
 //! The rules about tool calls. They add up the deployments of a template and team.
 
 use super::finding::about_tool;
+use super::phrases::past_time;
 use super::slowdown::Slowdown;
-use super::wording::{count, past_time};
 use super::{Facts, Finding, Rule, Severity, Subject, outages, unserved};
 use crate::activity::causes::top_causes;
 use crate::activity::counts::{Service, ToolCounts};
 use crate::activity::history::{ServiceHistory, ToolHistory};
 use crate::activity::periods::WEEK;
 use crate::event::{DAY, nanos};
-use crate::output::human::time_span;
+use crate::text::human::time_span;
+use crate::wording::count;
 
 fn tools<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (&'a Service, &'a String, &'a ToolHistory)> {
     let services = facts.state.history.services.iter();

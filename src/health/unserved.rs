@@ -7,13 +7,14 @@
 use std::collections::BTreeMap;
 
 use super::finding::about_tool;
+use super::phrases::past_time;
 use super::thresholds::ToolFailing;
-use super::wording::{count, past_time};
 use super::{Facts, Finding, Rule, Severity, Subject};
 use crate::activity::counts::{Durations, MAX_OPEN_STARTS, Merge as _, OpenCalls, Refusals, Service};
 use crate::activity::history::{ErrorStreak, ServiceHistory, ToolHistory};
 use crate::event::{DAY, ErrorClass, MINUTE, Nanos, SECOND, nanos};
-use crate::output::human::time_span;
+use crate::text::human::time_span;
+use crate::wording::count;
 
 /// A client corrects its own mistake within this time.
 const CORRECTION_TIME: Nanos = MINUTE;

@@ -15,7 +15,7 @@ use crate::event::escape::unescape_into;
 use crate::event::field::RECORD_PREFIX;
 use crate::event::{Event, Field, OutputStream, RowFlags, Value, json};
 
-use super::{event_fields, ndjson};
+use crate::text::{event_fields, ndjson};
 
 mod sorted_members;
 

@@ -3,8 +3,9 @@
 use crate::config::{Diags, Settings};
 use crate::event::{Event, EventId, FieldDemand, RowFlags, Schema};
 
-use super::template::Template;
-use super::{beats, event_fields, ndjson};
+use super::beats;
+use crate::text::template::Template;
+use crate::text::{event_fields, ndjson};
 
 /// A stateless line format.
 #[derive(Clone, Debug, PartialEq)]

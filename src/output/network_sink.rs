@@ -111,7 +111,7 @@ pub trait NetworkSink: Send + Sync {
     }
 
     /// Whether the destination recognises a resent event by its time. The lane then journals the time that events
-    /// without one get from [`time_or_fallback`](super::event_fields::time_or_fallback).
+    /// without one get from [`time_or_fallback`](crate::text::event_fields::time_or_fallback).
     fn needs_stable_times(&self) -> bool {
         false
     }

@@ -112,7 +112,7 @@ pub(super) fn read_section(
     documents.extend(inline.map(|node| AlertsDocument::inline(node, dir)));
     let aggregators = plan.branches.iter().filter_map(Branch::aggregator);
     let derived: Vec<_> = aggregators.flat_map(|aggregator| aggregator.custom_metrics()).collect();
-    let engines = || plan.sources.iter().map(|planned| planned.source.containers().map(|(engine, _)| engine));
+    let engines = || plan.sources.iter().map(|planned| planned.containers().map(|(engine, _)| engine));
     let all = Vec::from_iter(engines().flatten());
     // Any other source than a container engine may read pods.
     let is_used =
@@ -121,7 +121,7 @@ pub(super) fn read_section(
         SCOPE_LABELS.into_iter().zip(is_used).filter_map(|(name, is_used)| is_used.then_some(name)),
     );
     let config = reader.build_with(documents, schema, &derived, &scope);
-    if config.needs_containers() && plan.sources.iter().all(|planned| planned.source.containers().is_none()) {
+    if config.needs_containers() && plan.sources.iter().all(|planned| planned.containers().is_none()) {
         let message = "actions and rules about `mcp_deployment_` metrics can never apply";
         reader.diags.warning(
             key.clone(),

@@ -16,9 +16,9 @@ use super::call_table::{Call, CallEnd, CallEvent, MAX_TEXT, Reporter, Scope, mas
 use super::log_queue::{ATOMIC_WRITE, LogQueue};
 use crate::event::time::TimeWriter;
 use crate::event::tool_calls::LOCKED_OUT;
+use crate::event::tool_calls::NAME_MAX;
 use crate::event::unix_now;
 use crate::lexer::escape::escape_into;
-use crate::stages::extract::observation::NAME_MAX;
 
 /// Maximum escaped length of a short value. Three of them, two names and three texts leave 800 bytes for the rest.
 const MAX_SHORT: usize = 96;

@@ -20,8 +20,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::scanner::{Answer, Message, RequestId};
 use crate::event::ErrorClass;
 use crate::event::error_class::ELICITATION_REQUIRED;
-use crate::stages::extract::observation::NAME_MAX;
-use crate::stages::redact::mask_text;
+use crate::event::tool_calls::NAME_MAX;
+use crate::masking::mask_text;
 use refusals::Refusal;
 
 /// Age at which an open call is reported as running.

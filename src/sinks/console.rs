@@ -18,11 +18,11 @@ use crate::config::{Diags, Settings};
 use crate::event::time::to_rfc3339;
 use crate::event::unix_now;
 use crate::event::{BoxFuture, Event, FieldDemand, NO_TIME, Schema};
-use crate::output::event_fields::check_time_is_kept;
-use crate::output::human::{CallLine, DisplayZone, Human, Printer, clean_bytes, escape_json_controls};
 use crate::output::line_format::{LineFormat, has_no_line};
 use crate::output::time_merge::{FrameQueue, LastFrames, MergeError, TimeMerge};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink, SinkKind};
+use crate::text::event_fields::check_time_is_kept;
+use crate::text::human::{CallLine, DisplayZone, Human, Printer, clean_bytes, escape_json_controls};
 
 mod call_view;
 mod context_view;

@@ -19,12 +19,12 @@ use crate::event::unix_now;
 use crate::event::{BoxFuture, Event, Field, Schema};
 
 use crate::output::delivery::DeliveryOptions;
-use crate::output::event_fields::check_time_is_kept;
 use crate::output::http_client::{
     Compression, ConnectionSettings, EndpointAddress, GzipOrNone, HttpClient, RequestBody, endpoint,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::{AnySink, Chunk, ChunkResult, FrameResult, Rejection, SendError, SinkKind};
+use crate::text::event_fields::check_time_is_kept;
 
 mod beats_template;
 mod bulk;

@@ -23,8 +23,9 @@ use crate::output::http_client::{
     SHORT_RESPONSE_LIMIT, endpoint,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
-use crate::output::template::Template;
-use crate::output::{AnySink, Chunk, SendError, SinkKind, ndjson};
+use crate::output::{AnySink, Chunk, SendError, SinkKind};
+use crate::text::ndjson;
+use crate::text::template::Template;
 
 mod body;
 mod target;

@@ -36,10 +36,10 @@ use crate::net::kafka::describe_cluster;
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::RequestBody;
 use crate::output::line_format::LineFormat;
-use crate::output::ndjson::hex_digits;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
-use crate::output::template::Template;
 use crate::output::{AnySink, Chunk, FrameResult, Rejection, SendError, SinkKind};
+use crate::text::ndjson::hex_digits;
+use crate::text::template::Template;
 
 mod producer;
 mod record_header;

@@ -17,10 +17,10 @@ use crate::config::{Diags, Interval, Settings, secret_masking};
 use crate::event::{BoxFuture, Event, Schema};
 use crate::net::tls::{TlsSettingNames, explain};
 use crate::output::delivery::DeliveryOptions;
-use crate::output::event_fields::check_time_is_kept;
 use crate::output::http_client::{HttpVersion, RequestBody, TlsSettings, tls};
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
 use crate::output::{AnySink, Chunk, FrameResult, SendError, SinkKind, beats};
+use crate::text::event_fields::check_time_is_kept;
 
 mod protocol;
 

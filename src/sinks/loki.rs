@@ -21,14 +21,14 @@ use crate::event::{BoxFuture, Event, Field, Schema};
 use crate::lexer::short_text::PaddedText;
 
 use crate::output::delivery::DeliveryOptions;
-use crate::output::event_fields::check_time_is_kept;
 use crate::output::http_client::{
     Compression, ConnectionSettings, EndpointAddress, GzipOrNone, HttpClient, RequestBody,
 };
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
-use crate::output::template::Template;
 use crate::output::{AnySink, Chunk, SendError, SinkKind};
+use crate::text::event_fields::check_time_is_kept;
+use crate::text::template::Template;
 
 pub mod entry;
 mod frame;

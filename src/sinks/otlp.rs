@@ -15,14 +15,15 @@ use crate::event::{BoxFuture, Event, Field, Schema};
 use crate::net::otlp::Signal;
 
 use crate::output::delivery::DeliveryOptions;
-use crate::output::event_fields::check_time_is_kept;
 use crate::output::http_client::{
     self, Compression, ConnectionSettings, HttpClient, HttpResponse, HttpVersion, RequestBody,
     SHORT_RESPONSE_LIMIT,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
-use crate::output::template::{Template, to_utf8};
-use crate::output::{AnySink, Chunk, EventInterest, SendError, SinkKind, event_fields};
+use crate::output::{AnySink, Chunk, EventInterest, SendError, SinkKind};
+use crate::text::event_fields;
+use crate::text::event_fields::check_time_is_kept;
+use crate::text::template::{Template, to_utf8};
 
 mod endpoint;
 mod log_record;

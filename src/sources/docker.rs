@@ -188,6 +188,12 @@ pub struct Docker {
     max_line_bytes: usize,
 }
 
+/// The container engine and the selection of containers that a source follows, if it is of this kind.
+pub fn containers_of(source: &dyn Source) -> Option<(&EngineChoice, &Selection)> {
+    let docker = (source as &dyn std::any::Any).downcast_ref::<Docker>()?;
+    Some((&docker.engine, &docker.selection))
+}
+
 impl Source for Docker {
     fn schema(&self) -> Schema {
         let mut schema = text_schema("docker");
@@ -201,10 +207,6 @@ impl Source for Docker {
 
     fn resumes(&self) -> bool {
         true
-    }
-
-    fn containers(&self) -> Option<(&EngineChoice, &Selection)> {
-        Some((&self.engine, &self.selection))
     }
 
     fn run(

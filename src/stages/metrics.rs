@@ -25,7 +25,7 @@ use crate::event::{
 use crate::expr::prefilter::{PushdownHint, StageLiterals};
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{CustomMetric, MetricFamily, MetricLabel, MetricValue, MetricsSnapshot, Series};
-use crate::output::json_yaml::object;
+use crate::text::json_yaml::object;
 
 mod definition;
 mod deployment_labels;

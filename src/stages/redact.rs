@@ -10,21 +10,13 @@
 //!
 //! It cannot detect a secret that looks like an ordinary word and follows no recognisable name.
 
-use std::sync::LazyLock;
-
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, RecordField, Schema, Span, json};
+use crate::masking::mask::{self, SecretSpan, UnescapedLayers};
+use crate::masking::secret_names;
+use crate::masking::secret_patterns::SecretPatterns;
 
 use super::{Map, Stage, StageKind};
-
-mod literal_index;
-mod mask;
-mod secret_names;
-mod secret_patterns;
-mod secret_values;
-
-use mask::{SecretSpan, UnescapedLayers};
-use secret_patterns::SecretPatterns;
 
 /// `redact`
 pub const KIND: StageKind = StageKind {
@@ -97,17 +89,6 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
 /// Builds the stage as `redact: {}` does.
 pub fn with_defaults() -> Stage {
     Stage::Map(Box::new(Redact { rules: SecretPatterns::new(false, Vec::new(), &[]) }))
-}
-
-/// Masks the secrets in a text that is not part of an event, with the default settings.
-pub fn mask_text(text: &str) -> String {
-    static RULES: LazyLock<SecretPatterns> = LazyLock::new(|| SecretPatterns::new(false, Vec::new(), &[]));
-    let (mut bytes, mut found) = (text.as_bytes().to_vec(), Vec::new());
-    mask::search(&RULES, &bytes, false, &mut UnescapedLayers::default(), &mut found);
-    for (range, how) in mask::merge(&mut found, &mut Vec::new()) {
-        mask::overwrite(&mut bytes[range], how);
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 struct Redact {

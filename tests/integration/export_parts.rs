@@ -9,7 +9,8 @@ use mcpp::engine::{self, EngineOptions};
 use mcpp::event::reducer::{AnyAggregate, Reducer};
 use mcpp::event::{Batch, Event, EventId, RowFlags, Schema};
 use mcpp::fleet::log_reader::LogRequest;
-use mcpp::output::{SendError, SummarySink, ndjson};
+use mcpp::output::{SendError, SummarySink};
+use mcpp::text::ndjson;
 use serde_json::json;
 use tokio::sync::watch;
 

@@ -564,7 +564,7 @@ fn export(extract: &dyn DynScan, input: &[u8], how: Feed<'_>) -> Vec<u8> {
     let mut out = Vec::new();
     feed_to(extract, input, how, &mut |batch| {
         for index in batch.alive() {
-            mcpp::output::ndjson::encode(&mcpp::event::Event { batch, index }, None, &mut out);
+            mcpp::text::ndjson::encode(&mcpp::event::Event { batch, index }, None, &mut out);
         }
     });
     out

@@ -1,4 +1,4 @@
-// Counts, durations and times as people read them. The rules are those of src/output/human/quantities.rs.
+// Counts, durations and times as people read them. The rules are those of src/text/human/quantities.rs.
 
 import { type Change, millis, period, type Range, type Subject } from "./data";
 

@@ -5,12 +5,12 @@ use crate::alerts::alert::{Alert, Labels};
 use crate::alerts::instances::Violation;
 use crate::alerts::notify::ReceiverFailure;
 use crate::event::{MINUTE, Nanos, nanos};
+use crate::health::phrases::time_of_day;
 use crate::health::thresholds::Blind;
-use crate::health::wording::time_of_day;
 use crate::health::{EnginePoll, Severity};
-use crate::output::human::time_span;
-use crate::stages::redact::mask_text;
+use crate::masking::mask_text;
 use crate::telemetry::read_counters::GapCause;
+use crate::text::human::time_span;
 
 /// How long a gap keeps its alert firing.
 const GAP_DURATION: Nanos = 15 * MINUTE;

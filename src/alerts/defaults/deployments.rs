@@ -6,11 +6,12 @@ use crate::alerts::alert::{Alert, Labels};
 use crate::alerts::instances::{Instance, Violation};
 use crate::event::{DAY, MINUTE, Nanos, nanos};
 use crate::health::containers::{Container, ExitCause, REMOVED_AFTER_CRASH, is_successor};
-use crate::health::wording::{argument, count, past_time};
+use crate::health::phrases::{argument, past_time};
 use crate::health::{EnginePoll, Facts, Finding, Health, HealthLevel, Rule, Severity};
-use crate::output::human::time_span;
 use crate::platform::deployment::ContainerState;
 use crate::platform::select::Selection;
+use crate::text::human::time_span;
+use crate::wording::count;
 
 /// How long a group may lack a replica, because the monitor usually replaces it sooner.
 const REPLACEMENT_TIME: Nanos = MINUTE;

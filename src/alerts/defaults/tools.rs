@@ -3,10 +3,11 @@
 use super::RuleFacts;
 use crate::activity::counts::Service;
 use crate::alerts::instances::{Instance, Violation};
-use crate::health::wording::tool_name;
-use crate::health::wording::{count, past_time, time_of_day};
+use crate::health::phrases::tool_name;
+use crate::health::phrases::{past_time, time_of_day};
 use crate::health::{Finding, tool_rules, unserved};
-use crate::output::human::time_span;
+use crate::text::human::time_span;
+use crate::wording::count;
 
 /// Prefixes a text with the service, which a plain log file does not have.
 pub(super) fn about(service: &Service, text: &str) -> String {

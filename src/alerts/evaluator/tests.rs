@@ -767,7 +767,8 @@ fn after_lost_state_a_server_is_down_until_it_runs() {
 
 #[test]
 fn a_group_scales_by_promql_and_reports_missing_replicas() {
-    use crate::platform::group::{BALANCER, GROUP, GroupState, Policy};
+    use crate::event::partition::BALANCER;
+    use crate::platform::group::{GROUP, GroupState, Policy};
     let (mut host, query) = (Host::new("{}"), "sum by (template) (rate(mcp_tool_calls_total[1m])) > 1");
     let policy = Policy { scale_trigger: Some(ScaleTrigger::Query(query.into())), ..Policy::fixed(1) };
     let join = |template: &str, host: &mut Host| {

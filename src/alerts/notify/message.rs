@@ -6,7 +6,7 @@
 
 use crate::alerts::alert::{Alert, one_line};
 use crate::event::Nanos;
-use crate::output::human::time_span;
+use crate::text::human::time_span;
 
 use super::notification::{Notification, NotificationKind, NotifiedAlert, common_pairs};
 use super::silence::SilenceTarget;

@@ -8,11 +8,11 @@ use super::rows::{ResultRow, WHOLE_RECORD};
 use super::{Query, QueryError};
 use crate::event::{Value, json, time};
 use crate::expr::quantity;
-use crate::output::csv::text_cell;
-use crate::output::human::table::{self, TableCell, truncate_middle};
-use crate::output::human::{self, UNKNOWN};
-use crate::output::ndjson;
-use crate::output::template::write_value;
+use crate::text::csv::text_cell;
+use crate::text::human::table::{self, TableCell, truncate_middle};
+use crate::text::human::{self, UNKNOWN};
+use crate::text::ndjson;
+use crate::text::template::write_value;
 
 /// A table is aligned in pages of this many rows. Bars have one page.
 pub(super) const PAGE_ROWS: usize = 5_000;

@@ -9,7 +9,7 @@ use crate::event::{
     RecordField, Row, SharedOrigin, Text, Value,
 };
 use crate::expr::{EvalScratch, Expr, ValueExpr, plain};
-use crate::output::ndjson;
+use crate::text::ndjson;
 
 /// The name of the column with the whole record as JSON. No name in a query is empty.
 pub(super) const WHOLE_RECORD: &str = "";

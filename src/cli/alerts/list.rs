@@ -12,8 +12,8 @@ use crate::cli::deployments::DeploymentFormat;
 use crate::cli::timeline::local_time;
 use crate::cli::{CommandResult, FAILED, existing_data_dir, fail, print, print_notice};
 use crate::event::{Nanos, time, unix_now};
-use crate::output::human;
-use crate::output::human::table::{self, TableCell};
+use crate::text::human;
+use crate::text::human::table::{self, TableCell};
 
 #[derive(Debug, Args)]
 pub(super) struct AlertListArgs {

@@ -15,13 +15,13 @@ use crate::config::diagnostic::{Finding, Severity};
 use crate::config::pipeline_file::Component;
 use crate::config::report::Report;
 use crate::config::suggest;
-use crate::output::human::clean;
 use crate::plan::{CheckedPipeline, PlannedSource};
 use crate::platform::address::Address;
 use crate::platform::discovery::{self, Environment};
 use crate::sources::KINDS;
 use crate::sources::container_files::ContainerFilesSettings;
 use crate::sources::file::FileSettings;
+use crate::text::human::clean;
 
 /// Time limit for matching patterns (`/**/*.log` may walk a whole disk) and for querying a local container engine.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -239,7 +239,7 @@ fn display_path(path: &Path) -> String {
 
 /// Returns a warning if a container source matches nothing or its container engine is unreachable.
 fn container_warning(planned: &PlannedSource, range: Range<usize>, connect: bool) -> Option<Finding> {
-    let (wanted, selection) = planned.source.containers()?;
+    let (wanted, selection) = planned.containers()?;
     let environment = Environment::current();
     let (_, addresses) = discovery::candidates(wanted, &environment);
     let is_local = addresses.iter().all(|place| matches!(place, Ok(Address::Unix(_)) | Err(_)));

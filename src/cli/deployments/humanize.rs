@@ -1,10 +1,10 @@
 //! Human-readable formatting of health levels and ports.
 
 use crate::health::{DeploymentHealth, HealthLevel, Thresholds};
-use crate::output::human::{bytes, percent};
 use crate::platform::Deployment;
 use crate::platform::deployment::Port;
 use crate::platform::resource_usage::{Throttling, UsageSample};
+use crate::text::human::{bytes, percent};
 
 /// Returns the icon and name of a health level.
 pub(in crate::cli) fn level(level: HealthLevel) -> &'static str {

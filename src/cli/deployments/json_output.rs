@@ -14,11 +14,11 @@ use serde::Serialize;
 use crate::activity::deployments::RecentCalls;
 use crate::event::{Nanos, SECOND, time};
 use crate::health::{DeploymentHealth, HealthLevel, listed_level};
-use crate::output::json_yaml::{Quoted, decimal, non_empty, object};
 use crate::platform::Client;
 use crate::platform::deployment::{ContainerState, Deployment, HealthCheck};
 use crate::platform::probe::{Probe, ProbeError};
 use crate::platform::resource_usage::memory_limit;
+use crate::text::json_yaml::{Quoted, decimal, non_empty, object};
 
 use super::engines::ListedEngine;
 use super::humanize;

@@ -6,10 +6,10 @@ use serde_json::Value as Json;
 
 use crate::cli::{CommandError, FAILED};
 use crate::config::{Diags, Settings};
+use crate::coverage::{EvidenceByContainer, EvidenceScanner};
 use crate::event::reducer::{AnyAggregate, OWN_STATE, Reducer};
 use crate::event::{Batch, Nanos, Schema};
 use crate::fleet::log_reader::LogRequest;
-use crate::health::coverage::{EvidenceByContainer, EvidenceScanner};
 use crate::output::{SendError, SummarySink};
 
 /// Sink that collects evidence.

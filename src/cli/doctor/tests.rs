@@ -5,7 +5,7 @@ use serde_json::{Value as Json, json};
 use super::evidence::read;
 use super::rules::{FORMATS, FormatCoverage, line_fix};
 use super::*;
-use crate::health::coverage::EvidenceByContainer;
+use crate::coverage::EvidenceByContainer;
 use crate::platform::deployment::{CommandLine, Details};
 use crate::stages::extract::observation::CallFormat;
 use crate::stages::extract::program_catalog::{self, Signal};

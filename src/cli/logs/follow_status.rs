@@ -7,9 +7,10 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::event::nanos;
-use crate::output::human::{grouped, time_span};
 use crate::telemetry::Progress;
 use crate::telemetry::follow_status::{FollowNotice, lock_terminal, lock_terminal_for_output};
+use crate::text::human::time_span;
+use crate::wording::grouped;
 
 /// Idle time before the status line appears.
 const IDLE_DELAY: Duration = Duration::from_secs(3);

@@ -6,10 +6,10 @@ use std::time::Duration;
 use super::LogsArgs;
 use crate::cli::deployments::engines::{ListedEngine, all_containers};
 use crate::cli::{CommandError, DONE, FAILED, engine_flags, usage};
-use crate::output::human::table::pairs;
 use crate::platform::deployment::ContainerState;
 use crate::platform::select::{self, UnmatchedTarget};
 use crate::platform::{Deployment, mcp_detection, self_container};
+use crate::text::human::table::pairs;
 
 /// Maximum number of deployments listed in a hint.
 const MAX_LISTED: usize = 30;

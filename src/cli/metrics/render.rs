@@ -1,9 +1,9 @@
 //! Metrics as JSON, CSV and tables.
 
 use crate::health::DeploymentHealth;
-use crate::output::human::table::{TableCell, framed, wrap};
-use crate::output::human::{self, UNKNOWN, duration};
-use crate::output::json_yaml::{Members, decimal, exact, non_empty, object, to_json};
+use crate::text::human::table::{TableCell, framed, wrap};
+use crate::text::human::{self, UNKNOWN, duration};
+use crate::text::json_yaml::{Members, decimal, exact, non_empty, object, to_json};
 
 use super::super::deployments::humanize;
 use super::super::terminal::terminal_width;

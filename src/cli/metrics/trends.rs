@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use crate::output::human;
-use crate::output::human::table::{TableCell, framed};
 use crate::platform::Deployment;
 use crate::platform::select::{Selection, UnmatchedTarget};
+use crate::text::human;
+use crate::text::human::table::{TableCell, framed};
 
 use super::super::terminal::terminal_width;
 use super::super::{CommandError, CommandResult, FAILED, existing_data_dir, print, usage};

@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 
 use crate::cli::{print_notice, progress};
 use crate::event::{SECOND, nanos};
-use crate::output::human::{bytes, time_span};
 use crate::plan::Plan;
 use crate::telemetry::Progress;
+use crate::text::human::{bytes, time_span};
 
 /// Delay from the first bytes to the report, long enough to estimate throughput.
 const WARM_UP: Duration = Duration::from_millis(1500);

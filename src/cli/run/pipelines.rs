@@ -212,7 +212,7 @@ impl PipelineStarter<'_> {
 
 /// Starts a trend recorder for the containers that a pipeline follows.
 fn recorder(plan: &Plan, home: &Path) -> Option<Worker> {
-    let all = plan.sources.iter().filter_map(|source| source.source.containers());
+    let all = plan.sources.iter().filter_map(|source| source.containers());
     let containers: Vec<_> = all.map(|(wanted, selection)| (wanted.clone(), selection.clone())).collect();
     let retention = plan.run.trends;
     let (home, pipeline) = (home.to_owned(), plan.name.clone());

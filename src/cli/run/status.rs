@@ -19,10 +19,11 @@ use unicode_width::UnicodeWidthChar;
 
 use crate::event::nanos;
 use crate::metrics::self_metrics::ObservedPipeline;
-use crate::output::human::{clean, grouped, time_span};
 use crate::sinks::console::{ConsoleStream, StreamReader};
 use crate::telemetry::BranchSnapshot;
 use crate::telemetry::follow_status::{clear_status_line, lock_terminal};
+use crate::text::human::{clean, time_span};
+use crate::wording::grouped;
 
 use super::super::run_report::DlqLocation;
 

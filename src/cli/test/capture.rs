@@ -11,8 +11,9 @@ use crate::event::{BoxFuture, Event, Schema};
 use crate::metrics::MetricsSnapshot;
 use crate::output::metric_sink::MetricSink;
 use crate::output::network_sink::{NetworkSink, Request};
-use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink, ndjson};
+use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink};
 use crate::plan::{Branch, Plan};
+use crate::text::ndjson;
 
 /// The key of an event as its sink encodes it.
 pub(super) const BODY: &str = "_body";

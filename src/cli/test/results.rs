@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::config::report::{Report, ReportStyle};
-use crate::output::human::clean;
+use crate::text::human::clean;
 
 /// The results of one file.
 pub(super) struct FileResult {

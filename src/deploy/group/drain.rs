@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::Group;
 use crate::deploy::{DeployError, Deployer};
 use crate::event::unix_now;
-use crate::health::wording::count;
 use crate::platform::group::{Member, Role};
+use crate::wording::count;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

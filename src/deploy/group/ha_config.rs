@@ -1,5 +1,6 @@
 //! Reads and checks the file of `--ha-config`.
 
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
@@ -7,7 +8,6 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::MAX_REPLICAS;
-use crate::alerts::scale_query;
 use crate::config::report::Report;
 use crate::config::source_files::SourceFiles;
 use crate::config::validate::Validator;
@@ -66,8 +66,11 @@ struct Failover {
     max_failures: Option<u32>,
 }
 
+/// Checks a trigger in PromQL, and returns it as it is stored. The error has a message and its place in the text.
+pub type QueryCheck = fn(&str) -> Result<String, (String, Range<usize>)>;
+
 /// Checks a file's text. The settings are missing if the report has errors.
-pub fn parse(name: &str, text: &str) -> (Option<HaConfig>, Report) {
+pub fn parse(name: &str, text: &str, check_query: QueryCheck) -> (Option<HaConfig>, Report) {
     let (mut files, mut diags, secrets) = (SourceFiles::default(), Diags::default(), Default::default());
     files.add(name, Path::new(""), text.to_owned());
     let config = document::parse(text, 0, &mut diags).and_then(|mut node| {
@@ -79,12 +82,17 @@ pub fn parse(name: &str, text: &str) -> (Option<HaConfig>, Report) {
             &mut diags,
         );
         let settings = Some(Settings { node: &node, dir: Path::new("") }).filter(|_| !diags.has_errors())?;
-        Some(build(settings.read::<HaFile>(&mut diags)?.high_availability, &settings, &mut diags))
+        Some(build(
+            settings.read::<HaFile>(&mut diags)?.high_availability,
+            &settings,
+            check_query,
+            &mut diags,
+        ))
     });
     (config.filter(|_| !diags.has_errors()), Report::new(files, diags, secrets))
 }
 
-fn build(given: HaSettings, settings: &Settings<'_>, diags: &mut Diags) -> HaConfig {
+fn build(given: HaSettings, settings: &Settings<'_>, check_query: QueryCheck, diags: &mut Diags) -> HaConfig {
     let HaSettings { load_balancer, replication, failover } = given;
     let (place, has_balancer) =
         (|section, key| settings.range_at(&[ROOT, section, key]), load_balancer.enabled.unwrap_or(true));
@@ -118,7 +126,7 @@ fn build(given: HaSettings, settings: &Settings<'_>, diags: &mut Diags) -> HaCon
     }
     let path = [ROOT, "replication", "scale_trigger"];
     let scale_trigger = replication.scale_trigger.and_then(|text| {
-        let trigger = parse_trigger(&text).map_err(|(message, span)| {
+        let trigger = parse_trigger(&text, check_query).map_err(|(message, span)| {
             let help =
                 Some("write `cpu_usage > 70%`, `memory_usage > 80%`, or PromQL over mcpp's metrics".into());
             diags.error(settings.range_in(&path, span), message, "in this trigger", help);
@@ -145,15 +153,14 @@ fn build(given: HaSettings, settings: &Settings<'_>, diags: &mut Diags) -> HaCon
 }
 
 /// The error has a message and its place in `text`.
-fn parse_trigger(text: &str) -> Result<ScaleTrigger, (String, std::ops::Range<usize>)> {
+fn parse_trigger(text: &str, check_query: QueryCheck) -> Result<ScaleTrigger, (String, Range<usize>)> {
     let lower = text.trim().to_lowercase();
     let kinds =
         [("cpu_usage", ScaleTrigger::Cpu as fn(f64) -> ScaleTrigger), ("memory_usage", ScaleTrigger::Memory)];
     let Some((rest, kind)) =
         kinds.into_iter().find_map(|(name, kind)| Some((lower.strip_prefix(name)?, kind)))
     else {
-        let query = scale_query::compile(text).map_err(|error| (error.message, error.span))?;
-        return Ok(ScaleTrigger::Query(query.text().to_owned()));
+        return check_query(text).map(ScaleTrigger::Query);
     };
     let rest = rest.trim_start().strip_prefix('>').map(|rest| rest.strip_prefix('=').unwrap_or(rest));
     // Without the sign, 0.7 may mean 70%.

@@ -9,8 +9,9 @@ use crate::deploy::spec::{
     ContainerSpec, ImageSpec, NetworkAttachment, PortSpec, Readiness, object, platform_labels,
 };
 use crate::event::ErrorClass;
+use crate::event::partition::BALANCER;
 use crate::platform::group::{
-    Algorithm, BALANCER, BALANCER_DIR, GROUP, GroupState, GroupStatus, Member, balancer_host, balancer_name,
+    Algorithm, BALANCER_DIR, GROUP, GroupState, GroupStatus, Member, balancer_host, balancer_name,
     replica_host,
 };
 use crate::platform::probe;

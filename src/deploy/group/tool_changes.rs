@@ -6,10 +6,10 @@ use std::time::Duration;
 use crate::deploy::readiness::Launched;
 use crate::deploy::{DeployError, Deployer};
 use crate::event::{DAY, Nanos, unix_now};
-use crate::health::wording::count;
 use crate::platform::Deployment;
 use crate::platform::mcp::{McpSession, ToolInfo, ToolListing};
 use crate::platform::probe::Prober;
+use crate::wording::count;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 

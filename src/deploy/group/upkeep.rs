@@ -7,10 +7,10 @@ use super::{Group, Rollout, RolloutOptions, has_running_replica, split_colour};
 use crate::config::Interval;
 use crate::deploy::{DeployError, Deployer};
 use crate::event::Nanos;
-use crate::health::wording::count;
 use crate::platform::Deployment;
 use crate::platform::deployment::ContainerState;
 use crate::platform::group::{GroupStatus, Member, Role};
+use crate::wording::count;
 
 /// How long a new replica may take to answer. No user waits for it, and the machine may be overloaded.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);

@@ -15,8 +15,8 @@ use crate::event::{
 };
 use crate::input::sender::{MAX_BATCH_BYTES, PartitionSender};
 use crate::input::{Decoder, PartitionStart, RunMode, Shutdown, Source, SourceError, SourceSender};
-use crate::output::ndjson::milliseconds;
 use crate::stages::aggregator::{EmittedEvent, OwnedEvent, OwnedValue};
+use crate::text::ndjson::milliseconds;
 
 /// A queued event: either emitted (`made`) or late (`read`).
 #[derive(Debug, Serialize, Deserialize)]

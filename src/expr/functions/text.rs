@@ -7,7 +7,7 @@ use crate::event::{Value, json};
 use crate::expr::json_builder::JsonBuilder;
 use crate::expr::value::{elements, plain, within_limit};
 use crate::lexer::pattern::mask;
-use crate::output::template::write_value;
+use crate::text::template::write_value;
 
 pub(super) fn text<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
     write_value(call.values[0], out);

@@ -10,7 +10,7 @@ use crate::event::{NO_TIME, Nanos, SECOND, Value};
 use crate::expr::arithmetic::{self, Operator};
 use crate::expr::value::quantity;
 use crate::lexer::timestamp::{self, LineTime};
-use crate::output::template::write_value;
+use crate::text::template::write_value;
 
 const DAY: Nanos = 86_400 * SECOND;
 

@@ -7,7 +7,7 @@ use crate::config::suggest;
 use crate::expr::functions::{CompiledArguments, ConstantKind, FUNCTIONS, Function, Parameter};
 use crate::expr::term::{FunctionCall, Term, TermKind};
 use crate::expr::{ExprNode, FieldRef, LiteralValue};
-use crate::output::template::{Template, TemplatePiece};
+use crate::text::template::{Template, TemplatePiece};
 
 /// A location, a message and its help.
 type ArgumentError = (Range<usize>, (String, Option<String>));

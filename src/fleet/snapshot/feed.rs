@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use super::log_line::{LineKind, LogLine, LogStore, field_text, kind_of, text_of, time_of};
 use crate::event::{Batch, Event, Field, Level, Nanos, RowFlags};
-use crate::output::human::{CallLine, headline};
 use crate::platform::Deployment;
 use crate::platform::status_collector::DeploymentStatus;
+use crate::text::human::{CallLine, headline};
 
 /// Distinct problem lines per container.
 const MAX_PROBLEMS: usize = 40;

@@ -10,9 +10,9 @@ use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::{Batch, Event, Field, Level, NO_TIME, Nanos, Schema, Value};
 use crate::fleet::health_tracker::SharedCounts;
 use crate::fleet::log_reader::{LogReadError, LogReader, LogRequest, docker_source};
-use crate::output::human::Human;
 use crate::output::{SendError, SummarySink};
 use crate::platform::discovery::EngineChoice;
+use crate::text::human::Human;
 
 /// Longer lines are truncated.
 const MAX_LINE_BYTES: usize = 2_000;

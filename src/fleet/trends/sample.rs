@@ -3,8 +3,8 @@
 use chrono::{DateTime, SecondsFormat};
 use serde_json::Value;
 
-use crate::output::csv;
-use crate::output::json_yaml::{Members, exact, object, to_json_line};
+use crate::text::csv;
+use crate::text::json_yaml::{Members, exact, object, to_json_line};
 
 use crate::health::DeploymentHealth;
 

@@ -8,10 +8,10 @@ use crate::event::field::RECORD_PREFIX;
 use crate::event::time::TimeWriter;
 use crate::event::{Event, Field, Value};
 use crate::lexer::short_text::PaddedText;
-use crate::output::event_fields::{self, is_absent};
-use crate::output::field_names::{NameId, NameInfo, NameTable};
 use crate::output::memo::Memo;
-use crate::output::ndjson;
+use crate::text::event_fields::{self, is_absent};
+use crate::text::field_names::{NameId, NameInfo, NameTable};
+use crate::text::ndjson;
 
 use super::{BeatsObject, LABELS, MAX_SEGMENTS, METADATA, for_each_built_in};
 

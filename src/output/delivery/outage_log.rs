@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use crate::event::{Nanos, nanos};
-use crate::output::human;
 use crate::telemetry::health::SinkHealth;
+use crate::text::human;
 
 /// Minimum time between log lines of the same kind.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::event::{Event, NO_TIME, Nanos, SECOND};
 use crate::output::Frame;
-use crate::output::human::CallLine;
+use crate::text::human::CallLine;
 
 use super::view::{Emit, TaggedBody, View};
 

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use crate::event::Nanos;
 use crate::output::Frame;
-use crate::output::human::Printer;
 use crate::output::time_merge::{FrameQueue, FrameRole, LastFrames};
+use crate::text::human::Printer;
 
 use super::view::{TaggedBody, View};
 

@@ -206,7 +206,7 @@ fn a_terminal_gets_no_controls_in_any_format_and_a_pipe_gets_every_byte() {
         let line = || match format {
             "json" => LineFormat::Json,
             "raw" => LineFormat::Raw,
-            other => LineFormat::Template(crate::output::template::Template::parse(other).unwrap()),
+            other => LineFormat::Template(crate::text::template::Template::parse(other).unwrap()),
         };
         let mut sample = TestBatch::for_deployment("d", "");
         sample.log(Level::Info, bad);

@@ -12,7 +12,8 @@ use serde::de::{Deserializer, IgnoredAny, SeqAccess, Visitor};
 
 use super::Operation;
 use crate::output::network_sink::{RequestError, RequestFrame, SinkResponse};
-use crate::output::{ChunkResult, FrameResult, Rejection, ndjson};
+use crate::output::{ChunkResult, FrameResult, Rejection};
+use crate::text::ndjson;
 
 /// The `filter_path` parameter. It shrinks the response from hundreds of bytes per document to a few.
 pub(super) const FILTER_PATH: &str = "errors,items.*.status,items.*.error";

@@ -17,11 +17,12 @@ use crate::event::field::KNOWN;
 use crate::event::time::TimeWriter;
 use crate::event::{Batch, Cell, Event, EventId, Field, FieldType, NO_TIME, Nanos, Row, RowFlags, Value};
 use crate::lexer::short_text::PaddedText;
-use crate::output::event_fields::is_absent;
-use crate::output::field_names::{NameInfo, NameTable};
+use crate::output::beats;
 use crate::output::memo::Memo;
-use crate::output::ndjson::write_key;
-use crate::output::{beats, ndjson};
+use crate::text::event_fields::is_absent;
+use crate::text::field_names::{NameInfo, NameTable};
+use crate::text::ndjson;
+use crate::text::ndjson::write_key;
 
 /// Document layout.
 #[derive(

@@ -13,7 +13,7 @@ use chrono::format::{Item, StrftimeItems};
 
 use crate::config::variables::TemplateText;
 use crate::event::{Event, Field, NO_TIME, Nanos};
-use crate::output::template::write_field;
+use crate::text::template::write_field;
 
 /// The servers' length limit for an index name.
 const MAX_NAME_BYTES: usize = 255;

@@ -13,7 +13,7 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use crate::output::ndjson::write_key;
+use crate::text::ndjson::write_key;
 
 use super::document::{DocumentFormat, EcsField, FIELDS_JSON, RECORD_JSON, begin_object, end_object, schema};
 use crate::event::field::KNOWN;

@@ -14,10 +14,11 @@ use crate::config::variables::{self, TextPart};
 use crate::config::{Diags, Settings};
 use crate::event::escape::{escape_into, unescape_into};
 use crate::event::{Event, Field, Schema, Value};
-use crate::output::event_fields::is_absent;
+use crate::output::Chunk;
 use crate::output::network_sink::RequestFrame;
-use crate::output::template::{Template, TemplatePiece, write_field};
-use crate::output::{Chunk, ndjson};
+use crate::text::event_fields::is_absent;
+use crate::text::ndjson;
+use crate::text::template::{Template, TemplatePiece, write_field};
 
 /// Size of a reference in a header: its start and end in the body, each a little-endian `u32`.
 const REFERENCE_LEN: usize = 8;

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use crate::event::{Event, Field};
 use crate::output::http_client::endpoint::{escape_into, is_unreserved, unescape};
 use crate::output::network_sink::{Request, RequestError};
-use crate::output::template::{Template, TemplatePiece, write_field};
+use crate::text::template::{Template, TemplatePiece, write_field};
 
 /// A URL or header value that may reference fields.
 #[derive(Debug)]

@@ -9,9 +9,10 @@ use base64::engine::general_purpose::STANDARD;
 use crate::event::escape::escape_into;
 use crate::event::{Event, EventId, Field, Value};
 use crate::lexer::short_text::PaddedText;
-use crate::output::field_names::NameTable;
-use crate::output::template::{lossy_utf8, to_utf8, write_value};
-use crate::output::{Chunk, event_fields, ndjson};
+use crate::output::Chunk;
+use crate::text::field_names::NameTable;
+use crate::text::template::{lossy_utf8, to_utf8, write_value};
+use crate::text::{event_fields, ndjson};
 
 use super::entry::EntryWriter;
 use super::names::{self, MetadataName};

@@ -14,7 +14,7 @@ use prost::Message as _;
 
 use crate::event::field::{KNOWN, root_name};
 use crate::lexer::short_text::PaddedText;
-use crate::output::field_names::{NameId, NameInfo, NameTable};
+use crate::text::field_names::{NameId, NameInfo, NameTable};
 
 use super::entry;
 

@@ -15,7 +15,7 @@ use crate::event::unix_now;
 use crate::lexer::short_text::PaddedText;
 use crate::output::http_client::{HttpResponse, SHORT_RESPONSE_LIMIT};
 use crate::output::network_sink::RequestError;
-use crate::output::template::Template;
+use crate::text::template::Template;
 
 use super::limits::{DISALLOWED, EntryLimits, TOO_LARGE, TOO_MANY, number_after};
 use super::{Loki, PUSH_PATH, entry};

@@ -12,10 +12,10 @@ use prost::Message as _;
 use crate::event::{Event, EventId, Field, NO_TIME, Nanos, RowFlags, Value};
 use crate::lexer::short_text::PaddedText;
 use crate::net::otlp::{otlp_name, severity};
-use crate::output::field_names::{NameId, NameInfo, NameTable};
 use crate::output::protobuf::{begin_field, begin_pair, field_len, varint_len, write_field, write_varint};
-use crate::output::template::to_utf8;
-use crate::output::{event_fields, ndjson};
+use crate::text::field_names::{NameId, NameInfo, NameTable};
+use crate::text::template::to_utf8;
+use crate::text::{event_fields, ndjson};
 
 use super::record::{SPAN_ID, TRACE_ID, parse_hex, to_any_value};
 

@@ -13,9 +13,9 @@ use prost::Message as _;
 
 use crate::event::{Event, Field, NO_TIME, Value, time};
 use crate::net::otlp::{self, otlp_name};
-use crate::output::event_fields;
 use crate::output::memo::Memo;
-use crate::output::template::{Template, write_value};
+use crate::text::event_fields;
+use crate::text::template::{Template, write_value};
 
 /// Fields that become resource attributes.
 const RESOURCE: [Field; 3] = [Field::TEMPLATE, Field::HOST, Field::IMAGE];

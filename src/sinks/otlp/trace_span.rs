@@ -11,8 +11,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::event::{Event, Field, NO_TIME, Nanos, RowFlags, Value};
 use crate::net::otlp::{otlp_name, to_hex};
-use crate::output::event_fields;
-use crate::output::template::write_value;
+use crate::text::event_fields;
+use crate::text::template::write_value;
 
 use super::record::{SPAN_ID, TRACE_ID, attribute, parse_hex, text, text_of};
 

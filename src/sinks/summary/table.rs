@@ -3,8 +3,8 @@
 use serde_json::{Map, Value, json};
 
 use crate::event::Level;
-use crate::output::human::table::{Colour, TableCell, plain};
-use crate::output::human::{ShortNames, UNKNOWN, clean, duration};
+use crate::text::human::table::{Colour, TableCell, plain};
+use crate::text::human::{ShortNames, UNKNOWN, clean, duration};
 
 use super::{DeploymentCounts, SummaryCounts, SummarySettings, ToolRow};
 

@@ -7,8 +7,8 @@ use super::msgpack::Token::{self, Array, Bytes, Extension, Float, Int, Map, Nil}
 use super::msgpack::{Framer, Reader, encode};
 use crate::event::{Batch, Buffer, Event, Text};
 use crate::input::Decoder;
-use crate::output::ndjson;
 use crate::stages::testing::partition;
+use crate::text::ndjson;
 
 const TIME: Token<'static> = Extension(0, &[0x69, 0x78, 0xec, 0x04, 0, 0, 0, 5]);
 

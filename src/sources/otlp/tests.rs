@@ -39,7 +39,7 @@ fn events(lines: &BodyLines) -> Vec<Json> {
     let batch = &decode([&lines.text[..]])[0];
     let to_json = |index| {
         let mut line = Vec::new();
-        crate::output::ndjson::encode(&crate::event::Event { batch, index }, None, &mut line);
+        crate::text::ndjson::encode(&crate::event::Event { batch, index }, None, &mut line);
         serde_json::from_slice(&line).unwrap()
     };
     batch.alive().map(to_json).collect()

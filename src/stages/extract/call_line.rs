@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::event::{Batch, ErrorClass, Identity, Origin, Row, SharedOrigin, Value, json, template_of};
 
-use crate::platform::group::{BALANCER, is_balancer_origin};
+use crate::event::partition::BALANCER;
 
 use super::duration::{self, DurationUnit};
 use super::observation::{CallFormat, CallPhase, Observation, Observations, hash};
@@ -77,7 +77,7 @@ fn rpc_code(record: &RecordView<'_>) -> Option<i64> {
 /// line names a replica, or `-` if none was available.
 pub fn named_origin(record: &RecordView<'_>) -> Option<Arc<SharedOrigin>> {
     let origin = &record.batch.origin(record.row).origin;
-    let is_balancer = is_balancer_origin(origin);
+    let is_balancer = origin.is_balancer();
     if !is_balancer
         && (origin.container.is_some()
             || origin.deployment.is_some() && !is_named_after_file(record.batch, record.row))

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use crate::event::tool_calls::NAME_MAX;
 use crate::event::{ErrorClass, NO_FORMAT};
 
 /// The log formats that report tool calls. A signal is counted from the most complete format that reports it in a
@@ -310,9 +311,6 @@ impl Observations<'_> {
         self.seen.push(seen);
     }
 }
-
-/// Maximum length of a tool name. MCP allows 128, but some names are prefixed with the server's name.
-pub const NAME_MAX: usize = 256;
 
 /// Whether this can be the name of a tool.
 pub fn is_name(name: &[u8]) -> bool {

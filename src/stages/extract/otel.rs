@@ -15,7 +15,7 @@ use super::observation::{CallFormat, CallPhase, Observation, Observations, Recog
 use super::span_history::NO_PARENT;
 use crate::event::error_class::INVALID_PARAMS;
 use crate::event::{Batch, ErrorClass, Field, Value, span_fields};
-use crate::output::template::write_value;
+use crate::text::template::write_value;
 
 /// The `id` of a span without one.
 const NO_ID: u64 = 2;

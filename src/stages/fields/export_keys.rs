@@ -7,7 +7,7 @@ use super::key_aliases::{KeyRole, role};
 use crate::event::Level;
 use crate::event::json::{self, JsonMember, JsonType};
 
-/// The leading keys of an exported line, in order; see `output/ndjson.rs`.
+/// The leading keys of an exported line, in order; see `text/ndjson.rs`.
 const KEY_ORDER: [&[u8]; 14] = [
     b"timestamp",
     b"level",

@@ -6,7 +6,7 @@
 use super::record_fields;
 use crate::event::field::RECORD_PREFIX;
 use crate::event::{Batch, Cell, Column, Field, FieldType, Level, Nanos, RecordField, Span, Value, time};
-use crate::output::template::write_value;
+use crate::text::template::write_value;
 
 /// Returns the reason why stages cannot write a field, if any.
 pub fn read_only_reason(name: &str) -> Option<&'static str> {

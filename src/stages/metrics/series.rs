@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::activity::counts::OTHER;
 use crate::event::Nanos;
 use crate::metrics::{ExactSum, Exemplar, Histogram};
-use crate::output::json_yaml::object;
+use crate::text::json_yaml::object;
 
 /// Terminates each label value in a key. It never occurs in UTF-8.
 pub const TERMINATOR: u8 = 0xff;

@@ -18,10 +18,10 @@ use crate::event::{
 use crate::expr::field_refs;
 use crate::expr::json_builder::JsonBuilder;
 use crate::lexer::date_order::DateOrders;
-use crate::output::template::write_value;
 use crate::stages::fields::field_writer::FieldWriter;
 use crate::stages::fields::record_fields;
 use crate::stages::{Map, Stage};
+use crate::text::template::write_value;
 
 /// The built-in fields that a format may find.
 const BUILT_IN: [Field; 4] = [Field::TIMESTAMP, Field::LEVEL, Field::MESSAGE, Field::LOGGER];

@@ -6,7 +6,7 @@ use ratatui::text::{Line, Span};
 use super::pane::{Pane, short_count, short_time};
 use crate::event::{MINUTE, Nanos};
 use crate::fleet::snapshot::calls::{CHART_MINUTES, CallChart};
-use crate::output::human::BARS;
+use crate::text::human::BARS;
 
 const LABEL_COLUMNS: usize = 7;
 const PEAK_COLUMNS: usize = 10;

@@ -9,7 +9,7 @@ use ratatui::widgets::{Clear, Widget as _};
 
 use super::pane::{Pane, column, hanging};
 use crate::cli::dashboard::controls::{ClickTarget, Controls, DEFAULT_SILENCE, Page, Prompt};
-use crate::output::human::table::truncate_middle;
+use crate::text::human::table::truncate_middle;
 
 /// The width that a question leaves to its answer.
 const ANSWER_COLUMNS: usize = 8;

@@ -9,8 +9,8 @@ use super::pane::{Pane, clock, justify, style_of};
 use crate::cli::dashboard::controls::SortOrder;
 use crate::fleet::snapshot::{EntryState, Fleet, ServerSummary};
 use crate::health::Severity;
-use crate::health::wording::count;
-use crate::output::human::{self, UNKNOWN};
+use crate::text::human::{self, UNKNOWN};
+use crate::wording::count;
 
 pub(super) fn draw(scene: &Scene<'_>, order: SortOrder, pane: &mut Pane<'_>) {
     let fleet = scene.fleet;

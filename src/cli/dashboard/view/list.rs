@@ -15,8 +15,8 @@ use super::pane::{
 use crate::cli::dashboard::controls::{ClickTarget, Controls, ListRow, SortOrder};
 use crate::cli::status::group;
 use crate::fleet::snapshot::{EntryState, FeedLine, Fleet, FleetEntry, ServerSummary};
-use crate::health::wording::count;
-use crate::output::human::{self, UNKNOWN};
+use crate::text::human::{self, UNKNOWN};
+use crate::wording::count;
 
 /// The figures' columns, each with its title and width.
 const FIGURES: [(SortOrder, &str, usize); 4] = [

@@ -12,8 +12,8 @@ use crate::cli::dashboard::controls::Controls;
 use crate::event::{Nanos, SECOND};
 use crate::fleet::snapshot::EntryState;
 use crate::health::Severity;
-use crate::output::human::table::truncate_middle;
-use crate::output::human::{UNKNOWN, clean};
+use crate::text::human::table::truncate_middle;
+use crate::text::human::{UNKNOWN, clean};
 
 /// An area with a margin of one column on each side. Lines beyond its end are dropped.
 pub(super) struct Pane<'a> {

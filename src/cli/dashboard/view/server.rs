@@ -12,9 +12,9 @@ use crate::cli::status::to_facts;
 use crate::event::{Nanos, SECOND};
 use crate::fleet::snapshot::calls::ToolRow;
 use crate::fleet::snapshot::{EntryState, Fleet, FleetEntry, ServerSummary};
-use crate::health::wording::count;
-use crate::output::human::{self, UNKNOWN, duration};
-use crate::stages::redact::mask_text;
+use crate::masking::mask_text;
+use crate::text::human::{self, UNKNOWN, duration};
+use crate::wording::count;
 
 const WINDOW_NOTE: &str = "last 15 minutes";
 

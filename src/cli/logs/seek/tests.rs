@@ -12,8 +12,9 @@ use crate::config::{Diags, Settings};
 use crate::engine::{self, EngineOptions};
 use crate::event::time::to_rfc3339;
 use crate::event::{BoxFuture, Event, EventKey, SECOND, Schema, unix_now};
-use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink, ndjson};
+use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink};
 use crate::stages::extract::correlation::responses::MAX_RESPONSES;
+use crate::text::ndjson;
 
 const WINDOW: u64 = 2048;
 

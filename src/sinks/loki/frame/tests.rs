@@ -5,9 +5,9 @@ use super::super::entry::{LokiLabel, labels, read};
 use super::super::{DEFAULT_LABELS, DEFAULT_METADATA, tests};
 use crate::event::{Event, Field};
 use crate::output::Chunk;
-use crate::output::event_fields::{reference, time_or_fallback};
-use crate::output::template::{Template, write_value};
 use crate::output::test_batch::{VARIED_CASES, varied_batch};
+use crate::text::event_fields::{reference, time_or_fallback};
+use crate::text::template::{Template, write_value};
 
 use super::*;
 

@@ -5,9 +5,9 @@ use proptest::prelude::*;
 
 use super::super::record::{attribute, resource, text, text_of, write_resource};
 use super::*;
-use crate::output::event_fields::reference;
-use crate::output::template::{Template, write_value};
 use crate::output::test_batch::{VARIED_CASES, varied_batch};
+use crate::text::event_fields::reference;
+use crate::text::template::{Template, write_value};
 
 /// The plain implementation, which builds the message.
 fn record(event: &Event<'_>, id: EventId, original: bool) -> LogRecord {

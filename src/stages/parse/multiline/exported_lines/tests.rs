@@ -101,7 +101,7 @@ fn fast_path_takes_what_the_encoder_writes() {
         let (mut batch, mut export) = (parse_to_end(batch), Vec::new());
         testing::apply(&testing::stage("extract", "tools".into()).unwrap(), &mut batch);
         for index in batch.alive() {
-            crate::output::ndjson::encode(&crate::event::Event { batch: &batch, index }, None, &mut export);
+            crate::text::ndjson::encode(&crate::event::Event { batch: &batch, index }, None, &mut export);
         }
         let export = String::from_utf8(export).unwrap();
         assert_eq!(fast_lines(&export.lines().collect::<Vec<_>>()), lines.len(), "{export}");

@@ -3,7 +3,7 @@
 use memchr::memmem;
 
 use crate::event::{Event, Level, Value};
-use crate::output::template::write_value;
+use crate::text::template::write_value;
 
 use super::{ERROR_KEYS, ToolSummary, clean, is_relayed_call};
 

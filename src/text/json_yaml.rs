@@ -17,7 +17,7 @@ macro_rules! object {
         let object = {
             #[derive(serde::Serialize)]
             struct Object<$($key),+> {
-                $($(#[$attribute])* #[serde(skip_serializing_if = "crate::output::json_yaml::is_null")] $key: $key),+
+                $($(#[$attribute])* #[serde(skip_serializing_if = "crate::text::json_yaml::is_null")] $key: $key),+
             }
             Object { $($key: $value),+ }
         };

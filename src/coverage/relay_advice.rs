@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use crate::masking::mask_text;
 use crate::platform::deployment::{Deployment, Details, Port};
 use crate::platform::probe;
 use crate::stages::extract::program_catalog::{Fix, PasteTarget};
-use crate::stages::redact::mask_text;
 
 use super::evidence::Evidence;
 use super::quoting::{compose_list, json_list, json_string, shell_line};

@@ -30,7 +30,7 @@ pub mod table;
 
 pub use call_line::{CallLine, http_status};
 pub use printer::{DisplayZone, Printer};
-pub use quantities::{BARS, UNKNOWN, bytes, duration, grouped, percent, time_span};
+pub use quantities::{BARS, UNKNOWN, bytes, duration, percent, time_span};
 pub use sanitize::{blank_controls, clean, clean_bytes, escape_json_controls};
 pub use short_names::ShortNames;
 

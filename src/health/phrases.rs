@@ -16,11 +16,6 @@ pub fn past_time(time: Nanos, now: Nanos) -> String {
     Local.timestamp_nanos(time).format(format).to_string()
 }
 
-/// Formats a count with its noun: `1 call`, `2 calls`.
-pub fn count(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
 /// The name of a tool in a message.
 pub fn tool_name(tool: &str) -> &str {
     if tool.is_empty() { "a tool" } else { tool }

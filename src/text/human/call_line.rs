@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use unicode_width::UnicodeWidthStr;
 
 use crate::event::{Event, Field, Value};
-use crate::output::template::write_value;
+use crate::text::template::write_value;
 
 use super::{ONE_LINE, ToolSummary, clean, duration, failure_reason, mark, write_header};
 
