@@ -13,6 +13,7 @@ pub mod json_string;
 pub mod key_value;
 pub mod level;
 pub mod pattern;
+pub mod percent;
 pub mod short_text;
 pub mod sse;
 pub mod timestamp;

@@ -6,3 +6,8 @@ pub mod http_server;
 pub mod kafka;
 pub mod otlp;
 pub mod tls;
+
+/// Builds a runtime that runs its tasks on the calling thread.
+pub fn local_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
+}

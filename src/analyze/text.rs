@@ -9,7 +9,7 @@ use crate::event::{DAY, Nanos};
 use crate::text::csv::text_cell;
 use crate::text::human::table::{Colour, TableCell, plain, truncate_middle, wrap};
 use crate::text::human::{BARS, UNKNOWN, blank_controls, clean, duration, percent, time_span};
-use crate::wording::grouped;
+use crate::wording::{self, grouped};
 
 /// The most columns of the sparkline.
 const SPARKLINE_COLUMNS: i128 = 30;
@@ -66,10 +66,6 @@ fn clock(report: &Report) -> Clock {
     Clock(report.first.zip(report.last).map(|(first, last)| (first.0, last.0)))
 }
 
-fn counted(count: u64, noun: &str) -> String {
-    format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
-}
-
 fn subject(server: &str, tool: Option<&str>) -> String {
     truncate_middle(&tool.map_or(server.to_owned(), |tool| format!("{server}/{tool}")), NAME_WIDTH)
 }
@@ -93,12 +89,12 @@ fn headlines(report: &Report) -> Vec<String> {
         rows.map(|row| &row.server).collect::<BTreeSet<_>>().len() as u64
     };
     let all = servers(&mut report.deployments.iter());
-    let mut parts = vec![counted(all, "server")];
+    let mut parts = vec![wording::count(all, "server")];
     parts.extend(report.first.map(|_| format!("{} UTC", Clock(None).range(report.first, report.last))));
-    parts.push(counted(report.records, "record"));
+    parts.push(wording::count(report.records, "record"));
     parts.extend((report.unparsed > 0).then(|| format!("{} damaged", grouped(report.unparsed))));
     parts.extend((report.outliers > 0).then(|| format!("{} with a distant time", grouped(report.outliers))));
-    parts.push(if report.gaps > 0 { counted(report.gaps, "gap") } else { "no gaps".to_owned() });
+    parts.push(if report.gaps > 0 { wording::count(report.gaps, "gap") } else { "no gaps".to_owned() });
     let partial = if report.partial { "PARTIAL, the input was not read to its end: " } else { "" };
     let mut lines = vec![format!("{partial}{}", parts.join(", "))];
     let visible = servers(&mut report.deployments.iter().filter(|row| row.coverage.calls));
@@ -172,7 +168,7 @@ fn comparison(compare: &Comparison, clock: Clock, top: usize) -> Section {
     };
     let slower = compare.slower.iter().flatten().map(|tool| {
         let [before, after] = [tool.p95_ms_before, tool.p95_ms].map(|ms| milliseconds(Some(ms)));
-        let text = format!("p95 {before} → {after}, {}", counted(tool.calls, "call"));
+        let text = format!("p95 {before} → {after}, {}", wording::count(tool.calls, "call"));
         vec![
             "SLOW".to_owned(),
             subject(&tool.server, tool.tool.as_deref()),

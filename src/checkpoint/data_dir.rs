@@ -419,16 +419,9 @@ pub fn sync_parent_dir(path: &Path) -> io::Result<()> {
 
 /// Encodes a pipeline name as a file name: all but letters, digits, `-`, `_` and non-leading dots become `%XX`.
 fn file_name(pipeline: &str) -> String {
-    let mut name = String::new();
-    for (at, byte) in pipeline.bytes().enumerate() {
-        match byte {
-            b'-' | b'_' => name.push(char::from(byte)),
-            b'.' if at > 0 => name.push('.'),
-            _ if byte.is_ascii_alphanumeric() => name.push(char::from(byte)),
-            _ => name += &format!("%{byte:02X}"),
-        }
-    }
-    name
+    crate::lexer::percent::encode_unless(pipeline, |at, byte| {
+        byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_') || byte == b'.' && at > 0
+    })
 }
 
 fn io_error(path: &Path, cause: io::Error) -> DataDirError {

@@ -73,6 +73,6 @@ pub(super) fn block_on(command: impl Future<Output = CommandResult>) -> CommandR
 
 /// Builds a runtime for container engine requests.
 pub(super) fn runtime() -> Result<Runtime, CommandError> {
-    let built = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let built = crate::net::local_runtime();
     built.map_err(|cause| fail(&format!("cannot start: {cause}")))
 }

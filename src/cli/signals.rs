@@ -39,8 +39,7 @@ pub(super) enum RunSignal {
 pub(super) fn forward(sender: Sender<RunSignal>, forced_exit_code: u8) -> Result<(), CommandError> {
     let (stop, mut stopped) = watch::channel(false);
     listen(stop, forced_exit_code)?;
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(cannot_listen)?;
+    let runtime = crate::net::local_runtime().map_err(cannot_listen)?;
     let (ready, is_ready) = std::sync::mpsc::channel();
     std::thread::Builder::new()
         .name("hangups".to_owned())
@@ -73,8 +72,7 @@ pub(super) fn forward(sender: Sender<RunSignal>, forced_exit_code: u8) -> Result
 pub(super) fn listen(stop: watch::Sender<bool>, forced_exit_code: u8) -> Result<CaughtSignal, CommandError> {
     let caught = CaughtSignal::default();
     let seen = caught.clone();
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(cannot_listen)?;
+    let runtime = crate::net::local_runtime().map_err(cannot_listen)?;
     let (ready, is_ready) = std::sync::mpsc::channel();
     std::thread::Builder::new()
         .name("signals".to_owned())

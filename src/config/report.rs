@@ -107,12 +107,11 @@ impl Report {
         }
         let count = |severity| self.findings.iter().filter(|f| f.severity == severity).count();
         let (errors, warnings) = (count(Severity::Error), count(Severity::Warning));
-        let plural = |n: usize, word: &str| format!("{n} {word}{}", if n == 1 { "" } else { "s" });
         if errors + warnings > 0 {
             let both: Vec<String> = [(errors, "error"), (warnings, "warning")]
                 .into_iter()
                 .filter(|(n, _)| *n > 0)
-                .map(|(n, word)| plural(n, word))
+                .map(|(n, word)| crate::wording::count(n as u64, word))
                 .collect();
             let omitted = self.findings.len() - self.shown().count();
             let note = if omitted > 0 { format!(" ({omitted} not shown)") } else { String::new() };

@@ -2,26 +2,11 @@
 //!
 //! Every result is one line without control characters, so it can be indented and printed to a terminal.
 
+use crate::wording::shell_word;
+
 /// Joins words to a line that a shell splits into the same words.
 pub(super) fn shell_line<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
     words.into_iter().map(shell_word).collect::<Vec<_>>().join(" ")
-}
-
-fn shell_word(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-./:=@,+".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        word.to_owned()
-    } else if word.contains(char::is_control) {
-        let escape = |c: char| match c {
-            '\n' => "\\n".to_owned(),
-            '\\' | '\'' => format!("\\{c}"),
-            _ if c.is_control() => c.to_string().bytes().map(|byte| format!("\\{byte:03o}")).collect(),
-            _ => c.to_string(),
-        };
-        format!("$'{}'", word.chars().map(escape).collect::<String>())
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
 }
 
 /// A JSON string, which is also a YAML string.

@@ -25,8 +25,8 @@ use super::spec::{ContainerSpec, DEFAULT_BRIDGE, MountSource, Readiness, texts};
 use super::{DeployError, Deployer};
 use crate::checkpoint::data_dir::sync_parent_dir;
 use crate::event::time::{to_rfc3339, unix_now};
+use crate::lexer::percent::percent_encode;
 use crate::platform::Deployment;
-use crate::platform::client::percent_encode;
 use crate::platform::probe::Prober;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);

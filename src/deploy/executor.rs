@@ -34,10 +34,15 @@ fn replaces(plan: &Plan, spec: &ContainerSpec, is_so: impl Fn(&ExistingContainer
 impl Transaction<'_> {
     /// Creates the networks and directories of a plan.
     pub(super) async fn prepare(&mut self, plan: &Plan) -> Result<(), DeployError> {
+        self.create_networks(plan).await?;
+        plan.directories.iter().try_for_each(|path| self.create_directory(path))
+    }
+
+    async fn create_networks(&mut self, plan: &Plan) -> Result<(), DeployError> {
         for (name, network) in &plan.networks {
             self.create_network(name, network).await?;
         }
-        plan.directories.iter().try_for_each(|path| self.create_directory(path))
+        Ok(())
     }
 
     /// Starts the created containers with these `ids`, and waits until all have reached their planned state.
@@ -174,9 +179,7 @@ impl Deployer {
     ) -> Result<Vec<Launched>, DeployError> {
         self.pull_all(plan).await?;
         self.transaction(async |transaction| {
-            for (name, network) in &plan.networks {
-                transaction.create_network(name, network).await?;
-            }
+            transaction.create_networks(plan).await?;
             for (name, volume) in &plan.volumes {
                 transaction.create_volume(name, volume).await?;
             }

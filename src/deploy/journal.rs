@@ -20,8 +20,8 @@ use serde_json::json;
 use super::spec::{MountSource, elements, text};
 use super::{DeployError, Deployer, Intent, random_suffix};
 use crate::checkpoint::data_dir::create_private_dir;
+use crate::lexer::percent::percent_encode;
 use crate::platform::ClientError;
-use crate::platform::client::percent_encode;
 
 /// The label with the id of the transaction that created a volume.
 pub(super) const TRANSACTION_LABEL: &str = "mcpp.transaction";

@@ -20,8 +20,8 @@ use super::sparse::SparseFiller;
 use super::spec::{MountSource, object, text};
 use super::transaction::Transaction;
 use super::{DeployError, Deployer};
+use crate::lexer::percent::percent_encode;
 use crate::platform::EngineProduct;
-use crate::platform::client::percent_encode;
 
 /// The mount point in a copy container, below `/`.
 const MOUNT_POINT: &str = "mcpp-copy";

@@ -12,8 +12,8 @@ use super::journal::{Journal, TRANSACTION_LABEL, Undo, rename_to_new};
 use super::manifest::{NetworkSpec, VolumeSpec};
 use super::spec::{ContainerSpec, MountSource};
 use super::{DeployError, Deployer, subnets};
-use crate::platform::client::percent_encode;
 
+use crate::lexer::percent::percent_encode;
 use crate::telemetry::failpoint;
 
 /// Makes changes, and records how to undo each.

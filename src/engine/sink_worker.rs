@@ -134,7 +134,7 @@ pub(super) fn run(
         }
         (AnySink::Network(remote), SinkInbox::Network(inbox)) => {
             // Drive connections and timers on this thread: waking another would cost more than the work itself.
-            let local_runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            let local_runtime = match crate::net::local_runtime() {
                 Ok(built) => built,
                 Err(cause) => {
                     let destination = shared.branches[at].name.clone();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::event::Signals;
 use crate::metrics::{Histogram, MetricValue, MetricsSnapshot};
 
 /// Tools by deployment.
@@ -13,8 +14,8 @@ pub struct ToolsByDeployment<'a>(BTreeMap<&'a str, DeploymentToolMetrics<'a>>);
 pub struct DeploymentToolMetrics<'a> {
     /// By tool name; the empty name holds calls without one.
     pub tools: BTreeMap<&'a str, ToolMetrics<'a>>,
-    /// Whether the log covers calls and errors, respectively.
-    coverage: [bool; 2],
+    /// The signals that the log covers.
+    coverage: Signals<bool>,
 }
 
 /// The metrics of one tool.
@@ -49,13 +50,11 @@ impl<'a> ToolsByDeployment<'a> {
                     {
                         own.tools.entry(name).or_default().durations = Some(durations);
                     }
-                    ("mcpp_extract_coverage", MetricValue::Number(shows)) => {
-                        let signal = series.label("signal").unwrap_or_default();
-                        let at = ["calls", "errors"].iter().position(|one| *one == signal);
-                        if let Some(at) = at {
-                            own.coverage[at] = *shows > 0.0;
-                        }
-                    }
+                    ("mcpp_extract_coverage", MetricValue::Number(shows)) => match series.label("signal") {
+                        Some("calls") => own.coverage.calls = *shows > 0.0,
+                        Some("errors") => own.coverage.errors = *shows > 0.0,
+                        _ => {}
+                    },
                     _ => {}
                 }
             }
@@ -72,13 +71,13 @@ impl<'a> ToolsByDeployment<'a> {
 impl DeploymentToolMetrics<'_> {
     /// Total calls of all tools, or `None` if the log does not cover calls.
     pub fn calls(&self) -> Option<f64> {
-        self.coverage[0].then(|| self.total(|tool| tool.calls))
+        self.coverage.calls.then(|| self.total(|tool| tool.calls))
     }
 
     /// Total errors of all tools, or `None` if there are none and the log is not known to cover errors.
     pub fn errors(&self) -> Option<f64> {
         let sum = self.total(|tool| tool.errors);
-        (self.coverage[1] || sum > 0.0).then_some(sum)
+        (self.coverage.errors || sum > 0.0).then_some(sum)
     }
 
     /// `Iterator::sum` would give `-0` for no tools.
@@ -88,12 +87,12 @@ impl DeploymentToolMetrics<'_> {
 
     /// Whether the log covers the calls of every tool that it mentions.
     pub fn covers_calls(&self) -> bool {
-        self.coverage[0] && self.tools.values().all(|tool| tool.calls.is_some())
+        self.coverage.calls && self.tools.values().all(|tool| tool.calls.is_some())
     }
 
     /// Whether the log covers all errors.
     pub fn covers_errors(&self) -> bool {
-        self.coverage[1]
+        self.coverage.errors
     }
 }
 
@@ -103,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_total_without_tools_has_no_sign() {
-        let idle = DeploymentToolMetrics { coverage: [true; 2], ..DeploymentToolMetrics::default() };
+        let idle = DeploymentToolMetrics { coverage: Signals::all(true), ..DeploymentToolMetrics::default() };
         assert_eq!([idle.calls(), idle.errors()].map(|total| total.unwrap().to_string()), ["0", "0"]);
     }
 }

@@ -11,7 +11,7 @@ pub struct Worker(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
 impl Worker {
     /// Starts a thread and a runtime for the future that `work` creates.
     pub(super) fn start(name: &str, work: impl AsyncFnOnce() + Send + 'static) -> io::Result<Worker> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = crate::net::local_runtime()?;
         let (stop, stopped) = oneshot::channel();
         let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
             runtime.block_on(async {

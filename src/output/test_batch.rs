@@ -119,6 +119,6 @@ impl TestBatch {
 
 /// Runs a future that needs neither I/O nor timers.
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let runtime = crate::net::local_runtime().unwrap();
     runtime.block_on(future)
 }

@@ -10,9 +10,10 @@ use std::fmt;
 use std::net::IpAddr;
 
 use crate::event::{Nanos, Origin, SECOND, template_of, time};
+use crate::lexer::percent::percent_encode;
 
 use super::api_types::{ContainerDetails, ContainerSummary, PortBinding, PortSummary};
-use super::client::{Client, ClientError, MAX_LIST_BYTES, percent_encode};
+use super::client::{Client, ClientError, MAX_LIST_BYTES};
 use super::events::ContainerEvent;
 
 /// Size limit for an inspect response.

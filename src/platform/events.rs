@@ -8,11 +8,10 @@ use std::collections::HashMap;
 use tokio_stream::Stream;
 
 use crate::event::Nanos;
+use crate::lexer::percent::percent_encode;
 
 use super::api_types::EventLine;
-use super::client::{
-    Client, ClientError, EngineProduct, ReadTimeout, Response, ResponseBody, percent_encode,
-};
+use super::client::{Client, ClientError, EngineProduct, ReadTimeout, Response, ResponseBody};
 
 const MAX_LINE_BYTES: usize = 1 << 20;
 

@@ -1,8 +1,9 @@
 //! Heuristics for detecting an unlabelled MCP server.
 
+use crate::lexer::percent::percent_encode;
 use std::time::Duration;
 
-use super::client::{Client, ReadTimeout, percent_encode};
+use super::client::{Client, ReadTimeout};
 use super::deployment::Deployment;
 
 /// Log lines to scan.

@@ -12,8 +12,9 @@ use tokio_stream::StreamExt as _;
 
 use crate::event::Nanos;
 use crate::event::time::parse_rfc3339;
+use crate::lexer::percent::percent_encode;
 
-use super::client::{Client, ClientError, EngineProduct, percent_encode};
+use super::client::{Client, ClientError, EngineProduct};
 use super::deployment::Deployment;
 
 /// Delay between two samples if the engine returns only one per request.

@@ -47,7 +47,7 @@ impl Watcher {
 
     /// Drives `relay` to its end. Then reports the open calls as lost, and flushes the log.
     pub fn run(&self, relay: impl Future<Output = Result<u8, RelayError>>) -> Result<u8, RelayError> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = crate::net::local_runtime()?;
         let ended = runtime.block_on(async {
             tokio::select! {
                 ended = relay => ended,

@@ -205,7 +205,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let mut path = format!("_bulk?filter_path={}", bulk::FILTER_PATH);
     if let Some(pipeline) = &settings.pipeline {
         let mut name = Vec::new();
-        endpoint::escape_into(pipeline.as_bytes(), &mut name);
+        crate::lexer::percent::encode_into(pipeline.as_bytes(), &mut name);
         path += &format!("&pipeline={}", String::from_utf8_lossy(&name));
     }
     Some(AnySink::Network(Box::new(Elasticsearch {

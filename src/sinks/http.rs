@@ -331,7 +331,7 @@ impl HttpSink {
         let url = match &self.url {
             Some(url) => url.clone(),
             None => {
-                let text = values.render(&self.pattern, endpoint::escape_into)?;
+                let text = values.render(&self.pattern, crate::lexer::percent::encode_into)?;
                 Url::parse(&String::from_utf8_lossy(&text))
                     .map_err(|why| rejected(&format!("invalid URL: {why}")))?
             }

@@ -66,12 +66,7 @@ impl SilenceTarget {
 
     /// The target as one argument of a shell command.
     pub fn to_shell_word(&self) -> String {
-        let text = self.to_string();
-        if text.split(['/', '=', ',']).all(is_plain) {
-            text
-        } else {
-            format!("'{}'", text.replace('\'', r"'\''"))
-        }
+        crate::wording::shell_word(self.to_string())
     }
 }
 

@@ -255,7 +255,7 @@ fn container_warning(planned: &PlannedSource, range: Range<usize>, connect: bool
             help,
         })
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+    let runtime = crate::net::local_runtime().ok()?;
     let response = runtime.block_on(async {
         let request = async {
             let client = discovery::find(wanted, &environment).await.map_err(|error| error.to_string())?;

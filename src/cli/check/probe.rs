@@ -55,7 +55,7 @@ impl ProbeResult {
 
 /// Probes all servers concurrently. Results are in file order, sources first.
 pub(super) fn probe(plan: &Plan) -> std::io::Result<Vec<ProbeResult>> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = crate::net::local_runtime()?;
     let sources = plan.sources.iter().map(|planned| async move {
         let result = planned.source.probe()?.await;
         Some(ProbeResult { role: "source", name: planned.name.clone(), kind: planned.kind, result })

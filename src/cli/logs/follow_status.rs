@@ -10,7 +10,7 @@ use crate::event::nanos;
 use crate::telemetry::Progress;
 use crate::telemetry::follow_status::{FollowNotice, lock_terminal, lock_terminal_for_output};
 use crate::text::human::time_span;
-use crate::wording::grouped;
+use crate::wording::{count, grouped};
 
 /// Idle time before the status line appears.
 const IDLE_DELAY: Duration = Duration::from_secs(3);
@@ -88,10 +88,8 @@ fn count(progress: &Progress, sink: &str) -> u64 {
 }
 
 fn status_line(deployments: u64, read: u64, matched: u64, last: Option<(String, Duration)>) -> String {
-    let s = |count: u64| if count == 1 { "" } else { "s" };
-    let (ds, ls) = (s(deployments), s(read));
-    let (read, matched) = (grouped(read), grouped(matched));
-    let mut text = format!("following {deployments} deployment{ds} · {read} line{ls} read, {matched} match");
+    let (deployments, read) = (count(deployments, "deployment"), count(read, "line"));
+    let mut text = format!("following {deployments} · {read} read, {} match", grouped(matched));
     if let Some((name, ago)) = last {
         text += &format!(" · last line {} ago ({name})", time_span(nanos(ago)));
     }

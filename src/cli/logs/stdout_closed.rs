@@ -17,7 +17,7 @@ pub(in crate::cli) fn stop_when_closed(stop: watch::Sender<bool>) {
         Ok::<(), std::io::Error>(())
     };
     crate::cli::in_background(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
+        let runtime = crate::net::local_runtime();
         // If polling fails, the next write detects the closed pipe.
         drop(runtime.and_then(|runtime| runtime.block_on(wait)));
     });

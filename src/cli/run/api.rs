@@ -34,7 +34,7 @@ pub fn serve(listen: SocketAddr, running: RunningPipelines) -> io::Result<Socket
     let listener = TcpListener::bind(listen)?;
     listener.set_nonblocking(true)?;
     let address = listener.local_addr()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = crate::net::local_runtime()?;
     let listener = runtime.block_on(async { tokio::net::TcpListener::from_std(listener) })?;
     let server = HttpServer::for_scrapers(Arc::new(Routes(running)));
     std::thread::Builder::new().name("api".to_owned()).spawn(move || {

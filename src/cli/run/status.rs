@@ -236,7 +236,7 @@ fn draw(pipelines: &[Pipeline], done: &AtomicBool) {
 fn line(followed: u64, events: &[SinkEvents], last: Option<(Option<String>, Duration)>) -> String {
     let mut parts = Vec::new();
     if followed > 0 {
-        parts.push(format!("following {followed} container{}", if followed == 1 { "" } else { "s" }));
+        parts.push(format!("following {}", crate::wording::count(followed, "container")));
     }
     parts.extend(events.iter().map(|events| events.to_text(grouped)));
     parts.push(match last {

@@ -84,12 +84,12 @@ fn escaped(before: &str, value: &str, after: &str) -> String {
         return escape_braces(value);
     };
     if before.contains('?') {
-        return percent_encode(value, if before.ends_with('=') { PARAMETER } else { QUERY });
+        return encode_except(value, if before.ends_with('=') { PARAMETER } else { QUERY });
     }
     if before.contains('/') {
         // A value at the end of the path may include the query.
         let ends = after.is_empty() || after.starts_with('&');
-        return percent_encode(value, if ends { QUERY } else { PATH });
+        return encode_except(value, if ends { QUERY } else { PATH });
     }
     let host = after.find(['/', '?']).unwrap_or(after.len());
     if !after[..host].contains('@') {
@@ -97,25 +97,19 @@ fn escaped(before: &str, value: &str, after: &str) -> String {
     }
     match value.split_once(':') {
         Some((user, password)) if before.is_empty() && after.starts_with('@') => {
-            format!("{}:{}", percent_encode(user, PLAIN), percent_encode(password, PLAIN))
+            format!("{}:{}", encode_except(user, PLAIN), encode_except(password, PLAIN))
         }
-        _ => percent_encode(value, PLAIN),
+        _ => encode_except(value, PLAIN),
     }
 }
 
 /// Encodes all bytes except letters, digits, `allowed` and existing percent-encoding.
-fn percent_encode(value: &str, allowed: &[u8]) -> String {
-    let bytes = value.as_bytes();
-    let mut out = String::with_capacity(value.len());
-    for (at, &byte) in bytes.iter().enumerate() {
-        let is_escape = || bytes.get(at + 1..at + 3).is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit));
-        if byte.is_ascii_alphanumeric() || allowed.contains(&byte) || (byte == b'%' && is_escape()) {
-            out.push(char::from(byte));
-        } else {
-            out += &format!("%{byte:02X}");
-        }
-    }
-    out
+fn encode_except(value: &str, allowed: &[u8]) -> String {
+    crate::lexer::percent::encode_unless(value, |at, byte| {
+        let digits = value.as_bytes().get(at + 1..at + 3);
+        let is_escape = byte == b'%' && digits.is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit));
+        byte.is_ascii_alphanumeric() || allowed.contains(&byte) || is_escape
+    })
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use crate::deploy::spec::{ContainerSpec, MountSource, Readiness, platform_labels, text};
 use crate::deploy::{DeployError, Deployer, image, secrets};
 use crate::event::is_container_id;
-use crate::platform::client::percent_encode;
+use crate::lexer::percent::percent_encode;
 
 use crate::platform::group::{GROUP, Member, REVISION, SLOT, replica_host};
 use crate::platform::{Deployment, probe};

@@ -238,7 +238,7 @@ fn deliver_timed(
         Ok(())
     };
     let ledgers: Vec<_> = batches.iter().map(|_| AckTracker::new(1)).collect();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = crate::net::local_runtime().unwrap();
     let ended = runtime.block_on(async {
         let (sender, inbox) = unbounded_channel();
         let feed = async {
@@ -1284,7 +1284,7 @@ fn groups_waiting_for_a_request_slot_do_not_spin() {
     let spool = Spool::open(dir.path(), SpoolSettings::default()).unwrap();
     let mut queues =
         DeliveryQueues::open(DeliveryQueue::new(&remote, &delivery, place, storage_with(Some(spool))));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = crate::net::local_runtime().unwrap();
     let turns = runtime.block_on(async {
         let mut attempts = FuturesUnordered::new();
         let (start, mut turns) = (Instant::now(), 0);

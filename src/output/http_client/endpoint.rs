@@ -6,6 +6,7 @@ use reqwest::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use reqwest::{Proxy, Url};
 
 use crate::config::{Diags, Settings};
+use crate::lexer::percent;
 
 use super::settings::{MaskedText, basic};
 
@@ -58,70 +59,14 @@ fn parse(text: &str) -> Result<EndpointAddress, (String, String)> {
     }
     let (mut credentials, mut secret) = (None, None);
     if !url.username().is_empty() || url.password().is_some() {
-        let (user, password) = (unescape_lossy(url.username()), unescape_lossy(url.password().unwrap_or("")));
+        let (user, password) =
+            (percent::decode_lossy(url.username()), percent::decode_lossy(url.password().unwrap_or("")));
         credentials = Some((AUTHORIZATION, basic(&user, &password)));
         secret = Some(MaskedText(password));
         let _ = url.set_username("");
         let _ = url.set_password(None);
     }
     Ok(EndpointAddress { url, credentials, password: secret })
-}
-
-/// Percent-decodes text, replacing invalid UTF-8.
-fn unescape_lossy(text: &str) -> String {
-    String::from_utf8_lossy(&unescape(text)).into_owned()
-}
-
-/// Percent-decodes text; the inverse of [`escape_into`].
-pub fn unescape(text: &str) -> Vec<u8> {
-    let bytes = text.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        let digits = bytes.get(at + 1..at + 3).filter(|two| two.iter().all(u8::is_ascii_hexdigit));
-        let hex = digits.filter(|_| bytes[at] == b'%').and_then(|two| std::str::from_utf8(two).ok());
-        match hex.and_then(|two| u8::from_str_radix(two, 16).ok()) {
-            Some(byte) => {
-                out.push(byte);
-                at += 3;
-            }
-            None => {
-                out.push(bytes[at]);
-                at += 1;
-            }
-        }
-    }
-    out
-}
-
-/// Whether [`escape_into`] leaves the text unchanged.
-pub fn is_unreserved(text: &[u8]) -> bool {
-    const UNRESERVED: [bool; 256] = {
-        let (mut table, mut byte) = ([false; 256], 0u8);
-        while byte < 128 {
-            table[byte as usize] = byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~');
-            byte += 1;
-        }
-        table
-    };
-    text.iter().all(|byte| UNRESERVED[usize::from(*byte)])
-}
-
-/// Appends text as a path segment, percent-encoding everything except letters, digits and `-._~`.
-pub fn escape_into(text: &[u8], out: &mut Vec<u8>) {
-    if is_unreserved(text) {
-        return out.extend_from_slice(text);
-    }
-    for &byte in text {
-        if is_unreserved(&[byte]) {
-            out.push(byte);
-        } else {
-            out.push(b'%');
-            for digit in [byte >> 4, byte & 15] {
-                out.push(if digit < 10 { b'0' + digit } else { b'A' + digit - 10 });
-            }
-        }
-    }
 }
 
 /// Parses the `proxy` setting.

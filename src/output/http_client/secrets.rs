@@ -11,7 +11,7 @@ use std::fmt;
 use crate::config::Settings;
 use crate::config::secret_masking::{self, is_credential};
 
-use super::endpoint::{escape_into, unescape};
+use crate::lexer::percent;
 
 /// Shorter values would match parts of ordinary words.
 const MIN_SECRET_LEN: usize = 4;
@@ -43,7 +43,7 @@ impl ResponseSecrets {
             return;
         }
         let mut percent = Vec::new();
-        escape_into(secret.as_bytes(), &mut percent);
+        percent::encode_into(secret.as_bytes(), &mut percent);
         let json = serde_json::Value::from(secret).to_string();
         let forms = [
             secret.to_owned(),
@@ -98,7 +98,7 @@ impl ResponseSecrets {
         let url = url.split('?').next().unwrap_or_default().replace(['{', '}'], "/");
         for token in secret_masking::tokens(&url) {
             self.add(token);
-            self.add(&String::from_utf8_lossy(&unescape(token)));
+            self.add(&percent::decode_lossy(token));
         }
     }
 

@@ -167,7 +167,7 @@ fn addresses_are_read_and_shown_without_secrets() {
         assert!(!format!("{finding:?}").contains("secret"), "{finding:?}");
     }
     let mut path = Vec::new();
-    endpoint::escape_into("a/../é".as_bytes(), &mut path);
+    crate::lexer::percent::encode_into("a/../é".as_bytes(), &mut path);
     assert_eq!(path, b"a%2F..%2F%C3%A9");
 }
 

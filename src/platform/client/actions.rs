@@ -1,5 +1,6 @@
 //! Requests that change a container, a network or a volume. Bodies are JSON in the format of the engine's API.
 
+use crate::lexer::percent::percent_encode;
 use std::time::Duration;
 
 use bollard::Docker;
@@ -11,7 +12,7 @@ use bollard::query_parameters::{
 };
 use serde_json::{Value, from_value};
 
-use super::{Client, ClientError, Timeouts, percent_encode};
+use super::{Client, ClientError, Timeouts};
 
 /// The container engine responds only after the container's stop timeout, which is 10 seconds by default.
 const ACTION_TIMEOUT: Duration = Duration::from_secs(180);

@@ -1,5 +1,6 @@
 //! Runs commands in a container.
 
+use crate::lexer::percent::percent_encode;
 use std::io;
 use std::pin::Pin;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use bollard::models::ExecConfig;
 use futures_util::{Stream, StreamExt as _};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
-use super::{Client, ClientError, percent_encode};
+use super::{Client, ClientError};
 
 /// Size limit for the output of a script.
 const MAX_OUTPUT_BYTES: usize = 32 << 20;

@@ -22,9 +22,3 @@ fn versions_are_numbers_not_text() {
         assert_eq!(ApiVersion::parse(odd), None, "{odd}");
     }
 }
-
-#[test]
-fn url_components_are_percent_encoded() {
-    assert_eq!(percent_encode("mcp-a_b.c~1"), "mcp-a_b.c~1");
-    assert_eq!(percent_encode("../a b/ü?&"), "..%2Fa%20b%2F%C3%BC%3F%26");
-}

@@ -1,5 +1,6 @@
 //! Requests that stream: image pulls, tar archives, and the output of containers.
 
+use crate::lexer::percent::percent_encode;
 use std::collections::HashMap;
 use std::io;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use futures_util::{Stream, StreamExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{Client, ClientError, ReadTimeout, percent_encode};
+use super::{Client, ClientError, ReadTimeout};
 
 /// A stream that is silent for this long has failed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);

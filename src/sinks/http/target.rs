@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 
 use crate::event::{Event, Field};
-use crate::output::http_client::endpoint::{escape_into, is_unreserved, unescape};
+use crate::lexer::percent;
 use crate::output::network_sink::{Request, RequestError};
 use crate::text::template::{Template, TemplatePiece, write_field};
 
@@ -45,13 +45,13 @@ pub(super) fn write_group(event: &Event<'_>, fields: &[Field], out: &mut Vec<u8>
         if !out.is_empty() {
             out.push(b'&');
         }
-        escape_into(field.name().as_bytes(), out);
+        percent::encode_into(field.name().as_bytes(), out);
         out.push(b'=');
         let start = out.len();
         write_field(event, *field, out);
-        if !is_unreserved(&out[start..]) {
+        if !percent::is_unreserved(&out[start..]) {
             let value = out.split_off(start);
-            escape_into(&value, out);
+            percent::encode_into(&value, out);
         }
     }
 }
@@ -72,7 +72,7 @@ impl<'a> TargetValues<'a> {
             return TargetValues::Rendered(group.split('\n'));
         }
         let pairs = group.split('&').filter_map(|pair| pair.split_once('='));
-        let values = pairs.map(|(name, value)| (unescape(name), unescape(value))).collect();
+        let values = pairs.map(|(name, value)| (percent::decode(name), percent::decode(value))).collect();
         TargetValues::Named { values, request }
     }
 

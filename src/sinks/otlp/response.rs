@@ -15,9 +15,9 @@ use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceResponse;
 use prost::Message as _;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 
+use crate::lexer::percent;
 use crate::net::otlp::{RetryInfo, RpcStatus};
 use crate::output::http_client::HttpResponse;
-use crate::output::http_client::endpoint::unescape;
 use crate::output::network_sink::{RequestError, SinkResponse};
 use crate::output::{FrameResult, Rejection};
 use crate::sinks::loki::DISALLOWED;
@@ -126,7 +126,7 @@ pub(super) fn from_grpc(
     }
     let details = header("grpc-status-details-bin").and_then(decode_status);
     let after = details.as_ref().and_then(retry_info);
-    let message = reply.quote(&percent_decode(header("grpc-message").unwrap_or_default()));
+    let message = reply.quote(&percent::decode_lossy(header("grpc-message").unwrap_or_default()));
     let reason = format!("{to} answered {}: {message}", code_name(code));
     Err(match code {
         8 if message.contains("larger than max") => RequestError::TooLarge { reason },
@@ -167,11 +167,6 @@ fn retry_info(status: &RpcStatus) -> Option<Duration> {
     let delay = RetryInfo::decode(&found.value[..]).ok()?.delay?;
     let (seconds, nanos) = (u64::try_from(delay.seconds).ok()?, u32::try_from(delay.nanos).ok()?);
     Some(Duration::new(seconds.min(MAX_RETRY_DELAY.as_secs()), nanos.min(999_999_999)))
-}
-
-/// Percent-decodes a `grpc-message` header.
-fn percent_decode(text: &str) -> String {
-    String::from_utf8_lossy(&unescape(text)).into_owned()
 }
 
 /// The name of a gRPC status code.

@@ -53,8 +53,9 @@ use crate::event::{FlushReason, Identity, NO_TIME, Nanos, PartitionId, SECOND, S
 use crate::input::decode::{DockerStream, SinceFilter, StreamPositions};
 use crate::input::file_reader::container_seed;
 use crate::input::{DynDecoder, PartitionStart};
+use crate::lexer::percent::percent_encode;
 use crate::net::backoff::Backoff;
-use crate::platform::client::{ReadTimeout, ResponseBody, percent_encode};
+use crate::platform::client::{ReadTimeout, ResponseBody};
 use crate::platform::deployment::{ContainerState, Details};
 use crate::platform::events::to_seconds;
 use crate::platform::{Client, ClientError, Deployment, EngineProduct};

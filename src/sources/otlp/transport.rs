@@ -105,13 +105,10 @@ fn rpc_status(refusal: &Refusal) -> RpcStatus {
 
 fn refuse_grpc(status: &RpcStatus) -> ServerResponse {
     let mut response = Transport::Grpc.response(StatusCode::OK, Vec::new());
-    let escape = |byte: u8| match byte {
-        b' '..=b'~' if byte != b'%' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
+    let is_plain = |_, byte| matches!(byte, b' '..=b'~') && byte != b'%';
     response.headers_mut().insert(GRPC_STATUS, status.code.into());
     for (name, text) in [
-        ("grpc-message", status.message.bytes().map(escape).collect()),
+        ("grpc-message", crate::lexer::percent::encode_unless(&status.message, is_plain)),
         ("grpc-status-details-bin", STANDARD_NO_PAD.encode(status.encode_to_vec())),
     ] {
         response

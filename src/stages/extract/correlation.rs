@@ -82,8 +82,6 @@ pub struct ContainerCalls {
     pub nameless: Signals<u8>,
     /// The best ranks per tool.
     pub tools: Arc<FxHashMap<u32, Signals<u8>>>,
-    /// How often a more complete format took precedence.
-    pub changes: u64,
     /// Bit set of the formats seen.
     pub formats_seen: u16,
     /// Formats that have reported call ends.
@@ -127,7 +125,6 @@ impl ContainerCalls {
             best_rank: Signals::all(NO_FORMAT),
             nameless: Signals::all(NO_FORMAT),
             tools: Arc::default(),
-            changes: 0,
             formats_seen: 0,
             end_formats: 0,
             duration_formats: 0,
@@ -880,7 +877,6 @@ impl ContainerCalls {
         if rank >= best {
             return rank == best;
         }
-        self.changes += u64::from(best != NO_FORMAT);
         self.best_rank[signal] = self.best_rank[signal].min(rank);
         if name == NAMELESS {
             self.nameless[signal] = rank;
@@ -1004,8 +1000,7 @@ impl ContainerCalls {
 
     /// Resets the state after a container run, because the next run may log differently.
     pub fn reset(&mut self) {
-        let (key, origin, changes) = (self.key.clone(), self.origin.clone(), self.changes);
-        *self = ContainerCalls { changes, ..ContainerCalls::new(key, origin) };
+        *self = ContainerCalls::new(self.key.clone(), self.origin.clone());
     }
 }
 

@@ -259,11 +259,6 @@ impl ExtractState {
     pub fn coverage(&self, origin: &Origin) -> Signals<bool> {
         self.find(origin).map_or(Signals::all(false), |at| self.containers[at].covers())
     }
-
-    /// How often a more complete format took precedence for a signal.
-    pub fn precedence_changes(&self) -> u64 {
-        self.containers.iter().map(|container| container.changes).sum()
-    }
 }
 
 /// Converts ranks to the numbers of their formats, which stay the same when a format is added.
@@ -306,7 +301,7 @@ impl StageState for ExtractState {
                     "used": c.last_used, "authority": saved_ranks(c.best_rank), "nameless": saved_ranks(c.nameless),
                     "tools": tools, "call_lines": c.has_call_lines,
                     "last_failure": c.last_failure, "unclaimed": c.unclaimed, "responses": c.responses,
-                    "changes": c.changes, "told": c.formats_seen, "sentences": c.sentences,
+                    "changes": 0, "told": c.formats_seen, "sentences": c.sentences,
                     "ended": c.end_formats, "timed": c.duration_formats, "worded": c.explicit_starts, "unnamed": c.waited_for_name, "open": c.open, "done": c.done,
                 })
             })
@@ -329,7 +324,6 @@ impl StageState for ExtractState {
             nameless: Option<Signals<u8>>,
             #[serde(default)]
             tools: FxHashMap<u32, Signals<u8>>,
-            changes: u64,
             told: u16,
             ended: u16,
             #[serde(default)]
@@ -382,7 +376,6 @@ impl StageState for ExtractState {
                 tools: Arc::new(
                     c.tools.into_iter().map(|(name, saved)| (name, restored_ranks(saved))).collect(),
                 ),
-                changes: c.changes,
                 formats_seen: c.told,
                 end_formats: c.ended,
                 duration_formats: c.timed,

@@ -697,7 +697,6 @@ fn calls_correlate_across_streams_but_not_containers() {
     assert_eq!(state.containers.len(), 2);
     assert_eq!(state.containers[1].open.len() + state.containers[0].open.len(), 0);
     assert_eq!(state.coverage(&batch.origins[1].origin), [true; 3].into());
-    assert_eq!(state.precedence_changes(), 1);
 }
 
 #[test]

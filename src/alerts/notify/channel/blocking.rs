@@ -9,7 +9,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits for a request to `target`. Notifications are rare, so each has its own runtime and connection.
 pub fn wait<T>(target: &str, request: impl Future<Output = T>) -> Result<T, RequestError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = crate::net::local_runtime();
     let runtime = runtime.map_err(|cause| RequestError::unreachable(&cause))?;
     let result = runtime.block_on(async { tokio::time::timeout(TIMEOUT, request).await });
     // Dropping the runtime would wait for a hanging name lookup.
