@@ -12,10 +12,12 @@
 mod first_line;
 mod json_lines;
 mod markers;
+mod phase;
 mod prefixed;
 mod runtimes;
 
 pub use first_line::FirstLine;
+pub use phase::SavedContinuation;
 
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +28,7 @@ use markers::{
     starts_traceback,
 };
 
+use phase::Phase;
 use runtimes::Runtime;
 
 use super::formats;
@@ -43,9 +46,6 @@ const MAX_WEAK_LINES: u16 = 200;
 /// Maximum lines of an exception message after its stack trace, since unrelated output may follow.
 const MAX_EXCEPTION_LINES: u16 = 20;
 
-/// Phase of a Node crash report after its last line.
-const NODE_PHASE_DONE: u8 = 9;
-
 /// The class of a record, which selects its multiline rules.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum RecordClass {
@@ -55,15 +55,15 @@ pub enum RecordClass {
     Complete,
     /// White space only, so far.
     Blank,
-    /// A JSON document over several lines. `phase` 1: a second line has joined.
+    /// A JSON document over several lines.
     Json,
-    /// A Python traceback. `phase` 0: frames, 1: exception message, 2: a chained exception follows.
+    /// A Python traceback.
     Traceback,
     /// A Go panic and its goroutines.
     GoPanic,
     /// A Rust panic.
     RustPanic,
-    /// Node's report of an uncaught exception; `phase` counts the lines up to the caret.
+    /// Node's report of an uncaught exception.
     Node,
     /// Any other crash report.
     Crash,
@@ -77,13 +77,13 @@ pub enum RecordClass {
     Banner,
     /// The first of the two lines of `java.util.logging`.
     Jul,
-    /// Output of Python's `warnings`. `phase` 1: the source line has been seen.
+    /// Output of Python's `warnings`.
     Warning,
-    /// A GlassFish record, from `[#|` to `|#]`. `phase` 1: the end has been seen.
+    /// A GlassFish record, from `[#|` to `|#]`.
     GlassFish,
     /// An Erlang report, from `=ERROR REPORT====` to a blank line.
     ErlangReport,
-    /// A klog record with values between `=<` and ` >`. `phase` 1: no value is open.
+    /// A klog record with values between `=<` and ` >`.
     Klog,
 }
 
@@ -92,8 +92,9 @@ pub enum RecordClass {
 pub struct ContinuationState {
     /// The record's class.
     pub kind: RecordClass,
-    /// See [`RecordClass`].
-    pub phase: u8,
+    /// Saved by [`SavedContinuation`].
+    #[serde(skip)]
+    phase: Phase,
     /// Number of trailing blank lines.
     blanks: u16,
     /// Number of weak continuation lines.
@@ -162,7 +163,7 @@ impl ContinuationState {
             RecordClass::Traceback | RecordClass::GoPanic | RecordClass::RustPanic | RecordClass::Crash => {
                 true
             }
-            RecordClass::Node => self.phase >= 2,
+            RecordClass::Node => matches!(self.phase, Phase::AfterCaret | Phase::Ended),
             _ => self.frames,
         }
     }
@@ -182,8 +183,7 @@ impl ContinuationState {
     /// `immediate`: the line followed without delay, or the delay is unknown. `first_line` parses the record's first
     /// line.
     pub fn joins(&mut self, line: &[u8], immediate: bool, mut first_line: impl FnMut() -> FirstLine) -> bool {
-        if self.kind == RecordClass::Complete
-            || self.kind == RecordClass::Node && self.phase == NODE_PHASE_DONE
+        if self.kind == RecordClass::Complete || self.kind == RecordClass::Node && self.phase == Phase::Ended
         {
             return false;
         }
@@ -241,7 +241,9 @@ impl ContinuationState {
             };
             self.armour = pem_line_budget(line);
             self.blanks = 0;
-            self.phase |= u8::from(self.kind == RecordClass::Json);
+            if self.kind == RecordClass::Json {
+                self.phase = Phase::SecondLine;
+            }
             self.last = if self.width > 0 { python_rich::cells(trim_end(line)) as u16 } else { 0 };
         }
         joins
@@ -262,7 +264,7 @@ impl ContinuationState {
         }
         // Without a chaining line, an exception group after a finished traceback is a separate crash.
         if self.kind == RecordClass::Traceback
-            && self.phase == 1
+            && self.phase == Phase::ExceptionMessage
             && n == 2
             && rest.starts_with(b"+")
             && starts_traceback(rest)
@@ -294,17 +296,17 @@ impl ContinuationState {
                 self.told |= (is_frame(rest) || rest.starts_with(b"thrown in "))
                     && self.kind != RecordClass::Traceback;
                 if self.kind == RecordClass::Traceback && is_group_end(rest) {
-                    self.phase = 1;
+                    self.phase = Phase::ExceptionMessage;
                 }
                 if self.kind == RecordClass::Node && trim_end(rest).iter().all(|b| *b == b'^') {
-                    self.phase = self.phase.max(2);
+                    self.phase = Phase::AfterCaret;
                 }
                 return true;
             }
             RecordClass::Drawn => return true,
             RecordClass::Banner => return !self.is_indented_header(line, n, rest),
             RecordClass::Warning => {
-                self.phase = 1;
+                self.phase = Phase::SecondLine;
                 return true;
             }
             _ => {}
@@ -377,7 +379,7 @@ impl ContinuationState {
             RecordClass::Rich | RecordClass::RichBare => return false,
             RecordClass::Drawn => return starts_box(line),
             RecordClass::Banner => return is_ascii_art(line) && !formats::has_header(line),
-            RecordClass::Json if first == b'"' && self.phase == 0 => {
+            RecordClass::Json if first == b'"' && self.phase == Phase::Start => {
                 self.depth = 1;
                 return self.joins_json(line);
             }
@@ -392,10 +394,10 @@ impl ContinuationState {
                 return true;
             }
             RecordClass::Warning => {
-                if is_exception(line) && self.phase == 1 {
+                if is_exception(line) && self.phase == Phase::SecondLine {
                     return true;
                 }
-                return self.phase == 0 && immediate && self.joins_weakly(line, first, true);
+                return self.phase == Phase::Start && immediate && self.joins_weakly(line, first, true);
             }
             RecordClass::GoPanic => {
                 if is_goroutine(line) {
@@ -423,16 +425,16 @@ impl ContinuationState {
                     && self.joins_weakly(line, first, true);
             }
             RecordClass::Node => {
-                if self.phase == 0 {
-                    self.phase = 1;
+                if self.phase == Phase::Start {
+                    self.phase = Phase::SecondLine;
                     return true;
                 }
                 if line.starts_with(b"Node.js v") {
-                    self.phase = NODE_PHASE_DONE;
+                    self.phase = Phase::Ended;
                     return true;
                 }
                 if trim_end(line).iter().all(|b| *b == b'^') {
-                    self.phase = 2;
+                    self.phase = Phase::AfterCaret;
                     return true;
                 }
                 if is_strong_continuation(line) {
@@ -441,7 +443,7 @@ impl ContinuationState {
                 return immediate
                     && !self.told
                     && !is_tool_line(line)
-                    && (self.phase < 2 || !formats::has_header(line));
+                    && (self.phase != Phase::AfterCaret || !formats::has_header(line));
             }
             RecordClass::Crash => {
                 if is_strong_continuation(line) || is_exception(line) {
@@ -449,7 +451,7 @@ impl ContinuationState {
                     self.frames |= starts_traceback(line);
                     if starts_traceback(line) {
                         self.kind = RecordClass::Traceback;
-                        self.phase = 0;
+                        self.phase = Phase::Start;
                     }
                     return true;
                 }
@@ -474,17 +476,17 @@ impl ContinuationState {
         if line.starts_with(b"During handling of the above exception")
             || line.starts_with(b"The above exception was the direct cause")
         {
-            self.phase = 2;
+            self.phase = Phase::Chained;
             return true;
         }
         if starts_traceback(line) {
             // Without a chaining line, a second traceback is a separate crash.
-            let is_chained = self.phase == 2;
-            self.phase = 0;
+            let is_chained = self.phase == Phase::Chained;
+            self.phase = Phase::Start;
             return is_chained;
         }
         let mut first_line = self.about(read_first_line);
-        if self.phase == 0 {
+        if self.phase == Phase::Start {
             if line.starts_with(b"> File ") || starts_box(line) {
                 if line.starts_with("╰".as_bytes()) {
                     self.width = python_rich::cells(trim_end(line)) as u16;
@@ -492,7 +494,7 @@ impl ContinuationState {
                 return true;
             }
             if is_exception(line) || !formats::has_header(line) {
-                self.phase = 1;
+                self.phase = Phase::ExceptionMessage;
                 first_line.validation |= mentions_validation_error(line);
                 self.about = Some(first_line);
                 return true;
@@ -547,7 +549,7 @@ impl ContinuationState {
                     return false;
                 }
                 self.kind = RecordClass::Traceback;
-                self.phase = 0;
+                self.phase = Phase::Start;
             }
             if is_goroutine(line) {
                 self.kind = RecordClass::GoPanic;
@@ -665,7 +667,7 @@ impl ContinuationState {
     pub fn new(kind: RecordClass) -> ContinuationState {
         ContinuationState {
             kind,
-            phase: 0,
+            phase: Phase::Start,
             blanks: 0,
             weak: 0,
             texts: 0,

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::continuation::ContinuationState;
+use super::continuation::{ContinuationState, SavedContinuation};
 use crate::event::time_resolution::ZoneState;
 use crate::event::{EventKey, FileOffset, Nanos, Origin, OutputStream, SharedOrigin, StageState, escape};
 
@@ -218,7 +218,7 @@ struct SavedOpenRecord {
     cut: bool,
     partial: bool,
     origin: Option<SavedRecordOrigin>,
-    state: ContinuationState,
+    state: SavedContinuation,
     seen_at: Nanos,
 }
 
@@ -303,7 +303,7 @@ impl SavedOpenRecord {
                 image: o.origin.image.clone(),
                 labels: o.origin.labels.clone(),
             }),
-            state: record.state,
+            state: record.state.into(),
             seen_at: record.seen_at,
         }
     }
@@ -338,7 +338,7 @@ impl SavedOpenRecord {
                     ..Origin::default()
                 })
             }),
-            state: self.state,
+            state: self.state.into(),
             seen_at: self.seen_at,
             unseen: false,
         };

@@ -2,7 +2,7 @@
 
 use super::super::line_prefix::{self, after_progress_bar, is_own_record, split_server};
 use super::super::line_shape::{indent, is_documented_tool_line};
-use super::{ContinuationState, FirstLine, RecordClass};
+use super::{ContinuationState, FirstLine, Phase, RecordClass};
 use crate::stages::extract::phrases::begins_with_phrase;
 
 fn server_hash(name: &[u8]) -> u16 {
@@ -64,7 +64,7 @@ impl ContinuationState {
     pub(super) fn is_independent(&mut self, text: &[u8], first_line: &mut dyn FnMut() -> FirstLine) -> bool {
         let may_end = match self.kind {
             RecordClass::Text => !self.opener,
-            RecordClass::Traceback => self.phase == 1,
+            RecordClass::Traceback => self.phase == Phase::ExceptionMessage,
             RecordClass::Banner | RecordClass::Drawn | RecordClass::Warning => true,
             _ => self.told,
         };

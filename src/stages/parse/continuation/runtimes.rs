@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::super::formats;
 use super::super::line_shape::{is_tool_line, trim_end};
 use super::markers::is_ruby_frame;
-use super::{ContinuationState, FirstLine, RecordClass};
+use super::{ContinuationState, FirstLine, Phase, RecordClass};
 use crate::event::Level;
 
 /// The runtime that wrote a text record.
@@ -84,7 +84,7 @@ impl ContinuationState {
     pub(super) fn joins_delimited(&mut self, line: &[u8]) -> bool {
         let line = trim_end(line);
         let (joins, ends) = match self.kind {
-            _ if self.phase == 1 => return false,
+            _ if self.phase == Phase::Ended => return false,
             RecordClass::GlassFish => (!line.starts_with(b"[#|"), line.ends_with(b"|#]")),
             RecordClass::Klog if line.starts_with(b" >") => (true, !line.ends_with(b"=<")),
             RecordClass::Klog => (line.starts_with(b"\t") || line.starts_with(b"  "), false),
@@ -97,7 +97,7 @@ impl ContinuationState {
                 false,
             ),
         };
-        self.phase = u8::from(ends);
+        self.phase = if ends { Phase::Ended } else { Phase::Start };
         joins
     }
 
