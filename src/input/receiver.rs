@@ -13,13 +13,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper::http::request::Parts;
+use schemars::JsonSchema;
+use serde::Deserialize;
 use tokio::sync::Semaphore;
 
-use super::{DynDecoder, RunMode, Shutdown, SourceError, SourceSender};
+use super::sender::PartitionOrigins;
+use super::{DynDecoder, RunMode, Shutdown, Source, SourceError, SourceSender};
 use crate::checkpoint::AckNotifier;
 use crate::config::units::{Interval, Size};
 use crate::config::{Diags, Settings};
-use crate::event::PartitionId;
+use crate::event::{BoxFuture, PartitionId, Schema};
 use crate::net::http_server::ServerResponse;
 
 mod encoding;
@@ -43,6 +46,12 @@ const MAX_CONVERSIONS: usize = 3;
 
 /// The part of a server that differs between sources.
 pub trait Protocol: Send + Sync {
+    /// The name of the source kind.
+    fn kind(&self) -> &'static str;
+
+    /// The fields of its events.
+    fn schema(&self) -> Schema;
+
     /// Checks a request's path, method and headers before its body is read.
     fn check(&self, head: &Parts) -> Result<(), Refusal>;
 
@@ -58,8 +67,9 @@ pub trait Protocol: Send + Sync {
     /// Number of partitions that clients are hashed over.
     fn partitions(&self) -> usize;
 
-    /// Describes the partition with this index, and creates the decoder of its lines.
-    fn partition(&self, slot: usize) -> (PartitionId, Arc<dyn DynDecoder>);
+    /// Describes the partition with this index, and creates the decoder of its lines. `origins` has the containers
+    /// that the pipeline's other sources read.
+    fn partition(&self, slot: usize, origins: &Arc<PartitionOrigins>) -> (PartitionId, Arc<dyn DynDecoder>);
 
     /// Whether stages may hold events beyond the end of a request. They then get idle markers and a final flush.
     fn outlasts_requests(&self) -> bool {
@@ -78,73 +88,95 @@ pub struct BodyLines {
     pub not_json: u64,
 }
 
-/// The settings that these sources share. Each source documents them under the same names.
-#[derive(Debug)]
+/// The settings that these sources share.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 pub struct ReceiverSettings {
-    /// Address and port.
+    /// Address and port to listen on, such as `127.0.0.1:8686` or `[::]:4317`.
     pub listen: String,
-    /// The bearer token that clients must send.
+    /// Token that clients must send as `Authorization: Bearer TOKEN`. Prefer `${file:/run/secrets/token}` to a literal
+    /// value.
     pub token: Option<String>,
-    /// Certificate and key.
+    /// Accept only TLS connections.
     pub tls: Option<ServerTlsSettings>,
-    /// Maximum body size, before and after decompression.
-    pub max_body: Size,
-    /// Maximum number of concurrent requests.
+    /// Maximum number of concurrent requests; further ones are told to try again.
+    #[serde(default = "max_requests")]
+    #[schemars(range(min = 1, max = 10_000))]
     pub max_requests: usize,
-    /// Maximum requests per second.
+    /// Maximum requests per second; further ones are told to try again. Unlimited by default.
+    #[schemars(range(min = 1))]
     pub rate: Option<u32>,
-    /// Time allowed for delivery.
-    pub timeout: Interval,
-    /// Time allowed for the headers, and separately for the body.
+    /// Timeout for receiving the headers, and separately for the body.
+    #[serde(default = "read_timeout")]
     pub read_timeout: Interval,
 }
 
-/// The default of `max_requests`.
-pub fn max_requests() -> usize {
+fn max_requests() -> usize {
     64
 }
-
-/// The default of `read_timeout`.
-pub fn read_timeout() -> Interval {
+fn read_timeout() -> Interval {
     Interval(Duration::from_secs(10))
 }
 
 /// A server with valid settings, not yet listening.
-pub struct Receiver {
+struct Receiver {
     listener: Listener,
     settings: ReceiverSettings,
+    timeout: Duration,
+    protocol: Arc<dyn Protocol>,
 }
 
-impl Receiver {
-    /// Validates the settings and loads the certificate. Errors point to their location in `given`.
-    pub fn build(settings: ReceiverSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<Receiver> {
-        let listener =
-            Listener::build(&settings.listen, settings.tls.as_ref(), settings.max_body, given, diags);
-        if settings.token.as_deref() == Some("") {
+impl ReceiverSettings {
+    /// Validates the settings, loads the certificate and creates the source. The defaults of `max_body` and of `timeout`,
+    /// the time allowed for delivery, depend on the protocol. Errors point to their location in `given`.
+    pub fn build(
+        self,
+        protocol: Arc<dyn Protocol>,
+        max_body: Size,
+        timeout: Interval,
+        given: &Settings<'_>,
+        diags: &mut Diags,
+    ) -> Option<Box<dyn Source>> {
+        let listener = Listener::build(&self.listen, self.tls.as_ref(), max_body, given, diags);
+        if self.token.as_deref() == Some("") {
             diags.error(given.range_at(&["token"]), "the token must not be empty", "empty", None);
             return None;
         }
-        Some(Receiver { listener: listener?, settings })
+        Some(Box::new(Receiver { listener: listener?, settings: self, timeout: timeout.0, protocol }))
+    }
+}
+
+impl Source for Receiver {
+    fn schema(&self) -> Schema {
+        self.protocol.schema()
     }
 
-    /// Serves until shutdown, as the body of [`Source::run`](super::Source::run) for the source `kind`.
-    pub async fn run(
-        self,
-        kind: &'static str,
-        protocol: Arc<dyn Protocol>,
+    fn acknowledges(&self) -> bool {
+        true
+    }
+
+    fn resumes(&self) -> bool {
+        false
+    }
+
+    fn run(
+        self: Box<Self>,
         sender: SourceSender,
         mode: RunMode,
         shutdown: Shutdown,
-    ) -> Result<(), SourceError> {
-        let Some(listener) = self.listener.bind(kind, &sender, mode).await? else { return Ok(()) };
-        let tls = self.listener.tls.clone();
-        let server = Arc::new(ServerState::new(self, protocol, sender));
-        let serving = server::run(listener, tls, server.clone(), shutdown);
-        match server.protocol.outlasts_requests() {
-            true => server.intake.flush_during(serving).await,
-            false => serving.await,
-        }
-        Ok(())
+    ) -> BoxFuture<'static, Result<(), SourceError>> {
+        Box::pin(async move {
+            let Some(listener) = self.listener.bind(self.protocol.kind(), &sender, mode).await? else {
+                return Ok(());
+            };
+            let tls = self.listener.tls.clone();
+            let server = Arc::new(ServerState::new(*self, sender));
+            let serving = server::run(listener, tls, server.clone(), shutdown);
+            match server.protocol.outlasts_requests() {
+                true => server.intake.flush_during(serving).await,
+                false => serving.await,
+            }
+            Ok(())
+        })
     }
 }
 
@@ -153,6 +185,8 @@ struct ServerState {
     settings: ReceiverSettings,
     protocol: Arc<dyn Protocol>,
     max_body: usize,
+    /// Time allowed for delivery.
+    timeout: Duration,
     /// Permits for concurrent requests.
     requests: Semaphore,
     /// Permits for concurrent conversions.
@@ -164,16 +198,18 @@ struct ServerState {
 }
 
 impl ServerState {
-    fn new(receiver: Receiver, protocol: Arc<dyn Protocol>, sender: SourceSender) -> ServerState {
-        let (Receiver { listener: Listener { max_body, .. }, settings }, shared) =
-            (receiver, protocol.clone());
+    fn new(receiver: Receiver, sender: SourceSender) -> ServerState {
+        let Receiver { listener: Listener { max_body, .. }, settings, timeout, protocol } = receiver;
+        let (shared, origins) = (protocol.clone(), sender.origins());
+        let describe = Box::new(move |slot| shared.partition(slot, &origins));
         ServerState {
             requests: Semaphore::new(settings.max_requests.max(1)),
             conversions: Arc::new(Semaphore::new(MAX_CONVERSIONS)),
             body_budget: Arc::new(Semaphore::new(buffer_limit(max_body).div_ceil(1024))),
             rate: settings.rate.map(|per_second| RateLimit::new(per_second, Instant::now())),
             max_body,
-            intake: Intake::new(sender, protocol.partitions(), Box::new(move |slot| shared.partition(slot))),
+            timeout,
+            intake: Intake::new(sender, protocol.partitions(), describe),
             protocol,
             settings,
         }
@@ -182,7 +218,7 @@ impl ServerState {
     /// Sends a request's lines to the lanes and waits until every branch has acknowledged them. After an error, some
     /// events may have been delivered.
     async fn send_and_wait(&self, from: IpAddr, key: Option<&[u8]>, lines: &[u8]) -> Result<(), Refusal> {
-        let deadline = tokio::time::Instant::now() + self.settings.timeout.0;
+        let deadline = tokio::time::Instant::now() + self.timeout;
         let ((notifier, acked), client) = (AckNotifier::new(), from.to_string());
         let unconfirmed = || Refusal::unavailable("not delivered in time; send it again");
         match tokio::time::timeout_at(

@@ -17,16 +17,12 @@ use serde_json::json;
 
 use crate::config::units::{Interval, Size};
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, Identity, Origin, PartitionId, Schema, SharedOrigin};
+use crate::event::{Identity, Origin, PartitionId, Schema, SharedOrigin};
 use crate::input::decode::template_of;
 use crate::input::path_patterns::{longest, validate_line_limit};
-pub use crate::input::receiver::ServerTlsSettings;
-use crate::input::receiver::{
-    BodyLines, Protocol, Receiver, ReceiverSettings, Refusal, max_requests, read_timeout,
-};
-use crate::input::{
-    DynDecoder, RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, stream_schema,
-};
+use crate::input::receiver::{BodyLines, Protocol, ReceiverSettings, Refusal};
+use crate::input::sender::PartitionOrigins;
+use crate::input::{DynDecoder, Source, SourceKind, stream_schema};
 use crate::net::http_server::{ServerResponse, response};
 
 mod body;
@@ -57,32 +53,17 @@ pub const KIND: SourceKind = SourceKind {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HttpSettings {
-    /// Address and port to listen on, such as `127.0.0.1:8686` or `[::]:8686`.
-    pub listen: String,
+    #[serde(flatten)]
+    receiver: ReceiverSettings,
     /// Path that events are sent to.
     #[serde(default = "root")]
     pub path: String,
-    /// Token that clients must send as `Authorization: Bearer TOKEN`. Prefer `${file:/run/secrets/token}` to a literal
-    /// value.
-    pub token: Option<String>,
-    /// Accept only TLS connections.
-    pub tls: Option<ServerTlsSettings>,
     /// Maximum body size, both before and after decompression. Up to four times this amount may be buffered in total.
     #[serde(default = "max_body")]
     pub max_body: Size,
-    /// Maximum number of concurrent requests; further requests get 429.
-    #[serde(default = "max_requests")]
-    #[schemars(range(min = 1, max = 10_000))]
-    pub max_requests: usize,
-    /// Maximum requests per second; further requests get 429. Unlimited by default.
-    #[schemars(range(min = 1))]
-    pub rate: Option<u32>,
     /// How long to wait for delivery before responding with 503.
     #[serde(default = "timeout")]
     pub timeout: Interval,
-    /// Timeout for receiving the headers, and separately for the body.
-    #[serde(default = "read_timeout")]
-    pub read_timeout: Interval,
     /// Deployment name for lines that do not carry one.
     pub deployment: Option<String>,
     /// Maximum line length, from `128KiB` to `64MiB`. Longer lines are truncated, marked and counted.
@@ -106,59 +87,17 @@ fn timeout() -> Interval {
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     let settings: HttpSettings = given.read(diags)?;
     let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line);
-    let HttpSettings { listen, token, tls, max_body, max_requests, rate, timeout, read_timeout, .. } =
-        settings;
-    let shared = ReceiverSettings {
-        listen: listen.clone(),
-        token,
-        tls,
-        max_body,
-        max_requests,
-        rate,
-        timeout,
-        read_timeout,
-    };
-    let receiver = Receiver::build(shared, given, diags);
     if !settings.path.starts_with('/') {
         diags.error(given.range_at(&["path"]), "the path must start with /", "this", None);
         return None;
     }
     let protocol = LineProtocol {
-        listen,
+        listen: settings.receiver.listen.clone(),
         path: settings.path,
         deployment: settings.deployment,
         max_line_bytes: longest?,
     };
-    Some(Box::new(Http { receiver: receiver?, protocol }))
-}
-
-/// The `http` source.
-struct Http {
-    receiver: Receiver,
-    protocol: LineProtocol,
-}
-
-impl Source for Http {
-    fn schema(&self) -> Schema {
-        stream_schema("http")
-    }
-
-    fn acknowledges(&self) -> bool {
-        true
-    }
-
-    fn resumes(&self) -> bool {
-        false
-    }
-
-    fn run(
-        self: Box<Self>,
-        sender: SourceSender,
-        mode: RunMode,
-        shutdown: Shutdown,
-    ) -> BoxFuture<'static, Result<(), SourceError>> {
-        Box::pin(self.receiver.run(KIND.name, Arc::new(self.protocol), sender, mode, shutdown))
-    }
+    settings.receiver.build(Arc::new(protocol), settings.max_body, settings.timeout, given, diags)
 }
 
 /// Lines in, a JSON object out.
@@ -170,6 +109,14 @@ struct LineProtocol {
 }
 
 impl Protocol for LineProtocol {
+    fn kind(&self) -> &'static str {
+        KIND.name
+    }
+
+    fn schema(&self) -> Schema {
+        stream_schema(KIND.name)
+    }
+
     fn check(&self, head: &Parts) -> Result<(), Refusal> {
         if head.uri.path() != self.path {
             return Err(Refusal::new(StatusCode::NOT_FOUND, format!("send events to {}", self.path)));
@@ -203,7 +150,7 @@ impl Protocol for LineProtocol {
         PARTITIONS
     }
 
-    fn partition(&self, slot: usize) -> (PartitionId, Arc<dyn DynDecoder>) {
+    fn partition(&self, slot: usize, _origins: &Arc<PartitionOrigins>) -> (PartitionId, Arc<dyn DynDecoder>) {
         let deployment = self.deployment.clone();
         let origin = Origin {
             template: deployment.as_deref().and_then(template_of).map(str::to_owned),

@@ -17,15 +17,10 @@ use serde::Deserialize;
 
 use crate::config::units::{Interval, Size};
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, Field, Identity, PartitionId, Presence, Schema};
-use crate::input::receiver::{
-    BodyLines, Protocol, Receiver, ReceiverSettings, Refusal, ServerTlsSettings, buffer_limit, max_requests,
-    read_timeout,
-};
+use crate::event::{Field, Identity, PartitionId, Presence, Schema};
+use crate::input::receiver::{BodyLines, Protocol, ReceiverSettings, Refusal, buffer_limit};
 use crate::input::sender::PartitionOrigins;
-use crate::input::{
-    DynDecoder, RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema,
-};
+use crate::input::{DynDecoder, Source, SourceKind, text_schema};
 use crate::net::http_server::ServerResponse;
 use crate::net::otlp::Signal;
 
@@ -80,34 +75,20 @@ pub const KIND: SourceKind = SourceKind {
 /// waiting spans, and up to two seconds of counts in `metrics` and `aggregate`. Exporters repeat a request after 503
 /// (gRPC: `UNAVAILABLE`), which means that too much is in flight or that delivery took too long. Other statuses: 413
 /// (`RESOURCE_EXHAUSTED`) if the body is too large, 401 (`UNAUTHENTICATED`) without the token, and 400
-/// (`INVALID_ARGUMENT`), 408 or 415 for unreadable requests.
+/// (`INVALID_ARGUMENT`), 408 or 415 for unreadable requests. Exporters send the token with
+/// `OTEL_EXPORTER_OTLP_HEADERS='authorization=Bearer%20TOKEN'`.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OtlpSourceSettings {
-    /// Address and port to listen on, such as `127.0.0.1:4317` or `[::]:4317`.
-    pub listen: String,
-    /// Token that clients must send: `OTEL_EXPORTER_OTLP_HEADERS='authorization=Bearer%20TOKEN'`. Prefer
-    /// `${file:/run/secrets/token}` to a literal value.
-    pub token: Option<String>,
-    /// Accept only TLS connections.
-    pub tls: Option<ServerTlsSettings>,
+    #[serde(flatten)]
+    receiver: ReceiverSettings,
     /// Maximum body size, both before and after decompression. The events of one request, and of all requests in
     /// flight, may take four times this amount.
     #[serde(default = "max_body")]
     pub max_body: Size,
-    /// Maximum number of concurrent requests; further requests get 503.
-    #[serde(default = "max_requests")]
-    #[schemars(range(min = 1, max = 10_000))]
-    pub max_requests: usize,
-    /// Maximum requests per second; further requests get 503. Unlimited by default.
-    #[schemars(range(min = 1))]
-    pub rate: Option<u32>,
     /// How long to wait for delivery before responding with 503. Most exporters give up after 10 seconds.
     #[serde(default = "timeout")]
     pub timeout: Interval,
-    /// Timeout for receiving the headers, and separately for the body.
-    #[serde(default = "read_timeout")]
-    pub read_timeout: Interval,
 }
 
 /// Maximum size of a request's lines, whatever `max_body` is: span lengths have 29 bits.
@@ -122,56 +103,14 @@ fn timeout() -> Interval {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
-    let OtlpSourceSettings { listen, token, tls, max_body, max_requests, rate, timeout, read_timeout } =
-        given.read(diags)?;
-    let address = listen.clone();
-    let settings =
-        ReceiverSettings { listen, token, tls, max_body, max_requests, rate, timeout, read_timeout };
-    Some(Box::new(OtlpSource { receiver: Receiver::build(settings, given, diags)?, address }))
-}
-
-/// The `otlp` source.
-struct OtlpSource {
-    receiver: Receiver,
-    address: String,
-}
-
-impl Source for OtlpSource {
-    fn schema(&self) -> Schema {
-        let mut schema = text_schema(KIND.name);
-        for field in [Field::LEVEL, Field::LEVEL_TEXT, Field::LOGGER, Field::EVENT_KIND] {
-            schema.set_known(field, Presence::Maybe, KIND.name);
-        }
-        schema.set_labels(KIND.name);
-        schema.mark_parsed();
-        schema.parsed_by_source = true;
-        (schema.open, schema.without_files) = (true, true);
-        schema
-    }
-
-    fn acknowledges(&self) -> bool {
-        true
-    }
-
-    fn resumes(&self) -> bool {
-        false
-    }
-
-    fn run(
-        self: Box<Self>,
-        sender: SourceSender,
-        mode: RunMode,
-        shutdown: Shutdown,
-    ) -> BoxFuture<'static, Result<(), SourceError>> {
-        let protocol = ExportProtocol { listen: self.address, containers: sender.origins() };
-        Box::pin(self.receiver.run(KIND.name, Arc::new(protocol), sender, mode, shutdown))
-    }
+    let OtlpSourceSettings { receiver, max_body, timeout } = given.read(diags)?;
+    let protocol = ExportProtocol { listen: receiver.listen.clone() };
+    receiver.build(Arc::new(protocol), max_body, timeout, given, diags)
 }
 
 /// Export requests in, export responses out.
 struct ExportProtocol {
     listen: String,
-    containers: Arc<PartitionOrigins>,
 }
 
 /// The transport and signal of a request.
@@ -193,6 +132,22 @@ fn route(head: &Parts) -> Result<(Transport, Signal), Refusal> {
 }
 
 impl Protocol for ExportProtocol {
+    fn kind(&self) -> &'static str {
+        KIND.name
+    }
+
+    fn schema(&self) -> Schema {
+        let mut schema = text_schema(KIND.name);
+        for field in [Field::LEVEL, Field::LEVEL_TEXT, Field::LOGGER, Field::EVENT_KIND] {
+            schema.set_known(field, Presence::Maybe, KIND.name);
+        }
+        schema.set_labels(KIND.name);
+        schema.mark_parsed();
+        schema.parsed_by_source = true;
+        (schema.open, schema.without_files) = (true, true);
+        schema
+    }
+
     fn check(&self, head: &Parts) -> Result<(), Refusal> {
         route(head).map(|_| ())
     }
@@ -226,11 +181,11 @@ impl Protocol for ExportProtocol {
         1
     }
 
-    fn partition(&self, _slot: usize) -> (PartitionId, Arc<dyn DynDecoder>) {
+    fn partition(&self, _slot: usize, origins: &Arc<PartitionOrigins>) -> (PartitionId, Arc<dyn DynDecoder>) {
         let (key, name) = (KIND.name.to_owned(), format!("otlp {}", self.listen));
         (
             PartitionId { key, name, path: None, identity: Identity::Record, origin: Arc::default() },
-            Arc::new(decoder::OtlpDecoder { containers: self.containers.clone() }),
+            Arc::new(decoder::OtlpDecoder { containers: origins.clone() }),
         )
     }
 

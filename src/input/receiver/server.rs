@@ -36,7 +36,7 @@ pub(super) async fn run(
 ) {
     let header_timeout = server.settings.read_timeout.0;
     // A request waits for its body, its conversion and its acks. An HTTP/2 client may never confirm the shutdown.
-    let drain_timeout = header_timeout.saturating_add(server.settings.timeout.0.saturating_mul(2));
+    let drain_timeout = header_timeout.saturating_add(server.timeout.saturating_mul(2));
     HttpServer { handler: server, tls, max_connections: MAX_CONNECTIONS, header_timeout, drain_timeout }
         .serve(listener, shutdown)
         .await;
@@ -103,7 +103,7 @@ impl ServerState {
         let BufferedBody { bytes, encoding, mut share } = body;
         let (protocol, request, limit) = (self.protocol.clone(), head.clone(), self.max_body);
         let turn =
-            tokio::time::timeout(self.settings.timeout.0, self.conversions.clone().acquire_owned()).await;
+            tokio::time::timeout(self.timeout, self.conversions.clone().acquire_owned()).await;
         let turn = turn.map_err(|_| Refusal::busy("too many requests wait for decoding"))?;
         let converted = tokio::task::spawn_blocking(move || {
             let _turn = turn;
