@@ -27,7 +27,7 @@ pub(super) enum LineKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Action {
     OutOfMemory,
-    Exit(Option<i64>),
+    Exit { code: Option<i64>, stop_requested: Option<bool> },
     Start,
 }
 
@@ -56,11 +56,15 @@ impl ContainerEvent {
             b"container_exit" => {
                 // Older exports have the code only in the message.
                 let in_message = || text(Field::MESSAGE).rsplit_once(" with code ")?.1.parse().ok();
-                Action::Exit(text(Field::named("exit_code")).parse().ok().or_else(in_message))
+                Action::Exit {
+                    code: text(Field::named("exit_code")).parse().ok().or_else(in_message),
+                    stop_requested: text(Field::named("stop_requested")).parse().ok(),
+                }
             }
             _ => return None,
         };
-        let is_routine = origin.is_one_call && matches!(action, Action::Start | Action::Exit(Some(0)));
+        let is_routine =
+            origin.is_one_call && matches!(action, Action::Start | Action::Exit { code: Some(0), .. });
         let image = Some(text(Field::IMAGE)).filter(|image| !image.is_empty()).map(String::into_boxed_str);
         (time != NO_TIME && !is_routine).then(|| ContainerEvent {
             container: container_key(origin),

@@ -8,7 +8,7 @@ use super::totals::{Deployment, Totals};
 use crate::event::{MINUTE, Nanos, SECOND, nanos};
 use crate::health::Thresholds;
 use crate::platform::group::is_balancer_name;
-use crate::platform::recent_events::fits_a_stop;
+use crate::platform::recent_events::is_crash;
 
 /// The cause of an exit after an OOM kill.
 const OUT_OF_MEMORY: &str = "out of memory";
@@ -52,7 +52,7 @@ pub(super) fn findings(totals: &mut Totals) -> (Vec<Exit>, Vec<CrashLoop>, Vec<C
 fn container_exits(deployment: &Deployment, server: &str, events: &[ContainerEvent]) -> Vec<Exit> {
     let (mut exits, mut previous) = (Vec::new(), Nanos::MIN);
     for (at, event) in events.iter().enumerate() {
-        let Action::Exit(code) = event.action else { continue };
+        let Action::Exit { code, stop_requested } = event.action else { continue };
         let mut neighbours = events[at.saturating_sub(1)..].iter().take(3);
         let is_oom_kill = |other: &ContainerEvent| {
             other.action == Action::OutOfMemory && other.time.abs_diff(event.time) <= OOM_DELAY.unsigned_abs()
@@ -60,11 +60,13 @@ fn container_exits(deployment: &Deployment, server: &str, events: &[ContainerEve
         let cause = match code {
             Some(0) => None,
             _ if neighbours.any(is_oom_kill) => Some(OUT_OF_MEMORY.to_owned()),
-            Some(_) if fits_a_stop(code) => None,
+            _ if !is_crash(stop_requested, code) => None,
             _ => deployment.history.cause(previous, event.time),
         };
+        // An exit about which nothing is known is no evidence.
+        let is_crash = cause.is_some() || code.is_some() && is_crash(stop_requested, code);
         let (deployment, server) = (deployment.name.clone(), server.to_owned());
-        exits.push(Exit { deployment, server, timestamp: Timestamp(event.time), code, cause });
+        exits.push(Exit { deployment, server, timestamp: Timestamp(event.time), code, cause, is_crash });
         previous = event.time;
     }
     exits
@@ -74,8 +76,7 @@ fn container_exits(deployment: &Deployment, server: &str, events: &[ContainerEve
 fn crash_loops(exits: &[Exit]) -> Vec<CrashLoop> {
     let limits = Thresholds::default().crash_loop;
     let is_close = |a: &Exit, b: &Exit| b.timestamp.0.saturating_sub(a.timestamp.0) <= nanos(limits.within.0);
-    let is_crash = |exit: &&Exit| exit.cause.is_some() || exit.code.is_some() && !fits_a_stop(exit.code);
-    let crashes: Vec<&Exit> = exits.iter().filter(is_crash).collect();
+    let crashes: Vec<&Exit> = exits.iter().filter(|exit| exit.is_crash).collect();
     let runs = crashes.chunk_by(|a, b| is_close(a, b));
     runs.filter(|run| {
         run.windows(limits.restarts as usize).any(|some| is_close(some[0], some[some.len() - 1]))

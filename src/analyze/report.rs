@@ -185,6 +185,9 @@ pub struct Exit {
     /// `out of memory`, or the last error of a run that failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
+    /// Whether it counts towards a crash loop.
+    #[serde(skip)]
+    pub is_crash: bool,
 }
 
 /// Crashes of one deployment in quick succession.

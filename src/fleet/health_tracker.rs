@@ -21,11 +21,11 @@ use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::{Batch, HOUR, Nanos, SECOND, Schema, unix_now};
 use crate::health::{DeploymentHealth, EnginePoll, Facts, HealthSettings, HealthState, Thresholds};
 use crate::output::{EventInterest, SendError, SummarySink};
+use crate::platform::Deployment;
 use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::probe::Prober;
 use crate::platform::status_collector::{DeploymentStatus, StatusCollector};
-use crate::platform::{Deployment, EngineProduct};
 
 /// How long a command waits for the logs to be read.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(4);
@@ -230,7 +230,7 @@ impl HealthTracker {
         if self.skip_stuck(&statuses) {
             self.catch_up().await;
         }
-        let (machine, omits_stops) = (collector.machine, collector.client.product() == EngineProduct::Podman);
+        let (machine, omits_stops) = (collector.machine, collector.client.omits_stops());
         self.assess(&EnginePoll {
             began: Some(unix_now()),
             machine,

@@ -27,7 +27,7 @@ use crate::platform::group::GroupStatus;
 use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::{DeploymentStatus, RunMeasurements, StatusCollector};
-use crate::platform::{Client, ClientError, Deployment, EngineProduct};
+use crate::platform::{Client, ClientError, Deployment};
 
 /// Settings of an [`EngineWatch`].
 #[derive(Clone)]
@@ -232,10 +232,7 @@ impl EngineWatch {
         };
         let statuses: Vec<_> = state.current().map(with_group).collect();
         EnginePoll {
-            omits_stops: state
-                .client
-                .as_ref()
-                .is_some_and(|client| client.product() == EngineProduct::Podman),
+            omits_stops: state.client.as_ref().is_some_and(Client::omits_stops),
             machine: state.machine,
             statuses,
             removed: state.removed.clone(),

@@ -18,7 +18,7 @@ use crate::platform::deployment::{ContainerState, Deployment, Details, HealthChe
 use crate::platform::liveness::ProbeFault;
 use crate::platform::mcp::McpError;
 use crate::platform::probe::ProbeError;
-use crate::platform::recent_events::{Crash, fits_a_stop};
+use crate::platform::recent_events::{Crash, fits_a_stop, is_crash};
 use crate::platform::select::Selection;
 use crate::platform::status_collector::DeploymentStatus;
 
@@ -247,9 +247,7 @@ impl ContainerRecord {
         let events = poll.removed.get(id).filter(|events| events.ended);
         if std::mem::take(&mut self.is_removed_on_exit) && self.exit_cause != ExitCause::Requested {
             self.removal = match events {
-                Some(events)
-                    if events.stop_requested || poll.omits_stops && fits_a_stop(events.exit_code) =>
-                {
+                Some(events) if !is_crash(events.known_stop_request(poll.omits_stops), events.exit_code) => {
                     None
                 }
                 Some(events) => events.exit_code.filter(|code| *code != 0 || self.has_served).map(|code| {
@@ -430,12 +428,12 @@ impl Container<'_> {
 
     /// The crashes that the events show in the restart window, oldest first.
     pub(super) fn crashes(&self) -> impl DoubleEndedIterator<Item = &Crash> {
-        let is_crash = |one: &&Crash| !(self.poll.omits_stops && fits_a_stop(one.exit_code));
+        let requested = (!self.poll.omits_stops).then_some(false);
         self.status
             .events
             .crashes
             .iter()
-            .filter(is_crash)
+            .filter(move |one| is_crash(requested, one.exit_code))
             .filter(|one| one.restarted >= self.restart_window_start())
     }
 

@@ -223,6 +223,11 @@ impl Client {
         self.inner.identity.product
     }
 
+    /// Whether a stop request may leave no event, as in Podman 4.
+    pub fn omits_stops(&self) -> bool {
+        self.product() == EngineProduct::Podman
+    }
+
     /// The engine's version, such as `20.10.24`.
     pub fn version(&self) -> &str {
         &self.inner.identity.version

@@ -78,11 +78,21 @@ impl RecentEvents {
             _ => {}
         }
     }
+
+    /// Whether a stop was requested for the latest run; `None` if none was seen and the engine `omits_stops`.
+    pub fn known_stop_request(&self, omits_stops: bool) -> Option<bool> {
+        (self.stop_requested || !omits_stops).then_some(self.stop_requested)
+    }
 }
 
 /// Whether a stop request would cause this exit code.
 pub fn fits_a_stop(code: Option<i64>) -> bool {
     matches!(code, Some(0 | 130 | 137 | 143))
+}
+
+/// Whether an exit is a crash. Where the events cannot show a stop request, the exit code decides.
+pub fn is_crash(stop_requested: Option<bool>, code: Option<i64>) -> bool {
+    !stop_requested.unwrap_or_else(|| fits_a_stop(code))
 }
 
 fn push_bounded<T>(list: &mut Vec<T>, item: T) {

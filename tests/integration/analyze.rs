@@ -196,6 +196,25 @@ fn cause_of_an_exit_survives_frequent_errors() {
 }
 
 #[test]
+fn killed_servers_crash_unless_a_stop_was_requested() {
+    let engine = crate::harness::services::docker();
+    let name = crate::harness::services::unique;
+    let crashing = engine.shell(name("crashing"), "exit 137").option("--restart=on-failure:2").create();
+    let stopped = engine.shell(name("stopped"), "exec sleep 600").create();
+    let follow =
+        ["logs", crashing.name(), stopped.name(), "--follow", "--events", "--since=1h", "--format=json"];
+    let export = mcpp(follow).args(["--host", engine.host()]).start();
+    engine.cli(["start", crashing.id()]);
+    for _ in 0..3 {
+        engine.cli(["start", stopped.id()]);
+        engine.cli(["stop", "--time=0", stopped.id()]);
+    }
+    crate::harness::wait_until("the exits", || export.stdout_so_far().matches("code 137").count() == 6);
+    let found = report_of(export.stop().text());
+    assert_eq!(columns(&found["crash_loops"], &["deployment", "exits"]), json!([[crashing.name(), 3]]));
+}
+
+#[test]
 fn replicas_and_one_call_containers_are_no_redeploys() {
     let life = |container: &str, start: u32, exit: Option<u32>| {
         let end = exit.map_or(line(9000, "INFO", "alive", container, ""), |at| {

@@ -574,14 +574,15 @@ fn export_has_the_image_and_the_exit_code() {
     wait_for("exited with code 3", [1, 1, 2]);
     let end = format!(r#""event.kind":"container_exit","image":"{BUSYBOX}","exit_code":3"#);
     let (export, enriched) = (follower.stop().text().to_owned(), enriched.stop().text().to_owned());
-    assert!(export.contains(&format!("{end}}}\n")) && export.matches("exit_code").count() == 1, "{export}");
+    assert!(export.contains(&end) && export.matches("exit_code").count() == 1, "{export}");
     assert!(
         enriched.contains(&end) && enriched.lines().all(|line| line.matches(BUSYBOX).count() == 1),
         "{enriched}"
     );
     assert!(plain.stop().text().ends_with("exited with code 3\n"));
+    let rest = export[export.find(&end).unwrap()..].lines().next().unwrap().to_owned();
     let again = mcpp(["logs", "-", "--format", "json", "--where", "exit_code == 3"]).stdin(export).output();
-    assert!(again.text().ends_with(&format!("{end}}}\n")), "{}", again.text());
+    assert!(again.text().ends_with(&format!("{rest}\n")), "{}", again.text());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Container lifecycle events, which the source generates as JSON lines.
 //!
-//! An event has its container's `image`, and an exit has an `exit_code`, so that an export explains itself.
+//! An event has its container's `image`, and an exit has `exit_code` and `stop_requested`, so that an export explains itself.
 
 use memchr::memchr;
 use serde_json::{Value, json};
@@ -43,11 +43,14 @@ impl Decoder for LifecycleDecoder {
             let mut row = row(message, time, OutputStream::None, seq, 0);
             row.level = line["level"].as_str().and_then(|level| Level::parse(level.as_bytes()));
             row.flags.set(RowFlags::EMITTED);
-            if let Some(code) = line["exit_code"].as_i64() {
-                // A record field has no type in the schema, so it cannot conflict with a log line's `exit_code`.
-                (row.fields_start, row.fields_len) = (batch.pairs.len() as u32, 1);
-                let key = batch.text.push(b"exit_code");
-                batch.pairs.push(RecordField { key, value: Cell::Int(code) });
+            // A record field has no type in the schema, so it cannot conflict with a log line's `exit_code`.
+            let code = line["exit_code"].as_i64().map(|code| ("exit_code", Cell::Int(code)));
+            let requested = line["stop_requested"].as_bool().map(|is| ("stop_requested", Cell::Bool(is)));
+            row.fields_start = batch.pairs.len() as u32;
+            for (name, value) in code.into_iter().chain(requested) {
+                let key = batch.text.push(name.as_bytes());
+                batch.pairs.push(RecordField { key, value });
+                row.fields_len += 1;
             }
             batch.rows.push(row);
             batch.set(batch.rows.len() - 1, Field::EVENT_KIND, Cell::Text(kind));

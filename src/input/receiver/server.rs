@@ -102,8 +102,7 @@ impl ServerState {
     ) -> Result<BodyLines, Refusal> {
         let BufferedBody { bytes, encoding, mut share } = body;
         let (protocol, request, limit) = (self.protocol.clone(), head.clone(), self.max_body);
-        let turn =
-            tokio::time::timeout(self.timeout, self.conversions.clone().acquire_owned()).await;
+        let turn = tokio::time::timeout(self.timeout, self.conversions.clone().acquire_owned()).await;
         let turn = turn.map_err(|_| Refusal::busy("too many requests wait for decoding"))?;
         let converted = tokio::task::spawn_blocking(move || {
             let _turn = turn;

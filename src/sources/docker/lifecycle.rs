@@ -19,6 +19,7 @@ use crate::input::file_reader::container_seed;
 use crate::input::{PartitionSender, PartitionStart, SourceSender};
 use crate::platform::Deployment;
 use crate::platform::events::{ContainerAction, ContainerEvent};
+use crate::platform::recent_events::RecentEvents;
 use crate::telemetry::Progress;
 use crate::telemetry::failpoint;
 use crate::telemetry::read_counters::GapCause;
@@ -106,12 +107,23 @@ fn describe(event: &ContainerEvent, name: &str) -> Option<(&'static str, &'stati
     Some(description)
 }
 
-/// An event's time and JSON line.
-fn to_line(event: &ContainerEvent, name: &str) -> Option<(Nanos, Value)> {
+/// Adds an event to its container's `history`, and returns its time and JSON line.
+fn to_line(
+    event: &ContainerEvent,
+    name: &str,
+    history: &mut RecentEvents,
+    omits_stops: bool,
+) -> Option<(Nanos, Value)> {
+    history.add(event);
     let (kind, level, text) = describe(event, name)?;
     let time = event.time.unwrap_or_else(unix_now);
-    let code = event.exit_code().filter(|_| event.action == ContainerAction::Die);
-    Some((time, json!({ "time": time, "kind": kind, "level": level, "text": text, "exit_code": code })))
+    let mut line = json!({ "time": time, "kind": kind, "level": level, "text": text });
+    if event.action == ContainerAction::Die {
+        line["exit_code"] = event.exit_code().into();
+        // Unless the events cover the whole run, a request may have come before them.
+        line["stop_requested"] = history.known_stop_request(omits_stops || history.started.is_none()).into();
+    }
+    Some((time, line))
 }
 
 impl LifecycleSender {
@@ -149,10 +161,16 @@ impl LifecycleSender {
         drop(self.sender.send(LifecycleRequest::Retire(id.to_owned())));
     }
 
-    /// Queues a container event.
-    pub(super) fn send(&self, event: &ContainerEvent, name: &str, origin: Origin) {
-        let Some(line) = to_line(event, name) else { return };
-        let (id, name) = (event.id.clone(), name.to_owned());
+    /// Queues a container event, and adds it to the container's `history`.
+    pub(super) fn send(
+        &self,
+        event: &ContainerEvent,
+        container: &Deployment,
+        history: &mut RecentEvents,
+        omits_stops: bool,
+    ) {
+        let Some(line) = to_line(event, &container.name, history, omits_stops) else { return };
+        let (id, name, origin) = (event.id.clone(), container.name.clone(), container.to_origin());
         self.queue(LifecycleRecord {
             id,
             name,
@@ -164,8 +182,16 @@ impl LifecycleSender {
     }
 
     /// Sends a container's past events and waits until they are in flight. `last` closes the partition afterwards.
-    pub(super) async fn send_past(&self, container: &Deployment, past: &[ContainerEvent], last: bool) {
-        let lines: Vec<_> = past.iter().filter_map(|one| to_line(one, &container.name)).collect();
+    pub(super) async fn send_past(
+        &self,
+        container: &Deployment,
+        past: &[ContainerEvent],
+        omits_stops: bool,
+        last: bool,
+    ) {
+        let mut history = RecentEvents::default();
+        let lines: Vec<_> =
+            past.iter().filter_map(|one| to_line(one, &container.name, &mut history, omits_stops)).collect();
         if lines.is_empty() {
             return;
         }

@@ -48,6 +48,7 @@ use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::{Environment, find};
 use crate::platform::events::{ContainerAction, ContainerEvent};
 use crate::platform::proxies::ProxyLinks;
+use crate::platform::recent_events::RecentEvents;
 use crate::platform::select::ResolvedSelection;
 use crate::platform::{Client, ClientError, Deployment, EngineProduct};
 use crate::telemetry::failpoint;
@@ -168,6 +169,8 @@ struct KnownContainer {
     counted: bool,
     /// It had exited when discovered, or an exit event was received.
     ended: bool,
+    /// Its events since it was discovered, if lifecycle events are enabled.
+    history: RecentEvents,
 }
 
 impl KnownContainer {
@@ -181,6 +184,7 @@ impl KnownContainer {
             attached: false,
             counted: false,
             ended: false,
+            history: RecentEvents::default(),
         }
     }
 
@@ -728,8 +732,8 @@ impl Supervisor {
             },
             _ => {}
         }
-        if let (Some(lifecycle), Some(known)) = (&self.lifecycle, self.known.get(id)) {
-            lifecycle.send(&event, &known.deployment.name, known.deployment.to_origin());
+        if let (Some(lifecycle), Some(known)) = (&self.lifecycle, self.known.get_mut(id)) {
+            lifecycle.send(&event, &known.deployment, &mut known.history, self.shared.client().omits_stops());
         }
         if event.action == ContainerAction::Destroy {
             self.unselected.remove(id);
@@ -931,7 +935,8 @@ impl Supervisor {
             let known = self.known.get(id).map(|known| &known.deployment);
             if let Some(container) = known.or(is_selected.then_some(&from_event)) {
                 // In `once` mode, close the partition, or the pipeline would wait for it. Retiring closes it too.
-                lifecycle.send_past(container, history, self.mode.once && self.proxies.exists(id)).await;
+                let last = self.mode.once && self.proxies.exists(id);
+                lifecycle.send_past(container, history, self.shared.client().omits_stops(), last).await;
             }
         }
         Ok(past.into_keys().collect())
