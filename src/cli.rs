@@ -228,13 +228,17 @@ impl CliCommand {
     }
 }
 
-/// Runs a command line; returns the exit code.
-pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
+/// Runs a command line; returns the exit code. `--version` shows `commit` unless it is empty.
+pub fn main(args: impl IntoIterator<Item = OsString>, commit: &str) -> u8 {
     let args: Vec<OsString> = args.into_iter().collect();
     if args.get(1).is_some_and(|first| first == child::EXEC_ARGUMENT) {
         return CommandError::from(child::exec_server(&args[2..])).print();
     }
-    let matches = match env_vars::parse(&args) {
+    let mut root = command();
+    if !commit.is_empty() {
+        root = root.version(format!("{} ({commit})", env!("CARGO_PKG_VERSION")));
+    }
+    let matches = match env_vars::parse(root, &args) {
         Ok(matches) => matches,
         Err(error) => {
             let code = if error.use_stderr() { USAGE } else { DONE };

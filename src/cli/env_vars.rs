@@ -54,8 +54,8 @@ pub(super) fn bind(command: Command, prefix: &str) -> Command {
 }
 
 /// Parses a command line. If that fails because of exactly one variable that does not fit the other flags, ignores it.
-pub(super) fn parse(args: &[OsString]) -> Result<ArgMatches, Error> {
-    super::command().try_get_matches_from(args).or_else(|error| {
+pub(super) fn parse(root: Command, args: &[OsString]) -> Result<ArgMatches, Error> {
+    root.try_get_matches_from(args).or_else(|error| {
         if !matches!(error.kind(), ErrorKind::ArgumentConflict | ErrorKind::MissingRequiredArgument) {
             return Err(error);
         }

@@ -21,8 +21,11 @@ mod sorted_members;
 
 use sorted_members::SortedMembers;
 
-/// The version in `@metadata.version`, which Logstash configurations put in index names.
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The version in `@metadata.version` and in the index names of a Filebeat file.
+///
+/// It does not follow mcpp's version. An event that is sent again after an upgrade must reach the index that already has
+/// its id, and users' index patterns must keep matching.
+pub const VERSION: &str = "0.1.0";
 
 /// The default of `@metadata.beat`.
 pub const DEFAULT_BEAT: &str = "filebeat";

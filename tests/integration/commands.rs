@@ -744,6 +744,15 @@ fn sink_may_write_next_to_the_input_if_excluded() {
 }
 
 #[test]
+fn version_names_the_commit() {
+    let git = std::process::Command::new("git").args(["rev-parse", "--short=9", "HEAD"]).output();
+    let commit =
+        git.ok().filter(|git| git.status.success()).map(|git| String::from_utf8(git.stdout).unwrap());
+    let commit = commit.map(|commit| format!(" ({})", commit.trim())).unwrap_or_default();
+    assert_eq!(mcpp(["--version"]).output().text(), format!("mcpp {}{commit}\n", env!("CARGO_PKG_VERSION")));
+}
+
+#[test]
 fn run_and_check_warn_about_missing_files() {
     let dir = crate::harness::test_dir();
     write_file(dir.path(), "logs/server.log", "INFO one\n");

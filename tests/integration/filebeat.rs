@@ -614,7 +614,8 @@ fn the_default_index_maps_text_as_keywords() {
             "filebeat.inputs: [{{ paths: [app.log], fields.app: {name} }}]\noutput.elasticsearch.hosts: ['{}']",
             search.url()
         );
-        let pattern = format!("filebeat-{}-*", env!("CARGO_PKG_VERSION"));
+        // Every release writes to these indices.
+        let pattern = "filebeat-0.1.0-*".to_owned();
         search.request("DELETE", &pattern, None);
         // The second run finds the template installed.
         for _ in 0..2 {
@@ -633,11 +634,7 @@ fn the_default_index_maps_text_as_keywords() {
             "{found}"
         );
         search.request("DELETE", &pattern, None);
-        search.request(
-            "DELETE",
-            &format!("_template/mcpp-filebeat-{}", env!("CARGO_PKG_VERSION").replace('.', "")),
-            None,
-        );
+        search.request("DELETE", "_template/mcpp-filebeat-010", None);
     }
 }
 

@@ -106,8 +106,10 @@ static STATIC_MCPP: LazyLock<String> = LazyLock::new(|| {
     const FLAG: &str = "target-feature=+crt-static";
     assert!(shipped("build-static").contains(FLAG));
     let deps = Path::new(env!("CARGO_BIN_EXE_mcpp")).with_file_name("deps");
-    let libraries = glob::glob(&format!("{}/libmcpp-*.rlib", deps.display())).unwrap().flatten();
-    let library = libraries.max_by_key(|path| path.metadata().unwrap().modified().unwrap()).unwrap();
+    let newest = |pattern: &str| {
+        let libraries = glob::glob(&format!("{}/{pattern}", deps.display())).unwrap().flatten();
+        libraries.max_by_key(|path| path.metadata().unwrap().modified().unwrap()).unwrap()
+    };
     let output = format!("{}/mcpp-static", env!("CARGO_TARGET_TMPDIR"));
     // Tests in other processes share the file, and only the first one links it.
     let lock = std::fs::File::create(format!("{output}.lock")).unwrap();
@@ -118,7 +120,12 @@ static STATIC_MCPP: LazyLock<String> = LazyLock::new(|| {
     }
     let mut rustc = Command::new("rustc");
     rustc.args(["--edition=2024", "src/main.rs", "-C", FLAG, "-C", "strip=symbols", "-o", &output]);
-    rustc.arg(format!("--extern=mcpp={}", library.display())).arg(format!("-Ldependency={}", deps.display()));
+    for name in ["mcpp", "git_version"] {
+        rustc.arg(format!("--extern={name}={}", newest(&format!("lib{name}-*.rlib")).display()));
+    }
+    rustc
+        .arg(format!("-Ldependency={}", deps.display()))
+        .env("CARGO_MANIFEST_DIR", env!("CARGO_MANIFEST_DIR"));
     let linked = rustc.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
     assert!(linked.status.success(), "{}", String::from_utf8_lossy(&linked.stderr));
     output

@@ -262,6 +262,7 @@ impl<'a> FilebeatInput<'a> {
         let constants = [
             ("input.type", Some(text(self.ty))),
             ("agent.type", Some(text("filebeat"))),
+            ("agent.version", Some(text(crate::output::beats::VERSION))),
             ("agent.name", root.text_node_at("name")),
             ("host.name", root.text_node_at("name")),
             ("ecs.version", Some(text(ECS_VERSION))),
