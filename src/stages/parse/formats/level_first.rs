@@ -3,6 +3,8 @@
 //! * `ERROR: text` and `error: text` have levels; `Error: text` names an exception and `Status: ERROR` is a status.
 //! * In a plain line, only a name may precede the level, and the level must be delimited.
 
+use fearless_simd::{dispatch, prelude::*, u8x16};
+
 use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_name, level_at};
 use super::time_first::{self, KeyValuePolicy, after_level, after_level_colon, finish, trimmed};
 use super::{FieldValue, LineTime, bracket_groups, delimited, go, rust, trailing_json};
@@ -287,15 +289,13 @@ fn has_month(text: &[u8]) -> bool {
 }
 
 /// Whether a month and day start within the first `BLOCK_LEN` bytes.
-// Out of line this compiles to a dozen vector instructions; inlined, to hundreds of scalar ones.
-#[inline(never)]
+// Whether the compiler vectorises a plain loop here depends on the codegen units.
 fn block_has_date(text: &[u8; BLOCK_LEN + 4]) -> bool {
-    let mut dates = [0; BLOCK_LEN];
-    for (at, date) in dates.iter_mut().enumerate() {
-        let digits = text[at + 1].is_ascii_digit() & text[at + 4].is_ascii_digit();
-        *date = u8::from((text[at] == b'/') & (text[at + 3] == b'/') & digits);
-    }
-    dates != [0; BLOCK_LEN]
+    dispatch!(fearless_simd::Level::baseline(), simd => {
+        let from = |at: usize| u8x16::from_slice(simd, &text[at..at + BLOCK_LEN]);
+        let slashes = from(0).simd_eq(b'/') & from(3).simd_eq(b'/');
+        (slashes & (from(1) - b'0').simd_lt(10) & (from(4) - b'0').simd_lt(10)).to_bitmask() != 0
+    })
 }
 
 /// Fallback for lines without a regular header: finds an unambiguous level, or a header without a level.
