@@ -23,10 +23,9 @@ pub fn pipeline_dirs(dir: &Path) -> Vec<(Option<String>, PathBuf)> {
 
 /// Returns `/var/lib/mcpp` for root, else `mcpp` in the XDG state directory.
 fn default_data_dir(env: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
-    // Only root can write there. The user id comes from `/proc/self` because `getuid` would need unsafe code.
+    // Only root can write there.
     let system = Path::new("/var/lib");
-    let is_root = std::fs::metadata("/proc/self").is_ok_and(|m| std::os::unix::fs::MetadataExt::uid(&m) == 0);
-    if is_root {
+    if rustix::process::geteuid().is_root() {
         return Some(system.join("mcpp"));
     }
     let state = env("XDG_STATE_HOME").filter(|p| p.is_absolute());

@@ -67,7 +67,7 @@ impl Environment {
     pub fn current() -> Environment {
         let variables = std::env::vars_os()
             .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)));
-        let user = std::fs::metadata("/proc/self").ok().map(|meta| meta.uid());
+        let user = Some(rustix::process::geteuid().as_raw());
         Environment { variables: variables.collect(), user }
     }
 
