@@ -16,6 +16,7 @@ mod lenient;
 pub mod liveness;
 pub mod mcp;
 pub mod mcp_detection;
+pub mod own_program;
 pub mod probe;
 pub mod proxies;
 pub mod recent_events;

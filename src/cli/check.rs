@@ -1,7 +1,7 @@
 //! `mcpp check`: validates pipeline files and rules files, and reports all errors and warnings.
 //!
-//! * It neither reads nor sends events. It checks that input files exist and lists the local container engine's
-//!   containers.
+//! * It neither reads nor sends events. It checks that input files exist and output files can be written, and lists
+//!   the local container engine's containers.
 //! * Remote servers are contacted only with `--connect`.
 
 use std::io::{self, IsTerminal};
@@ -18,6 +18,7 @@ use crate::telemetry::error_chain;
 use crate::telemetry::follow_status::clear_status_line;
 
 pub(super) mod inputs;
+mod outputs;
 mod probe;
 
 const EXAMPLES: &str = "\
@@ -83,6 +84,8 @@ pub fn run(args: &CheckArgs, rules: &[Report]) -> CommandResult {
         }
     }
     for checked in &mut all {
+        let unwritable = outputs::warnings(checked);
+        checked.report.findings.extend(unwritable);
         inputs::add_warnings(checked, args.connect);
         failed |= checked.report.has_errors();
         let name = checked.report.files.all().first().map_or("", |file| file.name.as_str());

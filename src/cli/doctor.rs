@@ -177,7 +177,7 @@ fn installation(is_remote: bool) -> Installation {
     let text = |path: &Path| path.to_string_lossy().into_owned();
     let home = std::env::var_os("HOME").map_or_else(std::env::temp_dir, PathBuf::from);
     let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("mcpp"));
-    let static_program = if cfg!(target_feature = "crt-static") {
+    let static_program = if crate::platform::own_program::is_static() {
         program.clone()
     } else {
         home.join(".local/bin/mcpp-static")

@@ -56,8 +56,8 @@ impl Installation {
         if self.needs_build {
             let path = shell_line([self.static_program.as_str()]);
             steps += &format!(
-                "; first run `install -D \"$(packaging/build-static)\" {path}` in mcpp's source tree, because only a \
-                 static mcpp runs in any image"
+                "; first copy the mcpp of a Linux package to {path}, or run `install -D \"$(packaging/build-static)\" \
+                 {path}` in mcpp's source tree on Linux, because only a static mcpp runs in any image"
             );
         }
         if self.is_remote {

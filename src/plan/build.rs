@@ -86,6 +86,8 @@ pub struct CheckedPipeline {
     pub explain: PlanExplanation,
     /// The sources as configured, with their locations.
     pub sources: Vec<Component>,
+    /// The sinks, likewise.
+    pub sinks: Vec<Component>,
 }
 
 /// Returns the names and settings schemas of all component kinds.
@@ -242,6 +244,7 @@ impl BuildContext {
             report,
             explain,
             sources: shape.sources,
+            sinks: shape.sinks,
         }
     }
 }

@@ -166,6 +166,39 @@ fn static_wrap_reports_calls_and_passes_the_exit_code() {
 }
 
 #[test]
+fn check_warns_about_an_output_on_a_read_only_file_system() {
+    let (engine, dir) = (docker(), test_dir());
+    let sinks = "{ good: { file: { path: /out/new/a } }, bad: { file: { path: /var/log/mcpp/b } } }";
+    let pipeline =
+        write_file(dir.path(), "p.yaml", format!("sources: {{ in: {{ stdin: {{}} }} }}\nsinks: {sinks}\n"));
+    let check = engine.container(unique("check"), BUSYBOX).option("--read-only").option("--tmpfs=/out");
+    let check = check
+        .option(format!("--volume={}:/mcpp:ro", *STATIC_MCPP))
+        .option(format!("--volume={pipeline}:/p.yaml:ro"));
+    let check = check.command(["/mcpp", "check", "/p.yaml"]).start();
+    let (code, (_, stderr)) = (check.wait(), check.logs::<&str>([]));
+    assert!(
+        stderr.contains("cannot write the file of sink `bad`") && stderr.contains("read-only"),
+        "{stderr}"
+    );
+    assert!(code == 0 && stderr.contains("1 warning"), "{stderr}");
+}
+
+#[test]
+fn doctor_of_a_static_binary_mounts_that_binary() {
+    let engine = docker();
+    let server = engine.shell(unique("silent"), "exec cat").option("--interactive").start();
+    let advice = |program: &str| {
+        let mut doctor = Command::new(program);
+        doctor.args(["doctor", server.name(), "--host", engine.host()]).env("HOME", "/nonexistent");
+        String::from_utf8(doctor.output().unwrap().stdout).unwrap()
+    };
+    let (own, other) = (advice(&STATIC_MCPP), advice(env!("CARGO_BIN_EXE_mcpp")));
+    assert!(own.contains(&format!("{}:", *STATIC_MCPP)) && !own.contains("build-static"), "{own}");
+    assert!(other.contains("build-static"), "{other}");
+}
+
+#[test]
 fn static_wrap_reaps_orphans_and_ends_on_stop() {
     let engine = docker();
     let script =
