@@ -20,7 +20,7 @@ use crate::event::{BoxFuture, Event, Field, Schema};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
-    Compression, ConnectionSettings, EndpointAddress, GzipOrNone, HttpClient, RequestBody, endpoint,
+    Compression, ConnectionSettings, EndpointAddress, GzipOrNone, HttpClient, RequestBody,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::{AnySink, Chunk, ChunkResult, FrameResult, Rejection, SendError, SinkKind};

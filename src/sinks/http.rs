@@ -20,7 +20,7 @@ use crate::event::{BoxFuture, Event, Field, FieldDemand, MINUTE, Nanos, Schema, 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
     Compression, ConnectionSettings, EndpointAddress, HttpClient, HttpResponse, RequestBody,
-    SHORT_RESPONSE_LIMIT, endpoint,
+    SHORT_RESPONSE_LIMIT,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
 use crate::output::{AnySink, Chunk, SendError, SinkKind};

@@ -33,7 +33,7 @@ pub(super) fn start(progress: Arc<Progress>, sink: &'static str, waiting: &'stat
         while !stop.load(Ordering::Relaxed) {
             std::thread::park_timeout(POLL_INTERVAL);
             print_notices(&progress, Some(waiting));
-            let now = count(&progress, sink);
+            let now = delivered(&progress, sink);
             if now != matched {
                 (matched, changed) = (now, Instant::now());
             }
@@ -82,7 +82,7 @@ fn redraw(text: &str) {
     terminal.has_status_line = true;
 }
 
-fn count(progress: &Progress, sink: &str) -> u64 {
+fn delivered(progress: &Progress, sink: &str) -> u64 {
     let branches = progress.branches.get().into_iter().flatten();
     branches.filter(|(name, _)| name == sink).map(|(_, counters)| counters.delivered.get()).sum()
 }

@@ -88,7 +88,7 @@ impl BacklogReport {
             return;
         }
         let size = bytes(total);
-        let inputs = crate::wording::count(logs as u64, self.input_noun);
+        let inputs = crate::wording::count(logs, self.input_noun);
         let hint = if self.is_first { "; start: now skips it" } else { "" };
         if unknown > 0 {
             // The uncompressed size of a file is unknown until it is read.

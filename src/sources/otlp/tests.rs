@@ -22,7 +22,7 @@ fn from_json(body: &[u8], signal: Signal) -> Result<BodyLines, RequestError> {
 
 /// Decodes each piece of text as a batch of one partition.
 fn decode<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Vec<Batch> {
-    let (partition, _) = ExportProtocol { listen: String::new(), containers: Arc::default() }.partition(0);
+    let (partition, _) = ExportProtocol { listen: String::new() }.partition(0, &Arc::default());
     let (partition, mut state) = (Arc::new(partition), Decoder::start(&decoder::OtlpDecoder::default()));
     let to_batch = |piece: &[u8]| {
         let mut batch =

@@ -199,6 +199,5 @@ impl ContainerCalls {
                 *best = (*best).min(*rank);
             }
         }
-        self.changes += 1;
     }
 }
