@@ -550,7 +550,7 @@ fn rows_of_a_renamed_sink_are_reported_and_kept_until_it_returns() {
     let renamed = write_file(dir.path(), "renamed.yaml", text);
     for _ in 0..2 {
         let process = run(&renamed).start();
-        std::thread::sleep(Duration::from_secs(2));
+        wait_until("the warning", || process.stderr_so_far().contains("are queued for sink"));
         process
             .stop()
             .assert_code(0)

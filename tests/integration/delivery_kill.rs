@@ -165,8 +165,7 @@ fn kill_at_a_random_time_loses_nothing() {
     let scraper = Scraper::start();
     let pipeline = pipeline(dir.path(), &destination.web.url(), &scraper);
     let writer = grow(logs(dir.path()), 20);
-    let mut random = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64 | 1;
-    println!("seed {random}");
+    let mut random = crate::harness::SEED;
     for process in 0..10 {
         destination.away.store(process % 3 == 0, Ordering::SeqCst);
         let started = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();

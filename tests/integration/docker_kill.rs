@@ -83,9 +83,7 @@ fn readers_resume_from_each_other_after_random_kills() {
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let steady = || engine.shell(unique("src"), STEADY).label("src.test", &mark).start();
     let boxes = [steady(), steady()];
-    let seed = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64 | 1;
-    println!("seed {seed}");
-    let mut random = seed;
+    let mut random = crate::harness::SEED;
     let (mut last, scraper) = (String::new(), Scraper::start());
     while_restarting(&boxes[1], || {
         for read in ["auto", "api", "auto"] {

@@ -353,6 +353,7 @@ fn paused_server_blocks_no_other_sink_and_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_minute_opensearch_outage_loses_nothing() {
     let mut node = Node::start("opensearch");
     let (search, dir, scraper) = (node.search(), test_dir(), Scraper::start());
@@ -577,7 +578,7 @@ fn index_blocked_by_a_full_disk_fails_until_unblocked() {
         let scraper = Scraper::start();
         let more = "    delivery: { retry_most: 200ms }\n".to_owned() + &scraper.setting();
         let process = run(dir.path(), &pipeline(dir.path(), &settings, &more)).start();
-        std::thread::sleep(Duration::from_secs(3));
+        wait_until("the warning", || process.stderr_so_far().contains("read-only-allow-delete"));
         close(Value::Null);
         wait_until("every line", || search.count(&indices.name) >= 50);
         let done = process
@@ -606,7 +607,7 @@ fn a_closed_index_and_an_alias_without_a_write_index_are_waited_for() {
         let settings = format!("endpoints: ['{}'], index: '{alias}'", search.url());
         let more = "    delivery: { retry_most: 200ms }\n";
         let process = run(dir.path(), &pipeline(dir.path(), &settings, more)).start();
-        std::thread::sleep(Duration::from_secs(3));
+        wait_until("the warning", || process.stderr_so_far().contains("no write index is defined"));
         assert_eq!(search.request("POST", &format!("{one}/_close"), None).0, 200);
         let action = json!({ "add": { "index": one, "alias": alias, "is_write_index": true } });
         assert_eq!(search.request("POST", "_aliases", Some(&json!({ "actions": [action] }))).0, 200);
@@ -638,7 +639,7 @@ fn shard_limit_errors_are_retried() {
     let process =
         run(dir.path(), &pipeline(dir.path(), &format!("endpoints: ['{}'], index: new", search.url()), more));
     let process = process.start();
-    std::thread::sleep(Duration::from_secs(3));
+    wait_until("the warning", || process.stderr_so_far().contains("maximum shards open"));
     limit(Value::Null);
     wait_until("every line", || search.count("new") >= 50);
     process

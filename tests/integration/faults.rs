@@ -152,7 +152,7 @@ fn full_data_disk_applies_backpressure_and_loses_nothing() {
     let life = run(&pipeline, &disk.0).start();
     wait_until("attempts", || server.web.requests().len() >= 20);
     log.write(5000);
-    std::thread::sleep(std::time::Duration::from_secs(2));
+    wait_until("the warning", || life.stderr_so_far().contains("No space left on device"));
     // After a kill on a full disk, it resumes at its position.
     let before = life.kill().stderr;
     let life = run(&pipeline, &disk.0).start();
@@ -189,6 +189,7 @@ fn spool_on_a_full_disk_drains_when_the_destination_recovers() {
             String::from_utf8(used).unwrap().split_whitespace().next().unwrap().parse::<u64>().unwrap();
         used > 23 << 10
     });
+    wait_until("the warning", || life.stderr_so_far().contains("No space left on device"));
     // Wait until every way to store the events has failed.
     std::thread::sleep(std::time::Duration::from_secs(4));
     server.set_status(200);
@@ -360,6 +361,7 @@ fn rejected_event_waits_until_its_dead_letter_can_be_written() {
     let more: u64 = log.counts().iter().map(|(_, count)| count).sum();
     let requests = server.web.requests().len();
     wait_until("refusals", || server.web.requests().len() > requests);
+    wait_until("the warning", || life.stderr_so_far().contains("dead letters: No space left on device"));
     std::thread::sleep(std::time::Duration::from_secs(2));
     // A kill with unwritten dead letters must not drop events silently.
     let output = life.kill().stderr;

@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -37,7 +36,7 @@ impl Server {
 
     fn connect(&self) -> TcpStream {
         let stream = wait_for("the server", || TcpStream::connect(&self.address).ok());
-        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        stream.set_read_timeout(Some(crate::harness::WAIT_TIMEOUT)).unwrap();
         stream
     }
 

@@ -23,7 +23,7 @@ fn connect(address: &str) -> TcpStream {
         found.is_some()
     });
     let stream = found.unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    stream.set_read_timeout(Some(crate::harness::WAIT_TIMEOUT)).unwrap();
     stream
 }
 

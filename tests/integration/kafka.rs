@@ -621,7 +621,7 @@ fn run_starts_without_a_reachable_broker() {
     write_file(dir.path(), "app.log", lines("line", 0..10));
     let pipeline = to_kafka(dir.path(), &broker.address(), &topic, "");
     let life = run_scraped(dir.path(), &pipeline, &scraper).start();
-    std::thread::sleep(Duration::from_secs(1));
+    wait_until("the warning", || life.stderr_so_far().contains("refused"));
     broker.restart();
     let stored = kafka::read_until(&broker.address(), &topic, |found| found.len() >= 10);
     assert_exactly_once(&messages(&stored), &wanted("line", 0..10));

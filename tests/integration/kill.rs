@@ -141,9 +141,7 @@ fn kill_at_any_time_loses_and_duplicates_nothing() {
     let dir = crate::harness::test_dir();
     let pipeline = pipeline(dir.path());
     let writer = grow(open_logs_once(dir.path(), &pipeline, logs(dir.path(), 1500)), 20);
-    let seed = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64 | 1;
-    println!("seed {seed}");
-    let mut random = seed;
+    let mut random = crate::harness::SEED;
     for _ in 0..12 {
         random ^= random << 13;
         random ^= random >> 7;

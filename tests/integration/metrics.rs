@@ -453,7 +453,7 @@ fn scrape_during_shutdown_gets_a_complete_response_or_none() {
         let (mut whole, mut broken) = (0, Vec::new());
         while !ends.load(Ordering::Relaxed) {
             let Ok(mut stream) = std::net::TcpStream::connect(("127.0.0.1", port)) else { continue };
-            stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+            stream.set_read_timeout(Some(crate::harness::WAIT_TIMEOUT)).unwrap();
             let mut answer = String::new();
             let requested =
                 stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");

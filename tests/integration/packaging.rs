@@ -229,11 +229,14 @@ impl StaticImage {
         for path in [
             "etc/ssl/certs/ca-certificates.crt",
             "usr/share/doc/libc6/copyright",
+            "usr/share/doc/libssl-dev/copyright",
+            "usr/share/zoneinfo/UTC",
             "usr/share/common-licenses/LGPL-2.1",
         ] {
             std::fs::create_dir_all(dir.path().join(path).parent().unwrap()).unwrap();
             write_file(dir.path(), path, "");
         }
+        std::fs::create_dir_all(dir.path().join("src/target/empty")).unwrap();
         std::fs::copy(&*STATIC_MCPP, dir.path().join("mcpp")).unwrap();
         let name = build_image(&engine, dir.path());
         engine.cli(["network", "create", "--internal", &name]);

@@ -576,7 +576,8 @@ fn watch_waits_for_an_unreachable_engine() {
     let looks = || watching.stdout_so_far().matches("⚪ Running │").count();
     crate::harness::wait_until("a look", || looks() >= 1);
     away.store(true, Ordering::SeqCst);
-    // Wait for two more failed polls.
+    crate::harness::wait_until("the warning", || watching.stderr_so_far().contains("waiting for it"));
+    // Further failed polls must not repeat it.
     std::thread::sleep(Duration::from_millis(2500));
     away.store(false, Ordering::SeqCst);
     crate::harness::wait_until("two more looks", || looks() >= 3);

@@ -182,12 +182,13 @@ fn failing_tool_calls_affect_health() {
     assert_eq!(status(well.name(), &[])["health"], "healthy");
     assert_eq!(status(well.name(), &["--tool-errors-warning", "9"])["health"], "warning");
     assert_eq!(status(failing.name(), &["--tool-errors-warning", "20"])["health"], "healthy");
-    let list = run_json(&docker, &["list", "--status"]);
-    let health = |name: &str| {
-        let one = list.as_array().unwrap().iter().find(|one| one["id"] == name).unwrap();
-        one["health"].clone()
-    };
-    assert_eq!((&health(failing.name()), &health(well.name())), (&"warning".into(), &"healthy".into()));
+    // Under load, `list` may give up on the logs of the other tests' containers.
+    wait_until("the list", || {
+        let list = run_json(&docker, &["list", "--status"]);
+        let health =
+            |name: &str| &list.as_array().unwrap().iter().find(|one| one["id"] == name).unwrap()["health"];
+        health(failing.name()) == "warning" && health(well.name()) == "healthy"
+    });
     // `--watch` reports it from the first refresh.
     let watch = ["status", failing.name(), "--watch", "--refresh", "1", "--format", "json", "--host"];
     let warns = || {

@@ -42,6 +42,9 @@ pub fn require_failpoints() {
     }
 }
 
+/// The start of the tests' xorshift sequences.
+pub const SEED: u64 = 0x9e37_79b9_7f4a_7c15;
+
 /// Polls until `poll` returns a value.
 pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let since = Instant::now();

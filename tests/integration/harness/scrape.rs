@@ -36,7 +36,7 @@ pub fn get(port: u16, path: &str) -> Option<String> {
 /// Like [`get`], for a response with this status.
 pub fn get_with_status(port: u16, path: &str, status: u16) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
+    stream.set_read_timeout(Some(crate::harness::WAIT_TIMEOUT)).ok()?;
     write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").ok()?;
     let mut response = String::new();
     stream.read_to_string(&mut response).ok()?;
