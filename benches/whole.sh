@@ -15,7 +15,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+target=${CARGO_TARGET_DIR:-target}
 [ -n "${MCPP:-}" ] || cargo build --quiet --release --locked --bin mcpp
-cargo build --quiet --release --locked --manifest-path benches/limits/Cargo.toml --target-dir target/limits
-cargo build --quiet --release --locked --manifest-path benches/sink/Cargo.toml --target-dir target/sink
+cargo build --quiet --release --locked --manifest-path benches/limits/Cargo.toml --target-dir "$target/limits"
+cargo build --quiet --release --locked --manifest-path benches/sink/Cargo.toml --target-dir "$target/sink"
 exec python3 -B benches/whole.py "$@"
