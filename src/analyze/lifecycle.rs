@@ -63,8 +63,9 @@ fn container_exits(deployment: &Deployment, server: &str, events: &[ContainerEve
             _ if !is_crash(stop_requested, code) => None,
             _ => deployment.history.cause(previous, event.time),
         };
-        // An exit about which nothing is known is no evidence.
-        let is_crash = cause.is_some() || code.is_some() && is_crash(stop_requested, code);
+        // An export does not show whether a container that succeeded was meant to keep running.
+        let is_crash =
+            cause.is_some() || code.is_some_and(|code| code != 0) && is_crash(stop_requested, code);
         let (deployment, server) = (deployment.name.clone(), server.to_owned());
         exits.push(Exit { deployment, server, timestamp: Timestamp(event.time), code, cause, is_crash });
         previous = event.time;

@@ -40,6 +40,8 @@ pub struct RecentEvents {
     pub started: Option<Nanos>,
     /// The current run has got a signal that the engine does not name, as in Podman.
     pub has_unknown_signal: bool,
+    /// The current run has got a signal, which may be its image's stop signal.
+    pub was_signalled: bool,
 }
 
 impl RecentEvents {
@@ -47,6 +49,7 @@ impl RecentEvents {
     pub fn add(&mut self, event: &ContainerEvent) {
         let Some(time) = event.time else { return };
         self.name.clone_from(&event.name);
+        self.was_signalled |= event.action == ContainerAction::Kill;
         match event.action {
             ContainerAction::Die => {
                 (self.ended, self.exit_code) = (true, event.exit_code());
@@ -65,7 +68,7 @@ impl RecentEvents {
                         Crash { restarted: time, ran, exit_code: self.exit_code },
                     );
                 }
-                (self.ended, self.stop_requested) = (false, false);
+                (self.ended, self.stop_requested, self.was_signalled) = (false, false, false);
             }
             ContainerAction::Stop => self.stop_requested = true,
             // Other signals, such as SIGHUP, ask for a reload.

@@ -193,6 +193,9 @@ fn cause_of_an_exit_survives_frequent_errors() {
         json!([[1, "OSError: disk 7 is full"], [143, null]])
     );
     assert_eq!(found["crash_loops"], json!([]));
+    let done = r#","event.kind":"container_exit","exit_code":0,"stop_requested":false"#;
+    let job: String = (0..5).map(|second| line(second, "INFO", "exited", "a", done)).collect();
+    assert_eq!(report_of(&job)["crash_loops"], json!([]));
 }
 
 #[test]
@@ -200,7 +203,7 @@ fn killed_servers_crash_unless_a_stop_was_requested() {
     let engine = crate::harness::services::docker();
     let name = crate::harness::services::unique;
     let crashing = engine.shell(name("crashing"), "exit 137").option("--restart=on-failure:2").create();
-    let stopped = engine.shell(name("stopped"), "exec sleep 600").create();
+    let stopped = engine.shell(name("stopped"), "exec sleep 600").option("--stop-signal=SIGUSR1").create();
     let follow =
         ["logs", crashing.name(), stopped.name(), "--follow", "--events", "--since=1h", "--format=json"];
     let export = mcpp(follow).args(["--host", engine.host()]).start();

@@ -120,8 +120,9 @@ fn to_line(
     let mut line = json!({ "time": time, "kind": kind, "level": level, "text": text });
     if event.action == ContainerAction::Die {
         line["exit_code"] = event.exit_code().into();
-        // Unless the events cover the whole run, a request may have come before them.
-        line["stop_requested"] = history.known_stop_request(omits_stops || history.started.is_none()).into();
+        // A request may have come before the first event, or be reported only after the exit.
+        let may_miss = omits_stops || history.started.is_none() || history.was_signalled;
+        line["stop_requested"] = history.known_stop_request(may_miss).into();
     }
     Some((time, line))
 }
