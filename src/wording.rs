@@ -22,7 +22,7 @@ pub fn count(number: u64, noun: &str) -> String {
 pub fn shell_word(word: impl AsRef<[u8]>) -> String {
     let bytes = word.as_ref();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+:@%,=".contains(c);
-    let is_printable = |c: char| c.is_ascii_graphic() || c == ' ' || c.is_alphanumeric();
+    let is_printable = |c: char| c.is_ascii_graphic() || c.escape_debug().len() == 1;
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.is_empty() && text.chars().all(is_plain) => text.to_owned(),
         Ok(text) if text.chars().all(is_printable) => format!("'{}'", text.replace('\'', r"'\''")),
@@ -43,7 +43,8 @@ mod tests {
             (b"/it's", r"'/it'\''s'"),
             (b"/\x1b[2J\n'\\", r"$'/\x1b[2J\n\'\\'"),
             (b"/\xff", r"$'/\xff'"),
-            ("/ä".as_bytes(), "'/ä'"),
+            ("/ä → –".as_bytes(), "'/ä → –'"),
+            ("\u{202e}".as_bytes(), r"$'\xe2\x80\xae'"),
         ] {
             assert_eq!(shell_word(word), written);
             let read = std::process::Command::new("bash")
