@@ -104,7 +104,7 @@ fn image_reads_containers_unprivileged_and_is_healthy() {
 /// the tests' dependencies enable further features of shared crates.
 static STATIC_MCPP: LazyLock<String> = LazyLock::new(|| {
     const FLAG: &str = "target-feature=+crt-static";
-    assert!(shipped("build-static").contains(FLAG));
+    assert!([FLAG, "packaging/nss.c"].iter().all(|part| shipped("build-static").contains(part)));
     let deps = Path::new(env!("CARGO_BIN_EXE_mcpp")).with_file_name("deps");
     let newest = |pattern: &str| {
         let libraries = glob::glob(&format!("{}/{pattern}", deps.display())).unwrap().flatten();
@@ -120,6 +120,7 @@ static STATIC_MCPP: LazyLock<String> = LazyLock::new(|| {
     }
     let mut rustc = Command::new("rustc");
     rustc.args(["--edition=2024", "src/main.rs", "-C", FLAG, "-C", "strip=symbols", "-o", &output]);
+    rustc.arg("-Clink-arg=packaging/nss.c");
     for name in ["mcpp", "git_version"] {
         rustc.arg(format!("--extern={name}={}", newest(&format!("lib{name}-*.rlib")).display()));
     }
@@ -236,7 +237,9 @@ impl StaticImage {
             std::fs::create_dir_all(dir.path().join(path).parent().unwrap()).unwrap();
             write_file(dir.path(), path, "");
         }
-        std::fs::create_dir_all(dir.path().join("src/target/empty")).unwrap();
+        for empty in ["src/target/empty", "src/target/root/tmp"] {
+            std::fs::create_dir_all(dir.path().join(empty)).unwrap();
+        }
         std::fs::copy(&*STATIC_MCPP, dir.path().join("mcpp")).unwrap();
         let name = build_image(&engine, dir.path());
         engine.cli(["network", "create", "--internal", &name]);
@@ -265,7 +268,10 @@ fn static_proxy_finds_its_server_by_name_and_counts_for_it() {
     let server = engine.shell(unique("shop"), "exec nc -ll -p 8000 -e sh /handler").network(&image.name);
     let server = server.file(write_file(dir.path(), "handler", handler), "/handler").start();
     let upstream = format!("--upstream=http://{}:8000", server.name());
+    // The binary must not consult the machine's NSS modules. This line would end every lookup.
+    let nsswitch = write_file(dir.path(), "nsswitch.conf", "hosts: missing [UNAVAIL=return] dns\n");
     let proxy = engine.container(unique("side"), &image.name).network(&image.name);
+    let proxy = proxy.option(format!("--volume={nsswitch}:/etc/nsswitch.conf:ro"));
     let proxy = proxy.command(["proxy", "--listen=0.0.0.0:8000", &upstream, "--as", server.name()]).start();
     wait_until("the proxy", || proxy.logs::<&str>([]).1.contains("watching tool calls"));
     wait_until("the server", || server.exec(["netstat", "-ltn"]).contains(":8000"));

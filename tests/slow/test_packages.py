@@ -104,12 +104,16 @@ class Packages(Case):
             until("the line", lambda: f"line {lines}" in sh("systemctl is-active mcpp; cat /var/log/mcpp/all.ndjson || true"))
 
         sh("mcpp init container-files >/etc/mcpp/pipeline.yaml; echo 'LOGS=/srv/*.log' >>/etc/mcpp/environment")
+        # As the manual advises for log files that only root can read.
+        grant = "[Service]\nCapabilityBoundingSet=CAP_DAC_READ_SEARCH\nAmbientCapabilities=CAP_DAC_READ_SEARCH\n"
+        sh("chmod 700 /srv; install -D -m 644 /dev/stdin /etc/systemd/system/mcpp.service.d/a.conf; systemctl daemon-reload", grant)
         sh("systemctl enable --now mcpp mcpp-monitor")
         write_and_wait(1)
         until("the monitor's state", lambda: sh("ls /var/lib/mcpp/monitor || true"))
         processes = "systemctl show --value --property MainPID mcpp mcpp-monitor"
         before = sh(processes).split()
-        sh(f"dpkg --install {package('*.deb')}")
+        warned = sh(f"touch /usr/local/bin/mcpp; dpkg --install {package('*.deb')} 2>&1")
+        self.assertIn("/usr/local/bin/mcpp takes precedence", warned)
         write_and_wait(2)
         self.assertFalse({"0", *before} & set(sh(processes).split()), "the upgrade restarts both services")
         sh("dpkg --purge mcpp; ! systemctl is-active mcpp mcpp-monitor")
