@@ -11,7 +11,7 @@ use super::image::{self, Pull, check_reference, split_reference, with_tag};
 use super::limits::{RecordedUsage, format_cpus};
 use super::manifest::NetworkSpec;
 use super::plan::Plan;
-use super::previous_version::{COMMAND, GIVEN_LABEL, IMAGE, PreviousVersion};
+use super::previous_version::{COMMAND, GIVEN_LABEL, IMAGE, OWN_VARIABLES, PreviousVersion};
 use super::secrets;
 use super::spec::{
     ContainerSpec, ImageSpec, Limits, MountSource, MountSpec, NetworkAttachment, PortSpec, Readiness,
@@ -29,9 +29,6 @@ const DEFAULT_PORT: u16 = 8080;
 
 /// The transports of an image or template that lists none.
 const TRANSPORTS: [&str; 3] = ["http", "streamable-http", "sse"];
-
-/// The variables that mcpp sets for every server.
-pub(super) const OWN_VARIABLES: [&str; 3] = ["MCP_HOST", "MCP_TRANSPORT", "MCP_PORT"];
 
 /// What to deploy.
 #[derive(Clone, Default)]

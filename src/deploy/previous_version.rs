@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::limits::format_cpus;
-use super::new_deployment::OWN_VARIABLES;
 use super::spec::{ContainerSpec, text, texts};
 use super::{DeployError, Deployer, image};
 use crate::platform::Deployment;
@@ -17,6 +16,9 @@ pub(super) const COMMAND: &str = "--";
 
 /// Stands for an image in place of the template's.
 pub(super) const IMAGE: &str = "--image";
+
+/// The variables that mcpp sets for every server.
+pub(super) const OWN_VARIABLES: [&str; 3] = ["MCP_HOST", "MCP_TRANSPORT", "MCP_PORT"];
 
 /// The variables that Podman adds to a container.
 const ENGINE_VARIABLES: [&str; 5] = ["HOME", "HOSTNAME", "PATH", "TERM", "container"];
