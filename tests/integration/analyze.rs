@@ -203,10 +203,11 @@ fn killed_servers_crash_unless_a_stop_was_requested() {
     let engine = crate::harness::services::docker();
     let name = crate::harness::services::unique;
     let crashing = engine.shell(name("crashing"), "exit 137").option("--restart=on-failure:2").create();
-    let stopped = engine.shell(name("stopped"), "exec sleep 600").option("--stop-signal=SIGUSR1").create();
-    let follow =
-        ["logs", crashing.name(), stopped.name(), "--follow", "--events", "--since=1h", "--format=json"];
+    let stopped =
+        engine.shell(name("stopped"), "echo ready; exec sleep 600").option("--stop-signal=SIGUSR1").start();
+    let follow = ["logs", crashing.name(), stopped.name(), "--follow", "--events", "--format=json"];
     let export = mcpp(follow).args(["--host", engine.host()]).start();
+    crate::harness::wait_until("the follower", || export.stdout_so_far().contains("ready"));
     engine.cli(["start", crashing.id()]);
     for _ in 0..3 {
         engine.cli(["start", stopped.id()]);

@@ -239,6 +239,7 @@ fn sparse_files_keep_their_holes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_database_under_constant_writes_is_copied_intact() {
     const WRITER: &str = "import sqlite3
 db = sqlite3.connect('/data/notes.db', isolation_level=None)

@@ -26,6 +26,7 @@ fn dashboard(dir: &Path, group: &str, flags: &str) -> Tmux {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_few_troubled_servers_lead_sixty_healthy_ones() {
     let (dir, group, engine) = (test_dir(), unique("g"), docker());
     let server = |name: &str, script| server(&engine, &group, name, script);

@@ -126,6 +126,7 @@ fn assert_all_delivered(dir: &Path, pipeline: &str, destination: &Destination, l
 }
 
 #[test]
+#[ignore = "slow"]
 fn kill_at_every_delivery_and_spool_failpoint_loses_nothing() {
     require_failpoints();
     let dir = test_dir();

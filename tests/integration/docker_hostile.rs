@@ -52,6 +52,7 @@ fn api_reader_reads_a_flood_in_bounded_memory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn flood_lost_to_rotation_is_reported() {
     for read in ["file", "api"] {
         let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));

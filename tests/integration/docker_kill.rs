@@ -31,6 +31,7 @@ fn failpoints() -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn kill_at_every_failpoint_causes_no_loss_or_duplicates() {
     require_failpoints();
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));

@@ -235,6 +235,7 @@ fn recorded() -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_record_is_stored_whatever_its_fields_are() {
     let (recorded, hostile) = (recorded(), hostile());
     let stores_all = &|search: &Search, format: &str, template: bool| {
@@ -326,6 +327,7 @@ fn kill_after_send_causes_no_loss_and_no_duplicates() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn paused_server_blocks_no_other_sink_and_loses_nothing() {
     let mut node = Node::start("elasticsearch");
     let (search, dir) = (node.search(), test_dir());

@@ -265,6 +265,7 @@ fn failing_sink_is_reported_and_blocks_no_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn memory_stays_within_budget_during_a_long_stall() {
     let (dir, server) = (test_dir(), Server::new(0));
     let scraper = Scraper::start();

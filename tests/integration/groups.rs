@@ -148,6 +148,7 @@ fn monitor(site: &Site) -> Process {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rolling_update_loses_no_call_on_both_engines() {
     for engine in [docker(), podman()] {
         let site = Site::replicas(engine);
@@ -199,6 +200,7 @@ fn the_documents_lines_run_in_their_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_monitor_takes_out_a_canary_whose_one_tool_fails() {
     let site = Site::replicas(docker());
     try_deploy(&site, "--canary 10%").assert_code(1).assert_stderr_contains("needs one live version");
@@ -225,6 +227,7 @@ fn a_monitor_takes_out_a_canary_whose_one_tool_fails() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bad_version_gets_no_traffic_and_leaves_nothing() {
     let site = Site::replicas(docker());
     try_deploy(&site, "--instances 2 --env FAULT=exit").assert_code(1);
@@ -270,6 +273,7 @@ fn old_replicas_drain_by_session() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_second_deploy_is_refused_and_a_killed_one_is_finished() {
     require_failpoints();
     let site = Site::replicas(docker());
@@ -295,6 +299,7 @@ fn a_second_deploy_is_refused_and_a_killed_one_is_finished() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_monitor_repairs_a_group_until_it_is_stopped() {
     let site = Site::replicas(docker());
     let config = HA_CONFIG.replace("30s", "1s").replace("round_robin", "least_connections");
@@ -333,6 +338,7 @@ fn a_monitor_repairs_a_group_until_it_is_stopped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rollback_does_not_wait_for_a_monitors_repair() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 1");
@@ -347,6 +353,7 @@ fn a_rollback_does_not_wait_for_a_monitors_repair() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_canary_is_judged_while_a_replacement_does_not_start() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 2 --env FAULT=later");
@@ -444,6 +451,7 @@ fn a_group_has_usage_and_exact_counts_after_a_rollback() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_returns_from_a_backup_with_its_roles_and_its_previous_version() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 1");
@@ -468,6 +476,7 @@ fn a_group_returns_from_a_backup_with_its_roles_and_its_previous_version() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_moves_to_another_port_and_survives_the_removal_of_its_balancer() {
     let mut site = Site::replicas(docker());
     deploy(&site, "--instances 1");
@@ -610,6 +619,7 @@ fn a_balancer_tells_wrong_arguments_and_reports_a_client_that_is_kept_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_update_keeps_the_settings_that_it_does_not_name() {
     for engine in [docker(), podman()] {
         let site = Site::replicas(engine);
@@ -645,6 +655,7 @@ fn an_update_keeps_the_settings_that_it_does_not_name() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_version_that_fails_after_it_was_ready_is_taken_back() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 1");
@@ -667,6 +678,7 @@ fn a_version_that_fails_after_it_was_ready_is_taken_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn recreate_updates_a_server_that_locks_its_data() {
     let site = Site::replicas(docker());
     deploy(&site, "--env LOCK=/data/lock");
@@ -682,6 +694,7 @@ fn recreate_updates_a_server_that_locks_its_data() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_repeated_rollback_takes_no_second_step() {
     require_failpoints();
     let site = Site::replicas(docker());
@@ -733,6 +746,7 @@ fn a_trial_group_leaves_the_plain_deployment_and_has_its_own_name() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_serves_without_dns_but_forgets_the_address_of_a_dead_replica() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 2");

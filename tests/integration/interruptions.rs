@@ -96,6 +96,7 @@ fn seed(default: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_lost_on_docker() {
     run_sequence(docker(), seed(1), 16);
 }

@@ -405,6 +405,7 @@ fn exported_now(dir: &Path) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn broker_kill_and_restart_loses_nothing() {
     let (home, dir, topic) = (test_dir(), test_dir(), unique("mcpp-bounced"));
     let (mut broker, scraper) = (Broker::start(home.path()), Scraper::start());

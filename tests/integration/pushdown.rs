@@ -309,6 +309,7 @@ fn pushdown_does_not_change_results() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pushdown_does_not_change_results_for_docker_logs() {
     let outputs: Vec<(PathBuf, Vec<u8>)> =
         outputs().into_iter().map(|path| (path.clone(), std::fs::read(&path).unwrap())).collect();

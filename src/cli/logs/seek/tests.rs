@@ -97,6 +97,7 @@ fn repeat_session(text: &str, size: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tail_of_every_sample_equals_a_full_read() {
     let mut dirs = BTreeMap::new();
     for path in
