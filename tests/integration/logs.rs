@@ -532,11 +532,11 @@ fn context_of_an_exit_is_the_end_of_that_containers_log() {
     let run = services::unique("run");
     let selected = format!("{RUN}={run}");
     let _other = start(&engine, &run, "other", &counter("other", 0, 200, "0.01"));
-    let script = "echo INFO ready; until [ -e /go ]; do sleep 0.05; done; for i in 1 2 3 4 5; do echo \"INFO <<step-$i>>\"; sleep 0.1; done; exit 3";
+    let script = "until [ -e /go ]; do sleep 0.05; done; for i in 1 2 3 4 5; do echo \"INFO <<step-$i>>\"; sleep 0.1; done; exit 3";
     let failing = start(&engine, &run, "failing", script);
     let command = || logs(&engine, &["--label", &selected, "--events", "-B", "3", "--format", "json"]);
-    let follower = command().args(["--follow"]).start();
-    wait_until("the follower", || follower.stdout_so_far().contains("ready"));
+    let follower = command().args(["--follow", "--since=1h"]).start();
+    wait_until("the follower", || follower.stdout_so_far().contains(&format!("{} started", failing.name())));
     failing.exec(["touch", "/go"]);
     assert_eq!(failing.wait(), 3);
     let exit = format!("{} exited with code 3", failing.name());

@@ -161,5 +161,6 @@ class Packages(Case):
         run("docker", "rm", "--force", self.name)
         run(*create, *shlex.split(advice))
         run("docker", "exec", "--interactive", self.name, "sh", "-c", "cat >/proc/1/fd/0", stdin=CALL)
-        until("the call", lambda: "ship" in run(mcpp, "status", self.name, "--detailed", env=self.env))
+        status = (mcpp, "status", self.name, "--format=json")
+        until("the call", lambda: (json.loads(run(*status, env=self.env)).get("tool_calls") or {}).get("calls") == 1)
         report(f"{time.monotonic() - began:.0f} s")
