@@ -66,7 +66,7 @@ class Packages(Case):
     def use(self, sh: Callable[..., str]) -> None:
         """Runs the main job on a log, `wrap`, and an upgrade over the data directories of the releases."""
         self.assertRegex(sh("mcpp --version"), r"^mcpp \d+\.\d+\.\d+")
-        self.assertEqual(sh("mcpp logs - --filter 'ERROR|WARN' --format raw", LOG), "disk is full\n")
+        self.assertEqual(sh("mcpp logs - --filter 'ERROR|WARN' --format raw", LOG), LOG.splitlines(keepends=True)[1])
         sh("cat >/tmp/server", SERVER)
         self.assertIn('"result"', sh("mcpp wrap --log /tmp/calls -- sh /tmp/server", CALL))
         self.assertIn('"tool":"ship"', sh("mcpp logs --file /tmp/calls --format json"))
@@ -91,7 +91,8 @@ class Packages(Case):
 
     def test_deb_runs_its_services_and_upgrades_them(self) -> None:
         # The units' sandbox needs mount namespaces.
-        options = ("--cap-add=SYS_ADMIN", "--security-opt=apparmor=unconfined", "--cgroupns=private", "--tmpfs=/run")
+        capabilities = ("--cap-add=SYS_ADMIN", "--cap-add=DAC_READ_SEARCH")
+        options = (*capabilities, "--security-opt=apparmor=unconfined", "--cgroupns=private", "--tmpfs=/run")
         boot = "umount -R /sys/fs/cgroup; container=docker exec /lib/systemd/systemd"
         sh = self.shell(self.start("deb", self.debian_image(), *options, command=("sh", "-c", boot)))
         until("systemd", lambda: re.match("running|degraded", sh("systemctl is-system-running || true")))
@@ -126,7 +127,7 @@ class Packages(Case):
         self.addCleanup(run, "docker", "rmi", image)
         mcpp = ("docker", "run", "--rm", "--interactive", "--network=none")
         found = run(*mcpp, "--env=TZ=Asia/Tokyo", image, "logs", "-", "--filter=ERROR", stdin=LOG.replace(":01 ", ":01Z "))
-        self.assertRegex(found, r"^.*01:47:01.* disk is full\n$")
+        self.assertEqual(found.splitlines()[1:], ["01:47:01.000 ERROR disk is full"])
 
         self.write("wrapped/server", SERVER)
         wrapped = self.build_image("wrapped", f"FROM {BUSYBOX}\nCOPY --from={image} /mcpp /mcpp\nCOPY server /\n")
