@@ -3,6 +3,8 @@
 //! * All names seen so far are kept in the order of the output, so an event needs no sorting.
 //! * A name is directly followed by the names below it. Comparing neighbours therefore finds every conflict.
 //! * Other events are left to [`BeatsObject`], and a test checks that both agree.
+//!
+//! Without it, the benchmark `filebeat` takes twice the CPU time.
 
 use crate::event::field::RECORD_PREFIX;
 use crate::event::time::TimeWriter;

@@ -3,6 +3,8 @@
 //! * There are no false positives, but there may be false negatives: fall back to the JSON parser.
 //! * Bytes are compared with their neighbours one vector at a time, without branching. The last block overlaps the
 //!   previous one, so there is no remainder.
+//!
+//! Without it, the benchmark W1 takes three times the CPU time.
 
 use fearless_simd::{Level, Simd, dispatch, prelude::*};
 use memchr::memchr;

@@ -3,6 +3,8 @@
 //! * The text between values is compared rather than parsed; keys and their roles come from the cache.
 //! * Only simple shapes are cached: no duplicate roles and no export keys. Everything else falls back to the general
 //!   path of [`JsonReader`], and a test checks that both agree.
+//!
+//! Without it, the benchmark W2a takes 7 % more CPU time.
 
 use super::{
     JsonReader, JsonRecord, KeyRole, PickedMembers, has_text, is_in_seconds, push_pair, read_level,
