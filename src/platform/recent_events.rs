@@ -1,10 +1,13 @@
 //! The exits, restarts and stop requests that a container's events show.
 
 use super::events::{ContainerAction, ContainerEvent};
-use crate::event::Nanos;
+use crate::event::{MINUTE, Nanos};
 
 /// Times of each kind retained per container.
 const MAX_TIMES: usize = 256;
+
+/// A server that runs this long after a signal has survived it, as a JVM does SIGQUIT.
+const MAX_SHUTDOWN: Nanos = 10 * MINUTE;
 
 /// An exit without a request, after which the container was started again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +45,8 @@ pub struct RecentEvents {
     pub has_unknown_signal: bool,
     /// The current run has got a signal, which may be its image's stop signal.
     pub was_signalled: bool,
+    /// The number and time of the current run's last signal, until a stop event confirms it.
+    pub last_signal: Option<(i64, Nanos)>,
 }
 
 impl RecentEvents {
@@ -53,6 +58,10 @@ impl RecentEvents {
         match event.action {
             ContainerAction::Die => {
                 (self.ended, self.exit_code) = (true, event.exit_code());
+                if let Some((signal, sent)) = self.last_signal.take() {
+                    self.stop_requested &= time - sent < MAX_SHUTDOWN || fits_a_stop(self.exit_code);
+                    self.stop_requested |= self.exit_code == Some(signal.saturating_add(128));
+                }
                 self.stop_requested |=
                     std::mem::take(&mut self.has_unknown_signal) && fits_a_stop(self.exit_code);
                 push_bounded(&mut self.exits, time);
@@ -69,11 +78,15 @@ impl RecentEvents {
                     );
                 }
                 (self.ended, self.stop_requested, self.was_signalled) = (false, false, false);
+                self.last_signal = None;
             }
-            ContainerAction::Stop => self.stop_requested = true,
+            ContainerAction::Stop => (self.stop_requested, self.last_signal) = (true, None),
             // Other signals, such as SIGHUP, ask for a reload.
             ContainerAction::Kill => match event.get("signal") {
-                Some(signal) => self.stop_requested |= matches!(signal, "2" | "3" | "9" | "15"),
+                Some(signal) => {
+                    self.stop_requested |= matches!(signal, "2" | "3" | "9" | "15");
+                    self.last_signal = signal.parse().ok().map(|number| (number, time));
+                }
                 None if self.ended => self.stop_requested = true,
                 None => self.has_unknown_signal = true,
             },
@@ -115,5 +128,31 @@ mod tests {
             events.add(&ContainerEvent { id, name: None, action, time: Some(time), attributes: Vec::new() });
         }
         assert_eq!((events.restarts, events.out_of_memory), (vec![5, 8], Some(3)));
+    }
+
+    #[test]
+    fn only_a_signal_that_ends_the_run_is_a_stop_request() {
+        for (signal, minutes, code, is_requested) in [
+            ("15", 0, "1", true),
+            ("15", 60, "0", true),
+            ("3", 60, "1", false),
+            ("10", 0, "138", true),
+            ("1", 0, "1", false),
+        ] {
+            let mut events = RecentEvents::default();
+            for (action, time, key, value) in
+                [("kill", 1, "signal", signal), ("die", 2 + minutes * MINUTE, "exitCode", code)]
+            {
+                let (action, attributes) = (ContainerAction::parse(action), vec![(key.into(), value.into())]);
+                events.add(&ContainerEvent {
+                    id: "ab".into(),
+                    name: None,
+                    action,
+                    time: Some(time),
+                    attributes,
+                });
+            }
+            assert_eq!(events.stop_requested, is_requested, "signal {signal}, code {code}");
+        }
     }
 }
