@@ -2,6 +2,7 @@
 //!
 //! These are only warnings, because the pipeline may run as another user or on another machine.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
 use rustix::fs::{Access, access};
@@ -34,6 +35,23 @@ pub(super) fn warnings(checked: &CheckedPipeline) -> Vec<Finding> {
 fn obstacle(path: &Path) -> Option<std::io::Error> {
     let path = std::path::absolute(path).ok()?;
     let existing = path.ancestors().find(|part| part.exists())?;
-    let needed = if existing.is_dir() { Access::WRITE_OK | Access::EXEC_OK } else { Access::WRITE_OK };
+    let needed = match (existing == path, existing.is_dir()) {
+        (true, true) => return Some(ErrorKind::IsADirectory.into()),
+        (false, false) => return Some(ErrorKind::NotADirectory.into()),
+        (true, false) => Access::WRITE_OK,
+        (false, true) => Access::WRITE_OK | Access::EXEC_OK,
+    };
     access(existing, needed).err().map(Into::into)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_that_cannot_be_a_file_is_an_obstacle() {
+        let kinds = ["/dev", "/dev/null/out", "/dev/null"]
+            .map(|path| obstacle(Path::new(path)).map(|cause| cause.kind()));
+        assert_eq!(kinds, [Some(ErrorKind::IsADirectory), Some(ErrorKind::NotADirectory), None]);
+    }
 }
