@@ -12,7 +12,8 @@ RUN cargo build --release --locked && strip target/release/mcpp
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libssl3 \
     && rm -rf /var/lib/apt/lists/* \
-    && useradd --system --uid 10001 --create-home --home-dir /var/lib/mcpp mcpp
+    && useradd --system --uid 10001 --create-home --home-dir /var/lib/mcpp mcpp \
+    && install -d -o mcpp /var/log/mcpp
 COPY LICENSE THIRD-PARTY-NOTICES /usr/share/doc/mcpp/
 COPY --from=build /src/target/release/mcpp /usr/local/bin/mcpp
 USER 10001
