@@ -337,11 +337,12 @@ sinks:
   out:
     stages: [ { aggregate: { window: 1d } } ]
     console: { format: json }
+  lines: { file: { path: lines } }
 ";
     let pipeline = write_file(dir.path(), "stdin.yaml", text);
-    let mut process = mcpp(["run", &pipeline, "--once"]).start_open(true);
+    let mut process = mcpp(["run", &pipeline, "--once"]).current_dir(dir.path()).start_open(true);
     process.write_stdin((0..10).map(line).collect::<String>().as_bytes());
-    std::thread::sleep(Duration::from_millis(1500));
+    wait_until("the lines", || crate::harness::export::read(&dir.path().join("lines")).len() == 10);
     let done = process.stop();
     assert_eq!(done.json()[0]["count"], 10, "{}", done.stderr);
 }

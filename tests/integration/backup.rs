@@ -284,6 +284,7 @@ fn data_that_changes_despite_a_pause_fails_the_backup_or_is_marked() {
                 std::thread::sleep(std::time::Duration::from_millis(1));
             }
         });
+        wait_until("the writer", || site.home().join("mcp-data/counter").exists());
         let backup = |more| site.mcpp(&format!("backup SITE --include-data -o b.tar.gz {more}")).output();
         let outputs = [backup(""), verify(), backup("--allow-changes")];
         is_done.store(true, Ordering::Relaxed);

@@ -337,8 +337,9 @@ fn removed_while_down(read: &str) {
     wait_for_text(dir.path(), "0 <<out-100>>");
     wait_for_text(dir.path(), "\"whole\"");
     whole.wait();
-    // It takes a moment to mark an exited container as fully read.
-    std::thread::sleep(Duration::from_secs(3));
+    wait_until("its mark as fully read", || {
+        checkpoints(&dir.path().join("data")).contains(r#""ended":true"#)
+    });
     process.stop().assert_code(0);
     let (name, ended) = (steady.name().to_owned(), whole.id().to_owned());
     assert!(checkpoints(&dir.path().join("data")).contains(&format!("{ended}\"")), "{read}");

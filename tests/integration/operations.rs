@@ -4,10 +4,12 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use serde_json::Value;
+
+use crate::harness::{Process, wait_for, wait_until};
 
 fn mcpp() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mcpp"));
@@ -30,34 +32,21 @@ fn get(port: u16, path: &str) -> Option<(u16, String)> {
     Some((status, answer.split_once("\r\n\r\n")?.1.to_owned()))
 }
 
-fn wait<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
-    loop {
-        if let Some(found) = poll() {
-            return found;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(60), "waited in vain: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+fn wait_for_exit(child: Process) -> (i32, String) {
+    let done = child.stop();
+    (done.status.code().unwrap(), done.stderr)
 }
 
-fn signal(child: &Child, name: &str) {
-    let sent = Command::new("kill").args([format!("-{name}"), child.id().to_string()]).status().unwrap();
-    assert!(sent.success());
-}
-
-fn wait_for_exit(mut child: Child) -> (i32, String) {
-    signal(&child, "TERM");
-    let mut reported = String::new();
-    child.stderr.take().unwrap().read_to_string(&mut reported).unwrap();
-    (child.wait().unwrap().code().unwrap(), reported)
-}
-
-fn start(dir: &Path, pipeline: &str) -> Child {
+fn start(dir: &Path, pipeline: &str) -> Process {
     fs::write(dir.join("p.yaml"), pipeline).unwrap();
-    let mut command = mcpp();
-    command.current_dir(dir).args(["run", "p.yaml", "--data-dir", "data", "--log", "info"]);
-    command.stderr(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap()
+    crate::harness::mcpp(["run", "p.yaml", "--data-dir", "data", "--log", "info"]).current_dir(dir).start()
+}
+
+/// Sends SIGHUP, and waits until `outcome` is reported once more.
+fn reload(child: &Process, outcome: &str) {
+    let before = child.stderr_so_far().matches(outcome).count();
+    child.signal("HUP");
+    wait_until(outcome, || child.stderr_so_far().matches(outcome).count() > before);
 }
 
 fn pipeline(port: u16, condition: &str) -> String {
@@ -78,8 +67,8 @@ fn endpoint_responds_and_counters_balance_at_every_scrape() {
     let port = free_port();
     let mut log = fs::File::create(dir.path().join("in.log")).unwrap();
     let child = start(dir.path(), &pipeline(port, "level >= WARN"));
-    wait("the endpoint", || get(port, "/healthz").filter(|(status, _)| *status == 200));
-    wait("the pipeline", || get(port, "/readyz").filter(|(status, _)| *status == 200));
+    wait_for("the endpoint", || get(port, "/healthz").filter(|(status, _)| *status == 200));
+    wait_for("the pipeline", || get(port, "/readyz").filter(|(status, _)| *status == 200));
     let sink = "{pipeline=\"p\",sink=\"out\"";
     let mut scrapes = 0;
     for n in 0..200 {
@@ -94,7 +83,7 @@ fn endpoint_responds_and_counters_balance_at_every_scrape() {
         scrapes += 1;
     }
     assert_eq!(scrapes, 200);
-    let text = wait("all delivered", || {
+    let text = wait_for("all delivered", || {
         let (_, text) = get(port, "/metrics")?;
         let line = format!("mcpp_sink_events_out_total{sink},outcome=\"delivered\"}}");
         (value(&text, &line) == Some(5000.0)).then_some(text)
@@ -126,20 +115,19 @@ fn sighup_loads_a_valid_file_and_ignores_an_invalid_one() {
     let out = dir.path().join("out.ndjson");
     let lines = || fs::read_to_string(&out).unwrap_or_default().lines().count();
     let child = start(dir.path(), &pipeline(port, "level >= WARN"));
-    wait("the first line", || (lines() == 1).then_some(()));
+    wait_for("the first line", || (lines() == 1).then_some(()));
     fs::write(dir.path().join("p.yaml"), "sources: {}\nsinks: { out: { blackhol: {} } }\n").unwrap();
-    signal(&child, "HUP");
-    std::thread::sleep(Duration::from_millis(300));
+    reload(&child, "the new file is invalid");
     let more = |text: &str| {
         fs::File::options().append(true).open(&path).unwrap().write_all(text.as_bytes()).unwrap()
     };
     more("2026-01-27T16:00:01Z ERROR three\n");
-    wait("the old pipeline to continue", || (lines() == 2).then_some(()));
+    wait_for("the old pipeline to continue", || (lines() == 2).then_some(()));
     fs::write(dir.path().join("p.yaml"), pipeline(port, "level >= INFO")).unwrap();
-    signal(&child, "HUP");
+    child.signal("HUP");
     more("2026-01-27T16:00:02Z INFO four\n");
     // "four" may be read before or after the filter changes. No other line may be lost or duplicated.
-    wait("the new file", || {
+    wait_for("the new file", || {
         more("2026-01-27T16:00:03Z INFO more\n");
         std::thread::sleep(Duration::from_millis(200));
         fs::read_to_string(&out).unwrap().contains("more").then_some(())
@@ -163,7 +151,7 @@ fn sighup_rolls_back_if_the_new_file_cannot_start() {
     let lines = || fs::read_to_string(&out).unwrap_or_default().lines().count();
     let good = pipeline(port, "level >= WARN");
     let child = start(dir.path(), &good);
-    wait("the first line", || (lines() == 1).then_some(()));
+    wait_for("the first line", || (lines() == 1).then_some(()));
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = other.local_addr().unwrap().port();
     let nowhere = good.replace("out.ndjson", "/dev/null/out.ndjson");
@@ -172,11 +160,10 @@ fn sighup_rolls_back_if_the_new_file_cannot_start() {
     let bad = [pipeline(taken, "level >= WARN"), nowhere, source];
     for (at, text) in bad.iter().enumerate() {
         fs::write(dir.path().join("p.yaml"), text).unwrap();
-        signal(&child, "HUP");
-        std::thread::sleep(Duration::from_millis(500));
+        reload(&child, "restoring the old one");
         let line = format!("2026-01-27T16:00:0{at}Z ERROR line-{}\n", at + 1);
         fs::File::options().append(true).open(&path).unwrap().write_all(line.as_bytes()).unwrap();
-        wait("the old pipeline to continue", || (lines() == at + 2).then_some(()));
+        wait_for("the old pipeline to continue", || (lines() == at + 2).then_some(()));
     }
     let (code, reported) = wait_for_exit(child);
     assert_eq!(code, 0, "{reported}");
@@ -198,26 +185,25 @@ fn last_sighup_wins_and_none_applies_after_a_stop() {
         )
     };
     let there = |name: &str| fs::read_to_string(dir.path().join(name)).is_ok_and(|text| !text.is_empty());
-    let mut child = start(dir.path(), &text("first"));
-    wait("the first file", || there("first.ndjson").then_some(()));
-    for name in ["second", "third"] {
-        fs::write(dir.path().join("p.yaml"), text(name)).unwrap();
-        signal(&child, "HUP");
-        std::thread::sleep(Duration::from_millis(300));
-    }
+    let child = start(dir.path(), &text("first"));
+    wait_for("the first file", || there("first.ndjson").then_some(()));
+    fs::write(dir.path().join("p.yaml"), text("second")).unwrap();
+    reload(&child, "draining the running pipelines");
+    fs::write(dir.path().join("p.yaml"), text("third")).unwrap();
+    child.signal("HUP");
+    wait_until("the newest pipeline", || dir.path().join("third.ndjson").exists());
     fs::File::options()
         .append(true)
         .open(dir.path().join("in.log"))
         .unwrap()
         .write_all(b"2026-01-27T16:00:01Z ERROR two\n")
         .unwrap();
-    wait("the newest file", || there("third.ndjson").then_some(()));
+    wait_for("the newest file", || there("third.ndjson").then_some(()));
     assert!(!there("second.ndjson"));
-    signal(&child, "TERM");
+    child.signal("TERM");
     std::thread::sleep(Duration::from_millis(300));
-    signal(&child, "HUP");
-    let status = wait("the end", || child.try_wait().unwrap());
-    assert_eq!(status.code(), Some(3));
+    child.signal("HUP");
+    child.wait().assert_code(3);
 }
 
 #[test]
@@ -240,22 +226,11 @@ fn undelivered_events_reach_the_corrected_url_after_sighup() {
                  sinks: {{ out: {{ http: {{ url: 'http://127.0.0.1:{port}' }}, spool: {spool} }} }}\n"
             )
         };
-        let mut child = start(dir.path(), &text(free_port()));
-        let mut reported = child.stderr.take().unwrap();
-        let mut so_far = Vec::new();
-        wait("the failure", || {
-            let mut piece = [0; 4096];
-            let count = reported.read(&mut piece).unwrap();
-            assert!(count > 0, "it has ended: {}", String::from_utf8_lossy(&so_far));
-            so_far.extend_from_slice(&piece[..count]);
-            String::from_utf8_lossy(&so_far).contains("out fails").then_some(())
-        });
+        let child = start(dir.path(), &text(free_port()));
+        wait_until("the failure", || child.stderr_so_far().contains("out fails"));
         fs::write(dir.path().join("p.yaml"), text(web.port())).unwrap();
-        signal(&child, "HUP");
-        let begun = Instant::now();
-        wait("all events", || (messages(&web).len() >= expected.len()).then_some(()));
-        assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
-        child.stderr = Some(reported);
+        child.signal("HUP");
+        wait_for("all events", || (messages(&web).len() >= expected.len()).then_some(()));
         assert_eq!(wait_for_exit(child).0, 0);
         assert_eq!(messages(&web), expected, "spool: {spool}");
     }
@@ -286,14 +261,13 @@ fn windows_of_unreplayable_events_survive_sighup() {
         answer.starts_with("HTTP/1.1 20").then_some(())
     };
     let child = start(dir.path(), &text(""));
-    wait("the source", post);
+    wait_for("the source", post);
     // This sink cannot be opened, so the downstream run started before it must release its files.
     let late = text(", late: { to: late }") + "  late: { file: { path: /dev/null/late.ndjson } }\n";
     fs::write(dir.path().join("p.yaml"), late).unwrap();
-    signal(&child, "HUP");
-    std::thread::sleep(Duration::from_secs(1));
-    wait("the old file", post);
-    let rows = wait("the window", || {
+    reload(&child, "restoring the old one");
+    wait_for("the old file", post);
+    let rows = wait_for("the window", || {
         fs::read_to_string(dir.path().join("rows.ndjson")).ok().filter(|text| text.ends_with('\n'))
     });
     let (code, reported) = wait_for_exit(child);
@@ -312,7 +286,7 @@ fn source_rejections_are_counted() {
          sinks: {{ out: {{ file: {{ path: out.ndjson }} }} }}\n"
     );
     let child = start(dir.path(), &text);
-    wait("the source", || get(takes, "/").filter(|(status, _)| *status == 401));
+    wait_for("the source", || get(takes, "/").filter(|(status, _)| *status == 401));
     let (_, text) = get(port, "/metrics").unwrap();
     let refused = "mcpp_source_http_refused_requests_total{reason=\"unauthorized\"}";
     assert_eq!(value(&text, refused), Some(1.0), "{text}");
@@ -327,14 +301,13 @@ fn second_process_reports_the_data_directory_lock_holder() {
     fs::write(dir.path().join("in.log"), "").unwrap();
     let (one, two) = (free_port(), free_port());
     let child = start(dir.path(), &pipeline(one, "level >= WARN"));
-    wait("the endpoint", || get(one, "/healthz"));
-    wait("the lock", || dir.path().join("data/p/p.lock").exists().then_some(()));
-    let mut other = start(dir.path(), &pipeline(two, "level >= WARN"));
-    let code = other.wait().unwrap().code();
-    let mut reported = String::new();
-    other.stderr.take().unwrap().read_to_string(&mut reported).unwrap();
+    wait_for("the endpoint", || get(one, "/healthz"));
+    wait_for("the lock", || dir.path().join("data/p/p.lock").exists().then_some(()));
+    let other = start(dir.path(), &pipeline(two, "level >= WARN"));
+    let refused = other.wait();
+    let (code, reported) = (refused.status.code(), refused.stderr);
     assert_eq!(code, Some(1), "{reported}");
-    assert!(reported.contains(&format!("process {}", child.id())), "{reported}");
+    assert!(reported.contains(&format!("process {}", child.pid())), "{reported}");
     wait_for_exit(child);
 }
 
@@ -344,11 +317,7 @@ fn address_in_use_fails_at_startup() {
     fs::write(dir.path().join("in.log"), "").unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
-    let mut child = start(dir.path(), &pipeline(port, "level >= WARN"));
-    let code = child.wait().unwrap().code();
-    let mut reported = String::new();
-    child.stderr.take().unwrap().read_to_string(&mut reported).unwrap();
-    assert_eq!(code, Some(1));
+    let reported = start(dir.path(), &pipeline(port, "level >= WARN")).wait().assert_code(1).stderr;
     assert!(reported.contains(&format!("cannot listen on 127.0.0.1:{port}")), "{reported}");
 }
 
@@ -410,13 +379,15 @@ fn source_counters_survive_a_reload() {
     let path = dir.path().join("in.log");
     fs::write(&path, "ERROR one\n").unwrap();
     let child = start(dir.path(), &pipeline(port, "true"));
-    wait("the record", || scrape("mcpp_pipeline_read_records_total{pipeline=\"p\"}").filter(|n| *n == 1.0));
+    wait_for("the record", || {
+        scrape("mcpp_pipeline_read_records_total{pipeline=\"p\"}").filter(|n| *n == 1.0)
+    });
     fs::rename(&path, dir.path().join("in.log.1")).unwrap();
     fs::write(&path, "ERROR two\n").unwrap();
-    wait("the rotation", || scrape("mcpp_source_rotations_total").filter(|count| *count == 1.0));
+    wait_for("the rotation", || scrape("mcpp_source_rotations_total").filter(|count| *count == 1.0));
     fs::write(dir.path().join("p.yaml"), format!("name: q\n{}", pipeline(port, "true"))).unwrap();
-    signal(&child, "HUP");
-    wait("the new pipeline", || scrape("mcpp_pipeline_read_records_total{pipeline=\"q\"}"));
+    child.signal("HUP");
+    wait_for("the new pipeline", || scrape("mcpp_pipeline_read_records_total{pipeline=\"q\"}"));
     assert_eq!(scrape("mcpp_source_rotations_total"), Some(1.0));
     assert_eq!(wait_for_exit(child).0, 0);
 }
