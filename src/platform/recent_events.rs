@@ -45,8 +45,8 @@ pub struct RecentEvents {
     pub has_unknown_signal: bool,
     /// The current run has got a signal, which may be its image's stop signal.
     pub was_signalled: bool,
-    /// The number and time of the current run's last signal, until a stop event confirms it.
-    pub last_signal: Option<(i64, Nanos)>,
+    /// The time of the current run's last signal, until a stop event confirms it.
+    pub last_signal: Option<Nanos>,
 }
 
 impl RecentEvents {
@@ -58,9 +58,8 @@ impl RecentEvents {
         match event.action {
             ContainerAction::Die => {
                 (self.ended, self.exit_code) = (true, event.exit_code());
-                if let Some((signal, sent)) = self.last_signal.take() {
+                if let Some(sent) = self.last_signal.take() {
                     self.stop_requested &= time - sent < MAX_SHUTDOWN || fits_a_stop(self.exit_code);
-                    self.stop_requested |= self.exit_code == Some(signal.saturating_add(128));
                 }
                 self.stop_requested |=
                     std::mem::take(&mut self.has_unknown_signal) && fits_a_stop(self.exit_code);
@@ -85,7 +84,7 @@ impl RecentEvents {
             ContainerAction::Kill => match event.get("signal") {
                 Some(signal) => {
                     self.stop_requested |= matches!(signal, "2" | "3" | "9" | "15");
-                    self.last_signal = signal.parse().ok().map(|number| (number, time));
+                    self.last_signal = Some(time);
                 }
                 None if self.ended => self.stop_requested = true,
                 None => self.has_unknown_signal = true,
@@ -132,13 +131,9 @@ mod tests {
 
     #[test]
     fn only_a_signal_that_ends_the_run_is_a_stop_request() {
-        for (signal, minutes, code, is_requested) in [
-            ("15", 0, "1", true),
-            ("15", 60, "0", true),
-            ("3", 60, "1", false),
-            ("10", 0, "138", true),
-            ("1", 0, "1", false),
-        ] {
+        for (signal, minutes, code, is_requested) in
+            [("15", 0, "1", true), ("15", 60, "0", true), ("3", 60, "1", false), ("1", 0, "1", false)]
+        {
             let mut events = RecentEvents::default();
             for (action, time, key, value) in
                 [("kill", 1, "signal", signal), ("die", 2 + minutes * MINUTE, "exitCode", code)]
