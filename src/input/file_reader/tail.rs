@@ -1,6 +1,6 @@
 //! Reads the files of one partition in order.
 //!
-//! * A file is finished only when it is drained and cannot grow: encoded, rotated, removed, or read in `once` mode.
+//! * A file is finished only when it is drained and cannot grow: rotated, removed, or read in `once` mode.
 //! * An idle file is checked for truncation and replacement.
 //!
 //! A second tail follows a renamed file alongside its successor, because not every writer reopens the log at once:
@@ -626,7 +626,8 @@ impl Tail {
             failpoint::point("source-drained");
             return Ok(step);
         }
-        if cx.once || open.file.needs_decoding() || !self.files.is_empty() || open.position.until.is_some() {
+        // An encoded file that needs decoding here has grown since the read.
+        if cx.once || !self.files.is_empty() || open.position.until.is_some() {
             open.is_final = true;
             return Ok(ReadStep::Progress);
         }
@@ -1423,7 +1424,7 @@ impl Tail {
         let idle = cx.clock.unix_now().saturating_sub(changed);
         let is_removed = open.file.metadata()?.nlink() == 0;
         let timed_out = self.role == TailRole::Renamed && idle >= nanos(RENAMED_IDLE_TIMEOUT);
-        open.is_final = cx.once || open.file.needs_decoding() || is_removed || timed_out;
+        open.is_final = cx.once || is_removed || timed_out;
         Ok(if open.is_final { ReadStep::Progress } else { ReadStep::Idle })
     }
 
