@@ -89,6 +89,8 @@ pub struct SharedOrigin {
     /// Whether `extract` has found a relay's lines in the log. The container's spans then count nothing, because they
     /// show neither timeouts nor rounds.
     pub has_call_lines: Arc<AtomicBool>,
+    /// The JSON object of the members that a log shipper sent beside the line, or nothing. They become record fields.
+    pub envelope: String,
 }
 
 impl SharedOrigin {
@@ -120,7 +122,12 @@ impl SharedOrigin {
         replicas: Vec<Origin>,
     ) -> Arc<SharedOrigin> {
         let json = origin.to_json_members();
-        Arc::new(SharedOrigin { origin, json, observed, replicas, has_call_lines: Arc::default() })
+        Arc::new(SharedOrigin { origin, json, observed, replicas, ..SharedOrigin::default() })
+    }
+
+    /// Renders the origin of lines that arrived in an envelope.
+    pub fn with_envelope(origin: Origin, envelope: String) -> Arc<SharedOrigin> {
+        Arc::new(SharedOrigin { json: origin.to_json_members(), origin, envelope, ..SharedOrigin::default() })
     }
 }
 

@@ -36,6 +36,10 @@ pub struct PushdownPlan {
 pub(super) fn decide(plan: &mut Plan, inputs: &[StageInputs]) -> PushdownPlan {
     let mut decision = PushdownPlan::default();
     let Some((main, branches)) = inputs.split_first() else { return decision };
+    if plan.sources.iter().any(|source| source.kind == crate::sources::forward::KIND.name) {
+        decision.reasons.push("the source `forward` has fields that are not in its lines".to_owned());
+        return decision;
+    }
     for at in 0..plan.stages.len() {
         // Only `parse` searches. The first stage is tried anyway, for the reasons.
         if at > 0 && plan.stages[at].kind != parse::KIND.name {

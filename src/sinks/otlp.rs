@@ -330,7 +330,7 @@ impl Otlp {
         let builder = self.client.request(Method::POST, target.url.clone()).headers(self.headers.clone());
         let mut builder = builder.header(CONTENT_TYPE, "application/grpc").header(TE, "trailers").body(body);
         if let Some(encoding) = self.compression.name() {
-            builder = builder.header("grpc-encoding", encoding);
+            builder = builder.header("grpc-encoding", encoding).header("grpc-accept-encoding", encoding);
         }
         let (reply, trailers) =
             self.client.send_with_trailers(builder, &target.display_url, SHORT_RESPONSE_LIMIT).await?;

@@ -24,7 +24,7 @@ use crate::input::file_reader::{
 use crate::input::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
 
-pub(super) use metadata::{container_origin, docker_origin};
+pub(super) use metadata::{container_origin, docker_origin, pod_origin};
 
 /// Maximum number of containers that a warning names.
 const MAX_LISTED: usize = 10;

@@ -30,6 +30,7 @@ mod decoder;
 mod handshake;
 mod message;
 mod msgpack;
+mod record;
 
 use connection::{ConnectionSettings, Server};
 
@@ -49,13 +50,17 @@ pub const KIND: SourceKind = SourceKind {
 /// ```
 ///
 /// A record of Docker's driver becomes the container's line, with its name, id and stream. Split lines are joined, and
-/// the members that the log options `labels` and `env` add become labels. A record with only `log` or `message` becomes
-/// that line, and any other a line of JSON; their `deployment` is the tag. `labels.fluent.tag` has the tag, and
-/// `engine_time` the entry's time. Fluent Bit's metrics, traces and metadata are discarded.
+/// the members that the log options `labels` and `env` add become labels.
+///
+/// A line that Fluent Bit or Fluentd relays in `log` is that line, with its `stream` and `time`; the other members become
+/// record fields. `kubernetes` also gives it the pod's workload, namespace, container, image and labels. A record with
+/// only `message` becomes that line, and any other a line of JSON. Without a container, `deployment` is the tag.
+/// `labels.fluent.tag` has the tag, and `engine_time` the entry's time. Fluent Bit's metrics, traces and metadata are
+/// discarded.
 ///
 /// A sender that asks for acks gets one when the events are delivered or spooled, so it loses nothing if mcpp is killed,
 /// and a repeated chunk has the same event ids. Lines are then joined only within a chunk. Without acks, a kill loses the
-/// events in flight.
+/// events in flight. When mcpp ends, it resets its connections, so that such a sender repeats its next line.
 ///
 /// Leave Docker's `fluentd-request-ack` off for a busy container: its chunks have one line each, and every line waits for
 /// the sink's `delivery.linger`. It also needs `fluentd-async`, or else the driver mixes up the acks of the two streams and

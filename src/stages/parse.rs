@@ -254,6 +254,16 @@ impl Parse {
     }
 }
 
+/// Gives the parsed rows from `first` on the members of their envelopes, which may have the level that a line lacks.
+fn restore_envelopes(batch: &mut Batch, first: usize) {
+    let rows = batch.rows_in_envelopes(first);
+    batch.add_envelopes(&rows);
+    for at in rows {
+        let row = &batch.rows[at];
+        batch.rows[at].level = row.level.or_else(|| record::level_of_fields(batch, row));
+    }
+}
+
 fn format_named(name: &str) -> Option<ParseFormat> {
     Some(match name {
         "auto" => ParseFormat::Auto,
@@ -314,12 +324,20 @@ impl Scan for Parse {
     }
 
     fn apply(&self, state: &mut ParseState, batch: &mut Batch, now: Nanos) {
-        let reparse = self.reparse.get().is_some();
-        self.with_batch(state, batch, now, |work| if reparse { work.reparse() } else { work.apply() });
+        if self.reparse.get().is_some() {
+            return self.with_batch(state, batch, now, |work| work.reparse());
+        }
+        for row in batch.rows_in_envelopes(0) {
+            batch.rows[row].fields_len = 0;
+        }
+        self.with_batch(state, batch, now, |work| work.apply());
+        restore_envelopes(batch, 0);
     }
 
     fn flush(&self, state: &mut ParseState, batch: &mut Batch, now: Nanos, reason: FlushReason) {
+        let first = batch.rows.len();
         self.with_batch(state, batch, now, |work| work.flush(reason));
+        restore_envelopes(batch, first);
     }
 
     fn push_down(&mut self, required: &RequiredLiterals) -> bool {

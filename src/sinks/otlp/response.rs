@@ -6,6 +6,7 @@
 //! * A partial success must not be retried and does not identify the rejected records, so all of the request's records
 //!   become dead letters that state how many were rejected.
 
+use std::io::Read as _;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -24,6 +25,9 @@ use crate::sinks::loki::DISALLOWED;
 
 /// Cap on the retry delay that a collector can request.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(3600);
+
+/// Size limit of a decompressed response; gRPC's default.
+const MAX_MESSAGE_BYTES: u64 = 4 << 20;
 
 /// Interprets the HTTP response to a request of `sent` records. `to` is the display address.
 pub(super) fn from_http(reply: &HttpResponse, sent: usize, to: &str) -> Result<SinkResponse, RequestError> {
@@ -118,11 +122,15 @@ pub(super) fn from_grpc(
         return Err(RequestError::Retryable { reason, after: None });
     };
     if code == 0 {
-        let message = unframe(&reply.body).ok_or_else(|| RequestError::Retryable {
-            reason: format!("{to} returned a response that cannot be decoded"),
-            after: None,
-        })?;
-        return Ok(from_protobuf(reply, message, sent, to).unwrap_or(SinkResponse::AllStored));
+        // The status means stored, so a repeat would only make duplicates.
+        let response = unframe(&reply.body).and_then(|message| from_protobuf(reply, &message, sent, to));
+        return Ok(response.unwrap_or_else(|| {
+            tracing::warn!(
+                sink = "otlp",
+                "{to} answered OK with an unreadable message, which may report rejected records"
+            );
+            SinkResponse::AllStored
+        }));
     }
     let details = header("grpc-status-details-bin").and_then(decode_status);
     let after = details.as_ref().and_then(retry_info);
@@ -138,11 +146,17 @@ pub(super) fn from_grpc(
 }
 
 /// Extracts the message from a unary gRPC body: compression flag, length, message.
-fn unframe(body: &[u8]) -> Option<&[u8]> {
+fn unframe(body: &[u8]) -> Option<Vec<u8>> {
     let (head, rest) = body.split_first_chunk::<5>()?;
     let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;
-    // The request does not advertise support for compressed responses.
-    (head[0] == 0).then(|| rest.get(..length)).flatten()
+    let message = rest.get(..length)?;
+    if head[0] == 0 {
+        return Some(message.to_vec());
+    }
+    // Go's gRPC compresses a response like its request, whatever the client accepts.
+    let mut plain = Vec::new();
+    flate2::read::GzDecoder::new(message).take(MAX_MESSAGE_BYTES).read_to_end(&mut plain).ok()?;
+    Some(plain)
 }
 
 /// Prepends the five-byte gRPC prefix to a message.
@@ -327,15 +341,20 @@ mod tests {
     }
 
     #[test]
-    fn incomplete_grpc_response_is_invalid() {
+    fn only_a_grpc_response_without_a_status_is_retried() {
         let ok = headers(&[("grpc-status", "0")]);
         let judge = |body: Vec<u8>, trailers: &HeaderMap| {
             from_grpc(&reply(200, "application/grpc", body), trailers, 5, "a")
         };
         let whole = frame(false, &partial(5, "no")).unwrap().to_vec();
         assert_eq!(rejected(judge(whole.clone(), &ok)), (5, "no".to_owned()));
+        let mut packed = Vec::new();
+        flate2::read::GzEncoder::new(&whole[5..], flate2::Compression::fast())
+            .read_to_end(&mut packed)
+            .unwrap();
+        assert_eq!(rejected(judge(frame(true, &packed).unwrap().to_vec(), &ok)), (5, "no".to_owned()));
         for body in [vec![], whole[..4].to_vec(), whole[..6].to_vec(), [&[1], &whole[1..]].concat()] {
-            assert!(matches!(judge(body, &ok), Err(RequestError::Retryable { .. })));
+            assert!(matches!(judge(body, &ok), Ok(SinkResponse::AllStored)));
         }
         assert!(matches!(judge(whole, &HeaderMap::new()), Err(RequestError::Retryable { .. })));
     }

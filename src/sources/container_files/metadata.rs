@@ -103,6 +103,12 @@ fn from_pod_path(path: &Path) -> Option<ContainerInfo> {
     if !restart.bytes().all(|b| b.is_ascii_digit()) || uid.contains('_') {
         return None;
     }
+    let origin = pod_origin(namespace, pod, uid, container);
+    Some(ContainerInfo { key: format!("{dir}/{container}/{restart}"), origin })
+}
+
+/// The origin of the lines of a pod's container. Unknown parts are empty.
+pub(in crate::sources) fn pod_origin(namespace: &str, pod: &str, uid: &str, container: &str) -> Origin {
     let owner = owner_of_pod(pod);
     let labels = [
         (NAMESPACE_LABEL, namespace),
@@ -110,16 +116,14 @@ fn from_pod_path(path: &Path) -> Option<ContainerInfo> {
         ("io.kubernetes.pod.uid", uid),
         ("io.kubernetes.container.name", container),
     ];
-    let origin = Origin {
+    let labels = labels.into_iter().filter(|(_, value)| !value.is_empty());
+    Origin {
         template: template_of(owner).map(str::to_owned),
         deployment: Some(owner.to_owned()),
         container: Some(format!("{pod}/{container}")),
-        image: None,
-        host: None,
-        is_one_call: false,
-        labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec(),
-    };
-    Some(ContainerInfo { key: format!("{dir}/{container}/{restart}"), origin })
+        labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        ..Origin::default()
+    }
 }
 
 /// Whether a key belongs to this process's container.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::StatusCode;
+use rustix::net::sockopt::set_socket_linger;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -59,13 +60,17 @@ impl Server {
     }
 
     /// Serves a client until it leaves, fails or the source stops.
-    pub async fn serve(self: Arc<Self>, stream: TcpStream, peer: SocketAddr, mut shutdown: Shutdown) {
-        tune(&stream);
+    pub async fn serve(self: Arc<Self>, mut socket: TcpStream, peer: SocketAddr, mut shutdown: Shutdown) {
+        tune(&socket);
+        // Docker's driver never reads, so after an ordinary close its next write succeeds and is lost. After a reset
+        // that write fails and is repeated. The option is set at once so that it also covers a kill.
+        let _ = set_socket_linger(&socket, Some(Duration::ZERO));
+        let stream = &mut socket;
         let ended = match &self.settings.tls {
-            None => Connection::new(&self, stream, peer, shutdown).run().await,
+            None => Connection::new(&self, stream, peer, shutdown.clone()).run().await,
             Some(tls) => tokio::select! {
                 accepted = timeout(self.settings.timeout, tls.accept(stream)) => match accepted {
-                    Ok(Ok(stream)) => Connection::new(&self, stream, peer, shutdown).run().await,
+                    Ok(Ok(stream)) => Connection::new(&self, stream, peer, shutdown.clone()).run().await,
                     // Health checks connect and leave.
                     Ok(Err(error)) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(()),
                     Ok(Err(error)) => Err(Refusal::unreadable(format!("{error}; check the sender's TLS settings"))),
@@ -74,6 +79,10 @@ impl Server {
                 () = stopped(&mut shutdown) => Ok(()),
             },
         };
+        if !*shutdown.borrow() {
+            // A reset could discard the last answer.
+            let _ = set_socket_linger(&socket, None);
+        }
         if let Err(refusal) = ended {
             refusal.count();
             tracing::warn!("closed the connection from {}: {}", peer.ip(), refusal.message);

@@ -2,7 +2,7 @@
 //!
 //! | Line | Meaning |
 //! |---|---|
-//! | `@` and an [`Origin`] as JSON | The origin of the following lines. Every run of lines starts with one. |
+//! | `@` and a [`LineOrigin`] as JSON | The origin of the following lines. Every run of lines starts with one. |
 //! | `T` or `J`, stream, `+` if truncated, time in 16 hex digits, text | An event. After `T` the text is JSON-escaped. |
 
 use std::io::Write as _;
@@ -29,17 +29,30 @@ pub(super) struct Line<'a> {
     pub time: Nanos,
 }
 
+/// An origin with its [envelope](SharedOrigin::envelope).
+#[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
+pub(super) struct LineOrigin {
+    pub origin: Origin,
+    pub envelope: String,
+}
+
+impl From<Origin> for LineOrigin {
+    fn from(origin: Origin) -> LineOrigin {
+        LineOrigin { origin, envelope: String::new() }
+    }
+}
+
 /// A run of lines under construction.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
     pub bytes: Vec<u8>,
     pub events: u64,
-    origin: Option<Origin>,
+    origin: Option<LineOrigin>,
 }
 
 impl Lines {
     /// Appends an event, whose text is truncated to `max_len` bytes.
-    pub fn push(&mut self, origin: &Origin, line: &Line<'_>, max_len: usize) {
+    pub fn push(&mut self, origin: &LineOrigin, line: &Line<'_>, max_len: usize) {
         let out = &mut self.bytes;
         if self.origin.as_ref() != Some(origin) {
             out.push(b'@');
@@ -92,13 +105,14 @@ impl Decoder for ForwardDecoder {
     }
 
     fn decode(&self, state: &mut CurrentOrigin, batch: &mut Batch, mut seq: u64) -> u64 {
+        let first = batch.rows.len();
         let (buf, mut start, mut origin) = (batch.text.buf(), 0, None);
         for (number, end) in (batch.offset..).zip(memchr::memchr_iter(b'\n', buf)) {
             let at = std::mem::replace(&mut start, end + 1);
             let line = &buf[at..end];
             if let Some(json) = line.strip_prefix(b"@") {
-                (state.0, origin) =
-                    (SharedOrigin::new(serde_json::from_slice(json).unwrap_or_default()), None);
+                let next: LineOrigin = serde_json::from_slice(json).unwrap_or_default();
+                (state.0, origin) = (SharedOrigin::with_envelope(next.origin, next.envelope), None);
                 continue;
             }
             let origin = *origin.get_or_insert_with(|| {
@@ -132,6 +146,7 @@ impl Decoder for ForwardDecoder {
             }
             batch.rows.push(row);
         }
+        batch.add_envelopes(&batch.rows_in_envelopes(first));
         seq
     }
 

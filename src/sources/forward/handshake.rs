@@ -1,5 +1,7 @@
 //! The handshake in which client and server prove that they know the shared key: `HELO`, `PING`, `PONG`.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA512, digest};
 use ring::rand::SystemRandom;
 
@@ -12,13 +14,15 @@ const SERVER_NAME: &[u8] = b"mcpp";
 /// One handshake.
 pub(super) struct Handshake<'a> {
     key: &'a str,
-    nonce: [u8; 16],
+    /// Printable, because some clients decode it as text before they sign it.
+    nonce: Vec<u8>,
 }
 
 impl<'a> Handshake<'a> {
     /// Returns `None` if the system has no random numbers.
     pub fn new(key: &'a str) -> Option<Handshake<'a>> {
-        Some(Handshake { key, nonce: ring::rand::generate(&SystemRandom::new()).ok()?.expose() })
+        let random: [u8; 12] = ring::rand::generate(&SystemRandom::new()).ok()?.expose();
+        Some(Handshake { key, nonce: STANDARD.encode(random).into_bytes() })
     }
 
     /// The server's first message. It asks for no user name.

@@ -8,20 +8,15 @@
 //!
 //! An entry with an unexpected time or record is kept: with the time of its arrival, or as its JSON.
 
-use super::decoder::{Line, Lines};
+use super::decoder::{Line, LineOrigin, Lines};
 use super::msgpack::{Reader, Token};
+use super::record::{MAX_NAME_BYTES, Record, RelayedLine, TextMember};
 use crate::event::{NO_TIME, Nanos, Origin, OutputStream, SECOND, template_of};
 use crate::input::receiver::{ContentEncoding, Refusal, buffer_limit};
 use crate::sources::container_files::container_origin;
 
 /// The label with the tag.
 const TAG_LABEL: &str = "fluent.tag";
-
-/// Maximum size of a tag, a chunk id, or a member that becomes a label. Stages keep origins for a long time.
-const MAX_NAME_BYTES: usize = 1024;
-
-/// Maximum number of members in a record of Docker's driver.
-const MAX_MEMBERS: u32 = 128;
 
 /// Maximum number of split lines that wait for their last part. A relay may interleave those of many containers.
 const MAX_SPLIT_LINES: usize = 16;
@@ -100,10 +95,10 @@ impl<'a> Message<'a> {
     }
 }
 
-/// The first parts of a line that Docker has split.
+/// The first parts of a line that a container engine has split.
 struct SplitLine {
     id: Vec<u8>,
-    origin: Origin,
+    origin: LineOrigin,
     text: Vec<u8>,
     stream: OutputStream,
     time: Nanos,
@@ -125,12 +120,12 @@ impl Converter {
     /// Appends a message's events.
     pub fn convert(&mut self, message: &Message<'_>, out: &mut Lines) -> Result<(), Refusal> {
         let tag = String::from_utf8_lossy(message.tag);
-        let origin = Origin {
+        let origin = LineOrigin::from(Origin {
             deployment: Some(tag.to_string()),
             template: template_of(&tag).map(str::to_owned),
             labels: vec![(TAG_LABEL.to_owned(), tag.to_string())],
             ..Origin::default()
-        };
+        });
         let entries = match message.entries {
             Entries::One(entry) => return self.add_entry(entry, &origin, out).ok_or_else(malformed),
             Entries::Many(b"") => return Ok(()),
@@ -163,7 +158,7 @@ impl Converter {
         self.add_text(&origin, &text, stream, time, out);
     }
 
-    fn add_text(&self, origin: &Origin, text: &[u8], stream: OutputStream, time: Nanos, out: &mut Lines) {
+    fn add_text(&self, origin: &LineOrigin, text: &[u8], stream: OutputStream, time: Nanos, out: &mut Lines) {
         let text = text.strip_suffix(b"\n").unwrap_or(text);
         let text = text.strip_suffix(b"\r").unwrap_or(text);
         out.push(
@@ -174,12 +169,22 @@ impl Converter {
     }
 
     /// `origin` is that of the tag.
-    fn add_entry(&mut self, mut entry: Reader<'_>, origin: &Origin, out: &mut Lines) -> Option<()> {
+    fn add_entry(&mut self, mut entry: Reader<'_>, origin: &LineOrigin, out: &mut Lines) -> Option<()> {
         let (time, mut record) = (read_time(entry.value()?), entry.value()?);
-        match text_members(record).as_deref() {
+        let members = Record::read(record).unwrap_or_default();
+        match members.to_texts().as_deref() {
             Some([(b"log" | b"message", text)]) => self.add_text(origin, text, OutputStream::None, time, out),
             Some(members) if self.add_docker_line(members, time, origin, out).is_some() => {}
             _ => {
+                let pod = members.pod().map(|mut pod| {
+                    pod.labels.extend_from_slice(&origin.origin.labels);
+                    LineOrigin::from(pod)
+                });
+                let origin = pod.as_ref().unwrap_or(origin);
+                if let Some(line) = members.line() {
+                    self.add_relayed_line(line, time, origin.origin.clone(), out);
+                    return Some(());
+                }
                 let mut text = Vec::new();
                 let is_truncated = !record.write_json(0, &mut text)?;
                 let line =
@@ -190,12 +195,23 @@ impl Converter {
         Some(())
     }
 
+    fn add_relayed_line(&mut self, line: RelayedLine<'_>, time: Nanos, origin: Origin, out: &mut Lines) {
+        let RelayedLine { text, stream, is_partial, envelope, .. } = line;
+        let (origin, time) = (LineOrigin { origin, envelope }, line.time.unwrap_or(time));
+        if !is_partial && self.split_lines.is_empty() {
+            return self.add_text(&origin, text, stream, time, out);
+        }
+        // The labels have the tag, the pod and its container.
+        let id = format!("{stream:?}{:?}", origin.origin.labels).into_bytes();
+        self.add_part(SplitLine { id, origin, text: Vec::new(), stream, time }, text, !is_partial, out);
+    }
+
     /// Returns `None` if the record is not from Docker's driver.
     fn add_docker_line(
         &mut self,
         members: &[TextMember<'_>],
         time: Nanos,
-        tagged: &Origin,
+        tagged: &LineOrigin,
         out: &mut Lines,
     ) -> Option<()> {
         let get = |name: &[u8]| members.iter().find(|(key, _)| *key == name).map(|(_, value)| *value);
@@ -205,7 +221,7 @@ impl Converter {
             b"stderr" => OutputStream::Stderr,
             _ => return None,
         };
-        let (mut labels, lossy) = (tagged.labels.clone(), String::from_utf8_lossy);
+        let (mut labels, lossy) = (tagged.origin.labels.clone(), String::from_utf8_lossy);
         for (key, value) in members.iter().filter(|(key, _)| *key != b"log") {
             (key.len() + value.len() <= MAX_NAME_BYTES).then_some(())?;
             if !matches!(*key, b"container_id" | b"container_name" | b"source")
@@ -216,35 +232,33 @@ impl Converter {
         }
         // Go writes the members of a map in any order.
         labels.sort();
-        let origin = container_origin(&lossy(id), Some(&lossy(name)), None, labels);
+        let origin = container_origin(&lossy(id), Some(&lossy(name)), None, labels).into();
         let Some(part) = get(b"partial_id") else {
             self.add_text(&origin, text, stream, time, out);
             return Some(());
         };
-        let at = self.split_lines.iter().position(|line| line.id == part).unwrap_or_else(|| {
+        let line = SplitLine { id: part.to_vec(), origin, text: Vec::new(), stream, time };
+        self.add_part(line, text, get(b"partial_last") == Some(b"true"), out);
+        Some(())
+    }
+
+    /// Appends a part to the split line that has the id of `new`, or else begins that one.
+    fn add_part(&mut self, new: SplitLine, text: &[u8], is_last: bool, out: &mut Lines) {
+        let at = self.split_lines.iter().position(|line| line.id == new.id).unwrap_or_else(|| {
             let held: usize = self.split_lines.iter().map(|line| line.text.len()).sum();
             if self.split_lines.len() == MAX_SPLIT_LINES || held > 2 * self.max_line_bytes {
                 self.end_split_line(0, out);
             }
-            self.split_lines.push(SplitLine { id: part.to_vec(), origin, text: Vec::new(), stream, time });
+            self.split_lines.push(new);
             self.split_lines.len() - 1
         });
         // A few bytes over the limit mark the line as truncated.
         let joined = &mut self.split_lines[at].text;
         joined.extend(text.iter().take((self.max_line_bytes + 3).saturating_sub(joined.len())));
-        if get(b"partial_last") == Some(b"true") {
+        if is_last {
             self.end_split_line(at, out);
         }
-        Some(())
     }
-}
-
-type TextMember<'a> = (&'a [u8], &'a [u8]);
-
-/// The members of a small record that has only strings.
-fn text_members(mut record: Reader<'_>) -> Option<Vec<TextMember<'_>>> {
-    let Token::Map(length @ ..=MAX_MEMBERS) = record.token()? else { return None };
-    (0..length).map(|_| record.text().zip(record.text())).collect()
 }
 
 /// Reads seconds, an `EventTime`, or Fluent Bit's pair of one and metadata. Anything else is [`NO_TIME`].

@@ -29,7 +29,7 @@ mod disconnect;
 mod klog_values;
 mod message;
 
-pub use message::finish_record;
+pub use message::{finish_record, level_of_fields};
 
 use message::{
     contains_ansi, is_open_ended, level_from_prefix, read_json_message, skip_empty_first_line, strip_ansi,

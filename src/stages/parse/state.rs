@@ -229,6 +229,8 @@ struct SavedRecordOrigin {
     container: Option<String>,
     image: Option<String>,
     labels: Vec<(String, String)>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    envelope: String,
 }
 
 impl SavedStreamState {
@@ -302,6 +304,7 @@ impl SavedOpenRecord {
                 container: o.origin.container.clone(),
                 image: o.origin.image.clone(),
                 labels: o.origin.labels.clone(),
+                envelope: o.envelope.clone(),
             }),
             state: record.state.into(),
             seen_at: record.seen_at,
@@ -329,14 +332,17 @@ impl SavedOpenRecord {
             cut: self.cut,
             partial: self.partial,
             origin: self.origin.map(|o| {
-                SharedOrigin::new(Origin {
-                    deployment: o.deployment,
-                    template: o.template,
-                    container: o.container,
-                    image: o.image,
-                    labels: o.labels,
-                    ..Origin::default()
-                })
+                SharedOrigin::with_envelope(
+                    Origin {
+                        deployment: o.deployment,
+                        template: o.template,
+                        container: o.container,
+                        image: o.image,
+                        labels: o.labels,
+                        ..Origin::default()
+                    },
+                    o.envelope,
+                )
             }),
             state: self.state.into(),
             seen_at: self.seen_at,

@@ -78,18 +78,22 @@ pub(super) fn read_json_message(batch: &mut Batch, row: &mut Row) {
         row.flags.set(RowFlags::JSON);
         if row.level.is_none() {
             // The header has no level, for example if a program logs through syslog.
-            let own = batch
-                .record_fields(row)
-                .iter()
-                .filter(|pair| field_for_key(batch.text.stored(pair.key)) == Some(Field::LEVEL));
-            row.level = own
-                .filter_map(|pair| match pair.value {
-                    Cell::Text(level) => Level::parse(batch.text.stored(level).trim_ascii()),
-                    _ => None,
-                })
-                .next();
+            row.level = level_of_fields(batch, row);
         }
     }
+}
+
+/// The level in one of a row's record fields.
+pub fn level_of_fields(batch: &Batch, row: &Row) -> Option<Level> {
+    let own = batch
+        .record_fields(row)
+        .iter()
+        .filter(|pair| field_for_key(batch.text.stored(pair.key)) == Some(Field::LEVEL));
+    own.filter_map(|pair| match pair.value {
+        Cell::Text(level) => Level::parse(batch.text.stored(level).trim_ascii()),
+        _ => None,
+    })
+    .next()
 }
 
 /// Sets the level and flags of crash output and client disconnects, and counts unparsed records.
