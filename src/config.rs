@@ -9,6 +9,7 @@ pub mod http_defaults;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod pipeline_file;
+pub mod renewal;
 pub mod report;
 pub mod secret_masking;
 pub mod settings;

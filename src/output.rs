@@ -24,6 +24,7 @@ pub mod http_client;
 pub mod memo;
 pub mod network_sink;
 pub mod protobuf;
+pub mod renewed_sink;
 pub mod request_body;
 #[cfg(test)]
 pub(crate) mod test_batch;

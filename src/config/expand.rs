@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::document::{Node, NodeValue};
-use super::variables::{self, SettingValues};
+use super::variables::{self, SettingValues, WrittenText};
 use super::{Diags, secret_masking};
 
 mod address;
@@ -112,6 +112,12 @@ pub fn expand(
     Expander { dir, variables, secrets, diags }.expand_node(node, "", false);
 }
 
+/// Expands the texts of an expanded tree that name secret files, with the files' current contents.
+pub(super) fn expand_again(node: &mut Node, dir: &Path, diags: &mut Diags) {
+    let variables = &|name: &str| std::env::var(name).ok();
+    Expander { dir, variables, secrets: &mut Secrets::default(), diags }.expand_files(node, "");
+}
+
 /// A segment of a text: literal, or the expansion of a `${…}`.
 struct TextPiece {
     text: String,
@@ -129,6 +135,25 @@ struct Expander<'a> {
 }
 
 impl Expander<'_> {
+    fn expand_files(&mut self, node: &mut Node, name: &str) {
+        match &mut node.value {
+            NodeValue::List(items) => items.iter_mut().for_each(|item| self.expand_files(item, name)),
+            NodeValue::Map(entries) => {
+                entries.iter_mut().for_each(|(key, _, value)| self.expand_files(value, key))
+            }
+            // A pipe cannot be read twice.
+            NodeValue::Text { text, offsets, values }
+                if values.files().all(|path| self.dir.join(path).is_file()) =>
+            {
+                if let Some(written) = values.written.take() {
+                    (*text, *offsets) = (written.text, written.offsets);
+                    self.expand_node(node, name, written.is_secret);
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// `name` is the node's key. `is_secret`: values in this node are credentials, never templates.
     fn expand_node(&mut self, node: &mut Node, name: &str, is_secret: bool) {
         match &mut node.value {
@@ -153,7 +178,14 @@ impl Expander<'_> {
                     pieces => address::escape(pieces),
                 }
                 self.register_secrets(&pieces, is_secret);
-                let values = self.value_ranges(&pieces, is_secret);
+                let mut values = self.value_ranges(&pieces, is_secret);
+                if values.files().next().is_some() {
+                    values.written = Some(Box::new(WrittenText {
+                        text: text.clone(),
+                        offsets: offsets.clone(),
+                        is_secret,
+                    }));
+                }
                 let text: String = pieces.iter().map(|piece| piece.text.as_str()).collect();
                 let mut offsets: Vec<usize> = pieces.into_iter().flat_map(|piece| piece.offsets).collect();
                 offsets.push(end);
@@ -172,7 +204,7 @@ impl Expander<'_> {
             at = end;
         }
         let is_template = pieces.len() == 1 && !is_secret && variables::is_template(&pieces[0].text);
-        SettingValues { parts, is_template }
+        SettingValues { parts, is_template, written: None }
     }
 
     /// Registers values to be masked in messages.
@@ -323,7 +355,7 @@ fn resolve_reference(
 }
 
 /// Reads a file and strips one trailing newline.
-fn read_secret(path: &Path) -> Result<String, String> {
+pub(super) fn read_secret(path: &Path) -> Result<String, String> {
     let file = std::fs::File::open(path).map_err(|e| e.to_string())?;
     let mut text = String::new();
     file.take(MAX_FILE_SIZE + 1).read_to_string(&mut text).map_err(|e| e.to_string())?;

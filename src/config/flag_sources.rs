@@ -52,7 +52,8 @@ impl FlagSources {
         self.texts.entry(text.to_owned()).or_insert_with(|| opaque_offsets(&range, text));
         secret_masking::add(text, false);
         let parts = vec![(0..text.len(), format!("{flag} {name}").trim_end().to_owned())];
-        self.secret.insert(text.to_owned(), SettingValues { parts, is_template: is_template(text) });
+        self.secret
+            .insert(text.to_owned(), SettingValues { parts, is_template: is_template(text), written: None });
     }
 
     /// Adds conditions and returns their conjunction.

@@ -44,6 +44,11 @@ pub fn add(value: &str, is_secret: bool) {
     values.sort_by_key(|value| std::cmp::Reverse(value.len()));
 }
 
+/// Stops masking a value that has been replaced.
+pub fn remove(value: &str) {
+    VALUES.write().unwrap_or_else(PoisonError::into_inner).retain(|known| known != value);
+}
+
 /// Whether a header or parameter of this name holds credentials.
 pub fn is_credential(name: &str) -> bool {
     let name = name.to_ascii_lowercase();

@@ -41,6 +41,11 @@ impl Settings<'_> {
         }
     }
 
+    /// The settings at `path`, or at its deepest existing ancestor.
+    pub fn at(&self, path: &[&str]) -> Settings<'_> {
+        Settings { node: self.find(path), dir: self.dir }
+    }
+
     /// The location of all the settings.
     pub fn range(&self) -> Range<usize> {
         self.node.range.clone()

@@ -9,6 +9,9 @@ use std::sync::{PoisonError, RwLock};
 /// Shorter pieces are not replaced: they occur in ordinary words.
 const MIN_PIECE_LEN: usize = 6;
 
+/// Limit on the remembered values of one piece.
+const MAX_VERSIONS: usize = 64;
+
 /// Constant pieces of templates that contain values: expanded, and as written in the file. The newest is last.
 static PIECES: RwLock<Vec<(String, String)>> = RwLock::new(Vec::new());
 
@@ -19,6 +22,24 @@ pub struct SettingValues {
     pub(super) parts: Vec<(Range<usize>, String)>,
     /// Whether braces in values name fields.
     pub(super) is_template: bool,
+    /// The text before expansion, if it names a file.
+    pub(super) written: Option<Box<WrittenText>>,
+}
+
+/// A setting as the file has it, for expanding it again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct WrittenText {
+    pub(super) text: String,
+    pub(super) offsets: Vec<usize>,
+    /// Its values are credentials, never templates.
+    pub(super) is_secret: bool,
+}
+
+impl SettingValues {
+    /// The paths of its `${file:…}` references.
+    pub(super) fn files(&self) -> impl Iterator<Item = &str> {
+        self.parts.iter().filter_map(|(_, reference)| reference.strip_prefix("${file:")?.strip_suffix('}'))
+    }
 }
 
 /// The text of a template or expression, with the values in it. [`Settings::text_at`](super::Settings::text_at) returns
@@ -76,6 +97,11 @@ impl TemplateText<'_> {
         if has_value && piece.len() >= MIN_PIECE_LEN {
             let mut pieces = PIECES.write().unwrap_or_else(PoisonError::into_inner);
             pieces.retain(|(known, name)| (known.as_str(), name) != (piece, &written));
+            // Renewed secrets must not pile up. The first version stays, because the lanes encode with it.
+            let versions: Vec<_> = (0..pieces.len()).filter(|at| pieces[*at].1 == written).collect();
+            if versions.len() >= MAX_VERSIONS {
+                pieces.remove(versions[MAX_VERSIONS / 2]);
+            }
             pieces.push((piece.to_owned(), written));
         }
     }
@@ -204,7 +230,7 @@ mod tests {
     /// A text in which `part` is the value of a variable.
     fn given(text: &str, part: Range<usize>) -> TemplateText<'_> {
         let parts = vec![(part, "${A_KEY_OF_THIS_TEST}".to_owned())];
-        TemplateText { text, values: SettingValues { parts, is_template: false } }
+        TemplateText { text, values: SettingValues { parts, is_template: false, written: None } }
     }
 
     #[test]

@@ -20,6 +20,7 @@ use tokio::sync::Semaphore;
 use super::sender::PartitionOrigins;
 use super::{DynDecoder, RunMode, Shutdown, Source, SourceError, SourceSender};
 use crate::checkpoint::AckNotifier;
+use crate::config::renewal::Renewable;
 use crate::config::units::{Interval, Size};
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, PartitionId, Schema};
@@ -121,6 +122,7 @@ fn read_timeout() -> Interval {
 struct Receiver {
     listener: Listener,
     settings: ReceiverSettings,
+    token: Renewable<Option<String>>,
     timeout: Duration,
     protocol: Arc<dyn Protocol>,
 }
@@ -141,7 +143,8 @@ impl ReceiverSettings {
             diags.error(given.range_at(&["token"]), "the token must not be empty", "empty", None);
             return None;
         }
-        Some(Box::new(Receiver { listener: listener?, settings: self, timeout: timeout.0, protocol }))
+        let token = Renewable::secret(given, "token");
+        Some(Box::new(Receiver { listener: listener?, settings: self, token, timeout: timeout.0, protocol }))
     }
 }
 
@@ -183,6 +186,7 @@ impl Source for Receiver {
 /// State shared by all connections.
 struct ServerState {
     settings: ReceiverSettings,
+    token: Renewable<Option<String>>,
     protocol: Arc<dyn Protocol>,
     max_body: usize,
     /// Time allowed for delivery.
@@ -199,10 +203,11 @@ struct ServerState {
 
 impl ServerState {
     fn new(receiver: Receiver, sender: SourceSender) -> ServerState {
-        let Receiver { listener: Listener { max_body, .. }, settings, timeout, protocol } = receiver;
+        let Receiver { listener: Listener { max_body, .. }, settings, token, timeout, protocol } = receiver;
         let (shared, origins) = (protocol.clone(), sender.origins());
         let describe = Box::new(move |slot| shared.partition(slot, &origins));
         ServerState {
+            token,
             requests: Semaphore::new(settings.max_requests.max(1)),
             conversions: Arc::new(Semaphore::new(MAX_CONVERSIONS)),
             body_budget: Arc::new(Semaphore::new(buffer_limit(max_body).div_ceil(1024))),

@@ -31,8 +31,8 @@ use crate::config::{Diags, units};
 use crate::event::field::KNOWN;
 use crate::event::{Field, Presence, Schema};
 use crate::expr;
-use crate::output::AnySink;
 use crate::output::delivery::{DeliverySettings, SpoolChoice};
+use crate::output::{AnySink, renewed_sink};
 use crate::stages::{self, Stage, filebeat_hints, when};
 
 /// Smallest `memory:`; a batch and an unfinished record must fit.
@@ -340,7 +340,9 @@ impl PlanBuilder<'_> {
         let downstream = aggregator_index.map(|at| stages.split_off(at + 1)).unwrap_or_default();
         let aggregator = if aggregator_index.is_some() { stages.pop() } else { None };
         let kind = &crate::sinks::KINDS[entry.kind];
-        let Some(sink) = self.build_component(entry, kind.build) else {
+        let Some(sink) =
+            self.build_component(entry, |settings, diags| renewed_sink::build(kind, settings, diags))
+        else {
             self.inputs.pop();
             return None;
         };

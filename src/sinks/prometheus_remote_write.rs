@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use crate::config::renewal::Renewable;
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Nanos, unix_now};
@@ -80,8 +81,7 @@ fn every() -> Interval {
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: RemoteWriteSettings = given.read(diags)?;
-    let endpoint = EndpointAddress::parse(&settings.url, given.range_at(&["url"]), diags);
-    let client = HttpClient::from_settings(&settings.connection, given, diags);
+    let server = Renewable::build(given, diags, RemoteServer::build);
     let mut valid = true;
     for name in settings.labels.keys().filter(|name| !is_label_name(name)) {
         let help = Some("use letters, digits and _; do not start with a digit or __".into());
@@ -98,22 +98,12 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         diags.error(given.range_at(&["every"]), "the write interval is too short".to_owned(), "this", help);
         valid = false;
     }
-    let (mut endpoint, mut client) = (endpoint?, client?);
-    if !valid {
-        return None;
-    }
-    client.use_endpoint(&endpoint);
-    client.mask_path(&settings.url, given);
-    if endpoint.url.path() == "/" {
-        endpoint.url.set_path(PATH);
-    }
+    let server = server.filter(|_| valid)?;
     let host = hostname::get().unwrap_or_default().to_string_lossy().into_owned();
     let mut labels = BTreeMap::from([("instance".to_owned(), host), ("job".to_owned(), "mcpp".to_owned())]);
     labels.extend(settings.labels);
     let writer = SampleWriter {
-        display_url: client.display_url(&endpoint.url),
-        url: endpoint.url,
-        client,
+        server,
         every: settings.every.0,
         labels: labels.iter().map(|(name, value)| MetricLabel::new(name, value)).collect(),
         last: Mutex::default(),
@@ -126,11 +116,30 @@ struct RemoteWrite {
     task: Mutex<Option<(watch::Sender<bool>, JoinHandle<()>)>>,
 }
 
-struct SampleWriter {
+struct RemoteServer {
     url: Url,
     /// The URL as shown in messages.
     display_url: String,
     client: HttpClient,
+}
+
+impl RemoteServer {
+    fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<RemoteServer> {
+        let settings: RemoteWriteSettings = given.read(diags)?;
+        let endpoint = EndpointAddress::parse(&settings.url, given.range_at(&["url"]), diags);
+        let client = HttpClient::from_settings(&settings.connection, given, diags);
+        let (mut endpoint, mut client) = (endpoint?, client?);
+        client.use_endpoint(&endpoint);
+        client.mask_path(&settings.url, given);
+        if endpoint.url.path() == "/" {
+            endpoint.url.set_path(PATH);
+        }
+        Some(RemoteServer { display_url: client.display_url(&endpoint.url), url: endpoint.url, client })
+    }
+}
+
+struct SampleWriter {
+    server: Renewable<RemoteServer>,
     every: Duration,
     labels: Vec<MetricLabel>,
     /// The newest metrics.
@@ -217,7 +226,7 @@ impl SampleWriter {
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, self.send(&mut waiting)).await.is_err()
             || !waiting.messages.is_empty()
         {
-            tracing::warn!("the last metrics did not reach {}", self.display_url);
+            tracing::warn!("the last metrics did not reach {}", self.server.current().display_url);
         }
     }
 
@@ -248,7 +257,7 @@ impl SampleWriter {
             match self.post(message.clone()).await {
                 Ok(()) => {
                     if std::mem::take(&mut waiting.failures) > 0 {
-                        tracing::info!("{} accepts metrics again", self.display_url);
+                        tracing::info!("{} accepts metrics again", self.server.current().display_url);
                     }
                 }
                 Err(RequestError::Retryable { reason, after }) => {
@@ -269,17 +278,18 @@ impl SampleWriter {
     }
 
     async fn post(&self, message: Bytes) -> Result<(), RequestError> {
-        let request = self
+        let server = self.server.current();
+        let request = server
             .client
-            .request(Method::POST, self.url.clone())
+            .request(Method::POST, server.url.clone())
             .header(CONTENT_TYPE, "application/x-protobuf")
             .header(CONTENT_ENCODING, "snappy")
             .header("x-prometheus-remote-write-version", "0.1.0")
             .timeout(DeliveryOptions::default().timeout)
             .body(message);
-        let reply = self.client.send(request, &self.display_url, SHORT_RESPONSE_LIMIT).await?;
+        let reply = server.client.send(request, &server.display_url, SHORT_RESPONSE_LIMIT).await?;
         let status = reply.status;
-        reply.check(&self.display_url).map_err(|error| match error {
+        reply.check(&server.display_url).map_err(|error| match error {
             // Other sinks retry 408 and 425; remote write must not.
             RequestError::Retryable { reason, .. }
                 if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS =>

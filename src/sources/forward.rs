@@ -15,6 +15,7 @@ use serde::Deserialize;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
+use crate::config::renewal::Renewable;
 use crate::config::units::{Interval, Size};
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Field, Identity, PartitionId, Presence, Schema};
@@ -111,7 +112,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     }
     let settings = ConnectionSettings {
         tls: listener.tls.clone(),
-        shared_key,
+        shared_key: Renewable::secret(given, "shared_key"),
         max_body: listener.max_body,
         max_line_bytes: max_line_bytes?,
         timeout: timeout.0,

@@ -8,6 +8,7 @@
 //! outages.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rdkafka::config::ClientConfig;
@@ -17,6 +18,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::config::kafka::ClusterSettings;
+use crate::config::renewal::Renewable;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Origin, Schema, SharedOrigin};
@@ -93,7 +95,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
         diags.error(given.range_at(&["group"]), "the group must not be empty", "no name", None);
         return None;
     }
-    let config = configure(&settings, given, diags)?;
+    let config = Renewable::build(given, diags, |given, diags| configure(&given.read(diags)?, given, diags))?;
     Some(Box::new(Kafka { settings, config, max_record_bytes: longest }))
 }
 
@@ -137,7 +139,7 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
 /// The `kafka` source.
 pub struct Kafka {
     settings: KafkaSettings,
-    config: ClientConfig,
+    config: Renewable<ClientConfig>,
     max_record_bytes: usize,
 }
 
@@ -151,7 +153,7 @@ impl Source for Kafka {
     }
 
     fn probe(&self) -> Option<BoxFuture<'static, Result<String, String>>> {
-        let (config, topic) = (self.config.clone(), self.settings.topics[0].clone());
+        let (config, topic) = (self.config.current(), self.settings.topics[0].clone());
         Some(Box::pin(async move {
             let task = tokio::task::spawn_blocking(move || connection::probe(&config, &topic));
             task.await.map_err(|error| error.to_string())?
@@ -177,12 +179,25 @@ impl Kafka {
     fn read(self, sender: SourceSender, mode: RunMode, shutdown: Shutdown) -> Result<(), SourceError> {
         let to_error = |error: KafkaError| SourceError::Nothing(format!("kafka: {error}"));
         let mut connection = ConnectionStatus::new(&self.settings, sender.progress().sources.add("kafka"));
-        let mut config = self.config;
+        let mut in_use = self.config.current();
+        let mut config = ClientConfig::clone(&in_use);
+        // librdkafka reads its credentials only when a client is created.
+        let mut renewed = || {
+            let newest =
+                Some(self.config.current()).filter(|newest| !mode.once && !Arc::ptr_eq(newest, &in_use))?;
+            in_use = newest;
+            let created = in_use.create_with_context(ConsumerCallbacks::default());
+            created
+                .inspect_err(|error| {
+                    tracing::warn!(source = "kafka", "cannot use the renewed credentials: {error}")
+                })
+                .ok()
+        };
         if mode.once {
             // Only statistics reveal that a partition ends with a transaction marker rather than a record.
             config.set("statistics.interval.ms", "250");
         }
-        let consumer: BaseConsumer<ConsumerCallbacks> =
+        let mut consumer: BaseConsumer<ConsumerCallbacks> =
             config.create_with_context(ConsumerCallbacks::default()).map_err(to_error)?;
         let socket_timeout =
             config.get("socket.timeout.ms").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
@@ -193,6 +208,7 @@ impl Kafka {
             if *shutdown.borrow() {
                 return Ok(());
             }
+            consumer = renewed().unwrap_or(consumer);
             if let Some(cluster) = consumer.client().fetch_cluster_id(CLUSTER_ID_TIMEOUT) {
                 break cluster;
             }
@@ -232,7 +248,7 @@ impl Kafka {
             active_at: Instant::now(),
             stall_timeout,
         };
-        member.run()
+        member.run(&topics, renewed)
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::alerts::alert::{Alert, Labels};
 use crate::config::document::NodeValue;
+use crate::config::renewal::{OwnedSettings, Renewable};
 use crate::config::{Diags, Interval, Settings, suggest};
 use crate::event::unix_now;
 use crate::output::network_sink::RequestError;
@@ -43,6 +44,8 @@ pub struct NotifyConfig {
     routes: Vec<RouteSettings>,
     /// The server for addresses that have none of their own.
     mail_server: Option<Arc<MailServer>>,
+    /// The settings of each added file.
+    files: Vec<OwnedSettings>,
 }
 
 /// A named channel.
@@ -80,6 +83,16 @@ impl NotifyConfig {
             self.add_receiver(name, receiver, &child(settings, "receivers"), diags);
         }
         self.add_routes(&given, settings, diags);
+        self.files.push(settings.into());
+    }
+
+    /// A copy whose channels follow their certificate and secret files.
+    pub(super) fn to_renewable(&self) -> Renewable<NotifyConfig> {
+        Renewable::new(self.clone(), self.files.clone(), |files, diags| {
+            let mut config = NotifyConfig::default();
+            files.iter().for_each(|settings| config.add(settings, diags));
+            Some(config)
+        })
     }
 
     /// The names of the receivers.

@@ -14,13 +14,13 @@ use std::time::{Duration, Instant};
 
 use crate::alerts::alert::Alert;
 use crate::checkpoint::data_dir::create_private_dir;
+use crate::config::renewal::Renewable;
 use crate::event::unix_now;
 use crate::net::backoff::full_jitter;
 use crate::output::network_sink::RequestError;
 use crate::telemetry::failpoint;
 
 use super::channel::Channel;
-use super::channel::http::HttpEndpoint;
 use super::config::{HEARTBEAT, NotifyConfig};
 use super::dispatcher::{Dispatcher, DispatcherState};
 use super::notification::Notification;
@@ -88,6 +88,7 @@ impl Notifier {
             threads: Vec::new(),
             has_stopped: Arc::default(),
         };
+        let newest = Arc::new(config.to_renewable());
         for receiver in &config.receivers {
             let path = dir.join(format!("{}.json", receiver.name));
             let dispatcher = Dispatcher::new(&receiver.name, config.grouping(receiver), read_state(&path)?);
@@ -98,6 +99,7 @@ impl Notifier {
                     failure: Mutex::default(),
                 }),
                 channel: receiver.channel.clone(),
+                config: newest.clone(),
                 silences: silences.clone(),
                 status: StatusWriter::open(state_dir, &receiver.name),
                 path,
@@ -116,9 +118,9 @@ impl Notifier {
             notifier.receivers.push(worker.shared.clone());
             notifier.spawn(move |updates| worker.run(updates))?;
         }
-        if let Some(endpoint) = config.heartbeat.clone() {
+        if config.heartbeat.is_some() {
             let (interval, status) = (config.heartbeat_interval(), StatusWriter::open(state_dir, HEARTBEAT));
-            notifier.spawn(move |updates| send_heartbeats(&endpoint, interval, status, updates))?;
+            notifier.spawn(move |updates| send_heartbeats(&newest, interval, status, updates))?;
         }
         Ok(notifier)
     }
@@ -191,7 +193,7 @@ fn read_state(path: &Path) -> Result<DispatcherState, NotifyError> {
 
 /// Sends heartbeats only after evaluations, so that they also stop if the monitor hangs.
 fn send_heartbeats(
-    endpoint: &HttpEndpoint,
+    config: &Renewable<NotifyConfig>,
     interval: Duration,
     mut status: StatusWriter,
     updates: &mpsc::Receiver<()>,
@@ -199,7 +201,9 @@ fn send_heartbeats(
     let mut last_sent: Option<Instant> = None;
     for () in updates {
         // The margin keeps a slightly early evaluation from postponing the heartbeat to the next one.
-        if last_sent.is_none_or(|sent| sent.elapsed() >= interval.mul_f64(0.95)) {
+        if last_sent.is_none_or(|sent| sent.elapsed() >= interval.mul_f64(0.95))
+            && let Some(endpoint) = &config.current().heartbeat
+        {
             let (started, result) = (Instant::now(), endpoint.get());
             last_sent = result.is_ok().then_some(started);
             status.record(&result);
@@ -211,6 +215,8 @@ fn send_heartbeats(
 struct ReceiverWorker {
     shared: Arc<SharedReceiver>,
     channel: Arc<Channel>,
+    /// Has the channel with the newest credentials.
+    config: Arc<Renewable<NotifyConfig>>,
     silences: SilenceStore,
     status: StatusWriter,
     path: PathBuf,
@@ -264,7 +270,9 @@ impl ReceiverWorker {
 
     fn send(&mut self, notification: &Notification) {
         failpoint::point("notify-intent-saved");
-        let result = self.channel.send(notification);
+        let config = self.config.current();
+        let newest = config.receivers.iter().find(|receiver| receiver.name == self.shared.name);
+        let result = newest.map_or(&self.channel, |receiver| &receiver.channel).send(notification);
         failpoint::point("notify-sent");
         if self.is_abandoned.load(Ordering::Relaxed) {
             return;

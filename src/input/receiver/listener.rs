@@ -43,7 +43,7 @@ impl Listener {
             return None;
         }
         let tls = match tls {
-            Some(tls) => Some(tls::load(tls, given, diags)?),
+            Some(_) => Some(tls::acceptor(&given.at(&["tls"]), diags)?),
             None => None,
         };
         Some(Listener { name: listen.to_owned(), address: address?, tls, max_body })

@@ -122,7 +122,7 @@ impl ServerState {
 
     /// Validates and reads a request.
     async fn read(&self, head: &Parts, incoming: &mut Incoming) -> Result<BufferedBody, Refusal> {
-        if let Some(token) = &self.settings.token
+        if let Some(token) = &*self.token.current()
             && !is_allowed(&head.headers, token)
         {
             return Err(Refusal::new(

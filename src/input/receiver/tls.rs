@@ -5,10 +5,14 @@ use std::sync::Arc;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio_rustls::TlsAcceptor;
 
+use crate::config::http_defaults::crypto_provider;
+use crate::config::renewal::Renewable;
 use crate::config::{Diags, Settings};
 
 /// The server's certificate and key.
@@ -21,10 +25,33 @@ pub struct ServerTlsSettings {
     pub key: String,
 }
 
-/// Loads the certificate and key. Errors point to their location in the pipeline file.
-pub(super) fn load(tls: &ServerTlsSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<TlsAcceptor> {
+/// Presents the newest certificate to each new connection.
+#[derive(Debug)]
+struct NewestCertificate(Renewable<CertifiedKey>);
+
+impl ResolvesServerCert for NewestCertificate {
+    fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(self.0.current())
+    }
+}
+
+/// Builds an acceptor from [`ServerTlsSettings`]. Errors point to their location in the pipeline file.
+pub(super) fn acceptor(given: &Settings<'_>, diags: &mut Diags) -> Option<TlsAcceptor> {
+    let certificate = NewestCertificate(Renewable::build(given, diags, load)?);
+    let mut config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring supports TLS 1.2 and 1.3")
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(certificate));
+    // gRPC clients refuse a server that does not announce HTTP/2.
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Some(TlsAcceptor::from(Arc::new(config)))
+}
+
+fn load(given: &Settings<'_>, diags: &mut Diags) -> Option<CertifiedKey> {
+    let tls: ServerTlsSettings = given.read(diags)?;
     let mut report = |key: &str, why: String| {
-        diags.error(given.range_at(&["tls", key]), why, "this", None);
+        diags.error(given.range_at(&[key]), why, "this", None);
     };
     let mut file = |key: &str, path: &str| match given.read_file(path) {
         Ok(bytes) => Some(bytes),
@@ -54,20 +81,6 @@ pub(super) fn load(tls: &ServerTlsSettings, given: &Settings<'_>, diags: &mut Di
             return None;
         }
     };
-    let provider = Arc::new(crate::config::http_defaults::crypto_provider());
-    let config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map(|builder| builder.with_no_client_auth())
-        .and_then(|builder| builder.with_single_cert(chain, key));
-    match config {
-        Ok(mut config) => {
-            // gRPC clients refuse a server that does not announce HTTP/2.
-            config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-            Some(TlsAcceptor::from(Arc::new(config)))
-        }
-        Err(error) => {
-            report("certificate", format!("invalid certificate or key: {error}"));
-            None
-        }
-    }
+    let pair = CertifiedKey::from_der(chain, key, &crypto_provider());
+    pair.map_err(|error| report("certificate", format!("invalid certificate or key: {error}"))).ok()
 }

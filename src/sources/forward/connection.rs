@@ -21,6 +21,7 @@ use super::handshake::Handshake;
 use super::message::{Converter, Message};
 use super::msgpack::{Framer, Token, encode};
 use crate::checkpoint::AckNotifier;
+use crate::config::renewal::Renewable;
 use crate::input::Shutdown;
 use crate::input::receiver::{ContentEncoding, Intake, Refusal};
 use crate::net::http_server::{stopped, tune};
@@ -41,7 +42,7 @@ const MAX_DRAIN_DELAY: Duration = Duration::from_secs(2);
 /// The settings of the source that connections need.
 pub(super) struct ConnectionSettings {
     pub tls: Option<TlsAcceptor>,
-    pub shared_key: Option<String>,
+    pub shared_key: Renewable<Option<String>>,
     pub max_body: usize,
     pub max_line_bytes: usize,
     pub timeout: Duration,
@@ -137,7 +138,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Connection<'a, S> {
     }
 
     async fn receive(&mut self) -> Result<(), Refusal> {
-        if let Some(key) = &self.server.settings.shared_key
+        if let Some(key) = &*self.server.settings.shared_key.current()
             && !timeout(self.server.settings.timeout, self.authenticate(key))
                 .await
                 .map_err(|_| timed_out())??

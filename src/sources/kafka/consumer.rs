@@ -150,19 +150,33 @@ fn offset_of(offsets: &TopicPartitionList, part: &TopicPartition) -> Option<u64>
 
 impl GroupMember {
     /// Reads until shutdown, the end of all partitions (`once`) or a fatal error.
-    pub fn run(mut self) -> Result<(), SourceError> {
+    /// Rejoins the group whenever `renewed` has a consumer with newer credentials.
+    pub fn run(
+        mut self,
+        topics: &[&str],
+        mut renewed: impl FnMut() -> Option<BaseConsumer<ConsumerCallbacks>>,
+    ) -> Result<(), SourceError> {
         let mut result = Ok(());
-        while !*self.shutdown.borrow() && !self.is_done() {
-            match self.step() {
-                Ok(()) => {}
-                Err(error) => {
-                    result = Err(error);
-                    break;
-                }
-            }
+        while result.is_ok() && !*self.shutdown.borrow() && !self.is_done() {
+            result = match renewed() {
+                Some(consumer) => self.rejoin(consumer, topics),
+                None => self.step(),
+            };
         }
         self.leave();
         result
+    }
+
+    /// Gives up the partitions as in a rebalance, and subscribes with another consumer.
+    fn rejoin(
+        &mut self,
+        consumer: BaseConsumer<ConsumerCallbacks>,
+        topics: &[&str],
+    ) -> Result<(), SourceError> {
+        self.leave();
+        self.released.extend(self.assigned.drain().map(|(part, state)| (part, state.history)));
+        self.consumer = consumer;
+        self.consumer.subscribe(topics).map_err(|error| SourceError::Nothing(format!("kafka: {error}")))
     }
 
     /// One iteration: poll, send, rebalance, commit.
