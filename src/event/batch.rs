@@ -445,7 +445,7 @@ impl Batch {
             let mut origin = shared.origin.clone();
             change(&mut origin);
             if origin != shared.origin {
-                *shared = SharedOrigin::new(origin);
+                *shared = SharedOrigin::with_envelope(origin, shared.envelope.clone());
             }
         }
     }

@@ -341,6 +341,15 @@ pub static FUNCTIONS: &[Function] = &[
         example: (r#"parse_json('{"ids": [7, 8]}').ids[-1]"#, "8"),
     },
     Function {
+        name: "type_of",
+        parameters: &[("value", Any)],
+        optional: 0,
+        returns: Returns::Type(FieldType::Text),
+        run: structured::type_of,
+        summary: "Names the type that a value has in JSON: `text`, `number`, `bool`, `list` or `object`.",
+        example: ("type_of([1])", r#""list""#),
+    },
+    Function {
         name: "object",
         parameters: &[("names", List), ("values", List), ("object", Any)],
         optional: 1,

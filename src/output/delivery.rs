@@ -45,7 +45,9 @@ mod outage_log;
 mod spill;
 pub mod spool;
 
-pub use super::delivery_settings::{DeliveryOptions, DeliverySettings, SpoolChoice, SpoolSettings, WhenFull};
+pub use super::delivery_settings::{
+    DeliveryOptions, DeliverySettings, MIN_SPOOL_SIZE, SpoolChoice, SpoolSettings, WhenFull,
+};
 use super::network_sink::in_flight::{ChunkPool, Delegated, InFlightBatch, PendingAck};
 use dead_letter_buffer::PendingLetters;
 use dispatcher::{Attempt, AttemptResult, Demand, Dispatcher, FailingGroup, GroupKey, Verdict};

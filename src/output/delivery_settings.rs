@@ -5,6 +5,9 @@ use std::time::Duration;
 use crate::config::units::{Interval, Size};
 use crate::net::backoff::full_jitter;
 
+/// Minimum spool size: a batch must fit in one segment, the unit of dropping, which is a sixteenth of the spool.
+pub const MIN_SPOOL_SIZE: u64 = 4 << 20;
+
 /// Batching and retry settings of a network sink. The [defaults](#delivery-defaults) depend on the kind
 /// of sink. Failed requests are retried until they succeed; permanently rejected events become dead letters.
 #[derive(

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use http_body_util::BodyExt as _;
 use hyper::body::Bytes;
-use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, Method, RequestBuilder, StatusCode, Url};
 
 use crate::config::{Diags, Settings, http_defaults};
@@ -21,9 +21,13 @@ use crate::telemetry::error_chain;
 
 use super::network_sink::RequestError;
 
+pub mod aws;
 pub mod compression;
 pub mod endpoint;
-mod gzip;
+mod expiring;
+pub mod gzip;
+pub mod headers;
+mod oauth2;
 mod response;
 mod secrets;
 pub mod settings;
@@ -33,7 +37,7 @@ pub use super::request_body::RequestBody;
 pub use compression::{Compression, GzipOrNone};
 pub use endpoint::EndpointAddress;
 pub use secrets::ResponseSecrets;
-pub use settings::{AuthSettings, ConnectionSettings, TlsSettings};
+pub use settings::{AuthChoice, ConnectionSettings, TlsSettings};
 pub use tls::read_certificates;
 
 /// The HTTP version of a client.
@@ -51,11 +55,30 @@ pub const SHORT_RESPONSE_LIMIT: usize = 64 << 10;
 /// Maximum length of response text quoted in a dead letter's reason.
 const MAX_QUOTED_CHARS: usize = 1000;
 
+/// Time limit of a request for credentials. It leaves the sink's request time to use the earlier ones.
+const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// An authentication method whose credentials expire.
+enum SignIn {
+    Aws(Box<aws::AwsSigner>),
+    OAuth2(Box<oauth2::OAuth2>),
+}
+
+impl std::fmt::Debug for SignIn {
+    /// Omits the contents, which include secrets.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SignIn").finish_non_exhaustive()
+    }
+}
+
 /// A client for one sink.
 #[derive(Debug)]
 pub struct HttpClient {
     client: Client,
     credentials: Option<(HeaderName, HeaderValue)>,
+    sign_in: Option<SignIn>,
+    /// Sent with every request.
+    headers: HeaderMap,
     secrets: Arc<ResponseSecrets>,
 }
 
@@ -92,16 +115,28 @@ impl HttpClient {
         settings: &Settings<'_>,
         diags: &mut Diags,
     ) -> Option<HttpClient> {
-        let credentials = match &connection.auth {
-            Some(auth) => auth.to_header(settings, diags).map(Some),
-            None => Some(None),
-        };
+        let before = diags.findings.len();
+        let auth = connection.auth.as_ref().map(AuthChoice::to_settings);
+        let credentials = auth.as_ref().and_then(|auth| auth.to_header(settings, diags));
         let tls = tls::client_config(&connection.tls, version, settings, diags);
         let proxy = match &connection.proxy {
             Some(url) => endpoint::read_proxy(url, settings, diags).map(Some),
             None => Some(None),
         };
-        let (credentials, tls, proxy) = (credentials?, tls?, proxy?);
+        let (tls, proxy) = (tls?, proxy?);
+        let auth = auth.unwrap_or_default();
+        let sign_in = match (&auth.aws, &auth.oauth2) {
+            (Some(own), _) => Some(SignIn::Aws(
+                aws::AwsSigner::new(own, connection, &settings.at(&["auth", "aws"]), diags)?.into(),
+            )),
+            (_, Some(own)) => Some(SignIn::OAuth2(
+                oauth2::OAuth2::new(own, connection, &settings.at(&["auth", "oauth2"]), diags)?.into(),
+            )),
+            _ => None,
+        };
+        if diags.has_errors_after(before) {
+            return None;
+        }
         let mut builder = http_defaults::client()
             .connect_timeout(connection.connect_timeout.0)
             .pool_idle_timeout(Duration::from_secs(60))
@@ -120,13 +155,17 @@ impl HttpClient {
         match builder.build() {
             Ok(client) => {
                 let mut secrets = ResponseSecrets::default();
-                if let Some(auth) = &connection.auth {
-                    auth.secrets().for_each(|secret| secrets.add(secret));
-                }
+                auth.secrets().for_each(|secret| secrets.add(secret));
                 if let Some((_, value)) = &credentials {
                     add_credentials(value, &mut secrets);
                 }
-                Some(HttpClient { client, credentials, secrets: Arc::new(secrets) })
+                Some(HttpClient {
+                    client,
+                    credentials,
+                    sign_in,
+                    headers: HeaderMap::new(),
+                    secrets: Arc::new(secrets),
+                })
             }
             Err(error) => {
                 let why = error_chain(&error.without_url());
@@ -164,6 +203,22 @@ impl HttpClient {
         Arc::make_mut(&mut self.secrets).add_header(name, text, settings);
     }
 
+    /// Names the AWS service for an address that shows none.
+    pub fn set_usual_aws_service(&mut self, service: &'static str) {
+        if let Some(SignIn::Aws(signer)) = &mut self.sign_in {
+            signer.usual_service = Some(service);
+        }
+    }
+
+    /// Makes the next request get new credentials, if they are of a kind that expires.
+    pub fn discard_credentials(&self) {
+        match &self.sign_in {
+            Some(SignIn::Aws(signer)) => signer.credential.discard(),
+            Some(SignIn::OAuth2(client)) => client.header.discard(),
+            None => {}
+        }
+    }
+
     /// Masks another secret in responses.
     pub fn mask_secret(&mut self, secret: &str) {
         Arc::make_mut(&mut self.secrets).add(secret);
@@ -187,10 +242,11 @@ impl HttpClient {
     /// Starts a request with the credentials attached.
     pub fn request(&self, method: Method, url: Url) -> RequestBuilder {
         let request = self.client.request(method, url);
-        match &self.credentials {
+        let request = match &self.credentials {
             Some((name, value)) => request.header(name, value),
             None => request,
-        }
+        };
+        request.headers(self.headers.clone())
     }
 
     /// Sends a request and reads up to `limit` bytes of the response, regardless of its status. `target` is the address
@@ -201,27 +257,7 @@ impl HttpClient {
         target: &str,
         limit: usize,
     ) -> Result<HttpResponse, RequestError> {
-        let mut response = request.send().await.map_err(|error| response::transport_error(error, target))?;
-        let (status, headers) = (response.status(), response.headers().clone());
-        let mut body: Vec<u8> = Vec::new();
-        let mut is_truncated = false;
-        while let Some(data) =
-            response.chunk().await.map_err(|error| response::transport_error(error, target))?
-        {
-            if body.len() + data.len() > limit {
-                body.extend_from_slice(&data[..limit - body.len()]);
-                is_truncated = true;
-                break;
-            }
-            body.extend_from_slice(&data);
-        }
-        Ok(HttpResponse {
-            status,
-            headers,
-            body: Bytes::from(body),
-            is_truncated,
-            secrets: self.secrets.clone(),
-        })
+        Ok(self.send_with_trailers(request, target, limit).await?.0)
     }
 
     /// Like [`HttpClient::send`], but also returns the trailers.
@@ -231,10 +267,48 @@ impl HttpClient {
         target: &str,
         limit: usize,
     ) -> Result<(HttpResponse, HeaderMap), RequestError> {
+        let Some(sign_in) = &self.sign_in else { return self.execute(request, target, limit).await };
+        let mut request = request.build().map_err(|error| response::transport_error(error, target))?;
+        let authorized = match sign_in {
+            SignIn::Aws(signer) => signer.sign(&mut request).await,
+            SignIn::OAuth2(client) => client.authorize(&mut request).await,
+        };
+        // Whatever the cause, no event is at fault.
+        authorized.map_err(|reason| RequestError::Denied { reason })?;
+        let mut secrets = ResponseSecrets::clone(&self.secrets);
+        for value in [AUTHORIZATION.as_str(), aws::SECURITY_TOKEN]
+            .into_iter()
+            .filter_map(|name| request.headers().get(name))
+        {
+            add_credentials(value, &mut secrets);
+        }
+        let request = RequestBuilder::from_parts(self.client.clone(), request);
+        let (reply, trailers) = self.execute(request, target, limit).await?;
+        let is_unauthenticated =
+            |headers: &HeaderMap| headers.get("grpc-status").is_some_and(|code| code == "16");
+        if matches!(reply.status.as_u16(), 401 | 403)
+            || is_unauthenticated(&reply.headers)
+            || is_unauthenticated(&trailers)
+        {
+            self.discard_credentials();
+        }
+        Ok((HttpResponse { secrets: Arc::new(secrets), ..reply }, trailers))
+    }
+
+    /// Sends a request as it is.
+    async fn execute(
+        &self,
+        request: RequestBuilder,
+        target: &str,
+        limit: usize,
+    ) -> Result<(HttpResponse, HeaderMap), RequestError> {
         let response = request.send().await.map_err(|error| response::transport_error(error, target))?;
         let (head, mut frames) = hyper::Response::<reqwest::Body>::from(response).into_parts();
         let (mut body, mut trailers, mut is_truncated) = (Vec::new(), HeaderMap::new(), false);
-        while let Some(frame) = frames.frame().await {
+        // Only gRPC's status is worth reading on for.
+        while (!is_truncated || head.version == hyper::Version::HTTP_2)
+            && let Some(frame) = frames.frame().await
+        {
             match frame.map_err(|error| response::transport_error(error, target))?.into_data() {
                 Ok(data) => {
                     let length = limit.saturating_sub(body.len()).min(data.len());

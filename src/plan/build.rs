@@ -31,15 +31,12 @@ use crate::config::{Diags, units};
 use crate::event::field::KNOWN;
 use crate::event::{Field, Presence, Schema};
 use crate::expr;
-use crate::output::delivery::{DeliverySettings, SpoolChoice};
+use crate::output::delivery::{DeliverySettings, MIN_SPOOL_SIZE, SpoolChoice};
 use crate::output::{AnySink, renewed_sink};
 use crate::stages::{self, Stage, filebeat_hints, when};
 
 /// Smallest `memory:`; a batch and an unfinished record must fit.
 const MIN_MEMORY: u64 = 1 << 20;
-
-/// Minimum spool size: a batch must fit in one segment, the unit of dropping, which is a sixteenth of the spool.
-const MIN_SPOOL_SIZE: u64 = 4 << 20;
 
 impl PipelineText {
     /// Translates a Filebeat configuration. Returns the text of the pipeline file, unless the report has errors.

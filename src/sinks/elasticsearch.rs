@@ -8,6 +8,7 @@
 //!   clear.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -103,6 +104,9 @@ pub struct ElasticsearchSettings {
     #[serde(default)]
     #[schemars(with = "GzipOrNone")]
     pub compression: Compression,
+    /// Additional request headers, such as a gateway's key.
+    #[serde(default)]
+    pub headers: BTreeMap<String, String>,
     /// How to connect.
     #[serde(flatten)]
     pub connection: ConnectionSettings,
@@ -196,11 +200,13 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
             report("index", "a template for this name would match every index", help);
         }
     }
-    let client = HttpClient::from_settings(&settings.connection, given, diags);
+    let client = HttpClient::from_settings(&settings.connection, given, diags)
+        .map(|client| client.with_headers(&settings.headers, given, diags));
     if diags.has_errors_after(before) {
         return None;
     }
     let (index, mut client) = (index?, client?);
+    client.set_usual_aws_service("es");
     endpoints.iter().for_each(|endpoint| client.use_endpoint(endpoint));
     let mut path = format!("_bulk?filter_path={}", bulk::FILTER_PATH);
     if let Some(pipeline) = &settings.pipeline {

@@ -126,10 +126,14 @@ pub struct LokiSettings {
     /// Request encoding.
     #[serde(default)]
     pub encoding: PushEncoding,
-    /// Compression of JSON requests. Protobuf is always compressed with snappy.
+    /// Request compression. Without it, protobuf is compressed with Snappy, which sends half as much again. Servers
+    /// that only imitate Loki may accept `gzip` only with JSON.
     #[serde(default)]
     #[schemars(with = "GzipOrNone")]
     pub compression: Compression,
+    /// Additional request headers, such as a gateway's key.
+    #[serde(default)]
+    pub headers: BTreeMap<String, String>,
     /// How to connect.
     #[serde(flatten)]
     pub connection: ConnectionSettings,
@@ -145,7 +149,7 @@ fn message() -> String {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum PushEncoding {
-    /// Snappy-compressed protobuf: the cheapest for both sides.
+    /// Protobuf: the cheapest for both sides.
     #[default]
     Protobuf,
     /// JSON, for proxies that inspect requests.
@@ -197,17 +201,13 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let labels = named_templates(settings.labels.as_ref(), DEFAULT_LABELS, "labels", given, diags);
     let metadata = named_templates(settings.metadata.as_ref(), DEFAULT_METADATA, "metadata", given, diags);
     let line = LineFormat::parse(&settings.format, given, "", diags);
-    let mut report = |key: &str, message: &str, help: &str| {
-        diags.error(given.range_at(&[key]), message, "here", Some(help.to_owned()));
-    };
-    if (settings.encoding, settings.compression) == (PushEncoding::Protobuf, Compression::Gzip) {
-        report(
-            "compression",
-            "protobuf is already compressed with snappy",
-            "remove this setting, or use encoding: json",
-        );
+    let tenant_header = settings.headers.keys().find(|name| TENANT == name.as_str());
+    if let Some(name) = tenant_header.filter(|_| tenant.is_some()) {
+        let help = Some("remove one of them".to_owned());
+        diags.error(given.key_at(&["headers", name]), "`tenant` sets this header too", "here", help);
     }
-    let client = HttpClient::from_settings(&settings.connection, given, diags);
+    let client = HttpClient::from_settings(&settings.connection, given, diags)
+        .map(|client| client.with_headers(&settings.headers, given, diags));
     if diags.has_errors_after(before) {
         return None;
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceRequest;
 use reqwest::Method;
-use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TE};
+use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, TE};
 
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Event, Field, Schema};
@@ -144,7 +144,6 @@ pub struct Otlp {
     signal: OtlpSignal,
     protocol: OtlpProtocol,
     compression: Compression,
-    headers: HeaderMap,
     resource: Vec<(String, Template)>,
     original: bool,
     client: HttpClient,
@@ -154,7 +153,6 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: OtlpSettings = given.read(diags)?;
     let before = diags.findings.len();
     let endpoint = http_client::EndpointAddress::parse(&settings.url, given.range_at(&["url"]), diags);
-    let headers = read_headers(&settings.headers, given, diags);
     let mut resource = Vec::new();
     for (name, text) in &settings.resource {
         let template = Template::from_setting(text, given, &["resource", name], diags);
@@ -175,16 +173,14 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         &settings.connection,
         given,
         diags,
-    );
+    )
+    .map(|client| client.with_headers(&settings.headers, given, diags));
     if diags.has_errors_after(before) {
         return None;
     }
     let (mut endpoint, mut client) = (endpoint?, client?);
     client.use_endpoint(&endpoint);
     client.mask_path(&settings.url, given);
-    for (name, value) in &settings.headers {
-        client.mask_header(name, value, given);
-    }
     let endpoint = if is_grpc {
         let display_url = client.display_url(&endpoint.url);
         // A configured path is a prefix for the gRPC method path.
@@ -203,36 +199,10 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         signal: settings.signal,
         protocol: settings.protocol,
         compression: settings.compression,
-        headers,
         resource,
         original: settings.original,
         client,
     })))
-}
-
-fn read_headers(all: &BTreeMap<String, String>, given: &Settings<'_>, diags: &mut Diags) -> HeaderMap {
-    const RESERVED: [&str; 5] = ["connection", "host", "te", "transfer-encoding", "user-agent"];
-    let mut headers = HeaderMap::new();
-    for (name, value) in all {
-        let mut report =
-            |message: String| diags.error(given.range_at(&["headers", name]), message, "here", None);
-        match (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value.trim())) {
-            (Err(_), _) => report(format!("`{name}` is not a valid header name")),
-            (_, Err(_)) => report(format!("the value of `{name}` must be a single line of plain text")),
-            (Ok(known), _)
-                if RESERVED.contains(&known.as_str())
-                    || known.as_str().starts_with("content-")
-                    || known.as_str().starts_with("grpc-") =>
-            {
-                report(format!("`{name}` is set by mcpp itself"));
-            }
-            (Ok(known), Ok(mut value)) => {
-                value.set_sensitive(true);
-                headers.insert(known, value);
-            }
-        }
-    }
-    headers
 }
 
 impl Otlp {
@@ -292,7 +262,7 @@ impl Otlp {
     async fn exchange(&self, target: &EndpointUrl, body: RequestBody) -> Result<HttpResponse, RequestError> {
         let content_type =
             if self.protocol == OtlpProtocol::Json { "application/json" } else { "application/x-protobuf" };
-        let builder = self.client.request(Method::POST, target.url.clone()).headers(self.headers.clone());
+        let builder = self.client.request(Method::POST, target.url.clone());
         let mut builder = builder.header(CONTENT_TYPE, content_type).body(body);
         if let Some(encoding) = self.compression.name() {
             builder = builder.header(CONTENT_ENCODING, encoding);
@@ -327,7 +297,7 @@ impl Otlp {
         body: RequestBody,
         count: usize,
     ) -> Result<SinkResponse, RequestError> {
-        let builder = self.client.request(Method::POST, target.url.clone()).headers(self.headers.clone());
+        let builder = self.client.request(Method::POST, target.url.clone());
         let mut builder = builder.header(CONTENT_TYPE, "application/grpc").header(TE, "trailers").body(body);
         if let Some(encoding) = self.compression.name() {
             builder = builder.header("grpc-encoding", encoding).header("grpc-accept-encoding", encoding);

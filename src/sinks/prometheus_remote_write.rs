@@ -70,6 +70,9 @@ pub struct RemoteWriteSettings {
     /// a label.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
+    /// Additional request headers, such as a gateway's key.
+    #[serde(default)]
+    pub headers: BTreeMap<String, String>,
     /// How to connect.
     #[serde(flatten)]
     pub connection: ConnectionSettings,
@@ -127,7 +130,8 @@ impl RemoteServer {
     fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<RemoteServer> {
         let settings: RemoteWriteSettings = given.read(diags)?;
         let endpoint = EndpointAddress::parse(&settings.url, given.range_at(&["url"]), diags);
-        let client = HttpClient::from_settings(&settings.connection, given, diags);
+        let client = HttpClient::from_settings(&settings.connection, given, diags)
+            .map(|client| client.with_headers(&settings.headers, given, diags));
         let (mut endpoint, mut client) = (endpoint?, client?);
         client.use_endpoint(&endpoint);
         client.mask_path(&settings.url, given);

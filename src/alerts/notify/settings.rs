@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::config::Interval;
 use crate::output::http_client::settings::MaskedText;
-use crate::output::http_client::{AuthSettings, TlsSettings};
+use crate::output::http_client::{AuthChoice, TlsSettings};
 
 /// Where and when alerts are sent.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -127,7 +127,7 @@ pub struct HttpOptions {
     #[serde(default)]
     pub headers: BTreeMap<String, MaskedText>,
     /// Authentication credentials.
-    pub auth: Option<AuthSettings>,
+    pub auth: Option<AuthChoice>,
     /// TLS settings.
     #[serde(default)]
     pub tls: TlsSettings,

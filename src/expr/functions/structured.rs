@@ -15,6 +15,17 @@ pub(super) fn parse_json<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Opt
     if json::is_value(text) { plain(Value::Json(text), out) } else { None }
 }
 
+pub(super) fn type_of<'a>(call: &Invocation<'a>, _: &'a mut Vec<u8>) -> Option<Value<'a>> {
+    Some(Value::Text(match call.values[0] {
+        Value::Missing => return None,
+        Value::Json([b'{', ..]) => b"object",
+        Value::Json([b'[', ..]) => b"list",
+        Value::Bool(_) => b"bool",
+        Value::Text(_) | Value::Escaped(_) | Value::Level(_) | Value::Time(_) => b"text",
+        Value::Json(_) | Value::Int(_) | Value::Float(_) | Value::Bytes(_) | Value::Duration(_) => b"number",
+    }))
+}
+
 /// The last of equal names wins, and a missing value sets nothing.
 pub(super) fn object<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
     let (mut members, mut name) = (Vec::new(), Vec::new());

@@ -1,5 +1,6 @@
 //! Settings shared by all HTTP sinks.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -45,7 +46,96 @@ impl Default for TlsSettings {
     }
 }
 
-/// Authentication: user and password, a bearer token, or an API key.
+/// `aws`, or the settings of one authentication method.
+#[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
+#[serde(untagged)]
+pub enum AuthChoice {
+    /// The settings of one method.
+    Settings(Box<AuthSettings>),
+    /// A method with its default settings.
+    Named(AuthName),
+}
+
+/// The authentication methods that need no settings.
+#[derive(Clone, Copy, Debug, serde::Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum AuthName {
+    /// AWS signatures with the machine's credentials.
+    Aws,
+}
+
+impl AuthChoice {
+    /// The settings, with a name replaced by its defaults.
+    pub fn to_settings(&self) -> AuthSettings {
+        match self {
+            AuthChoice::Settings(settings) => (**settings).clone(),
+            AuthChoice::Named(AuthName::Aws) => {
+                AuthSettings { aws: Some(AwsSettings::default()), ..AuthSettings::default() }
+            }
+        }
+    }
+}
+
+/// AWS Signature Version 4.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct AwsSettings {
+    /// Region. Default: the one in an AWS host name, else `AWS_REGION`, else the profile's.
+    pub region: Option<String>,
+    /// The service's signing name, such as `es`, `aoss` or `aps`. Default: the one in an AWS host name, else the sink's.
+    pub service: Option<String>,
+    /// Use only this profile of `~/.aws`.
+    pub profile: Option<String>,
+    /// Use only this access key.
+    pub access_key_id: Option<String>,
+    /// The access key's secret.
+    pub secret_access_key: Option<MaskedText>,
+    /// The session token of a temporary access key.
+    pub session_token: Option<MaskedText>,
+    /// Assume this role with those credentials.
+    pub role_arn: Option<String>,
+    /// The external id that the role requires.
+    pub external_id: Option<String>,
+}
+
+/// OAuth 2.0 with the client credentials grant.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct OAuth2Settings {
+    /// The token endpoint.
+    pub token_url: String,
+    /// The client's id.
+    pub client_id: String,
+    /// The client's secret.
+    pub client_secret: MaskedText,
+    /// Where the token request has the id and the secret.
+    #[serde(default)]
+    pub client_auth: ClientAuth,
+    /// The scopes to request.
+    #[serde(default)]
+    pub scopes: Vec<String>,
+    /// Further parameters of the token request, such as `audience`.
+    #[serde(default)]
+    pub params: BTreeMap<String, String>,
+    /// TLS settings for the token endpoint. Those of the destination do not apply to it.
+    #[serde(default)]
+    pub tls: TlsSettings,
+}
+
+/// How an OAuth client authenticates.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum ClientAuth {
+    /// In the header `Authorization` (`client_secret_basic`).
+    #[default]
+    Basic,
+    /// In the form (`client_secret_post`).
+    Body,
+}
+
+/// Authentication: user and password, a bearer token, an API key, AWS or OAuth 2.0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuthSettings {
@@ -61,6 +151,10 @@ pub struct AuthSettings {
     pub api_key: Option<MaskedText>,
     /// Send the bare API key in this header instead, such as `X-Api-Key`.
     pub header: Option<String>,
+    /// Sign requests for AWS; see [Signing in](sinks.md#signing-in).
+    pub aws: Option<AwsSettings>,
+    /// Get bearer tokens from an OAuth 2.0 server, and renew them before they expire.
+    pub oauth2: Option<OAuth2Settings>,
 }
 
 /// The settings needed to build a client. Each HTTP sink has them among its own.
@@ -68,7 +162,7 @@ pub struct AuthSettings {
 pub struct ConnectionSettings {
     /// Authentication credentials.
     #[serde(default)]
-    pub auth: Option<AuthSettings>,
+    pub auth: Option<AuthChoice>,
     /// TLS settings.
     #[serde(default)]
     pub tls: TlsSettings,
@@ -78,6 +172,17 @@ pub struct ConnectionSettings {
     /// Timeout for opening a connection.
     #[serde(default = "connect_timeout")]
     pub connect_timeout: Interval,
+}
+
+impl Default for ConnectionSettings {
+    fn default() -> Self {
+        ConnectionSettings {
+            auth: None,
+            tls: TlsSettings::default(),
+            proxy: None,
+            connect_timeout: connect_timeout(),
+        }
+    }
 }
 
 fn connect_timeout() -> Interval {
@@ -93,21 +198,31 @@ impl AuthSettings {
             .map(|secret| secret.0.as_str())
     }
 
-    /// Validates the settings and builds the authentication header.
-    pub fn to_header(&self, settings: &Settings<'_>, diags: &mut Diags) -> Option<(HeaderName, HeaderValue)> {
+    /// Validates the settings and builds the authentication header, if the method has a constant one.
+    pub(super) fn to_header(
+        &self,
+        settings: &Settings<'_>,
+        diags: &mut Diags,
+    ) -> Option<(HeaderName, HeaderValue)> {
         let mut report = |key: &str, message: &str, help: &str| {
             let help = (!help.is_empty()).then(|| help.to_owned());
             diags.error(settings.range_at(&["auth", key]), message, "here", help);
             None
         };
-        let methods =
-            [self.user.is_some(), self.basic.is_some(), self.bearer.is_some(), self.api_key.is_some()];
+        let methods = [
+            self.user.is_some(),
+            self.basic.is_some(),
+            self.bearer.is_some(),
+            self.api_key.is_some(),
+            self.aws.is_some(),
+            self.oauth2.is_some(),
+        ];
         match methods.iter().filter(|is_set| **is_set).count() {
             0 => {
                 return report(
                     "",
                     "no authentication method is set",
-                    "write user and password, bearer, or api_key",
+                    "write user and password, bearer, api_key, aws or oauth2",
                 );
             }
             1 => {}
@@ -115,7 +230,7 @@ impl AuthSettings {
                 return report(
                     "",
                     "only one authentication method can be set",
-                    "write user and password, bearer, or api_key",
+                    "write user and password, bearer, api_key, aws or oauth2",
                 );
             }
         }
@@ -166,7 +281,7 @@ pub(super) fn basic(user: &str, password: &str) -> HeaderValue {
     sensitive_header(&text).expect("base64 is valid in a header")
 }
 
-fn sensitive_header(text: &str) -> Option<HeaderValue> {
+pub(super) fn sensitive_header(text: &str) -> Option<HeaderValue> {
     let mut value = HeaderValue::from_str(text.trim_end_matches(['\n', '\r'])).ok()?;
     value.set_sensitive(true);
     Some(value)

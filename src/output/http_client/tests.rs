@@ -176,7 +176,8 @@ fn credentials_become_one_header() {
     let read = |text: &str| {
         let (node, mut diags) = (node(text), Diags::default());
         let given = Settings { node: &node, dir: std::path::Path::new(".") };
-        let auth: AuthSettings = serde_json::from_value(node.get("auth").unwrap().to_json()).unwrap();
+        let auth: settings::AuthSettings =
+            serde_json::from_value(node.get("auth").unwrap().to_json()).unwrap();
         let shown = format!("{auth:?}");
         assert!(!shown.contains("geheim"), "{shown}");
         let read = auth.to_header(&given, &mut diags);

@@ -1,8 +1,10 @@
 //! Translates Filebeat's output to sinks: one for each index, ingest pipeline or topic rule.
 
 use crate::config::document::{Node, NodeValue};
-use crate::config::suggest;
+use crate::config::{Size, suggest};
 use crate::output::beats;
+use crate::output::delivery::MIN_SPOOL_SIZE;
+use crate::output::http_client::headers::is_reserved;
 
 use super::condition::Predicate;
 use super::connection;
@@ -51,11 +53,19 @@ pub(super) fn translate(
     if kind != "elasticsearch" {
         forward_routing(inputs, out);
     }
-    let delivery = delivery(kind, section);
+    let (delivery, spool) = (delivery(kind, section), spool(root, kind, section, routes.len()));
     let conditions = sink_conditions(kind, &routes, out);
     let sinks = routes.into_iter().zip(conditions).map(|(route, (name, when))| {
         let settings = map([settings.clone(), route.settings].concat());
-        (name, section.locate(map([("when", when), (kind, Some(settings)), ("delivery", delivery.clone())])))
+        (
+            name,
+            section.locate(map([
+                ("when", when),
+                (kind, Some(settings)),
+                ("delivery", delivery.clone()),
+                ("spool", spool.clone()),
+            ])),
+        )
     });
     sinks.collect()
 }
@@ -114,6 +124,45 @@ fn delivery(kind: &str, section: &Setting) -> Option<Node> {
     settings.iter().any(|(_, value)| value.is_some()).then(|| map(settings))
 }
 
+/// The spool of each of `sinks` sinks, which share the size of Filebeat's queue on disk.
+fn spool(root: &Setting, kind: &str, section: &Setting, sinks: usize) -> Option<Node> {
+    let queue = section.get("queue").or_else(|| root.get("queue"))?;
+    // Filebeat 6 and 7 also have `spool`.
+    let disk = queue.get("disk").or_else(|| queue.get("spool")).filter(|disk| disk.is_enabled());
+    let Some(disk) = disk.filter(|_| !matches!(kind, "file" | "console")) else {
+        queue.ignore();
+        return None;
+    };
+    if let Some(path) = disk.get("path").or_else(|| disk.get("file.path")) {
+        path.skip("the spool is in mcpp's data directory, which `--data-dir` sets; let Filebeat empty its queue first");
+    }
+    let limit = disk.get("max_size").or_else(|| disk.get("file.size"));
+    queue.mark_read();
+    let Some(limit) = limit else { return Some(flag(true)) };
+    let size = limit
+        .resolved()
+        .parse()
+        .ok()
+        .or_else(|| Some(Size::parse(&limit.resolved().replace(' ', "")).ok()?.0));
+    let size = match size {
+        // Filebeat then fills the disk.
+        Some(0) => 1 << 50,
+        Some(bytes) => (bytes / sinks.max(1) as u64).max(MIN_SPOOL_SIZE),
+        None => {
+            limit.skip("the spool gets its default size; write a size such as 10GB");
+            return Some(flag(true));
+        }
+    };
+    Some(map([("max_size", text(Size(size).to_string()))]))
+}
+
+fn headers(section: &Setting) -> Option<Node> {
+    let (reserved, own): (Vec<_>, Vec<_>) =
+        section.get("headers")?.leaves().into_iter().partition(|(name, _)| is_reserved(name));
+    reserved.iter().for_each(|(_, value)| value.skip("mcpp sets this header itself"));
+    Some(map(own.into_iter().map(|(name, value)| (name, value.to_text_node()))))
+}
+
 fn elasticsearch(section: &Setting, cloud: Option<&Setting>) -> SinkSettings {
     section.accept(&["allow_older_versions", "loadbalance"]);
     let (protocol, path) = (section.text_at("protocol").unwrap_or("http"), section.text_at("path"));
@@ -140,6 +189,7 @@ fn elasticsearch(section: &Setting, cloud: Option<&Setting>) -> SinkSettings {
         ("format", Some(text("beats"))),
         ("auth", auth.iter().any(|(_, value)| value.is_some()).then(|| map(auth))),
         ("tls", connection::client_tls(section)),
+        ("headers", headers(section)),
         ("proxy", section.text_node_at("proxy_url")),
         ("compression", section.int_at("compression_level").filter(|level| *level > 0).map(|_| text("gzip"))),
     ]

@@ -151,6 +151,12 @@ impl StageList {
         if keeps_tags {
             valid.push("rename", map([(format!("record.{CONFIGURED_TAGS}"), text("tags"))]));
         }
+        let marks_errors = options.is_on("add_error_key");
+        let error = nested_name(if consumes { target } else { "" }, "error");
+        if marks_errors {
+            let key = options.text_at("message_key").filter(|_| consumes);
+            valid.mark_unusable_members(&source, key, overwrites && target.is_empty(), &error);
+        }
         if consumes || target == "message" {
             valid.clear_message();
         }
@@ -166,26 +172,85 @@ impl StageList {
             valid
                 .push("rename", map([(DECODED_MESSAGE, Some(text("message"))), ("record.@timestamp", time)]));
         }
-        if options.is_on("add_error_key") {
-            let error = nested_name(if consumes { target } else { "" }, "error");
-            let mut present = invalid.branch();
-            present.set([
-                (format!("{error}.message"), quote("Error decoding JSON: not a JSON object")),
-                (format!("{error}.type"), quote("json")),
-            ]);
-            let exists = Predicate::Expression(format!("exists({})", reference(&source)));
-            invalid.push_when(
-                Predicate::any([Predicate::Constant(field == "message"), exists]),
-                present,
-                self.branch(),
-            );
+        if marks_errors {
+            invalid.mark_undecoded(field, &source, &error, consumes);
         }
+        // A member takes five bytes, so the members of a short text need no counting.
         let is_object = format!(
-            r#"({0} matches "^\s*[{{]" and length(parse_json({0})) <= {MAX_MEMBERS})"#,
-            reference(&source)
+            r#"(type_of(parse_json({0})) == "object" and (length({0}) <= {1} or length(parse_json({0})) <= {MAX_MEMBERS}))"#,
+            reference(&source),
+            5 * MAX_MEMBERS,
         );
         let needs_no_test = Predicate::Constant(valid.stages.len() == 1 && invalid.stages.is_empty());
         self.push_when(Predicate::any([needs_no_test, Predicate::Expression(is_object)]), valid, invalid);
+    }
+
+    /// Marks text that was not decoded. An input needs an object, while `decode_json_fields` accepts any JSON, and passes
+    /// over a field that is no text.
+    fn mark_undecoded(&mut self, field: &str, source: &str, error: &str, is_input: bool) {
+        let value = reference(source);
+        if is_input {
+            let condition = format!(r#"(not type_of(parse_json({value})) == "object")"#);
+            return self.mark_error(
+                error,
+                condition,
+                [("message", quote("Error decoding JSON: not a JSON object"))],
+            );
+        }
+        // An input that has decoded its line leaves an empty message, where Filebeat has none.
+        let is_set = if field == "message" { r#" and message != """# } else { "" };
+        let condition = format!(
+            r#"(type_of({value}) == "text"{is_set} and not exists(parse_json({value})) and trim({value}) != "null")"#
+        );
+        let message = quote("parsing input as JSON: invalid JSON");
+        self.mark_error(error, condition, [("message", message), ("data", value), ("field", quote(field))]);
+    }
+
+    /// Marks a decoded object that has no text under `message_key`, or that `overwrites` fields with unusable values.
+    fn mark_unusable_members(
+        &mut self,
+        source: &str,
+        message_key: Option<&str>,
+        overwrites: bool,
+        error: &str,
+    ) {
+        /// Filebeat's two layouts of `@timestamp`.
+        const TIME: &str =
+            r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(([.,]\d+)?(Z|[+-]\d\d:\d\d)|[.,]\d{3}[+-]\d{4})$";
+        let member = |key: &str| format!("parse_json({})[{}]", reference(source), quote(key));
+        let mut mark = |condition, message| self.mark_error(error, condition, [("message", message)]);
+        if let Some(key) = message_key {
+            let [missing, no_text] =
+                [format!("Key '{key}' not found"), format!("Value of key '{key}' is not a string")]
+                    .map(|text| quote(&text));
+            let value = member(key);
+            mark(
+                format!(r#"(not type_of({value}) == "text")"#),
+                format!("if exists({value}) then {no_text} else {missing}"),
+            );
+        }
+        for (key, valid, fault, end) in
+            [("@timestamp", TIME, "parse error on ", ")"), ("type", "^[^_]", "invalid value [", "])")]
+        {
+            let (value, start) = (member(key), format!("{key} not overwritten ("));
+            let is_text = format!(r#"type_of({value}) == "text""#);
+            if overwrites {
+                mark(
+                    format!(r#"(exists({value}) and not ({is_text} and {value} matches "{valid}"))"#),
+                    format!(
+                        r#"if {is_text} then "{start}{fault}" + text({value}) + "{end}" else "{start}not string)""#
+                    ),
+                );
+            }
+        }
+    }
+
+    /// Sets the object `error` of the events that meet the condition, as `add_error_key` does.
+    fn mark_error<const N: usize>(&mut self, error: &str, condition: String, members: [(&str, String); N]) {
+        let mut marked = self.branch();
+        let members = members.into_iter().chain([("type", quote("json"))]);
+        marked.set(members.map(|(name, value)| (format!("{error}.{name}"), value)));
+        self.push_when(Predicate::Expression(condition), marked, self.branch());
     }
 }
 

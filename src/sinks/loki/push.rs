@@ -6,9 +6,10 @@ use std::sync::atomic::Ordering;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
 use reqwest::{Method, RequestBuilder, Url};
 
-use crate::output::http_client::{RequestBody, SHORT_RESPONSE_LIMIT};
+use crate::output::http_client::{Compression, RequestBody, SHORT_RESPONSE_LIMIT, gzip};
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{Request, RequestError, SinkResponse};
+use crate::output::protobuf::write_varint;
 use crate::output::request_body::with_scratch;
 
 use super::limits::{self, EntryLimits, Overflow};
@@ -16,6 +17,25 @@ use super::{Loki, PushEncoding, TENANT, entry, names, response};
 
 /// Maximum times a request is rewritten for newly learned limits: once per limit.
 const MAX_REWRITES: usize = 4;
+
+/// Room for a varint, a tag and four bytes of length.
+const MAX_LITERAL_HEADER: usize = 16;
+
+/// Turns the bytes after [`MAX_LITERAL_HEADER`] into a Snappy block of one literal.
+///
+/// Loki decodes Snappy after it has undone `Content-Encoding`, and gzip gains little on text that Snappy has compressed.
+fn as_snappy_literal(buffer: &mut [u8]) -> &[u8] {
+    let length = buffer.len() - MAX_LITERAL_HEADER;
+    let mut header = Vec::new();
+    write_varint(length as u64, &mut header);
+    if let Some(last) = length.checked_sub(1) {
+        header.push(63 << 2);
+        header.extend_from_slice(&(last as u32).to_le_bytes());
+    }
+    let block = &mut buffer[MAX_LITERAL_HEADER - header.len()..];
+    block[..header.len()].copy_from_slice(&header);
+    block
+}
 
 impl Loki {
     /// Builds a request body within the known limits.
@@ -28,6 +48,11 @@ impl Loki {
             self.log_limits(limits);
         }
         match self.encoding {
+            PushEncoding::Protobuf if self.compression == Compression::Gzip => with_scratch(|buffer| {
+                buffer.resize(MAX_LITERAL_HEADER, 0);
+                entry::write_protobuf(request, &bodies, buffer);
+                Ok(gzip::compress(as_snappy_literal(buffer)).into())
+            }),
             PushEncoding::Protobuf => with_scratch(|buffer| {
                 entry::write_protobuf(request, &bodies, buffer);
                 let length = buffer.len();

@@ -138,7 +138,7 @@ fn settings_that_loki_would_reject_fail_validation() {
         ("{ url: 'http://a', metadata: { __x: x } }", "label name '__x'"),
         ("{ url: 'http://a', labels: { a: '{id}' } }", "a new stream"),
         ("{ url: 'http://a', labels: { a: '{level' } }", "not closed"),
-        ("{ url: 'http://a', compression: gzip }", "snappy"),
+        ("{ url: 'http://a', tenant: a, headers: { X-Scope-OrgID: b } }", "`tenant` sets"),
         ("{ url: 'http://a', format: text }", "unknown format"),
         ("{ url: 'http://a', tenant: '{' }", "not closed"),
     ] {

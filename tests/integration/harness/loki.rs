@@ -72,7 +72,7 @@ pub fn streams(request: &RecordedRequest) -> Vec<StreamAdapter> {
     assert_eq!((request.method.as_str(), request.path.as_str()), ("POST", "/loki/api/v1/push"));
     match request.header("content-type") {
         Some("application/x-protobuf") => {
-            assert_eq!(request.header("content-encoding"), None);
+            assert!(matches!(request.header("content-encoding"), None | Some("gzip")));
             let plain = snap::raw::Decoder::new().decompress_vec(&request.body).unwrap();
             PushRequest::decode(&plain[..]).unwrap().streams
         }
