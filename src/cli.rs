@@ -4,6 +4,7 @@ mod alert_files;
 pub mod alerts;
 pub mod analyze;
 pub mod analyze_performance;
+mod archives;
 pub mod backup;
 pub mod benchmark;
 mod changes;

@@ -12,6 +12,7 @@ pub mod loki;
 pub mod otlp;
 pub mod prometheus;
 pub mod prometheus_remote_write;
+pub mod s3;
 pub mod summary;
 
 use crate::output::SinkKind;
@@ -31,6 +32,7 @@ pub const KINDS: &[SinkKind] = &[
     otlp::KIND,
     prometheus::KIND,
     prometheus_remote_write::KIND,
+    s3::KIND,
     summary::KIND,
 ];
 

@@ -23,7 +23,10 @@ impl Baseline {
         if text == "yesterday" {
             return Ok(Baseline::Earlier(DAY));
         }
-        if Path::new(text).exists() || glob::glob(text).is_ok_and(|mut paths| paths.next().is_some()) {
+        if text.starts_with("s3://")
+            || Path::new(text).exists()
+            || glob::glob(text).is_ok_and(|mut paths| paths.next().is_some())
+        {
             return Ok(Baseline::Files(text.to_owned()));
         }
         if let Some((since, until)) = text.split_once("..").filter(|_| !text.contains('/')) {

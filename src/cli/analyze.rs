@@ -94,7 +94,8 @@ impl Analysis<'_> {
         periods: [Period; N],
     ) -> Result<[Totals; N], CommandError> {
         let since = periods.iter().map(|period| period.since).min().flatten();
-        let mut inputs = input.request("analyze", since)?;
+        let until = periods.iter().try_fold(Nanos::MIN, |last, period| Some(last.max(period.until?)));
+        let mut inputs = input.request("analyze", Period { since, until })?;
         let filter = self.args.where_.as_ref().map(|text| {
             inputs.request.flags().add("--where", text);
             json!({ "filter": { "where": text } })

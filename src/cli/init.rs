@@ -31,6 +31,7 @@ const PIPELINES: &[(&str, &str)] = embed![
     "logstash",
     "loki",
     "otlp",
+    "s3",
     "http-forward",
     "tool-metrics",
     "otlp-metrics",

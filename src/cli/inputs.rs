@@ -12,17 +12,19 @@ use super::deployments::engines::EngineSetFlags;
 use super::deployments::selection::SelectionFlags;
 use super::logs::{LogsArgs, LogsEnvironment};
 use super::run_report::{explain_empty_period, report};
-use super::{CommandError, DONE, FAILED, INTERRUPTED, USAGE, check, fail, progress, signals, usage};
-use crate::config::units;
+use super::{
+    CommandError, DONE, FAILED, INTERRUPTED, USAGE, archives, check, fail, progress, signals, usage,
+};
 use crate::engine::{self, EngineOptions};
 use crate::event::Nanos;
 use crate::fleet::log_reader::{LogReadError, LogRequest, Period};
+use crate::sinks::s3::download::Download;
 use crate::telemetry::{Progress, error_chain};
 
 /// Flags that select recorded logs.
 #[derive(Clone, Debug, Default, Args)]
 pub struct InputFlags {
-    /// Files, directories, quoted globs, deployment names or templates. `-` reads standard input.
+    /// Files, directories, quoted globs, s3://BUCKET/PREFIX, deployment names or templates. `-` reads standard input.
     #[arg(value_name = "FILE|DIR|NAME|-")]
     pub inputs: Vec<String>,
     /// Deployment selection.
@@ -80,8 +82,7 @@ impl InputFlags {
         self.to_logs_args()
             .to_period(LogsEnvironment { now, terminal: false })
             .map_err(|message| usage(&message))?;
-        let read = |text: &Option<String>| units::parse_time_bound(text.as_ref()?, now, self.utc).ok();
-        Ok(Period { since: read(&self.since), until: read(&self.until) })
+        Ok(self.to_logs_args().bounds(now))
     }
 
     /// Whether containers are read.
@@ -132,14 +133,10 @@ impl InputFlags {
         }
     }
 
-    /// Resolves the inputs. The request has no period; `since` only lets container logs start late.
-    pub(super) fn request(
-        &self,
-        command: &'static str,
-        since: Option<Nanos>,
-    ) -> Result<Inputs, CommandError> {
+    /// Resolves the inputs. The request has no period; `period` only spares reading logs and objects outside it.
+    pub(super) fn request(&self, command: &'static str, period: Period) -> Result<Inputs, CommandError> {
         let named = self.inputs.iter().filter(|input| *input != "-");
-        let (paths, targets): (Vec<_>, Vec<_>) = named.cloned().partition(|input| is_path(input));
+        let (mut paths, targets): (Vec<_>, Vec<_>) = named.cloned().partition(|input| is_path(input));
         let mut args = LogsArgs {
             targets,
             selection: self.selection.clone(),
@@ -150,12 +147,13 @@ impl InputFlags {
         };
         let mut sources = Map::new();
         if self.reads_deployments() {
-            sources = args.resolve_deployments(since)?;
+            sources = args.resolve_deployments(period.since)?;
         }
         let mut settings = self.name.as_ref().map_or(json!({}), |name| json!({ "deployment": name }));
         if self.reads_stdin() {
             sources.insert("stdin".to_owned(), json!({ "stdin": settings }));
         }
+        let download = archives::fetch(&mut paths, period, self.quiet)?;
         if !paths.is_empty() {
             args.file = paths.iter().map(|path| to_pattern(path)).collect();
             settings["paths"] = json!(args.file);
@@ -166,7 +164,7 @@ impl InputFlags {
         }
         let mut request = LogRequest::from_sources(command, Value::Object(sources), args.parse_settings());
         args.add_flag_sources(request.flags());
-        Ok(Inputs { request, lacks_engine: !args.skipped_engines.is_empty() })
+        Ok(Inputs { request, lacks_engine: !args.skipped_engines.is_empty(), _download: download })
     }
 }
 
@@ -176,6 +174,8 @@ pub(super) struct Inputs {
     pub(super) request: LogRequest,
     /// Whether one of several container engines is unreachable.
     lacks_engine: bool,
+    /// Keeps the files of archives until they are read.
+    _download: Option<Download>,
 }
 
 /// How reading ended.

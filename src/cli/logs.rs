@@ -10,6 +10,7 @@ use clap::{Args, ValueEnum};
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
+use super::archives;
 use super::deployments::engines::EngineSetFlags;
 use super::deployments::selection::SelectionFlags;
 use super::run_report::{explain_empty_period, report};
@@ -23,6 +24,7 @@ use crate::config::units::{self, Interval};
 use crate::config::{Diags, Settings};
 use crate::engine::{self, EngineOptions};
 use crate::event::{Level, Nanos, time, unix_now};
+use crate::fleet::log_reader::Period;
 use crate::plan::{self, Plan};
 use crate::platform::select::Selection;
 use crate::stages::filter::Filter;
@@ -75,7 +77,7 @@ const LINES_AND_FAILURES: &str = "(not event.kind == \"tool_call\") or exists(to
 #[derive(Clone, Debug, Default, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct LogsArgs {
-    /// Deployment names, patterns, ids, templates or groups. `-` reads standard input.
+    /// Deployment names, patterns, ids, templates, groups or s3://BUCKET/PREFIX. `-` reads standard input.
     #[arg(value_name = "TARGET")]
     pub targets: Vec<String>,
     /// Follow new records, including those of new deployments.
@@ -464,6 +466,12 @@ impl LogsArgs {
             || mentions_tools(&self.fail_on))
     }
 
+    /// The times of `--since` and `--until`, as far as they are valid.
+    pub(super) fn bounds(&self, now: Nanos) -> Period {
+        let read = |text: &Option<String>| units::parse_time_bound(text.as_ref()?, now, self.utc).ok();
+        Period { since: read(&self.since), until: read(&self.until) }
+    }
+
     /// Translates `--since` and `--until` to `period` settings. Fails if either is invalid or the range is empty.
     pub(super) fn to_period(&self, env: LogsEnvironment) -> Result<Option<Value>, String> {
         let read = |text: &Option<String>| match text {
@@ -691,6 +699,10 @@ impl LogsArgs {
 pub fn run(args: &LogsArgs) -> CommandResult {
     let env = LogsEnvironment::current();
     let mut args = args.clone();
+    args.file.extend(args.targets.extract_if(.., |target| archives::is_archive(target)));
+    if args.follow && args.file.iter().any(|path| archives::is_archive(path)) {
+        return Err(usage("an archive in S3 cannot be followed; remove --follow"));
+    }
     let input = args.input().map_err(|message| usage(&message))?;
     for (flag, value) in [("--reorder", &args.reorder), ("--retry-for", &args.retry_for)] {
         Interval::parse(value).map_err(|message| usage(&format!("{flag}: {message}")))?;
@@ -701,6 +713,8 @@ pub fn run(args: &LogsArgs) -> CommandResult {
     if matches!(input, LogInput::Engine) {
         targets::resolve(&mut args)?;
     }
+    let period = args.bounds(env.now);
+    let _download = archives::fetch(&mut args.file, period, args.quiet)?;
     let (pipeline, flags) = args.to_pipeline(env).map_err(|message| usage(&message))?;
     run_pipeline(&args, env, &pipeline, flags)
 }

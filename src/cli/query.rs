@@ -46,7 +46,7 @@ pub fn run(args: &QueryArgs) -> CommandResult {
     check::print_report(&report);
     let query = query.ok_or_else(|| CommandError::reported(USAGE))?;
     let period = args.input.period(unix_now())?;
-    let mut inputs = args.input.request("query", period.since)?;
+    let mut inputs = args.input.request("query", period)?;
     let reader = InputReader::new(&args.input)?;
     stop_when_closed(reader.stop.clone());
     let run = query.start(period, Box::new(io::stdout()), terminal_width(), reader.stop.clone());

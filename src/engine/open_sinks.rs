@@ -64,8 +64,8 @@ pub(super) fn open_all(
 
 /// Opens a network sink's spool, if there is a data directory.
 ///
-/// Unless configured, the spool is enabled if there are several sinks or the sink has groups that can fail
-/// independently. A leftover spool that is not enabled is still drained. It accepts new events only at shutdown, and
+/// Unless configured, the spool is enabled if there are several sinks, or the sink fills its requests or has groups that
+/// can fail independently. A leftover spool that is not enabled is still drained. It accepts new events only at shutdown, and
 /// never with `spool: false`.
 fn open_storage(
     plan: &Plan,
@@ -73,28 +73,28 @@ fn open_storage(
     data_dir: Option<&Path>,
     health: &SinkHealth,
 ) -> Result<DeliveryStorage, StartError> {
-    let Some(dir) = data_dir else { return Ok(DeliveryStorage::default()) };
+    let sinks = plan.branches.iter().filter(|branch| matches!(branch.sink, AnySink::Network(_))).count();
+    let memory = plan.run.spool_memory() / sinks.max(1);
+    let Some(dir) = data_dir else { return Ok(DeliveryStorage { memory, ..DeliveryStorage::default() }) };
     let directory = state_dir::spool_dir(dir, &plan.name, &branch.name);
     let settings = match &branch.spool {
         Some(SpoolChoice::Settings(settings)) => Some(settings.clone()),
         Some(SpoolChoice::Given(true)) => Some(SpoolSettings::default()),
         Some(SpoolChoice::Given(false)) => None,
         None => {
-            let groups = matches!(&branch.sink, AnySink::Network(remote) if remote.has_groups());
-            (groups || plan.branches.len() > 1).then(SpoolSettings::default)
+            let needs_one = matches!(&branch.sink, AnySink::Network(remote) if remote.has_groups() || remote.delivery().fills_requests);
+            (needs_one || plan.branches.len() > 1).then(SpoolSettings::default)
         }
     };
     let shutdown_spool =
         (!matches!(branch.spool, Some(SpoolChoice::Given(false)))).then(|| directory.clone());
     let drain_only = SpoolSettings { max_size: Size(0), ..SpoolSettings::default() };
     let Some(settings) = settings.or_else(|| directory.is_dir().then_some(drain_only)) else {
-        return Ok(DeliveryStorage { fallback_dir: shutdown_spool, ..DeliveryStorage::default() });
+        return Ok(DeliveryStorage { spool: None, fallback_dir: shutdown_spool, memory });
     };
     health.spool_max.set(settings.max_size.0);
     let opened = Spool::open(&directory, settings);
     let spool = opened.map_err(|cause| StartError::Spool { name: branch.name.clone(), cause })?;
-    let sinks = plan.branches.iter().filter(|branch| matches!(branch.sink, AnySink::Network(_))).count();
-    let memory = plan.run.spool_memory() / sinks.max(1);
     Ok(DeliveryStorage { spool: Some(spool), fallback_dir: shutdown_spool, memory })
 }
 

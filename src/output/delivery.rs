@@ -11,6 +11,8 @@
 //!   events go to the spool first. Sources then block only if the spool is full. A backlog that a healthy destination
 //!   takes in time never touches the disk.
 //! * Without a spool, the sink applies backpressure to the sources.
+//! * A sink that fills its requests holds their events in the queue's memory instead of the sources' budget, which is too
+//!   small for one partition to fill a request. It sends partial requests early only to make room.
 //!
 //! Delivery runs on the sink's thread, so disk I/O never blocks a lane.
 
@@ -108,7 +110,7 @@ pub struct DeliveryStorage {
     /// Without a spool: the directory for events that are unacknowledged at shutdown although later ones were
     /// delivered.
     pub fallback_dir: Option<PathBuf>,
-    /// With a spool: the memory in bytes for events that are spooled or about to be. The main queue gets two thirds,
+    /// The memory in bytes for events that are spooled, about to be, or fill a request. The main queue gets two thirds,
     /// and the group queues share the rest.
     pub memory: usize,
 }
@@ -340,11 +342,32 @@ impl<'a> DeliveryQueue<'a> {
     fn demand(&self) -> Demand {
         if self.closing && self.is_done() {
             Demand::Finish
-        } else if self.closing || self.spooling || !self.blocked.is_empty() {
+        } else if self.closing || !self.may_linger() {
             Demand::Flush
         } else {
             Demand::Linger
         }
+    }
+
+    /// Whether this queue fills its requests. That of a failing group has too little memory.
+    fn fills_requests(&self) -> bool {
+        self.options.fills_requests && self.group.is_none() && self.max_buffered_bytes > 0
+    }
+
+    /// Whether partial requests may wait for more events.
+    fn may_linger(&self) -> bool {
+        if !self.options.fills_requests {
+            return !self.spooling && self.blocked.is_empty();
+        }
+        let has_room = self.blocked.is_empty()
+            && self.has_buffer_capacity()
+            && self.spool.as_ref().is_none_or(|spool| spool.bytes() < spool.max_size() / 2);
+        let will_have_room = || {
+            self.dispatcher.in_flight() > 0 && self.dispatcher.partial_bytes() < self.max_buffered_bytes / 2
+        };
+        self.fills_requests()
+            && !self.context.stopping.load(Ordering::Relaxed)
+            && (has_room || will_have_room())
     }
 
     /// Starts the next attempt, if one is due. `key` identifies this queue.

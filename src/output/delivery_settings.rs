@@ -63,7 +63,7 @@ pub enum WhenFull {
 
 /// Buffer events on disk while a network destination cannot accept them, and deliver them later, even after a restart.
 /// On by default if there are two or more sinks, or if one sink writes to several tenants, addresses, indices or
-/// topics, so that none blocks another. Requires a data directory.
+/// topics, so that none blocks another, and for `s3`. Requires a data directory.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 #[serde(untagged)]
 pub enum SpoolChoice {
@@ -95,6 +95,8 @@ pub struct DeliveryOptions {
     pub give_up_after: Duration,
     /// Time after which an unacknowledged event is spooled, so that a slow sink does not block its source.
     pub spill_after: Duration,
+    /// A request is a stored object, so it waits for its size or its linger time even while its events are spooled.
+    pub fills_requests: bool,
 }
 
 impl Default for DeliveryOptions {
@@ -109,6 +111,7 @@ impl Default for DeliveryOptions {
             max_backoff: Duration::from_secs(30),
             give_up_after: Duration::from_secs(300),
             spill_after: Duration::from_secs(1),
+            fills_requests: false,
         }
     }
 }

@@ -249,6 +249,11 @@ impl HttpClient {
         request.headers(self.headers.clone())
     }
 
+    /// Turns a built request back into one that can be sent.
+    pub fn resume(&self, request: reqwest::Request) -> RequestBuilder {
+        RequestBuilder::from_parts(self.client.clone(), request)
+    }
+
     /// Sends a request and reads up to `limit` bytes of the response, regardless of its status. `target` is the address
     /// shown in messages.
     pub async fn send(
@@ -282,8 +287,7 @@ impl HttpClient {
         {
             add_credentials(value, &mut secrets);
         }
-        let request = RequestBuilder::from_parts(self.client.clone(), request);
-        let (reply, trailers) = self.execute(request, target, limit).await?;
+        let (reply, trailers) = self.execute(self.resume(request), target, limit).await?;
         let is_unauthenticated =
             |headers: &HeaderMap| headers.get("grpc-status").is_some_and(|code| code == "16");
         if matches!(reply.status.as_u16(), 401 | 403)

@@ -188,14 +188,14 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         );
     }
     if let Some(index) = &index {
-        if settings.data_stream && index.has_dates() {
+        if settings.data_stream && index.template.has_dates() {
             report(
                 "index",
                 "a data stream name cannot contain a date: it rolls over automatically",
                 "remove the date",
             );
         }
-        if settings.template && index.pattern().starts_with('*') {
+        if settings.template && index.template.pattern().starts_with('*') {
             let help = "start the name with a fixed prefix: mcp-{deployment}";
             report("index", "a template for this name would match every index", help);
         }
@@ -233,10 +233,10 @@ impl Elasticsearch {
     async fn send_once(&self, request: &Request) -> Result<SinkResponse, RequestError> {
         let prepare = || async {
             if self.format == DocumentFormat::Beats {
-                return beats_template::install(&self.cluster, &self.index.pattern()).await;
+                return beats_template::install(&self.cluster, &self.index.template.pattern()).await;
             }
             let (product, _) = self.cluster.product().await?;
-            let (pattern, data_stream) = (self.index.pattern(), self.data_stream);
+            let (pattern, data_stream) = (self.index.template.pattern(), self.data_stream);
             template::install(&self.cluster, &product, &pattern, self.format, data_stream).await
         };
         self.ready.get_or_try_init(prepare).await?;
@@ -386,7 +386,7 @@ impl NetworkSink for Elasticsearch {
     fn check(&self, input: &Schema, given: &Settings<'_>, diags: &mut Diags) {
         check_time_is_kept(input, given, diags);
         self.ecs_names.get_or_init(|| ecs_names::find(input, self.format, given, diags));
-        for (field, bytes) in self.index.fields() {
+        for (field, bytes) in self.index.template.fields() {
             if field == Field::ID || input.open || input.get(field).is_some() {
                 continue;
             }
@@ -421,7 +421,7 @@ impl NetworkSink for Elasticsearch {
     }
 
     fn has_groups(&self) -> bool {
-        self.index.has_dates() || self.index.fields().next().is_some()
+        self.index.template.has_dates() || self.index.template.fields().next().is_some()
     }
 
     fn group_name(&self, _group: &str, piece: &RequestFrame<'_>) -> Option<String> {

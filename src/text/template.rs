@@ -106,42 +106,7 @@ impl Template {
 
     /// Like [`Template::check`], for a nested setting at `path`.
     pub fn check_at(&self, input: &Schema, settings: &Settings<'_>, path: &[&str], diags: &mut Diags) {
-        for part in &self.parts {
-            let TemplatePart::Field(field, bytes) = part else { continue };
-            if *field == Field::ID || input.get(*field).is_some() {
-                continue;
-            }
-            let name = field.name();
-            if let Some(stage) = input.removed_by(name) {
-                let message = format!("no event has a field `{name}` here: `{stage}` has removed it");
-                diags.warning(settings.range_in(path, bytes.clone()), message, "always empty", None);
-                continue;
-            }
-            let names = input.names();
-            let exported =
-                input.iter().filter_map(|found| found.field.known()).find(|known| known.json == name);
-            let near = exported
-                .map(|known| known.name)
-                .or_else(|| near_miss(name, names.iter().map(String::as_str)));
-            let help = match field.known() {
-                Some(known) => Some(format!("`{name}` is set by `{}`", known.from)),
-                None => near.map(|near| format!("did you mean `{near}`?")),
-            };
-            let range = settings.range_in(path, bytes.clone());
-            if !input.open {
-                diags.error(range, format!("no event has a field `{name}` here"), "unknown field", help);
-            } else if let Some(known) = field.known() {
-                diags.warning(
-                    range,
-                    format!("no source or earlier stage sets `{name}`"),
-                    "possibly always empty",
-                    Some(known.help(true)),
-                );
-            } else if near.is_some_and(|near| near != name) {
-                // Only a warning: a record may have its own field of this name.
-                diags.warning(range, format!("no field `{name}`"), "not known", help);
-            }
-        }
+        check_fields(self.fields(), input, settings, path, diags);
     }
 
     /// The literals and fields, in order.
@@ -181,6 +146,49 @@ impl Template {
                 TemplatePart::Text(text) => out.extend_from_slice(text.as_bytes()),
                 TemplatePart::Field(field, _) => write_field(event, *field, out),
             }
+        }
+    }
+}
+
+/// Reports the fields that no event has. Each comes with its byte range in the setting at `path`.
+pub fn check_fields(
+    fields: impl Iterator<Item = (Field, Range<usize>)>,
+    input: &Schema,
+    settings: &Settings<'_>,
+    path: &[&str],
+    diags: &mut Diags,
+) {
+    for (field, bytes) in fields {
+        if field == Field::ID || input.get(field).is_some() {
+            continue;
+        }
+        let name = field.name();
+        if let Some(stage) = input.removed_by(name) {
+            let message = format!("no event has a field `{name}` here: `{stage}` has removed it");
+            diags.warning(settings.range_in(path, bytes), message, "always empty", None);
+            continue;
+        }
+        let names = input.names();
+        let exported = input.iter().filter_map(|found| found.field.known()).find(|known| known.json == name);
+        let near =
+            exported.map(|known| known.name).or_else(|| near_miss(name, names.iter().map(String::as_str)));
+        let help = match field.known() {
+            Some(known) => Some(format!("`{name}` is set by `{}`", known.from)),
+            None => near.map(|near| format!("did you mean `{near}`?")),
+        };
+        let range = settings.range_in(path, bytes);
+        if !input.open {
+            diags.error(range, format!("no event has a field `{name}` here"), "unknown field", help);
+        } else if let Some(known) = field.known() {
+            diags.warning(
+                range,
+                format!("no source or earlier stage sets `{name}`"),
+                "possibly always empty",
+                Some(known.help(true)),
+            );
+        } else if near.is_some_and(|near| near != name) {
+            // Only a warning: a record may have its own field of this name.
+            diags.warning(range, format!("no field `{name}`"), "not known", help);
         }
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! * Frames keep their order within a group.
 //! * A partial request is sent when its linger time expires. It is sent immediately if no more input is expected or if
-//!   it is reasonably large, because a fast source may be blocked on it.
+//!   it is reasonably large, because a fast source may be blocked on it. The latter does not apply to a sink that fills
+//!   its requests.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ const EARLY_FLUSH_DIVISOR: usize = 8;
 pub struct Batcher {
     max_events: usize,
     max_bytes: usize,
+    early_flush_bytes: usize,
     linger: Duration,
     full: VecDeque<Request>,
     building: HashMap<String, OpenRequest>,
@@ -39,6 +41,7 @@ impl Batcher {
         Batcher {
             max_events: options.events,
             max_bytes: options.bytes,
+            early_flush_bytes: options.bytes / if options.fills_requests { 1 } else { EARLY_FLUSH_DIVISOR },
             linger: options.linger,
             full: VecDeque::new(),
             building: HashMap::new(),
@@ -100,7 +103,7 @@ impl Batcher {
         if let Some(at) = self.full.iter().position(|full| is_wanted(full.group())) {
             return self.full.remove(at);
         }
-        let early_flush_bytes = self.max_bytes / EARLY_FLUSH_DIVISOR;
+        let early_flush_bytes = self.early_flush_bytes;
         // The oldest request above the threshold, else the oldest overall.
         let wanted = self.building.iter().filter(|(name, _)| is_wanted(name));
         let (name, first) = wanted
@@ -130,6 +133,16 @@ impl Batcher {
     /// The groups of the buffered frames, with repetitions.
     pub fn groups(&self) -> impl Iterator<Item = &str> {
         self.full.iter().map(Request::group).chain(self.building.keys().map(String::as_str))
+    }
+
+    /// Whether a request is full.
+    pub fn has_full(&self) -> bool {
+        !self.full.is_empty()
+    }
+
+    /// The size of the partial requests.
+    pub fn partial_bytes(&self) -> usize {
+        self.building.values().map(|building| building.bytes).sum()
     }
 
     /// Whether no frames are buffered.

@@ -284,9 +284,14 @@ impl<'a> Dispatcher<'a> {
 
     /// Whether further events are needed, because only a few requests wait and all of them keep failing.
     pub(super) fn needs_events(&self) -> bool {
-        self.batcher.is_empty()
+        (self.batcher.is_empty() || self.options.fills_requests && !self.batcher.has_full())
             && self.retries.len() < MAX_FAILING_REQUESTS
             && self.retries.iter().all(|request| request.attempts >= ATTEMPTS_BEFORE_YIELD)
+    }
+
+    /// The size of the requests that wait for more events.
+    pub(super) fn partial_bytes(&self) -> usize {
+        self.batcher.partial_bytes()
     }
 
     /// Time of the last full or partial success.

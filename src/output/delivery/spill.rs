@@ -57,12 +57,20 @@ impl DeliveryQueue<'_> {
     /// is healthy, further batches wait for room. Otherwise it spills.
     fn buffer_blocked(&mut self) {
         let now = Instant::now();
-        let can_wait =
-            self.group.is_none() && self.spool.is_some() && self.disk_retry_at.is_none() && self.is_healthy();
+        let can_wait = self.fills_requests()
+            || self.group.is_none()
+                && self.spool.is_some()
+                && self.disk_retry_at.is_none()
+                && self.is_healthy();
         while !self.spooling
             && (!can_wait || self.unacked.is_empty() || self.has_buffer_capacity())
-            && let Some(PendingBatch { chunk, pending_ack, arrived_at }) = self.blocked.pop_front()
+            && let Some(PendingBatch { chunk, mut pending_ack, arrived_at }) = self.blocked.pop_front()
         {
+            if self.fills_requests()
+                && let PendingAck::Receipt(_, lease) = &mut pending_ack
+            {
+                *lease = None;
+            }
             let batch = InFlightBatch::new(chunk, pending_ack, &self.context.pool);
             self.unacked.push_back((arrived_at, batch.clone()));
             self.enqueue(&batch, now);
@@ -231,7 +239,7 @@ impl DeliveryQueue<'_> {
     }
 
     /// Whether the memory limit allows reading more from the spool.
-    fn has_buffer_capacity(&self) -> bool {
+    pub(super) fn has_buffer_capacity(&self) -> bool {
         self.context.pool.bytes() < self.max_buffered_bytes
     }
 
@@ -320,7 +328,10 @@ impl DeliveryQueue<'_> {
                 return self.handle_disk_error(&error);
             }
         }
-        if !self.spooling {
+        // While requests are being filled, the spool is rarely empty.
+        if !self.spooling
+            || self.options.fills_requests && spool.is_read() && self.dispatcher.in_flight() == 0
+        {
             self.log_recovery();
         }
     }

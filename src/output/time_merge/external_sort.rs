@@ -20,13 +20,13 @@ use crate::output::{Chunk, Frame};
 
 /// Memory limits of the sort.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SortLimits {
+pub(crate) struct SortLimits {
     /// Bytes buffered before a run is written.
-    pub(super) buffer_size: usize,
+    pub(crate) buffer_size: usize,
     /// Maximum number of runs merged at once.
-    pub(super) fan_in: usize,
+    pub(crate) fan_in: usize,
     /// Read buffer size per run; grows for a larger frame.
-    pub(super) read_size: usize,
+    pub(crate) read_size: usize,
 }
 
 impl Default for SortLimits {
@@ -80,7 +80,7 @@ impl FrameHeader {
 
 /// Sorts frames, spilling to a temporary file.
 #[derive(Debug)]
-pub(super) struct ExternalSort {
+pub(crate) struct ExternalSort {
     limits: SortLimits,
     /// If set, only this many frames from the end are needed.
     last: Option<usize>,
@@ -95,7 +95,7 @@ pub(super) struct ExternalSort {
 impl ExternalSort {
     /// Creates an empty sorter. With `last`, only that many of the latest frames are kept. Temporary files are created
     /// in `TMPDIR`.
-    pub(super) fn new(limits: SortLimits, last: Option<usize>) -> ExternalSort {
+    pub(crate) fn new(limits: SortLimits, last: Option<usize>) -> ExternalSort {
         ExternalSort {
             limits,
             last,
@@ -109,17 +109,17 @@ impl ExternalSort {
 
     /// Overrides the directory for temporary files.
     #[cfg(test)]
-    pub(super) fn with_temp_dir(self, dir: &Path) -> ExternalSort {
+    pub(crate) fn with_temp_dir(self, dir: &Path) -> ExternalSort {
         ExternalSort { temp_dir: dir.to_owned(), ..self }
     }
 
     /// The directory for temporary files.
-    pub(super) fn temp_dir(&self) -> &Path {
+    pub(crate) fn temp_dir(&self) -> &Path {
         &self.temp_dir
     }
 
     /// Writes a run if the buffer is full. Call before each [`ExternalSort::add`]; can be retried after an error.
-    pub(super) fn spill_if_full(&mut self) -> io::Result<()> {
+    pub(crate) fn spill_if_full(&mut self) -> io::Result<()> {
         if self.buffered_bytes() >= self.limits.buffer_size {
             self.sort();
             if self.buffered_bytes() >= self.limits.buffer_size / 2 {
@@ -130,24 +130,28 @@ impl ExternalSort {
     }
 
     /// Buffers a partition's frames.
-    pub(super) fn add(&mut self, partition: usize, chunk: &Chunk) {
+    pub(crate) fn add(&mut self, partition: usize, chunk: &Chunk) {
         for (at, frame) in chunk.frames.iter().enumerate() {
-            let body = chunk.body(at);
-            let header = FrameHeader {
-                order: frame.order,
-                partition: partition as u64,
-                arrival: self.arrived,
-                time: frame.time,
-                length: body.len() as u64,
-            };
-            self.headers.push((header, self.bytes.len()));
-            self.bytes.extend_from_slice(body);
-            self.arrived += 1;
+            self.push(partition, frame.order, frame.time, chunk.body(at));
         }
     }
 
+    /// Buffers one frame with its sort key and its time.
+    pub(crate) fn push(&mut self, partition: usize, order: Nanos, time: Nanos, body: &[u8]) {
+        let header = FrameHeader {
+            order,
+            partition: partition as u64,
+            arrival: self.arrived,
+            time,
+            length: body.len() as u64,
+        };
+        self.headers.push((header, self.bytes.len()));
+        self.bytes.extend_from_slice(body);
+        self.arrived += 1;
+    }
+
     /// Emits all frames in order, leaving the sorter empty.
-    pub(super) fn finish<E: From<io::Error>>(
+    pub(crate) fn finish<E: From<io::Error>>(
         &mut self,
         mut emit: impl FnMut(&Frame, &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
