@@ -705,3 +705,36 @@ fn the_first_matching_rule_selects_the_topic() {
     run_once(&setup(&config, "none\nab\nb\n"), "filebeat.yml");
     assert_eq!(topics.map(|topic| kafka::read(&broker, &topic, 1)[0].json()["message"].clone()), ["ab", "b"]);
 }
+
+#[test]
+fn add_error_key_marks_what_filebeat_marks() {
+    let lines = [r#"{"m":"a"}"#, r#"{"m":1}"#, "{}", "[1]", "7", "text", r#"{"m":"a","@timestamp":"today"}"#];
+    for (options, marked) in [
+        ("json: { add_error_key: true, keys_under_root: true }", [3, 4, 5].as_slice()),
+        (
+            "json: { add_error_key: true, keys_under_root: true, overwrite_keys: true, message_key: m }",
+            &[1, 2, 3, 4, 5, 6],
+        ),
+        (
+            "processors: [decode_json_fields: { fields: [message, other], target: d, add_error_key: true }]",
+            &[5],
+        ),
+    ] {
+        let events = events(options, &(lines.join("\n") + "\n"));
+        let found: Vec<_> = (0..lines.len()).filter(|at| events[at]["error"]["type"] == "json").collect();
+        assert_eq!(found, marked, "{options}: {events}");
+    }
+}
+
+#[test]
+fn a_disk_queue_becomes_a_spool_and_headers_are_sent() {
+    let web = MockServer::start(|_| HttpReply::status(503));
+    let output = format!("output.elasticsearch: {{ hosts: ['{}'], headers.X-Team: web }}", web.url());
+    let dir =
+        setup(&format!("filebeat.inputs: [paths: [app.log]]\nqueue.disk.max_size: 10GB\n{output}"), "a\nb\n");
+    let _process = run(&dir, "filebeat.yml").start();
+    wait_until("the spool", || {
+        crate::harness::spooled(&dir.path().join("filebeat.yml.data")) == 2 && !web.requests().is_empty()
+    });
+    assert_eq!(web.requests()[0].header("x-team"), Some("web"));
+}

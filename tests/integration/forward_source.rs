@@ -1,11 +1,12 @@
 //! The `forward` source: Docker's log driver, acks, the shared key, and clients that misbehave.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
 use crate::harness::mock_server::{HttpReply, MockServer};
+use crate::harness::peers::{SCRIPTS, pem, program, python, succeed};
 use crate::harness::services::{docker, unique};
 use crate::harness::{Process, TestDir, export, mcpp, test_dir, wait_for, wait_until, write_file};
 
@@ -17,8 +18,7 @@ struct Server {
 
 impl Server {
     fn start(settings: &str, sink: &str) -> Server {
-        let (dir, address) =
-            (test_dir(), TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string());
+        let (dir, address) = (test_dir(), format!("127.0.0.1:{}", crate::harness::scrape::port()));
         let text = format!(
             "sources: {{ in: {{ forward: {{ listen: '{address}', {settings} }} }} }}\n\
              stages: [ parse: auto, extract: tools ]\nsinks: {{ out: {{ {sink} }} }}\nshutdown: 1s"
@@ -32,6 +32,24 @@ impl Server {
 
     fn with_file(settings: &str) -> Server {
         Server::start(settings, "file: { path: out }")
+    }
+
+    fn port(&self) -> u16 {
+        self.address.rsplit(':').next().unwrap().parse().unwrap()
+    }
+
+    /// Sends records with Fluent's logger for Python.
+    fn send_from_python(&self, records: &Value, options: &Value) {
+        let script = "import json, sys; from fluent.sender import FluentSender
+port, records, options = map(json.loads, sys.argv[1:])
+with FluentSender('app', '127.0.0.1', port, **options) as sender: assert all(sender.emit('py', one) for one in records)";
+        succeed(python().args([
+            "-c",
+            script,
+            &self.port().to_string(),
+            &records.to_string(),
+            &options.to_string(),
+        ]));
     }
 
     fn connect(&self) -> TcpStream {
@@ -188,4 +206,106 @@ fn only_a_client_with_the_shared_key_is_served() {
     assert_eq!(server.stored().len(), 1);
     let output = server.process.stop().assert_stderr_contains("does not have the `shared_key`");
     assert!(!output.stderr.contains("exceeds"), "{}", output.stderr);
+}
+
+#[test]
+fn dockers_log_driver_loses_no_line_over_a_restart() {
+    for is_async in [false, true] {
+        let mut server = Server::with_file("");
+        let container = docker()
+            .shell(unique("forward"), "exec sleep 600")
+            .option("--log-driver=fluentd")
+            .option(format!("--log-opt=fluentd-address={}", server.address))
+            .option(format!("--log-opt=fluentd-async={is_async}"))
+            .start();
+        for round in 0..3 {
+            let last = format!("<<n-{}>>", 2 * round + 1);
+            container.exec([
+                "sh",
+                "-c",
+                &format!("printf 'INFO <<n-{}>>\\nINFO {last}\\n' >/proc/1/fd/1", 2 * round),
+            ]);
+            wait_until("the lines", || {
+                server.stored().iter().any(|event| export::message(event).contains(&last))
+            });
+            if round == 0 {
+                server.process.stop().assert_code(0)
+            } else {
+                server.process.kill()
+            };
+            server.process =
+                mcpp(["run", "p.yaml", "--data-dir", "data"]).current_dir(server.dir.path()).start();
+            server.connect();
+        }
+        export::assert_all_numbers(&server.stored(), "n", 6);
+    }
+}
+
+#[test]
+fn the_node_logger_is_served_in_every_mode() {
+    let tls = format!(
+        "shared_key: geheim, tls: {{ certificate: '{}', key: '{}' }}",
+        pem("server"),
+        pem("server-key")
+    );
+    for settings in ["", "shared_key: geheim", &tls] {
+        let server = Server::with_file(settings);
+        let mut clients = Vec::new();
+        for mode in ["Message", "Forward", "PackedForward", "CompressedPackedForward"] {
+            for has_acks in [false, true] {
+                let mut client = json!({ "socket": { "host": "127.0.0.1", "port": server.port() }, "eventMode": mode, "milliseconds": has_acks });
+                if has_acks {
+                    client["ack"] = json!({ "ackTimeout": 240_000 });
+                }
+                if !settings.is_empty() {
+                    client["security"] = json!({ "clientHostname": "shop", "sharedKey": "geheim" });
+                }
+                if settings == tls {
+                    client["socket"]["tls"] = json!({ "ca": std::fs::read_to_string(pem("ca")).unwrap() });
+                }
+                clients.push(client);
+            }
+        }
+        succeed(program("node").args([format!("{SCRIPTS}/logger.cjs"), json!(clients).to_string()]));
+        wait_until("all records", || server.stored().len() == clients.len());
+        for event in server.stored() {
+            assert_eq!(
+                json!([event["message"], event["level"], event["deployment"]]),
+                json!(["größe", "ERROR", "app.node"])
+            );
+            assert!(event["timestamp"].as_str().unwrap().starts_with("20"), "{event}");
+        }
+    }
+}
+
+#[test]
+fn a_relayed_line_is_parsed_and_belongs_to_its_pod() {
+    let pod = json!({ "pod_name": "shop-7d9f8b6c5d-x2x4z", "namespace_name": "prod", "container_name": "app", "container_image": "shop:1" });
+    let relayed = |line: &str| json!({ "log": line, "stream": "stderr", "time": "2026-01-27T16:47:00Z", "kubernetes": pod, "cluster": "eu" });
+    let records = json!([
+        relayed(r#"{"level":"error","msg":"failed","order":7}"#),
+        { "message": "WARNING in ", "stream": "stdout", "logtag": "P" },
+        { "message": "parts", "stream": "stdout", "logtag": "F" },
+        { "message": "own event", "log": "audit", "level": "info" },
+        relayed("Traceback (most recent call last):"), relayed("  File \"a.py\", line 1"), relayed("KeyError: 1"),
+    ]);
+    for has_nanoseconds in [false, true] {
+        let server = Server::with_file("");
+        server.send_from_python(&records, &json!({ "nanosecond_precision": has_nanoseconds }));
+        wait_until("all records", || server.stored().len() >= 4);
+        let find = |start: &str, keys: &str| -> Value {
+            let events = server.stored();
+            let event = events.iter().find(|event| export::message(event).starts_with(start));
+            keys.split(' ')
+                .map(|key| event.unwrap_or_else(|| panic!("{start}: {events:?}"))[key].clone())
+                .collect()
+        };
+        assert_eq!(
+            find("failed", "level order deployment stream cluster kubernetes"),
+            json!(["ERROR", 7, "shop", "stderr", "eu", pod])
+        );
+        assert_eq!(find("Traceback", "level cluster"), json!(["ERROR", "eu"]));
+        assert_eq!(find("in parts", "level deployment"), json!(["WARN", "app.py"]));
+        assert_eq!(find("own event", "level log"), json!(["INFO", "audit"]));
+    }
 }

@@ -60,6 +60,7 @@ fn delivery_defaults() -> String {
         ("`logstash`; with `balance`, `in_flight` is the number of hosts", "logstash: { hosts: ['a:5044'] }"),
         ("`loki`", "loki: { url: 'http://a' }"),
         ("`otlp`", "otlp: { url: 'http://a' }"),
+        ("`s3`", "s3: { bucket: logs }"),
     ] {
         let text = format!("sources: {{ a: {{ stdin: {{}} }} }}\nsinks: {{ b: {{ {sink} }} }}\n");
         let checked = Plan::from_text("example.yaml", &text, &CheckOptions::default());

@@ -141,3 +141,41 @@ fn readyz_follows_the_outages_of_a_source_without_records() {
     }
     process.kill();
 }
+
+#[test]
+fn a_source_and_a_sink_use_renewed_credentials() {
+    let (dir, from, to) = (test_dir(), unique("mcpp-renewed"), unique("mcpp-renewed"));
+    [&from, &to].into_iter().for_each(|topic| kafka::create(&kafka::shared(), topic, 1));
+    let settings =
+        connection(&listener("SASL_SSL"), &["tls: { ca: ca.pem }", &sasl("plain", "'${file:password}'")]);
+    write_file(
+        dir.path(),
+        "p.yaml",
+        format!("sources:\n{}sinks:\n{}", source("in", &settings, &from), sink("out", &settings, &to)),
+    );
+    let ca = std::fs::read_to_string(format!("{}/ca.pem", secure_dir())).unwrap();
+    write_file(dir.path(), "ca.pem", &ca);
+    write_file(dir.path(), "password", "expired");
+    let writer = kafka::Writer::new(&kafka::shared(), &from);
+    writer.write("a", 0..5);
+    let process =
+        mcpp(["run", "p.yaml", "--data-dir", "data"]).current_dir(dir.path()).env("MCPP_LOG", "info").start();
+    wait_until("the refusal", || process.stderr_so_far().contains("sasl"));
+    write_file(dir.path(), "password", "mcpp-secret");
+    kafka::read(&kafka::shared(), &to, 5);
+    // This time the source has its partition.
+    write_file(dir.path(), "ca.pem", ca.repeat(2));
+    wait_until("the renewal", || {
+        process
+            .stderr_so_far()
+            .lines()
+            .any(|line| line.contains("using the renewed") && line.contains("ca.pem"))
+    });
+    writer.write("a", 5..10);
+    let messages: Vec<_> = kafka::read(&kafka::shared(), &to, 10)
+        .iter()
+        .map(|record| record.json()["message"].clone())
+        .collect();
+    assert_eq!(messages, (0..10).map(|n| format!("INFO a-{n}")).collect::<Vec<_>>());
+    process.stop().assert_code(0);
+}

@@ -32,6 +32,7 @@ const COVERED: &[&str] = &[
     "quickstart",
     "quickstart-docker",
     "redact",
+    "s3",
     "sidecar",
     "tail-all-errors",
     "tail-all-errors-docker",
@@ -305,6 +306,21 @@ fn loki_gets_every_record_with_its_labels() {
     assert_all_messages(entries.iter().map(|entry| entry.line.as_str()), 1);
     let tools = entries.iter().filter(|entry| entry.metadata("tool") == Some("read_file"));
     assert_eq!(tools.filter(|entry| entry.metadata("tool_call") == Some("true")).count(), 1);
+}
+
+#[test]
+fn s3_archives_every_record() {
+    let (engine, store) = (docker(), crate::harness::peers::ObjectStore::start());
+    let (_server, mark) = server(&engine);
+    let command = store.sign_in(mcpp(["run"]).args([file("s3")]).args(["--once"]), "writer");
+    command
+        .env("DOCKER_HOST", engine.host())
+        .env("LABEL", &mark)
+        .env("BUCKET", "logs")
+        .output()
+        .assert_code(0);
+    let read = store.sign_in(mcpp(["logs", "s3://logs/mcp", "--format", "json"]), "key").output();
+    assert_all_messages(read.assert_code(0).messages().iter().map(String::as_str), 1);
 }
 
 #[test]

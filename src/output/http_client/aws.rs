@@ -182,6 +182,9 @@ impl AwsSigner {
                 Box::new(ProcessCredentialProvider::new().with_profile(name)),
             ];
         }
+        if self.context.env_var("AWS_PROFILE").is_some_and(|name| !matches!(name.as_str(), "" | "default")) {
+            return vec![Box::new(files.build()), Box::new(ProcessCredentialProvider::new())];
+        }
         let web_identity = AssumeRoleWithWebIdentityCredentialProvider::new().with_region(region.to_owned());
         vec![
             Box::new(files.build()),

@@ -4,6 +4,7 @@
 pub mod calls;
 pub mod containers;
 pub mod export;
+pub mod forwarder;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod loki;
@@ -13,6 +14,7 @@ pub mod mock_engine;
 pub mod mock_pipeline;
 pub mod mock_server;
 pub mod otlp;
+pub mod peers;
 pub mod prometheus;
 pub mod receivers;
 pub mod scrape;
@@ -78,6 +80,7 @@ pub fn mcpp<S: AsRef<std::ffi::OsStr>>(args: impl IntoIterator<Item = S>) -> Mcp
         command.env("PATH", path);
     }
     command
+        .env("AWS_EC2_METADATA_DISABLED", "true")
         .env("TZ", "UTC")
         .env("HOME", "/nonexistent")
         .env("DOCKER_HOST", "unix:///nonexistent/engine.sock");
