@@ -405,3 +405,27 @@ fn delivery_to_a_failing_server_times_out() {
         assert!(since.elapsed() < Duration::from_secs(60));
     }
 }
+
+#[test]
+fn a_sink_is_not_back_while_events_of_the_outage_keep_failing() {
+    use crate::harness::forwarder::{Forwarder, numbered_lines};
+    static IS_MENDED: std::sync::OnceLock<()> = std::sync::OnceLock::new();
+    let web = MockServer::start(|request| {
+        let fails =
+            IS_MENDED.get().is_none() && request.lines().iter().any(|event| event["message"] == "<<n-0>>");
+        HttpReply::status(if fails { 503 } else { 200 })
+    });
+    let sink = serde_json::json!({ "http": { "url": web.url() }, "delivery": { "retry_most": "1s" } });
+    let forwarder = Forwarder::new(sink, &numbered_lines(0..1));
+    let process = forwarder.follow().start();
+    wait_until("the outage", || process.stderr_so_far().contains("out fails"));
+    for n in 1..3 {
+        forwarder.log(n..n + 1);
+        wait_until("a later event", || {
+            web.requests().iter().any(|request| request.lines()[0]["message"] == format!("<<n-{n}>>"))
+        });
+    }
+    assert!(!process.stderr_so_far().contains("is back"));
+    IS_MENDED.set(()).unwrap();
+    wait_until("the recovery", || process.stderr_so_far().contains("is back"));
+}

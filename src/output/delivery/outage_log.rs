@@ -13,6 +13,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Rate-limited outage logging for one sink.
 #[derive(Debug, Default)]
 pub(super) struct OutageLog {
+    /// When a request last failed.
+    failed_at: Option<Instant>,
     /// When a failure was last logged.
     failure_logged_at: Option<Instant>,
     /// A failure was logged, and no recovery since.
@@ -41,6 +43,7 @@ impl OutageLog {
     /// Records a failed request. `first` marks the start of an outage.
     pub(super) fn record_failure(&mut self, name: &str, reason: &str, first: bool, health: &SinkHealth) {
         let now = Instant::now();
+        self.failed_at = Some(now);
         self.outages += u64::from(first);
         if first && self.recovered_after.take().is_none() {
             (self.delivered, self.lost) = (0, 0);
@@ -77,9 +80,10 @@ impl OutageLog {
         self.recovered_after = Some(outage);
     }
 
-    /// Logs the recovery. Called once the backlog is delivered.
-    pub(super) fn log_recovery(&mut self, name: &str) {
-        if let Some(outage) = self.recovered_after.take()
+    /// Logs the recovery. Called once the spool is delivered. It waits while the `oldest` batch in memory is from the outage.
+    pub(super) fn log_recovery(&mut self, name: &str, oldest: Option<Instant>) {
+        if (oldest.is_none() || oldest > self.failed_at)
+            && let Some(outage) = self.recovered_after.take()
             && std::mem::take(&mut self.is_reported_down)
         {
             let (delivered, lost) = (self.delivered, self.lost);

@@ -343,7 +343,8 @@ impl DeliveryQueue<'_> {
 
     fn log_recovery(&mut self) {
         if !self.dispatcher.is_failing() {
-            self.outage_log.log_recovery(self.group.as_ref().map_or(self.context.name, |group| &group.name));
+            let name = self.group.as_ref().map_or(self.context.name, |group| &group.name);
+            self.outage_log.log_recovery(name, self.unacked.front().map(|(arrived_at, _)| *arrived_at));
         }
     }
 
