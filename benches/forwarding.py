@@ -37,11 +37,13 @@ PIPELINES = {
     "elasticsearch": "elasticsearch.yaml",
     "loki": "loki.yaml",
     "otlp": "otlp.yaml",
+    "s3": "s3.yaml",
     "kafka": "kafka-agent.yaml",
 }
 WORKS = [*PIPELINES, "filebeat"]
 # The variables that hold the server's address in those files.
-ADDRESSES = ["URL", "ELASTICSEARCH", "LOKI", "OTLP"]
+ADDRESSES = ["URL", "ELASTICSEARCH", "LOKI", "OTLP", "AWS_ENDPOINT_URL_S3"]
+AWS_KEY = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret"}
 # One line of each pod is generated for this many bytes of --size.
 SIZE_PER_LINE = 100_000
 SINK_ALONE = """
@@ -117,7 +119,7 @@ def contenders(
         # Like kcat, it reads finished records.
         yield "sink-alone", partial(to_broker, MCPP, SINK_ALONE % (folder / "values"), logs)
         yield "kcat", partial(produce_with_kcat, folder / "records", headers, logs)
-    if work != "kafka" and "fluent-bit" in beside:
+    if work not in ("kafka", "s3") and "fluent-bit" in beside:
         yield "fluent-bit", lambda: Result(*fluent_bit.forward(work, logs.cri, logs.lines))
 
 
@@ -146,7 +148,7 @@ def run_pipeline(build: str, pipeline: str, environment: Environment) -> Figures
 def to_server(build: str, pipeline: Callable[[int], str], logs: Logs) -> Result:
     port = free_port()
     with counting_server(port, pods.MARKER):
-        figures = run_pipeline(build, pipeline(port), dict.fromkeys(ADDRESSES, f"http://127.0.0.1:{port}"))
+        figures = run_pipeline(build, pipeline(port), dict.fromkeys(ADDRESSES, f"http://127.0.0.1:{port}") | AWS_KEY)
         counts = received(port)
     expect("records", counts.markers, logs.lines)
     return Result(figures, counts.sent)

@@ -3,7 +3,7 @@
 #
 # Builds the binaries, generates missing data and verifies each run's output. CPU time is user and system time.
 #
-# The workloads http, elasticsearch, loki, otlp, kafka and filebeat run the shipped files on the logs of 100 pods, and
+# The workloads http, elasticsearch, loki, otlp, s3, kafka and filebeat run the shipped files on the logs of 100 pods, and
 # print lines per CPU-second, lines per second, peak memory and the bytes sent per line.
 #
 # The workloads W1 to W4 read one large log, and print MB per CPU-second, MB per second and peak memory. They follow the

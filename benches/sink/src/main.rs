@@ -7,7 +7,7 @@
 //! BYTES is the size before decompression.
 //!
 //! POST `/_bulk` mimics Elasticsearch storing every document (two lines each), and GET / identifies the server as
-//! Elasticsearch.
+//! Elasticsearch. A PUT of an S3 object counts like a POST.
 
 use std::io::Read as _;
 use std::sync::OnceLock;
@@ -31,7 +31,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 
 async fn respond(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Error> {
     let (head, mut body) = request.into_parts();
-    if head.method != Method::POST {
+    if head.method != Method::POST && !is_object(&head) {
         body.collect().await?;
         return Ok(describe(&head.method, head.uri.path()));
     }
@@ -60,12 +60,16 @@ async fn respond(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Er
         let items = vec![r#"{"create":{"status":201}}"#; lines / 2].join(",");
         return Ok(json(format!(r#"{{"errors":false,"items":[{items}]}}"#)));
     }
-    Ok(Response::default())
+    Ok(Response::builder().header("etag", "\"0\"").body(Full::default())?)
+}
+
+fn is_object(head: &hyper::http::request::Parts) -> bool {
+    head.uri.path().ends_with(".ndjson.gz")
 }
 
 /// Undoes gzip, or the Snappy of Loki's protobuf.
 fn decompress(head: &hyper::http::request::Parts, body: Vec<u8>) -> Result<Vec<u8>, Error> {
-    if head.headers.get("content-encoding").is_some_and(|name| name == "gzip") {
+    if is_object(head) || head.headers.get("content-encoding").is_some_and(|name| name == "gzip") {
         let mut text = Vec::with_capacity(8 * body.len());
         flate2::bufread::GzDecoder::new(body.as_slice()).read_to_end(&mut text)?;
         return Ok(text);

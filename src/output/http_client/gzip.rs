@@ -22,14 +22,14 @@ const WINDOW: usize = 32 << 10;
 const MIN_MATCH: usize = 3;
 const MAX_MATCH: usize = 256;
 
-/// Bytes hashed to find a match. Shorter matches occur by chance in ids, and hide longer ones.
-const HASHED_BYTES: u32 = 6;
+/// A match this long also enters its second word into the table, so that its text stays within reach.
+const LONG_MATCH: usize = 32;
 
 /// The table fits the first-level cache.
-const TABLE_BITS: u32 = 12;
+const TABLE_BITS: u32 = 13;
 
 /// A block ends once it has this many tokens.
-const BLOCK_TOKENS: usize = 16 << 10;
+const BLOCK_TOKENS: usize = 64 << 10;
 
 /// A literal, a match length or a distance: its kind in the low half, and the extra bits of a distance in the high half.
 /// Writing tokens therefore takes no branch.
@@ -86,6 +86,16 @@ struct Matcher<'a> {
 }
 
 impl Matcher<'_> {
+    /// Notes the position of a word, and returns the distance to the last one with its hash. Shorter texts would match by
+    /// chance in ids, and hide longer matches.
+    #[inline(always)]
+    fn enter(&mut self, word: [u8; 8], at: usize) -> usize {
+        let hash = u64::from_le_bytes(word).wrapping_mul(0x9e37_79b1_85eb_ca87);
+        let entry = ((hash >> 19) as u32 & 0xffff_0000).wrapping_add(at as u32);
+        entry.wrapping_sub(std::mem::replace(&mut self.table[(hash >> (64 - TABLE_BITS)) as usize], entry))
+            as usize
+    }
+
     /// Fills `tokens` with the next block, and returns their number.
     #[inline(always)]
     fn tokenize<S: Simd>(&mut self, simd: S, tokens: &mut [Token]) -> usize {
@@ -93,16 +103,23 @@ impl Matcher<'_> {
         while count < BLOCK_TOKENS
             && let Some(word) = text[at..].first_chunk()
         {
-            // The shifted factor ignores the word's other bytes.
-            let hash =
-                u64::from_le_bytes(*word).wrapping_mul(0x9e37_79b1_85eb_ca87 << (64 - 8 * HASHED_BYTES));
-            let entry = ((hash >> 20) as u32 & 0xffff_0000).wrapping_add(at as u32);
-            let last = std::mem::replace(&mut self.table[(hash >> (64 - TABLE_BITS)) as usize], entry);
-            let distance = entry.wrapping_sub(last) as usize;
+            let distance = self.enter(*word, at);
             if distance.wrapping_sub(1) < WINDOW
                 && let Some(from) = at.checked_sub(distance)
-                && let length @ MIN_MATCH.. = common_length(simd, &text[from..], &text[at..])
+                && let mut length @ MIN_MATCH.. = common_length(simd, &text[from..], &text[at..])
             {
+                // The match may have begun among the literals before it.
+                while length < MAX_MATCH
+                    && at > distance
+                    && tokens[..count].last() == Some(&text[at - distance - 1].into())
+                {
+                    (count, at, length) = (count - 1, at - 1, length + 1);
+                }
+                if length >= LONG_MATCH
+                    && let Some(second) = text[at + 8..].first_chunk()
+                {
+                    self.enter(*second, at + 8);
+                }
                 tokens[count] = (FIRST_LENGTH + length - MIN_MATCH) as Token;
                 tokens[count + 1] = distance_token(distance);
                 (count, at) = (count + 2, at + length);
