@@ -3,7 +3,7 @@
 pub mod batch;
 pub mod batch_counts;
 pub mod demand;
-mod envelope;
+pub mod envelope;
 pub mod error_class;
 pub mod field;
 mod file_offset;

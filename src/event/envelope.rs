@@ -5,6 +5,15 @@
 use super::json::{self, JsonType};
 use super::{Batch, Cell, RecordField, RowFlags};
 
+/// The members of an envelope that may name a line's file. Numbers, such as offsets, differ within one.
+pub fn text_members(envelope: &str) -> Vec<&str> {
+    let mut all = Vec::new();
+    json::members(envelope.as_bytes(), |member| {
+        all.extend(envelope.get(member.key.0..member.value.1).filter(|_| member.kind == JsonType::String));
+    });
+    all
+}
+
 impl Batch {
     /// The live rows from `first` on whose origin has an envelope.
     pub fn rows_in_envelopes(&self, first: usize) -> Vec<usize> {
@@ -18,17 +27,25 @@ impl Batch {
         (first..self.rows.len()).filter(has_envelope).collect()
     }
 
-    /// Adds the members of their envelopes to rows. They follow a row's own fields, so a line cannot displace them.
+    /// Adds the members of their envelopes to rows. A line's own field of the same name gets the prefix `log_`.
     pub fn add_envelopes(&mut self, rows: &[usize]) {
         let mut members = vec![None; self.origins.len()];
         for &at in rows {
             let row = self.rows[at];
             let origin = usize::from(row.origin);
-            let members: &Vec<_> = members[origin].get_or_insert_with(|| self.envelope_members(origin));
+            let members: &Vec<RecordField> =
+                members[origin].get_or_insert_with(|| self.envelope_members(origin));
             let start = self.pairs.len();
             if row.fields_len > 0 {
                 let own = row.fields_start as usize;
                 self.pairs.extend_from_within(own..own + usize::from(row.fields_len));
+            }
+            for own in &mut self.pairs[start..] {
+                let key = self.text.stored(own.key);
+                if members.iter().any(|member| self.text.stored(member.key) == key) {
+                    let renamed = [b"log_", key].concat();
+                    own.key = self.text.push(&renamed).escaped(own.key.is_escaped());
+                }
             }
             self.pairs.extend_from_slice(members);
             self.rows[at].fields_start = start as u32;

@@ -309,3 +309,30 @@ fn a_relayed_line_is_parsed_and_belongs_to_its_pod() {
         assert_eq!(find("own event", "level log"), json!(["INFO", "audit"]));
     }
 }
+
+#[test]
+fn no_record_vanishes_in_another_and_no_member_displaces_one() {
+    let server = Server::with_file("");
+    let part =
+        |text, logtag, path| json!({ "message": text, "stream": "stdout", "logtag": logtag, "path": path });
+    let records = json!([
+        { "log": "INFO ok", "job": 1 }, { "log": "  indented", "job": 2, "level": "error" }, { "log": "", "job": 3 },
+        { "log": "died", "job": 4, "level": 50 }, { "log": r#"{"msg":"a","node":"db"}"#, "job": 5, "node": "n1" },
+        { "log": "ERROR B", "job": 6, "path": "b" }, { "log": "  at of.B(B.java:1)", "job": 7, "path": "b" },
+        { "log": "  at of.A(A.java:1)", "job": 8, "path": "a" },
+        part("AAA", "P", "a"), part("BBB", "F", "b"), part("aaa", "F", "a"),
+    ]);
+    server.send_from_python(&records, &json!({}));
+    wait_until("all records", || server.stored().len() == 9);
+    let (jobs, parts): (Vec<_>, Vec<_>) =
+        server.stored().into_iter().partition(|event| event.get("job").is_some());
+    assert_eq!(
+        jobs.iter().map(|event| event["job"].clone()).collect::<Value>(),
+        json!([1, 2, 3, 4, 5, 6, 8])
+    );
+    assert_eq!(
+        json!([jobs[1]["level"], jobs[3]["level"], jobs[4]["node"], jobs[4]["log_node"]]),
+        json!(["ERROR", "ERROR", "n1", "db"])
+    );
+    assert_eq!(parts.iter().map(export::message).collect::<Vec<_>>(), ["BBB", "AAAaaa"]);
+}

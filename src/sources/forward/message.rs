@@ -11,6 +11,7 @@
 use super::decoder::{Line, LineOrigin, Lines};
 use super::msgpack::{Reader, Token};
 use super::record::{MAX_NAME_BYTES, Record, RelayedLine, TextMember};
+use crate::event::envelope::text_members;
 use crate::event::{NO_TIME, Nanos, Origin, OutputStream, SECOND, template_of};
 use crate::input::receiver::{ContentEncoding, Refusal, buffer_limit};
 use crate::sources::container_files::container_origin;
@@ -202,7 +203,8 @@ impl Converter {
             return self.add_text(&origin, text, stream, time, out);
         }
         // The labels have the tag, the pod and its container.
-        let id = format!("{stream:?}{:?}", origin.origin.labels).into_bytes();
+        let id =
+            format!("{stream:?}{:?}{:?}", origin.origin.labels, text_members(&origin.envelope)).into_bytes();
         self.add_part(SplitLine { id, origin, text: Vec::new(), stream, time }, text, !is_partial, out);
     }
 

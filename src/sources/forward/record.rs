@@ -1,7 +1,8 @@
 //! Takes apart the records in which Fluent Bit and Fluentd relay a line.
 
 use super::msgpack::{Reader, Token};
-use crate::event::{Nanos, Origin, OutputStream, json};
+use crate::event::field::ALIASES;
+use crate::event::{Field, Nanos, Origin, OutputStream, json};
 use crate::lexer::timestamp::parse_rfc3339;
 use crate::sources::container_files::pod_origin;
 
@@ -80,13 +81,18 @@ impl<'a> Record<'a> {
             _ => OutputStream::None,
         };
         let has = |name: &str| self.get(name.as_bytes()).is_some();
-        if stream == OutputStream::None && ["message", "msg", "timestamp", "@timestamp"].into_iter().any(has)
-        {
-            return None;
-        }
         // Fluent Bit's parser `cri` and its multiline parser of that name use different keys.
         let key: &[u8] = if has("logtag") && !has("log") { b"message" } else { b"log" };
         let text = self.text(key)?;
+        let is_event = || {
+            let levels =
+                ALIASES.iter().filter(|(field, _)| *field == Field::LEVEL).flat_map(|(_, keys)| *keys);
+            text.trim_ascii().is_empty()
+                || levels.chain(&["message", "msg", "timestamp", "@timestamp"]).any(|key| has(key))
+        };
+        if stream == OutputStream::None && is_event() {
+            return None;
+        }
         let time = self.text(b"time").and_then(parse_rfc3339);
         // `Merge_Log` copies the members of a JSON line, which `parse` finds anyway.
         let mut merged = Vec::new();
@@ -94,7 +100,7 @@ impl<'a> Record<'a> {
         let mut envelope = Vec::new();
         for (name, mut value) in self.0.iter().copied() {
             let is_used = match name {
-                b"stream" => stream != OutputStream::None,
+                b"stream" | b"logtag" | b"_p" => stream != OutputStream::None,
                 b"time" => time.is_some(),
                 _ => name == key,
             };

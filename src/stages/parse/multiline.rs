@@ -24,6 +24,7 @@ use super::record::{RecordContext, RecordParser, analyse_first_line, finish_reco
 use super::settings::{Multiline, ParseFormat};
 use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState, origin_hash};
 use super::{Parse, formats};
+use crate::event::envelope::text_members;
 use crate::event::{
     Batch, Cell, Column, DropReason, Field, FlushReason, Identity, Levels, Nanos, OutputStream, Row,
     RowFlags, SharedOrigin, Span, Text, escape,
@@ -314,6 +315,15 @@ impl<'a> MultilineBatch<'a> {
             }
             // A call line may fall between the lines of the server's record, and must not vanish in it.
             joins = joins && !is_call_line(&view) && !(self.reads_exports && is_export_line(row, stored));
+            // A log shipper may relay several files under one tag.
+            if joins && row.origin != 0 {
+                let first = match &open.buffered {
+                    Some(held) => held.origin.as_ref().map_or("", |origin| &origin.envelope),
+                    None => &self.batch.origin(&open.row).envelope,
+                };
+                let own = &self.batch.origin(row).envelope;
+                joins = first == own || text_members(first) == text_members(own);
+            }
             if joins && (open.bytes + row.raw.len() + 1 > self.parse.max_record || open.records >= MAX_LINES)
             {
                 (joins, cut) = (false, true);
