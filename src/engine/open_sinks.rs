@@ -42,7 +42,7 @@ pub(super) fn open_all(
             AnySink::Network(remote) => {
                 let _guard = runtime.enter();
                 remote.open().map_err(failed)?;
-                let storage = open_storage(plan, branch, options.data_dir.as_deref(), health)?;
+                let storage = open_storage(plan, branch, options, health)?;
                 let (sender, inbox) = tokio::sync::mpsc::unbounded_channel();
                 handles.push(SinkHandle::new(Some(SinkOutbox::Network(sender)), false));
                 inboxes.push(Some((SinkInbox::Network(inbox), storage)));
@@ -70,20 +70,27 @@ pub(super) fn open_all(
 fn open_storage(
     plan: &Plan,
     branch: &Branch,
-    data_dir: Option<&Path>,
+    options: &EngineOptions,
     health: &SinkHealth,
 ) -> Result<DeliveryStorage, StartError> {
     let sinks = plan.branches.iter().filter(|branch| matches!(branch.sink, AnySink::Network(_))).count();
     let memory = plan.run.spool_memory() / sinks.max(1);
-    let Some(dir) = data_dir else { return Ok(DeliveryStorage { memory, ..DeliveryStorage::default() }) };
+    let Some(dir) = &options.data_dir else {
+        return Ok(DeliveryStorage { memory, ..DeliveryStorage::default() });
+    };
     let directory = state_dir::spool_dir(dir, &plan.name, &branch.name);
     let settings = match &branch.spool {
         Some(SpoolChoice::Settings(settings)) => Some(settings.clone()),
         Some(SpoolChoice::Given(true)) => Some(SpoolSettings::default()),
         Some(SpoolChoice::Given(false)) => None,
         None => {
-            let needs_one = matches!(&branch.sink, AnySink::Network(remote) if remote.has_groups() || remote.delivery().fills_requests);
-            (needs_one || plan.branches.len() > 1).then(SpoolSettings::default)
+            let needs_one = match &branch.sink {
+                // A job that archives logs must not succeed before they are stored.
+                AnySink::Network(remote) if remote.delivery().fills_requests => !options.once,
+                AnySink::Network(remote) if remote.has_groups() => true,
+                _ => plan.branches.len() > 1,
+            };
+            needs_one.then(SpoolSettings::default)
         }
     };
     let shutdown_spool =

@@ -63,7 +63,7 @@ pub enum WhenFull {
 
 /// Buffer events on disk while a network destination cannot accept them, and deliver them later, even after a restart.
 /// On by default if there are two or more sinks, or if one sink writes to several tenants, addresses, indices or
-/// topics, so that none blocks another, and for `s3`. Requires a data directory.
+/// topics, so that none blocks another. For `s3` it is on unless `--once` is given. Requires a data directory.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 #[serde(untagged)]
 pub enum SpoolChoice {

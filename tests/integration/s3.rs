@@ -13,10 +13,10 @@ fn texts_below(store: &ObjectStore, prefix: &str) -> Vec<String> {
 
 fn count(store: &ObjectStore, url: &str) -> Value {
     store
-        .sign_in(mcpp(["query", "stats n = count()", url, "--format", "json"]), "key")
+        .sign_in(mcpp(["query", "stats count()", url, "--format", "json"]), "key")
         .output()
         .assert_code(0)
-        .json()[0]["n"]
+        .json()[0]["count"]
         .clone()
 }
 
@@ -156,4 +156,14 @@ fn a_million_lines_reach_the_store_through_ten_kills_and_count_once() {
     forwarder.send_a_million_through_ten_kills(|command| store.sign_in(command, "writer"));
     assert_eq!(count_distinct(&texts_below(&store, "").concat()), 1_000_000);
     assert_eq!(count(&store, "s3://logs"), 1_000_000);
+}
+
+#[test]
+fn a_single_run_retries_and_fails_unless_its_objects_are_stored() {
+    let web = MockServer::start(|_| HttpReply::status(503));
+    let sink = json!({ "bucket": "logs", "prefix": "{level}/", "endpoint": web.url(), "auth": { "bearer": "token" } });
+    let forwarder = Forwarder::new(json!({ "s3": sink }), &numbered_lines(0..3));
+    let process = forwarder.once().start();
+    wait_until("retries", || web.requests().len() > 2);
+    assert!(!process.stop().status.success());
 }
