@@ -154,7 +154,7 @@ impl<T> Renewable<T> {
                 );
             }
         }
-        tracing::info!("using the renewed {changed}");
+        tracing::info!(target: "mcpp::status", "using the renewed {changed}");
         // Tokens that are renewed for months must not pile up.
         for file in state.files.iter_mut().filter(|file| file.seen != file.in_use) {
             if file.retired != file.seen {

@@ -264,6 +264,10 @@ impl Validator<'_> {
         }
         let location = if node.range.is_empty() { name.clone() } else { node.range.clone() };
         if let NodeValue::Text { text, .. } = &node.value {
+            if alternatives.iter().any(|a| root.resolve(a)["properties"].get(text).is_some()) {
+                let help = Some(format!("write {{ {text}: … }}"));
+                return diags.error(location, format!("`{text}` needs a value of its own"), "no value", help);
+            }
             let values: Vec<&str> =
                 alternatives.iter().filter_map(|a| allowed(root.resolve(a).as_object()?)).flatten().collect();
             if !values.is_empty() {

@@ -290,7 +290,7 @@ impl HttpClient {
         let (reply, trailers) = self.execute(self.resume(request), target, limit).await?;
         let is_unauthenticated =
             |headers: &HeaderMap| headers.get("grpc-status").is_some_and(|code| code == "16");
-        if matches!(reply.status.as_u16(), 401 | 403)
+        if response::refuses_credentials(&reply)
             || is_unauthenticated(&reply.headers)
             || is_unauthenticated(&trailers)
         {
@@ -310,7 +310,11 @@ impl HttpClient {
         let (head, mut frames) = hyper::Response::<reqwest::Body>::from(response).into_parts();
         let (mut body, mut trailers, mut is_truncated) = (Vec::new(), HeaderMap::new(), false);
         // Only gRPC's status is worth reading on for.
-        while (!is_truncated || head.version == hyper::Version::HTTP_2)
+        let is_grpc = head
+            .headers
+            .get("content-type")
+            .is_some_and(|name| name.as_bytes().starts_with(b"application/grpc"));
+        while (!is_truncated || is_grpc)
             && let Some(frame) = frames.frame().await
         {
             match frame.map_err(|error| response::transport_error(error, target))?.into_data() {

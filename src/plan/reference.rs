@@ -274,7 +274,11 @@ fn nested(name: &str, property: &Value, root: &Value) -> String {
     let mut out = String::new();
     let own = resolve(property, root);
     let mut maps: Vec<(&Value, &str)> = Vec::new();
-    for candidate in std::iter::once(own).chain(alternatives(own)) {
+    // An optional choice has two levels of alternatives. Those with one key are in its description.
+    let inner = alternatives(own).into_iter().flat_map(|choice| alternatives(resolve(choice, root)));
+    let inner =
+        inner.filter(|map| resolve(map, root)["properties"].as_object().is_some_and(|keys| keys.len() > 1));
+    for candidate in std::iter::once(own).chain(alternatives(own)).chain(inner) {
         let candidate = resolve(candidate, root);
         let items = resolve(&candidate["items"], root);
         let values = resolve(&candidate["additionalProperties"], root);

@@ -196,7 +196,7 @@ impl NetworkSink for S3 {
 
     fn open(&self) -> Result<(), SendError> {
         // The environment may have chosen the address.
-        tracing::info!(sink = "s3", "archiving in {}", self.bucket.display_url);
+        tracing::info!(target: "mcpp::status", sink = "s3", "archiving in {}", self.bucket.display_url);
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use crate::harness::{export, mcpp, scrape, test_dir, wait_for, write_file};
 
 #[test]
 fn the_receiver_gets_each_record_once_with_every_wire_setting() {
-    let line = "2026-01-27 16:47:00,000 - app - INFO - Tool search done (250ms)\n";
+    let line = r#"{"time":"2026-01-27T16:47:00Z","level":"info","msg":"tool call","tool":"search","duration_ms":250}"#;
     for tls in [
         None,
         Some(
@@ -40,7 +40,7 @@ fn the_receiver_gets_each_record_once_with_every_wire_setting() {
                 match signal {
                     "logs" => assert_eq!(
                         json!([log["body"]["stringValue"], log["timeUnixNano"], log["severityNumber"]]),
-                        json!(["Tool search done (250ms)", "1769532420000000000", 9])
+                        json!(["tool call", "1769532420000000000", 9])
                     ),
                     _ => assert_eq!(
                         json!([span["name"], span["startTimeUnixNano"]]),

@@ -158,8 +158,7 @@ fn a_source_and_a_sink_use_renewed_credentials() {
     write_file(dir.path(), "password", "expired");
     let writer = kafka::Writer::new(&kafka::shared(), &from);
     writer.write("a", 0..5);
-    let process =
-        mcpp(["run", "p.yaml", "--data-dir", "data"]).current_dir(dir.path()).env("MCPP_LOG", "info").start();
+    let process = mcpp(["run", "p.yaml", "--data-dir", "data"]).current_dir(dir.path()).start();
     wait_until("the refusal", || process.stderr_so_far().contains("sasl"));
     write_file(dir.path(), "password", "mcpp-secret");
     kafka::read(&kafka::shared(), &to, 5);

@@ -56,6 +56,8 @@ fn every_http_sink_signs_in_and_sends_its_headers() {
             done.assert_code(0);
         }
     }
+    let bare = Forwarder::new(json!({ "http": { "url": url, "auth": "oauth2" } }), "");
+    bare.check().output().assert_code(78).assert_stderr_contains("{ oauth2: … }");
     let wrong =
         Forwarder::new(json!({ "http": { "url": url, "auth": oauth2(url, "wrong-secret", "basic") } }), "");
     let done = wrong.check().output().assert_code(1);
@@ -200,4 +202,49 @@ fn a_token_is_replaced_when_it_is_refused_or_ages() {
     });
     assert_eq!(sent_with("Bearer token-2")[0].lines()[0]["message"], "<<n-0>>");
     assert!(!process.stop().assert_code(0).assert_stderr_contains("is revoked").stderr.contains("token-1"));
+}
+
+#[test]
+fn broken_aws_settings_are_reported_instead_of_replaced_by_defaults() {
+    let forwarder = Forwarder::new(json!({ "s3": { "bucket": "logs" } }), "");
+    write_file(forwarder.dir.path(), "config", "[default\n");
+    for (name, message) in
+        [("AWS_CONFIG_FILE", "cannot read the AWS profiles"), ("AWS_ACCESS_KEY_ID", "need each other")]
+    {
+        let check = crate::harness::mcpp(["check", "p.yaml"]).current_dir(forwarder.dir.path());
+        check.env(name, "config").output().assert_code(78).assert_stderr_contains(message);
+    }
+}
+
+#[test]
+fn a_hanging_credential_process_is_ended() {
+    let web = MockServer::start(|_| HttpReply::status(403));
+    let sink = json!({ "s3": { "bucket": "logs", "endpoint": web.url() }, "delivery": { "timeout": "1s", "linger": "1s" } });
+    let forwarder = Forwarder::new(sink, "a\n");
+    write_file(forwarder.dir.path(), "config", "[default]\ncredential_process = sh hang\n");
+    write_file(
+        forwarder.dir.path(),
+        "hang",
+        "[ ! -e pid ] || exit 1; echo $$ >new; mv new pid; exec sleep 600",
+    );
+    let _process = forwarder.follow().env("AWS_CONFIG_FILE", "config").start();
+    let pid = crate::harness::wait_for("the program", || {
+        std::fs::read_to_string(forwarder.dir.path().join("pid")).ok()
+    });
+    wait_until("its end", || !std::fs::exists(format!("/proc/{}/exe", pid.trim())).unwrap());
+}
+
+#[test]
+fn expired_credentials_make_no_dead_letters_whatever_the_status() {
+    let nginx = "<html>\r\n<head><title>400 The SSL certificate error</title></head>";
+    for (status, body) in [(495, ""), (400, nginx), (400, r#"{"__type":"ExpiredTokenException"}"#)] {
+        let count = AtomicU32::new(0);
+        let web = MockServer::start(move |_| match count.fetch_add(1, Ordering::Relaxed) {
+            0 => HttpReply::Full(status, Vec::new(), body.into()),
+            _ => HttpReply::status(200),
+        });
+        let sink = json!({ "http": { "url": web.url() }, "delivery": { "retry_most": "1s" } });
+        Forwarder::new(sink, "a\n").once().output().assert_code(0);
+        assert_eq!(web.requests().len(), 2, "{body}");
+    }
 }

@@ -145,6 +145,7 @@ pub(super) fn length<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<
             json::members(object, |_| count += 1)?;
         }
         list @ Value::Json([b'[', ..]) => count = elements(list)?.count(),
+        Value::Text(text) if text.is_ascii() => count = text.len(),
         other => count = character_offsets(as_text(other, out)).count(),
     }
     Some(Value::Int(count as i64))

@@ -46,9 +46,15 @@ pub(super) struct AwsSigner {
 }
 
 /// The region and endpoint of the environment and of a profile, by default the active one.
-pub fn read_profile(name: Option<&str>) -> Option<Profile> {
+pub fn read_profile(name: Option<&str>, given: &Settings<'_>, diags: &mut Diags) -> Option<Profile> {
     let config = name.map_or_else(SharedConfig::new, |name| SharedConfig::new().with_profile(name));
-    config.load(&context::local()).now_or_never()?.ok()
+    let loaded = config.load(&context::local()).now_or_never().expect("a local context never waits");
+    let report = |error: reqsign_core::Error| {
+        let message =
+            format!("cannot read the AWS profiles: {}; correct the files in ~/.aws", error_chain(&error));
+        diags.error(given.range(), message, "needed here", None)
+    };
+    loaded.map_err(report).ok()
 }
 
 impl AwsSigner {
@@ -60,7 +66,14 @@ impl AwsSigner {
         diags: &mut Diags,
     ) -> Option<AwsSigner> {
         let has_key = settings.access_key_id.is_some();
+        let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         for (is_wrong, message) in [
+            (
+                !has_key
+                    && settings.profile.is_none()
+                    && is_set("AWS_ACCESS_KEY_ID") != is_set("AWS_SECRET_ACCESS_KEY"),
+                "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY need each other",
+            ),
             (
                 has_key != settings.secret_access_key.is_some(),
                 "`access_key_id` and `secret_access_key` need each other",
@@ -78,8 +91,8 @@ impl AwsSigner {
         let context = context::with_network(HttpClient::from_settings(&connection, given, diags)?);
         let context =
             context.map_err(|error| diags.error(given.range(), error_chain(&error), "here", None)).ok()?;
-        let profile = read_profile(settings.profile.as_deref());
-        let usual_region = profile.and_then(|profile| profile.region().map(str::to_owned));
+        let profile = read_profile(settings.profile.as_deref(), given, diags)?;
+        let usual_region = profile.region().map(str::to_owned);
         Some(AwsSigner {
             settings: settings.clone(),
             context,
@@ -103,7 +116,9 @@ impl AwsSigner {
         let mut signed = hyper::Request::builder().method(request.method()).uri(url.as_str());
         for (name, value) in request.headers() {
             if name == CONTENT_TYPE || name.as_str().starts_with("x-amz-") {
-                signed = signed.header(name, value);
+                // The signature covers a run of spaces as one, which the library overlooks.
+                let words = value.as_bytes().split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+                signed = signed.header(name, words.collect::<Vec<_>>().join(&b' '));
             }
         }
         let failed =

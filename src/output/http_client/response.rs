@@ -70,9 +70,26 @@ pub(super) fn check(response: &HttpResponse, target: &str) -> Result<(), Request
         status @ 500.. => RequestError::ServerError { status, reason },
         // Wrong address, account or format: every event would fail, and none is at fault.
         300..=399 | 401..=407 | 410 | 411 | 415 | 421 | 426 | 451 => RequestError::Denied { reason },
+        _ if refuses_credentials(response) => RequestError::Denied { reason },
         413 => RequestError::TooLarge { reason },
         other => RequestError::Rejected { status: Some(other), reason },
     })
+}
+
+/// Whether the server objects to the client's token, signature or certificate. nginx and some AWS services do so with 400.
+pub(super) fn refuses_credentials(response: &HttpResponse) -> bool {
+    const NGINX: [&str; 3] =
+        ["The SSL certificate error", "No required SSL certificate", "The plain HTTP request"];
+    const AWS: [&str; 4] = ["ExpiredToken", "InvalidSignature", "UnrecognizedClient", "AccessDenied"];
+    if response.status != 400 {
+        return matches!(response.status.as_u16(), 401 | 403 | 495..=497);
+    }
+    // Only fixed places count, because a rejection may quote an event.
+    let title = response.body.strip_prefix(b"<html>\r\n<head><title>400 ").unwrap_or_default();
+    let document: serde_json::Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    let header = response.headers.get("x-amzn-errortype").and_then(|value| value.to_str().ok());
+    let kind = header.or(document["__type"].as_str()).unwrap_or_default();
+    NGINX.iter().any(|text| title.starts_with(text.as_bytes())) || AWS.iter().any(|name| kind.contains(name))
 }
 
 /// Strips the query from an absolute or relative redirect location.

@@ -93,13 +93,13 @@ impl Bucket {
         }
         let mut auth = connection.auth.unwrap_or(AuthChoice::Named(AuthName::Aws)).to_settings();
         let own = auth.aws.clone().unwrap_or_default();
-        let profile = aws::read_profile(own.profile.as_deref());
-        let from_profile = profile.as_ref().and_then(|profile| profile.endpoint_url().map(str::to_owned));
+        let profile = aws::read_profile(own.profile.as_deref(), given, diags)?;
+        let from_profile = profile.endpoint_url().map(str::to_owned);
         let endpoint = first_set([endpoint, std::env::var("AWS_ENDPOINT_URL_S3").ok(), from_profile]);
         let from_host = endpoint
             .as_ref()
             .and_then(|text| Some(aws::scope_of_host(Url::parse(text).ok()?.host_str()?)?.1.to_owned()));
-        let from_profile = profile.and_then(|profile| profile.region().map(str::to_owned));
+        let from_profile = profile.region().map(str::to_owned);
         let region = first_set([region, own.region, from_host, from_profile])
             .unwrap_or_else(|| "us-east-1".to_owned());
         if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {

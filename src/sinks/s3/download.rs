@@ -123,8 +123,7 @@ pub async fn download(
             fetch(&bucket, &object, &url, &mut file).await?;
             Ok((url, object.size, is_own.then_some(file)))
         };
-        let mut fetches =
-            futures_util::stream::iter(objects).map(|object| fetch_one(object)).buffered(CONCURRENT_OBJECTS);
+        let mut fetches = futures_util::stream::iter(objects).map(&fetch_one).buffered(CONCURRENT_OBJECTS);
         while let Some((url, size, own)) = fetches.next().await.transpose()? {
             own.map_or(Ok(()), |file| add_lines(file, &url, &mut lines))?;
             done += size;

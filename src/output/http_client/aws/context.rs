@@ -1,6 +1,6 @@
 //! The files, processes, connections and hash functions that reqsign works with.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use hyper::body::Bytes;
@@ -15,6 +15,9 @@ use crate::net::tls::ServerVerifier;
 
 /// Outside AWS, nothing answers at the address of the instance's metadata.
 const METADATA_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Time limit of a `credential_process`; less than a request's, so that the message names the program.
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// A context without a network. Reading its configuration never waits.
 pub(super) fn local() -> Context {
@@ -63,9 +66,9 @@ impl FileRead for Machine {
 impl CommandExecute for Machine {
     /// Runs a profile's `credential_process`.
     async fn command_execute(&self, program: &str, args: &[&str]) -> Result<CommandOutput> {
-        let mut command = Command::new(program);
-        command.args(args).stdin(Stdio::null());
-        let ended = tokio::task::spawn_blocking(move || command.output()).await;
+        let mut command = tokio::process::Command::new(program);
+        command.args(args).stdin(Stdio::null()).kill_on_drop(true);
+        let ended = tokio::time::timeout(PROCESS_TIMEOUT, command.output()).await;
         let output = ended.unwrap_or_else(|cause| Err(cause.into()));
         let output = output.map_err(|cause| Error::unexpected(format!("cannot run {program}: {cause}")))?;
         Ok(CommandOutput {
