@@ -317,7 +317,7 @@ fn no_record_vanishes_in_another_and_no_member_displaces_one() {
         |text, logtag, path| json!({ "message": text, "stream": "stdout", "logtag": logtag, "path": path });
     let records = json!([
         { "log": "INFO ok", "job": 1 }, { "log": "  indented", "job": 2, "level": "error" }, { "log": "", "job": 3 },
-        { "log": "died", "job": 4, "level": 50 }, { "log": r#"{"msg":"a","node":"db"}"#, "job": 5, "node": "n1" },
+        { "log": "died", "job": 4, "level": 50 }, { "log": r#"{"msg":"a","node":"db","ids": [1, 2]}"#, "ids": [1, 2], "job": 5, "node": "n1" },
         { "log": "ERROR B", "job": 6, "path": "b" }, { "log": "  at of.B(B.java:1)", "job": 7, "path": "b" },
         { "log": "  at of.A(A.java:1)", "job": 8, "path": "a" },
         part("AAA", "P", "a"), part("BBB", "F", "b"), part("aaa", "F", "a"),
@@ -334,5 +334,6 @@ fn no_record_vanishes_in_another_and_no_member_displaces_one() {
         json!([jobs[1]["level"], jobs[3]["level"], jobs[4]["node"], jobs[4]["log_node"]]),
         json!(["ERROR", "ERROR", "n1", "db"])
     );
+    assert_eq!(json!([jobs[4]["ids"], jobs[4]["log_ids"]]), json!([[1, 2], null]));
     assert_eq!(parts.iter().map(export::message).collect::<Vec<_>>(), ["BBB", "AAAaaa"]);
 }

@@ -113,7 +113,7 @@ impl<'a> Record<'a> {
             value.write_json(1, &mut envelope)?.then_some(())?;
             let is_copy = |own: &json::JsonMember| {
                 text[own.key.0..own.key.1] == *name
-                    && text[own.value.0..own.value.1] == envelope[value_start..]
+                    && is_same_json(&text[own.value.0..own.value.1], &envelope[value_start..])
             };
             if is_json && merged.iter().any(is_copy) {
                 envelope.truncate(start);
@@ -127,4 +127,10 @@ impl<'a> Record<'a> {
         let is_partial = self.text(b"logtag") == Some(b"P");
         Some(RelayedLine { text, stream, time, is_partial, envelope })
     }
+}
+
+/// Whether two values differ at most in their spaces, escapes and notation of numbers.
+fn is_same_json(a: &[u8], b: &[u8]) -> bool {
+    let parse = serde_json::from_slice::<serde_json::Value>;
+    a == b || matches!((parse(a), parse(b)), (Ok(a), Ok(b)) if a == b)
 }
