@@ -140,7 +140,7 @@ fn aws_credentials_come_from_the_first_source_that_is_configured() {
             ("token", "pod-token"),
             (
                 "credentials",
-                "[team]\r\naws_access_key_id = profile\r\naws_secret_access_key = profile-secret\r\n",
+                "[team]\r\nAWS_ACCESS_KEY_ID=profile\r\naws_secret_access_key = profile-secret\r\n",
             ),
             ("config", "[profile tool]\ncredential_process = cat answer\n"),
             ("answer", r#"{"Version":1,"AccessKeyId":"process","SecretAccessKey":"process-secret"}"#),

@@ -58,8 +58,14 @@ struct Machine;
 
 impl FileRead for Machine {
     async fn file_read(&self, path: &str) -> Result<Vec<u8>> {
-        std::fs::read(path)
-            .map_err(|cause| Error::unexpected(format!("cannot read {path}")).with_source(cause))
+        let mut text = std::fs::read(path)
+            .map_err(|cause| Error::unexpected(format!("cannot read {path}")).with_source(cause))?;
+        // The AWS CLI also accepts a profile's keys in capitals, as they are pasted from a shell.
+        for line in text.split_mut(|byte| *byte == b'\n').filter(|line| line.starts_with(b"AWS_")) {
+            let end = memchr::memchr(b'=', line).unwrap_or(0);
+            line[..end].make_ascii_lowercase();
+        }
+        Ok(text)
     }
 }
 
