@@ -238,6 +238,8 @@ fn start_sinks(
                 let reason = format!("panicked: {}", threads::panic_text(&*panic));
                 SinkEnd::Failed(SendError::Refused { destination: shared.branches[at].name.clone(), reason })
             });
+            // Stages give their last warnings when they are dropped, and the process may exit right after the report.
+            drop(shared);
             drop(reports.send(ThreadReport::Sink(at, ended)));
         })?;
         started += 1;
