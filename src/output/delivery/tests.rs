@@ -215,6 +215,8 @@ struct Timing {
     kill: Option<Duration>,
     /// The input ends without a shutdown request.
     import: bool,
+    /// The input stays open until this many events are stored. A failure after its end may leave them in the spool.
+    open_until: usize,
 }
 
 fn deliver_timed(
@@ -222,7 +224,7 @@ fn deliver_timed(
     delivery: &DeliveryOptions,
     disk: DeliveryStorage,
     batches: &[Vec<String>],
-    Timing { pause, stop, kill, import }: Timing,
+    Timing { pause, stop, kill, import, open_until }: Timing,
     takes: DeadLetterHook,
     keeps: fn() -> std::io::Result<()>,
 ) -> Outcome {
@@ -252,6 +254,9 @@ fn deliver_timed(
                 if !pause.is_zero() {
                     tokio::time::sleep(pause).await;
                 }
+            }
+            while remote.stored().len() < open_until {
+                tokio::time::sleep(Duration::from_millis(5)).await;
             }
             drop(sender);
             std::future::pending::<()>().await;
@@ -729,8 +734,8 @@ fn backlog_above_the_memory_limit_is_spooled_only_if_the_destination_fails_or_is
         });
         let spool = Spool::open(dir.path(), SpoolSettings::default()).unwrap();
         let disk = DeliveryStorage { memory: 3_000, ..storage_with(Some(spool)) };
-        let outcome =
-            deliver_with_sync(&remote, &options, disk, &batches(30, 20), None, |_| Ok(()), || Ok(()));
+        let timing = Timing { open_until: 600, ..Timing::default() };
+        let outcome = deliver_timed(&remote, &options, disk, &batches(30, 20), timing, |_| Ok(()), || Ok(()));
         assert_eq!((&outcome.ended, remote.stored().len()), (&Delivered::All, 600));
         outcome.assert_accounted(600);
         assert_eq!(most_files.load(Ordering::Relaxed) > 0, spills, "{fails_once} {spill_after:?}");
@@ -1183,6 +1188,7 @@ fn run_scenario(seed: u64) {
         let millis = |of: u64, most| Duration::from_millis(pseudorandom(&[seed, of, turn], most));
         let is_killed = !is_last && pseudorandom(&[seed, 7, turn], 3) == 0;
         let timing = Timing {
+            open_until: 0,
             pause: millis(8, 12),
             stop: (!is_last).then(|| Duration::from_millis(100) + millis(9, 300)),
             kill: is_killed.then(|| millis(10, 300)),
