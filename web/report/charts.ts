@@ -5,6 +5,7 @@ import { type CallCell, millis, type Range } from "./data";
 import { button, byId, el, empty, fill, heading } from "./dom";
 import * as format from "./format";
 import { Bins, contains, errorRate, percentiles, type Selection, total } from "./selection";
+import { instant, offsetAt, wallTime, zone } from "./zone";
 
 interface Series {
   label: string;
@@ -138,12 +139,34 @@ function listenForDrag(plot: uPlot, bins: Bins, choose: (range: Range) => void):
   };
 }
 
+/** Round wall times. uPlot's own ticks depend on the clock changes of the browser's zone. */
+function timeTicks({ from, to }: Range, spacing: number): number[] {
+  const multiples = (of: number, min: number, max: number) => {
+    const first = Math.ceil(min / of);
+    return Array.from({ length: Math.floor(max / of) - first + 1 }, (_, n) => (first + n) * of);
+  };
+  if (spacing < format.DAY) {
+    return [...new Set([from, to].map(offsetAt))].flatMap((offset) =>
+      multiples(spacing, from + offset, to + offset)
+        .map((wall) => wall - offset)
+        .filter((ms) => offsetAt(ms) === offset),
+    );
+  }
+  if (spacing < 28 * format.DAY) return multiples(spacing, wallTime(from), wallTime(to)).map(instant);
+  const months = Math.round(spacing / ((365 * format.DAY) / 12));
+  const isRound = (day: Date) =>
+    day.getUTCDate() === 1 && (day.getUTCFullYear() * 12 + day.getUTCMonth()) % months === 0;
+  return multiples(format.DAY, wallTime(from), wallTime(to))
+    .filter((wall) => isRound(new Date(wall)))
+    .map(instant);
+}
+
 /** The label of a tick: the time of day, or the date at midnight. */
 function tick(ms: number, spacing: number): string {
   const text = format.dateTime(ms);
   if (spacing >= 28 * format.DAY) return text.slice(0, 7);
-  if (ms % format.DAY !== 0) return text.slice(11, spacing < format.MINUTE ? 19 : 16);
-  return new Date(ms).toLocaleDateString("en-US", { timeZone: "UTC", month: "short", day: "numeric" });
+  if (spacing < format.DAY && wallTime(ms) % format.DAY !== 0) return text.slice(11, spacing < format.MINUTE ? 19 : 16);
+  return new Date(wallTime(ms)).toLocaleDateString("en-US", { timeZone: "UTC", month: "short", day: "numeric" });
 }
 
 function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[]): uPlot {
@@ -167,7 +190,6 @@ function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[]): uPl
     height: labelled ? 132 : 116,
     padding: [labelled ? 26 : 10, 18, 0, 0],
     ms: 1,
-    tzDate: (ms) => uPlot.tzDate(new Date(ms), "Etc/UTC"),
     legend: { show: false },
     cursor: { y: false, sync: { key: "time" }, points: { show: false }, drag: { x: false, y: false } },
     scales: {
@@ -181,6 +203,7 @@ function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[]): uPl
         gap: 7,
         space: 64,
         grid: { show: false },
+        splits: (_plot, _axis, from, to, spacing) => timeTicks({ from, to }, spacing),
         values: (_plot, ticks, _axis, _space, spacing) => ticks.map((ms) => tick(ms, spacing)),
       },
       {
@@ -241,7 +264,7 @@ export function showCharts(selection: Selection, choose: (range?: Range) => void
   fill("charts", head, ...charts.map(({ row }) => row), note);
   for (const { chart, target } of charts.filter(({ chart }) => chart.series.length > 0)) {
     target.setAttribute("role", "img");
-    target.setAttribute("aria-label", `${chart.title} over time, ${format.range(visible)} UTC`);
+    target.setAttribute("aria-label", `${chart.title} over time, ${format.range(visible)} ${zone}`);
     const plot = draw(chart, target, bins, marks);
     listenForDrag(plot, bins, choose);
     plots.push(plot);

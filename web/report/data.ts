@@ -43,6 +43,8 @@ interface Report {
   gaps: number;
   first?: string;
   last?: string;
+  /** An IANA name or an offset such as `+02:00`, for display. All timestamps are in UTC. */
+  zone?: string;
   outliers: number;
   deployments: { server: string; coverage: { calls: boolean } }[];
   tools: (Subject & Figures)[];
@@ -83,9 +85,13 @@ export const period: Range | undefined =
     ? { from: Math.floor(millis(report.first) / step) * step, to: (Math.floor(millis(report.last) / step) + 1) * step }
     : undefined;
 
+export const inLoop = ({ deployment, timestamp }: Exit, loop: Report["crash_loops"][number]) =>
+  deployment === loop.deployment && timestamp >= loop.first && timestamp <= loop.last;
+
 export const servers = [...new Set(report.deployments.map((row) => row.server))];
 export const tools = report.tools.map((tool, at) => ({ ...tool, series: data.tool_series[at] ?? [] }));
 
+export const subjectKey = ({ server, tool }: Subject) => JSON.stringify([server, tool]);
 const groupKey = (group: ErrorGroup) => JSON.stringify([group.server, group.tool, group.pattern, group.frame]);
 const newKeys = new Set(report.compare?.new?.map(groupKey));
 export const groups = report.error_groups.map((group, at) => ({

@@ -1,6 +1,7 @@
 // Counts, durations and times as people read them. The rules are those of src/text/human/quantities.rs.
 
 import { type Change, millis, period, type Range, type Subject } from "./data";
+import { instants, offsetAt, wallTime } from "./zone";
 
 export const [SECOND, MINUTE, HOUR, DAY] = [1e3, 60e3, 3600e3, 86400e3];
 export const UNKNOWN = "–";
@@ -32,16 +33,25 @@ export function span(ms: number): string {
   return ms >= MINUTE ? plural(Math.round(ms / MINUTE), "minute") : plural(Math.round(ms / SECOND), "second");
 }
 
-/** `2026-03-10 03:05:12`, in UTC. */
-export const dateTime = (ms: number) => new Date(ms).toISOString().slice(0, 19).replace("T", " ");
+/** `2026-03-10 03:05:12`, in the page's zone. A time that a clock change repeats ends with its offset. */
+export function dateTime(ms: number, seconds = true): string {
+  const offset = offsetAt(ms);
+  const text = new Date(ms + offset)
+    .toISOString()
+    .slice(0, seconds ? 19 : 16)
+    .replace("T", " ");
+  if (instants(ms + offset).length < 2) return text;
+  return `${text}${offset < 0 ? "-" : "+"}${new Date(Math.abs(offset)).toISOString().slice(11, 16)}`;
+}
+
 /** Like `dateTime`, without zero seconds. */
-export const boundary = (ms: number) => dateTime(ms).replace(/:00$/, "");
-const sameDay = (a: number, b: number) => Math.floor(a / DAY) === Math.floor(b / DAY);
+export const boundary = (ms: number) => dateTime(ms, ms % MINUTE !== 0);
+const sameDay = (a: number, b: number) => Math.floor(wallTime(a) / DAY) === Math.floor(wallTime(b) / DAY);
 
 /** `03:05:12`, with the date unless the whole report is about that day. */
-export function time(timestamp: string): string {
+export function time(timestamp: string, seconds = true): string {
   const ms = millis(timestamp);
-  return dateTime(ms).slice(period && sameDay(period.from, ms) && sameDay(period.to - 1, ms) ? 11 : 0);
+  return dateTime(ms, seconds).slice(period && sameDay(period.from, ms) && sameDay(period.to - 1, ms) ? 11 : 0);
 }
 
 /** `2026-03-10 02:00 – 04:00`. */

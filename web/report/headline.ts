@@ -4,6 +4,7 @@ import { millis, period, report, servers, title } from "./data";
 import { button, el, fill } from "./dom";
 import * as format from "./format";
 import { type Filter, total } from "./selection";
+import { zone } from "./zone";
 
 const NAMED_SERVERS = 5;
 
@@ -11,7 +12,7 @@ function finding(): string {
   const { onset, crash_loops, error_groups, tools } = report;
   const [calls, failed] = [total(tools, "calls"), total(tools, "errors")];
   const errors = error_groups.reduce((sum, group) => sum + group.count, 0);
-  if (onset) return `Failures of ${format.subject(onset)} rose at ${format.time(onset.timestamp).slice(0, -3)} UTC`;
+  if (onset) return `Failures of ${format.subject(onset)} rose at ${format.time(onset.timestamp, false)} ${zone}`;
   if (crash_loops[0]) return `${crash_loops[0].server} crashed ${format.count(crash_loops[0].exits)} times in a row`;
   if (failed) return `${format.plural(failed, "tool call")} failed`;
   if (errors) return `The logs have ${format.plural(errors, "error")}`;
@@ -57,7 +58,7 @@ export function showHeadline(apply: (filter: Filter) => void): void {
     el(
       "ul",
       "facts",
-      fact(period ? `${format.range(period)} UTC` : "no times"),
+      fact(period ? `${format.range(period)} ${zone}` : "no times"),
       fact(format.plural(servers.length, "server")),
       fact(format.plural(records, "record")),
       fact(unparsed ? format.plural(unparsed, "damaged line") : "no damaged lines", unparsed > 0),

@@ -1,9 +1,11 @@
 // The lists: the comparison, the error groups, and the redeploys and exits.
 
-import { type ContainerEvent, type ErrorGroup, type Exit, type Group, millis, report } from "./data";
+import { type ContainerEvent, type ErrorGroup, type Exit, type Group, inLoop, millis, report } from "./data";
 import { badge, byId, type Child, el, empty, fill, heading, paged } from "./dom";
 import * as format from "./format";
+import { type Matches, noMatch } from "./search";
 import { Bins, type Selection } from "./selection";
+import { zone } from "./zone";
 
 const FIRST_ROWS = 12;
 const FIRST_DIFFERENCES = 4;
@@ -22,12 +24,12 @@ function pattern(text: string): HTMLElement {
 }
 
 function times({ first, last }: { first?: string; last?: string }): string {
-  return first && last ? [...new Set([first, last].map(format.time))].join(" – ") : "";
+  return first && last ? [...new Set([first, last].map((at) => format.time(at)))].join(" – ") : "";
 }
 
 /** A row that opens to the group's first example. */
 function opening(group: ErrorGroup, summary: HTMLElement[]): HTMLElement {
-  const seen = group.first && el("p", "", `Seen ${times(group)} UTC. The first:`);
+  const seen = group.first && el("p", "", `Seen ${times(group)} ${zone}. The first:`);
   const frame = group.frame && el("p", "", "Raised in ", el("code", "frame", group.frame));
   const example = Object.assign(el("pre", group.example.includes("\n") ? "lines" : "", group.example), { tabIndex: 0 });
   return el("details", "", el("summary", "row", ...summary), el("div", "example", frame, seen, example));
@@ -78,7 +80,8 @@ function sparkline(counts: number[]): HTMLElement {
   return el("span", "spark", ...bars);
 }
 
-export function showErrors({ groups, visible, range }: Selection): void {
+export function showErrors(matches: Matches): void {
+  const { groups, visible, range } = matches;
   const bins = visible && new Bins(visible, SPARK_BARS);
   const row = (group: Group) => {
     const text = [group.isNew && badge("bad", "NEW"), pattern(group.pattern)];
@@ -92,7 +95,7 @@ export function showErrors({ groups, visible, range }: Selection): void {
     "errors",
     heading("Errors", errors ? `${note}${range ? " Examples and their times are from the whole period." : ""}` : ""),
     ...list(groups, FIRST_ROWS, row),
-    errors === 0 && empty(`The logs show no errors${range ? " in this time range" : ""}.`),
+    errors === 0 && empty(noMatch("error", matches) || `The logs show no errors${range ? " in this time range" : ""}.`),
   );
 }
 
@@ -107,7 +110,8 @@ function exitRow(exit: Exit): HTMLElement {
   return el("div", "row", ...eventRow(lead, exit, `code ${exit.code ?? format.UNKNOWN}`));
 }
 
-export function showEvents({ changes, exits, loops }: Selection): void {
+export function showEvents(matches: Matches): void {
+  const { changes, exits, loops } = matches;
   const entries: { timestamp: string; row: () => HTMLElement }[] = [];
   // A crash loop opens to its exits, so that they do not hide the other events.
   const single = new Set(exits);
@@ -115,7 +119,7 @@ export function showEvents({ changes, exits, loops }: Selection): void {
   for (const exit of exits) byDeployment.get(exit.deployment)?.push(exit);
   for (const loop of loops) {
     const { deployment, first, last } = loop;
-    const own = byDeployment.get(deployment)?.filter(({ timestamp }) => timestamp >= first && timestamp <= last) ?? [];
+    const own = byDeployment.get(deployment)?.filter((exit) => inLoop(exit, loop)) ?? [];
     for (const exit of own) single.delete(exit);
     const text = `${format.count(loop.exits)} crashes in ${format.span(millis(last) - millis(first))}`;
     const summary = () => el("summary", "row", ...eventRow(badge("bad", "LOOP"), { ...loop, timestamp: first }, text));
@@ -129,5 +133,10 @@ export function showEvents({ changes, exits, loops }: Selection): void {
   for (const exit of single) entries.push({ timestamp: exit.timestamp, row: () => exitRow(exit) });
   entries.sort((a, b) => millis(a.timestamp) - millis(b.timestamp));
   const rows = list(entries, FIRST_ROWS, ({ row }) => row());
-  fill("events", heading("Redeploys and exits"), ...rows, entries.length === 0 && empty("The logs show none here."));
+  fill(
+    "events",
+    heading("Redeploys and exits"),
+    ...rows,
+    entries.length === 0 && empty(noMatch("redeploy or exit", matches) || "The logs show none here."),
+  );
 }

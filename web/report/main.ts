@@ -1,25 +1,59 @@
-// Holds the filter, and shows every section again when it changes.
+// Holds the view, and updates the sections and the URL when it changes.
 
 import { showCharts } from "./charts";
-import { period, type Range, report, servers, step } from "./data";
+import { period, type Range, report, servers } from "./data";
 import { byId } from "./dom";
 import * as format from "./format";
 import { showHeadline } from "./headline";
 import { showComparison, showErrors, showEvents } from "./lists";
-import { type Filter, select } from "./selection";
+import { search } from "./search";
+import { select, wholeBuckets } from "./selection";
 import { showTools } from "./tools";
+import { fromFragment, toFragment, type View } from "./view";
+import { instant, zone } from "./zone";
 
 const serverInput = byId<HTMLSelectElement>("server");
 const [fromInput, toInput] = [byId<HTMLInputElement>("from"), byId<HTMLInputElement>("to")];
+const searchInput = byId<HTMLInputElement>("search");
+let view = fromFragment("");
 let selection = select({});
+/** Whether the current history entry belongs to the search that is being typed. */
+let typing = false;
 
 const drawCharts = () => showCharts(selection, (range) => apply({ range }));
 
-/** Changes the given parts of the filter. */
-function apply(change: Filter): void {
-  const { range, server } = { ...selection, ...change };
-  const whole = range?.from === period?.from && range?.to === period?.to;
-  selection = select({ range: whole ? undefined : range, server });
+/** Changes the given parts of the view, and records it in the browser's history. */
+function apply(change: Partial<View>, replace = false): void {
+  const before = toFragment(view);
+  show(change);
+  const url = Object.assign(new URL(location.href), { hash: toFragment(view) });
+  if (toFragment(view) !== before) history[replace ? "replaceState" : "pushState"](null, "", url);
+}
+
+function show(change: Partial<View>): void {
+  view = { ...view, ...change };
+  typing = false;
+  if (view.range?.from === period?.from && view.range?.to === period?.to) view.range = undefined;
+  if ("range" in change || "server" in change) showSelection();
+  if (searchInput.value !== view.search) searchInput.value = view.search;
+  const matches = search(selection, view.search);
+  const { server, visible, query } = matches;
+  byId("searchable").classList.toggle("active", query !== "");
+  const scope = [
+    server ?? "all servers",
+    visible && `${format.range(visible)} ${zone}`,
+    query && `matching “${query}”`,
+  ];
+  byId("status").textContent = `Showing ${scope.filter(Boolean).join(", ")}`;
+  showTools(matches, selection.groups, view.order, (order) => apply({ order }));
+  showErrors(matches);
+  showEvents(matches);
+}
+
+/** Updates the parts that depend only on the range and the server. */
+function showSelection(): void {
+  const { range, server } = view;
+  selection = select({ range, server });
   const { visible } = selection;
   serverInput.selectedIndex = server === undefined ? 0 : servers.indexOf(server) + 1;
   fromInput.value = visible ? format.boundary(visible.from) : "";
@@ -27,25 +61,28 @@ function apply(change: Filter): void {
   serverInput.classList.toggle("active", server !== undefined);
   byId("range").classList.toggle("active", selection.range !== undefined);
   byId("range-error").textContent = "";
-  byId("status").textContent = `Showing ${server ?? "all servers"}${visible ? `, ${format.range(visible)} UTC` : ""}`;
-  for (const show of [showComparison, showTools, showErrors, showEvents]) show(selection);
+  showComparison(selection);
   drawCharts();
 }
 
-/** Reads `2026-03-10 03:05`, or `03:05` on the day of `previous`. An empty field is `fallback`. */
+/** Reads `2026-03-10 03:05`, or `03:05` on the day of `previous`, with an optional offset. An empty field is `fallback`. */
 function parseTime(text: string, previous: number, fallback: number): number {
   if (text.trim() === "") return fallback;
-  const [, date, time] = /^(\d{4}-\d\d-\d\d)?[ T]?(\d\d:\d\d(?::\d\d)?)?Z?$/.exec(text.trim()) ?? [];
-  return date || time ? Date.parse(`${date ?? format.dateTime(previous).slice(0, 10)}T${time ?? "00:00"}Z`) : NaN;
+  const [, date, time, offset] =
+    /^(\d{4}-\d\d-\d\d)?[ T]?(\d\d:\d\d(?::\d\d)?)?(Z|[+-]\d\d:\d\d)?$/.exec(text.trim()) ?? [];
+  if (!date && !time) return NaN;
+  const ms = Date.parse(`${date ?? format.dateTime(previous).slice(0, 10)}T${time ?? "00:00"}${offset ?? "Z"}`);
+  return offset || Number.isNaN(ms) ? ms : instant(ms);
 }
 
 /** Applies the typed range, widened to whole buckets. */
 function applyTypedRange(whole: Range): void {
   const shown = selection.range ?? whole;
-  const from = Math.max(whole.from, Math.floor(parseTime(fromInput.value, shown.from, whole.from) / step) * step);
-  const to = Math.min(whole.to, Math.ceil(parseTime(toInput.value, shown.to - 1, whole.to) / step) * step);
-  if (from < to) {
-    apply({ range: { from, to } });
+  const from = parseTime(fromInput.value, shown.from, whole.from);
+  const to = parseTime(toInput.value, shown.to - 1, whole.to);
+  const range = wholeBuckets(from, to, whole);
+  if (range) {
+    apply({ range });
     return;
   }
   byId("range-error").textContent = Number.isNaN(from + to)
@@ -58,10 +95,20 @@ for (const server of servers) serverInput.append(new Option(server));
 serverInput.onchange = () => apply({ server: servers[serverInput.selectedIndex - 1] });
 byId("range").hidden = !period;
 byId("range").onchange = () => period && applyTypedRange(period);
-byId("reset").onclick = () => apply({ range: undefined, server: undefined });
+byId("reset").onclick = () => apply({ range: undefined, server: undefined, search: "" });
+searchInput.oninput = () => {
+  apply({ search: searchInput.value }, typing && searchInput.value !== "");
+  typing = true;
+};
+searchInput.onchange = () => {
+  typing = false;
+};
+for (const name of document.querySelectorAll(".zone")) name.textContent = zone;
 for (const part of document.querySelectorAll<HTMLElement>("main, footer")) part.hidden = report.records === 0;
 showHeadline(apply);
-apply({});
+const restore = () => show(fromFragment(location.hash.slice(1)));
+addEventListener("hashchange", restore);
+restore();
 
 // A canvas follows neither its width nor the colours by itself. Phones also report a resize when they scroll.
 let width = innerWidth;

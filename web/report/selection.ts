@@ -61,6 +61,13 @@ export class Bins {
 
 export const contains = (range: Range | undefined, at: number) => !range || (at >= range.from && at < range.to);
 
+/** Widens a range to whole buckets within `limits`. There is none if it is empty or has an invalid time. */
+export function wholeBuckets(start: number, end: number, limits: Range): Range | undefined {
+  const from = Math.max(limits.from, Math.floor(start / step) * step);
+  const to = Math.min(limits.to, Math.ceil(end / step) * step);
+  return from < to ? { from, to } : undefined;
+}
+
 /** Nearest-rank percentiles of the cells' durations. */
 export function percentiles(cells: CallCell[]): Figures {
   const counts = new Map<number, number>();

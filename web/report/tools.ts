@@ -1,11 +1,12 @@
 // The table of tools.
 
-import type { Figures, Tool } from "./data";
+import { type Figures, type Group, subjectKey, type Tool } from "./data";
 import { button, byId, el, empty, fill, heading, paged } from "./dom";
 import * as format from "./format";
-import type { Selection } from "./selection";
+import { type Matches, noMatch } from "./search";
 
 type Key = keyof Figures | "tool";
+export type Order = { key: Key; descending: boolean };
 
 const FIRST_ROWS = 20;
 const COLUMNS: [key: keyof Figures, title: string, show: (value?: number) => string][] = [
@@ -18,11 +19,11 @@ const COLUMNS: [key: keyof Figures, title: string, show: (value?: number) => str
   ["max_ms", "Max", format.duration],
 ];
 const collator = new Intl.Collator("en", { numeric: true });
-let order: { key: Key; descending: boolean } = { key: "errors", descending: true };
+export const SORT_KEYS: Key[] = ["tool", ...COLUMNS.map(([key]) => key)];
+export const DEFAULT_ORDER: Order = { key: "errors", descending: true };
 
 /** Unknown values are last in both directions. Among equals, the slowest tool is first. */
-function compare(a: Tool, b: Tool): number {
-  const { key, descending } = order;
+function compare(a: Tool, b: Tool, { key, descending }: Order): number {
   const sign = descending ? -1 : 1;
   if (key === "tool") return sign * collator.compare(format.subject(a), format.subject(b));
   const [x, y] = [a[key], b[key]];
@@ -31,11 +32,10 @@ function compare(a: Tool, b: Tool): number {
   return sign * (x - y);
 }
 
-function header(selection: Selection, key: Key, title: string): HTMLElement {
+function header(key: Key, title: string, order: Order, choose: (order: Order) => void): HTMLElement {
   const sort = button(title, () => {
     const { scrollLeft } = byId("tool-table");
-    order = { key, descending: order.key === key ? !order.descending : key !== "tool" };
-    showTools(selection);
+    choose({ key, descending: order.key === key ? !order.descending : key !== "tool" });
     byId("tool-table").scrollLeft = scrollLeft;
     byId(sort.id).focus();
   });
@@ -45,16 +45,20 @@ function header(selection: Selection, key: Key, title: string): HTMLElement {
   return cell;
 }
 
-export function showTools(selection: Selection): void {
-  const { range, groups } = selection;
-  const tools = selection.tools.filter((tool) => !range || tool.series.length > 0).sort(compare);
+/** `groups` includes those that the search hides, since one of them may be a tool's most frequent error. */
+export function showTools(matches: Matches, groups: Group[], order: Order, choose: (order: Order) => void): void {
+  const { range } = matches;
+  const tools = matches.tools.filter((tool) => !range || tool.series.length > 0).sort((a, b) => compare(a, b, order));
   if (tools.length === 0) {
-    fill("tools", heading("Tools"), empty(`The logs show no tool calls${range ? " in this time range" : ""}.`));
+    fill(
+      "tools",
+      heading("Tools"),
+      empty(noMatch("tool", matches) || `The logs show no tool calls${range ? " in this time range" : ""}.`),
+    );
     return;
   }
-  const identity = ({ server, tool }: { server: string; tool?: string }) => JSON.stringify([server, tool]);
   // The groups are sorted by count, and the last entry for a key wins.
-  const commonest = new Map(groups.map((group) => [identity(group), group.pattern] as const).reverse());
+  const commonest = new Map(groups.map((group) => [subjectKey(group), group.pattern] as const).reverse());
   const row = (tool: Tool) => {
     const name = el("th", "name", el("span", "", `${tool.server}/`), el("wbr"), tool.tool ?? format.UNKNOWN);
     name.scope = "row";
@@ -64,11 +68,11 @@ export function showTools(selection: Selection): void {
       const approximate = range && key.endsWith("_ms") && value !== undefined;
       return el("td", `number ${tone}`, approximate && el("span", "faint", "≈ "), show(value));
     });
-    const error = tool.errors ? (commonest.get(identity(tool)) ?? "") : "";
+    const error = tool.errors ? (commonest.get(subjectKey(tool)) ?? "") : "";
     return el("tr", "", name, ...figures, Object.assign(el("td", "reason", error), { title: error }));
   };
-  const titles = COLUMNS.map(([key, title]) => header(selection, key, title));
-  const head = el("tr", "", header(selection, "tool", "Tool"), ...titles, el("th", "", "Most frequent error"));
+  const titles = COLUMNS.map(([key, title]) => header(key, title, order, choose));
+  const head = el("tr", "", header("tool", "Tool", order, choose), ...titles, el("th", "", "Most frequent error"));
   const body = el("tbody");
   const table = Object.assign(el("div", "", el("table", "", el("thead", "", head), body)), { id: "tool-table" });
   const note = range ? "≈ marks durations that are accurate to about 5%." : "";

@@ -69,7 +69,7 @@ async function visit(url: string, options: BrowserContextOptions, body: (page: P
   const faults: string[] = [];
   page.on("console", (message) => faults.push(message.text()));
   page.on("pageerror", (error) => faults.push(String(error)));
-  page.on("request", (request) => request.url() === url || faults.push(request.url()));
+  page.on("request", (request) => request.url().split("#")[0] === url.split("#")[0] || faults.push(request.url()));
   await page.goto(url);
   assert.deepEqual(faults, []);
   await body(page);
@@ -349,4 +349,161 @@ test("long lists show more rows on request, and sort all rows", () => {
     await page.click("#sort-tool");
     assert.equal((await toolRows(page))[0]?.[0], "s9/tool_499");
   });
+});
+
+const fragment = (page: Page) => page.evaluate(() => location.hash);
+
+async function shownView(page: Page) {
+  const fields = await Promise.all(["#server", "#from", "#to", "#search"].map((field) => page.inputValue(field)));
+  return { fields, sort: await text(page, "[aria-sort=descending]"), content: await text(page, "section") };
+}
+
+test("a link, reload and Back restore the view", () =>
+  visit(incident, {}, async (page) => {
+    const earlier = [];
+    for (const change of [
+      () => type(page, "#from", "03:10"),
+      () => page.selectOption("#server", "github"),
+      () => page.locator("#search").pressSequentially("rate limit"),
+      () => page.click("#sort-p95_ms"),
+    ]) {
+      earlier.unshift({ view: await shownView(page), status: await text(page, "#status") });
+      await change();
+    }
+    const [last, link] = [await shownView(page), await fragment(page)];
+    assert.equal(link, "#from=2026-03-10T03:10:00Z&to=2026-03-10T04:00:00Z&server=github&q=rate+limit&sort=-p95_ms");
+    await visit(incident + link, {}, async (other) => assert.deepEqual(await shownView(other), last));
+    await page.reload();
+    assert.deepEqual(await shownView(page), last);
+    for (const { view, status } of earlier) {
+      await page.goBack();
+      await page.getByText(status, { exact: true }).waitFor();
+      await page.locator("[aria-sort]", { hasText: view.sort }).waitFor();
+      assert.deepEqual(await shownView(page), view);
+    }
+    assert.equal(await fragment(page), "");
+  }));
+
+test("damaged parts of a fragment are ignored", () =>
+  visit(`${incident}#server=github`, {}, async (page) => {
+    await assertFigures(page, "github");
+    const expected = await shownView(page);
+    for (const damage of [
+      "%E0%A4%&&==&sort=constructor",
+      "from=2026-03-10T08:30",
+      "from=2026-13-40T03:00:00Z",
+      "from=2026-03-10T03:30:00Z&to=2026-03-10T03:00:00Z",
+      "from=2020-01-01T00:00:00Z&to=2020-01-02T00:00:00Z",
+    ]) {
+      await page.goto(`${incident}#server=github&${damage}`);
+      await page.reload();
+      assert.deepEqual(await shownView(page), expected, damage);
+    }
+    await page.goto(`${incident}#server=absent`);
+    await page.getByText("Showing all servers").waitFor();
+    await assertFigures(page);
+  }));
+
+test("the search finds tools, patterns, examples and exits", () =>
+  visit(incident, phone, async (page) => {
+    const find = async (query: string, selector: string) => {
+      await page.fill("#search", query);
+      return texts(page, selector);
+    };
+    assert.deepEqual(await find("JIRA/sea", "tbody th"), ["jira/search"]);
+    assert.deepEqual(await find(" limit  rate", "#searchable .name"), ["github/create_issue", "github/create_issue"]);
+    assert.match((await find("<*>", "#errors summary")).join(), /<\*>/);
+    assert.match((await find("most recent call", "#errors summary")).join(), /Connection refused/);
+    for (const query of ["out of memory", "code 137"]) assert.deepEqual(await find(query, "#events .name"), ["search"]);
+    assert.deepEqual(await find("loop", "#events .badge"), ["LOOP", ...Array(8).fill("EXIT")]);
+    const odd = "<b id=odd>.*( &q=#%3A+ü";
+    const messages = ["tool", "error", "redeploy or exit"].map((noun) => `No ${noun} matches “${odd}”.`);
+    assert.deepEqual(await find(odd, "#searchable .empty"), messages);
+    await page.reload();
+    assert.deepEqual(await texts(page, "#searchable .empty"), messages);
+    await assertAccessible(page);
+    await page.click("#reset");
+    assert.equal(await fragment(page), "");
+    await assertFigures(page);
+  }));
+
+test("a phone shows p95 without scrolling sideways", async () => {
+  const long = analyzeRecords("long", [failure("2026-03-10T03:00:00Z", "files", "W".repeat(100), "no ".repeat(99))]);
+  for (const url of [incident, `${incident}#from=2026-03-10T02:10:00Z`, long]) {
+    await visit(url, phone, async (page) => {
+      assert.equal(await page.$eval("#tool-table", (table) => table.scrollWidth - table.clientWidth), 0);
+      for (const selector of ["#sort-p95_ms", "td:nth-child(6)"]) {
+        const box = await page.locator(selector).first().boundingBox();
+        assert.ok(box && box.width > 0 && box.x + box.width < phone.viewport.width);
+      }
+    });
+  }
+});
+
+/** Copies a report with `zone` in its data, and returns the copy's URL. */
+function inZone(url: string, zone: string): string {
+  const path = join(directory, "zoned.html");
+  const page = readFileSync(new URL(url), "utf8").replace(/(?<=type="application\/json">)[^<]*/, (json) => {
+    const data = JSON.parse(json);
+    data.report.zone = zone;
+    return JSON.stringify(data).replaceAll("<", "\\u003c");
+  });
+  writeFileSync(path, page);
+  return pathToFileURL(path).href;
+}
+
+/** Reloads the page, and returns the texts that it draws on the first chart. */
+async function chartLabels(page: Page) {
+  await page.addInitScript(() => {
+    CanvasRenderingContext2D.prototype.fillText = function (label) {
+      this.canvas.dataset.labels = `${this.canvas.dataset.labels ?? ""}${label}|`;
+    };
+  });
+  await page.reload();
+  return (await page.locator("canvas[data-labels]").first().getAttribute("data-labels")) ?? "";
+}
+
+for (const [zone, name, from, onset, redeploy, ticks] of [
+  ["Europe/Berlin", "Europe/Berlin", "2026-03-10 03:00", "04:05", "04:01", /^03:00\|03:10\|/],
+  ["+05:45", "UTC+05:45", "2026-03-10 07:45", "08:50", "08:46", /^07:50\|08:00\|/],
+  ["-02:30", "UTC-02:30", "2026-03-09 23:30", "2026-03-10 00:35", "2026-03-10 00:31", /23:50\|Mar 10\|00:10/],
+  ["Mars/Olympus", "UTC", SINCE, "03:05", "03:01", /^02:00\|02:10\|/],
+] as const) {
+  test(`a report with the zone ${zone} shows times in ${name}`, () =>
+    visit(inZone(incident, zone), {}, async (page) => {
+      assert.equal(await text(page, "h1"), `Failures of github/create_issue rose at ${onset} ${name}`);
+      assert.equal(await page.getByLabel(`From (${name})`).inputValue(), from);
+      assert.ok((await text(page, "#events .row:has(.change) .aside")).startsWith(redeploy));
+      assert.ok((await text(page, "#errors .example")).includes(`Seen ${onset}`));
+      assert.doesNotMatch((await text(page, "header, main, footer")).replaceAll(name, ""), /UTC/);
+      assert.match(await chartLabels(page), ticks);
+      await type(page, "#from", onset);
+      await type(page, "#to", "03:30Z");
+      assert.equal(await fragment(page), "#from=2026-03-10T03:05:00Z&to=2026-03-10T03:30:00Z");
+    }));
+}
+
+/** A report in Berlin's zone, with a record at each of the UTC times. */
+function inBerlin(...times: string[]): string {
+  const records = times.map((time) => failure(iso(time), "files", "read"));
+  return inZone(analyzeRecords("berlin", records), "Europe/Berlin");
+}
+
+test("the hour that a clock change repeats has offsets", () =>
+  visit(inBerlin("2026-10-24 23:00", "2026-10-25 04:00"), {}, async (page) => {
+    assert.match(await chartLabels(page), /01:30\|02:00\|02:30\|02:00\|02:30\|03:00/);
+    await type(page, "#to", "02:15+01:00");
+    await type(page, "#from", "02:30");
+    assert.deepEqual(await shownRange(page), ["2026-10-25 02:30+02:00", "2026-10-25 02:15+01:00"]);
+    assert.equal(await fragment(page), "#from=2026-10-25T00:30:00Z&to=2026-10-25T01:15:00Z");
+  }));
+
+test("ticks stay on round times across a clock change", async () => {
+  for (const [from, to, ticks] of [
+    ["2026-03-28 23:00", "2026-03-29 04:00", /^Mar 29\|00:30\|01:00\|01:30\|03:00/],
+    ["2026-03-24 00:00", "2026-04-04 00:00", /Mar 28\|Mar 29\|Mar 30\|Mar 31\|Apr 1/],
+    ["2026-01-15 00:00", "2026-12-15 00:00", /^2026-02\|2026-03\|2026-04\|2026-05/],
+  ] as const) {
+    await visit(inBerlin(from, to), {}, async (page) => assert.match(await chartLabels(page), ticks));
+  }
 });
