@@ -3,23 +3,20 @@
 use std::collections::BTreeMap;
 
 use crate::event::ErrorClass;
+use crate::lexer::pattern;
 
 /// Whether a cause is only the class of a failure without a text: `lost`, `protocol (HTTP 500)`.
 pub fn is_class(text: &str) -> bool {
     ErrorClass::parse(text.split_once(" (HTTP ").map_or(text, |(class, _)| class).as_bytes()).is_some()
 }
 
-/// Returns a text without its numbers, paths, addresses and exception type, so that errors that differ only in these are one cause.
+/// The words of a text's pattern. The exception's type is omitted, because the layers of a server log one failure with and
+/// without it.
 pub fn cause_key(text: &str) -> String {
     let is_type =
         |word: &str| !word.contains(' ') && (word.ends_with("Error") || word.ends_with("Exception"));
     let text = text.split_once(": ").filter(|(word, _)| is_type(word)).map_or(text, |(_, rest)| rest);
-    let is_status_code = |word: &str| word.len() == 3 && word.starts_with(['4', '5']);
-    let words = text
-        .split_whitespace()
-        .filter(|word| !word.contains(['/', '@']))
-        .flat_map(|word| word.split(|c: char| !c.is_alphanumeric()));
-    words.filter(|word| is_status_code(word) || !word.contains(|c: char| c.is_ascii_digit())).collect()
+    pattern::mask(text).chars().filter(|c| c.is_alphanumeric()).collect()
 }
 
 /// Groups texts with their counts, oldest first, and lists the three most frequent causes in their latest wording.

@@ -382,8 +382,20 @@ impl ToolCounts {
 
     /// The causes of its failures. A relay logs only their class, so the server's own lines then add the texts.
     pub fn all_causes(&self) -> impl Iterator<Item = (&String, &Occurrences)> {
-        let lacks_texts = self.failures > 0 && self.causes.values().all(|cause| is_class(&cause.latest.1));
-        self.causes.iter().chain(self.logged_causes.iter().filter(move |_| lacks_texts))
+        ToolCounts::causes_of([self])
+    }
+
+    /// The same for several windows. The server's line may be in the window before or after the relay's.
+    pub fn causes_of<'a>(
+        windows: impl IntoIterator<Item = &'a ToolCounts>,
+    ) -> impl Iterator<Item = (&'a String, &'a Occurrences)> {
+        let windows = Vec::from_iter(windows);
+        let has_no_text = |one: &ToolCounts| one.causes.values().all(|cause| is_class(&cause.latest.1));
+        let lacks_texts = windows.iter().any(|one| one.failures > 0 && has_no_text(one));
+        windows.into_iter().flat_map(move |one| {
+            let adds_texts = lacks_texts && has_no_text(one);
+            one.causes.iter().chain(one.logged_causes.iter().filter(move |_| adds_texts))
+        })
     }
 
     /// The same counts without error texts.

@@ -39,8 +39,7 @@ pub fn failing(facts: &Facts<'_>) -> Vec<Finding> {
 fn outage(facts: &Facts<'_>, service: &Service, name: &str, tool: &ToolHistory) -> Option<Finding> {
     let limits = facts.settings.limits.tool_failing;
     let outage = tool.outage.as_ref().filter(|outage| outages::lasts(outage, limits, facts.now))?;
-    let causes =
-        tool.after(outage.new_cause_since.unwrap_or(outage.since) - 1).flat_map(ToolCounts::all_causes);
+    let causes = ToolCounts::causes_of(tool.after(outage.new_cause_since.unwrap_or(outage.since) - 1));
     let mut cause = top_causes(causes.map(|(_, cause)| (cause.latest.1.as_str(), cause.count)));
     let own = tool.total() - outage.start;
     let share = if own.accepted > 0 {

@@ -196,3 +196,18 @@ fn older_successes_that_arrive_late_end_no_outage() {
     let found = finding(&state, now + 5 * MINUTE).unwrap();
     assert!(found.why.starts_with("push fails, 300 of 300 since "), "{}", found.why);
 }
+
+#[test]
+fn servers_line_in_the_next_window_explains_a_relays_failures() {
+    let relayed =
+        calls(SECOND, 12 * SECOND, |_| Some("tool")).map(|(time, counts)| (time, counts.without_causes()));
+    let (mut logged, time, text) = (ToolCounts::default(), START + STEP + SECOND, "the warehouse is closed");
+    add_cause(
+        &mut logged.logged_causes,
+        cause_key(text),
+        Occurrences { count: 1, latest: (time, text.into()) },
+    );
+    let mut state = HealthState::default();
+    add(&mut state, to_counts(relayed.chain([(time, logged)])), START + MINUTE);
+    assert_eq!(finding(&state, START + MINUTE).unwrap().cause, text);
+}
