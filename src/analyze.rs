@@ -23,4 +23,3 @@ pub mod report;
 pub mod text;
 mod timeline;
 pub mod totals;
-mod traceback;

@@ -10,6 +10,7 @@ mod checkpointer;
 mod dlq_replay;
 mod dry_run;
 mod external_commits;
+pub mod input_watch;
 mod lane;
 mod lane_totals;
 mod open_sinks;
@@ -83,6 +84,10 @@ pub struct EngineOptions {
     /// Read a large export in parts, on all lanes. The sinks must not depend on the order of events. Applies only to a
     /// run with `once` and without a data directory.
     pub splits_exports: bool,
+    /// Unwrap the exports of log services, and bundles. Only for a run without a data directory.
+    pub exports: Option<crate::input::ExportOptions>,
+    /// Notices input that was not understood.
+    pub input_watch: Option<Arc<input_watch::InputWatch>>,
     /// Replaces the wall clock of aggregators, which then emit only at the end of the input. For reproducible output.
     pub end_time: Option<Nanos>,
     /// The points that `mcpp tap` can watch if there is a data directory.
@@ -172,6 +177,7 @@ pub enum StartError {
 /// State shared by lanes, sinks and the checkpointer.
 struct EngineState {
     started: Instant,
+    input_watch: Option<Arc<input_watch::InputWatch>>,
     tap: Arc<tap::Tap>,
     /// The run reads an aggregator's queue instead of the pipeline's sources.
     is_downstream: bool,
@@ -225,6 +231,7 @@ impl EngineState {
         progress.implausible_times.add(counts.implausible_times);
         progress.redacted.add(counts.redacted);
         progress.evicted.add(counts.evicted);
+        progress.untimed.add(counts.untimed);
         progress.record_period(counts.in_period, counts.outside_period);
     }
 

@@ -33,7 +33,15 @@ use crate::event::{Field, FieldDemand, Level, Schema};
 pub use eval::EvalScratch;
 pub use prefilter::RequiredLiterals;
 use term::{Term, TermKind};
-pub(crate) use value::{plain, quantity};
+pub(crate) use value::{elements, plain, quantity};
+
+/// The value of `now()`. Only a command that reads a log once has it: a pipeline's results must not depend on the clock.
+static NOW: std::sync::OnceLock<crate::event::Nanos> = std::sync::OnceLock::new();
+
+/// Makes `now()` stand for this time in the expressions that are parsed later. Only the first call has an effect.
+pub fn set_now(time: crate::event::Nanos) {
+    NOW.get_or_init(|| time);
+}
 
 /// A condition on events.
 #[derive(Clone, Debug)]

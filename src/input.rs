@@ -16,6 +16,7 @@ use crate::event::{Batch, BoxFuture, Field, Nanos, Presence, Schema};
 pub mod backlog_limit;
 pub mod decode;
 mod dir_stamp;
+pub(crate) mod exports;
 pub(crate) mod file_reader;
 pub(crate) mod idle_timer;
 pub(crate) mod path_patterns;
@@ -72,6 +73,15 @@ pub struct RunMode {
     pub from_now: bool,
     /// A user is watching the output, so report idleness sooner.
     pub live: bool,
+}
+
+/// How to read the times that an export leaves open.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ExportOptions {
+    /// The zone of times without one.
+    pub zone: Option<crate::event::time_resolution::DefaultZone>,
+    /// The order of day, month and year.
+    pub date_orders: Option<crate::lexer::date_order::DateOrders>,
 }
 
 /// A failure of a whole source. Errors in a single partition are only logged and counted.

@@ -9,6 +9,7 @@ pub mod date_order;
 pub mod escape;
 pub mod export_line;
 pub mod json;
+pub mod json_repair;
 pub mod json_string;
 pub mod key_value;
 pub mod level;
@@ -17,6 +18,7 @@ pub mod percent;
 pub mod short_text;
 pub mod sse;
 pub mod timestamp;
+pub mod traceback;
 pub mod windows_1252;
 pub(crate) mod zone_name;
 

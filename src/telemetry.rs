@@ -40,6 +40,8 @@ pub struct Progress {
     pub evicted: Counter,
     /// Events whose time is within a `period` stage's range.
     pub in_period: Counter,
+    /// Events that it has kept although they have no time.
+    pub untimed: Counter,
     /// The times outside that range.
     pub outside_period: Mutex<TimeExtent>,
     /// Batches run again after a panic.

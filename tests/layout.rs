@@ -16,7 +16,7 @@ const BASE: &[&[&str]] = &[
 
 /// The wings, each with its modules by layer. They import from the base, and only `cli` from all of them.
 const WINGS: [&[&[&str]]; 3] = [
-    &[&["engine"], &["plan"], &["sources", "stages", "sinks"], &["expr", "input", "output"]],
+    &[&["engine"], &["plan"], &["sources", "stages", "sinks"], &["expr", "input"], &["output"]],
     &[&["analyze"], &["fleet"], &["alerts"], &["coverage", "health", "relay"]],
     &[&["deploy"]],
 ];

@@ -1,7 +1,9 @@
 //! The value of `--compare`, and the two periods that it selects.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use super::totals::Totals;
 use crate::config::units::{self, Interval};
 use crate::event::{DAY, Nanos, nanos};
 use crate::fleet::log_reader::Period;
@@ -44,6 +46,62 @@ impl Baseline {
             )),
         }
     }
+}
+
+/// Gives the servers of other files the names of their counterparts, where a file's name stands for the server. Returns
+/// `false` if both have servers, but none in common.
+pub fn pair_servers(totals: &Totals, earlier: &mut Totals) -> bool {
+    let files = |totals: &Totals| {
+        Vec::from_iter(
+            totals.servers.iter().filter(|server| server.is_file).map(|server| server.name.clone()),
+        )
+    };
+    let (now, before) = (files(totals), files(earlier));
+    let mut partners = BTreeMap::new();
+    let mut taken = BTreeSet::new();
+    for keys in [file_names, distinct_parts] {
+        let [now, before] = [&now, &before].map(|paths| by_unique_key(paths, keys(paths)));
+        for (old, new) in before.iter().filter_map(|(key, old)| old.zip(*now.get(key)?)) {
+            if !partners.contains_key(old) && taken.insert(new) {
+                partners.insert(old, new);
+            }
+        }
+    }
+    let only = match (&*totals.servers, &*earlier.servers) {
+        ([now], [before]) if now.is_file || before.is_file => Some(now.name.as_str()),
+        _ => None,
+    };
+    for server in &mut earlier.servers {
+        if let Some(name) = only.or(partners.get(server.name.as_str()).copied()) {
+            name.clone_into(&mut server.name);
+        }
+    }
+    let names = BTreeSet::from_iter(totals.servers.iter().map(|server| &server.name));
+    names.is_empty()
+        || earlier.servers.is_empty()
+        || earlier.servers.iter().any(|server| names.contains(&server.name))
+}
+
+/// Each key with its path, unless several have it.
+fn by_unique_key(paths: &[String], keys: Vec<String>) -> BTreeMap<String, Option<&str>> {
+    let mut all = BTreeMap::new();
+    for (key, path) in keys.into_iter().zip(paths) {
+        all.entry(key).and_modify(|known| *known = None).or_insert(Some(path.as_str()));
+    }
+    all
+}
+
+fn file_names(paths: &[String]) -> Vec<String> {
+    paths.iter().map(|path| path.rsplit('/').next().unwrap_or(path).to_owned()).collect()
+}
+
+/// The paths without the words that all of them have: `shop` of `old/shop-1.log` beside `old/mail-1.log`.
+fn distinct_parts(paths: &[String]) -> Vec<String> {
+    let words =
+        Vec::from_iter(paths.iter().map(|path| Vec::from_iter(path.split(|c: char| !c.is_alphanumeric()))));
+    let mut shared = words.first().cloned().unwrap_or_default();
+    shared.retain(|word| words.iter().all(|own| own.contains(word)));
+    words.iter().map(|own| own.iter().copied().filter(|word| !shared.contains(word)).collect()).collect()
 }
 
 /// The period that is `shift` before another. It ends before `since`, so that no record is in both.

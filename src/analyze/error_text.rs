@@ -5,9 +5,8 @@ use std::ops::Range;
 
 use memchr::memmem;
 
-use super::traceback;
 use crate::event::{Cell, Event, Field, Value};
-use crate::lexer::pattern;
+use crate::lexer::{pattern, traceback};
 use crate::text::human::{clean, failure_reason};
 use crate::text::template::write_value;
 
@@ -55,8 +54,11 @@ impl ErrorText {
         let whole = to_text(&texts[start..]);
         let (reason, mask, has_traceback, frame) = match traceback::find(&whole) {
             Some(found) => {
-                let reason = failure_reason::truncated(&clean(found.exception.as_bytes(), true));
-                let mask = pattern::mask(&without_quoted(&reason));
+                let reason = failure_reason::truncated(&clean(
+                    traceback::with_details(found.exception, &whole).as_bytes(),
+                    true,
+                ));
+                let mask = pattern::mask(&reason);
                 (
                     reason,
                     mask,
@@ -90,7 +92,7 @@ pub fn to_example(whole: &[u8]) -> String {
 
 /// Like `String::from_utf8_lossy`, which is several times slower for valid text.
 fn to_text(bytes: &[u8]) -> Cow<'_, str> {
-    std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
+    simdutf8::basic::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 /// The class of a failed call whose record gives no reason, or the first line of any other error.
@@ -105,16 +107,4 @@ fn fallback_reason(event: &Event<'_>, whole: &str) -> String {
         )),
         _ => "no reason in the call's record".to_owned(),
     }
-}
-
-/// Replaces what an exception quotes, such as the key of a `KeyError`, by a number. The frame tells such errors apart.
-fn without_quoted(exception: &str) -> String {
-    let (mut out, mut rest) = (String::new(), exception);
-    while let Some((before, quoted)) = rest.split_once(" '")
-        && let Some((_, after)) = quoted.split_once('\'')
-    {
-        out.extend([before, " '0'"]);
-        rest = after;
-    }
-    out + rest
 }

@@ -57,6 +57,8 @@ pub fn to_report(mut totals: Totals, earlier: Option<(&str, Totals)>) -> Report 
         records: totals.records(),
         unparsed: totals.damaged,
         partial: false,
+        not_understood: Vec::new(),
+        zone: None,
         gaps: totals.gaps,
         first: period.map(|(first, _)| Timestamp(first)),
         last: period.map(|(_, last)| Timestamp(last)),

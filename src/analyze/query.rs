@@ -1,6 +1,6 @@
 //! `mcpp query`: filters, computes, groups and sorts records.
 //!
-//! * A query is a chain of *segments*. Each runs the stages `filter` and `set`, and ends in a *collector*: `stats`,
+//! * A query is a chain of *segments*. Each runs `filter`, `set` and `unnest`, and ends in a *collector*: `stats`,
 //!   `sort` with `head`, or the output.
 //! * The lanes run the first segment and merge every batch into one total, so memory does not grow with their number.
 //! * Each later segment runs over batches made of the previous segment's rows.
@@ -13,6 +13,7 @@ mod rows;
 mod sort;
 mod stats;
 mod syntax;
+mod unnest;
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -26,8 +27,9 @@ use crate::config::report::Report;
 use crate::config::source_files::SourceFiles;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, Reducer};
+use crate::event::time_resolution::DefaultZone;
 use crate::event::{Batch, Field, FieldDemand, RowFlags, Schema};
-use crate::expr::Expr;
+use crate::expr::{Expr, ValueExpr};
 use crate::fleet::log_reader::{LogRequest, Period};
 use crate::output::{SendError, SummarySink};
 use crate::stages::filter::Filter;
@@ -80,6 +82,8 @@ pub struct Query {
     columns: Vec<String>,
     /// The index of the column that bars show.
     bar_column: usize,
+    zone: Option<DefaultZone>,
+    record_fields: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -94,6 +98,28 @@ struct Segment {
 enum RowStage {
     Filter(Expr),
     Set(String, Expr),
+    Unnest(String, Expr),
+}
+
+/// A stage that the query runs itself, and not as part of the pipeline.
+enum LocalStage {
+    Map(Box<dyn Map>),
+    Unnest(String, ValueExpr),
+}
+
+/// Passes the batches that the stages make of one to `next`.
+fn run_stages(stages: &[LocalStage], mut batch: Batch, next: &mut dyn FnMut(&Batch)) {
+    for (at, stage) in stages.iter().enumerate() {
+        match stage {
+            LocalStage::Map(stage) => stage.apply(&mut batch),
+            LocalStage::Unnest(name, list) => {
+                return unnest::unnest(&batch, list, name, &mut |part| {
+                    run_stages(&stages[at + 1..], part, next)
+                });
+            }
+        }
+    }
+    next(&batch);
 }
 
 #[derive(Debug)]
@@ -104,30 +130,39 @@ enum Collector {
 }
 
 impl RowStage {
-    /// The stage in the syntax of a pipeline file.
-    fn to_settings(&self) -> serde_json::Value {
+    /// The stage in the syntax of a pipeline file, if pipelines have it.
+    fn to_settings(&self) -> Option<serde_json::Value> {
         match self {
-            RowStage::Filter(condition) => json!({ "filter": condition.as_str() }),
-            RowStage::Set(name, value) => json!({ "set": { name: value.as_str() } }),
+            RowStage::Filter(condition) => Some(json!({ "filter": condition.as_str() })),
+            RowStage::Set(name, value) => Some(json!({ "set": { name: value.as_str() } })),
+            RowStage::Unnest(..) => None,
         }
     }
 
-    fn build(&self) -> Box<dyn Map> {
+    fn build(&self) -> LocalStage {
         match self {
-            RowStage::Filter(condition) => Box::new(Filter::from(condition.clone())),
-            RowStage::Set(name, value) => set::assign(Field::named(name), value.clone().into()),
+            RowStage::Filter(condition) => LocalStage::Map(Box::new(Filter::from(condition.clone()))),
+            RowStage::Set(name, value) => {
+                LocalStage::Map(set::assign(Field::named(name), value.clone().into()))
+            }
+            RowStage::Unnest(name, list) => LocalStage::Unnest(name.clone(), list.clone().into()),
         }
     }
 }
 
 impl Query {
     /// Checks a query. Returns it unless the report has errors.
-    pub fn parse(text: &str, format: QueryFormat) -> (Option<Query>, Report) {
+    pub fn parse(text: &str, format: QueryFormat, zone: Option<DefaultZone>) -> (Option<Query>, Report) {
         let (mut diags, mut files) = (Diags::default(), SourceFiles::default());
-        let query = compile::compile(&syntax::parse(text, &mut diags), format, &mut diags);
+        let query = compile::compile(&syntax::parse(text, &mut diags), format, zone, &mut diags);
         files.add("the query", Path::new(""), text.to_owned());
         let report = Report::new(files, diags, Secrets::default());
         ((!report.has_errors()).then_some(query), report)
+    }
+
+    /// The names that the query reads from records.
+    pub fn record_fields(&self) -> &[String] {
+        &self.record_fields
     }
 
     /// Prepares a run over the records of `period`. `width` is that of the terminal, if `out` is one. The run sets
@@ -141,7 +176,9 @@ impl Query {
     ) -> QueryRun {
         let (groups, rows, notes) = Default::default();
         let total = Total { printer: RowPrinter::new(&self, out, width), groups, rows, notes, error: None };
-        QueryRun(Arc::new(SharedRun { query: self, period, stop, total: Mutex::new(total) }))
+        let local = self.segments[0].stages.iter().skip_while(|stage| stage.to_settings().is_some());
+        let local_stages = local.map(RowStage::build).collect();
+        QueryRun(Arc::new(SharedRun { query: self, local_stages, period, stop, total: Mutex::new(total) }))
     }
 }
 
@@ -225,6 +262,8 @@ pub struct QueryRun(Arc<SharedRun>);
 
 struct SharedRun {
     query: Query,
+    /// The stages of the first segment from its first `unnest` on.
+    local_stages: Vec<LocalStage>,
     period: Period,
     stop: watch::Sender<bool>,
     total: Mutex<Total>,
@@ -241,8 +280,12 @@ impl QueryRun {
 
     /// Adds the first segment to a request.
     pub fn attach(&self, request: LogRequest) -> LogRequest {
-        let stages =
-            self.0.period.to_stage().into_iter().chain(self.first().stages.iter().map(RowStage::to_settings));
+        let stages = self
+            .0
+            .period
+            .to_stage()
+            .into_iter()
+            .chain(self.first().stages.iter().map_while(RowStage::to_settings));
         // The query was checked with the places of its text, which the pipeline's warnings lack.
         let request = request.without_warnings().stages(stages).reduce_after("query", None, self.clone());
         match self.first().collector {
@@ -261,10 +304,14 @@ impl QueryRun {
             let mut rows = previous.collector.finish(total, self.0.period).into_iter().enumerate();
             let (stages, mut delta) =
                 (Vec::from_iter(segment.stages.iter().map(RowStage::build)), QueryDelta::default());
-            while let Some(mut batch) = rows::next_batch(&mut rows, &previous.outputs) {
-                stages.iter().for_each(|stage| stage.apply(&mut batch));
-                segment.collector.absorb(&mut delta, &batch);
-                segment.collector.merge(total, &mut delta)?;
+            while let Some(batch) = rows::next_batch(&mut rows, &previous.outputs) {
+                run_stages(&stages, batch, &mut |batch| {
+                    if total.error.is_none() {
+                        segment.collector.absorb(&mut delta, batch);
+                        total.error = segment.collector.merge(total, &mut delta).err();
+                    }
+                });
+                total.error.take().map_or(Ok(()), Err)?;
             }
         }
         total.printer.finish()?;
@@ -277,7 +324,14 @@ impl Reducer for QueryRun {
 
     fn absorb(&self, delta: &mut QueryDelta, batch: &Batch) {
         delta.damaged += batch.rows.iter().filter(|row| row.flags.has(RowFlags::DAMAGED)).count() as u64;
-        self.first().collector.absorb(delta, batch);
+        if self.0.local_stages.is_empty() {
+            return self.first().collector.absorb(delta, batch);
+        }
+        // One batch may become very many rows.
+        run_stages(&self.0.local_stages, batch.clone(), &mut |batch| {
+            self.first().collector.absorb(delta, batch);
+            self.merge(&mut QueryDelta::default(), delta);
+        });
     }
 
     fn merge(&self, _lane_total: &mut QueryDelta, from: &mut QueryDelta) {
@@ -297,7 +351,7 @@ impl SummarySink for QueryRun {
     fn check(&self, _input: &Schema, _settings: &Settings<'_>, _diags: &mut Diags) {}
 
     fn demand(&self) -> FieldDemand {
-        self.first().collector.demand()
+        if self.0.local_stages.is_empty() { self.first().collector.demand() } else { FieldDemand::all() }
     }
 
     fn finish(&self, _total: &AnyAggregate) -> Result<(), SendError> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Serialize, Serializer};
 
+use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, time};
 
 /// A point in time, written as RFC 3339 with nanoseconds, as in an export.
@@ -16,6 +17,10 @@ impl Serialize for Timestamp {
     }
 }
 
+fn zone_name<S: Serializer>(zone: &Option<DefaultZone>, to: S) -> Result<S::Ok, S::Error> {
+    zone.map(|zone| zone.to_string()).serialize(to)
+}
+
 /// The findings about one period. A *server* is a template, or a deployment without one.
 #[derive(Debug, Default, Serialize)]
 pub struct Report {
@@ -25,6 +30,12 @@ pub struct Report {
     pub unparsed: u64,
     /// Whether an input was not read to its end.
     pub partial: bool,
+    /// The logs without times and levels, or of one huge record.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_understood: Vec<String>,
+    /// The zone in which the formats for people show times; UTC if there is none.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "zone_name")]
+    pub zone: Option<DefaultZone>,
     /// Places at which log text is known to be missing.
     pub gaps: u64,
     /// The time of the first record that is no outlier.

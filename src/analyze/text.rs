@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chrono::DateTime;
-
 use super::report::{Comparison, DeploymentRow, ErrorGroup, Report, Timestamp, ToolRow};
+use crate::event::time_resolution::DefaultZone;
 use crate::event::{DAY, Nanos};
 use crate::text::csv::text_cell;
 use crate::text::human::table::{Colour, TableCell, plain, truncate_middle, wrap};
@@ -40,30 +39,33 @@ struct Section {
 
 /// Writes times with as much of the date as the period needs.
 #[derive(Clone, Copy)]
-struct Clock(Option<(Nanos, Nanos)>);
+struct Clock(Option<(Nanos, Nanos)>, DefaultZone);
 
 impl Clock {
     fn time(self, Timestamp(time): Timestamp) -> String {
-        let day = |time: Nanos| time.div_euclid(DAY);
+        let day = |time: Nanos| self.1.to_local(time).div_euclid(DAY);
         let format = match self.0 {
             Some((first, last)) if day(first) == day(last) && day(time) == day(first) => "%H:%M",
             Some((first, _)) if day(time).abs_diff(day(first)) < 180 => "%m-%d %H:%M",
             _ => "%Y-%m-%d %H:%M",
         };
-        DateTime::from_timestamp_nanos(time).format(format).to_string()
+        self.1.show(time).format(format).to_string()
     }
 
     fn range(self, first: Option<Timestamp>, last: Option<Timestamp>) -> String {
         let Some((first, last)) = first.zip(last) else { return UNKNOWN.to_owned() };
-        let is_one_day = first.0.div_euclid(DAY) == last.0.div_euclid(DAY);
-        let end = if is_one_day { Clock(Some((first.0, last.0))) } else { self }.time(last);
+        let is_one_day = self.1.show(first.0).date_naive() == self.1.show(last.0).date_naive();
+        let end = if is_one_day { Clock(Some((first.0, last.0)), self.1) } else { self }.time(last);
         let start = self.time(first);
         if start.ends_with(&end) { start } else { format!("{start}–{end}") }
     }
 }
 
 fn clock(report: &Report) -> Clock {
-    Clock(report.first.zip(report.last).map(|(first, last)| (first.0, last.0)))
+    Clock(
+        report.first.zip(report.last).map(|(first, last)| (first.0, last.0)),
+        report.zone.unwrap_or(DefaultZone::Fixed(0)),
+    )
 }
 
 fn subject(server: &str, tool: Option<&str>) -> String {
@@ -90,8 +92,13 @@ fn headlines(report: &Report) -> Vec<String> {
     };
     let all = servers(&mut report.deployments.iter());
     let mut parts = vec![wording::count(all, "server")];
-    parts.extend(report.first.map(|_| format!("{} UTC", Clock(None).range(report.first, report.last))));
+    let zone = clock(report).1;
+    parts.extend(
+        report.first.map(|_| format!("{} {zone}", Clock(None, zone).range(report.first, report.last))),
+    );
     parts.push(wording::count(report.records, "record"));
+    let unknown = report.not_understood.len() as u64;
+    parts.extend((unknown > 0).then(|| format!("{} NOT UNDERSTOOD", wording::count(unknown, "file"))));
     parts.extend((report.unparsed > 0).then(|| format!("{} damaged", grouped(report.unparsed))));
     parts.extend((report.outliers > 0).then(|| format!("{} with a distant time", grouped(report.outliers))));
     parts.push(if report.gaps > 0 { wording::count(report.gaps, "gap") } else { "no gaps".to_owned() });

@@ -70,6 +70,8 @@ pub(super) struct Deployment {
 #[derive(Default)]
 pub(super) struct Server {
     pub(super) name: String,
+    /// Whether the name is only that of its file.
+    pub(super) is_file: bool,
     /// By name, which is empty if the log gives none.
     pub(super) tools: FxHashMap<Box<[u8]>, Box<Tool>>,
     pub(super) errors: FxHashMap<ErrorKey, ErrorKind>,
@@ -211,7 +213,11 @@ impl Totals {
         key.extend([server, "\0", name]);
         let at = self.deployment_index.get(key).copied().unwrap_or_else(|| {
             let server = *self.server_index.entry(server.to_owned()).or_insert_with(|| {
-                self.servers.push(Server { name: server.to_owned(), ..Server::default() });
+                self.servers.push(Server {
+                    name: server.to_owned(),
+                    is_file: server == log && origin.deployment.is_none(),
+                    ..Server::default()
+                });
                 self.servers.len() - 1
             });
             self.deployments.push(Deployment { name: name.to_owned(), server, ..Deployment::default() });

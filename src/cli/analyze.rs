@@ -1,5 +1,6 @@
 //! `mcpp analyze`: reports on the tools, errors and exits in recorded logs.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
@@ -12,7 +13,7 @@ use super::{
     usage,
 };
 use crate::analyze::assertion::Assertion;
-use crate::analyze::baseline::{Baseline, shifted};
+use crate::analyze::baseline::{Baseline, pair_servers, shifted};
 use crate::analyze::collector::Collector;
 use crate::analyze::findings::to_report;
 use crate::analyze::html;
@@ -84,6 +85,7 @@ struct Analysis<'a> {
     /// The worst exit code of the runs.
     code: u8,
     gaps: u64,
+    unknown_logs: BTreeSet<String>,
 }
 
 impl Analysis<'_> {
@@ -100,6 +102,7 @@ impl Analysis<'_> {
             inputs.request.flags().add("--where", text);
             json!({ "filter": { "where": text } })
         });
+        inputs.fields = super::run_report::fields_of(self.args.where_.as_deref());
         let is_html = self.args.format == ReportFormat::Html;
         let collectors: [_; N] = std::array::from_fn(|at| {
             Collector::new(Totals::new(is_html && at == 0), self.reader.stop.clone())
@@ -114,6 +117,7 @@ impl Analysis<'_> {
         }
         let outcome = self.reader.read(inputs)?;
         (self.code, self.gaps) = (self.code.max(outcome.code), outcome.gaps);
+        self.unknown_logs.extend(outcome.unknown_logs);
         let totals = collectors.map(|collector| collector.take());
         totals.iter().try_for_each(Totals::check).map_err(|error| fail(&error.to_string()))?;
         Ok(totals)
@@ -140,8 +144,14 @@ impl Analysis<'_> {
         let earlier = match baseline.transpose().map_err(|message| usage(&format!("--compare: {message}")))? {
             None => return self.read(input, [period]).map(|[totals]| (totals, None)),
             Some(Baseline::Files(path)) => {
-                let [earlier] = self.read(&input.for_other_file(path), [Period::default()])?;
-                return self.read(input, [period]).map(|[totals]| (totals, Some(earlier)));
+                let [mut earlier] = self.read(&input.for_other_file(path), [Period::default()])?;
+                let [totals] = self.read(input, [period])?;
+                if !pair_servers(&totals, &mut earlier) {
+                    print_notice(
+                        "the compared logs have no server in common; give plain logs one name with --as",
+                    );
+                }
+                return Ok((totals, Some(earlier)));
             }
             Some(Baseline::Period(earlier)) => {
                 period.since = period.since.or(earlier.until.map(|until| until.saturating_add(1)));
@@ -163,6 +173,7 @@ impl Analysis<'_> {
 
 /// Reads the logs, prints the report and checks the assertion.
 pub fn run(args: &AnalyzeArgs) -> CommandResult {
+    crate::expr::set_now(unix_now());
     let assertion = args.assert.as_deref().map(Assertion::parse).transpose().map_err(|findings| {
         check::print_report(&findings);
         CommandError::reported(USAGE)
@@ -172,9 +183,16 @@ pub fn run(args: &AnalyzeArgs) -> CommandResult {
     if let Some(input) = args.input.inputs.iter().chain(&args.compare).find(is_output) {
         return Err(usage(&format!("--output would overwrite the input {input}; name another file")));
     }
-    let mut analysis = Analysis { args, reader: InputReader::new(&args.input)?, code: DONE, gaps: 0 };
+    let mut analysis = Analysis {
+        args,
+        reader: InputReader::new(&args.input)?,
+        code: DONE,
+        gaps: 0,
+        unknown_logs: BTreeSet::new(),
+    };
     let (totals, earlier) = analysis.read_all(unix_now())?;
     let mut report = to_report(totals, args.compare.as_deref().zip(earlier));
+    (report.zone, report.not_understood) = (args.input.zone, Vec::from_iter(analysis.unknown_logs));
     report.partial = analysis.code != DONE;
     // The gaps of containers are also records.
     report.gaps = report.gaps.max(analysis.gaps);

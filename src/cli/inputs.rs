@@ -11,12 +11,14 @@ use tokio::sync::watch;
 use super::deployments::engines::EngineSetFlags;
 use super::deployments::selection::SelectionFlags;
 use super::logs::{LogsArgs, LogsEnvironment};
-use super::run_report::{explain_empty_period, report};
+use super::run_report::{explain_empty_period, explain_input, report};
 use super::{
     CommandError, DONE, FAILED, INTERRUPTED, USAGE, archives, check, fail, progress, signals, usage,
 };
+use crate::engine::input_watch::InputWatch;
 use crate::engine::{self, EngineOptions};
 use crate::event::Nanos;
+use crate::event::time_resolution::DefaultZone;
 use crate::fleet::log_reader::{LogReadError, LogRequest, Period};
 use crate::sinks::s3::download::Download;
 use crate::telemetry::{Progress, error_chain};
@@ -51,6 +53,12 @@ pub struct InputFlags {
     /// Read dates such as 03/04/2026 in this order of day, month and year.
     #[arg(long, value_name = "ORDER", value_parser = ["dmy", "mdy", "ymd"], hide_short_help = true)]
     pub date_order: Option<String>,
+    /// Read a log service's export as it is, instead of the lines in it.
+    #[arg(long, hide_short_help = true)]
+    pub no_unwrap: bool,
+    /// Show times, and start days, in this time zone instead of UTC: local, +02:00, Europe/Berlin.
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true, value_parser = parse_zone)]
+    pub zone: Option<DefaultZone>,
     /// Parse on this many threads. Default: one per core.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub threads: Option<u16>,
@@ -59,11 +67,17 @@ pub struct InputFlags {
     pub quiet: bool,
 }
 
+fn parse_zone(text: &str) -> Result<DefaultZone, &'static str> {
+    DefaultZone::parse(text).ok_or("unknown time zone; write local, +02:00 or a name such as Europe/Berlin")
+}
+
 /// Whether an input names files and not a deployment. An existing path takes precedence.
 fn is_path(input: &str) -> bool {
     let has_match = || glob::glob(input).is_ok_and(|mut paths| paths.next().is_some());
     let is_log_name = || {
-        [".log", ".json", ".ndjson", ".jsonl", ".txt", ".gz", ".zst"].iter().any(|end| input.ends_with(end))
+        [".log", ".json", ".ndjson", ".jsonl", ".txt", ".csv", ".gz", ".zst", ".zip", ".tar", ".tgz"]
+            .iter()
+            .any(|end| input.ends_with(end))
     };
     Path::new(input).exists() || input.contains('/') || is_log_name() || has_match()
 }
@@ -129,6 +143,7 @@ impl InputFlags {
             name: self.name.clone(),
             timezone: self.timezone.clone(),
             date_order: self.date_order.clone(),
+            no_unwrap: self.no_unwrap,
             ..LogsArgs::default()
         }
     }
@@ -164,7 +179,12 @@ impl InputFlags {
         }
         let mut request = LogRequest::from_sources(command, Value::Object(sources), args.parse_settings());
         args.add_flag_sources(request.flags());
-        Ok(Inputs { request, lacks_engine: !args.skipped_engines.is_empty(), _download: download })
+        Ok(Inputs {
+            request,
+            fields: Vec::new(),
+            lacks_engine: !args.skipped_engines.is_empty(),
+            _download: download,
+        })
     }
 }
 
@@ -172,6 +192,8 @@ impl InputFlags {
 pub(super) struct Inputs {
     /// The pipeline, to which the command adds its stages and sinks.
     pub(super) request: LogRequest,
+    /// The fields of records that the command reads.
+    pub(super) fields: Vec<String>,
     /// Whether one of several container engines is unreachable.
     lacks_engine: bool,
     /// Keeps the files of archives until they are read.
@@ -179,8 +201,10 @@ pub(super) struct Inputs {
 }
 
 /// How reading ended.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ReadOutcome {
+    /// The logs whose format was not understood.
+    pub(super) unknown_logs: Vec<String>,
     /// [`DONE`]; [`FAILED`] if an input was not read to its end; or [`INTERRUPTED`].
     pub(super) code: u8,
     /// The gaps that the readers found.
@@ -215,7 +239,10 @@ impl InputReader {
         plan.run.lanes = self.flags.threads.map(usize::from);
         let progress = Arc::new(Progress::default());
         let bar = (!self.flags.quiet).then(|| progress::show(vec![progress.clone()]));
+        let watch = Arc::new(InputWatch::new(&inputs.fields));
         let options = EngineOptions {
+            exports: self.flags.to_logs_args().export_options(),
+            input_watch: Some(watch.clone()),
             once: true,
             fail_fast: true,
             splits_exports: true,
@@ -237,6 +264,10 @@ impl InputReader {
             // A result would show an unknown count as 0.
             return Err(CommandError::reported(FAILED));
         }
-        Ok(ReadOutcome { code, gaps: progress.read.gaps.get() })
+        Ok(ReadOutcome {
+            unknown_logs: explain_input(&watch, &progress),
+            code,
+            gaps: progress.read.gaps.get(),
+        })
     }
 }

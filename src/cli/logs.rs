@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::archives;
 use super::deployments::engines::EngineSetFlags;
 use super::deployments::selection::SelectionFlags;
-use super::run_report::{explain_empty_period, report};
+use super::run_report::{explain_empty_period, explain_input, fields_of, report};
 use super::terminal::ColorFlag;
 use super::{
     CommandError, CommandResult, DONE, FAILED, INTERRUPTED, MATCHED, USAGE, check, fail, progress, signals,
@@ -22,12 +22,16 @@ use super::{
 use crate::config::flag_sources::{Condition, FlagSources};
 use crate::config::units::{self, Interval};
 use crate::config::{Diags, Settings};
+use crate::engine::input_watch::InputWatch;
 use crate::engine::{self, EngineOptions};
+use crate::event::time_resolution::DefaultZone;
 use crate::event::{Level, Nanos, time, unix_now};
 use crate::fleet::log_reader::Period;
+use crate::input::ExportOptions;
 use crate::plan::{self, Plan};
 use crate::platform::select::Selection;
 use crate::stages::filter::Filter;
+use crate::stages::parse::DateOrder;
 use crate::telemetry::{Progress, error_chain};
 
 mod event_context;
@@ -99,7 +103,8 @@ pub struct LogsArgs {
     /// and the log lines around them.
     #[arg(long)]
     pub events: bool,
-    /// Read these files: text, NDJSON, JSON arrays or container engine logs, also as `.gz` or `.zst`. Quote globs.
+    /// Read these files: text, NDJSON, container engine logs, exports of log services, zip or tar, also as `.gz` or
+    /// `.zst`. Quote globs.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub file: Vec<String>,
     /// Show only records whose level or message matches this regular expression, such as "ERROR|WARN". Failed tool
@@ -187,6 +192,9 @@ pub struct LogsArgs {
     /// Read dates such as 03/04/2026 in this order of day, month and year.
     #[arg(long, value_name = "ORDER", value_parser = ["dmy", "mdy", "ymd"], hide_short_help = true)]
     pub date_order: Option<String>,
+    /// Read a log service's export as it is, instead of the lines in it.
+    #[arg(long, hide_short_help = true)]
+    pub no_unwrap: bool,
     /// With --follow, delay new records this long to order them across deployments.
     #[arg(long, value_name = "DURATION", default_value = REORDER, hide_short_help = true)]
     pub reorder: String,
@@ -416,6 +424,13 @@ impl LogsArgs {
             }
         }
         settings
+    }
+
+    /// How the sources unwrap exports.
+    pub(super) fn export_options(&self) -> Option<ExportOptions> {
+        let order = serde_json::from_value::<DateOrder>(json!(self.date_order)).ok();
+        let zone = self.timezone.as_deref().and_then(DefaultZone::parse);
+        (!self.no_unwrap).then_some(ExportOptions { zone, date_orders: order.map(DateOrder::to_orders) })
     }
 
     fn to_source(&self, env: LogsEnvironment) -> Result<Value, String> {
@@ -698,6 +713,9 @@ impl LogsArgs {
 /// Builds the pipeline from the flags and runs it.
 pub fn run(args: &LogsArgs) -> CommandResult {
     let env = LogsEnvironment::current();
+    if !args.follow {
+        crate::expr::set_now(env.now);
+    }
     let mut args = args.clone();
     args.file.extend(args.targets.extract_if(.., |target| archives::is_archive(target)));
     if args.follow && args.file.iter().any(|path| archives::is_archive(path)) {
@@ -774,7 +792,15 @@ fn run_pipeline(
     let live = args.follow && args.to.is_none();
     let backlog_limit =
         seek::backlog_limit(args, env, pipeline, stop.subscribe(), progress.clone()).map(Arc::new);
+    // Any text may be piped in to be shown or searched. Only these flags depend on its format.
+    let needs_format = [&args.level, &args.where_, &args.fail_on, &args.since, &args.until]
+        .iter()
+        .any(|flag| flag.is_some());
+    let watch = (!args.follow && !args.quiet && (needs_format || !args.is_piped()))
+        .then(|| Arc::new(InputWatch::new(&fields_of(args.where_.as_deref()))));
     let options = EngineOptions {
+        exports: args.export_options(),
+        input_watch: watch.clone(),
         once: !args.follow,
         fail_fast,
         live,
@@ -787,6 +813,9 @@ fn run_pipeline(
     drop((line, screen, drain_notice));
     if !args.quiet && !caught.any() && args.input() != Ok(LogInput::Engine) {
         explain_empty_period(&progress, args.since.as_deref(), args.until.as_deref());
+    }
+    if let Some(watch) = watch.filter(|_| !caught.any()) {
+        explain_input(&watch, &progress);
     }
     if let Ok(outcome) = &result
         && env.terminal

@@ -16,7 +16,7 @@ const EXAMPLES: &str = "\
 Steps, joined by |:
   where CONDITION             set NAME = VALUE, …       fields VALUE [as NAME], …
   stats FUNCTION(…), … [by VALUE|DURATION, …]           top N VALUE, …
-  sort VALUE [desc], …        head N
+  sort VALUE [desc], …        head N                    unnest LIST [as NAME]
 Functions of stats: count rate sum avg min max first last distinct median p95 (any percentile) top5 (any N)
 
 Examples:
@@ -42,11 +42,13 @@ pub struct QueryArgs {
 
 /// Runs `mcpp query`.
 pub fn run(args: &QueryArgs) -> CommandResult {
-    let (query, report) = Query::parse(&args.query, args.format);
+    crate::expr::set_now(unix_now());
+    let (query, report) = Query::parse(&args.query, args.format, args.input.zone);
     check::print_report(&report);
     let query = query.ok_or_else(|| CommandError::reported(USAGE))?;
     let period = args.input.period(unix_now())?;
     let mut inputs = args.input.request("query", period)?;
+    inputs.fields = query.record_fields().to_vec();
     let reader = InputReader::new(&args.input)?;
     stop_when_closed(reader.stop.clone());
     let run = query.start(period, Box::new(io::stdout()), terminal_width(), reader.stop.clone());

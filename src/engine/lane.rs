@@ -347,6 +347,9 @@ impl Lane {
 
     /// Notes the times of the events that have passed the shared stages, and runs them through each branch.
     fn run_branches(&mut self, state: &mut PartitionState, input: BatchInput) {
+        if let Some(watch) = &self.shared.input_watch {
+            watch.observe(&self.batch);
+        }
         for row in &self.batch.rows {
             let time = if row.engine_time == NO_TIME { row.timestamp } else { row.engine_time };
             state.latest = state.latest.max(time);
@@ -481,6 +484,7 @@ impl Lane {
         for (at, (out, receipt)) in self.outputs.iter_mut().zip(receipts).enumerate() {
             let counters = &shared.counters[at];
             let (counts, branch_counts) = (&self.batch.counts, std::mem::take(&mut out.counts));
+            shared.progress.untimed.add(if at == 0 { branch_counts.untimed } else { 0 });
             shared.progress.record_period(branch_counts.in_period, branch_counts.outside_period);
             let moving = counters.update_guard();
             counters.read.add(counts.read);

@@ -117,6 +117,7 @@ fn start(
     let shared = Arc::new(EngineState {
         started: Instant::now(),
         tap: options.tap.clone(),
+        input_watch: options.input_watch.clone(),
         is_downstream,
         stages: plan.stages,
         branches: plan.branches,
@@ -169,6 +170,7 @@ fn start(
         SourceSender::new(senders, inline_lane, plan.run.batch_memory(), saved.partitions, barrier)
             .with_progress(shared.progress.clone())
             .with_backlog_limit(options.backlog_limit.clone())
+            .with_exports(options.exports)
             .with_part_lanes(runners().filter(|_| splits_exports).collect());
     let sources = plan.sources.len();
     let engines = || plan.sources.iter().map(|planned| planned.containers().map(|(engine, _)| engine));

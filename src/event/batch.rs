@@ -477,6 +477,7 @@ impl Batch {
     }
 
     /// [`Batch::value`] for per-row callers that already have the field's name.
+    #[inline]
     pub fn value_named(&self, row: usize, field: Field, name: &str) -> Value<'_> {
         let assigned = self.assigned_value(row, field);
         if assigned != Value::Missing || is_core(field) {
@@ -518,6 +519,7 @@ impl Batch {
             Some(field) if self.has_raw_key(r, name.strip_prefix(RECORD_PREFIX).unwrap_or(name)) => {
                 self.assigned_value(row, field)
             }
+            None if name == super::field::FILE => Value::Text(self.partition.name.as_bytes()),
             None if field.is_pattern() => {
                 Value::Text(self.patterns.get(&self.text, r.message, self.rows.len()).as_bytes())
             }
@@ -598,6 +600,14 @@ impl Batch {
     /// The value of one of the record's own fields, by name; `a.b` also finds `b` inside an object `a`.
     pub fn own_value(&self, row: &Row, name: &[u8]) -> Value<'_> {
         let (text, pairs) = (self.text.view(), self.record_fields(row));
+        // Most lookups find nothing, and the first bytes show that.
+        let may_lead_to = |pair: &RecordField| {
+            let first = text.onwards(pair.key).first();
+            first == name.first() || first == Some(&b'\\') || pair.key.is_empty()
+        };
+        if !pairs.iter().any(may_lead_to) {
+            return Value::Missing;
+        }
         // The last duplicate key wins, as in other JSON parsers.
         if let Some(pair) = pairs.iter().rfind(|pair| text.equals(pair.key, name)) {
             return self.cell_value(pair.value);

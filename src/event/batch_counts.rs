@@ -50,6 +50,12 @@ pub struct BatchCounts {
     pub dropped: [u64; DropReason::ALL.len()],
     /// Lines that match no log format; kept as text.
     pub unparsed: u64,
+    /// Records in which `parse` has found a level.
+    pub with_level: u64,
+    /// Records that `parse` has dropped without reading their fields.
+    pub prefiltered: u64,
+    /// Events that a `period` has kept although they have no time.
+    pub untimed: u64,
     /// Lines that violate the source's framing; kept as text.
     pub misframed: u64,
     /// Records truncated at the size limit.
@@ -80,6 +86,9 @@ impl BatchCounts {
             *mine += theirs;
         }
         self.unparsed += other.unparsed;
+        self.with_level += other.with_level;
+        self.prefiltered += other.prefiltered;
+        self.untimed += other.untimed;
         self.misframed += other.misframed;
         self.truncated += other.truncated;
         self.type_misses += other.type_misses;

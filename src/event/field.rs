@@ -82,6 +82,9 @@ enum FieldLookup {
 /// ordinary field and takes precedence.
 pub const PATTERN: &str = "pattern";
 
+/// The name of the log that a record was read from: a file's path, `stdin`, or a container's name.
+pub const FILE: &str = "@file";
+
 /// Prefix of container label fields.
 pub const LABEL_PREFIX: &str = "labels.";
 
@@ -254,6 +257,7 @@ known! {
     TOOL_ERROR "tool.error" Text "tool_error" "mcp.tool.error" "error.type" "extract" "Error kind, set on one event per failed call: tool, protocol, invalid_params, unknown_tool, timeout, lost or cancelled.";
     TOOL_DURATION "tool.duration" Duration "tool_duration_ms" "event.duration" "mcp.tool.duration" "extract" "Duration of the call, set on one event per measured call.";
     TOOL_END "tool.end" Text "" "" "" "extract" "Outcome of the call that this event ends: ok, or a `tool.error` value.";
+    TOOL_ERROR_TEXT "tool.error_text" Text "" "" "" "extract" "The text that the `{error}` of one of your rules has matched.";
     EVENT_KIND "event.kind" Text "event.kind" "event.kind" "event.kind" "extract" "Kind of a synthetic event (one without a log line), such as `tool_call`.";
     LOGGER "logger" Text "logger" "log.logger" "scope.name" "parse" "Name of the logger, target or module that wrote the record.";
     HOST "host" Text "host" "host.name" "host.name" "enrich" "Name of the machine mcpp runs on.";

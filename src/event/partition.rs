@@ -91,6 +91,8 @@ pub struct SharedOrigin {
     pub has_call_lines: Arc<AtomicBool>,
     /// The JSON object of the members that a log shipper sent beside the line, or nothing. They become record fields.
     pub envelope: String,
+    /// The line is from a log service's export, where the envelopes of one record's lines differ by their ids.
+    pub is_unwrapped: bool,
 }
 
 impl SharedOrigin {

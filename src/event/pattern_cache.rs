@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::span::{Span, Text};
-use crate::lexer::pattern::mask;
+use crate::lexer::pattern::of_message;
 
 /// A hash table that only grows, so that readers of a shared batch can borrow its values.
 #[derive(Clone, Debug, Default)]
@@ -31,7 +31,7 @@ impl PatternCache {
         let mut link = &buckets[hash as usize % buckets.len()];
         loop {
             let entry = link.get_or_init(|| {
-                let pattern = mask(&String::from_utf8_lossy(text.plain(message, &mut Vec::new())));
+                let pattern = of_message(&String::from_utf8_lossy(text.plain(message, &mut Vec::new())));
                 Box::new(Entry { hash, pattern, next: Link::new() })
             });
             if entry.hash == hash {

@@ -13,6 +13,8 @@ pub struct PrefilterHits {
     /// Line end offsets, a by-product of the search.
     line_ends: Vec<u32>,
     searched: bool,
+    /// Parsing is done, and every literal of `extract: tools` has a hit.
+    covers_tools: bool,
 }
 
 impl PrefilterHits {
@@ -32,7 +34,18 @@ impl PrefilterHits {
     pub fn clear(&mut self) {
         self.offsets.clear();
         self.line_ends.clear();
-        (self.next, self.searched) = (0, false);
+        (self.next, self.searched, self.covers_tools) = (0, false, false);
+    }
+
+    /// Ends the search's effect on parsing. If it `covers_tools`, `extract` needs to look only around the hits.
+    pub fn finish(&mut self, covers_tools: bool) {
+        (self.searched, self.covers_tools) = (false, covers_tools);
+        self.line_ends.clear();
+    }
+
+    /// The ascending offsets of the hits, if they include all literals of `extract: tools`.
+    pub fn of_tools(&self) -> Option<&[u32]> {
+        self.covers_tools.then_some(&self.offsets)
     }
 
     /// Whether the buffer was searched. If not, any line may match.

@@ -11,7 +11,7 @@
 //! * A whole-second timestamp is replaced by the engine time if that is in the same second, which preserves the order
 //!   relative to lines without timestamps. If the engine time is just after that second, the end of the second is used.
 
-use chrono::{DateTime, Datelike, LocalResult, NaiveDateTime, Offset, TimeZone};
+use chrono::{DateTime, Datelike, LocalResult, Offset, TimeZone};
 use serde::{Deserialize, Serialize};
 
 use crate::event::{Batch, NO_TIME, Nanos, Row, SECOND};
@@ -97,7 +97,33 @@ pub enum DefaultZone {
     Named(chrono_tz::Tz),
 }
 
+impl std::fmt::Display for DefaultZone {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            DefaultZone::Fixed(0) => f.write_str("UTC"),
+            DefaultZone::Fixed(_) => self.show(0).offset().fmt(f),
+            DefaultZone::Named(zone) => zone.fmt(f),
+        }
+    }
+}
+
 impl DefaultZone {
+    /// A time with the offset that the zone has then.
+    pub fn show(self, time: Nanos) -> DateTime<chrono::FixedOffset> {
+        let time = DateTime::from_timestamp_nanos(time);
+        match self {
+            DefaultZone::Fixed(offset) => {
+                time.with_timezone(&chrono::FixedOffset::east_opt(offset).unwrap_or(chrono::Utc.fix()))
+            }
+            DefaultZone::Named(zone) => time.with_timezone(&zone).fixed_offset(),
+        }
+    }
+
+    /// Converts a time to the zone's local time, given as if it were UTC.
+    pub fn to_local(self, time: Nanos) -> Nanos {
+        time.saturating_add(i64::from(self.show(time).offset().local_minus_utc()) * SECOND)
+    }
+
     /// `UTC`, `+02:00`, `-0530`, a name such as `Europe/Berlin`, or `Local` for the zone of this machine.
     pub fn parse(text: &str) -> Option<DefaultZone> {
         if text.eq_ignore_ascii_case("local") {
@@ -181,18 +207,6 @@ impl DefaultZone {
             }
         };
         time.timestamp_nanos_opt().unwrap_or(local)
-    }
-
-    /// Converts UTC to local time, represented as if it were UTC.
-    fn to_local(self, time: Nanos) -> Nanos {
-        match self {
-            DefaultZone::Fixed(offset) => time.saturating_add(i64::from(offset) * SECOND),
-            DefaultZone::Named(zone) => {
-                let naive: NaiveDateTime =
-                    DateTime::from_timestamp_nanos(time).with_timezone(&zone).naive_local();
-                naive.and_utc().timestamp_nanos_opt().unwrap_or(time)
-            }
-        }
     }
 }
 

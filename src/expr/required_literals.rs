@@ -152,6 +152,7 @@ fn is_verbatim(name: &FieldRef, schema: &Schema) -> bool {
     };
     match schema.get(name.field) {
         _ if name.field.is_label() || name.field.is_pattern() || schema.iter().any(is_computed) => false,
+        _ if name.field.name() == crate::event::field::FILE => false,
         _ if matches!(name.field, Field::MESSAGE | Field::RAW | Field::LEVEL_TEXT | Field::LOGGER) => true,
         // The origin and the times are not in the text.
         Some(known) => known.from == "parse" && name.field.known().is_none(),

@@ -22,6 +22,7 @@ mod since;
 mod stream_positions;
 #[cfg(any(test, feature = "faults"))]
 pub mod testing;
+mod unwrapped;
 
 pub(crate) use crate::event::template_of;
 pub use container_log_state::ContainerLogState;
@@ -34,10 +35,11 @@ pub use json_file::JsonFile;
 pub use lifecycle::LifecycleDecoder;
 pub use lines::{LineDecoder, LineState};
 pub(crate) use lines::{has_late_prefix, strip_bom};
-pub(crate) use prefix::owner_of_pod;
 pub use prefix::{PrefixLayout, PrefixNaming};
+pub(crate) use prefix::{owner_of_pod, service_of_task};
 pub use since::SinceFilter;
 pub use stream_positions::{StreamPositions, first_after, read_line};
+pub(crate) use unwrapped::UnwrappedPrefix;
 
 use crate::event::{
     Batch, EventKey, FileOffset, Identity, NO_TIME, Nanos, OutputStream, Row, RowFlags, Span, Text,

@@ -24,6 +24,7 @@ use crate::event::{Buffer, FlushReason, NO_TIME, Nanos, PartitionId, SharedOrigi
 use crate::telemetry::Progress;
 
 use super::DynDecoder;
+use super::ExportOptions;
 use super::backlog_limit::BacklogLimit;
 use budget::{Budget, Expansion};
 use buffer_pool::BufferPool;
@@ -163,6 +164,7 @@ pub struct SourceSender {
     progress: Arc<Progress>,
     backlog_limit: Option<Arc<BacklogLimit>>,
     part_lanes: Vec<Arc<dyn InlineLane>>,
+    exports: Option<ExportOptions>,
 }
 
 struct SenderState {
@@ -214,6 +216,7 @@ impl SourceSender {
             host: None,
             backlog_limit: None,
             part_lanes: Vec::new(),
+            exports: None,
             progress: Arc::default(),
             ready: AtomicBool::new(false),
         }
@@ -227,6 +230,7 @@ impl SourceSender {
             host: None,
             backlog_limit: self.backlog_limit.clone(),
             part_lanes: self.part_lanes.clone(),
+            exports: self.exports,
             progress: self.progress.clone(),
             ready: AtomicBool::new(false),
         }
@@ -252,6 +256,17 @@ impl SourceSender {
     /// The limit for a partition that opens now. After startup there is none, because all records are new.
     pub fn backlog_limit(&self) -> Option<Arc<BacklogLimit>> {
         self.backlog_limit.clone().filter(|_| !self.is_ready())
+    }
+
+    /// Lets the sources unwrap the exports of log services.
+    pub fn with_exports(mut self, exports: Option<ExportOptions>) -> SourceSender {
+        self.exports = exports;
+        self
+    }
+
+    /// How to unwrap exports; `None` to read them as they are.
+    pub fn exports(&self) -> Option<ExportOptions> {
+        self.exports
     }
 
     /// Lets the sources split a large export into parts, and run these lanes inline to process them.

@@ -4,11 +4,55 @@
 //!   container engines and browsers do.
 //! * [`escape_into`] writes valid JSON for any bytes; invalid UTF-8 becomes U+FFFD.
 
+use fearless_simd::{Level, Simd, dispatch, prelude::*, u8x64};
+
 use super::json::{self, hex4};
 use super::short_text::{append_prefix, find_backslash, is_short_and_plain};
 
 /// Unescapes the contents of a JSON string and appends them to `out`.
 pub fn unescape_into(mut s: &[u8], out: &mut Vec<u8>) {
+    if s.len() > 4 * STRIDE {
+        s = dispatch!(Level::new(), simd => unescape_long(simd, s, out));
+    }
+    unescape_any(s, out);
+}
+
+/// Bytes that are searched and copied at once. Few lines of a stack trace are longer, so the loop is predictable.
+const STRIDE: usize = 128;
+
+/// Unescapes the start of a long text, as far as its escapes stand for ASCII. Returns the rest.
+#[inline(always)]
+fn unescape_long<'a, S: Simd>(simd: S, mut s: &'a [u8], out: &mut Vec<u8>) -> &'a [u8] {
+    let mut end = out.len();
+    out.resize(end + s.len(), 0);
+    let room = out.as_mut_slice();
+    while let Some(block) = s.first_chunk::<{ STRIDE + 6 }>() {
+        room[end..end + STRIDE].copy_from_slice(&block[..STRIDE]);
+        let low = u8x64::from_slice(simd, &block[..64]).simd_eq(b'\\').to_bitmask();
+        let high = u8x64::from_slice(simd, &block[64..STRIDE]).simd_eq(b'\\').to_bitmask();
+        let at = (u128::from(high) << 64 | u128::from(low)).trailing_zeros() as usize;
+        (s, end) = (&s[at..], end + at);
+        if at == STRIDE {
+            continue;
+        }
+        let (byte, length) = match UNESCAPED[usize::from(block[at + 1])] {
+            0 if block[at + 1] == b'u'
+                && let Some(ascii @ ..0x80) = hex4(&block[at + 2..]) =>
+            {
+                (ascii as u8, 6)
+            }
+            0 => break,
+            byte => (byte, 2),
+        };
+        room[end] = byte;
+        (s, end) = (&s[length..], end + 1);
+    }
+    out.truncate(end);
+    s
+}
+
+#[inline(always)]
+fn unescape_any(mut s: &[u8], out: &mut Vec<u8>) {
     // JSON inside a string has an escape every few bytes.
     while let Some(at) = find_backslash(s) {
         append_prefix(s, at, out);
@@ -18,12 +62,7 @@ pub fn unescape_into(mut s: &[u8], out: &mut Vec<u8>) {
         };
         let mut used = at + 2;
         match kind {
-            b'n' => out.push(b'\n'),
-            b't' => out.push(b'\t'),
-            b'r' => out.push(b'\r'),
-            b'"' | b'\\' | b'/' => out.push(kind),
-            b'b' => out.push(8),
-            b'f' => out.push(12),
+            _ if UNESCAPED[usize::from(kind)] != 0 => out.push(UNESCAPED[usize::from(kind)]),
             b'u' => match hex4(&s[used..]) {
                 Some(unit) => {
                     used += 4;
@@ -47,6 +86,16 @@ pub fn unescape_into(mut s: &[u8], out: &mut Vec<u8>) {
     }
     out.extend_from_slice(s);
 }
+
+/// The byte that each short escape stands for. A table spares a branch that is often mispredicted.
+const UNESCAPED: [u8; 256] = {
+    let (letters, bytes, mut table, mut at) = (b"ntr\"\\/bf", b"\n\t\r\"\\/\x08\x0c", [0; 256], 0);
+    while at < letters.len() {
+        table[letters[at] as usize] = bytes[at];
+        at += 1;
+    }
+    table
+};
 
 /// Bytes that must be escaped in a JSON string.
 const SPECIAL: [bool; 256] = {
@@ -185,6 +234,18 @@ mod tests {
             let mut back = Vec::new();
             unescape_into(&json[1..json.len() - 1], &mut back);
             prop_assert_eq!(back, s.into_bytes());
+        }
+    }
+
+    proptest::proptest! {
+        #![proptest_config(crate::lexer::seeded())]
+
+        #[test]
+        fn long_text_is_unescaped_like_short_text(text in r#"(x{0,150}(\\["n\\]|\\u003c){0,3}){0,12}(\\u00e9|\\q|\\)?y{0,200}"#) {
+            let (mut fast, mut plain) = (vec![1], vec![1]);
+            unescape_into(text.as_bytes(), &mut fast);
+            unescape_any(text.as_bytes(), &mut plain);
+            proptest::prop_assert_eq!(fast, plain);
         }
     }
 }

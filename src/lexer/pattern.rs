@@ -3,8 +3,16 @@
 //! * [`mask`] reads one message, in linear time. Its rules describe kinds of values, never one program's messages.
 //! * [`merge`] finds further values by comparing masks. Their order and their frequency have no effect.
 
+mod operands;
+
+use std::ops::Range;
+
 use rustc_hash::FxHashMap;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use operands::{
+    expects_reason, is_error_name, is_rejected_name, last_word, names_failure, quoted, rest_of_path,
+};
 
 /// Replaces a value.
 const ANY: &str = "<*>";
@@ -18,19 +26,35 @@ const MIN_SHARED_WORDS: usize = 3;
 /// Real logs are stable after three or four rounds of merging. The limit keeps the time linear for any input.
 const MAX_ROUNDS: usize = 12;
 
-/// A number after one of these words may be an HTTP status.
-const BEFORE_STATUS: [&str; 11] = [
+/// A number after a word with one of these endings may be an HTTP status.
+const BEFORE_STATUS: [&str; 12] = [
     "http",
     "api",
     "status",
-    "status_code",
-    "statuscode",
     "code",
     "returned",
     "answered",
     "responded",
+    "response",
     "error",
+    "exception",
     "upstream",
+    "failed",
+];
+
+/// The first parts of words with a slash that are no paths. Most are MCP's methods.
+const NO_FOLDERS: [&str; 11] = [
+    "and",
+    "i",
+    "input",
+    "tools",
+    "resources",
+    "prompts",
+    "notifications",
+    "completion",
+    "logging",
+    "sampling",
+    "roots",
 ];
 
 /// Words that are values: booleans, nulls, and the names of days and months.
@@ -58,26 +82,57 @@ fn is_unit(word: &str) -> bool {
     )
 }
 
-/// Replaces the values in a message by `<*>`: words with a digit, paths, URLs, hosts, addresses, booleans, the name in
-/// `user=NAME`, and the names of days and months.
+/// The pattern of a message. Of several lines, only the one with the cause counts.
+pub fn of_message(text: &str) -> String {
+    mask(&super::traceback::cause(text))
+}
+
+/// Replaces the values in a text by `<*>`: words with a digit, quoted text, paths, URLs, hosts, addresses, booleans, the
+/// name in `user=NAME` or that an error rejects, and the names of days and months.
 ///
 /// A run of values, with its units and brackets, is one value. An HTTP failure status stays, because 403 and 502 are
 /// different problems. Each run of white space becomes one blank, so padding makes no difference.
 pub fn mask(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    let (mut at, mut is_spaced) = (0, false);
-    while let Some(byte) = text.as_bytes().get(at) {
+    // The ends of the quotations that stay.
+    let (mut at, mut is_spaced, mut closings) = (0, false, Vec::new());
+    while let Some(&byte) = text.as_bytes().get(at) {
         if byte.is_ascii_whitespace() {
             (at, is_spaced) = (at + 1, !out.is_empty());
             continue;
         }
+        let blank = if is_spaced { " " } else { "" };
+        closings.retain(|closing: &Range<usize>| closing.end > at);
+        if matches!(byte, b'"' | b'\'' | b'`' | b'\\' | 0xC2 | 0xE2)
+            && !closings.iter().any(|closing| closing.contains(&at))
+            && let Some(found) = quoted(&text[at..], &out)
+        {
+            let end = at + found.open.len() + found.text.len();
+            if found.is_value
+                && !found.text.split_at_checked(3).is_some_and(|(code, rest)| is_status(code, &out, rest))
+            {
+                let value = [found.open, ANY, found.close].concat();
+                match out.strip_suffix(',').is_some_and(|list| list.ends_with(&value)) {
+                    true => drop(out.pop()),
+                    false => out.extend([blank, &value]),
+                }
+                let end = end + found.close.len();
+                // Some programs shorten a long value.
+                (at, is_spaced) = (end + if text[end..].starts_with("... ") { 3 } else { 0 }, false);
+                continue;
+            }
+            closings.push(end..end + found.close.len());
+        }
         let (token, is_value) = read_token(text, at);
-        let is_value = if is_value { !is_status(token, &out) } else { !is_spaced && is_user(token, &out) };
+        let after = &text[at + token.len()..];
+        let is_value = match is_value {
+            true => !is_status(token, &out, after),
+            false => !is_spaced && is_user(token, &out) || is_rejected_name(token, &out, after),
+        };
         if let Some(end) = joined_value_end(&out, token, is_value) {
             out.truncate(end);
         } else {
-            out.push_str(if is_spaced { " " } else { "" });
-            out.push_str(if is_value { ANY } else { token });
+            out.extend([blank, if is_value { ANY } else { token }]);
         }
         (at, is_spaced) = (at + token.len(), false);
     }
@@ -96,14 +151,17 @@ fn joined_value_end(out: &str, token: &str, is_value: bool) -> Option<usize> {
     before.ends_with(ANY).then_some(before.len())
 }
 
-/// Whether a token is an HTTP failure status, judged by its number and the word before it.
-fn is_status(token: &str, before: &str) -> bool {
+/// Whether a token is an HTTP failure status, judged by its number and the words around it.
+fn is_status(token: &str, before: &str, after: &str) -> bool {
     if token.len() != 3 || !matches!(token.parse(), Ok(400..=431 | 451 | 499..=511 | 520..=530)) {
         return false;
     }
-    let before = before.trim_end_matches([' ', '=', ':', '"', '\'', '(', '[']);
-    let word = before.rsplit(|c: char| !c.is_ascii_alphabetic() && c != '_').next().unwrap_or_default();
-    BEFORE_STATUS.iter().any(|known| word.eq_ignore_ascii_case(known))
+    let next = after.strip_prefix(' ').filter(|rest| !rest.is_empty()).map_or("", first_word);
+    let word = last_word(before.strip_suffix(" with").unwrap_or(before)).0.to_ascii_lowercase();
+    let has_phrase = matches!(next.as_bytes(), [b'A'..=b'Z', b'a'..=b'z', b'a'..=b'z', ..]);
+    !is_unit(next)
+        && !after.starts_with(char::is_alphanumeric)
+        && (has_phrase || BEFORE_STATUS.iter().any(|known| word.ends_with(known)))
 }
 
 /// Whether a token is the name in `user=NAME`.
@@ -120,7 +178,9 @@ fn read_token(text: &str, at: usize) -> (&str, bool) {
     let starts_path = bytes[0] == b'/' && (at == 0 || b" \t\n\"'=([".contains(&text.as_bytes()[at - 1]));
     if starts_path || bytes[word.len()..].starts_with(b"://") && bytes[0].is_ascii_alphabetic() {
         let len = count(bytes, |byte| !byte.is_ascii_whitespace() && !b"\"'<>,)]".contains(&byte));
-        return (&rest[..len], len > 1);
+        let len = len + if starts_path && len > 1 { rest_of_path(&rest[..len], &rest[len..]) } else { 0 };
+        // A colon after a path belongs to the sentence.
+        return (rest[..len].trim_end_matches(':'), len > 1);
     }
     let len = match &bytes[word.len()..] {
         // A bound, as in `<1 sec`.
@@ -187,20 +247,23 @@ fn is_value(word: &str) -> bool {
     let occurs_twice = |sign: u8| bytes.iter().filter(|byte| **byte == sign).nth(1).is_some();
     let is_path = || {
         matches!(word.trim_start_matches(['~', '.']).as_bytes(), [b'/', _, ..])
-            || occurs_twice(b'/')
+            || word.split_once('/').is_some_and(|(head, _)| {
+                !NO_FOLDERS.iter().any(|own| own.eq_ignore_ascii_case(head)) && !names_failure(word)
+            })
             || occurs_twice(b'\\')
     };
-    let is_label = |label: &str| !label.is_empty() && label.bytes().all(|c| matches!(c, b'a'..=b'z' | b'-'));
+    let is_label =
+        |label: &str| !label.is_empty() && label.bytes().all(|c| matches!(c, b'a'..=b'z' | b'-' | b'_'));
     bytes.iter().any(u8::is_ascii_digit)
         || is_path()
         || word.trim_matches('@').contains('@')
-        || occurs_twice(b'.') && word.split('.').all(is_label)
+        || word.contains('.') && word.split('.').all(is_label) && (occurs_twice(b'.') || !names_failure(word))
 }
 
 /// Returns the pattern of each mask, in the same order.
 ///
-/// Among masks that differ in one word, that word is a value if it has five variants, or two after `=` or in quotes,
-/// and three other words remain. The result is merged again until it is stable.
+/// Among masks that differ in one word, that word is a value if it has five variants, or two after `=`,
+/// and three other words remain. The names of errors stay. The result is merged again until it is stable.
 pub fn merge(masks: &[&str]) -> Vec<String> {
     let mut patterns: Vec<String> = masks.iter().map(|mask| (*mask).to_owned()).collect();
     for _ in 0..MAX_ROUNDS {
@@ -262,10 +325,9 @@ fn widen(pattern: &str, variants: &FxHashMap<u64, usize>) -> Option<String> {
     let (mut wider, mut copied) = (String::new(), 0);
     for Slot { start, text, context } in words {
         let Some(&different) = variants.get(&context) else { continue };
-        let (before, after) = (&pattern[..start], &pattern[start + text.len()..]);
-        let is_quoted =
-            ['\'', '"', '`'].iter().any(|quote| before.ends_with(*quote) && after.starts_with(*quote));
-        if different >= MIN_DIFFERENT_WORDS || is_quoted || before.trim_ascii_end().ends_with('=') {
+        let before = &pattern[..start];
+        let is_reason = is_error_name(text) || expects_reason(before) && !before.ends_with(": ");
+        if !is_reason && (different >= MIN_DIFFERENT_WORDS || before.trim_ascii_end().ends_with('=')) {
             wider.extend([&pattern[copied..start], ANY]);
             copied = start + text.len();
         }
@@ -286,7 +348,31 @@ mod tests {
                 "GitHub API 403: rate limit exceeded for installation 81234, resets in 12 s",
                 "GitHub API 403: rate limit exceeded for installation <*>, resets in <*>",
             ),
-            ("No such file: '/data/my notes.txt'", "No such file: '<*> notes.txt'"),
+            ("No such file: '/data/my notes.txt'", "No such file: '<*>'"),
+            ("open /data/my old notes.txt: permission denied", "open <*>: permission denied"),
+            (
+                r#"can't parse "it's a b" or ‘c d’ in ['e', 'f g']"#,
+                r#"can't parse "<*>" or ‘<*>’ in ['<*>']"#,
+            ),
+            (
+                r#"{"error":"disk full","name":"a b"} err="no route""#,
+                r#"{"error":"disk full","name":"<*>"} err="no route""#,
+            ),
+            ("Client error '404 Not Found' for url 'x'", "Client error '404 Not Found' for url '<*>'"),
+            ("GET x: 502 Bad Gateway, error 500 ms", "GET x: 502 Bad Gateway, error <*>"),
+            ("no such table: orders", "no such table: <*>"),
+            ("unknown column total in tools/call", "unknown column <*> in tools/call"),
+            ("ReferenceError: cart is not defined", "ReferenceError: <*> is not defined"),
+            ("request failed: timeout", "request failed: timeout"),
+            ("could not connect: refused", "could not connect: refused"),
+            ("GET /a timed out calling api.example.com", "GET <*> timed out calling <*>"),
+            (
+                r#"failed with error "no route" errorMessage="a b""#,
+                r#"failed with error "no route" errorMessage="a b""#,
+            ),
+            ("Invalid token: expired", "Invalid token: expired"),
+            ("socket.timeout (auth/user-not-found)", "socket.timeout (auth/user-not-found)"),
+            ("user not found", "user not found"),
             ("GET https://example.com/a?b=c&d=e failed.", "GET <*> failed."),
             (r"open C:\Users\ann or ./notes, not and/or", "open C:<*> or <*>, not and/or"),
             ("peer fe80::aa:bb:cc (db.example.com) at cache.local:6379", "peer <*> at <*>"),
@@ -315,7 +401,7 @@ mod tests {
         assert_eq!(merged("login of {} was refused.", &names), ["login of <*> was refused."]);
         assert_eq!(merged("login of {} was refused", &["ann", "bob", "cy", "dee", "dee"]).len(), 4);
         assert_eq!(merged("{} was refused", &names).len(), 5);
-        assert_eq!(merged("no such user '{}'", &names[..2]), ["no such user '<*>'"]);
+        assert_eq!(merged("the call failed, code = {}", &["NotFound", "Unavailable"]).len(), 2);
         assert_eq!(merged("login refused, user={}", &names[..2]), ["login refused, user=<*>"]);
         assert_eq!(merged("the call failed, status={}", &["400", "403", "404", "500", "502"]).len(), 5);
     }

@@ -44,6 +44,39 @@ pub fn find_backslash(text: &[u8]) -> Option<usize> {
     memchr::memchr(b'\\', text)
 }
 
+/// The number of leading bytes that a `key=value` pair shows as they are: printable ASCII without blanks, quotes, equals
+/// signs and backslashes.
+#[inline(always)]
+pub fn leading_bare_bytes(block: &[u8; BLOCK]) -> usize {
+    let stops = dispatch!(Level::baseline(), simd => {
+        let bytes = u8x32::from_slice(simd, block);
+        let is_sign = bytes.simd_eq(b'"') | bytes.simd_eq(b'\\') | bytes.simd_eq(b'=');
+        (is_sign | (bytes - b'!').simd_gt(b'~' - b'!')).to_bitmask()
+    });
+    (stops | 1 << BLOCK).trailing_zeros() as usize
+}
+
+/// The offset of the first byte that is outside `first..=last`, and is not `also`.
+#[inline(always)]
+pub fn find_outside(text: &[u8], first: u8, last: u8, also: u8) -> Option<usize> {
+    let search = |block: &[u8; BLOCK]| {
+        let found = dispatch!(Level::baseline(), simd => {
+            let bytes = u8x32::from_slice(simd, block);
+            ((bytes - first).simd_gt(last - first) & bytes.simd_ne(also)).to_bitmask()
+        });
+        (found != 0).then(|| found.trailing_zeros() as usize)
+    };
+    let Some(end) = text.last_chunk() else {
+        return text.iter().position(|byte| !(first..=last).contains(byte) && *byte != also);
+    };
+    for (number, block) in text.as_chunks().0.iter().enumerate() {
+        if let Some(at) = search(block) {
+            return Some(number * BLOCK + at);
+        }
+    }
+    Some(text.len() - BLOCK + search(end)?)
+}
+
 /// Whether the text is at most two blocks of ASCII without quotes, backslashes and control characters. Such text is the
 /// same with and without JSON escapes.
 #[inline]

@@ -149,7 +149,7 @@ impl Histogram {
     /// Estimates quantile `q` (0 to 1) to within half a native bucket: 5 %, or more at reduced resolution. The result
     /// is clamped to the observed range. Returns `None` if the histogram is empty.
     pub fn quantile(&self, q: f64) -> Option<f64> {
-        let rank = ((q * self.count() as f64).ceil() as u64).max(1);
+        let rank = super::percentiles::nearest_rank(q * 100.0, self.count());
         let mut below = 0;
         let reaches_rank = |(_, count): &(f64, u64)| {
             below += count;

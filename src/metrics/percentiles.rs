@@ -20,6 +20,12 @@ pub struct Percentiles {
     max: u64,
 }
 
+/// The rank of a percentile among `count` values, from 1. It uses whole numbers, because 99.9 % of 1,000 is over 999 in floats.
+pub fn nearest_rank(percent: f64, count: u64) -> u64 {
+    const SCALE: u128 = 1_000_000_000;
+    (((percent * SCALE as f64).round() as u128 * u128::from(count)).div_ceil(100 * SCALE) as u64).max(1)
+}
+
 impl Percentiles {
     /// Records a value.
     pub fn add(&mut self, value: u64) {
@@ -70,13 +76,7 @@ impl Percentiles {
 
     /// Returns the nearest-rank percentile, or `None` if there are no values.
     pub fn percentile(&self, percent: f64) -> Option<u64> {
-        if let Some(histogram) = &self.histogram {
-            return Some(histogram.value_at_percentile(percent).min(self.max));
-        }
-        let mut sorted = self.exact.clone();
-        sorted.sort_unstable();
-        let rank = (percent / 100.0 * sorted.len() as f64).ceil() as usize;
-        sorted.get(rank.max(1) - 1).copied()
+        self.at_rank(nearest_rank(percent, self.count()))
     }
 
     /// Returns the value at `rank`; the minimum has rank 1.

@@ -350,7 +350,19 @@ impl TimeMerge {
             part.watermark = part.watermark.max(from.watermark);
             return;
         }
-        part.reorder.add(chunk, from.first_buffered.is_some(), now);
+        let is_alone = self.window.is_none()
+            && self.sorter.is_none()
+            && self.awaited.is_empty()
+            && self.heads.is_empty();
+        if is_alone && from.first_buffered.is_none() && self.reordering.is_empty() {
+            // No other frame can come first, so these need no copy.
+            for (at, frame) in chunk.frames.iter().enumerate() {
+                part.watermark = part.watermark.max(frame.order);
+                emit(&part.mark_if_new(Frame { order: part.watermark, ..*frame }, new_from), chunk.body(at));
+            }
+        } else {
+            part.reorder.add(chunk, from.first_buffered.is_some(), now);
+        }
         let first_buffered = from.first_buffered.filter(|_| !from.ended).unwrap_or(u64::MAX);
         self.enqueue_ready(number, first_buffered, now, from.lease.clone());
         let Some(part) = self.partitions.get_mut(&number) else { return };

@@ -176,6 +176,7 @@ impl Console {
             human: Human {
                 highlight: if colour { highlight } else { Vec::new() },
                 terminal: screen != ScreenState::None,
+                is_unstyled: !colour && screen == ScreenState::None,
             },
             id: settings.id,
             timestamps: settings.timestamps,

@@ -17,6 +17,7 @@ use crate::config::units::{Interval, Size};
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Origin, Schema, SharedOrigin};
 use crate::input::decode::template_of;
+use crate::input::exports::UnwrappedFiles;
 use crate::input::file_reader::{self, FilePosition, FileTarget, PathsProvider, ReadOptions};
 use crate::input::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
@@ -69,6 +70,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     Some(Box::new(FileSource {
         files: GlobPaths {
             paths: paths?,
+            unwrapped: None,
             deployment: settings.deployment,
             docker_metadata: settings.docker_metadata,
             options: ReadOptions::new(settings.verbatim, settings.ignore_older),
@@ -134,10 +136,15 @@ impl Source for FileSource {
         }
         let patterns = self.files.paths.describe();
         let longest = self.max_line_bytes;
-        let finder = self.files;
+        let mut finder = self.files;
         Box::pin(async move {
             let handle = Handle::current();
             let task = move || {
+                if let Some(options) = sender.exports().filter(|_| mode.once) {
+                    let paths = finder.paths.list();
+                    finder.unwrapped =
+                        Some(UnwrappedFiles::new(paths, options, sender.progress(), &shutdown));
+                }
                 file_reader::run(Box::new(finder), &patterns, longest, &sender, mode, shutdown, &handle)
             };
             match tokio::task::spawn_blocking(task).await {
@@ -166,6 +173,8 @@ fn describe_missing(name: &str) -> String {
 #[derive(Debug)]
 pub(crate) struct GlobPaths {
     pub(crate) paths: PathPatterns,
+    /// The matches, with exports and bundles unwrapped, if the run asks for that.
+    pub(crate) unwrapped: Option<UnwrappedFiles>,
     pub(crate) deployment: Option<String>,
     pub(crate) docker_metadata: bool,
     pub(crate) options: ReadOptions,
@@ -173,7 +182,7 @@ pub(crate) struct GlobPaths {
 
 impl PathsProvider for GlobPaths {
     fn paths(&mut self) -> Vec<PathBuf> {
-        self.paths.list()
+        self.unwrapped.as_ref().map_or_else(|| self.paths.list(), |files| files.paths.clone())
     }
 
     fn is_unchanged(&self) -> bool {
@@ -182,6 +191,7 @@ impl PathsProvider for GlobPaths {
 
     fn matches_path(&self, path: &Path) -> bool {
         self.paths.matches_path(path)
+            || self.unwrapped.as_ref().is_some_and(|files| files.names.contains_key(path))
     }
 
     fn describe(&mut self, path: &Path, backlog: Vec<PathBuf>) -> Option<FileTarget> {
@@ -195,9 +205,10 @@ impl PathsProvider for GlobPaths {
             ..Origin::default()
         });
         let key: Arc<str> = path.to_string_lossy().into();
+        let original = self.unwrapped.as_ref().and_then(|files| files.names.get(path));
         Some(FileTarget {
             path: path.into(),
-            name: key.clone(),
+            name: original.map_or(key.clone(), |name| name.as_str().into()),
             key,
             origin: SharedOrigin::new(origin),
             backlog: Some(backlog),

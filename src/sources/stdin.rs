@@ -22,6 +22,7 @@ use crate::config::{Diags, Settings};
 use crate::event::unix_now;
 use crate::event::{BoxFuture, FlushReason, Identity, Origin, PartitionId, Schema, SharedOrigin};
 use crate::input::decode::{ContentIds, reserve, sample_dates, sniff, template_of};
+use crate::input::exports::Export;
 use crate::input::file_reader::decode_stream;
 use crate::input::idle_timer::IdleTimer;
 use crate::input::path_patterns::{longest, validate_line_limit};
@@ -30,6 +31,8 @@ use crate::input::{
     stream_schema,
 };
 use crate::lexer::date_order::DateOrders;
+
+mod unwrapping;
 
 /// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
@@ -66,6 +69,9 @@ const READ_AHEAD: usize = 4;
 
 /// How long to collect the first lines for format detection.
 const SNIFF_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The same for an indented document, whose first lines show little.
+const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often to check for shutdown while waiting for capacity or input.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -210,21 +216,11 @@ impl Stdin {
     ) -> Result<(), SourceError> {
         let failed = |cause| SourceError::Read { name: "standard input".to_owned(), cause };
         let pieces = spawn_reader(input).map_err(failed)?;
-        let mut input = StdinBuffer {
-            pieces,
-            pending: Vec::new(),
-            offset: 0,
-            skipping: false,
-            ended: false,
-            failed: None,
-        };
-        // Delaying readiness is harmless: a time-ordered merge has to wait for the first line anyway.
-        while !input.ended && input.ready(self.max_line_bytes) == 0 && !*shutdown.borrow() {
-            input.wait(POLL_INTERVAL);
-        }
-        let first = Instant::now();
-        while !input.ended && input.pending.len() < READ_BYTES && first.elapsed() < SNIFF_TIMEOUT {
-            input.wait(SNIFF_TIMEOUT.saturating_sub(first.elapsed()));
+        let mut input = self.read_head(pieces, shutdown);
+        if let Some(options) = sender.exports()
+            && let Some(export) = Export::detect(&input.pending)
+        {
+            input = self.read_head(unwrapping::spawn(export, options, input).map_err(failed)?, shutdown);
         }
         if input.pending.is_empty() {
             return input.failed.map_or(Ok(()), |cause| Err(failed(cause)));
@@ -256,6 +252,34 @@ impl Stdin {
             partition.send_marker(unix_now(), position(&input), FlushReason::EndOfInput);
         }
         input.failed.map_or(Ok(()), |cause| Err(failed(cause)))
+    }
+
+    /// Collects the first lines.
+    fn read_head(&self, pieces: Receiver<StdinPiece>, shutdown: &Shutdown) -> StdinBuffer {
+        let mut input = StdinBuffer {
+            pieces,
+            pending: Vec::new(),
+            offset: 0,
+            skipping: false,
+            ended: false,
+            failed: None,
+        };
+        // Delaying readiness is harmless: a time-ordered merge has to wait for the first line anyway.
+        while !input.ended && input.ready(self.max_line_bytes) == 0 && !*shutdown.borrow() {
+            input.wait(POLL_INTERVAL);
+        }
+        let first = Instant::now();
+        while !input.ended && input.pending.len() < READ_BYTES {
+            let is_open =
+                input.pending.starts_with(b"{\n") && memchr::memmem::find(&input.pending, b"\n}").is_none();
+            let Some(left) =
+                if is_open { DOCUMENT_TIMEOUT } else { SNIFF_TIMEOUT }.checked_sub(first.elapsed())
+            else {
+                break;
+            };
+            input.wait(left);
+        }
+        input
     }
 
     fn send_batch(

@@ -46,7 +46,8 @@ use std::sync::atomic::Ordering;
 use super::{Scan, StageKind};
 use crate::config::{Diags, Settings};
 use crate::event::{
-    Batch, Field, FlushReason, Level, NO_TIME, Nanos, Presence, Row, RowFlags, Schema, SharedOrigin,
+    Batch, Cell, Field, FlushReason, Level, NO_TIME, Nanos, Presence, Row, RowFlags, Schema, SharedOrigin,
+    Value,
 };
 use crate::expr::prefilter::{PushdownHint, RequiredLiterals};
 use crate::lexer::ansi;
@@ -142,7 +143,7 @@ impl Extract {
         scratch: &mut RecognizerScratch,
     ) -> Option<Arc<SharedOrigin>> {
         let row = &batch.rows[at];
-        let RecognizerScratch { text, unescaped: more, names, seen } = scratch;
+        let RecognizerScratch { text, unescaped: more, error_text, names, seen } = scratch;
         let mut found = Observations { names, seen };
         text.clear();
         let plain = batch.text.plain(row.message, more);
@@ -153,8 +154,10 @@ impl Extract {
         if self.tools && call_line::recognise(&record, &mut found) {
             return call_line::named_origin(&record);
         }
-        if !self.try_rules(&record, more, &mut found) && self.tools {
-            self.recognise_own_line(record, &mut found);
+        match self.try_rules(&record, more, &mut found) {
+            Some(text) => *error_text = text,
+            None if self.tools => self.recognise_own_line(record, &mut found),
+            None => {}
         }
         None
     }
@@ -176,9 +179,14 @@ impl Extract {
         recognise_families(&record, families, found);
     }
 
-    fn try_rules(&self, record: &RecordView<'_>, more: &mut Vec<u8>, found: &mut Observations<'_>) -> bool {
+    fn try_rules(
+        &self,
+        record: &RecordView<'_>,
+        more: &mut Vec<u8>,
+        found: &mut Observations<'_>,
+    ) -> Option<Vec<u8>> {
         if self.rules.is_empty() {
-            return false;
+            return None;
         }
         let mut plain = std::mem::take(more);
         let line = record.batch.text.plain(record.row.raw, &mut plain);
@@ -190,7 +198,7 @@ impl Extract {
             line
         };
         let line = if line == record.text { &[] } else { line };
-        let matched = self.rules.iter().any(|rule| rule.try_match(record, line, found));
+        let matched = self.rules.iter().find_map(|rule| rule.try_match(record, line, found));
         *more = plain;
         matched
     }
@@ -435,6 +443,13 @@ fn events_of(
     move |call, outcome| synthetic.push(SyntheticEvent::call(before, &origin, call, outcome))
 }
 
+fn set_error_text(batch: &mut Batch, row: usize, text: &[u8]) {
+    if !text.is_empty() {
+        let span = batch.text.push(text);
+        batch.set(row, Field::TOOL_ERROR_TEXT, Cell::Text(span));
+    }
+}
+
 /// Gives a failure without a level the level ERROR.
 #[inline(always)]
 fn mark_failure(row: &mut Row, seen: &Observation) {
@@ -573,6 +588,7 @@ impl Scan for Extract {
             Field::TOOL_ERROR,
             Field::TOOL_DURATION,
             Field::TOOL_END,
+            Field::TOOL_ERROR_TEXT,
             Field::EVENT_KIND,
         ] {
             schema.set_known(field, Presence::Maybe, KIND.name);
@@ -606,6 +622,15 @@ impl Scan for Extract {
             if (time != NO_TIME && time >= state.due) || row.key.seq >= state.due_seq {
                 self.expire(state, time, row.key.seq, at, &mut walk.synthetic);
             }
+            // An export has the counts, but not this text.
+            if is_extracted
+                && !self.rules.is_empty()
+                && batch.assigned_value(at, Field::TOOL_ERROR) != Value::Missing
+            {
+                walk.scratch.clear();
+                self.recognise(batch, at, &mut walk.scratch);
+                set_error_text(batch, at, &walk.scratch.error_text);
+            }
             if is_extracted || row.flags.has(RowFlags::DAMAGED) {
                 continue;
             }
@@ -618,6 +643,7 @@ impl Scan for Extract {
                     continue;
                 }
                 named = self.recognise(batch, at, &mut walk.scratch);
+                set_error_text(batch, at, &walk.scratch.error_text);
                 let RecognizerScratch { names, seen, .. } = &mut walk.scratch;
                 let is_known =
                     |name: Range<usize>| state.knows_tool(&batch.origin(&row).origin, &names[name]);

@@ -204,6 +204,7 @@ impl FilterPattern {
             }
             let written = batch.value_named(row, Field::LEVEL_TEXT, "level.text");
             if let Value::Text(text) | Value::Escaped(text) = written
+                && text != level.as_str().as_bytes()
                 && self.regex.is_match(text)
                 // A client disconnect is written as an error, but is none.
                 && !(level == Level::Info && text.eq_ignore_ascii_case(b"error"))

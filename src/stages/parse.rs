@@ -71,6 +71,8 @@ pub struct Parse {
     /// Matches a line that joins the open record and ends it, whatever the rule says.
     flush_pattern: Option<Regex>,
     prefilter: Option<LiteralFilter>,
+    /// The prefilter has all literals of `extract: tools`, which then need not search again.
+    searches_for_tools: bool,
     /// Levels that no downstream stage needs. Their records are dropped unless they match the prefilter.
     dropped_levels: Levels,
     /// The settings explicitly enable multiline joining.
@@ -90,6 +92,7 @@ impl Default for Parse {
             line_pattern: None,
             flush_pattern: None,
             prefilter: None,
+            searches_for_tools: false,
             dropped_levels: Levels::default(),
             explicit_multiline: false,
             reparse: OnceLock::new(),
@@ -165,11 +168,7 @@ impl Parse {
                 ),
             }
         }
-        parse.date_order = map.date_order.map(|order| match order {
-            DateOrder::Dmy => DateOrders::DAY_FIRST,
-            DateOrder::Mdy => DateOrders::MONTH_FIRST,
-            DateOrder::Ymd => DateOrders::YEAR_FIRST,
-        });
+        parse.date_order = map.date_order.map(DateOrder::to_orders);
         if let Some(Size(bytes)) = map.max_record {
             if (1024..=64 << 20).contains(&bytes) {
                 parse.max_record = bytes as usize;
@@ -261,6 +260,20 @@ fn restore_envelopes(batch: &mut Batch, first: usize) {
     for at in rows {
         let row = &batch.rows[at];
         batch.rows[at].level = row.level.or_else(|| record::level_of_fields(batch, row));
+        if batch.rows[at].level.is_some() && batch.origin(&batch.rows[at]).is_unwrapped {
+            super::fields::record_fields::remove(batch, at, "level");
+        }
+    }
+}
+
+impl DateOrder {
+    /// The order as a set of one.
+    pub fn to_orders(self) -> DateOrders {
+        match self {
+            DateOrder::Dmy => DateOrders::DAY_FIRST,
+            DateOrder::Mdy => DateOrders::MONTH_FIRST,
+            DateOrder::Ymd => DateOrders::YEAR_FIRST,
+        }
     }
 }
 
@@ -360,6 +373,8 @@ impl Scan for Parse {
         if prefilter.is_none() && (!texts.is_empty() || dropped_levels.is_empty()) {
             return false;
         }
+        let is_covered = |literal: &&str| texts.iter().any(|text| literal.contains(text));
+        self.searches_for_tools = super::extract::prefilter::built_in_literals().iter().all(is_covered);
         (self.prefilter, self.dropped_levels) = (prefilter, dropped_levels);
         true
     }

@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 
 use crate::config::{Diags, Settings, units};
 use crate::event::{
-    Batch, DropReason, EventKey, Field, FlushReason, NO_TIME, Nanos, Presence, Row, Schema, StageState,
+    Batch, DropReason, EventKey, Field, FlushReason, NO_TIME, Nanos, Presence, Row, RowFlags, Schema,
+    StageState,
 };
 
 use super::filter::owned_event::{BufferedEvents, OwnedEvent, prepend, remove_rows};
@@ -159,9 +160,16 @@ impl Scan for Period {
                     pending.push_back(row);
                     state.timeless = state.buffered.len() + pending.len() > MAX_BUFFERED;
                 }
+                // A line of text follows the lines before it, while JSON records may come in any order.
+                last if last.is_none() || time.is_none() && batch.rows[row].flags.has(RowFlags::JSON) => {
+                    batch.counts.untimed += u64::from(batch.rows[row].alive());
+                }
                 _ => {}
             }
             if state.last.is_some() || state.timeless {
+                if state.last.is_none() {
+                    batch.counts.untimed += (state.buffered.len() + pending.len()) as u64;
+                }
                 flushed.extend(state.buffered.drain(..));
                 pending.clear();
             }
@@ -175,6 +183,7 @@ impl Scan for Period {
     fn flush(&self, state: &mut PartitionClock, batch: &mut Batch, _now: Nanos, _reason: FlushReason) {
         if !state.buffered.is_empty() {
             state.timeless = true;
+            batch.counts.untimed += state.buffered.len() as u64;
             let flushed: Vec<Arc<OwnedEvent>> = state.buffered.drain(..).collect();
             prepend(&flushed, batch);
         }

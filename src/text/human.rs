@@ -11,6 +11,7 @@
 //! lines.
 
 use std::borrow::Cow;
+use std::io::Write as _;
 
 use memchr::memmem;
 use regex::Regex;
@@ -19,6 +20,8 @@ use crate::event::escape::unescape_into;
 use crate::event::{Batch, Cell, Event, Field, Level, RecordField, Row, RowFlags, Span, Value};
 
 use super::template::write_value;
+use crate::lexer::short_text::{BLOCK, append_with, find_outside, leading_bare_bytes};
+use sanitize::harmless_len;
 
 mod call_line;
 pub mod failure_reason;
@@ -64,6 +67,8 @@ pub struct Human {
     pub highlight: Vec<Regex>,
     /// Whether the output is a terminal. If so, tabs become spaces so that widths can be computed.
     pub terminal: bool,
+    /// Whether the printer needs no style markers around keys, because it neither colours nor wraps.
+    pub is_unstyled: bool,
 }
 
 impl Human {
@@ -71,6 +76,78 @@ impl Human {
     pub fn encode(&self, event: &Event<'_>, out: &mut Vec<u8>) {
         let (batch, row) = (event.batch, event.row());
         write_header(batch, row, row.level.map_or(0, |level| level as u8), out);
+        let start = out.len();
+        if self.write_ordinary(event, out).is_none() {
+            out.truncate(start);
+            self.write_any(event, out);
+        }
+    }
+
+    /// Writes the text of an event that is about no tool, and whose message needs no sanitising. Returns `None` for others.
+    ///
+    /// A test compares it with [`Human::write_any`].
+    #[inline(always)]
+    fn write_ordinary(&self, event: &Event<'_>, out: &mut Vec<u8>) -> Option<()> {
+        let (batch, row, text, start) = (event.batch, event.row(), event.batch.text.view(), out.len());
+        let is_set = |field| !matches!(batch.assigned_value(event.index, field), Value::Missing);
+        if !self.highlight.is_empty()
+            || is_set(Field::TOOL_CALL)
+            || is_set(Field::TOOL_ERROR)
+            || is_set(Field::TOOL_DURATION)
+        {
+            return None;
+        }
+        match row.message.is_escaped() {
+            true => unescape_into(batch.text.stored(row.message), out),
+            false => out.extend_from_slice(batch.text.stored(row.message)),
+        }
+        let message = &out[start..];
+        if harmless_len(message, self.terminal) < message.len()
+            || matches!(message.last(), Some(b'\n' | b' '))
+        {
+            return None;
+        }
+        if row.fields_len == 0 {
+            return Some(());
+        }
+        if memchr::memchr(b'=', message).is_some()
+            || message_is_whole_record(batch, row)
+            || batch.origin(row).is_unwrapped
+        {
+            return None;
+        }
+        let bare = |span: Span| {
+            text.onwards(span)
+                .first_chunk()
+                .filter(|block| (1..=leading_bare_bytes(block)).contains(&span.len()))
+        };
+        let marks = usize::from(!self.is_unstyled);
+        for pair in batch.record_fields(row) {
+            let key = bare(pair.key).filter(|key| !key.starts_with(b"tool") && !key.starts_with(b"mcpp"))?;
+            let (value, length) = match pair.value {
+                Cell::Text(span) | Cell::Json(span) => {
+                    (bare(span).filter(|value| !value.starts_with(b"null")), span.len())
+                }
+                _ => (None, 0),
+            };
+            let Some(value) = value.filter(|_| contains(row.raw, pair.key)) else {
+                self.write_field(batch, row, pair, "", out);
+                continue;
+            };
+            append_with::<{ 2 * BLOCK + 4 }>(out, |room| {
+                let key_end = 1 + marks + pair.key.len().min(BLOCK);
+                room[..2].copy_from_slice(&[b' ', mark::DIM]);
+                room[1 + marks..][..BLOCK].copy_from_slice(key);
+                room[key_end..][..2].copy_from_slice(&[b'=', mark::PLAIN]);
+                room[key_end + 1 + marks..][..BLOCK].copy_from_slice(value);
+                key_end + 1 + marks + length
+            });
+        }
+        Some(())
+    }
+
+    fn write_any(&self, event: &Event<'_>, out: &mut Vec<u8>) {
+        let (batch, row) = (event.batch, event.row());
         let tool = ToolSummary::from_event(event);
         let mut scratch = Vec::new();
         let error = tool.as_ref().and_then(|tool| tool.error_message(batch, row, &mut scratch));
@@ -95,11 +172,16 @@ impl Human {
             None => message,
         };
         self.write_highlighted(text, out);
-        if !message_is_whole_record(batch, row) {
+        let is_unwrapped = batch.origin(row).is_unwrapped;
+        if !message_is_whole_record(batch, row) || is_unwrapped && !row.flags.has(RowFlags::JSON) {
             let is_shown = |key: &[u8]| {
                 !is_relayed || RELAYED_KEYS.contains(&key) || tool.is_none() && key == b"gen_ai.tool.name"
             };
-            self.write_record_fields(batch, row, message, is_shown, out);
+            for pair in batch.record_fields(row).iter().filter(|pair| is_shown(batch.text.stored(pair.key))) {
+                if !is_unwrapped || !is_service_metadata(batch, row, pair) {
+                    self.write_field(batch, row, pair, message, out);
+                }
+            }
         }
     }
 
@@ -108,7 +190,9 @@ impl Human {
         let mut draft = Vec::new();
         self.encode(event, &mut draft);
         let is_mark = |c: char| c <= char::from(mark::PLAIN);
-        Draft::decode(&draft).map(|draft| draft.text.replace(is_mark, "")).unwrap_or_default()
+        Draft::decode(&draft)
+            .map(|draft| String::from_utf8_lossy(draft.text).replace(is_mark, ""))
+            .unwrap_or_default()
     }
 
     /// Appends text with its matches highlighted.
@@ -134,49 +218,34 @@ impl Human {
         out.extend_from_slice(&text.as_bytes()[done..]);
     }
 
-    /// Appends the record's fields as ` key=value`, except those that already appear in the message.
-    fn write_record_fields(
-        &self,
-        batch: &Batch,
-        row: &Row,
-        message: &str,
-        is_shown: impl Fn(&[u8]) -> bool,
-        out: &mut Vec<u8>,
-    ) {
-        let mut text = Vec::new();
-        let mut scratch = Vec::new();
-        for pair in batch.record_fields(row) {
-            if pair.value == Cell::Missing
-                || !is_shown(batch.text.stored(pair.key))
-                || is_from_message(batch, row, pair)
-            {
-                continue;
+    /// Appends a field as ` key=value`, unless it already appears in the message.
+    fn write_field(&self, batch: &Batch, row: &Row, pair: &RecordField, message: &str, out: &mut Vec<u8>) {
+        let (mut written, mut scratch) = (Vec::new(), Vec::new());
+        let text = match (pair.value, batch.cell_value(pair.value)) {
+            (_, Value::Missing | Value::Json(b"null")) => return,
+            _ if is_from_message(batch, row, pair) => return,
+            (Cell::Text(span), _) => batch.text.plain(span, &mut written),
+            (_, value) => {
+                write_value(value, &mut written);
+                &written
             }
-            text.clear();
-            match batch.cell_value(pair.value) {
-                Value::Json(b"null") => continue,
-                Value::Escaped(escaped) => unescape_into(escaped, &mut text),
-                value => write_value(value, &mut text),
-            }
-            let quoted = matches!(pair.value, Cell::Text(_))
-                && (text.is_empty()
-                    || text.iter().any(|b| b.is_ascii_whitespace() || *b == b'"' || *b == b'='));
-            let key = clean(batch.text.plain(pair.key, &mut scratch), self.terminal);
-            let value = clean(&text, self.terminal);
-            if contains_pair(message, &key, &value) {
-                continue;
-            }
-            out.extend_from_slice(b" ");
-            out.push(mark::DIM);
-            out.extend_from_slice(key.as_bytes());
-            out.push(b'=');
-            out.push(mark::PLAIN);
-            if quoted {
-                // Quote and escape the value, so that a newline in it does not break the line.
-                out.extend_from_slice(format!("{value:?}").as_bytes());
-            } else {
-                self.write_highlighted(&value, out);
-            }
+        };
+        let quoted = matches!(pair.value, Cell::Text(_))
+            && (text.is_empty() || text.iter().any(|b| b.is_ascii_whitespace() || *b == b'"' || *b == b'='));
+        let key = clean(batch.text.plain(pair.key, &mut scratch), self.terminal);
+        let value = clean(text, self.terminal);
+        if contains_pair(message, &key, &value) {
+            return;
+        }
+        let signs = if self.is_unstyled { 1 } else { 2 };
+        out.extend_from_slice(&[b' ', mark::DIM][..signs]);
+        out.extend_from_slice(key.as_bytes());
+        out.extend_from_slice(&[b'=', mark::PLAIN][..signs]);
+        if quoted {
+            // Quote and escape the value, so that a newline in it does not break the line.
+            write!(out, "{value:?}").expect("writing to a Vec cannot fail");
+        } else {
+            self.write_highlighted(&value, out);
         }
     }
 }
@@ -209,31 +278,35 @@ fn contains_pair(text: &str, key: &str, value: &str) -> bool {
     if key.is_empty() || key.len() + value.len() >= text.len() {
         return false;
     }
-    let quoted = format!("{value:?}");
-    memmem::find_iter(text.as_bytes(), key.as_bytes()).take(MAX_KEY_MATCHES).any(|at| {
-        let Some(rest) = text[at + key.len()..].strip_prefix('=') else { return false };
+    let keys = memchr::memchr_iter(b'=', text.as_bytes()).filter(|sign| text[..*sign].ends_with(key));
+    keys.take(MAX_KEY_MATCHES).any(|sign| {
+        let (at, rest) = (sign - key.len(), &text[sign + 1..]);
         let bare = !value.is_empty() && rest.strip_prefix(value).is_some_and(ends);
-        !text[..at].ends_with(is_word_char) && (bare || rest.starts_with(&quoted))
+        !text[..at].ends_with(is_word_char)
+            && (bare || rest.starts_with('"') && rest.starts_with(&format!("{value:?}")))
     })
 }
 
 /// Sanitises a name to one line whose length fits the draft header.
+#[inline(always)]
 fn sanitize_label(name: &str) -> Cow<'_, str> {
     const MAX_LEN: usize = 1_024;
-    if name.len() <= MAX_LEN && name.bytes().all(|b| (32..127).contains(&b)) {
+    if name.len() <= MAX_LEN && find_outside(name.as_bytes(), b' ', b'~', b' ').is_none() {
         return Cow::Borrowed(name);
     }
     let start: String = name.chars().take(MAX_LEN / 8).collect();
     Cow::Owned(clean(start.as_bytes(), true).replace('\n', "␤"))
 }
 
+#[inline(always)]
+fn contains(whole: Span, part: Span) -> bool {
+    let (start, end) = (whole.start(), whole.start() + whole.len());
+    whole.is_side() == part.is_side() && start <= part.start() && part.start() + part.len() <= end
+}
+
 /// Whether a field was extracted from the message: the log format supplied its name, and the message contains its
 /// value.
 fn is_from_message(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
-    let contains = |whole: Span, part: Span| {
-        let (start, end) = (whole.start(), whole.start() + whole.len());
-        whole.is_side() == part.is_side() && start <= part.start() && part.start() + part.len() <= end
-    };
     if contains(row.raw, pair.key) {
         return false;
     }
@@ -246,6 +319,27 @@ fn is_from_message(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
         }
         _ => false,
     }
+}
+
+/// Whether a field is one of the objects with which a log service describes the machine and the shipper on every line.
+fn is_service_metadata(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
+    const NAMES: [&[u8]; 10] = [
+        b"@metadata",
+        b"agent",
+        b"cloud",
+        b"container",
+        b"ecs",
+        b"host",
+        b"input",
+        b"kubernetes",
+        b"log",
+        b"resource",
+    ];
+    let key = batch.text.stored(pair.key);
+    let root = key.split(|byte| *byte == b'.').next().unwrap_or(key);
+    NAMES.contains(&root)
+        && (root != key || matches!(pair.value, Cell::Json(_)))
+        && !contains(row.raw, pair.key)
 }
 
 /// The fields of a relay's call line that are shown. Most others repeat the summary, or are the same on every line.
@@ -440,12 +534,13 @@ struct Draft<'a> {
     level: Option<Level>,
     one_line: bool,
     kind: u8,
-    name: &'a str,
-    template: &'a str,
-    text: &'a str,
+    name: &'a [u8],
+    template: &'a [u8],
+    text: &'a [u8],
 }
 
 impl<'a> Draft<'a> {
+    #[inline(always)]
     fn decode(draft: &'a [u8]) -> Option<Draft<'a>> {
         let (header, rest) = draft.split_at_checked(HEADER_SIZE)?;
         let name_length = usize::from(u16::from_le_bytes([header[2], header[3]]));
@@ -456,10 +551,9 @@ impl<'a> Draft<'a> {
             level: Level::ALL.into_iter().find(|level| *level as u8 == header[0]),
             one_line: header[0] == ONE_LINE,
             kind: header[1],
-            // If a name is truncated mid-character, omit the label but still show the event.
-            name: std::str::from_utf8(name).unwrap_or(""),
-            template: std::str::from_utf8(template).unwrap_or(""),
-            text: std::str::from_utf8(text).ok()?,
+            name,
+            template,
+            text,
         })
     }
 }

@@ -362,3 +362,43 @@ fn log_text_stays_text() {
         "{markdown}"
     );
 }
+
+#[test]
+fn compared_files_need_not_have_the_same_names() {
+    let dir = test_dir();
+    for (age, ms) in [("old", 4), ("new", 100)] {
+        for server in ["shop", "mail"] {
+            let call = format!(
+                "{{\"level\":\"info\",\"msg\":\"tool call completed\",\"tool\":\"a\",\"duration_ms\":{ms}}}\n"
+            );
+            write_file(
+                dir.path(),
+                &format!("{age}-{server}.log"),
+                call.repeat(20) + &format!("ERROR {server} is full\n"),
+            );
+        }
+    }
+    for (new, old, slower) in [("new-shop.log", "old-shop.log", 1), ("new-*", "old-*", 2)] {
+        let run = mcpp(["analyze", new, "--compare", old, "--format=json"]).current_dir(dir.path());
+        let found = &run.output().assert_no_stderr().json_document()["compare"];
+        assert_eq!(
+            ["new", "gone", "slower"].map(|key| found[key].as_array().unwrap().len()),
+            [0, 0, slower],
+            "{found}"
+        );
+    }
+}
+
+#[test]
+fn error_text_of_a_rule_is_the_reason_also_in_an_export() {
+    let dir = test_dir();
+    let rules = "programs: [{ name: Shop, rules: [{ fields: { event: rpc, op: '{tool}', took: '{duration:ms}', problem: '{error}' } }] }]";
+    let rules = write_file(dir.path(), "rules.yaml", rules);
+    let log = r#"{"time":"2026-05-04T09:01:00Z","level":"info","msg":"rpc done","event":"rpc","op":"quote","took":3,"problem":"no stock"}"#;
+    let export = mcpp(["logs", "-", "--rules", &rules, "--format=json"]).stdin(log).output();
+    for input in [log, export.text()] {
+        let found =
+            mcpp(["analyze", "--rules", &rules, "--format=json"]).stdin(input).output().json_document();
+        assert_eq!([&found["error_groups"][0]["pattern"], &found["tools"][0]["last_error"]], ["no stock"; 2]);
+    }
+}

@@ -798,6 +798,7 @@ fn archives_are_refused_with_the_command_that_unpacks_them() {
         (tar("-czf"), "`tar -xzf"),
     ] {
         let path = write_file(dir.path(), "packed", &bytes);
+        let json_of = |path| json_of(path).args(["--no-unwrap"]);
         for run in [json_of(&path), mcpp(["logs", "-"]).stdin(bytes)] {
             let output = run.output().assert_code(1);
             assert!(output.stdout.is_empty() && output.stderr.contains(command), "{}", output.stderr);

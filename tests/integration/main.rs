@@ -23,6 +23,7 @@ mod elasticsearch;
 mod event_accounting;
 mod export_parts;
 mod exporter;
+mod exports;
 mod external_sort;
 mod failing_groups;
 mod fastmcp;

@@ -82,7 +82,7 @@ fn every_example_of_the_manual_runs_and_ignores_the_order_of_records() {
     let section = manual.split("\n## ").find(|section| section.starts_with("Examples")).unwrap();
     let examples = section.lines().filter_map(|line| line.strip_suffix("` |")?.split_once("| `"));
     let examples: Vec<String> = examples.map(|(_, query)| query.replace("\\|", "|")).collect();
-    assert_eq!(examples.len(), 20);
+    assert_eq!(examples.len(), 22);
     let (dir, text) = (test_dir(), export_text());
     let reversed =
         write_file(dir.path(), "reversed.ndjson", String::from_iter(text.split_inclusive('\n').rev()));
@@ -289,4 +289,71 @@ fn pipelines_read_the_pattern_in_settings_and_keep_a_field_of_that_name() {
         mcpp(["run", &file, "--data-dir", data.to_str().unwrap()]).stdin(log).output().assert_code(0).json();
     let found = Vec::from_iter(events.iter().map(|event| [&event["shape"], &event["pattern"]]));
     assert_eq!(json!(found), json!([["try <*>", null], ["*.rs", "*.rs"]]));
+}
+
+#[test]
+fn percentile_ranks_have_no_rounding_error() {
+    assert_eq!(
+        rows("stats p99.9(n) as a, p55(n) as b", &log_of((1..=1000).map(Value::from))),
+        json!([{ "a": 999, "b": 550 }])
+    );
+}
+
+#[test]
+fn lists_become_rows() {
+    let log = log_of([
+        json!([{ "k": "a", "v": [1, 2] }, { "k": "b", "v": 4 }]),
+        json!([]),
+        json!([{ "k": "a", "v": [8] }]),
+    ]);
+    for start in ["", "fields n |", "head 3 |"] {
+        let query = format!("{start} unnest n | unnest n.v | where v > 1 | stats sum(v) by n.k as k");
+        assert_eq!(run(&query, "csv", &log).assert_no_stderr().text(), "k,sum\na,10\nb,4\n", "{query}");
+    }
+    let long = log_of([Value::from_iter(0..5000)]);
+    assert_eq!(
+        rows("unnest n as m | stats count(), max(m) by level.text", &long),
+        json!([{ "level.text": "info", "count": 5000, "max": 4999 }])
+    );
+}
+
+#[test]
+fn days_start_at_the_zones_midnight() {
+    let log = "2026-03-28T22:30:00Z INFO a\n2026-03-28T23:30:00Z INFO b\n2026-03-29T21:30:00Z INFO c\n2026-03-29T22:30:00Z INFO d\n";
+    let query =
+        "stats count(), rate() by 1d | fields timestamp, count, int(round(count / rate / 3600)) as hours";
+    let table = mcpp(["query", query, "--zone=Europe/Berlin"]).stdin(log).output().assert_code(0);
+    assert_eq!(
+        Vec::from_iter(table.text().split_whitespace().skip(3)).join(" "),
+        "2026-03-28T00:00:00+01:00 1 24 2026-03-29T00:00:00+01:00 2 23 2026-03-30T00:00:00+02:00 1 24"
+    );
+    let report = mcpp(["analyze", "--zone=-05:00"]).stdin(log).output();
+    assert!(report.text().contains("2026-03-28 17:30–2026-03-29 17:30 -05:00"), "{}", report.text());
+}
+
+#[test]
+fn now_and_the_file_are_values() {
+    let log = format!("2020-01-01T00:00:00Z INFO old\n{} INFO new\n", chrono::Utc::now().to_rfc3339());
+    let query = "where timestamp > now() - 1d and @file == 'stdin' | fields message, @file";
+    assert_eq!(rows(query, &log), json!([{ "message": "new", "@file": "stdin" }]));
+}
+
+#[test]
+fn doubtful_answers_come_with_a_hint() {
+    let log = "{\"level\":\"info\",\"msg\":\"m\",\"status\":\"open\",}\n".repeat(300);
+    for query in ["where stauts == 'open'", "top 3 stauts", "sort timestamp | fields stauts"] {
+        run(query, "json", &log).assert_stderr_contains("`stauts`; did you mean `status`?");
+    }
+    run("where status == 'closed' | set x = 1 | fields x", "json", &log).assert_no_stderr();
+    mcpp(["query", "stats count()", "--since=1h"])
+        .stdin(&*log)
+        .output()
+        .assert_stderr_contains("300 records without a time");
+    for (query, hint) in [
+        ("filter a > 1", "where level"),
+        ("limit 5", "head 10"),
+        ("stats count() by bin(1h)", "count() by 1h"),
+    ] {
+        mcpp(["query", query]).stdin("").output().assert_code(2).assert_stderr_contains(hint);
+    }
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::harness::{mcpp, test_dir, write_file};
 
 /// The stages that give the events every built-in field.
-const SETUP: &str = "parse: auto, extract: tools, enrich: { host: true, image: true, labels: true }, set: { event.kind: '\"k\"', own: '\"VALUE\"' }";
+const SETUP: &str = "parse: auto, extract: tools, enrich: { host: true, image: true, labels: true }, set: { tool.error_text: '\"e\"', event.kind: '\"k\"', own: '\"VALUE\"' }";
 
 /// The events of one run.
 struct Outcome {

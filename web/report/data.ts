@@ -40,6 +40,7 @@ interface Report {
   records: number;
   unparsed: number;
   partial: boolean;
+  not_understood?: string[];
   gaps: number;
   first?: string;
   last?: string;

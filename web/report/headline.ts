@@ -55,6 +55,8 @@ export function showHeadline(apply: (filter: Filter) => void): void {
         button(`Show only ${onset.server}`, () => apply({ server: onset.server })),
       ),
     report.partial && el("p", "warning", "Partial: an input was not read to its end, so records are missing."),
+    report.not_understood &&
+      el("p", "warning", `Format not understood, so failures may be missing: ${report.not_understood.join(", ")}`),
     el(
       "ul",
       "facts",

@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use super::print::QueryFormat;
-use super::rows::{ValueSource, WHOLE_RECORD};
+use super::rows::{Buckets, ValueSource, WHOLE_RECORD};
 use super::sort::Sort;
 use super::stats::Stats;
 use super::syntax::{Item, Piece, Step};
@@ -15,7 +15,8 @@ use super::{Collector, Query, RowStage, Segment};
 use crate::config::diagnostic::Finding;
 use crate::config::units::Interval;
 use crate::config::{Diags, suggest};
-use crate::event::field::{KNOWN, PATTERN};
+use crate::event::field::{KNOWN, PATTERN, root_name};
+use crate::event::time_resolution::DefaultZone;
 use crate::event::{Field, FieldType, Presence, Schema, nanos};
 use crate::expr::{Expr, ExprError, ValueExpr};
 use crate::stages::aggregate::AggregateFunction;
@@ -75,10 +76,20 @@ struct Compiler<'d> {
     /// The last step that replaced the columns; `None` while rows are whole records.
     replaced_by: Option<&'static str>,
     hidden_fields: usize,
+    zone: Option<DefaultZone>,
+    /// The names that are read from records.
+    record_fields: Vec<String>,
+    /// The names that steps have given values.
+    assigned: Vec<String>,
 }
 
 /// Compiles the steps. The result is meaningful only if `diags` has no errors.
-pub(super) fn compile(steps: &[Step<'_>], format: QueryFormat, diags: &mut Diags) -> Query {
+pub(super) fn compile(
+    steps: &[Step<'_>],
+    format: QueryFormat,
+    zone: Option<DefaultZone>,
+    diags: &mut Diags,
+) -> Query {
     let columns = match format {
         QueryFormat::Json => vec![Column::from_field(WHOLE_RECORD, FieldType::Json, true)],
         _ => RECORD_COLUMNS
@@ -87,9 +98,19 @@ pub(super) fn compile(steps: &[Step<'_>], format: QueryFormat, diags: &mut Diags
             .map(|known| Column::from_field(known.name, known.ty, true))
             .collect(),
     };
-    let (segments, stages) = Default::default();
-    let mut compiler =
-        Compiler { diags, format, segments, stages, columns, replaced_by: None, hidden_fields: 0 };
+    let (segments, stages, record_fields, assigned) = Default::default();
+    let mut compiler = Compiler {
+        diags,
+        format,
+        segments,
+        stages,
+        columns,
+        replaced_by: None,
+        hidden_fields: 0,
+        zone,
+        record_fields,
+        assigned,
+    };
     for (at, step) in steps.iter().enumerate() {
         let later = &steps[at + 1..];
         match step {
@@ -106,6 +127,7 @@ pub(super) fn compile(steps: &[Step<'_>], format: QueryFormat, diags: &mut Diags
                 let keys = keys.collect();
                 compiler.sort(keys, usize::MAX, later);
             }
+            Step::Unnest(item) => compiler.unnest(item),
             Step::Head(limit) => compiler.head(*limit, later),
         }
     }
@@ -176,6 +198,11 @@ impl Compiler<'_> {
     fn rewrite(&mut self, place: Piece<'_>, expr: &Expr) -> Option<Expr> {
         let (mut text, mut copied, mut is_valid) = (String::new(), 0, true);
         for (name, range) in expr.field_names() {
+            if self.replaced_by.is_none()
+                && !self.assigned.iter().any(|own| root_name(own) == root_name(name))
+            {
+                self.record_fields.push(name.to_owned());
+            }
             let (before, written) = (&place.text[..range.start], &place.text[range.clone()]);
             let in_query = place.start + range.start..place.start + range.end;
             let is_in_template = before.trim_end().ends_with('{') || written.starts_with(['"', '\'']);
@@ -261,10 +288,37 @@ impl Compiler<'_> {
             self.stages.extend(old.map(|old| RowStage::Set(column.storage.clone(), old)));
         }
         self.stages.extend(value.map(|value| RowStage::Set(column.storage.clone(), value.expr)));
+        self.add_column(column);
+    }
+
+    fn unnest(&mut self, item: &Item<'_>) {
+        let (listed, list) = self.item(item);
+        let name = item.name.map_or(listed.name.rsplit('.').next().unwrap_or_default(), |name| name.text);
+        let mut column = Column::from_field(name, FieldType::Json, true);
+        if !self.reads_records() {
+            column.storage = self.new_storage();
+        } else if Field::named(name).known().is_some() {
+            let help = Some("choose another name with `as`".to_owned());
+            self.diags.error(
+                item.name.unwrap_or(item.value).range(),
+                format!("`{name}` is a built-in field"),
+                "here",
+                help,
+            );
+        } else {
+            column.is_printed = self.format != QueryFormat::Json;
+        }
+        self.stages.extend(list.map(|list| RowStage::Unnest(column.storage.clone(), list.expr)));
+        self.add_column(column);
+    }
+
+    /// Adds a column, or replaces the one of its name.
+    fn add_column(&mut self, column: Column) {
+        self.assigned.push(column.name.clone());
         let is_member =
-            |other: &Column| other.name.strip_prefix(name.text).is_some_and(|rest| rest.starts_with('.'));
+            |other: &Column| other.name.strip_prefix(&column.name).is_some_and(|rest| rest.starts_with('.'));
         self.columns.retain(|other| other.is_printed || !is_member(other));
-        match self.columns.iter_mut().find(|old| old.name == name.text) {
+        match self.columns.iter_mut().find(|old| old.name == column.name) {
             Some(old) => *old = column,
             None => self.columns.push(column),
         }
@@ -341,7 +395,9 @@ impl Compiler<'_> {
         if self.time().is_none() {
             self.report_unknown_column("timestamp", item.value.range());
         }
-        let source = self.time().map(|time| ValueSource::Bucket(Box::new(time), nanos(length)));
+        let source = self.time().map(|time| {
+            ValueSource::Bucket(Box::new(time), Buckets { length: nanos(length), zone: self.zone })
+        });
         (Column::from_field("timestamp", FieldType::Time, true), source)
     }
 
@@ -426,9 +482,9 @@ impl Compiler<'_> {
     }
 
     fn head(&mut self, limit: usize, later: &[Step<'_>]) {
-        let drops_rows = self.stages.iter().any(|stage| matches!(stage, RowStage::Filter(_)));
+        let changes_rows = self.stages.iter().any(|stage| !matches!(stage, RowStage::Set(..)));
         match self.segments.last_mut().map(|segment| &mut segment.collector) {
-            Some(Collector::Sort(sort)) if !drops_rows => sort.limit = sort.limit.min(limit),
+            Some(Collector::Sort(sort)) if !changes_rows => sort.limit = sort.limit.min(limit),
             _ => self.sort(Vec::new(), limit, later),
         }
     }
@@ -453,6 +509,7 @@ impl Compiler<'_> {
                     names.extend(assignments.iter().map(|(name, _)| name.text.to_owned()));
                 }
                 Step::Sort(keys) => places.extend(keys.iter().map(|(key, _)| *key)),
+                Step::Unnest(item) => places.push(item.value),
                 Step::Head(_) => {}
                 Step::Fields(items) | Step::Top(_, items) | Step::Stats { keys: items, .. } => {
                     places.extend(items.iter().map(|item| item.value));
@@ -496,6 +553,13 @@ impl Compiler<'_> {
         }
         self.end_segment(Collector::Print(self.columns.iter().map(Column::to_source).collect()));
         let columns = self.columns.into_iter().map(|column| column.name).collect();
-        Query { segments: self.segments, format: self.format, columns, bar_column: bar.unwrap_or(0) }
+        Query {
+            segments: self.segments,
+            zone: self.zone,
+            record_fields: self.record_fields,
+            format: self.format,
+            columns,
+            bar_column: bar.unwrap_or(0),
+        }
     }
 }

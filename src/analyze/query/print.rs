@@ -2,11 +2,13 @@
 
 use std::io::{self, Write};
 
+use chrono::SecondsFormat;
 use unicode_width::UnicodeWidthStr;
 
 use super::rows::{ResultRow, WHOLE_RECORD};
 use super::{Query, QueryError};
-use crate::event::{Value, json, time};
+use crate::event::time_resolution::DefaultZone;
+use crate::event::{SECOND, Value, json};
 use crate::expr::quantity;
 use crate::text::csv::text_cell;
 use crate::text::human::table::{self, TableCell, truncate_middle};
@@ -47,6 +49,7 @@ pub(super) struct RowPrinter {
     format: QueryFormat,
     columns: Vec<String>,
     bar_column: usize,
+    zone: Option<DefaultZone>,
     /// Whether a header was written.
     has_started: bool,
     /// The cells of the current page, and the length of each row's bar.
@@ -59,7 +62,17 @@ impl RowPrinter {
     pub fn new(query: &Query, out: Box<dyn Write + Send>, width: Option<usize>) -> RowPrinter {
         let (format, columns, bar_column) = (query.format, query.columns.clone(), query.bar_column);
         let has_text = vec![false; columns.len()];
-        RowPrinter { out, width, format, columns, bar_column, has_started: false, page: Vec::new(), has_text }
+        RowPrinter {
+            out,
+            width,
+            format,
+            columns,
+            bar_column,
+            zone: query.zone,
+            has_started: false,
+            page: Vec::new(),
+            has_text,
+        }
     }
 
     /// Prints and removes rows.
@@ -154,6 +167,11 @@ impl RowPrinter {
                     };
                     out.extend_from_slice(text_cell(&text).as_bytes());
                 }
+                Value::Time(time) if let Some(zone) = self.zone => {
+                    out.extend_from_slice(
+                        zone.show(time).to_rfc3339_opts(SecondsFormat::Nanos, true).as_bytes(),
+                    );
+                }
                 other => write_value(other, out),
             }
         }
@@ -172,12 +190,12 @@ impl RowPrinter {
             Some(Float(n)) => n,
             _ => 0.0,
         };
-        self.page.push((row.values().map(readable).collect(), length));
+        self.page.push((row.values().map(|value| readable(value, self.zone)).collect(), length));
     }
 
     fn write_page(&mut self, out: &mut Vec<u8>) {
         out.extend(std::mem::replace(&mut self.has_started, true).then_some(b'\n'));
-        let header = self.columns.iter().map(|name| readable(Value::Text(name.as_bytes()))).collect();
+        let header = self.columns.iter().map(|name| readable(Value::Text(name.as_bytes()), None)).collect();
         let (rows, lengths): (Vec<Vec<String>>, Vec<f64>) =
             [(header, 0.0)].into_iter().chain(self.page.drain(..)).unzip();
         let has_bars = self.format == QueryFormat::Bars;
@@ -216,7 +234,7 @@ impl RowPrinter {
 }
 
 /// Formats a value for a table, on one line.
-fn readable(value: Value<'_>) -> String {
+fn readable(value: Value<'_>, zone: Option<DefaultZone>) -> String {
     match value {
         Value::Missing => UNKNOWN.to_owned(),
         Value::Text(text) | Value::Escaped(text) | Value::Json(text) => {
@@ -227,9 +245,12 @@ fn readable(value: Value<'_>) -> String {
         Value::Duration(nanos) => human::duration(nanos),
         Value::Bytes(count) => human::bytes(count),
         Value::Time(nanos) => {
-            let text = time::to_rfc3339(nanos);
-            let to_millisecond = text.get(..text.len() - "000000Z".len()).unwrap_or(&text);
-            format!("{}Z", to_millisecond.trim_end_matches(".000"))
+            let digits = if nanos.rem_euclid(SECOND) < SECOND / 1000 {
+                SecondsFormat::Secs
+            } else {
+                SecondsFormat::Millis
+            };
+            zone.unwrap_or(DefaultZone::Fixed(0)).show(nanos).to_rfc3339_opts(digits, true)
         }
         // Three decimals, or three significant digits if that is more.
         Value::Float(n) if n.abs() >= 0.1 => {

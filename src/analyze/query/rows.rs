@@ -4,9 +4,10 @@
 
 use std::sync::Arc;
 
+use crate::event::time_resolution::DefaultZone;
 use crate::event::{
-    Batch, Cursor, Event, Field, FieldDemand, Identity, Level, NO_TIME, Nanos, Origin, PartitionId,
-    RecordField, Row, SharedOrigin, Text, Value,
+    Batch, Cursor, DAY, Event, Field, FieldDemand, HOUR, Identity, Level, NO_TIME, Nanos, Origin,
+    PartitionId, RecordField, Row, SharedOrigin, Text, Value,
 };
 use crate::expr::{EvalScratch, Expr, ValueExpr, plain};
 use crate::text::ndjson;
@@ -19,10 +20,39 @@ pub(super) const WHOLE_RECORD: &str = "";
 pub(super) enum ValueSource {
     Field(Field),
     Computed(ValueExpr),
-    /// The start of the bucket of this length that contains a time.
-    Bucket(Box<ValueSource>, Nanos),
+    /// The start of the bucket that contains a time.
+    Bucket(Box<ValueSource>, Buckets),
     /// The whole record as a JSON object.
     Record,
+}
+
+/// Time buckets that start at the multiples of their length on a zone's clock.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Buckets {
+    pub length: Nanos,
+    pub zone: Option<DefaultZone>,
+}
+
+impl Buckets {
+    /// The start of the bucket that contains a time. An hour that a clock change repeats has two short buckets.
+    fn start(self, time: Nanos) -> Nanos {
+        let local = self.zone.map_or(time, |zone| zone.to_local(time));
+        let passed = local.rem_euclid(self.length);
+        self.on_clock(local.saturating_sub(passed)).unwrap_or(time.saturating_sub(passed))
+    }
+
+    /// The length of the bucket that starts at a time: a day may have 23 or 25 hours.
+    pub fn length_at(self, start: Nanos) -> Nanos {
+        let local = self.zone.map_or(start, |zone| zone.to_local(start));
+        let end = self.on_clock(local.saturating_add(self.length - local.rem_euclid(self.length)));
+        end.map_or(self.length, |end| end - start)
+    }
+
+    /// The time of a long bucket's local boundary.
+    fn on_clock(self, local: Nanos) -> Option<Nanos> {
+        let is_safe = local.saturating_abs() < Nanos::MAX - DAY;
+        self.zone.filter(|_| self.length > HOUR && is_safe).map(|zone| zone.to_utc(local, NO_TIME))
+    }
 }
 
 impl From<Field> for ValueSource {
@@ -54,8 +84,8 @@ impl ValueSource {
     pub fn reader<'a>(&'a self, batch: &'a Batch) -> ValueReader<'a> {
         let (cursor, name) = match self {
             ValueSource::Field(field) => (batch.cursor(*field), field.name()),
-            ValueSource::Bucket(time, length) => {
-                return ValueReader { bucket: Some(*length), ..time.reader(batch) };
+            ValueSource::Bucket(time, buckets) => {
+                return ValueReader { bucket: Some(*buckets), ..time.reader(batch) };
             }
             _ => (Cursor::default(), ""),
         };
@@ -70,7 +100,7 @@ pub(super) struct ValueReader<'a> {
     batch: &'a Batch,
     cursor: Cursor<'a>,
     name: &'static str,
-    bucket: Option<Nanos>,
+    bucket: Option<Buckets>,
     scratch: EvalScratch,
     text: Vec<u8>,
 }
@@ -92,9 +122,7 @@ impl ValueReader<'_> {
             }
         };
         match (value, self.bucket) {
-            (Some(Value::Time(time)), Some(length)) => {
-                Value::Time(time.saturating_sub(time.rem_euclid(length)))
-            }
+            (Some(Value::Time(time)), Some(buckets)) => Value::Time(buckets.start(time)),
             (Some(Value::Float(number)), _) if !number.is_finite() => Value::Missing,
             (Some(value), None) => value,
             _ => Value::Missing,

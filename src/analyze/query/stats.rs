@@ -92,15 +92,12 @@ impl Stats {
     /// last row.
     pub fn finish(&self, mut total: Groups, period: Period) -> Vec<ResultRow> {
         let bucket = |at: usize| match self.keys[at] {
-            ValueSource::Bucket(_, length) => Some(length),
+            ValueSource::Bucket(_, buckets) => Some(buckets),
             _ => None,
         };
         let (first, last) = total.times.0.unzip();
         let range = period.since.or(first).zip(period.until.or(last));
-        let length: Nanos = (0..self.keys.len())
-            .filter_map(bucket)
-            .min()
-            .unwrap_or(range.map_or(0, |(since, until)| until.saturating_sub(since)));
+        let whole: Nanos = range.map_or(0, |(since, until)| until.saturating_sub(since));
         let mut key_order: Vec<usize> = (0..self.keys.len()).collect();
         key_order.sort_by_key(|at| bucket(*at).is_none());
         if self.keys.is_empty() && total.groups.is_empty() {
@@ -109,6 +106,12 @@ impl Stats {
         let to_row = |(key, group): (Box<[u8]>, Box<[Accumulator]>)| {
             let (keys, mut sort_key, mut values) = (Vec::from_iter(decode(&key)), Vec::new(), key.to_vec());
             key_order.iter().for_each(|at| write_key(keys[*at], false, &mut sort_key));
+            let length_of = |(at, key): (usize, &Value<'_>)| {
+                bucket(at).map(|buckets| {
+                    if let Value::Time(start) = key { buckets.length_at(*start) } else { buckets.length }
+                })
+            };
+            let length = keys.iter().enumerate().filter_map(length_of).min().unwrap_or(whole);
             for (function, at) in &self.functions {
                 let result = function.compute(&group[*at], length);
                 encode(result.as_ref().map_or(Value::Missing, OwnedValue::as_value), &mut values);

@@ -4,7 +4,7 @@
 //! query = step { "|" step }
 //! step  = "where" expression | "set" name "=" expression { "," name "=" expression } | "fields" item { "," item }
 //!       | "stats" call { "," call } [ "by" key { "," key } ] | "top" integer item { "," item }
-//!       | "sort" order { "," order } | "head" integer
+//!       | "sort" order { "," order } | "head" integer | "unnest" item
 //! call  = function "(" [ expression ] ")" [ "as" name ]
 //! item  = expression [ "as" name ]      key = item | duration      order = expression [ "asc" | "desc" ]
 //! ```
@@ -16,7 +16,7 @@ use std::ops::Range;
 use crate::config::{Diags, suggest};
 
 /// Each step's keyword, and an example.
-const STEPS: [(&str, &str); 7] = [
+const STEPS: [(&str, &str); 8] = [
     ("where", "where level >= WARN"),
     ("set", "set share = errors / calls"),
     ("fields", "fields timestamp, tool.name as tool"),
@@ -24,6 +24,18 @@ const STEPS: [(&str, &str); 7] = [
     ("top", "top 10 deployment"),
     ("sort", "sort count desc, tool.name"),
     ("head", "head 10"),
+    ("unnest", "unnest items as item"),
+];
+
+/// The words of other query languages for each step.
+const OTHER_WORDS: [(&str, &[&str]); 7] = [
+    ("where", &["filter", "search", "grep"]),
+    ("set", &["eval", "extend", "parse", "let"]),
+    ("fields", &["select", "project", "table", "display", "keep"]),
+    ("stats", &["summarize", "count", "group", "timechart", "dedup", "uniq"]),
+    ("sort", &["order", "tail"]),
+    ("head", &["limit", "take"]),
+    ("unnest", &["explode", "unroll", "mvexpand", "mv-expand", "mv_expand", "flatten"]),
 ];
 
 /// A part of the query.
@@ -63,6 +75,7 @@ pub(super) enum Step<'a> {
     /// Expressions, each with whether it descends.
     Sort(Vec<(Piece<'a>, bool)>),
     Head(usize),
+    Unnest(Item<'a>),
 }
 
 /// Returns the steps before the first invalid one, and reports all invalid ones.
@@ -70,7 +83,10 @@ pub(super) fn parse<'a>(query: &'a str, diags: &mut Diags) -> Vec<Step<'a>> {
     let (tokens, mut steps) = (tokenize(query), Vec::new());
     for part in split(&tokens, "|", Piece { text: "", start: 0 }) {
         let keyword = part.tokens.first().map_or("", |first| first.text);
-        let example = STEPS.iter().find(|(name, _)| *name == keyword).map(|(_, example)| example);
+        let word = keyword.to_lowercase();
+        let meant =
+            OTHER_WORDS.iter().find(|(_, words)| words.contains(&&*word)).map_or(keyword, |(step, _)| step);
+        let example = STEPS.iter().find(|(name, _)| *name == meant).map(|(_, example)| example);
         match parse_step(query, part) {
             Ok(step) if !diags.has_errors() => steps.push(step),
             Ok(_) => {}
@@ -171,6 +187,7 @@ fn parse_step<'a>(query: &'a str, part: Part<'_, 'a>) -> Result<Step<'a>, Syntax
             }
             _ => Ok((part.join(query, "a field")?, false)),
         })?),
+        "unnest" => Step::Unnest(parse_item(query, rest, "a list")?),
         "head" => Step::Head(parse_count(rest.join(query, "a number")?)?),
         other => return Err((rest.after, format!("`{other}` is not a step"))),
     })

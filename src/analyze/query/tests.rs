@@ -5,7 +5,7 @@ use crate::config::diagnostic::Severity;
 use crate::event::Value;
 
 fn columns(text: &str) -> Vec<String> {
-    let (query, report) = Query::parse(text, QueryFormat::Csv);
+    let (query, report) = Query::parse(text, QueryFormat::Csv, None);
     query.unwrap_or_else(|| panic!("{text}: {:?}", report.findings)).columns
 }
 
@@ -61,7 +61,7 @@ fn mistakes_are_reported_at_their_place() {
         ("top deployment", "deployment", "`deployment` is not a number of rows"),
         ("head -1", "-1", "`-1` is not a number of rows"),
     ] {
-        let (query, report) = Query::parse(text, QueryFormat::Json);
+        let (query, report) = Query::parse(text, QueryFormat::Json, None);
         let found: Vec<_> =
             report.findings.iter().map(|found| (&text[found.range.clone()], &*found.message)).collect();
         assert_eq!((query.is_none(), found), (true, vec![(place, message)]), "{text}");
@@ -71,7 +71,7 @@ fn mistakes_are_reported_at_their_place() {
 #[test]
 fn head_limits_the_sort_before_it_unless_a_filter_is_between_them() {
     let limits = |text| {
-        let segments = Query::parse(text, QueryFormat::Json).0.unwrap().segments.into_iter();
+        let segments = Query::parse(text, QueryFormat::Json, None).0.unwrap().segments.into_iter();
         Vec::from_iter(segments.filter_map(|segment| match segment.collector {
             Collector::Sort(sort) => Some(sort.limit),
             _ => None,
@@ -123,7 +123,7 @@ proptest! {
 
     #[test]
     fn any_query_is_rejected_at_a_place_or_gives_a_valid_pipeline(text in queries()) {
-        let (query, report) = Query::parse(&text, QueryFormat::Json);
+        let (query, report) = Query::parse(&text, QueryFormat::Json, None);
         for finding in &report.findings {
             prop_assert!(text.get(finding.range.clone()).is_some(), "{finding:?}");
         }

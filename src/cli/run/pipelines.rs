@@ -146,6 +146,8 @@ impl PipelineStarter<'_> {
                 fail_fast: false,
                 live: false,
                 splits_exports: false,
+                exports: None,
+                input_watch: None,
                 data_dir: home,
                 progress: observed.progress,
             };

@@ -6,7 +6,7 @@ use super::Invocation;
 use crate::event::{Value, json};
 use crate::expr::json_builder::JsonBuilder;
 use crate::expr::value::{elements, plain, within_limit};
-use crate::lexer::pattern::mask;
+use crate::lexer::pattern::of_message;
 use crate::text::template::write_value;
 
 pub(super) fn text<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
@@ -36,7 +36,7 @@ pub(super) fn trim<'a>(call: &Invocation<'a>, _: &'a mut Vec<u8>) -> Option<Valu
 }
 
 pub(super) fn pattern<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
-    *out = mask(&String::from_utf8_lossy(call.text(0))).into_bytes();
+    *out = of_message(&String::from_utf8_lossy(call.text(0))).into_bytes();
     within_limit(out).map(Value::Text)
 }
 

@@ -1,7 +1,7 @@
 //! Functions that parse and format times.
 
 use chrono::format::{Fixed, Item, Parsed, parse_and_remainder};
-use chrono::{DateTime, Datelike, FixedOffset};
+use chrono::{DateTime, Datelike};
 
 use super::Invocation;
 use crate::config::units;
@@ -134,9 +134,7 @@ pub(super) fn format<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<
     let (time, items) = (DateTime::from_timestamp_nanos(nanos), call.compiled.time_format.as_ref()?.iter());
     let formatted = match call.compiled.zone {
         None => time.format_with_items(items),
-        Some(DefaultZone::Fixed(offset)) => {
-            time.with_timezone(&FixedOffset::east_opt(offset)?).format_with_items(items)
-        }
+        Some(zone @ DefaultZone::Fixed(_)) => zone.show(nanos).format_with_items(items),
         Some(DefaultZone::Named(zone)) => time.with_timezone(&zone).format_with_items(items),
     };
     let mut text = String::from_utf8(std::mem::take(out)).ok()?;

@@ -36,11 +36,20 @@ impl<'a> ExprParser<'a> {
     /// Parses the call of `name` at `i`.
     pub(super) fn call(&self, i: &'a str, name: &str) -> (&'a str, ExprNode) {
         let (rest, arguments) = self.items(&i[name.len()..], ')');
+        if let ("now", Some([]), Some(now)) = (name, arguments.as_deref(), crate::expr::NOW.get()) {
+            return self.node(i, rest, TermKind::Literal(LiteralValue::Time(*now)));
+        }
         let Some(function) = FUNCTIONS.iter().find(|function| function.name == name) else {
             let help = match name {
                 "contains" | "matches" | "starts_with" | "ends_with" => {
                     Some(format!("write message {name} \"text\""))
                 }
+                "now" => Some("now() exists in `query`, `analyze`, and `logs` without --follow".to_owned()),
+                "ago" => Some("write now() - 1h".to_owned()),
+                "bin" | "bucket" | "span" | "time_bucket" | "date_trunc" => {
+                    Some("write the duration alone, as in: stats count() by 1h".to_owned())
+                }
+                "ispresent" | "isnotnull" => Some("write exists(FIELD)".to_owned()),
                 _ => suggest::help(name, FUNCTIONS.iter().map(|function| function.name)),
             };
             self.report(i, name.len(), format!("unknown function `{name}`"), "not a function", help);

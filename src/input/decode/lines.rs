@@ -15,8 +15,8 @@ use memchr::memchr;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::prefix::{LinePrefix, PrefixLayout, PrefixNaming, owner_of_pod};
-use super::template_of;
+use super::prefix::{LinePrefix, PrefixLayout, PrefixNaming, owner_of_pod, service_of_task};
+use super::{UnwrappedPrefix, template_of};
 use super::{file_offset, restore_text, row, take_text, truncated_len};
 use crate::event::time::TimeReader;
 use crate::event::{
@@ -157,14 +157,14 @@ impl Decoder for LineDecoder {
                 flags.set(RowFlags::TRUNCATED);
                 batch.counts.truncated += 1;
             }
-            let (mut from, mut origin) = (0, 0);
+            let (mut from, mut origin, mut stream) = (0, 0, OutputStream::None);
             if seq <= self.detect_lines && layout == PrefixLayout::default() {
                 layout = state.detect_layout(&line[..length]);
             }
             if layout != PrefixLayout::default() {
                 match layout.parse(&line[..length], &mut state.clock) {
                     Some(prefix) => {
-                        from = prefix.text_start.min(length);
+                        (from, stream) = (prefix.text_start.min(length), prefix.stream);
                         origin = origin_of(layout.naming, state, batch, &prefix);
                         if prefix.time != NO_TIME {
                             state.last_time = prefix.time;
@@ -177,8 +177,7 @@ impl Decoder for LineDecoder {
                 Identity::Stream | Identity::Content | Identity::Record => seq,
                 Identity::File | Identity::Container => batch.offset + at as u64,
             };
-            let mut row =
-                row(Span::in_buf(at + from, at + length), state.last_time, OutputStream::None, seq, position);
+            let mut row = row(Span::in_buf(at + from, at + length), state.last_time, stream, seq, position);
             (row.origin, row.offset) = (origin, file_offset(batch, at));
             row.flags = flags;
             batch.rows.push(row);
@@ -238,8 +237,14 @@ fn origin_of(naming: PrefixNaming, state: &mut LineState, batch: &mut Batch, pre
             known.origin.clone()
         }
         None => {
-            let shared = SharedOrigin::new(origin_from_prefix(naming, prefix));
-            if names.len() < MAX_CACHED_NAMES {
+            let shared = match naming {
+                PrefixNaming::Unwrapped => {
+                    UnwrappedPrefix::to_origin(prefix.name, &batch.partition.origin.origin)
+                }
+                _ => SharedOrigin::new(origin_from_prefix(naming, prefix)),
+            };
+            // Most envelopes are long, and occur once.
+            if names.len() < if shared.envelope.is_empty() { MAX_CACHED_NAMES } else { 16 } {
                 Arc::make_mut(names).push(PrefixName {
                     name: prefix.name.into(),
                     container: prefix.container.into(),
@@ -259,9 +264,9 @@ fn origin_of(naming: PrefixNaming, state: &mut LineState, batch: &mut Batch, pre
 fn origin_from_prefix(naming: PrefixNaming, prefix: &LinePrefix<'_>) -> Origin {
     let name = String::from_utf8_lossy(prefix.name).into_owned();
     match naming {
-        PrefixNaming::None => Origin::default(),
+        PrefixNaming::None | PrefixNaming::Unwrapped => Origin::default(),
         PrefixNaming::Compose => Origin {
-            template: template_of(&name).map(str::to_owned),
+            template: template_of(&name).or(service_of_task(&name)).map(str::to_owned),
             container: Some(name.clone()),
             deployment: Some(name),
             ..Origin::default()

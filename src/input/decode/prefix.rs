@@ -15,8 +15,9 @@
 
 use memchr::memchr;
 
+use super::UnwrappedPrefix;
 use crate::event::time::{TimeReader, parse_rfc3339};
-use crate::event::{Level, NO_TIME, Nanos, template_of};
+use crate::event::{Level, NO_TIME, Nanos, OutputStream, template_of};
 use crate::lexer::ansi;
 
 /// Style of the name in a line prefix.
@@ -32,6 +33,8 @@ pub enum PrefixNaming {
     Kubectl,
     /// `pod container text`
     Stern,
+    /// The prefix that mcpp gives the lines of a log service's export.
+    Unwrapped,
 }
 
 /// Layout of the prefix on every line.
@@ -52,6 +55,7 @@ pub(super) struct LinePrefix<'a> {
     pub(super) container: &'a [u8],
     /// [`NO_TIME`] if absent.
     pub(super) time: Nanos,
+    pub(super) stream: OutputStream,
     /// Offset of the text.
     pub(super) text_start: usize,
 }
@@ -65,10 +69,20 @@ impl PrefixLayout {
     /// Parses the prefix of a line. Returns `None` if the line does not match this layout.
     pub(super) fn parse<'a>(&self, line: &'a [u8], clock: &mut TimeReader) -> Option<LinePrefix<'a>> {
         let mut prefix = match self.naming {
-            PrefixNaming::None => LinePrefix { name: b"", container: b"", time: NO_TIME, text_start: 0 },
+            PrefixNaming::None => LinePrefix {
+                name: b"",
+                container: b"",
+                time: NO_TIME,
+                stream: OutputStream::None,
+                text_start: 0,
+            },
             PrefixNaming::Compose => compose(line)?,
             PrefixNaming::Kubectl => kubectl(line)?,
             PrefixNaming::Stern => stern(line)?,
+            PrefixNaming::Unwrapped => {
+                let UnwrappedPrefix { time, stream, origin, len } = UnwrappedPrefix::parse(line)?;
+                LinePrefix { name: origin, container: b"", time, stream, text_start: len }
+            }
         };
         if self.timed {
             let rest = &line[prefix.text_start..];
@@ -120,13 +134,16 @@ fn is_plausible(naming: PrefixNaming, found: &[(&[u8], LinePrefix<'_>)]) -> bool
         found.windows(2).any(same)
     };
     match naming {
-        PrefixNaming::None | PrefixNaming::Kubectl => true,
+        PrefixNaming::None | PrefixNaming::Kubectl | PrefixNaming::Unwrapped => true,
         PrefixNaming::Compose => {
-            // The bars must be aligned, and no name may be a level (`INFO | text`).
+            // The bars must be aligned, except for Swarm's, and no name may be a level (`INFO | text`).
             let column = found[0].1.text_start;
-            let aligned = found
-                .iter()
-                .all(|(line, p)| p.text_start == column || line.contains(&ansi::ESC) || is_prefix_only(line));
+            let aligned = found.iter().all(|(line, p)| {
+                p.text_start == column
+                    || p.name.contains(&b'@')
+                    || line.contains(&ansi::ESC)
+                    || is_prefix_only(line)
+            });
             aligned
                 && found.iter().all(|(_, p)| Level::parse(p.name).is_none())
                 && (found.iter().any(|(_, p)| is_replica(p.name)) || repeats())
@@ -206,7 +223,7 @@ fn compose(line: &[u8]) -> Option<LinePrefix<'_>> {
         None | Some(b'\r') => {}
         Some(_) => return None,
     }
-    Some(LinePrefix { name, container: b"", time: NO_TIME, text_start: at })
+    Some(LinePrefix { name, container: b"", time: NO_TIME, stream: OutputStream::None, text_start: at })
 }
 
 fn kubectl(line: &[u8]) -> Option<LinePrefix<'_>> {
@@ -222,7 +239,7 @@ fn kubectl(line: &[u8]) -> Option<LinePrefix<'_>> {
     if line.get(at) == Some(&b' ') {
         at += 1;
     }
-    Some(LinePrefix { name, container, time: NO_TIME, text_start: at })
+    Some(LinePrefix { name, container, time: NO_TIME, stream: OutputStream::None, text_start: at })
 }
 
 fn stern(line: &[u8]) -> Option<LinePrefix<'_>> {
@@ -238,7 +255,13 @@ fn stern(line: &[u8]) -> Option<LinePrefix<'_>> {
     if container.iter().any(u8::is_ascii_uppercase) || !matches!(line.get(at), Some(b' ') | None) {
         return None;
     }
-    Some(LinePrefix { name, container, time: NO_TIME, text_start: (at + 1).min(line.len()) })
+    Some(LinePrefix {
+        name,
+        container,
+        time: NO_TIME,
+        stream: OutputStream::None,
+        text_start: (at + 1).min(line.len()),
+    })
 }
 
 /// Whether `text` looks like a Kubernetes name hash (`rand.String`: no vowels, no 0, 1, 3).
@@ -255,6 +278,11 @@ fn is_pod(name: &[u8]) -> bool {
     // `2026-12-22` is a date.
     let named = name.iter().any(u8::is_ascii_lowercase);
     lower && named && (is_hash(end, 5..=5) || number)
+}
+
+/// The service of a Swarm task: `web` of `web.1.x7k2p@host`.
+pub(crate) fn service_of_task(task: &str) -> Option<&str> {
+    task.split_once('@')?.0.rsplitn(3, '.').nth(2)
 }
 
 /// The name of the workload that owns a pod: the pod name without its hash or ordinal suffixes.

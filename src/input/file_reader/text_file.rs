@@ -16,6 +16,7 @@ use super::json_array::ArrayReader;
 use crate::event::{Nanos, SECOND};
 use crate::input::decode::reserve;
 use crate::telemetry::Progress;
+pub(crate) use archive::{is_tar, is_zip};
 use compression::{Decompressor, FileFormat, SNIFF_BYTES, TextEncoding};
 use growing_file::GrowingFile;
 
@@ -254,16 +255,28 @@ fn read_full(file: &File, offset: u64, out: &mut [u8]) -> io::Result<usize> {
 }
 
 /// Wraps a stream in a decoder for any encoding that a file may have. Plain text passes through unbuffered.
-pub(crate) fn decode_stream(mut raw: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
+pub(crate) fn decode_stream(raw: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
+    let (text, encoding) = with_decoder(raw)?;
+    refuse_archive(text, encoding)
+}
+
+/// Like [`decode_stream`], but passes an archive on.
+pub(crate) fn decompress_stream(raw: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
+    Ok(with_decoder(raw)?.0)
+}
+
+fn with_decoder(
+    mut raw: impl Read + Send + 'static,
+) -> io::Result<(Box<dyn Read + Send>, Option<TextEncoding>)> {
     let head = read_head(&mut raw, |head| FileFormat::detect(head) != FileFormat::Unknown)?;
     let form = FileFormat::detect(&head);
     let raw = Cursor::new(head).chain(raw);
-    match form {
+    Ok(match form {
         FileFormat::Encoded(encoding) => {
-            refuse_archive(ArrayReader::new(Decompressor::new(encoding, raw)), Some(encoding))
+            (Box::new(ArrayReader::new(Decompressor::new(encoding, raw))), Some(encoding))
         }
-        FileFormat::Plain | FileFormat::Unknown => refuse_archive(raw, None),
-    }
+        FileFormat::Plain | FileFormat::Unknown => (Box::new(raw), None),
+    })
 }
 
 /// Returns the stream unless it is an archive. Waits for no more than the first line.

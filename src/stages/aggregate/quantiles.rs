@@ -32,7 +32,7 @@ impl Quantiles {
 
     /// Returns the nearest-rank percentile; `None` if empty.
     pub fn percentile(&self, percent: f64) -> Option<f64> {
-        self.at((percent / 100.0 * self.count() as f64).ceil() as u64)
+        self.at(crate::metrics::percentiles::nearest_rank(percent, self.count()))
     }
 
     /// Returns the middle value, or the mean of the two middle values.

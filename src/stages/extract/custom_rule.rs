@@ -249,18 +249,23 @@ impl ExtractRule {
         })
     }
 
-    /// Tries the rule on a record, and returns whether it matched. `line` is the whole line without escapes for a
+    /// Tries the rule on a record, and returns any error text if it matched. `line` is the whole line without escapes for a
     /// regular expression; it is empty if it equals the message.
-    pub fn try_match(&self, record: &RecordView<'_>, line: &[u8], found: &mut Observations<'_>) -> bool {
+    pub fn try_match(
+        &self,
+        record: &RecordView<'_>,
+        line: &[u8],
+        found: &mut Observations<'_>,
+    ) -> Option<Vec<u8>> {
         let mut captured = CapturedDetails::default();
         if self.phrase.as_ref().is_some_and(|phrase| !phrase.match_phrase(record.text, &mut captured)) {
-            return false;
+            return None;
         }
-        let Some(matched) = self.match_regex(record.text, line, &mut captured) else { return false };
+        let matched = self.match_regex(record.text, line, &mut captured)?;
         if !self.fields.iter().all(|field| field.matches(record, &mut captured)) {
-            return false;
+            return None;
         }
-        let Some(phase) = self.phase else { return true };
+        let Some(phase) = self.phase else { return Some(Vec::new()) };
         let error = captured.error.or(captured.failed).or(self.failure);
         let error = error.or_else(|| (phase == CallPhase::Error).then(|| ErrorClass::from_text(matched)));
         let seen = match error {
@@ -270,7 +275,7 @@ impl ExtractRule {
             _ => Observation { error, has_outcome: self.has_outcome, ..Observation::new(self.format, phase) },
         };
         found.add(Observation { id: captured.id, ..seen }.with_duration(captured.duration), &captured.tool);
-        true
+        Some(captured.error_text)
     }
 
     /// Returns the text that the regular expression matches, or the message if the rule has none.

@@ -261,6 +261,8 @@ pub struct RecognizerScratch {
     pub text: Vec<u8>,
     /// A second buffer for unescaped text.
     pub unescaped: Vec<u8>,
+    /// The error text that a rule has matched.
+    pub error_text: Vec<u8>,
     /// Names of tools found.
     pub names: Vec<u8>,
     /// The observations of the current record.
@@ -270,6 +272,7 @@ pub struct RecognizerScratch {
 impl RecognizerScratch {
     /// Clears the results of the previous record.
     pub fn clear(&mut self) {
+        self.error_text.clear();
         self.names.clear();
         self.seen.clear();
     }

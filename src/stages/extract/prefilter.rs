@@ -55,6 +55,9 @@ const ESCAPED_FORMS: &[&str] = &["ool\u{1b}", "ool\\u001", "u0022", "u0027"];
 /// Prefixes that replace their literals in the search for candidates, which is fastest with at most 32 patterns.
 const SHARED_PREFIXES: [&str; 3] = ["TOOL", "lToolRe", "u002"];
 
+/// No built-in literal, together with the one that it implies, is longer.
+const MAX_LITERAL_LEN: usize = 48;
+
 /// Left out of the search for candidates, because `CallToolRequest` follows it.
 const IMPLIED: &str = "Processing requ";
 
@@ -213,6 +216,9 @@ impl FamilySearch {
     /// Returns the families whose literals occur in a record.
     pub fn families(&self, batch: &Batch, row: &Row) -> FormatFamilies {
         let mut families = if self.all { FormatFamilies::GENERAL } else { FormatFamilies(0) };
+        if let Some(envelope) = unwrapped_fields(batch, row) {
+            families = families.union(self.families_in(envelope));
+        }
         for span in [row.raw, row.message] {
             families = families.union(self.families_in(batch.text.stored(span)));
             if is_within(row.message, row.raw) {
@@ -231,6 +237,12 @@ impl FamilySearch {
     }
 }
 
+/// The fields beside a line of an export. The service may have taken them out of the line.
+#[inline]
+fn unwrapped_fields<'a>(batch: &'a Batch, row: &Row) -> Option<&'a [u8]> {
+    (row.origin != 0 && batch.origin(row).is_unwrapped).then(|| batch.origin(row).envelope.as_bytes())
+}
+
 /// A cursor that caches the position of the next literal in the source buffer.
 pub struct LiteralHits<'a> {
     search: &'a FamilySearch,
@@ -246,6 +258,7 @@ impl LiteralHits<'_> {
             return true;
         }
         !is_within(row.message, row.raw) && self.search.find(batch.text.stored(row.message), 0).is_some()
+            || unwrapped_fields(batch, row).is_some_and(|envelope| self.search.find(envelope, 0).is_some())
     }
 
     fn span(&mut self, batch: &Batch, span: Span) -> bool {
@@ -253,6 +266,13 @@ impl LiteralHits<'_> {
             return self.search.find(batch.text.stored(span), 0).is_some();
         }
         let start = span.start();
+        if let Some(hits) = batch.hits.of_tools().filter(|_| self.search.rule_literals == 0) {
+            let (end, first) = (start + span.len(), hits.partition_point(|hit| (*hit as usize) < start));
+            return hits[first..].iter().map(|hit| *hit as usize).take_while(|hit| *hit < end).any(|hit| {
+                let text = &batch.text.buf()[..end.min(hit + MAX_LITERAL_LEN)];
+                self.search.find(text, start.max(hit.saturating_sub(MAX_LITERAL_LEN))).is_some()
+            });
+        }
         if start < self.from || self.next < start {
             self.from = start;
             self.next = self.search.find(batch.text.buf(), start).unwrap_or(usize::MAX);

@@ -208,7 +208,7 @@ impl Program {
 
     /// Tries the rules, then the parser. Returns whether the record belongs to this program.
     pub fn recognise(&self, record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
-        self.compiled.iter().any(|rule| rule.try_match(record, b"", found))
+        self.compiled.iter().any(|rule| rule.try_match(record, b"", found).is_some())
             || self.parser.is_some_and(|parser| parser.recognise(record, found))
     }
 }

@@ -78,6 +78,8 @@ pub struct CapturedDetails {
     pub id: u64,
     /// The class of the error text.
     pub error: Option<ErrorClass>,
+    /// That text, unless it is only the name of a class.
+    pub error_text: Vec<u8>,
     /// The class of a status word that reports a failure.
     pub failed: Option<ErrorClass>,
     /// The duration in nanoseconds.
@@ -94,7 +96,10 @@ impl CapturedDetails {
             CallDetail::Outcome(is_inverse) => self.failed = failure_in_word(text, is_inverse),
             _ if text.is_empty() => {}
             CallDetail::Error => {
-                self.error = Some(ErrorClass::parse(text).unwrap_or_else(|| ErrorClass::from_text(text)));
+                self.error = Some(ErrorClass::parse(text).unwrap_or_else(|| {
+                    self.error_text = text.to_vec();
+                    ErrorClass::from_text(text)
+                }));
             }
             CallDetail::NamedError => {
                 self.set(CallDetail::Error, text);

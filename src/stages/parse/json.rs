@@ -8,7 +8,6 @@ mod escaped;
 mod exported;
 mod journal;
 mod nested;
-mod repair;
 mod shape_cache;
 mod times;
 
@@ -84,7 +83,7 @@ impl JsonReader {
         dropped_levels: Levels,
     ) -> Option<JsonRecord> {
         self.read_strict(batch, row, span, dropped_levels).or_else(|| {
-            let repaired = repair::repair(batch.text.stored(span))?;
+            let repaired = crate::lexer::json_repair::repair(batch.text.stored(span))?;
             let span = batch.text.push(&repaired);
             self.read_strict(batch, row, span, dropped_levels)
         })

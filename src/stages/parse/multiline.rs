@@ -48,6 +48,9 @@ const COARSE_JOIN_TIMEOUT: Nanos = 3 * SECOND;
 /// Maximum number of physical lines in a record.
 const MAX_LINES: u32 = 10_000;
 
+/// The number of lines after which a log has shown its format.
+const HEADER_LINES: u64 = 100;
+
 /// Per-lane buffers reused across batches.
 #[derive(Default)]
 pub struct MultilineScratch {
@@ -76,6 +79,8 @@ pub struct MultilineBatch<'a> {
     /// The batch may contain ANSI codes.
     has_ansi: bool,
     prefiltered: bool,
+    /// Pushdown does not apply to this batch.
+    keeps_all: bool,
     /// The settings and the kind of partition allow lines of an export.
     reads_exports: bool,
     /// The earliest engine time at which another open record can time out.
@@ -114,7 +119,10 @@ impl<'a> MultilineBatch<'a> {
     ) -> MultilineBatch<'a> {
         scratch.parser.next_batch();
         state.batches += 1;
-        let prefiltered = parse.prefilter.is_some() && !batch.rows.is_empty() && !batch.is_tapped;
+        // An envelope may have the level or the text that a condition asks for.
+        let held = state.slots.iter().filter_map(|slot| slot.buffered.as_ref()?.origin.as_ref());
+        let keeps_all = batch.is_tapped || batch.origins.iter().chain(held).any(|origin| origin.is_unwrapped);
+        let prefiltered = parse.prefilter.is_some() && !batch.rows.is_empty() && !keeps_all;
         if prefiltered && !batch.hits.is_searched() {
             parse.search(batch);
         }
@@ -150,6 +158,7 @@ impl<'a> MultilineBatch<'a> {
             now,
             has_ansi: true,
             prefiltered,
+            keeps_all,
             deadline,
             remap_rows,
             skipped,
@@ -181,13 +190,14 @@ impl<'a> MultilineBatch<'a> {
         }
         self.buffer_open_records();
         if self.skipped.records > 0 {
+            self.batch.counts.prefiltered += u64::from(self.skipped.records);
             self.batch.rows.push(self.skipped);
         }
         if self.remap_rows {
             self.remap_columns();
         }
         self.scratch.rows = rows;
-        self.batch.hits.clear();
+        self.batch.hits.finish(self.prefiltered && self.parse.searches_for_tools);
         self.evict();
     }
 
@@ -316,7 +326,7 @@ impl<'a> MultilineBatch<'a> {
             // A call line may fall between the lines of the server's record, and must not vanish in it.
             joins = joins && !is_call_line(&view) && !(self.reads_exports && is_export_line(row, stored));
             // A log shipper may relay several files under one tag.
-            if joins && row.origin != 0 {
+            if joins && row.origin != 0 && !self.batch.origin(row).is_unwrapped {
                 let first = match &open.buffered {
                     Some(held) => held.origin.as_ref().map_or("", |origin| &origin.envelope),
                     None => &self.batch.origin(&open.row).envelope,
@@ -468,8 +478,10 @@ impl<'a> MultilineBatch<'a> {
         }
         // With a prefilter, a record that it cannot rule out may be wanted regardless of its level.
         let was_searched = open.buffered.is_none() && is_line;
+        // A record of a dropped level still gives its time, so a log without times need not wait for one.
+        let can_skip = can_skip || !zone_state.partial && open.row.key.seq > HEADER_LINES;
         let dropped_levels = match &self.parse.prefilter {
-            _ if self.batch.is_tapped => Levels::default(),
+            _ if self.keeps_all => Levels::default(),
             Some(_) if open.hit || !was_searched || !can_skip => Levels::default(),
             _ => self.parse.dropped_levels,
         };
@@ -561,6 +573,7 @@ impl<'a> MultilineBatch<'a> {
     /// Adds an event and its columns to the batch, unless its level is dropped.
     #[inline(always)]
     fn emit(&mut self, from: u32, row: Row, extra: ExtraFields, dropped_levels: Levels) {
+        self.batch.counts.with_level += u64::from(row.level.is_some());
         if dropped_levels.has(row.level) {
             return self.discard(from, row);
         }
@@ -575,6 +588,7 @@ impl<'a> MultilineBatch<'a> {
             return self.skip_row(&row);
         }
         self.batch.counts.dropped[DropReason::Filtered as usize] += 1;
+        self.batch.counts.prefiltered += 1;
         row.flags.set(RowFlags::DEAD);
         self.push_row(from, row);
     }

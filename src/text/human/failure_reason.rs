@@ -2,7 +2,8 @@
 
 use memchr::memmem;
 
-use crate::event::{Event, Level, Value};
+use crate::event::{Event, Field, Level, Value};
+use crate::lexer::traceback;
 use crate::text::template::write_value;
 
 use super::{ERROR_KEYS, ToolSummary, clean, is_relayed_call};
@@ -14,8 +15,11 @@ const MAX_LEN: usize = 300;
 const MORE_KEYS: [&[u8]; 5] =
     [b"err.message", b"mcp.error.message", b"exception.message", b"reason", b"result"];
 
-/// The first field of the record that has an error text.
+/// The error text that a rule has matched, else the first field of the record that has one.
 pub fn field<'a>(event: &Event<'a>) -> Option<Value<'a>> {
+    if let text @ Value::Text(_) = event.batch.assigned_value(event.index, Field::TOOL_ERROR_TEXT) {
+        return Some(text);
+    }
     let row = Some(&event.batch.rows[event.index]).filter(|row| row.fields_len > 0)?;
     let mut fields = ERROR_KEYS.iter().chain(&MORE_KEYS).map(|key| event.batch.own_value(row, key));
     fields.find(|value| matches!(value, Value::Text([_, ..]) | Value::Escaped([_, ..])))
@@ -61,13 +65,18 @@ fn find_in(event: &Event<'_>, tool: &ToolSummary<'_>, message: &[u8]) -> String 
     if field.is_none() && (!text.contains(' ') && !is_cause || is_relayed_call(batch, row)) {
         return String::new();
     }
-    truncated(shorten(&text, tool))
+    truncated(&traceback::with_details(shorten(&text, tool), &text))
 }
 
 /// Reduces an error text to the line with its cause.
 fn shorten<'t>(text: &'t str, tool: &ToolSummary<'_>) -> &'t str {
     let pair = || after(text, " error=");
-    let text = exception(text).or_else(pair).or_else(|| quoted_reason(text)).unwrap_or(text);
+    let exception = traceback::find(text).map(|found| found.exception);
+    // The details of a failed validation have objects too.
+    let is_validation =
+        text.lines().next().is_some_and(|line| line.contains(" validation error") || line.ends_with('['));
+    let quoted = || quoted_reason(text).filter(|_| !is_validation || text.lines().nth(1).is_none());
+    let text = exception.or_else(pair).or_else(quoted).unwrap_or(text);
     let line = text.trim_start().lines().next().unwrap_or_default().trim_end();
     let mut reason = after_duration(line);
     // Each layer of a server may add a prefix that ends in the tool's name, and may quote the rest.
@@ -83,15 +92,6 @@ fn shorten<'t>(text: &'t str, tool: &ToolSummary<'_>) -> &'t str {
 /// The text after the first `marker`. In a long text, this is several times faster than `split_once`.
 fn after<'t>(text: &'t str, marker: &str) -> Option<&'t str> {
     Some(&text[memmem::find(text.as_bytes(), marker.as_bytes())? + marker.len()..])
-}
-
-/// The exception line of the first Python traceback, plain or boxed.
-fn exception(text: &str) -> Option<&str> {
-    let frames = after(text, "Traceback (most recent call last)")?;
-    frames.lines().skip(1).find(|line| {
-        let class = line.split(' ').next().unwrap_or_default();
-        class.starts_with(char::is_alphabetic) && (class.ends_with(':') || class.ends_with("Error"))
-    })
 }
 
 /// The first line of the error's text in a printed response: JSON, or Rust's debug format.

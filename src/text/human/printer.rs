@@ -4,6 +4,7 @@ use chrono::{Datelike, FixedOffset, Local, NaiveDate, Offset, SecondsFormat, Tim
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use crate::event::{Level, NO_TIME, Nanos, SECOND};
+use crate::lexer::short_text::{append_prefix, find_outside};
 
 use super::short_names::KnownNames;
 use super::{Draft, label, mark};
@@ -70,7 +71,7 @@ impl Printer {
         if let Some(draft) = Draft::decode(draft)
             && draft.kind != label::NONE
         {
-            self.names.add(draft.kind, draft.name, draft.template);
+            self.names.add_bytes(draft.kind, draft.name, draft.template);
         }
     }
 
@@ -79,7 +80,7 @@ impl Printer {
         let Some(draft) = Draft::decode(draft) else { return };
         let mut columns = self.write_time(time, out);
         if draft.kind != label::NONE {
-            let at = self.names.add(draft.kind, draft.name, draft.template);
+            let at = self.names.add_bytes(draft.kind, draft.name, draft.template);
             if let Some(name) = self.names.get(at) {
                 let padding = self.names.width.saturating_sub(name.short.width());
                 styled(out, self.colour, &[name.colour], name.short.as_bytes());
@@ -94,7 +95,7 @@ impl Printer {
         }
         if draft.one_line {
             let space = width.map_or(usize::MAX, |width| width.saturating_sub(columns).max(MIN_TEXT_WIDTH));
-            return self.write_cut(draft.text, space, out);
+            return self.write_cut(&String::from_utf8_lossy(draft.text), space, out);
         }
         let level = draft.level.map_or("", Level::as_str);
         let style: &[u8] = match draft.level {
@@ -110,7 +111,18 @@ impl Printer {
             Some(width) if width < columns + MIN_TEXT_WIDTH => 4.min(width / 2),
             _ => columns,
         };
-        self.write_text(draft.text, &TextArea { first: columns, indent, width }, out);
+        match width {
+            Some(_) => self.write_text(
+                &String::from_utf8_lossy(draft.text),
+                &TextArea { first: columns, indent, width },
+                out,
+            ),
+            None => {
+                let mut style = mark::PLAIN;
+                self.write_lines(draft.text, indent, &mut style, out);
+                self.set_style(mark::PLAIN, &mut style, out);
+            }
+        }
         // Trim the trailing spaces of a header without text.
         while out.last() == Some(&b' ') {
             out.pop();
@@ -151,14 +163,14 @@ impl Printer {
             styled(out, self.colour, &[2], line.as_bytes());
             out.push(b'\n');
         }
-        let text = format!(
-            "{:02}:{:02}:{:02}.{:03}",
-            second / 3600,
-            second / MINUTE % 60,
-            second % 60,
-            time.rem_euclid(SECOND) / 1_000_000
-        );
-        styled(out, self.colour, &[2], text.as_bytes());
+        let mut digits = ((second / 3600 * 100 + second / MINUTE % 60) * 100 + second % 60) * 1000
+            + time.rem_euclid(SECOND) / 1_000_000;
+        let mut text = *b"00:00:00.000";
+        for digit in text.iter_mut().rev().filter(|byte| **byte == b'0') {
+            *digit += (digits % 10) as u8;
+            digits /= 10;
+        }
+        styled(out, self.colour, &[2], &text);
         out.push(b' ');
         columns
     }
@@ -246,16 +258,24 @@ impl Printer {
 
     /// Appends part of a line. Style markers become ANSI codes, or are dropped if colour is off.
     fn write_segment(&self, text: &str, style: &mut u8, out: &mut Vec<u8>) {
-        let bytes = text.as_bytes();
-        let mut done = 0;
-        for (at, &byte) in bytes.iter().enumerate() {
-            if (mark::MATCH..=mark::PLAIN).contains(&byte) {
-                out.extend_from_slice(&bytes[done..at]);
-                done = at + 1;
-                self.set_style(byte, style, out);
+        self.write_lines(text.as_bytes(), 0, style, out);
+    }
+
+    /// The same for any number of lines that are not wrapped.
+    fn write_lines(&self, mut text: &[u8], indent: usize, style: &mut u8, out: &mut Vec<u8>) {
+        while let Some(at) = find_outside(text, b'\n' + 1, u8::MAX, b'\t') {
+            append_prefix(text, at, out);
+            let sign = text[at];
+            text = &text[at + 1..];
+            match sign {
+                mark::MATCH..=mark::PLAIN => self.set_style(sign, style, out),
+                b'\n' => {
+                    self.next_line(*style, if matches!(text, [] | [b'\n', ..]) { 0 } else { indent }, out)
+                }
+                _ => out.push(sign),
             }
         }
-        out.extend_from_slice(&bytes[done..]);
+        out.extend_from_slice(text);
     }
 
     fn set_style(&self, to: u8, style: &mut u8, out: &mut Vec<u8>) {

@@ -3,13 +3,14 @@
 use std::borrow::Cow;
 
 use crate::lexer::ansi;
+use crate::lexer::short_text::find_outside;
 
 /// Removes or escapes everything that a terminal would interpret.
 ///
 /// Keeps newlines, and tabs unless `terminal` is set. Removes colour sequences and a carriage return before a newline.
 /// Makes other control characters visible (`␛`, `\x9b`, `\u202e`) and replaces invalid UTF-8.
 pub fn clean(text: &[u8], terminal: bool) -> Cow<'_, str> {
-    match std::str::from_utf8(text) {
+    match simdutf8::basic::from_utf8(text) {
         Ok(valid) if harmless_len(text, terminal) == text.len() => Cow::Borrowed(valid),
         Ok(valid) => Cow::Owned(clean_slow_path(valid, terminal)),
         Err(_) => Cow::Owned(clean_slow_path(&String::from_utf8_lossy(text), terminal)),
@@ -37,13 +38,17 @@ pub fn escape_json_controls(line: &mut Vec<u8>) {
 }
 
 /// The length of the leading ASCII that [`clean`] keeps as it is.
-fn harmless_len(text: &[u8], terminal: bool) -> usize {
-    let tab = if terminal { b'\n' } else { b'\t' };
-    // Non-short-circuit operators let the compiler vectorise the test of a block.
-    let is_harmless = |&byte: &u8| (byte == b'\n') | (byte == tab) | (32..127).contains(&byte);
-    let is_harmless_block = |block: &&[u8; 16]| block.iter().fold(true, |all, byte| all & is_harmless(byte));
-    let length = 16 * text.as_chunks().0.iter().take_while(is_harmless_block).count();
-    length + text[length..].iter().take_while(|byte| is_harmless(byte)).count()
+#[inline]
+pub(super) fn harmless_len(text: &[u8], terminal: bool) -> usize {
+    let mut length = 0;
+    while let Some(run) = find_outside(&text[length..], b' ', b'~', if terminal { b'\n' } else { b'\t' }) {
+        length += run;
+        if text[length] != b'\n' {
+            return length;
+        }
+        length += 1;
+    }
+    text.len()
 }
 
 fn clean_slow_path(text: &str, terminal: bool) -> String {

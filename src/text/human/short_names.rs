@@ -49,10 +49,16 @@ pub(super) struct KnownNames {
 
 impl KnownNames {
     /// Registers a name and returns its index. Any short name may change as a result.
-    pub(super) fn add(&mut self, kind: u8, full: &str, template: &str) -> usize {
-        if self.names.get(self.last).is_some_and(|name| name.full == full && name.kind == kind) {
+    #[inline]
+    pub(super) fn add_bytes(&mut self, kind: u8, full: &[u8], template: &[u8]) -> usize {
+        if self.names.get(self.last).is_some_and(|name| name.full.as_bytes() == full && name.kind == kind) {
             return self.last;
         }
+        let [full, template] = [full, template].map(|name| std::str::from_utf8(name).unwrap_or_default());
+        self.add(kind, full, template)
+    }
+
+    fn add(&mut self, kind: u8, full: &str, template: &str) -> usize {
         if let Some(&at) = self.known.get(full) {
             self.last = at;
             return at;

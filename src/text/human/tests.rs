@@ -279,7 +279,7 @@ fn names_and_keys_are_sanitized() {
 
 #[test]
 fn red_is_used_only_for_errors() {
-    let human = Human { highlight: vec![Regex::new("quota").unwrap()], terminal: true };
+    let human = Human { is_unstyled: false, highlight: vec![Regex::new("quota").unwrap()], terminal: true };
     let mut sample = TestBatch::for_deployment("demo", "");
     for level in [Level::Trace, Level::Debug, Level::Info, Level::Warn] {
         sample.log(level, "quota");
@@ -324,7 +324,8 @@ fn wrapping_fits_the_terminal_and_loses_no_text() {
 
 #[test]
 fn a_wrapped_line_stays_in_its_column_and_keeps_its_style() {
-    let human = Human { highlight: vec![Regex::new("five six").unwrap()], terminal: true };
+    let human =
+        Human { is_unstyled: false, highlight: vec![Regex::new("five six").unwrap()], terminal: true };
     let mut sample = TestBatch::for_deployment("demo", "");
     sample.log(Level::Info, "one two three four five six seven");
     let text = lines(&sample, &human, true, Some(50));
@@ -339,6 +340,7 @@ fn a_wrapped_line_stays_in_its_column_and_keeps_its_style() {
 #[test]
 fn matches_of_several_patterns_are_marked_once() {
     let human = Human {
+        is_unstyled: false,
         highlight: vec![Regex::new("abc").unwrap(), Regex::new("bcd|x").unwrap(), Regex::new("").unwrap()],
         terminal: false,
     };
@@ -352,4 +354,40 @@ fn truncated_json_record_is_still_shown() {
     let mut sample = TestBatch::for_deployment("", "");
     sample.row(b"{\"half\":").flags.set(RowFlags::TRUNCATED);
     assert_eq!(plain(&sample), "17:47:30.124       {\"half\":\n");
+}
+
+proptest::proptest! {
+    #![proptest_config(crate::lexer::seeded())]
+
+    #[test]
+    fn ordinary_events_are_written_like_any_other(
+        message in r#"(a|b=1| |é|\\n|\\t|\\u001b){0,3}"#,
+        fields in proptest::collection::vec(
+            ("b|c{30,34}|tool|tool.call|mcpp.call|d e|", r#"1|true|\{"call":true\}|"(null|x{31}|y| |=|é|\\"){0,2}""#),
+            0..4,
+        ),
+        is_unstyled: bool,
+    ) {
+        let fields: String = fields.iter().map(|(key, value)| format!(r#","{key}":{value}"#)).collect();
+        let line = format!(r#"{{"msg":"{message}"{fields}}}"#);
+        let mut batch = TestBatch::for_deployment("a", "b").batch;
+        let raw = batch.text.push(line.as_bytes());
+        batch.text.push(&[b'z'; BLOCK]);
+        crate::event::json::members(line.as_bytes(), |member| {
+            let value = match (member.value, line.as_bytes()[member.value.0]) {
+                ((start, end), b'"') => Cell::Text(raw.slice(start + 1, end - 1).escaped(true)),
+                (_, b't') => Cell::Bool(true),
+                ((start, end), _) => Cell::Json(raw.slice(start, end)),
+            };
+            batch.pairs.push(RecordField { key: raw.slice(member.key.0, member.key.1).escaped(true), value });
+        });
+        let Cell::Text(message) = batch.pairs.remove(0).value else { unreachable!() };
+        batch.rows.push(Row { raw, message, fields_len: batch.pairs.len() as u16, ..Row::default() });
+        batch.set(0, Field::LOGGER, Cell::Text(message));
+        let (human, event) = (Human { is_unstyled, ..Human::default() }, Event { batch: &batch, index: 0 });
+        let (mut fast, mut plain) = (Vec::new(), Vec::new());
+        human.encode(&event, &mut fast);
+        human.write_any(&event, &mut plain);
+        proptest::prop_assert_eq!(Draft::decode(&fast).unwrap().text, plain);
+    }
 }

@@ -13,6 +13,7 @@ pub(super) fn follow(dir: &Path, pattern: &str, saved: HashMap<String, SavedPart
     let paths =
         PathPatterns::from_settings(&given, &mut Diags::default(), ("paths", &patterns), ("exclude", &[]));
     let provider = Box::new(GlobPaths {
+        unwrapped: None,
         paths: paths.unwrap(),
         deployment: None,
         docker_metadata: false,

@@ -7,9 +7,19 @@ use super::compression::TextEncoding;
 /// Offset of the magic in a tar header.
 const TAR_MAGIC_AT: usize = 257;
 
+/// Whether `head` starts a tar archive.
+pub(crate) fn is_tar(head: &[u8]) -> bool {
+    head.get(TAR_MAGIC_AT..)
+        .is_some_and(|magic| magic.starts_with(b"ustar\0") || magic.starts_with(b"ustar  \0"))
+}
+
+/// Whether `head` starts a zip archive.
+pub(crate) fn is_zip(head: &[u8]) -> bool {
+    matches!(head, [b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..])
+}
+
 /// Fails if `head` starts an unsupported format. `outer` is the encoding that `head` was decoded from.
 pub(super) fn refuse(head: &[u8], outer: Option<TextEncoding>) -> io::Result<()> {
-    let is_tar = |magic: &[u8]| magic.starts_with(b"ustar\0") || magic.starts_with(b"ustar  \0");
     let (name, command) = match head {
         [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => ("xz", "xz -dk"),
         [b'B', b'Z', b'h', b'1'..=b'9', block @ ..]
@@ -17,10 +27,10 @@ pub(super) fn refuse(head: &[u8], outer: Option<TextEncoding>) -> io::Result<()>
         {
             ("bzip2", "bzip2 -dk")
         }
-        [b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..] => ("zip", "unzip"),
+        _ if is_zip(head) => ("zip", "unzip"),
         [b'7', b'z', 0xbc, 0xaf, 0x27, 0x1c, ..] => ("7z", "7z x"),
         [0x04, 0x22, 0x4d, 0x18, ..] => ("lz4", "lz4 -d"),
-        _ if head.get(TAR_MAGIC_AT..).is_some_and(is_tar) => match outer {
+        _ if is_tar(head) => match outer {
             Some(TextEncoding::Gzip) => ("tar.gz", "tar -xzf"),
             Some(TextEncoding::Zstd) => ("tar.zst", "tar --zstd -xf"),
             _ => ("tar", "tar -xf"),

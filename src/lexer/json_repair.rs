@@ -1,16 +1,20 @@
-//! Repairs the invalid JSON that Python and JavaScript write for values that JSON cannot represent.
+//! Repairs the invalid JSON that Python, JavaScript and hand-written formats produce.
 //!
 //! * `NaN` and `Infinity` become `null`, so the field is omitted.
 //! * A lone surrogate (`\udce9`, from a non-UTF-8 file name) becomes U+FFFD.
+//! * A comma before a closing bracket is removed.
 
 use memchr::memmem;
 
-use crate::event::json;
+use super::json;
 
 /// Returns the repaired text, or `None` if no repair applies.
-pub(super) fn repair(text: &[u8]) -> Option<Vec<u8>> {
+pub fn repair(text: &[u8]) -> Option<Vec<u8>> {
     const MARKERS: [&[u8]; 4] = [b"NaN", b"Infinity", b"\\ud", b"\\uD"];
-    if !MARKERS.iter().any(|sign| memmem::find(text, sign).is_some()) {
+    let is_trailing = |comma: usize| matches!(text[comma + 1..].trim_ascii_start(), [b'}' | b']', ..]);
+    if !MARKERS.iter().any(|sign| memmem::find(text, sign).is_some())
+        && !memchr::memchr_iter(b',', text).any(is_trailing)
+    {
         return None;
     }
     let mut out = Vec::with_capacity(text.len() + 16);
@@ -44,7 +48,9 @@ pub(super) fn repair(text: &[u8]) -> Option<Vec<u8>> {
             continue;
         }
         in_string ^= byte == b'"';
-        out.push(byte);
+        if in_string || byte != b',' || !is_trailing(at) {
+            out.push(byte);
+        }
         at += 1;
     }
     Some(out)

@@ -1,5 +1,7 @@
 //! Finds the exception of a traceback, and its last frame outside libraries: Python's, also in Rich's box, and Node's.
+//! [`cause`] reduces any error of several lines to one.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
@@ -10,6 +12,9 @@ static HEADER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(PYTHON_H
 
 /// The start of a frame in a stack trace of Node.
 const NODE_FRAME: &str = "\n    at ";
+
+/// The lines after an announcement that are searched for its details.
+const MAX_DETAIL_LINES: usize = 50;
 
 /// Parts of the paths of libraries and runtimes.
 const LIBRARIES: [&str; 6] =
@@ -38,6 +43,49 @@ pub fn find(text: &str) -> Option<Traceback<'_>> {
     first.or_else(|| node(text))
 }
 
+/// The one line that says what went wrong: a traceback's exception, the first problem of a failed validation, or the start.
+pub fn cause(text: &str) -> Cow<'_, str> {
+    let text = text.trim();
+    if !has_lines(text) {
+        return find(text).map_or(text, |found| found.exception).into();
+    }
+    with_details(find(text).map_or(text.lines().next().unwrap_or_default(), |found| found.exception), text)
+}
+
+/// Completes a line of `text` that only announces the next ones.
+pub fn with_details<'a>(line: &'a str, text: &str) -> Cow<'a, str> {
+    let line = line.trim_end();
+    let is_pydantic = line.contains(" validation error");
+    if !is_pydantic && !line.ends_with(['[', '{', ':']) {
+        return line.into();
+    }
+    let rest = text.split_once(line).map_or("", |(_, rest)| rest);
+    let lines = rest.lines().map(str::trim).filter(|line| !line.is_empty()).take(MAX_DETAIL_LINES);
+    let lines = Vec::from_iter(lines.take_while(|line| !line.starts_with("at ")));
+    let after = |key: &str| lines.iter().position(|line| line.starts_with(key));
+    let (name, problem) =
+        match (lines.iter().position(|line| line.contains(" [type=")), after("\"message\": \"")) {
+            (Some(at), _) if is_pydantic => {
+                (lines[..at].first(), lines[at].split(" [type=").next().unwrap_or_default())
+            }
+            // Zod's list of issues.
+            (_, Some(at)) => (
+                after("\"path\": [").filter(|at| lines[*at].ends_with('[')).and_then(|at| lines.get(at + 1)),
+                lines[at]["\"message\": \"".len()..]
+                    .trim_end_matches(',')
+                    .strip_suffix('"')
+                    .unwrap_or_default(),
+            ),
+            _ => {
+                let details = lines.iter().take(if line.ends_with(['[', '{']) { usize::MAX } else { 1 });
+                return details.fold(line.to_owned(), |all, next| all + " " + next).into();
+            }
+        };
+    let head = line.trim_end_matches(['[', '{', ':', ' ']);
+    let name = name.map(|name| format!(" for '{}'", name.trim_matches(['"', ','])));
+    format!("{head}{}{problem}{}", if head.is_empty() { "" } else { ": " }, name.unwrap_or_default()).into()
+}
+
 fn has_lines(text: &str) -> bool {
     memchr::memchr(b'\n', text.as_bytes()).is_some()
 }
@@ -46,7 +94,10 @@ fn has_lines(text: &str) -> bool {
 fn python(text: &str) -> Option<Traceback<'_>> {
     if let Some(lines) = text.strip_prefix(": | ").filter(|lines| !has_lines(lines)) {
         // A formatter has joined the lines.
-        let mut lines = lines.rsplit('|').map(str::trim);
+        let (starts, mut end) =
+            (memchr::memrchr_iter(b'|', lines.as_bytes()).map(|bar| bar + 1).chain([0]), lines.len());
+        let mut lines =
+            starts.map(|start| lines[start..std::mem::replace(&mut end, start.saturating_sub(1))].trim());
         let exception = lines.next().filter(|line| is_exception(line))?;
         return Some(Traceback { exception, frame: lines.find_map(plain_frame) });
     }
@@ -210,5 +261,16 @@ TypeError: x is not a function
                 prop_assert!(text.contains(found.exception) && !found.exception.contains('\n'));
             }
         }
+    }
+
+    #[test]
+    fn failed_validation_gives_its_first_problem() {
+        let pydantic = "1 validation error for Search\nquery\n  Field required [type=missing, input_value={}]\n    See the docs";
+        assert_eq!(cause(pydantic), "1 validation error for Search: Field required for 'query'");
+        let zod =
+            "Bad arguments: [\n {\n  \"path\": [\n   \"limit\"\n  ],\n  \"message\": \"Too big\"\n }\n]";
+        assert_eq!(cause(zod), "Bad arguments: Too big for 'limit'");
+        assert_eq!(cause("the build failed:\n  no compiler\n  more"), "the build failed: no compiler");
+        assert_eq!(cause("no module\nRequire stack:"), "no module");
     }
 }

@@ -1,0 +1,164 @@
+//! Notices the logs that `parse` has not understood, and the fields that no record has. Either would look like health.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use memchr::memmem;
+
+use crate::config::suggest::near_miss;
+use crate::event::field::{FILE, KNOWN};
+use crate::event::{Batch, Field, Identity, NO_TIME};
+use crate::input::decode::UnwrappedPrefix;
+use crate::masking::mask_text;
+use crate::text::human::{bytes, clean};
+
+/// A log of one record that is longer than this is a document of an unknown layout.
+const HUGE_RECORD: u64 = 64 << 10;
+
+/// The length of a quoted first line, in characters.
+const QUOTED_LEN: usize = 100;
+
+/// Limit on the field names that are kept for suggestions.
+const MAX_NAMES: usize = 1000;
+
+/// Watches the batches of a run after the shared stages.
+#[derive(Debug, Default)]
+pub struct InputWatch {
+    /// Each with whether a record has had it.
+    fields: Vec<(Field, AtomicBool)>,
+    seen: Mutex<Seen>,
+}
+
+#[derive(Debug, Default)]
+struct Seen {
+    /// By name. The entry of an understood log is `None`.
+    logs: BTreeMap<String, Option<Box<LogSample>>>,
+    names: BTreeSet<String>,
+    has_records: bool,
+}
+
+#[derive(Debug, Default)]
+struct LogSample {
+    first_line: String,
+    bytes: u64,
+    lines: u64,
+    joined: u64,
+    has_meaning: bool,
+}
+
+impl InputWatch {
+    /// Also watches for these fields, unless they are built in.
+    pub fn new(fields: &[String]) -> InputWatch {
+        let fields = BTreeSet::from_iter(fields.iter().map(|name| Field::named(name)));
+        let fields = fields.into_iter().filter(|field| field.known().is_none() && !field.is_pattern());
+        InputWatch {
+            fields: fields.map(|field| (field, AtomicBool::new(false))).collect(),
+            seen: Mutex::default(),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Seen> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn unseen(&self) -> impl Iterator<Item = &(Field, AtomicBool)> {
+        self.fields.iter().filter(|(_, is_seen)| !is_seen.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn observe(&self, batch: &Batch) {
+        for (field, is_seen) in self.unseen() {
+            let name = field.name();
+            let is_found = (0..batch.rows.len()).any(|row| batch.has_value(row, *field, name));
+            is_seen.fetch_or(
+                is_found || batch.counts.prefiltered > 0 && has_key(batch.text.buf(), name),
+                Ordering::Relaxed,
+            );
+        }
+        let seen = &mut *self.lock();
+        seen.has_records |= batch.counts.read > 0;
+        if self.unseen().next().is_some() {
+            let keys = batch
+                .pairs
+                .iter()
+                .map(|pair| batch.text.stored(pair.key))
+                .filter(|key| key.len() <= QUOTED_LEN);
+            let room = MAX_NAMES.saturating_sub(seen.names.len()).min(100);
+            seen.names.extend(keys.take(room).map(|key| clean(key, true).into_owned()));
+        }
+        if batch.partition.identity == Identity::Container
+            || batch.partition.origin.origin.container.is_some()
+        {
+            return;
+        }
+        let entry = seen.logs.entry(batch.partition.name.clone()).or_insert_with(|| Some(Box::default()));
+        let Some(log) = entry else { return };
+        log.bytes += batch.text.buf().len() as u64;
+        log.lines += batch.counts.read;
+        log.joined += batch.counts.joined;
+        log.has_meaning |= batch.counts.with_level > 0
+            || !batch.calls.is_empty()
+            || batch.rows.iter().any(|row| row.timestamp != NO_TIME || row.engine_time != NO_TIME);
+        if log.has_meaning && log.lines > log.joined + 1 {
+            *entry = None;
+        } else if log.first_line.is_empty() {
+            log.first_line = quote(batch.text.buf());
+        }
+    }
+
+    /// The logs that were not understood, each with the reason.
+    pub fn unknown_logs(&self) -> Vec<(String, String)> {
+        let describe = |(name, log): (&String, &Option<Box<LogSample>>)| {
+            let log = log.as_ref().filter(|log| !log.first_line.is_empty())?;
+            let reason = match log.lines <= log.joined + 1 && log.bytes > HUGE_RECORD {
+                true => format!("it is one record of {}", bytes(log.bytes)),
+                false if log.has_meaning => return None,
+                false => "it has no times and no levels".to_owned(),
+            };
+            Some((name.clone(), format!("{reason}, and starts with: {}", log.first_line)))
+        };
+        self.lock().logs.iter().filter_map(describe).collect()
+    }
+
+    /// A hint for each field that no record has.
+    pub fn unknown_fields(&self) -> Vec<String> {
+        let seen = self.lock();
+        let hint = |(field, _): &(Field, AtomicBool)| {
+            let name = field.name();
+            let names = seen
+                .names
+                .iter()
+                .map(String::as_str)
+                .chain(KNOWN.iter().map(|known| known.name))
+                .chain([FILE]);
+            let exported = KNOWN.iter().find(|known| known.json == name).map(|known| known.name);
+            match exported.or_else(|| near_miss(name, names.filter(|other| *other != name))) {
+                Some(near) => format!("no selected record has the field `{name}`; did you mean `{near}`?"),
+                None => format!(
+                    "no selected record has the field `{name}`; `mcpp logs --format json` shows the fields"
+                ),
+            }
+        };
+        self.unseen().filter(|_| seen.has_records).map(hint).collect()
+    }
+}
+
+/// Whether unparsed text has the last part of a name as a key.
+fn has_key(text: &[u8], name: &str) -> bool {
+    let key = name.rsplit('.').next().unwrap_or(name);
+    memmem::find_iter(text, key).any(|at| {
+        matches!(text.get(at + key.len()), Some(b'"' | b'\\' | b'='))
+            && !text[..at].last().is_some_and(u8::is_ascii_alphanumeric)
+    })
+}
+
+/// The start of the first line, without secrets. An indented document's is only a brace, so the next lines follow it.
+fn quote(text: &[u8]) -> String {
+    let text = UnwrappedPrefix::strip(text).trim_ascii_start();
+    let text = mask_text(&clean(&text[..text.len().min(4096)], true));
+    let lines = if text.lines().next().is_some_and(|first| first.trim().len() == 1) { 5 } else { 1 };
+    mask_text(&Vec::from_iter(text.lines().take(lines).map(str::trim)).join(" "))
+        .chars()
+        .take(QUOTED_LEN)
+        .collect()
+}

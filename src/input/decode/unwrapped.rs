@@ -1,0 +1,80 @@
+//! The prefix of the lines that [`exports`](crate::input::exports) has taken out of an export.
+//!
+//! After a mark, it has the time, stream, deployment, template, container and envelope, each ended by a unit separator.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use crate::event::{Nanos, Origin, OutputStream, SharedOrigin, json};
+
+const MARK: &str = "\x1emcpp\x1f";
+const SEPARATOR: u8 = 0x1f;
+
+/// A parsed prefix.
+pub(crate) struct UnwrappedPrefix<'a> {
+    pub(super) time: Nanos,
+    pub(super) stream: OutputStream,
+    /// The text of the origin and the envelope.
+    pub(super) origin: &'a [u8],
+    pub(super) len: usize,
+}
+
+impl UnwrappedPrefix<'_> {
+    /// Writes a prefix. `envelope` is a JSON object or empty.
+    pub(crate) fn write(
+        time: Nanos,
+        stream: &str,
+        origin: &Origin,
+        envelope: &str,
+        out: &mut dyn Write,
+    ) -> io::Result<()> {
+        write!(out, "{MARK}{time}\x1f{stream}\x1f")?;
+        for name in [&origin.deployment, &origin.template, &origin.container] {
+            write!(out, "{}\x1f", name.as_deref().unwrap_or_default().replace(char::is_control, " "))?;
+        }
+        write!(out, "{envelope}\x1f")
+    }
+
+    /// The text after any prefix.
+    pub(crate) fn strip(line: &[u8]) -> &[u8] {
+        UnwrappedPrefix::parse(line).map_or(line, |prefix| &line[prefix.len..])
+    }
+
+    pub(super) fn starts(line: &[u8]) -> bool {
+        line.starts_with(MARK.as_bytes())
+    }
+
+    pub(super) fn parse(line: &[u8]) -> Option<UnwrappedPrefix<'_>> {
+        let mut parts = line.strip_prefix(MARK.as_bytes())?.splitn(3, |byte| *byte == SEPARATOR);
+        let time = std::str::from_utf8(parts.next()?).ok()?.parse().ok()?;
+        let stream = match parts.next()? {
+            b"stdout" => OutputStream::Stdout,
+            b"stderr" => OutputStream::Stderr,
+            _ => OutputStream::None,
+        };
+        let rest = parts.next()?;
+        let end = memchr::memchr_iter(SEPARATOR, rest).nth(3)?;
+        Some(UnwrappedPrefix { time, stream, origin: &rest[..end], len: line.len() - rest.len() + end + 1 })
+    }
+
+    /// Builds the origin from its text. A line without a deployment has that of `default`.
+    pub(super) fn to_origin(text: &[u8], default: &Origin) -> Arc<SharedOrigin> {
+        let mut parts = text.split(|byte| *byte == SEPARATOR);
+        let mut next = || {
+            parts
+                .next()
+                .filter(|part| !part.is_empty())
+                .map(|part| String::from_utf8_lossy(part).into_owned())
+        };
+        let origin = Origin { deployment: next(), template: next(), container: next(), ..Origin::default() };
+        let envelope = next().filter(|envelope| json::is_object(envelope.as_bytes())).unwrap_or_default();
+        let origin = if origin.deployment.is_some() { origin } else { default.clone() };
+        Arc::new(SharedOrigin {
+            json: origin.to_json_members(),
+            origin,
+            envelope,
+            is_unwrapped: true,
+            ..SharedOrigin::default()
+        })
+    }
+}

@@ -1,0 +1,164 @@
+//! Unwraps the exports of log services, and bundles, for `logs`, `analyze` and `query`.
+//!
+//! * `layouts.yaml` describes each form. `documents`, `tables` and `text` turn it into records with named fields.
+//! * `entry` finds a record's time, server and original line. The line is then parsed like any other.
+//! * Exports are often newest first or ordered by stream, so `conversion` sorts them, through temporary files.
+//!
+//! Pipelines do not unwrap: a sorted copy has no position to resume at.
+
+mod conversion;
+mod documents;
+mod entry;
+mod files;
+mod layouts;
+mod pieces;
+mod tables;
+mod text;
+
+use std::cell::RefCell;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::time::{Duration, Instant};
+
+use memchr::memmem;
+
+use super::ExportOptions;
+use super::decode::strip_bom;
+use crate::lexer::json;
+use crate::telemetry::Progress;
+use conversion::Conversion;
+pub(crate) use files::UnwrappedFiles;
+use layouts::{CATALOG, Layout};
+use pieces::{Piece, PieceSink};
+
+/// The number of bytes that decide the layout. They must hold the first record.
+pub(crate) const HEAD_BYTES: usize = 256 << 10;
+
+/// How long the records of a followed log wait to be sorted.
+const LIVE_DELAY: Duration = Duration::from_secs(1);
+
+/// A recognised export.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Export {
+    layout: &'static Layout,
+    header: Option<tables::Header>,
+}
+
+impl Export {
+    /// Finds the layout of the text that starts with `head`.
+    pub(crate) fn detect(head: &[u8]) -> Option<Export> {
+        let head = strip_bom(head);
+        let mut exports = CATALOG.layouts.iter().map(|layout| Export { layout, header: None });
+        if head.trim_ascii_start().starts_with(b"{") {
+            let first = &head[..memmem::find(head, b"}\n{").map_or(head.len(), |end| end + 1)];
+            return exports.find(|export| export.fits_document(first));
+        }
+        let headers = tables::headers(head);
+        let start = &head[..head.len().min(16 << 10)];
+        let lines = String::from_utf8_lossy(&start[..memchr::memrchr(b'\n', start).unwrap_or(start.len())]);
+        exports.find_map(|export @ Export { layout, .. }| match &layout.text {
+            Some(pattern) => text::fits(&lines, pattern.get(), layout).then_some(export),
+            None => {
+                let (header, _) = headers.iter().find(|(_, names)| layout.table && layout.fits(names))?;
+                Some(Export { layout, header: Some(*header) })
+            }
+        })
+    }
+
+    fn fits_document(self, mut text: &[u8]) -> bool {
+        let Some(path) = &self.layout.json else { return false };
+        let has_key =
+            |name: &str| memmem::find(text, name.split('.').next().unwrap_or(name).as_bytes()).is_some();
+        if !has_key(path) || !self.layout.has.iter().all(|names| names.split('|').any(has_key)) {
+            return false;
+        }
+        // A server's own record may quote such a list.
+        let (mut fits, mut is_record) = (false, false);
+        json::members(text, |member| {
+            is_record |=
+                matches!(&text[member.key.0..member.key.1], b"level" | b"severity" | b"msg" | b"message");
+        });
+        if is_record && !path.is_empty() {
+            return false;
+        }
+        drop(self.read(&mut text, &mut |piece| {
+            fits = match piece {
+                Piece::Record(fields) => self.layout.fits(&fields),
+                Piece::Summary(_) => path.contains('.'),
+                Piece::Stray(_) | Piece::Damaged => false,
+            };
+            Err(io::ErrorKind::Other.into())
+        }));
+        fits
+    }
+
+    fn read(self, input: &mut dyn BufRead, sink: PieceSink<'_>) -> io::Result<()> {
+        let start = input.fill_buf()?;
+        let mark = start.len() - strip_bom(start).len();
+        input.consume(mark);
+        match (self.header, &self.layout.text) {
+            (Some(header), _) => tables::read(input, header, self.layout, sink),
+            (None, Some(pattern)) => text::read(input, pattern.get(), sink),
+            (None, None) => documents::read(input, self.layout, sink),
+        }
+    }
+
+    /// Writes the export as lines for the decoder, also the part before an error. `input` returns `WouldBlock` whenever
+    /// it has had to wait.
+    pub(crate) fn convert(
+        self,
+        name: &str,
+        input: impl Read,
+        out: impl Write,
+        options: ExportOptions,
+    ) -> io::Result<()> {
+        let conversion = RefCell::new(Conversion::new(self.layout, options, out));
+        let input = FlushingReader { input, conversion: &conversion, flushed_at: Instant::now() };
+        let read = self.read(&mut BufReader::with_capacity(64 << 10, input), &mut |piece| {
+            conversion.borrow_mut().add(piece)
+        });
+        let mut conversion = conversion.into_inner();
+        conversion.flush()?;
+        read?;
+        for warning in conversion.warnings() {
+            tracing::warn!("{name}, an export of {}: {warning}", self.layout.name);
+        }
+        conversion.damage().map_or(Ok(()), |damage| Err(io::Error::new(io::ErrorKind::InvalidData, damage)))
+    }
+}
+
+/// Flushes the records of a followed log while it waits for more.
+struct FlushingReader<'a, R, W> {
+    input: R,
+    conversion: &'a RefCell<Conversion<W>>,
+    flushed_at: Instant,
+}
+
+impl<R: Read, W: Write> Read for FlushingReader<'_, R, W> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match self.input.read(buf) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                result => return result,
+            }
+            let mut conversion = self.conversion.borrow_mut();
+            if self.flushed_at.elapsed() >= LIVE_DELAY && conversion.is_live() {
+                conversion.flush()?;
+                self.flushed_at = Instant::now();
+            }
+        }
+    }
+}
+
+fn report_damage(name: &str, error: &io::Error, progress: &Progress) {
+    progress.read.failed.add(1);
+    progress.read.damaged.add(1);
+    let help = if error.kind() == io::ErrorKind::StorageFull {
+        "; set TMPDIR to a directory with more room"
+    } else {
+        ""
+    };
+    tracing::warn!("cannot read all of {name}: {error}{help}");
+}
+
+#[cfg(test)]
+mod tests;

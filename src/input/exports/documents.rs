@@ -1,0 +1,250 @@
+//! Streams the records out of JSON documents, however they are indented or joined.
+//!
+//! Only the objects and lists on the way to the records are walked. Every other value is read whole, up to
+//! [`MAX_RECORD`].
+
+use std::io::{self, BufRead};
+
+use serde_json::Value;
+
+use super::layouts::{Fields, Layout};
+use super::pieces::{MAX_RECORD, Piece, PieceSink, decode_text, read_line, too_long};
+use crate::lexer::json_repair::repair;
+
+/// Records wait for the context that may follow their list, up to this many bytes.
+const MAX_WAITING: usize = 2 << 20;
+
+/// The members of one object that are kept beside the way to the records.
+const MAX_SIBLINGS: usize = 32;
+
+const MAX_INDENT: usize = 256;
+
+/// Reads all documents. After a damaged one it resumes at the next line that is not indented.
+pub(super) fn read(input: &mut dyn BufRead, layout: &Layout, sink: PieceSink<'_>) -> io::Result<()> {
+    let path = Vec::from_iter(layout.json.iter().flat_map(|path| path.split_terminator('.')));
+    let (text, context, waiting) = Default::default();
+    let mut walk = Walk {
+        input,
+        layout,
+        sink,
+        text,
+        context,
+        waiting,
+        waiting_bytes: 0,
+        has_list: false,
+        starts_line: true,
+        indent: Vec::new(),
+    };
+    let mut is_lost = false;
+    while let Some(first) = walk.peek()? {
+        if first != b'{' || is_lost && !walk.starts_line {
+            // The rest of a damaged document is indented, or closes a bracket.
+            is_lost &= !walk.starts_line || b"}]\"".contains(&first);
+            walk.text = std::mem::take(&mut walk.indent);
+            read_line(walk.input, &mut walk.text)?;
+            walk.starts_line = true;
+            if !is_lost {
+                (walk.sink)(Piece::Stray(decode_text(&walk.text)))?;
+            }
+            continue;
+        }
+        (is_lost, walk.has_list) = (false, false);
+        let piece =
+            match if path.is_empty() { walk.record().map(|()| None) } else { walk.object(&path).map(Some) } {
+                Ok(None) => None,
+                Ok(Some(rest)) if walk.has_list => Some(Piece::Summary(rest)),
+                Ok(Some(rest)) => Some(Piece::Stray(Value::Object(rest).to_string())),
+                Err(Stop::Damaged) => {
+                    is_lost = true;
+                    Some(Piece::Damaged)
+                }
+                Err(Stop::Failed(error)) => return walk.flush().and(Err(error)),
+            };
+        walk.flush()?;
+        walk.context.clear();
+        piece.map_or(Ok(()), &mut walk.sink)?;
+    }
+    Ok(())
+}
+
+/// Why a document ends early.
+enum Stop {
+    Damaged,
+    Failed(io::Error),
+}
+
+impl From<io::Error> for Stop {
+    fn from(error: io::Error) -> Stop {
+        Stop::Failed(error)
+    }
+}
+
+struct Walk<'a> {
+    input: &'a mut dyn BufRead,
+    layout: &'a Layout,
+    sink: PieceSink<'a>,
+    /// The text of the last value.
+    text: Vec<u8>,
+    context: Fields,
+    waiting: Vec<Fields>,
+    waiting_bytes: usize,
+    /// The document has a list on the way to the records, which may be empty.
+    has_list: bool,
+    /// The next byte is the first of a line.
+    starts_line: bool,
+    /// The blanks before the next byte on its line, which belong to a line of text.
+    indent: Vec<u8>,
+}
+
+impl Walk<'_> {
+    /// The next byte that is not white space.
+    fn peek(&mut self) -> io::Result<Option<u8>> {
+        self.indent.clear();
+        loop {
+            let bytes = self.input.fill_buf()?;
+            let blanks = bytes.len() - bytes.trim_ascii_start().len();
+            if blanks == 0 {
+                return Ok(bytes.first().copied());
+            }
+            self.starts_line = bytes[blanks - 1] == b'\n';
+            for &blank in &bytes[..blanks] {
+                self.indent.push(blank);
+                self.indent.truncate(if blank == b'\n' { 0 } else { MAX_INDENT });
+            }
+            self.input.consume(blanks);
+        }
+    }
+
+    /// Skips `sign` if it is next.
+    fn skip(&mut self, sign: u8) -> Result<bool, Stop> {
+        let is_next = self.peek()?.ok_or(Stop::Damaged)? == sign;
+        self.input.consume(is_next.into());
+        self.starts_line &= !is_next;
+        Ok(is_next)
+    }
+
+    /// Walks an object, and returns its members without the records.
+    fn object(&mut self, path: &[&str]) -> Result<Fields, Stop> {
+        let (mut rest, outer) = (Fields::new(), self.context.clone());
+        self.skip(b'{')?.then_some(()).ok_or(Stop::Damaged)?;
+        while !self.skip(b'}')? {
+            (self.peek()? == Some(b'"')).then_some(()).ok_or(Stop::Damaged)?;
+            let (Some(Value::String(key)), true) = (self.value()?, self.skip(b':')?) else {
+                return Err(Stop::Damaged);
+            };
+            if key == path[0] && self.skip(b'[')? {
+                self.has_list = true;
+                while !self.skip(b']')? {
+                    if path.len() == 1 {
+                        self.record()?
+                    } else {
+                        drop(self.object(&path[1..])?)
+                    }
+                    self.skip(b',')?;
+                }
+            } else if key == path[0] && path.len() > 1 && self.peek()? == Some(b'{') {
+                rest.insert(key, self.object(&path[1..])?.into());
+            } else {
+                let value = self.value()?.ok_or(Stop::Damaged)?;
+                if self.layout.context.contains(&key) {
+                    self.context.insert(key, value);
+                } else if rest.len() < MAX_SIBLINGS {
+                    rest.insert(key, value);
+                }
+            }
+            self.skip(b',')?;
+        }
+        self.flush()?;
+        self.context = outer;
+        Ok(rest)
+    }
+
+    fn record(&mut self) -> Result<(), Stop> {
+        let named =
+            |mut pair: Value| Some((pair.get("field")?.as_str()?.to_owned(), pair.get_mut("value")?.take()));
+        let fields = match self.value()? {
+            Some(Value::Object(fields)) => fields,
+            Some(Value::Array(pairs)) if self.layout.columns.is_empty() => {
+                pairs.into_iter().filter_map(named).collect()
+            }
+            Some(Value::Array(values)) => self.layout.columns.iter().cloned().zip(values).collect(),
+            _ => return Ok((self.sink)(Piece::Damaged)?),
+        };
+        self.waiting.push(fields);
+        self.waiting_bytes += self.text.len();
+        if self.context.len() == self.layout.context.len() || self.waiting_bytes > MAX_WAITING {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.waiting_bytes = 0;
+        self.waiting.drain(..).try_for_each(|mut fields| {
+            fields.extend(self.context.clone());
+            (self.sink)(Piece::Record(fields))
+        })
+    }
+
+    /// Reads a value; `None` if it has an end, but is not valid.
+    fn value(&mut self) -> Result<Option<Value>, Stop> {
+        self.peek()?;
+        self.text.clear();
+        let (mut end, mut is_whole) = (ValueEnd::default(), None);
+        while is_whole.is_none() {
+            let bytes =
+                Some(self.input.fill_buf()?).filter(|bytes| !bytes.is_empty()).ok_or(Stop::Damaged)?;
+            let length;
+            (length, is_whole) = end.find(bytes);
+            self.text.extend_from_slice(&bytes[..length]);
+            self.input.consume(length);
+            if self.text.len() > MAX_RECORD {
+                return Err(too_long().into());
+            }
+        }
+        self.starts_line = self.text.ends_with(b"\n");
+        if is_whole == Some(false) || self.text.is_empty() {
+            return Err(Stop::Damaged);
+        }
+        Ok(serde_json::from_slice(&self.text).ok().or_else(|| {
+            let text = decode_text(&self.text).into_bytes();
+            serde_json::from_slice(&repair(&text).unwrap_or(text)).ok()
+        }))
+    }
+}
+
+/// Finds the end of a value that arrives in parts.
+#[derive(Default)]
+struct ValueEnd {
+    depth: usize,
+    in_string: bool,
+    is_escaped: bool,
+    lines: usize,
+    previous: u8,
+}
+
+impl ValueEnd {
+    /// The number of bytes that belong to the value and, if it ends there, whether it is whole.
+    fn find(&mut self, bytes: &[u8]) -> (usize, Option<bool>) {
+        for (at, &byte) in bytes.iter().enumerate() {
+            let previous = std::mem::replace(&mut self.previous, byte);
+            match byte {
+                b'\n' if self.in_string => return (at, Some(false)),
+                _ if std::mem::take(&mut self.is_escaped) => continue,
+                b'"' => self.in_string = !self.in_string,
+                _ if self.in_string => self.is_escaped = byte == b'\\',
+                // The next document, after a line that was cut.
+                b'{' if previous == b'\n' && self.lines == 1 => return (at, Some(false)),
+                b'{' | b'[' => self.depth += 1,
+                b',' | b'}' | b']' | b'\n' if self.depth == 0 => return (at, Some(true)),
+                b'}' | b']' => self.depth -= 1,
+                b'\n' => self.lines += 1,
+                _ => {}
+            }
+            if self.depth == 0 && !self.in_string && matches!(byte, b'"' | b'}' | b']') {
+                return (at + 1, Some(true));
+            }
+        }
+        (bytes.len(), None)
+    }
+}

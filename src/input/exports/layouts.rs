@@ -1,0 +1,194 @@
+//! The catalog of export layouts, `layouts.yaml`.
+//!
+//! A field's name is a key in any case, or a dotted path into objects.
+
+use std::collections::BTreeMap;
+use std::sync::{LazyLock, OnceLock};
+
+use regex::Regex;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use crate::config::{Diags, document};
+
+/// The fields of one record of an export.
+pub(super) type Fields = Map<String, Value>;
+
+/// The parsed catalog.
+pub(super) static CATALOG: LazyLock<Catalog> = LazyLock::new(|| {
+    let root = document::parse(include_str!("layouts.yaml"), 0, &mut Diags::default());
+    serde_json::from_value(root.expect("the catalog is YAML").to_json()).expect("the catalog is valid")
+});
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Catalog {
+    parts: BTreeMap<Part, Vec<String>>,
+    pub wrappers: Vec<Vec<String>>,
+    pub names: Vec<LazyRegex>,
+    pub layouts: Vec<Layout>,
+}
+
+impl Catalog {
+    /// The common name that has the same letters and digits, for a header that a person has rewritten.
+    pub fn spelling(&self, name: &str) -> Option<&str> {
+        let letters = |name: &str| name.to_lowercase().replace([' ', '_', '.'], "");
+        self.parts.values().flatten().map(String::as_str).find(|known| letters(known) == letters(name))
+    }
+}
+
+/// The meaning of a field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Part {
+    Line,
+    Time,
+    /// A number that orders the lines of one time.
+    Sequence,
+    Level,
+    /// OpenTelemetry's number for the level.
+    Severity,
+    Stream,
+    Server,
+    Pod,
+    Container,
+    Template,
+    Id,
+    Tool,
+    Call,
+    Error,
+    Milliseconds,
+    Nanoseconds,
+    Kind,
+    Logger,
+    Image,
+}
+
+/// One form of export. It has one of `json`, `table` and `text`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Layout {
+    pub name: String,
+    /// The keys that lead to the records, through any lists. Empty if each document is a record.
+    pub json: Option<String>,
+    /// The records are the rows of CSV.
+    pub table: bool,
+    /// A record is a line with these named groups. The group `labels` has `name="value"` pairs.
+    pub text: Option<LazyRegex>,
+    /// The start of a text must also match this, because servers write similar lines.
+    pub evidence: Option<LazyRegex>,
+    /// The lines above a text's first record.
+    pub title: Option<LazyRegex>,
+    /// The fields by which the first record or the header is recognised; `|` separates alternatives.
+    pub has: Vec<String>,
+    /// The fields that it must not have.
+    lacks: Vec<String>,
+    /// If there are any, it must match one of these too.
+    marks: Conditions,
+    /// The members of the enclosing objects that belong to each record.
+    pub context: Vec<String>,
+    /// The names of the elements, if a record is a list.
+    pub columns: Vec<String>,
+    /// The objects whose members become fields, in this order.
+    pub inside: Vec<String>,
+    /// The objects that a table has spread over dotted columns.
+    pub groups: Vec<String>,
+    /// Values are OTLP's `AnyValue`.
+    pub typed_values: bool,
+    /// Cells are JSON, and the columns of a line's own fields start with `@`.
+    pub quoted_cells: bool,
+    /// The service's own fields, which are dropped.
+    pub omit: Vec<String>,
+    /// The texts that stand for no value.
+    pub missing: Vec<String>,
+    /// Marks the service's own records.
+    pub skip: Conditions,
+    /// Where a document has the number of records that the search has found.
+    pub total: Vec<String>,
+    /// Marks a last document after which records are missing.
+    pub incomplete: Conditions,
+    /// Marks any document whose search did not finish.
+    pub failed: Conditions,
+    /// Times without a zone are UTC, and not in the zone of the user's browser.
+    pub utc: bool,
+    /// The order to assume until the times show it.
+    pub newest_first: bool,
+    /// Documents with several records may arrive as they are written.
+    pub live: bool,
+    parts: BTreeMap<Part, Vec<String>>,
+}
+
+impl Layout {
+    /// The names that a part may have.
+    pub fn names(&self, part: Part) -> impl Iterator<Item = &str> {
+        [&self.parts, &CATALOG.parts]
+            .into_iter()
+            .filter_map(move |all| all.get(&part))
+            .flatten()
+            .map(String::as_str)
+    }
+
+    /// Whether a record or a header has this layout's fields.
+    pub fn fits(&self, fields: &Fields) -> bool {
+        let has = |names: &String| names.split('|').any(|name| get(fields, name).is_some());
+        self.has.iter().all(has)
+            && !self.lacks.iter().any(has)
+            && (self.marks.0.is_empty() || self.marks.find(fields).is_some())
+    }
+}
+
+/// Patterns by the name of a field.
+#[derive(Debug, Default, Deserialize)]
+pub(super) struct Conditions(BTreeMap<String, LazyRegex>);
+
+impl Conditions {
+    /// The first field that matches its pattern.
+    pub fn find(&self, fields: &Fields) -> Option<&str> {
+        let matches = |name, pattern: &LazyRegex| {
+            get(fields, name).is_some_and(|value| pattern.get().is_match(&value.to_string()))
+        };
+        self.0.iter().find(|(name, pattern)| matches(name, pattern)).map(|(name, _)| name.as_str())
+    }
+}
+
+/// A pattern that is compiled on first use, because most runs need few of them.
+#[derive(Debug, Deserialize)]
+#[serde(transparent)]
+pub(super) struct LazyRegex {
+    text: String,
+    #[serde(skip)]
+    compiled: OnceLock<Regex>,
+}
+
+impl LazyRegex {
+    pub fn get(&self) -> &Regex {
+        self.compiled.get_or_init(|| Regex::new(&self.text).expect("the catalog's patterns are valid"))
+    }
+}
+
+/// A field's value, unless it is null.
+pub(super) fn get<'a>(fields: &'a Fields, name: &str) -> Option<&'a Value> {
+    fields.iter().find_map(|(key, value)| match after_key(name, key)? {
+        "" => Some(value).filter(|value| !value.is_null()),
+        rest => get(value.as_object()?, rest),
+    })
+}
+
+/// Removes a field, and the objects that it leaves empty.
+pub(super) fn remove(fields: &mut Fields, name: &str) {
+    fields.retain(|key, value| match (after_key(name, key), value) {
+        (Some(""), _) => false,
+        (Some(rest), Value::Object(inner)) => {
+            remove(inner, rest);
+            !inner.is_empty()
+        }
+        _ => true,
+    });
+}
+
+/// The rest of a name that starts with this key.
+fn after_key<'a>(name: &'a str, key: &str) -> Option<&'a str> {
+    let (head, rest) = name.split_at_checked(key.len())?;
+    let rest = if rest.is_empty() { rest } else { rest.strip_prefix('.')? };
+    head.eq_ignore_ascii_case(key).then_some(rest)
+}

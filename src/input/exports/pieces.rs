@@ -1,0 +1,41 @@
+//! The output that the readers of documents, tables and text share, and their limit.
+
+use std::io::{self, BufRead, Read as _};
+
+use super::layouts::Fields;
+use crate::lexer::windows_1252;
+
+/// Limit on one record. The services' own limits are 1 MiB or less.
+pub(super) const MAX_RECORD: usize = 16 << 20;
+
+/// A part of an export.
+#[derive(Debug, PartialEq)]
+pub(super) enum Piece {
+    Record(Fields),
+    /// A document's members beside its records.
+    Summary(Fields),
+    /// Text between the records.
+    Stray(String),
+    /// A record or document that is cut or invalid.
+    Damaged,
+}
+
+/// Receives the pieces. An error ends the reading.
+pub(super) type PieceSink<'a> = &'a mut dyn FnMut(Piece) -> io::Result<()>;
+
+pub(super) fn too_long() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("a record is longer than {} MiB", MAX_RECORD >> 20))
+}
+
+/// Appends a line with its end. Returns `false` at the end of the input.
+pub(super) fn read_line(input: &mut dyn BufRead, text: &mut Vec<u8>) -> io::Result<bool> {
+    let length = input.take(MAX_RECORD as u64 + 1).read_until(b'\n', text)?;
+    if text.len() > MAX_RECORD { Err(too_long()) } else { Ok(length > 0) }
+}
+
+/// Reads UTF-8 or Windows-1252, and removes the line end.
+pub(super) fn decode_text(text: &[u8]) -> String {
+    let mut text = windows_1252::decode(text).unwrap_or_else(|| String::from_utf8_lossy(text).into_owned());
+    text.truncate(text.trim_end_matches(['\r', '\n']).len());
+    text
+}

@@ -1,0 +1,64 @@
+//! Reads the exports in which a service's command has put a header before each line.
+
+use std::collections::BTreeSet;
+use std::io::{self, BufRead};
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+use super::layouts::{Fields, Layout};
+use super::pieces::{Piece, PieceSink, decode_text, read_line};
+use crate::event::Level;
+
+static LABEL: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r#"([0-9A-Za-z_]+)=("(?:[^"\\]|\\.)*")"#).expect("the pattern is valid"));
+
+/// The number of lines that decide the layout.
+const SAMPLE_LINES: usize = 50;
+
+fn is_title(layout: &Layout, line: &str) -> bool {
+    line.trim().is_empty() || layout.title.as_ref().is_some_and(|title| title.get().is_match(line))
+}
+
+/// Whether the first line has the layout, and so does every other one that starts with the same date and `T`.
+pub(super) fn fits(head: &str, pattern: &Regex, layout: &Layout) -> bool {
+    let mut lines = head.lines().skip_while(|line| is_title(layout, line)).take(SAMPLE_LINES).peekable();
+    let Some(date) = lines.peek().and_then(|first| first.get(.."2026-01-27T".len())) else { return false };
+    let all: Option<Vec<_>> =
+        lines.filter(|line| line.starts_with(date)).map(|line| pattern.captures(line)).collect();
+    let Some(all) = all else { return false };
+    // A server's own line has a level or any word where these have the name of a stream, which repeats or has an id.
+    let streams = Vec::from_iter(
+        all.iter().filter_map(|found| Some((found.name("logStream")?.as_str(), &found["line"]))),
+    );
+    let repeat = 3 * BTreeSet::from_iter(streams.iter().map(|(name, _)| name)).len() <= streams.len();
+    streams.iter().all(|(name, line)| {
+        Level::parse(name.as_bytes()).is_none()
+            && (repeat || line.starts_with('{') || !name.chars().all(char::is_alphabetic))
+    }) && layout.evidence.as_ref().is_none_or(|evidence| evidence.get().is_match(head))
+}
+
+/// Reads all lines. One without a header belongs to the record before it.
+pub(super) fn read(input: &mut dyn BufRead, pattern: &Regex, sink: PieceSink<'_>) -> io::Result<()> {
+    let (mut bytes, mut fields) = (Vec::new(), Fields::new());
+    while read_line(input, &mut bytes)? {
+        let line = decode_text(&std::mem::take(&mut bytes));
+        if let Some(found) = pattern.captures(&line) {
+            fields.clear();
+            for label in LABEL.captures_iter(found.name("labels").map_or("", |labels| labels.as_str())) {
+                fields.insert(
+                    label[1].to_owned(),
+                    serde_json::from_str(&label[2]).unwrap_or_else(|_| label[2].into()),
+                );
+            }
+            let names = pattern.capture_names().flatten().filter(|name| *name != "labels");
+            fields.extend(names.map(|name| (name.to_owned(), found[name].into())));
+        } else if fields.is_empty() {
+            continue;
+        } else {
+            fields.insert("line".to_owned(), line.into());
+        }
+        sink(Piece::Record(fields.clone()))?;
+    }
+    Ok(())
+}
