@@ -38,6 +38,7 @@ pub mod state;
 pub mod structured;
 pub mod synthetic_events;
 pub mod tool_call;
+pub mod wording;
 
 use std::ops::Range;
 use std::sync::Arc;

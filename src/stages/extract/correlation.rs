@@ -21,10 +21,12 @@ use rustc_hash::FxHashMap;
 
 use crate::event::{CallSignal, ErrorClass, NO_FORMAT, NO_TIME, Nanos, SECOND, SharedOrigin, Signals};
 
-use super::json_rpc::{NO_ID, directions_match, is_outbound};
-use super::observation::{CallFormat, CallPhase, Observation};
+use super::json_rpc::NO_ID;
+use super::observation::{CallFormat, CallPhase, Direction, Observation, Wording};
 use super::repetition::{Candidate, SentenceHistory};
-use super::tool_call::{CallOutcome, MAX_LINE_GAP, NAME_TIMEOUT, NAMELESS, RecordRef, ToolCall, elapsed};
+use super::tool_call::{
+    CallOutcome, MAX_LINE_GAP, NAME_TIMEOUT, NAMELESS, RecordRef, SignalState, ToolCall, elapsed,
+};
 use lapse::Unclaimed;
 
 /// The timeout in records, used if neither the container engine nor the line provides a time.
@@ -215,10 +217,10 @@ impl ContainerCalls {
         };
         if let Some(slot) = found {
             let call = self.slot(slot);
-            outcome.call = may_count && !call.counted;
-            call.counted |= may_count;
+            outcome.call = may_count && !call.start.counted;
+            call.start.counted |= may_count;
             update_call(call, seen, name, record);
-            call.starts |= seen.format.bit();
+            call.start.formats |= seen.format.bit();
             outcome.name = call.name;
             if outcome.call && !expects_more {
                 outcome.finished = call.close();
@@ -228,13 +230,13 @@ impl ContainerCalls {
         if may_count {
             outcome.call = true;
             let mut call = ToolCall::new(*record, name);
-            call.counted = true;
+            call.start.counted = true;
             if !expects_more {
                 outcome.finished = call.close();
             }
-            call.starts = seen.format.bit();
+            call.start.formats = seen.format.bit();
             call.id = seen.id;
-            call.wordings.first = seen.wording;
+            call.wordings.first = seen.wording.key();
             self.finish(call);
         } else {
             let missed = RecordOutcome { call: true, finished: Some(CallOutcome::Success), ..outcome };
@@ -264,19 +266,19 @@ impl ContainerCalls {
             let call = self.slot(slot);
             // A more complete format claims a call that a less complete one started.
             let claims = rank < call.best_rank();
-            outcome.call = may_count && claims && !call.counted;
-            call.counted |= outcome.call;
+            outcome.call = may_count && claims && !call.start.counted;
+            call.start.counted |= outcome.call;
             update_call(call, seen, name, record);
             // The same handler line again is another call.
-            if seen.format == CallFormat::Handler && call.starts & bit == 0 && call.ends == 0 {
-                call.wordings.end = seen.wording;
+            if seen.format == CallFormat::Handler && call.start.formats & bit == 0 && call.ends == 0 {
+                call.wordings.end = seen.wording.key();
             }
-            call.starts |= bit;
+            call.start.formats |= bit;
             if call.id == 0 || call.id == NO_ID && seen.format == CallFormat::Rpc {
                 call.id = seen.id;
             }
             if claims {
-                call.wordings.first = seen.wording;
+                call.wordings.first = seen.wording.key();
             }
             outcome.name = call.name;
             return outcome;
@@ -284,13 +286,13 @@ impl ContainerCalls {
         // A JSON-RPC request has the highest precedence, so it is counted immediately.
         outcome.call = may_count && seen.format == CallFormat::Rpc;
         let mut call = ToolCall::new(*record, name);
-        call.counted = outcome.call;
+        call.start.counted = outcome.call;
         if outcome.call && !self.expects_more_lines(seen.format) {
             outcome.finished = call.close();
         }
-        call.starts = bit;
+        call.start.formats = bit;
         (call.id, call.session) = (seen.id, seen.session);
-        call.wordings.first = seen.wording;
+        call.wordings.first = seen.wording.key();
         self.open.push_back(call);
         self.evict_unfinished(record);
         outcome
@@ -299,15 +301,15 @@ impl ContainerCalls {
     /// Whether a handler's start is worded differently from that of the newest call.
     fn may_repeat_start(&self, seen: &Observation) -> bool {
         seen.format == CallFormat::Handler
-            && self.open.back().is_some_and(|call| call.wordings.first != seen.wording)
+            && self.open.back().is_some_and(|call| call.wordings.first != seen.wording.key())
     }
 
     /// Drops counted calls that are too old or whose ends are never logged, so that they do not accumulate.
     fn evict_unfinished(&mut self, record: &RecordRef) {
         while let Some(call) = self.open.front() {
-            let endless = self.end_formats & call.starts == 0 && self.open.len() > MAX_ENDLESS;
+            let endless = self.end_formats & call.start.formats == 0 && self.open.len() > MAX_ENDLESS;
             let old = elapsed(call.place.clock(), record.clock()).is_some_and(|age| age > RETENTION);
-            if !call.counted || !(endless || old) {
+            if !call.start.counted || !(endless || old) {
                 break;
             }
             self.open.pop_front();
@@ -316,7 +318,9 @@ impl ContainerCalls {
 
     fn on_middle(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
         let running = self.open.iter().any(|call| {
-            call.name == name && call.starts & seen.format.bit() != 0 && call.wordings.first != seen.wording
+            call.name == name
+                && call.start.formats & seen.format.bit() != 0
+                && call.wordings.first != seen.wording.key()
         });
         if running || self.explicit_starts || self.end_formats & seen.format.bit() != 0 {
             return RecordOutcome::uncounted(name);
@@ -333,7 +337,7 @@ impl ContainerCalls {
         let running = self.find_open(seen, name, record);
         if (seen.weak || seen.vague && self.explicit_starts)
             && let Some(CallSlot::Open(at)) = running
-            && self.open[at].starts & bit != 0
+            && self.open[at].start.formats & bit != 0
         {
             return outcome;
         }
@@ -345,7 +349,7 @@ impl ContainerCalls {
         }
         if found.is_none() && paired {
             // A response to another request. It still shows that the server logs responses, including those to calls.
-            if seen.format == CallFormat::Rpc && is_outbound(seen.wording) {
+            if seen.format == CallFormat::Rpc && seen.wording.direction() == Direction::Outbound {
                 self.end_formats |= bit;
             }
             return outcome;
@@ -362,63 +366,63 @@ impl ContainerCalls {
         };
         let known = if name == NAMELESS { call.name } else { name };
         let may_call = self.claim_signal(seen.format, CallSignal::Calls, known);
-        let best = if call.starts | call.ends == 0 { rank } else { call.best_rank() };
+        let best = if call.start.formats | call.ends == 0 { rank } else { call.best_rank() };
         if seen.error.is_some()
             && let Some(CallSlot::Open(_)) = found
             && let Some(stub) = self.take_error(&call, seen, name, record)
         {
             call.name = stub.name;
-            call.failed |= stub.failed;
-            call.errors |= stub.errors;
+            call.error = call.error.union(stub.error);
         }
         let is_first_end = call.ends == 0 && !matches!(found, Some(CallSlot::Done(_)) if !call.stub);
-        let (is_first_error, is_first_duration) = (call.errors & bit == 0, call.durations & bit == 0);
+        let (is_first_error, is_first_duration) =
+            (call.error.formats & bit == 0, call.timing.formats & bit == 0);
         let class = seen.error.or(if call.stub { call.class } else { None });
         update_call(&mut call, seen, name, record);
         call.ends |= bit;
-        call.wordings.end = seen.wording;
+        call.wordings.end = seen.wording.key();
         if call.id == 0 {
             call.id = seen.id;
         }
         if call.parent == 0 {
             call.parent = seen.parent;
         }
-        if !call.counted && rank.min(best) <= self.best_rank_for(CallSignal::Calls, known) {
+        if !call.start.counted && rank.min(best) <= self.best_rank_for(CallSignal::Calls, known) {
             outcome.call = true;
-            call.counted = true;
+            call.start.counted = true;
         }
-        call.stub &= !call.counted;
+        call.stub &= !call.start.counted;
         if seen.has_outcome || class.is_some() {
             let may_count = self.claim_signal(seen.format, CallSignal::Errors, known);
             if let Some(class) = class {
-                outcome.error = (may_count && !call.failed).then_some(class);
-                call.failed |= outcome.error.is_some();
+                outcome.error = (may_count && !call.error.counted).then_some(class);
+                call.error.counted |= outcome.error.is_some();
                 call.class = Some(class);
-                call.errors |= bit;
+                call.error.formats |= bit;
             }
         }
         if let Some(ns) = duration {
             let may_count = self.claim_signal(seen.format, CallSignal::Durations, known);
-            outcome.duration = (may_count && !call.measured).then_some(ns);
-            call.measured |= outcome.duration.is_some();
+            outcome.duration = (may_count && !call.timing.counted).then_some(ns);
+            call.timing.counted |= outcome.duration.is_some();
             call.duration = call.duration.or(Some(ns));
-            call.durations |= bit;
+            call.timing.formats |= bit;
         }
         outcome.name = if name == NAMELESS && !seen.inherits_name { NAMELESS } else { call.name };
         // The line with the duration finishes the call. If no handler ran, no duration will follow.
         let durations = self.best_rank_for(CallSignal::Durations, known);
         let ran = !matches!(call.class, Some(ErrorClass::UnknownTool | ErrorClass::InvalidParams));
-        if call.counted && (durations == NO_FORMAT || durations == rank || !ran) {
+        if call.start.counted && (durations == NO_FORMAT || durations == rank || !ran) {
             outcome.finished = call.close();
         }
         if self.defer_until_named(seen, found, &call, record, &mut outcome) {
             return outcome;
         }
-        let is_missed = !call.counted && is_first_end && rank <= best;
+        let is_missed = !call.start.counted && is_first_end && rank <= best;
         let missed = RecordOutcome {
             call: is_missed,
-            error: class.filter(|_| !call.failed && is_first_error),
-            duration: duration.filter(|_| !call.measured && is_first_duration),
+            error: class.filter(|_| !call.error.counted && is_first_error),
+            duration: duration.filter(|_| !call.timing.counted && is_first_duration),
             name: call.name,
             finished: is_missed.then_some(call.class.map_or(CallOutcome::Success, CallOutcome::Failure)),
         };
@@ -426,13 +430,13 @@ impl ContainerCalls {
             self.pass_over(seen.format, record, missed, false);
         }
         match found {
-            Some(CallSlot::Open(at)) if call.counted || rank <= best => {
+            Some(CallSlot::Open(at)) if call.start.counted || rank <= best => {
                 self.open.remove(at);
                 self.finish(call);
             }
             Some(slot) => *self.slot(slot) = call,
             None => {
-                call.stub = !call.counted && (may_call || outcome.error.is_some());
+                call.stub = !call.start.counted && (may_call || outcome.error.is_some());
                 self.finish(call);
             }
         }
@@ -444,27 +448,27 @@ impl ContainerCalls {
         let class = seen.error.unwrap_or(ErrorClass::Tool);
         let may_count = !seen.deferred && self.claim_signal(seen.format, CallSignal::Errors, name);
         let mut outcome = RecordOutcome::uncounted(name);
-        let reporter = if seen.format == CallFormat::Error { seen.wording as u8 } else { 0 };
+        let reporter = seen.wording.reporter_bit();
         if reporter != 0 && self.merge_repeated_error(reporter, name, record) {
             return outcome;
         }
-        let same = |call: &ToolCall| call.name == name && name != NAMELESS && call.errors & bit == 0;
+        let same = |call: &ToolCall| call.name == name && name != NAMELESS && call.error.formats & bit == 0;
         let found = if seen.deferred {
             None
         } else {
             let running = |call: &ToolCall| same(call) || call.is_unnamed_failure(name, record);
             // Calls whose ends are not logged stay open after they return, so the newest one is the running one.
             let endless = (CallFormat::Gateway.bit() | CallFormat::Handler.bit()) & !self.end_formats;
-            let newest = self.open.iter().rposition(|call| call.starts & endless != 0 && same(call));
+            let newest = self.open.iter().rposition(|call| call.start.formats & endless != 0 && same(call));
             newest.or_else(|| self.open.iter().position(running)).map(CallSlot::Open).or_else(|| {
                 let matches_finished = |call: &ToolCall| {
-                    let is_over = call.wordings.end == Observation::AFTER_RESULT;
-                    let is_candidate = call.matches_name(name) && call.errors & bit == 0 && !is_over;
-                    let reworded = reporter == 0 && call.wordings.first != seen.wording;
-                    if call.stub && reworded && call.name == name && call.errors == bit {
+                    let is_over = call.wordings.end == Wording::AfterResult.key();
+                    let is_candidate = call.matches_name(name) && call.error.formats & bit == 0 && !is_over;
+                    let reworded = reporter == 0 && call.wordings.first != seen.wording.key();
+                    if call.stub && reworded && call.name == name && call.error.formats == bit {
                         return call.is_near(record, MAX_LINE_GAP);
                     }
-                    let own = same(call) && call.starts & bit != 0 && call.ends == 0;
+                    let own = same(call) && call.start.formats & bit != 0 && call.ends == 0;
                     own || is_candidate && call.class.is_some() && call.is_near(record, MAX_LINE_GAP + SECOND)
                 };
                 self.done.iter().rposition(matches_finished).map(CallSlot::Done)
@@ -474,10 +478,10 @@ impl ContainerCalls {
             let mut stub = ToolCall::new(*record, name);
             stub.stub = true;
             stub.class = Some(class);
-            stub.errors = bit;
+            stub.error.formats = bit;
             stub.reporters = reporter;
-            stub.wordings.first = seen.wording;
-            stub.failed = may_count;
+            stub.wordings.first = seen.wording.key();
+            stub.error.counted = may_count;
             outcome.error = may_count.then_some(class);
             self.finish(stub);
             if !may_count && !seen.deferred {
@@ -486,13 +490,13 @@ impl ContainerCalls {
             return outcome;
         };
         let call = self.slot(slot);
-        outcome.error = (may_count && !call.failed).then_some(class);
-        call.failed |= may_count;
-        let is_missed = !call.failed && call.errors & bit == 0;
+        outcome.error = (may_count && !call.error.counted).then_some(class);
+        call.error.counted |= may_count;
+        let is_missed = !call.error.counted && call.error.formats & bit == 0;
         call.reporters |= reporter;
         call.class = call.class.or(Some(class));
         update_call(call, seen, name, record);
-        call.errors |= bit;
+        call.error.formats |= bit;
         outcome.name = call.name;
         if is_missed {
             self.pass_over(seen.format, record, RecordOutcome { error: Some(class), ..outcome }, false);
@@ -516,7 +520,7 @@ impl ContainerCalls {
         if known.stub
             && let Some(call) = self.open.iter_mut().find(started_since)
         {
-            call.failed |= known.failed;
+            call.error.counted |= known.error.counted;
             call.class = call.class.or(known.class);
         }
         true
@@ -529,10 +533,10 @@ impl ContainerCalls {
         let mut outcome =
             RecordOutcome { duration: seen.duration.filter(|_| may_count), ..RecordOutcome::uncounted(name) };
         // `&` gives a single branch per call, because the match is unpredictable.
-        let same = |call: &ToolCall| (call.name == name) & !call.stub & (call.durations & bit == 0);
+        let same = |call: &ToolCall| (call.name == name) & !call.stub & (call.timing.formats & bit == 0);
         let found = self.open.iter().position(same).map(CallSlot::Open);
         let found = found.or_else(|| self.done.iter().position(same).map(CallSlot::Done));
-        if !may_count && !found.is_some_and(|slot| self.slot(slot).measured) {
+        if !may_count && !found.is_some_and(|slot| self.slot(slot).timing.counted) {
             self.pass_over(seen.format, record, RecordOutcome { duration: seen.duration, ..outcome }, false);
         }
         let Some(slot) = found else {
@@ -540,14 +544,14 @@ impl ContainerCalls {
             return outcome;
         };
         let call = self.slot(slot);
-        if call.measured && call.is_near(record, MAX_LINE_GAP) {
+        if call.timing.counted && call.is_near(record, MAX_LINE_GAP) {
             outcome.duration = None;
         }
         if outcome.duration.is_some() {
             outcome.finished = call.close();
         }
-        call.measured |= outcome.duration.is_some();
-        call.durations |= bit;
+        call.timing.counted |= outcome.duration.is_some();
+        call.timing.formats |= bit;
         outcome
     }
 }
@@ -579,13 +583,13 @@ fn is_repeated_end(call: &ToolCall, seen: &Observation, name: u32, record: &Reco
     if seen.parent != 0 || call.parent != 0 {
         return seen.id != 0 && (call.parent == seen.id || call.id == seen.parent);
     }
-    if call.wordings.end == Observation::AFTER_RESULT {
+    if call.wordings.end == Wording::AfterResult.key() {
         return false;
     }
-    if seen.wording == Observation::AFTER_RESULT {
+    if seen.wording == Wording::AfterResult {
         return call.is_near(record, MAX_LINE_GAP);
     }
-    if call.name != name || call.wordings.end == seen.wording || !call.is_near(record, MAX_LINE_GAP) {
+    if call.name != name || call.wordings.end == seen.wording.key() || !call.is_near(record, MAX_LINE_GAP) {
         return false;
     }
     if seen.id != 0 && call.id != 0 {
@@ -597,16 +601,16 @@ fn is_repeated_end(call: &ToolCall, seen: &Observation, name: u32, record: &Reco
         return seen.id == call.id && !is_later;
     }
     // Starts are logged, so another call would still be open.
-    if seen.format == CallFormat::Handler && call.starts != 0 {
+    if seen.format == CallFormat::Handler && call.start.formats != 0 {
         return true;
     }
     match (call.duration, seen.duration) {
         // Many short calls take the same number of milliseconds, so only a precise or long duration identifies a call.
         (Some(a), Some(b)) => {
             let is_distinctive = a % 1_000_000 != 0 || a >= SECOND / 10;
-            a == b && is_distinctive && call.failed == seen.error.is_some()
+            a == b && is_distinctive && call.error.counted == seen.error.is_some()
         }
-        (None, Some(_)) | (Some(_), None) => call.failed == seen.error.is_some(),
+        (None, Some(_)) | (Some(_), None) => call.error.counted == seen.error.is_some(),
         (None, None) => false,
     }
 }
@@ -631,21 +635,23 @@ impl ContainerCalls {
             }
         };
         for (at, call) in self.open.iter().enumerate() {
-            if !call.matches_name(name) || call.starts & bit != 0 && !call.matches_session(seen.session) {
+            if !call.matches_name(name)
+                || call.start.formats & bit != 0 && !call.matches_session(seen.session)
+            {
                 continue;
             }
-            if call.starts & bit != 0 {
+            if call.start.formats & bit != 0 {
                 // The same request, logged twice with different wording.
                 let lacks_id = seen.format == CallFormat::Rpc && (call.id == NO_ID) != (seen.id == NO_ID);
                 let is_same =
                     seen.id != 0 && call.id == seen.id || lacks_id && call.is_near(record, MAX_LINE_GAP);
-                if is_same && call.wordings.first != seen.wording {
+                if is_same && call.wordings.first != seen.wording.key() {
                     return Some(CallSlot::Open(at));
                 }
                 // A handler may announce a call in several sentences.
                 if seen.format == CallFormat::Handler
-                    && call.wordings.first != seen.wording
-                    && call.wordings.end != seen.wording
+                    && call.wordings.first != seen.wording.key()
+                    && call.wordings.end != seen.wording.key()
                     && call.ends == 0
                     && call.is_near(record, MAX_LINE_GAP)
                 {
@@ -684,7 +690,7 @@ impl ContainerCalls {
             if record.key.is_late() && call.place.key.seq > record.key.seq {
                 continue;
             }
-            let own = call.starts & bit != 0;
+            let own = call.start.formats & bit != 0;
             if own
                 && (seen.id != 0 && call.id != 0 && seen.id != call.id || !call.matches_session(seen.session))
             {
@@ -701,10 +707,13 @@ impl ContainerCalls {
                 continue;
             }
             // rmcp logs the payload, which has the outcome, after the summary of a response.
-            if same_id && seen.format == CallFormat::Request && call.starts & CallFormat::Library.bit() != 0 {
+            if same_id
+                && seen.format == CallFormat::Request
+                && call.start.formats & CallFormat::Library.bit() != 0
+            {
                 continue;
             }
-            if seen.format == CallFormat::Rpc && !directions_match(call.wordings.first, seen.wording) {
+            if seen.format == CallFormat::Rpc && !seen.wording.may_answer(call.wordings.first) {
                 continue;
             }
             let off = seen.duration.and_then(|d| {
@@ -746,7 +755,7 @@ impl ContainerCalls {
         let at = self.done.iter().rposition(|error| {
             error.stub
                 && error.name != NAMELESS
-                && error.errors & seen.format.bit() == 0
+                && error.error.formats & seen.format.bit() == 0
                 && (error.name == known || known == NAMELESS && error.place.key.seq > call.place.key.seq)
                 && error.is_near(record, MAX_LINE_GAP)
         })?;
@@ -764,9 +773,9 @@ impl ContainerCalls {
                 continue;
             }
             if call.stub {
-                let threw = seen.wording == Observation::AFTER_RESULT && call.reporters != 0;
-                let fits = call.errors & bit == 0 && (seen.error.is_some() || threw);
-                let deferred = call.errors == bit && !call.failed && call.name == name;
+                let threw = seen.wording == Wording::AfterResult && call.reporters != 0;
+                let fits = call.error.formats & bit == 0 && (seen.error.is_some() || threw);
+                let deferred = call.error.formats == bit && !call.error.counted && call.name == name;
                 if (fits || deferred) && call.is_near(record, MAX_LINE_GAP + SECOND) {
                     return Some(CallSlot::Done(at));
                 }
@@ -840,14 +849,16 @@ impl ContainerCalls {
         if record.event_time() != NO_TIME {
             start.timestamp = record.event_time().saturating_sub(seen.duration.unwrap_or(0));
         }
-        let mut call = ToolCall { id: seen.id, starts: seen.format.bit(), ..ToolCall::new(start, name) };
+        let mut call = ToolCall { id: seen.id, ..ToolCall::new(start, name) };
+        call.start.formats = seen.format.bit();
         let is_same = |logged: &ToolCall| {
             let is_open = !logged.stub && logged.ends == 0 && !logged.is_watched();
             is_open && logged.matches_name(name) && logged.is_near(&start, MAX_LINE_GAP)
         };
         let take = |calls: &mut VecDeque<ToolCall>| calls.remove(calls.iter().rposition(is_same)?);
         if let Some(logged) = take(&mut self.open).or_else(|| take(&mut self.done)) {
-            (call.counted, call.failed, call.over) = (logged.counted, logged.failed, logged.over);
+            (call.start.counted, call.error.counted, call.over) =
+                (logged.start.counted, logged.error.counted, logged.over);
         }
         self.open.push_back(call);
         RecordOutcome::uncounted(name)
@@ -917,7 +928,7 @@ impl ContainerCalls {
         let mut at = 0;
         while at < self.open.len() {
             let mut call = self.open[at];
-            if call.counted && !lost {
+            if call.start.counted && !lost {
                 at += 1;
                 continue;
             }
@@ -929,16 +940,17 @@ impl ContainerCalls {
                 continue;
             }
             let class = (lost && self.lacks_end(&call)).then_some(ErrorClass::Lost);
-            let counts = !call.counted && self.has_precedence(&call);
-            let stays = counts && !lost && call.unnamed.is_none() && self.end_formats & call.starts != 0;
-            if counts || (call.counted && class.is_some()) {
+            let counts = !call.start.counted && self.has_precedence(&call);
+            let stays =
+                counts && !lost && call.unnamed.is_none() && self.end_formats & call.start.formats != 0;
+            if counts || (call.start.counted && class.is_some()) {
                 call.class = call.class.or(class);
                 let over = if stays { None } else { call.close() };
                 // The error and duration that the end line reported but that are not counted yet.
-                let error = class.or(call.class.filter(|_| call.unnamed.is_some() && !call.failed));
-                let duration = call.duration.filter(|_| call.unnamed.is_some() && !call.measured);
-                (call.failed, call.measured) =
-                    (call.failed || error.is_some(), call.measured || duration.is_some());
+                let error = class.or(call.class.filter(|_| call.unnamed.is_some() && !call.error.counted));
+                let duration = call.duration.filter(|_| call.unnamed.is_some() && !call.timing.counted);
+                (call.error.counted, call.timing.counted) =
+                    (call.error.counted || error.is_some(), call.timing.counted || duration.is_some());
                 f(
                     &call,
                     RecordOutcome {
@@ -951,16 +963,18 @@ impl ContainerCalls {
                 );
             }
             if stays {
-                call.counted = true;
+                call.start.counted = true;
                 self.open[at] = call;
                 at += 1;
                 continue;
             }
             self.open.remove(at);
             if counts {
-                call.counted = true;
+                call.start.counted = true;
                 self.finish(call);
-            } else if let Some(format) = CallFormat::from_rank(call.best_rank()).filter(|_| !call.counted) {
+            } else if let Some(format) =
+                CallFormat::from_rank(call.best_rank()).filter(|_| !call.start.counted)
+            {
                 let missed = RecordOutcome {
                     call: true,
                     finished: call.close(),
@@ -974,18 +988,18 @@ impl ContainerCalls {
 
     /// Whether the call has no end although its format logs ends.
     pub fn lacks_end(&self, call: &ToolCall) -> bool {
-        !call.failed && call.ends == 0 && self.expects_end(call)
+        !call.error.counted && call.ends == 0 && self.expects_end(call)
     }
 
     /// Whether an end line must follow the call's start. An author's sentence may end it in unrecognised words.
     pub fn expects_end(&self, call: &ToolCall) -> bool {
-        self.end_formats & call.starts & !CallFormat::Handler.bit() != 0
+        self.end_formats & call.start.formats & !CallFormat::Handler.bit() != 0
     }
 
     /// Evicts the oldest open call, and passes it to `f` if it must still be counted.
     pub fn evict(&mut self, mut f: impl FnMut(&ToolCall, RecordOutcome)) {
         if let Some(mut call) = self.open.pop_front()
-            && !call.counted
+            && !call.start.counted
             && self.has_precedence(&call)
         {
             let over = call.close();
@@ -995,7 +1009,7 @@ impl ContainerCalls {
 
     /// The oldest open call that is counted on timeout.
     pub fn first_pending(&self) -> Option<&ToolCall> {
-        self.open.iter().find(|call| !call.counted && !call.is_watched())
+        self.open.iter().find(|call| !call.start.counted && !call.is_watched())
     }
 
     /// Resets the state after a container run, because the next run may log differently.
@@ -1025,9 +1039,9 @@ impl ContainerCalls {
         self.waited_for_name = true;
         let call = ToolCall {
             unnamed: Some(record.clock()),
-            counted: false,
-            failed: call.failed && outcome.error.is_none(),
-            measured: call.measured && outcome.duration.is_none(),
+            start: SignalState { counted: false, ..call.start },
+            error: SignalState { counted: call.error.counted && outcome.error.is_none(), ..call.error },
+            timing: SignalState { counted: call.timing.counted && outcome.duration.is_none(), ..call.timing },
             over: false,
             ..*call
         };

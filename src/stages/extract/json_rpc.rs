@@ -11,7 +11,9 @@ use crate::event::json::{self, JsonType};
 use crate::event::{Cell, ErrorClass, OutputStream, Value, escape};
 
 use super::js_object;
-use super::observation::{CallFormat, CallPhase, Observation, Observations, hash, wording};
+use super::observation::{
+    CallFormat, CallPhase, Direction, Observation, Observations, Wording, hash, wording,
+};
 use super::quotation::is_foreign;
 use super::record::RecordView;
 
@@ -191,8 +193,8 @@ fn messages_in(text: &[u8], found: &mut Observations<'_>) {
     }
 }
 
-/// Returns the wording of a message with this prefix. Its two lowest bits are the direction.
-fn view_of(head: &[u8]) -> u32 {
+/// Returns the wording of a message with this prefix.
+fn view_of(head: &[u8]) -> Wording {
     // An id in the prefix must not make another session's request look like the same one in other words.
     let words = head[..head.len().min(200)].split_inclusive(|b| !b.is_ascii_alphanumeric());
     let parts = words.flat_map(|word| {
@@ -200,32 +202,21 @@ fn view_of(head: &[u8]) -> u32 {
         let is_id = word[..length].iter().all(u8::is_ascii_hexdigit) || word.iter().any(u8::is_ascii_digit);
         &word[if is_id { length } else { 0 }..]
     });
-    wording(CallFormat::Rpc, &parts.copied().collect::<Vec<u8>>()) << 2 | direction(head)
+    Wording::Message(wording(CallFormat::Rpc, &parts.copied().collect::<Vec<u8>>()), direction(head))
 }
 
-/// Infers a message's direction from its prefix: 1 inbound, 2 outbound, 0 unknown. It matters because servers also send
-/// requests, with their own ids.
-fn direction(head: &[u8]) -> u32 {
+/// Infers a message's direction from its prefix.
+fn direction(head: &[u8]) -> Direction {
     let head = head[head.len().saturating_sub(60)..].to_ascii_lowercase();
     let has = |words: &[&str]| words.iter().any(|w| memmem::find(&head, w.as_bytes()).is_some());
     match (
         has(&["read", "recv", "receiv", "incoming", "stdin", "<-", "<<", "from client"]),
         has(&["write", "wrote", "send", "sent", "outgoing", "stdout", "->", ">>", "to client"]),
     ) {
-        (true, false) => 1,
-        (false, true) => 2,
-        _ => 0,
+        (true, false) => Direction::Inbound,
+        (false, true) => Direction::Outbound,
+        _ => Direction::Unknown,
     }
-}
-
-/// Whether the directions allow a response to belong to a request.
-pub fn directions_match(request: u32, response: u32) -> bool {
-    request & 3 == 0 || request & 3 != response & 3
-}
-
-/// Whether a response is known to be sent by the server.
-pub fn is_outbound(response: u32) -> bool {
-    response & 3 == 2
 }
 
 /// Parses the Python `repr` of a message:
@@ -271,7 +262,7 @@ fn parse_python_repr(text: &[u8], found: &mut Observations<'_>) -> bool {
 }
 
 /// Parses a message that Node has printed, `{ jsonrpc: '2.0', id: 4, … }`, inside up to `wrappers` other objects.
-fn parse_js_object(object: &[u8], view: u32, wrappers: usize, found: &mut Observations<'_>) {
+fn parse_js_object(object: &[u8], view: Wording, wrappers: usize, found: &mut Observations<'_>) {
     let member = |name: &[u8]| js_object::member(object, name);
     if member(MARKER).is_empty() {
         js_object::members(object, |_, inner| {
@@ -325,7 +316,7 @@ impl<'a> RpcMessage<'a> {
         }
     }
 
-    fn add(&self, view: u32, found: &mut Observations<'_>) {
+    fn add(&self, view: Wording, found: &mut Observations<'_>) {
         if self.id == 0 {
             return;
         }
@@ -363,7 +354,7 @@ impl<'a> RpcMessage<'a> {
     }
 
     /// Adds a truncated request if the remaining text names the tool.
-    fn add_truncated(&mut self, text: &[u8], view: u32, found: &mut Observations<'_>) -> bool {
+    fn add_truncated(&mut self, text: &[u8], view: Wording, found: &mut Observations<'_>) -> bool {
         if !self.is_rpc || self.method != b"tools/call" || self.id == 0 {
             return false;
         }

@@ -4,7 +4,7 @@
 //! prefix: `Error calling tool 'jira_get_issue'`. Calls are logged under the outermost name.
 
 use super::correlation::ContainerCalls;
-use super::observation::{CallFormat, ErrorReporter, Observation};
+use super::observation::{CallFormat, ErrorReporter, Observation, Wording};
 use super::state::ToolNames;
 use super::tool_call::{MAX_LINE_GAP, RecordRef, ToolCall};
 use crate::event::{ErrorClass, NO_FORMAT};
@@ -35,7 +35,7 @@ impl ContainerCalls {
         names: &ToolNames,
     ) -> MountedFailure {
         let is_framework =
-            seen.format == CallFormat::Error && seen.wording == 1 << ErrorReporter::Framework as u8;
+            seen.format == CallFormat::Error && seen.wording == Wording::Reporter(ErrorReporter::Framework);
         let previous =
             std::mem::replace(&mut self.last_failure, is_framework.then(|| ToolCall::new(*record, name)));
         let inner = previous.filter(|previous| {

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+pub use super::wording::{Direction, ErrorReporter, Wording};
 use crate::event::tool_calls::NAME_MAX;
 use crate::event::{ErrorClass, NO_FORMAT};
 
@@ -120,22 +121,6 @@ impl CallFormat {
     }
 }
 
-/// The component that wrote a line of [`CallFormat::Error`]. Each component logs a failure once, so two lines describe
-/// the same failure only if their reporters differ.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ErrorReporter {
-    /// The Python SDK's tool lookup.
-    Lookup,
-    /// The Python SDK's dispatcher.
-    Sdk,
-    /// A framework on top of an SDK, such as FastMCP.
-    Framework,
-    /// The server's own code.
-    Server,
-    /// A gateway in front of the server.
-    Gateway,
-}
-
 /// The phase of a call that a record reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallPhase {
@@ -177,9 +162,8 @@ pub struct Observation {
     pub format: CallFormat,
     /// The reported phase.
     pub phase: CallPhase,
-    /// Hash of the record's wording. Within a format, different wordings describe the same call, and a repeated wording
-    /// a new one.
-    pub wording: u32,
+    /// How the record is worded.
+    pub wording: Wording,
     /// Range of the tool name in the scratch buffer `names`.
     pub name: Option<Range<usize>>,
     /// Why the name is taken for a tool's.
@@ -209,15 +193,12 @@ pub struct Observation {
 }
 
 impl Observation {
-    /// The wording of an end without a name that follows the line with the tool's result or exception.
-    pub const AFTER_RESULT: u32 = u32::MAX;
-
     /// Creates an observation without details.
     pub fn new(format: CallFormat, phase: CallPhase) -> Observation {
         Observation {
             format,
             phase,
-            wording: format as u32,
+            wording: Wording::Text(format as u32),
             name: None,
             evidence: NameEvidence::Format,
             id: 0,
@@ -234,10 +215,10 @@ impl Observation {
         }
     }
 
-    /// Creates a failure in a log that shows only some failures. Its wording is the reporter's bit.
+    /// Creates a failure in a log that shows only some failures.
     pub fn failure(reporter: ErrorReporter, class: ErrorClass) -> Observation {
         let seen = Observation::new(CallFormat::Error, CallPhase::Error);
-        Observation { wording: 1 << reporter as u8, error: Some(class), ..seen }
+        Observation { wording: Wording::Reporter(reporter), error: Some(class), ..seen }
     }
 
     /// Sets the outcome: an error, or `None` for success.

@@ -11,7 +11,9 @@ mod printed;
 
 pub use printed::spans;
 
-use super::observation::{CallFormat, CallPhase, Observation, Observations, RecognizerScratch, hash};
+use super::observation::{
+    CallFormat, CallPhase, Observation, Observations, RecognizerScratch, Wording, hash,
+};
 use super::span_history::NO_PARENT;
 use crate::event::error_class::INVALID_PARAMS;
 use crate::event::{Batch, ErrorClass, Field, Value, span_fields};
@@ -81,7 +83,7 @@ fn observe(span: &SpanView<'_>, found: &mut Observations<'_>) {
     seen.id = span_key(span.trace_id, span.span_id).unwrap_or(NO_ID);
     seen.parent =
         span_key(span.trace_id, span.parent_id).filter(|_| !span.has_remote_parent).unwrap_or(NO_PARENT);
-    seen.wording = hash(span.service.as_bytes()) as u32;
+    seen.wording = Wording::Service(hash(span.service.as_bytes()) as u32);
     found.add_verbatim(seen, tool.unwrap_or_default().as_bytes());
 }
 

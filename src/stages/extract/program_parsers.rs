@@ -10,7 +10,9 @@ use serde::Deserialize;
 use crate::event::{ErrorClass, Value};
 
 use super::duration::{self, DurationUnit};
-use super::observation::{CallFormat, CallPhase, ErrorReporter, Observation, Observations, take_name};
+use super::observation::{
+    CallFormat, CallPhase, ErrorReporter, Observation, Observations, Wording, take_name,
+};
 use super::record::{RecordView, first_line};
 
 /// A parser that an entry of the program catalog can name.
@@ -58,7 +60,7 @@ fn csharp_sdk(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let end = Observation::new(CallFormat::Request, CallPhase::End);
     if let Some(rest) = after(text, " method 'tools/call' request handler ") {
         let took = after(rest, " in ").and_then(|text| duration::parse_prefix(text, None)).map(|(ns, _)| ns);
-        let end = Observation { wording: Observation::AFTER_RESULT, ..end }.with_duration(took);
+        let end = Observation { wording: Wording::AfterResult, ..end }.with_duration(took);
         if rest.starts_with(b"completed") {
             found.add(end, b"");
         } else if rest.starts_with(b"failed") {

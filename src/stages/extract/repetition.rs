@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use super::observation::{CallFormat, CallPhase, ErrorReporter, Observation};
+use super::observation::{CallFormat, CallPhase, ErrorReporter, Observation, Wording};
 use super::tool_call::{MAX_LINE_GAP, RecordRef, ToolCall};
 use crate::event::ErrorClass;
 
@@ -37,7 +37,7 @@ impl Candidate {
         Candidate {
             record: RecordRef { key: record.key.to_late(), ..*record },
             name,
-            shape: seen.wording,
+            shape: seen.wording.key().0,
             is_start: seen.phase == CallPhase::Start,
             error: seen.error,
             has_outcome: seen.has_outcome,
@@ -93,7 +93,7 @@ impl SentenceHistory {
         }
         let phase = if is_start { CallPhase::Start } else { CallPhase::End };
         Observation {
-            wording: shape,
+            wording: Wording::Text(shape),
             error,
             has_outcome,
             duration,

@@ -6,7 +6,9 @@
 
 use crate::event::{ErrorClass, Level};
 
-use super::observation::{CallFormat, CallPhase, NameEvidence, Observation, Observations, is_name, wording};
+use super::observation::{
+    CallFormat, CallPhase, NameEvidence, Observation, Observations, Wording, is_name, wording,
+};
 use super::outcome_words::{FieldOutcome, outcome_word};
 use super::phrases::is_level;
 use super::quotation::is_quoted;
@@ -351,7 +353,7 @@ impl<'a> Sentence<'a> {
         let is_stated =
             mentions_tool && !is_title && !self.may_be_prose && (!self.may_be_reason || took.is_some());
         seen.evidence = if is_stated { NameEvidence::Stated } else { NameEvidence::Guessed };
-        seen.wording = self.shape;
+        seen.wording = Wording::Text(self.shape);
         found.add(seen, name);
         true
     }

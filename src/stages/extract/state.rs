@@ -139,7 +139,7 @@ impl ContainerCalls {
         let shows = |call: &&ToolCall| self.expects_end(call) && call.unnamed.is_none();
         let known = self.formats_seen & CallFormat::CallLine.bit() != 0
             || self.open.iter().chain(&self.done).any(|call| shows(&call));
-        known.then(|| self.open.iter().filter(shows).filter(|call| !call.failed))
+        known.then(|| self.open.iter().filter(shows).filter(|call| !call.error.counted))
     }
 }
 
@@ -278,10 +278,10 @@ impl StageState for ExtractState {
             let key = |call: &ToolCall| {
                 if container.has_precedence(call) { call.place.key } else { call.place.key.to_late() }
             };
-            keys.extend(container.open.iter().filter(|call| !call.counted).map(key));
+            keys.extend(container.open.iter().filter(|call| !call.start.counted).map(key));
             keys.extend(container.responses.iter().map(|response| response.place.key));
             keys.extend(container.unclaimed.reports.iter().map(|report| report.record.key));
-            let may_be_lost = |call: &&ToolCall| call.counted && container.lacks_end(call);
+            let may_be_lost = |call: &&ToolCall| call.start.counted && container.lacks_end(call);
             keys.extend(container.open.iter().filter(may_be_lost).map(|call| call.place.lost_key()));
             keys.extend(container.sentences.candidates.iter().map(|sentence| sentence.record.key));
         }

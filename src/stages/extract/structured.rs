@@ -9,7 +9,7 @@ use crate::lexer::ansi;
 use super::duration::{self, DurationUnit};
 use super::nested_fields::NestedField;
 use super::observation::{
-    CallFormat, CallPhase, NameEvidence, Observation, Observations, hash, is_name, wording,
+    CallFormat, CallPhase, NameEvidence, Observation, Observations, Wording, hash, is_name, wording,
 };
 use super::outcome_words::{FieldOutcome, outcome_word, states_success};
 use super::phrases::name_in_error;
@@ -576,7 +576,7 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
     }
     let mut seen = Observation::new(CallFormat::Record, CallPhase::Start);
     (seen.id, seen.session) = (facts.id, record.session());
-    seen.wording = wording(CallFormat::Record, record.text);
+    seen.wording = Wording::Text(wording(CallFormat::Record, record.text));
     let is_vague = phase.is_none() && facts.outcome.is_none() && !level_failed;
     if is_vague {
         let lower = record.text[..record.text.len().min(80)].to_ascii_lowercase();

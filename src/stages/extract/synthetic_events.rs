@@ -35,7 +35,7 @@ impl SyntheticEvent {
         outcome: RecordOutcome,
     ) -> SyntheticEvent {
         let mut record = call.place;
-        if call.counted {
+        if call.start.counted {
             // The event that counted the call already uses this key.
             record.key = record.lost_key();
         }

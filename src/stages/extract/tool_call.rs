@@ -3,6 +3,7 @@
 use crate::event::{Batch, ErrorClass, EventKey, NO_TIME, Nanos, OutputStream, Row, SECOND};
 
 use super::observation::CallFormat;
+use super::wording::WordingKey;
 
 /// The name number of a call whose tool is unknown.
 pub const NAMELESS: u32 = u32::MAX;
@@ -106,19 +107,53 @@ mod hex {
 
 /// The wording hashes of a call's records. It is saved as a pair.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-#[serde(into = "(u32, u32)")]
+#[serde(into = "(WordingKey, WordingKey)")]
 pub struct Wordings {
     /// The hash of its first record.
-    pub first: u32,
+    pub first: WordingKey,
     /// The hash of its end record.
-    pub end: u32,
+    pub end: WordingKey,
 }
 
-impl From<Wordings> for (u32, u32) {
-    fn from(wordings: Wordings) -> (u32, u32) {
+impl From<Wordings> for (WordingKey, WordingKey) {
+    fn from(wordings: Wordings) -> (WordingKey, WordingKey) {
         (wordings.first, wordings.end)
     }
 }
+
+/// How far one signal of a call has got: the call itself, its failure or its duration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SignalState {
+    /// Bit set of the formats that have reported it.
+    pub formats: u16,
+    /// Whether an event has counted it.
+    pub counted: bool,
+}
+
+impl SignalState {
+    /// Combines two records of one signal.
+    pub fn union(self, other: SignalState) -> SignalState {
+        SignalState { formats: self.formats | other.formats, counted: self.counted || other.counted }
+    }
+}
+
+/// Defines the keys of one [`SignalState`] in checkpoints.
+macro_rules! saved_signal {
+    ($name:ident, $formats:literal, $counted:literal) => {
+        #[derive(serde::Serialize, serde::Deserialize)]
+        #[serde(remote = "SignalState")]
+        struct $name {
+            #[serde(rename = $formats)]
+            formats: u16,
+            #[serde(rename = $counted)]
+            counted: bool,
+        }
+    };
+}
+
+saved_signal!(SavedStart, "starts", "counted");
+saved_signal!(SavedError, "errors", "failed");
+saved_signal!(SavedTiming, "durations", "measured");
 
 /// An open or finished call, or an error whose call is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -138,14 +173,17 @@ pub struct ToolCall {
     pub session: u32,
     /// Hash of the enclosing span's id, or 0.
     pub parent: u64,
-    /// Formats that have reported its start.
-    pub starts: u16,
+    /// Its start, and whether the call is counted.
+    #[serde(flatten, with = "SavedStart")]
+    pub start: SignalState,
+    /// Its failure.
+    #[serde(flatten, with = "SavedError")]
+    pub error: SignalState,
+    /// Its duration.
+    #[serde(flatten, with = "SavedTiming")]
+    pub timing: SignalState,
     /// Formats that have reported its end.
     pub ends: u16,
-    /// Formats that have reported its failure.
-    pub errors: u16,
-    /// Formats that have reported its duration.
-    pub durations: u16,
     /// Bit set of the [reporters](super::observation::ErrorReporter) that have logged its failure.
     #[serde(default)]
     pub reporters: u8,
@@ -156,12 +194,6 @@ pub struct ToolCall {
     pub duration: Option<i64>,
     /// The error class, if reported.
     pub class: Option<ErrorClass>,
-    /// Whether an event has counted the call.
-    pub counted: bool,
-    /// Whether an event has counted its failure.
-    pub failed: bool,
-    /// Whether an event has counted its duration.
-    pub measured: bool,
     /// Whether this is an error without a known call.
     pub stub: bool,
     /// Whether an event has reported its end.
@@ -184,17 +216,14 @@ impl ToolCall {
             id: 0,
             session: 0,
             parent: 0,
-            starts: 0,
+            start: SignalState::default(),
+            error: SignalState::default(),
+            timing: SignalState::default(),
             ends: 0,
-            errors: 0,
-            durations: 0,
             reporters: 0,
             wordings: Wordings::default(),
             duration: None,
             class: None,
-            counted: false,
-            failed: false,
-            measured: false,
             stub: false,
             over: false,
             unnamed: None,
@@ -213,7 +242,7 @@ impl ToolCall {
 
     /// Whether a call line has reported the call as running. It never times out, because another line will end it.
     pub fn is_watched(&self) -> bool {
-        self.starts & CallFormat::CallLine.bit() != 0
+        self.start.formats & CallFormat::CallLine.bit() != 0
     }
 
     /// Marks the call as finished and returns its outcome; `None` if it was already finished.
@@ -224,12 +253,12 @@ impl ToolCall {
 
     /// Rank of the most complete format that reported its start or end.
     pub fn best_rank(&self) -> u8 {
-        CallFormat::best_rank_in(self.starts | self.ends)
+        CallFormat::best_rank_in(self.start.formats | self.ends)
     }
 
     /// Whether this format has reported anything about the call.
     pub fn reported_by(&self, format: CallFormat) -> bool {
-        (self.starts | self.ends | self.errors | self.durations) & format.bit() != 0
+        (self.start.formats | self.ends | self.error.formats | self.timing.formats) & format.bit() != 0
     }
 
     /// Whether this call's first record comes before the other's.

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::super::observation::{CallFormat, CallPhase, Observation};
-use super::super::tool_call::{NAMELESS, RecordRef, START_TIMEOUT, ToolCall, elapsed};
+use super::super::tool_call::{NAMELESS, RecordRef, START_TIMEOUT, SignalState, ToolCall, elapsed};
 use super::{ContainerCalls, RecordOutcome};
 
 const MIN_UNCLAIMED: usize = 3;
@@ -176,7 +176,8 @@ impl ContainerCalls {
                 f(&call, report.outcome);
             }
             if report.outcome.call && report.is_start {
-                self.finish(ToolCall { counted: true, over: true, starts: report.format.bit(), ..call });
+                let start = SignalState { formats: report.format.bit(), counted: true };
+                self.finish(ToolCall { start, over: true, ..call });
             }
         }
         self.unclaimed.reports = kept.into();
@@ -185,7 +186,7 @@ impl ContainerCalls {
     fn forget_precedence(&mut self, format: CallFormat) {
         // The saved position may already have passed the open calls that were not going to count.
         for at in 0..self.open.len() {
-            if !self.open[at].counted && !self.has_precedence(&self.open[at]) {
+            if !self.open[at].start.counted && !self.has_precedence(&self.open[at]) {
                 self.open[at].place.key = self.open[at].place.key.to_late();
             }
         }

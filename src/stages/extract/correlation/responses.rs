@@ -82,8 +82,7 @@ impl ContainerCalls {
         match found.map(|slot| *self.slot(slot)) {
             Some(logged) => {
                 let name = if logged.name == NAMELESS { call.name } else { logged.name };
-                let (failed, errors) = (logged.failed || call.failed, logged.errors | call.errors);
-                call = ToolCall { name, failed, errors, ..logged };
+                call = ToolCall { name, error: logged.error.union(call.error), ..logged };
             }
             None => _ = self.claim_signal(FORMAT, CallSignal::Calls, NAMELESS),
         }
@@ -91,30 +90,30 @@ impl ContainerCalls {
         call.ends |= FORMAT.bit();
         call.class = call.class.or(response.class);
         let mut outcome = RecordOutcome::uncounted(call.name);
-        if !call.counted && !ends_itself && self.has_precedence(&call) {
+        if !call.start.counted && !ends_itself && self.has_precedence(&call) {
             (outcome.call, outcome.finished) = (true, call.close());
-            (call.counted, call.stub) = (true, false);
+            (call.start.counted, call.stub) = (true, false);
         }
         // The call is only a guess, so any tool's better format has the precedence.
         let may_fail = self.claim_signal(FORMAT, CallSignal::Errors, NAMELESS);
-        outcome.error = response.class.filter(|_| may_fail && !call.failed);
-        call.failed |= outcome.error.is_some();
+        outcome.error = response.class.filter(|_| may_fail && !call.error.counted);
+        call.error.counted |= outcome.error.is_some();
         match found {
-            Some(CallSlot::Open(at)) if call.counted && !ends_itself => {
+            Some(CallSlot::Open(at)) if call.start.counted && !ends_itself => {
                 self.open.remove(at);
                 self.finish(call);
             }
             Some(slot) => *self.slot(slot) = call,
-            None if call.counted => self.finish(call),
+            None if call.start.counted => self.finish(call),
             None => {}
         }
         if outcome.counts() {
             f(&response, outcome);
         }
-        let is_missed = found.is_none() && !call.counted;
+        let is_missed = found.is_none() && !call.start.counted;
         let missed = RecordOutcome {
             call: is_missed,
-            error: response.class.filter(|_| !call.failed),
+            error: response.class.filter(|_| !call.error.counted),
             finished: call.close().filter(|_| is_missed),
             ..RecordOutcome::uncounted(call.name)
         };

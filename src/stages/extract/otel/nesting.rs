@@ -23,7 +23,7 @@ pub fn admit(
 ) -> bool {
     let key = state.containers[container].key.clone();
     // The key may be the service's name too, so the two hashes must not cancel out.
-    let service = seen.wording.rotate_left(7) ^ hash(key.as_bytes()) as u32;
+    let service = seen.wording.key().0.rotate_left(7) ^ hash(key.as_bytes()) as u32;
     let is_call = seen.phase == CallPhase::End;
     if seen.id != NO_ID && !state.spans.insert(seen.id, (seen.parent, service, is_call), record.clock()) {
         return false;
