@@ -13,6 +13,7 @@ pub mod completions;
 pub mod dashboard;
 pub mod deploy;
 mod deployments;
+mod desktop;
 pub mod dlq;
 pub mod doctor;
 pub mod engine_flags;

@@ -36,7 +36,7 @@ pub use flags::RowFlags;
 pub use id::EventId;
 pub use level::{Level, Levels};
 pub use observed::ObservedElsewhere;
-pub use partition::{Identity, Origin, PartitionId, SharedOrigin, is_container_id, template_of};
+pub use partition::{Identity, Origin, PartitionId, SharedOrigin, Wrapping, is_container_id, template_of};
 pub use prefilter_hits::PrefilterHits;
 pub use schema::{Presence, Schema};
 pub use server_id::ServerId;

@@ -5,6 +5,7 @@
 //! * The functions accept any bytes and use no clock, settings or other module of the crate.
 
 pub mod ansi;
+pub mod client_entry;
 pub mod date_order;
 pub mod escape;
 pub mod export_line;

@@ -8,6 +8,7 @@ pub mod address;
 mod api_types;
 pub mod client;
 pub mod deployment;
+pub mod desktop;
 pub mod discovery;
 pub mod docker_context;
 pub mod events;

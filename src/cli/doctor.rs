@@ -25,6 +25,7 @@ use crate::text::human;
 use crate::text::human::table::Colour;
 use crate::text::json_yaml::{Members, object, to_json};
 
+mod desktop;
 mod evidence;
 
 /// Default lookback periods. The second applies to deployments that logged nothing in the first.
@@ -53,6 +54,9 @@ pub struct DoctorArgs {
     /// Read these files instead of deployments, in the formats of `mcpp logs`. Quote globs.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub file: Vec<String>,
+    /// Print the changed entries that record every call of the servers of Claude Desktop, Claude Code, Cursor and VS Code.
+    #[arg(long, conflicts_with_all = ["names", "file", "all"])]
+    pub desktop: bool,
     /// Read logs since this time: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z. Default: 6h, or 7d for deployments that
     /// logged nothing in 6h; all of a file.
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
@@ -73,6 +77,9 @@ fn parse_since(text: &str) -> Result<Nanos, String> {
 
 /// Runs the command and returns the exit code.
 pub fn run(args: &DoctorArgs) -> CommandResult {
+    if args.desktop {
+        return desktop::show(args.format, &installation(false));
+    }
     engine_flags::block_on(show(args))
 }
 

@@ -13,7 +13,7 @@ use super::deployments::selection::SelectionFlags;
 use super::logs::{LogsArgs, LogsEnvironment};
 use super::run_report::{explain_empty_period, explain_input, report};
 use super::{
-    CommandError, DONE, FAILED, INTERRUPTED, USAGE, archives, check, fail, progress, signals, usage,
+    CommandError, DONE, FAILED, INTERRUPTED, USAGE, archives, check, desktop, fail, progress, signals, usage,
 };
 use crate::engine::input_watch::InputWatch;
 use crate::engine::{self, EngineOptions};
@@ -29,6 +29,9 @@ pub struct InputFlags {
     /// Files, directories, quoted globs, s3://BUCKET/PREFIX, deployment names or templates. `-` reads standard input.
     #[arg(value_name = "FILE|DIR|NAME|-")]
     pub inputs: Vec<String>,
+    /// Read the logs of Claude Desktop, Claude Code, Cursor and VS Code on this computer.
+    #[arg(long, conflicts_with = "name")]
+    pub desktop: bool,
     /// Deployment selection.
     #[command(flatten)]
     pub selection: SelectionFlags,
@@ -106,7 +109,7 @@ impl InputFlags {
 
     /// Whether standard input is read: if it is named, or is a pipe or file and nothing else is named.
     pub(super) fn reads_stdin(&self) -> bool {
-        let is_default = self.inputs.is_empty() && !self.reads_deployments();
+        let is_default = self.inputs.is_empty() && !self.desktop && !self.reads_deployments();
         self.inputs.iter().any(|input| input == "-") || is_default && !std::io::stdin().is_terminal()
     }
 
@@ -118,7 +121,11 @@ impl InputFlags {
             .chain(&self.selection.label)
             .chain(&self.selection.project)
             .filter(|input| *input != "-");
-        let others = [(self.selection.all, "all deployments"), (self.reads_stdin(), "standard input")];
+        let others = [
+            (self.selection.all, "all deployments"),
+            (self.desktop, "desktop clients"),
+            (self.reads_stdin(), "standard input"),
+        ];
         let others = others.into_iter().filter_map(|(is_read, name)| is_read.then_some(name));
         Vec::from_iter(named.map(String::as_str).chain(others)).join(", ")
     }
@@ -127,6 +134,7 @@ impl InputFlags {
     pub(super) fn for_other_file(&self, path: String) -> InputFlags {
         InputFlags {
             inputs: vec![path],
+            desktop: false,
             selection: SelectionFlags::default(),
             since: None,
             until: None,
@@ -144,6 +152,7 @@ impl InputFlags {
             timezone: self.timezone.clone(),
             date_order: self.date_order.clone(),
             no_unwrap: self.no_unwrap,
+            desktop: self.desktop,
             ..LogsArgs::default()
         }
     }
@@ -169,6 +178,8 @@ impl InputFlags {
             sources.insert("stdin".to_owned(), json!({ "stdin": settings }));
         }
         let download = archives::fetch(&mut paths, period, self.quiet)?;
+        let of_clients = self.desktop.then(desktop::find_logs).transpose()?.unwrap_or_default();
+        paths.extend(of_clients.patterns.clone());
         if !paths.is_empty() {
             args.file = paths.iter().map(|path| to_pattern(path)).collect();
             settings["paths"] = json!(args.file);
@@ -177,7 +188,8 @@ impl InputFlags {
         if sources.is_empty() {
             return Err(usage("nothing to read; name a file, a directory or a deployment, or use --all"));
         }
-        let mut request = LogRequest::from_sources(command, Value::Object(sources), args.parse_settings());
+        let mut request = LogRequest::from_sources(command, Value::Object(sources), args.parse_settings())
+            .stages(desktop::to_stages(&of_clients, false));
         args.add_flag_sources(request.flags());
         Ok(Inputs {
             request,

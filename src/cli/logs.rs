@@ -10,7 +10,6 @@ use clap::{Args, ValueEnum};
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
-use super::archives;
 use super::deployments::engines::EngineSetFlags;
 use super::deployments::selection::SelectionFlags;
 use super::run_report::{explain_empty_period, explain_input, fields_of, report};
@@ -19,6 +18,7 @@ use super::{
     CommandError, CommandResult, DONE, FAILED, INTERRUPTED, MATCHED, USAGE, check, fail, progress, signals,
     usage,
 };
+use super::{archives, desktop};
 use crate::config::flag_sources::{Condition, FlagSources};
 use crate::config::units::{self, Interval};
 use crate::config::{Diags, Settings};
@@ -29,6 +29,7 @@ use crate::event::{Level, Nanos, time, unix_now};
 use crate::fleet::log_reader::Period;
 use crate::input::ExportOptions;
 use crate::plan::{self, Plan};
+use crate::platform::desktop::DesktopLogs;
 use crate::platform::select::Selection;
 use crate::stages::filter::Filter;
 use crate::stages::parse::DateOrder;
@@ -107,6 +108,12 @@ pub struct LogsArgs {
     /// `.zst`. Quote globs.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub file: Vec<String>,
+    /// Read the logs of Claude Desktop, Claude Code, Cursor and VS Code on this computer.
+    #[arg(long, conflicts_with_all = ["targets", "all", "name"])]
+    pub desktop: bool,
+    /// The logs that `--desktop` has found.
+    #[arg(skip)]
+    pub desktop_logs: DesktopLogs,
     /// Show only records whose level or message matches this regular expression, such as "ERROR|WARN". Failed tool
     /// calls count as ERROR.
     #[arg(long, value_name = "REGEX")]
@@ -366,6 +373,7 @@ impl LogsArgs {
         let mut flags = FlagSources::default();
         self.add_flag_sources(&mut flags);
         let mut stages = vec![json!({ "parse": self.parse_settings() }), json!({ "extract": "tools" })];
+        stages.extend(desktop::to_stages(&self.desktop_logs, self.follow));
         if self.redact {
             stages.push(json!({ "redact": {} }));
         }
@@ -414,11 +422,13 @@ impl LogsArgs {
 
     /// Builds the settings of `parse`.
     pub(super) fn parse_settings(&self) -> Value {
-        if self.timezone.is_none() && self.date_order.is_none() {
+        // The editors log local times.
+        let timezone = self.timezone.clone().or_else(|| self.desktop.then(|| "local".to_owned()));
+        if timezone.is_none() && self.date_order.is_none() {
             return json!("auto");
         }
         let mut settings = json!({ "format": "auto" });
-        for (name, value) in [("timezone", &self.timezone), ("date_order", &self.date_order)] {
+        for (name, value) in [("timezone", &timezone), ("date_order", &self.date_order)] {
             if let Some(value) = value {
                 settings[name] = json!(value);
             }
@@ -717,6 +727,10 @@ pub fn run(args: &LogsArgs) -> CommandResult {
         crate::expr::set_now(env.now);
     }
     let mut args = args.clone();
+    if args.desktop {
+        args.desktop_logs = desktop::find_logs()?;
+        args.file.extend(args.desktop_logs.patterns.clone());
+    }
     args.file.extend(args.targets.extract_if(.., |target| archives::is_archive(target)));
     if args.follow && args.file.iter().any(|path| archives::is_archive(path)) {
         return Err(usage("an archive in S3 cannot be followed; remove --follow"));

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use crate::masking::mask_text;
 use crate::platform::deployment::{Deployment, Details, Port};
+use crate::platform::desktop::ServerEntry;
 use crate::platform::probe;
 use crate::stages::extract::program_catalog::{Fix, PasteTarget};
 
@@ -142,13 +143,64 @@ pub(super) fn for_file(name: &str, evidence: &Evidence, installation: &Installat
     complete_fix("relay_shell", PasteTarget::Shell, &description, &shell_line(words))
 }
 
-fn client(name: &str, installation: &Installation) -> Fix {
+/// The members of a client's entry that start `command` through `mcpp wrap`.
+fn wrapped_members<'a>(
+    name: &'a str,
+    command: impl IntoIterator<Item = &'a str>,
+    installation: &'a Installation,
+) -> String {
     let words = ["wrap", "--as", name, "--log", &installation.call_log, "--"];
-    let snippet = format!(
+    format!(
         "\"command\": {},\n\"args\": {}",
         json_string(&installation.program),
-        json_list(words.into_iter().chain(UNKNOWN_COMMAND))
+        json_list(words.into_iter().chain(command))
+    )
+}
+
+/// How the calls of a server in a desktop client's configuration can be recorded.
+#[derive(Debug, PartialEq, Eq)]
+pub enum EntryAdvice {
+    /// It runs through `mcpp wrap` already.
+    Wrapped,
+    /// These members replace those of its entry.
+    Replace(String),
+    /// Why no change of its command helps.
+    Unavailable(&'static str),
+}
+
+/// Returns the advice for an entry.
+pub fn advise_entry(entry: &ServerEntry, is_on_windows: bool, installation: &Installation) -> EntryAdvice {
+    let Some(command) = &entry.command else {
+        return EntryAdvice::Unavailable(
+            "it has a URL; run `mcpp proxy --upstream URL` and give the client the proxy's address",
+        );
+    };
+    // Cursor accepts arguments in `command`.
+    let is_line = command.split(' ').next().is_some_and(|first| !first.contains(['/', '\\']));
+    let words = Vec::from_iter(
+        command
+            .split(|c| is_line && c == ' ')
+            .filter(|word| !word.is_empty())
+            .chain(entry.args.iter().map(String::as_str)),
     );
+    let is_mcpp = |word: &str| {
+        word == installation.program || word.rsplit('/').next().is_some_and(|name| name.starts_with("mcpp"))
+    };
+    if words.windows(2).any(|pair| is_mcpp(pair[0]) && pair[1] == "wrap") {
+        EntryAdvice::Wrapped
+    } else if is_on_windows {
+        EntryAdvice::Unavailable(
+            "mcpp does not run on Windows; start the server with `wsl.exe -e /PATH/mcpp wrap -- COMMAND`",
+        )
+    } else if is_line && command.contains(['"', '\'']) {
+        EntryAdvice::Unavailable("its `command` has quotes; move the arguments to `args` first")
+    } else {
+        EntryAdvice::Replace(wrapped_members(&entry.name, words, installation))
+    }
+}
+
+fn client(name: &str, installation: &Installation) -> Fix {
+    let snippet = wrapped_members(name, UNKNOWN_COMMAND, installation);
     let description = format!(
         "if a client starts the server, replace these members of its entry, with their old values for COMMAND and \
          ARGS; {}",
@@ -157,7 +209,8 @@ fn client(name: &str, installation: &Installation) -> Fix {
     complete_fix("relay_client", PasteTarget::Client, &description, &snippet)
 }
 
-fn how_to_read(installation: &Installation) -> String {
+/// Says how to see the calls that a relay has recorded.
+pub fn how_to_read(installation: &Installation) -> String {
     format!(
         "`mcpp logs --tools --file {}` then shows the calls",
         shell_line([installation.call_log.as_str()])

@@ -91,8 +91,20 @@ pub struct SharedOrigin {
     pub has_call_lines: Arc<AtomicBool>,
     /// The JSON object of the members that a log shipper sent beside the line, or nothing. They become record fields.
     pub envelope: String,
-    /// The line is from a log service's export, where the envelopes of one record's lines differ by their ids.
-    pub is_unwrapped: bool,
+    /// The kind of log that the line was taken from. No literal search decides about such lines.
+    pub wrapping: Option<Wrapping>,
+}
+
+/// A log that holds the lines of servers among other things.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wrapping {
+    /// A log service's export, where the envelopes of one record's lines differ by their ids.
+    Export,
+    /// A desktop client's log.
+    Client {
+        /// The engine times lack a zone until `parse` applies its own.
+        has_local_times: bool,
+    },
 }
 
 impl SharedOrigin {

@@ -7,6 +7,7 @@
 //! * A record over the length limit is truncated, whether or not its end was read.
 //! * Decoding depends only on the bytes and the state, never on batch boundaries.
 
+mod client_log;
 mod container_log_state;
 mod content_ids;
 mod cri;

@@ -21,6 +21,7 @@ use crate::input::exports::UnwrappedFiles;
 use crate::input::file_reader::{self, FilePosition, FileTarget, PathsProvider, ReadOptions};
 use crate::input::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
+use crate::platform::desktop::server_of_log;
 
 /// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
@@ -199,13 +200,17 @@ impl PathsProvider for GlobPaths {
         let named = template_of(&stem).is_some().then_some(stem);
         let deployment = self.deployment.clone().or(named);
         let container = self.docker_metadata.then(|| docker_origin(path)).flatten();
-        let origin = container.unwrap_or_else(|| Origin {
-            template: deployment.as_deref().and_then(template_of).map(str::to_owned),
-            deployment,
-            ..Origin::default()
-        });
-        let key: Arc<str> = path.to_string_lossy().into();
         let original = self.unwrapped.as_ref().and_then(|files| files.names.get(path));
+        let of_client = server_of_log(original.map_or(path, Path::new)).filter(|_| self.deployment.is_none());
+        let origin =
+            container.or(of_client.map(|(client, server)| client.to_origin(server))).unwrap_or_else(|| {
+                Origin {
+                    template: deployment.as_deref().and_then(template_of).map(str::to_owned),
+                    deployment,
+                    ..Origin::default()
+                }
+            });
+        let key: Arc<str> = path.to_string_lossy().into();
         Some(FileTarget {
             path: path.into(),
             name: original.map_or(key.clone(), |name| name.as_str().into()),

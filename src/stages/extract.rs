@@ -6,7 +6,7 @@
 //!   event on timeout, at the end of the input, or when the container exits.
 //! * Results come from messages and fields, never from arrival times. Those only limit the wait of a response.
 //! * A record without any of the [`prefilter`]'s literals yields nothing and changes no state, unless it is a received
-//!   span.
+//!   span, or from an export or a desktop client's log.
 //! * Records exported by mcpp already contain the results and are left unchanged.
 
 mod call_line;
@@ -48,7 +48,7 @@ use super::{Scan, StageKind};
 use crate::config::{Diags, Settings};
 use crate::event::{
     Batch, Cell, Field, FlushReason, Level, NO_TIME, Nanos, Presence, Row, RowFlags, Schema, SharedOrigin,
-    Value,
+    Value, Wrapping,
 };
 use crate::expr::prefilter::{PushdownHint, RequiredLiterals};
 use crate::lexer::ansi;
@@ -166,6 +166,11 @@ impl Extract {
     /// Runs the built-in recognisers on a line of the server.
     fn recognise_own_line(&self, record: RecordView<'_>, found: &mut Observations<'_>) {
         let RecordView { batch, row, text, .. } = record;
+        if matches!(batch.origin(row).wrapping, Some(Wrapping::Client { .. }))
+            && program_catalog::built_in().iter().any(|one| one.client && one.recognise(&record, found))
+        {
+            return;
+        }
         let families = self.search.families(batch, row);
         if families.intersects(FormatFamilies::RELAYED)
             && let Some(messages) = relayed::messages(text)
@@ -211,6 +216,11 @@ impl Extract {
         let mut record = RecordRef::from_row(batch, &row);
         let mut used = false;
         for seen in &mut walk.scratch.seen {
+            if seen.phase == CallPhase::Exit {
+                batch.rows[at].level = row.level.max(seen.error.map(|_| Level::Error));
+                self.end_container(state, container, true, at, &mut walk.synthetic);
+                return state.refresh();
+            }
             let mut name = match &seen.name {
                 Some(range) => ToolNames::intern(&mut state.names, &walk.scratch.names[range.clone()]),
                 None => NAMELESS,
@@ -454,7 +464,7 @@ fn set_error_text(batch: &mut Batch, row: usize, text: &[u8]) {
 /// Gives a failure without a level the level ERROR.
 #[inline(always)]
 fn mark_failure(row: &mut Row, seen: &Observation) {
-    if seen.error.is_some() && row.level.is_none() && !seen.deferred {
+    if seen.error.is_some() && row.level.is_none() && !seen.deferred && seen.phase != CallPhase::Cancel {
         row.level = Some(Level::Error);
     }
 }
@@ -522,7 +532,7 @@ fn recognise_families(record: &RecordView<'_>, families: FormatFamilies, found: 
         return;
     }
     if families.intersects(FormatFamilies::PROGRAMS) {
-        let mut programs = program_catalog::built_in().iter().enumerate();
+        let mut programs = program_catalog::built_in().iter().enumerate().filter(|(_, one)| !one.client);
         if programs
             .any(|(at, one)| families.intersects(FormatFamilies::program(at)) && one.recognise(record, found))
         {

@@ -34,8 +34,8 @@ use super::{Scan, Stage, StageKind, rename};
 use crate::config::diagnostic::regex_error;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
-use crate::event::time_resolution::DefaultZone;
-use crate::event::{Batch, Field, FlushReason, Level, Levels, Nanos, Presence, Schema};
+use crate::event::time_resolution::{DefaultZone, ZoneState, resolve};
+use crate::event::{Batch, Field, FlushReason, Level, Levels, NO_TIME, Nanos, Presence, Schema, Wrapping};
 use crate::expr::prefilter::RequiredLiterals;
 use crate::lexer::date_order::DateOrders;
 use custom_pattern::{PatternError, PatternRule};
@@ -260,8 +260,22 @@ fn restore_envelopes(batch: &mut Batch, first: usize) {
     for at in rows {
         let row = &batch.rows[at];
         batch.rows[at].level = row.level.or_else(|| record::level_of_fields(batch, row));
-        if batch.rows[at].level.is_some() && batch.origin(&batch.rows[at]).is_unwrapped {
+        if batch.rows[at].level.is_some() && batch.origin(&batch.rows[at]).wrapping == Some(Wrapping::Export)
+        {
             super::fields::record_fields::remove(batch, at, "level");
+        }
+    }
+}
+
+/// Converts the local times that a desktop client has put before its server's lines.
+fn apply_zone_to_engine_times(batch: &mut Batch, zone: DefaultZone) {
+    for row in batch.rows.iter_mut().filter(|row| row.origin != 0 && row.engine_time != NO_TIME) {
+        if batch.origins[usize::from(row.origin)].wrapping == Some(Wrapping::Client { has_local_times: true })
+        {
+            let local = formats::LineTime::Local(row.engine_time);
+            row.engine_time =
+                resolve(local, NO_TIME, NO_TIME, Some(zone), &mut ZoneState::default()).0.unwrap_or(NO_TIME);
+            row.timestamp = row.engine_time;
         }
     }
 }
@@ -342,6 +356,9 @@ impl Scan for Parse {
         }
         for row in batch.rows_in_envelopes(0) {
             batch.rows[row].fields_len = 0;
+        }
+        if let Some(zone) = self.zone {
+            apply_zone_to_engine_times(batch, zone);
         }
         self.with_batch(state, batch, now, |work| work.apply());
         restore_envelopes(batch, 0);

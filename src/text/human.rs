@@ -17,7 +17,7 @@ use memchr::memmem;
 use regex::Regex;
 
 use crate::event::escape::unescape_into;
-use crate::event::{Batch, Cell, Event, Field, Level, RecordField, Row, RowFlags, Span, Value};
+use crate::event::{Batch, Cell, Event, Field, Level, RecordField, Row, RowFlags, Span, Value, Wrapping};
 
 use super::template::write_value;
 use crate::lexer::short_text::{BLOCK, append_with, find_outside, leading_bare_bytes};
@@ -112,7 +112,7 @@ impl Human {
         }
         if memchr::memchr(b'=', message).is_some()
             || message_is_whole_record(batch, row)
-            || batch.origin(row).is_unwrapped
+            || batch.origin(row).wrapping == Some(Wrapping::Export)
         {
             return None;
         }
@@ -172,7 +172,7 @@ impl Human {
             None => message,
         };
         self.write_highlighted(text, out);
-        let is_unwrapped = batch.origin(row).is_unwrapped;
+        let is_unwrapped = batch.origin(row).wrapping == Some(Wrapping::Export);
         if !message_is_whole_record(batch, row) || is_unwrapped && !row.flags.has(RowFlags::JSON) {
             let is_shown = |key: &[u8]| {
                 !is_relayed || RELAYED_KEYS.contains(&key) || tool.is_none() && key == b"gen_ai.tool.name"

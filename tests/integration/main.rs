@@ -15,6 +15,7 @@ mod dashboard;
 mod data_dir;
 mod delivery_kill;
 mod deploy;
+mod desktop;
 mod docker;
 mod docker_hostile;
 mod docker_kill;

@@ -16,7 +16,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::prefix::{LinePrefix, PrefixLayout, PrefixNaming, owner_of_pod, service_of_task};
-use super::{UnwrappedPrefix, template_of};
+use super::{UnwrappedPrefix, client_log, template_of};
 use super::{file_offset, restore_text, row, take_text, truncated_len};
 use crate::event::time::TimeReader;
 use crate::event::{
@@ -26,6 +26,7 @@ use crate::event::{
 use crate::input::Decoder;
 use crate::lexer::date_order::DateOrders;
 use crate::lexer::windows_1252;
+use crate::platform::desktop::DesktopClient;
 
 /// Maximum number of names whose rendered origin is cached. Further names are rendered again on each use.
 const MAX_CACHED_NAMES: usize = 1024;
@@ -78,7 +79,7 @@ pub struct LineState {
     last_time: Nanos,
     /// The layout detected while decoding, if sniffing found none.
     detected: PrefixLayout,
-    /// Start of the last line checked for a prefix, if it may start with a name.
+    /// Start of the last line checked for a prefix, if it may start with a name. In a client's log, the last header with one.
     previous_line: Arc<[u8]>,
     /// Cache of origins by name and container.
     names: Option<Arc<Vec<PrefixName>>>,
@@ -161,6 +162,11 @@ impl Decoder for LineDecoder {
             if seq <= self.detect_lines && layout == PrefixLayout::default() {
                 layout = state.detect_layout(&line[..length]);
             }
+            if let PrefixNaming::Client(client) = layout.naming {
+                seq = push_client_rows(client, state, batch, (at, &line[..length]), flags, seq);
+                at = end + 1;
+                continue;
+            }
             if layout != PrefixLayout::default() {
                 match layout.parse(&line[..length], &mut state.clock) {
                     Some(prefix) => {
@@ -173,10 +179,7 @@ impl Decoder for LineDecoder {
                     None => batch.counts.misframed += 1,
                 }
             }
-            let position = match batch.partition.identity {
-                Identity::Stream | Identity::Content | Identity::Record => seq,
-                Identity::File | Identity::Container => batch.offset + at as u64,
-            };
+            let position = line_position(batch, at, seq);
             let mut row = row(Span::in_buf(at + from, at + length), state.last_time, stream, seq, position);
             (row.origin, row.offset) = (origin, file_offset(batch, at));
             row.flags = flags;
@@ -191,6 +194,42 @@ impl Decoder for LineDecoder {
     }
 
     fn flush(&self, _state: &mut LineState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
+}
+
+#[inline]
+fn line_position(batch: &Batch, at: usize, seq: u64) -> u64 {
+    match batch.partition.identity {
+        Identity::Stream | Identity::Content | Identity::Record => seq,
+        Identity::File | Identity::Container => batch.offset + at as u64,
+    }
+}
+
+/// Adds the rows for the line at an offset of a desktop client's log. Returns the last one's seq.
+#[cold]
+fn push_client_rows(
+    client: DesktopClient,
+    state: &mut LineState,
+    batch: &mut Batch,
+    (at, line): (usize, &[u8]),
+    flags: RowFlags,
+    mut seq: u64,
+) -> u64 {
+    let mut header = state.previous_line.clone();
+    let name = client_log::server_of(line, &mut header, &batch.partition.origin.origin);
+    let prefix =
+        LinePrefix { name, container: b"", time: NO_TIME, stream: OutputStream::None, text_start: 0 };
+    let origin = origin_of(PrefixNaming::Client(client), state, batch, &prefix);
+    state.previous_line = header;
+    let first = seq;
+    client_log::unwrap(client, line, |text| {
+        let span = Span::in_buf(at + text.range.start, at + text.range.end).escaped(text.is_escaped);
+        let position = line_position(batch, if seq == first { at } else { span.start() }, seq);
+        let mut row = row(span, text.time, OutputStream::None, seq, position);
+        (row.origin, row.offset, row.flags) = (origin, file_offset(batch, at), flags);
+        batch.rows.push(row);
+        seq += 1;
+    });
+    seq - 1
 }
 
 /// Warns if an input's first line is many lines that end in CR alone. They are not split, because a progress bar redraws
@@ -241,6 +280,9 @@ fn origin_of(naming: PrefixNaming, state: &mut LineState, batch: &mut Batch, pre
                 PrefixNaming::Unwrapped => {
                     UnwrappedPrefix::to_origin(prefix.name, &batch.partition.origin.origin)
                 }
+                PrefixNaming::Client(client) => {
+                    client_log::to_origin(client, prefix.name, &batch.partition.origin.origin)
+                }
                 _ => SharedOrigin::new(origin_from_prefix(naming, prefix)),
             };
             // Most envelopes are long, and occur once.
@@ -264,7 +306,7 @@ fn origin_of(naming: PrefixNaming, state: &mut LineState, batch: &mut Batch, pre
 fn origin_from_prefix(naming: PrefixNaming, prefix: &LinePrefix<'_>) -> Origin {
     let name = String::from_utf8_lossy(prefix.name).into_owned();
     match naming {
-        PrefixNaming::None | PrefixNaming::Unwrapped => Origin::default(),
+        PrefixNaming::None | PrefixNaming::Unwrapped | PrefixNaming::Client(_) => Origin::default(),
         PrefixNaming::Compose => Origin {
             template: template_of(&name).or(service_of_task(&name)).map(str::to_owned),
             container: Some(name.clone()),

@@ -19,6 +19,7 @@ use super::UnwrappedPrefix;
 use crate::event::time::{TimeReader, parse_rfc3339};
 use crate::event::{Level, NO_TIME, Nanos, OutputStream, template_of};
 use crate::lexer::ansi;
+use crate::platform::desktop::DesktopClient;
 
 /// Style of the name in a line prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -35,6 +36,8 @@ pub enum PrefixNaming {
     Stern,
     /// The prefix that mcpp gives the lines of a log service's export.
     Unwrapped,
+    /// A desktop client's log, which `client_log` reads.
+    Client(DesktopClient),
 }
 
 /// Layout of the prefix on every line.
@@ -69,7 +72,7 @@ impl PrefixLayout {
     /// Parses the prefix of a line. Returns `None` if the line does not match this layout.
     pub(super) fn parse<'a>(&self, line: &'a [u8], clock: &mut TimeReader) -> Option<LinePrefix<'a>> {
         let mut prefix = match self.naming {
-            PrefixNaming::None => LinePrefix {
+            PrefixNaming::None | PrefixNaming::Client(_) => LinePrefix {
                 name: b"",
                 container: b"",
                 time: NO_TIME,
@@ -97,8 +100,11 @@ impl PrefixLayout {
         Some(prefix)
     }
 
-    /// Detects the layout that nearly all of `lines` share.
+    /// Detects the layout that nearly all of `lines` share, or a desktop client by any of them.
     pub(super) fn sniff(lines: &[&[u8]]) -> PrefixLayout {
+        if let Some(client) = lines.iter().find_map(|line| super::client_log::detect(line)) {
+            return PrefixLayout { naming: PrefixNaming::Client(client), timed: false };
+        }
         let mut clock = TimeReader::default();
         for naming in [PrefixNaming::Kubectl, PrefixNaming::Compose, PrefixNaming::Stern, PrefixNaming::None]
         {
@@ -134,7 +140,9 @@ fn is_plausible(naming: PrefixNaming, found: &[(&[u8], LinePrefix<'_>)]) -> bool
         found.windows(2).any(same)
     };
     match naming {
-        PrefixNaming::None | PrefixNaming::Kubectl | PrefixNaming::Unwrapped => true,
+        PrefixNaming::None | PrefixNaming::Kubectl | PrefixNaming::Unwrapped | PrefixNaming::Client(_) => {
+            true
+        }
         PrefixNaming::Compose => {
             // The bars must be aligned, except for Swarm's, and no name may be a level (`INFO | text`).
             let column = found[0].1.text_start;

@@ -5,7 +5,7 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use crate::event::{Nanos, Origin, OutputStream, SharedOrigin, json};
+use crate::event::{Nanos, Origin, OutputStream, SharedOrigin, Wrapping, json};
 
 const MARK: &str = "\x1emcpp\x1f";
 const SEPARATOR: u8 = 0x1f;
@@ -73,7 +73,7 @@ impl UnwrappedPrefix<'_> {
             json: origin.to_json_members(),
             origin,
             envelope,
-            is_unwrapped: true,
+            wrapping: Some(Wrapping::Export),
             ..SharedOrigin::default()
         })
     }

@@ -155,7 +155,8 @@ impl ContainerCalls {
             CallPhase::End => self.on_end(seen, name, record),
             CallPhase::Error => self.on_error(seen, name, record),
             CallPhase::Duration => self.on_duration(seen, name, record),
-            CallPhase::Watching => RecordOutcome::uncounted(NAMELESS),
+            CallPhase::Cancel => self.on_cancel(seen, record),
+            CallPhase::Watching | CallPhase::Exit => RecordOutcome::uncounted(NAMELESS),
             CallPhase::Running => self.on_running(seen, name, record),
             CallPhase::Withdrawn => self.on_withdrawn(seen),
         };
@@ -441,6 +442,20 @@ impl ContainerCalls {
             }
         }
         outcome
+    }
+
+    /// Ends a call like a response, but does not show that responses are logged.
+    fn on_cancel(&mut self, seen: &Observation, record: &RecordRef) -> RecordOutcome {
+        if self.end_formats & seen.format.bit() != 0 {
+            return self.on_end(&Observation { phase: CallPhase::End, ..seen.clone() }, NAMELESS, record);
+        }
+        let Some(CallSlot::Open(at)) = self.find_open(seen, NAMELESS, record) else {
+            return RecordOutcome::uncounted(NAMELESS);
+        };
+        let call = &mut self.open[at];
+        let error = seen.error.filter(|_| call.start.counted && !call.error.counted);
+        (call.class, call.error.counted) = (call.class.or(error), call.error.counted || error.is_some());
+        RecordOutcome { error, ..RecordOutcome::uncounted(call.name) }
     }
 
     fn on_error(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {

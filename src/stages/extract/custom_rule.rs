@@ -11,7 +11,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::duration::DurationUnit;
-use super::observation::{CallFormat, CallPhase, ErrorReporter, Observation, Observations};
+use super::observation::{
+    CallFormat, CallPhase, Direction, ErrorReporter, Observation, Observations, Wording,
+};
 use super::record::RecordView;
 use super::rule_pattern::{CallDetail, CapturedDetails, PatternError, RulePattern};
 use crate::config::{Diags, Settings};
@@ -56,6 +58,8 @@ pub struct RuleSettings {
 pub enum RuleNotation {
     /// Above all other lines.
     Rule,
+    /// Like JSON-RPC messages: an end counts only with a start of the same `id`, and their times give the duration.
+    Rpc,
     /// Like a structured record that names the tool.
     Record,
     /// Like a gateway's line, which is less exact than the server's.
@@ -82,6 +86,8 @@ pub enum RuleKind {
     Error,
     /// A duration only.
     Duration,
+    /// The server has ended: its open calls are lost. With an error, the line gets the level ERROR.
+    Exit,
     /// Nothing: the line repeats another one.
     Ignore,
 }
@@ -212,12 +218,23 @@ impl ExtractRule {
                 let help = "add a named group: (?<duration:ms>\\d+), or the placeholder {duration:ms}";
                 return Err(RuleError::whole(&["regex"], message, help));
             }
+            Some(RuleKind::Exit) => Some(CallPhase::Exit),
             Some(RuleKind::Ignore) => None,
             None if has_duration || has_outcome => Some(CallPhase::End),
             None => Some(CallPhase::Call),
         };
         let format = match settings.notation {
             None | Some(RuleNotation::Rule) => CallFormat::Rule,
+            Some(RuleNotation::Rpc) if details.iter().any(|detail| matches!(detail, CallDetail::Id)) => {
+                CallFormat::Rpc
+            }
+            Some(RuleNotation::Rpc) => {
+                return Err(RuleError::whole(
+                    &["notation"],
+                    "the notation `rpc` needs a request id",
+                    "add the placeholder {id}",
+                ));
+            }
             Some(RuleNotation::Record) => CallFormat::Record,
             Some(RuleNotation::Gateway) => CallFormat::Gateway,
             Some(RuleNotation::Handler) => CallFormat::Handler,
@@ -268,12 +285,16 @@ impl ExtractRule {
         let Some(phase) = self.phase else { return Some(Vec::new()) };
         let error = captured.error.or(captured.failed).or(self.failure);
         let error = error.or_else(|| (phase == CallPhase::Error).then(|| ErrorClass::from_text(matched)));
-        let seen = match error {
+        let mut seen = match error {
             Some(class) if self.format == CallFormat::Error => {
                 Observation::failure(ErrorReporter::Gateway, class)
             }
             _ => Observation { error, has_outcome: self.has_outcome, ..Observation::new(self.format, phase) },
         };
+        if self.format == CallFormat::Rpc {
+            let direction = if phase == CallPhase::End { Direction::Outbound } else { Direction::Inbound };
+            seen.wording = Wording::Message(0, direction);
+        }
         found.add(Observation { id: captured.id, ..seen }.with_duration(captured.duration), &captured.tool);
         Some(captured.error_text)
     }

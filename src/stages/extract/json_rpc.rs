@@ -26,6 +26,14 @@ const MAX_MESSAGES: usize = 100;
 /// Maximum number of JavaScript objects around a message.
 const MAX_WRAPPERS: usize = 2;
 
+/// The words that Claude Desktop and VS Code put before a message.
+const CLIENT_PREFIXES: [(&str, Direction); 4] = [
+    ("Message from client: ", Direction::Inbound),
+    ("Message from server: ", Direction::Outbound),
+    ("[editor -> server] ", Direction::Inbound),
+    ("[server -> editor] ", Direction::Outbound),
+];
+
 /// The word that every message contains.
 pub const MARKER: &[u8] = b"jsonrpc";
 
@@ -165,7 +173,9 @@ fn scan(text: &[u8], found: &mut Observations<'_>) {
 
 fn messages_in(text: &[u8], found: &mut Observations<'_>) {
     let head = &text[..memchr::memchr2(b'{', b'[', text).unwrap_or(0)];
-    let view = view_of(head);
+    let before = &text[..memchr::memchr(b'{', text).unwrap_or(0)];
+    let stated = CLIENT_PREFIXES.iter().find(|(prefix, _)| before.ends_with(prefix.as_bytes()));
+    let view = stated.map_or_else(|| view_of(head), |(_, direction)| Wording::Message(0, *direction));
     let (mut from, mut attempts, mut count) = (0, 0, 0);
     while let Some(at) = memchr::memchr(b'{', &text[from..]).map(|at| from + at) {
         let Some(word) = memmem::find(&text[at..], MARKER) else { return };
@@ -181,6 +191,9 @@ fn messages_in(text: &[u8], found: &mut Observations<'_>) {
             from = at + end.unwrap_or(1);
             (attempts, count) = (0, count + 1);
             continue;
+        }
+        if end.is_none() && stated.is_some() && at == before.len() {
+            return message.add_shortened(&text[at..], view, found);
         }
         if end.is_none() && word < 400 && message.add_truncated(&text[at..], view, found) {
             return;
@@ -317,6 +330,19 @@ impl<'a> RpcMessage<'a> {
     }
 
     fn add(&self, view: Wording, found: &mut Observations<'_>) {
+        if self.method == b"notifications/cancelled" {
+            json::members(self.params, |member| {
+                if &self.params[member.key.0..member.key.1] == b"requestId" {
+                    let id = hash(&self.params[member.value.0..member.value.1]);
+                    let seen = Observation {
+                        id,
+                        wording: view.reversed(),
+                        ..Observation::new(CallFormat::Rpc, CallPhase::Cancel)
+                    };
+                    found.add(seen.with_outcome(Some(ErrorClass::Cancelled)), b"");
+                }
+            });
+        }
         if self.id == 0 {
             return;
         }
@@ -351,6 +377,33 @@ impl<'a> RpcMessage<'a> {
     fn has_content(&self) -> bool {
         matches!(json::get_path(self.result, b"content"), Value::Json([b'[', ..]))
             && json::get_path(self.result, b"role") == Value::Missing
+    }
+
+    /// Adds a message whose middle a client has omitted. A result then shows only a failure for certain.
+    fn add_shortened(&mut self, text: &[u8], view: Wording, found: &mut Observations<'_>) {
+        const LAST_MEMBERS: &[u8] = br#","jsonrpc":"2.0","id":"#;
+        if self.id == 0
+            && let Some(at) = memmem::rfind(text, LAST_MEMBERS)
+        {
+            let id = text[at + LAST_MEMBERS.len()..].split(|byte| *byte == b'}').next();
+            (self.is_rpc, self.id) = (true, id.map_or(0, hash));
+        }
+        if self.add_truncated(text, view, found) || self.id == 0 || !self.method.is_empty() {
+            return;
+        }
+        let error = match memmem::find(&text[..text.len().min(100)], br#""result":"#) {
+            Some(_) => memmem::rfind(text, br#""isError":true}"#).map(|_| ErrorClass::Tool),
+            None => Some(ErrorClass::Protocol),
+        };
+        found.add(
+            Observation {
+                id: self.id,
+                wording: view,
+                error,
+                ..Observation::new(CallFormat::Rpc, CallPhase::End)
+            },
+            b"",
+        );
     }
 
     /// Adds a truncated request if the remaining text names the tool.

@@ -142,6 +142,10 @@ pub enum CallPhase {
     Running,
     /// A running call that is no call after all.
     Withdrawn,
+    /// The client gives up a request.
+    Cancel,
+    /// The server has ended, so its open calls are lost.
+    Exit,
 }
 
 /// Why a word is taken for a tool name.

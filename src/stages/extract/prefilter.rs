@@ -240,7 +240,7 @@ impl FamilySearch {
 /// The fields beside a line of an export. The service may have taken them out of the line.
 #[inline]
 fn unwrapped_fields<'a>(batch: &'a Batch, row: &Row) -> Option<&'a [u8]> {
-    (row.origin != 0 && batch.origin(row).is_unwrapped).then(|| batch.origin(row).envelope.as_bytes())
+    (row.origin != 0 && batch.origin(row).wrapping.is_some()).then(|| batch.origin(row).envelope.as_bytes())
 }
 
 /// A cursor that caches the position of the next literal in the source buffer.
@@ -252,13 +252,13 @@ pub struct LiteralHits<'a> {
 }
 
 impl LiteralHits<'_> {
-    /// Whether a row's raw text, or its message if stored separately, contains a literal.
+    /// Whether a row's raw text, or its message if stored separately, contains a literal. Unwrapped rows always pass.
     pub fn any(&mut self, batch: &Batch, row: &Row) -> bool {
         if self.search.all || self.span(batch, row.raw) {
             return true;
         }
         !is_within(row.message, row.raw) && self.search.find(batch.text.stored(row.message), 0).is_some()
-            || unwrapped_fields(batch, row).is_some_and(|envelope| self.search.find(envelope, 0).is_some())
+            || unwrapped_fields(batch, row).is_some()
     }
 
     fn span(&mut self, batch: &Batch, span: Span) -> bool {

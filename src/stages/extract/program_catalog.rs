@@ -37,6 +37,10 @@ pub struct Program {
     /// Whether it is a library or language, whose advice applies only if no particular program is detected.
     #[serde(default)]
     pub library: bool,
+    /// Its rules apply only in a desktop client's log, and before all others. Built-in entries only.
+    #[schemars(skip)]
+    #[serde(default)]
+    pub client: bool,
     /// How `mcpp doctor` detects it.
     #[serde(default)]
     pub detect: Detection,

@@ -1,6 +1,7 @@
 # The program catalog. docs/tool-calls.md describes the format; program_catalog.rs defines it.
 #
-# Three keys exist only here:
+# Four keys exist only here:
+#   client     the rules apply only in a log that input/decode/client_log.rs recognises, and need no literal
 #   parser     code in program_parsers.rs, for lines that no rule can describe
 #   literals   texts that select a record for the parser, or for rules without a literal of their own
 #   prefilter  the same, for lines that contain none of LITERALS in prefilter.rs
@@ -402,6 +403,100 @@ programs:
         calls: { ask: 1, ship: 1 }
         errors: { ask: [protocol] }
         durations_ms: { ship: [4] }
+
+  # Desktop clients. json_rpc.rs reads the messages that they log in full.
+
+  - name: Claude Code
+    client: true
+    shows:
+      - { calls: "yes", errors: "yes", durations: "in whole seconds from 1 s on, and for failures" }
+    rules:
+      - { phrase: "Calling MCP tool: {tool}", fields: &entry { cwd: "{*}", sessionId: "{*}" }, kind: start }
+      - { phrase: "Tool {tool} completed successfully in {duration}", fields: *entry, outcome: ok }
+      - { phrase: "Tool {tool} failed after 0s:{error}", fields: *entry, outcome: tool }
+      - { phrase: "Tool {tool} failed after {duration}:{error}", fields: *entry, outcome: tool }
+      - { fields: *entry, kind: ignore }
+    samples:
+      - log: |
+          {"debug":"Calling MCP tool: ship","timestamp":"2026-05-01T08:00:00.001Z","sessionId":"7","cwd":"/"}
+          {"debug":"Tool 'ship' still running (60s elapsed)","timestamp":"2026-05-01T08:01:00.001Z","sessionId":"7","cwd":"/"}
+          {"debug":"Tool 'ship' completed successfully in 1m 2s","timestamp":"2026-05-01T08:01:02.001Z","sessionId":"7","cwd":"/"}
+          {"debug":"Calling MCP tool: ship","timestamp":"2026-05-01T08:01:02.101Z","sessionId":"7","cwd":"/"}
+          {"error":"Error calling tool 'ship': no stock","timestamp":"2026-05-01T08:01:02.201Z","sessionId":"7","cwd":"/"}
+          {"debug":"Tool 'ship' failed after 0s: no stock","timestamp":"2026-05-01T08:01:02.201Z","sessionId":"7","cwd":"/"}
+        calls: { ship: 2 }
+        errors: { ship: [tool] }
+        durations_ms: { ship: [62000] }
+
+  - name: Claude Desktop
+    client: true
+    shows:
+      - { with: versions that log whole messages, calls: "yes", errors: "yes", durations: "yes" }
+      - { with: versions that log summaries, calls: without names, errors: protocol errors, durations: "yes" }
+    rules:
+      - { phrase: 'Message from client: method="tools/call" id={id}', kind: start, notation: rpc }
+      - { phrase: "Message from server: id={id} result", kind: end, notation: rpc }
+      - { phrase: "Message from server: id={id} error(code=-32602", outcome: invalid_params, notation: rpc }
+      - { phrase: "Message from server: id={id} error", outcome: protocol, notation: rpc }
+      # The next connection uses the same ids.
+      - { phrase: Server transport closed, fields: { line: "{*}Z [{*}] [{*}] Server transport{*}" }, kind: exit }
+      - { phrase: Server started and connected, fields: { line: "{*}Z [{*}] [{*}] Server started{*}" }, kind: exit }
+    samples:
+      - log: |
+          2026-05-01T08:00:00.001Z [shop] [info] Message from client: method="tools/call" id=2 params
+          2026-05-01T08:00:00.005Z [shop] [info] Message from server: id=2 error(code=-32603)
+          2026-05-01T08:00:01.001Z [shop] [info] Message from client: method="tools/call" id=3 params
+          2026-05-01T08:00:02.001Z [shop] [info] Server transport closed
+          2026-05-01T08:00:09.001Z [shop] [info] Message from server: id=3 result
+        calls: { "?": 2 }
+        errors: { "?": [protocol, lost] }
+        durations_ms: { "?": [4] }
+      - log: |
+          2026-05-01T08:00:00.001Z [info] [a] Message from client: {"method":"tools/call","params":{"name":"ask"},"jsonrpc":"2.0","id":2}
+          2026-05-01T08:00:00.002Z [info] [b] Message from client: {"method":"tools/call","params":{"name":"ship","arguments":[1...]},"jsonrpc":"2.0","id":2}
+          2026-05-01T08:00:00.009Z [info] [b] Message from server: {"jsonrpc":"2.0","id":2,"result":{"content":[{...}],"isError":true}}
+          2026-05-01T08:01:00.001Z [info] [a] Message from client: {"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":2}}
+        calls: { ask: 1, ship: 1 }
+        errors: { ask: [cancelled], ship: [tool] }
+        durations_ms: { ship: [7] }
+
+  - name: Cursor
+    shows:
+      - { with: debug level in later versions, calls: "yes", errors: protocol errors, durations: "no" }
+    rules:
+      # This line has Cursor's own spelling of the name.
+      - { fields: { line: "{*}Handling CallTool action for tool {*}" }, kind: ignore }
+      - { fields: { line: "{*}Calling tool {tool} with toolCallId{*}" }, kind: start, notation: gateway }
+      - { fields: { line: "{*} [info] {*}Calling tool {tool}" }, kind: start, notation: gateway }
+      # It logs an error result as a success, and no end after a failure.
+      - { fields: { line: "{*} [{*}] {*}Successfully called tool {tool}" }, kind: end, notation: gateway }
+    samples:
+      - log: |
+          2026-05-01 08:00:00.001 [info] Handling CallTool action for tool 'ship_it'
+          2026-05-01 08:00:00.002 [info] Calling tool 'ship-it' with toolCallId: call_7
+          2026-05-01 08:00:00.009 [error] Error calling tool 'ship-it': MCP error -32001: Request timed out
+          2026-05-01 08:00:05.001 [info] shop: Handling CallTool action for tool 'ship_it'
+          2026-05-01 08:00:05.002 [info] shop: Calling tool 'ship-it'
+          2026-05-01 08:00:05.009 [info] shop: Successfully called tool 'ship-it'
+        calls: { ship-it: 2 }
+        errors: { ship-it: [timeout] }
+
+  - name: VS Code
+    client: true
+    shows:
+      - { with: log level Debug, calls: "yes", errors: "yes", durations: "yes" }
+    rules:
+      - { phrase: "Connection state: Error{error}", fields: &state { line: "{*} [info] Connection state: {*}" }, kind: exit }
+      - { phrase: "Connection state: Stopped", fields: *state, kind: exit }
+    samples:
+      - log: |
+          2026-05-01 08:00:00.001 [debug] [editor -> server] {"jsonrpc":"2.0","id":2,"method":"tools/call","params":{"name":"ship"}}
+          2026-05-01 08:00:00.004 [debug] [server -> editor] {"jsonrpc":"2.0","id":2,"result":{"content":[]}}
+          2026-05-01 08:00:01.001 [debug] [editor -> server] {"jsonrpc":"2.0","id":3,"method":"tools/call","params":{"name":"ship"}}
+          2026-05-01 08:00:02.001 [info] Connection state: Error Process exited with code 1
+        calls: { ship: 2 }
+        errors: { ship: [lost] }
+        durations_ms: { ship: [3] }
 
   # Servers.
 

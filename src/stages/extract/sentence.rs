@@ -144,7 +144,8 @@ fn split(line: &[u8]) -> Vec<Word<'_>> {
     words
 }
 
-/// Marks a code such as `tool_error` as a failure where it is an outcome: `with status CODE`, or `12ms: CODE` at the end.
+/// Marks a code such as `tool_error` as a failure where it is an outcome: `with status CODE`, `NAME CODE in 12ms`, or
+/// `12ms: CODE` at the end.
 fn mark_failure_codes(words: &mut [Word<'_>]) {
     for at in 2..words.len() {
         let (previous, word) = (&words[at - 1], &words[at]);
@@ -153,7 +154,10 @@ fn mark_failure_codes(words: &mut [Word<'_>]) {
         let is_last = at + 1 == words.len()
             && matches!(previous.meaning, Meaning::Duration(_))
             && word.follows_separator();
-        if (is_labelled || is_last)
+        let is_timed = previous.meaning == Meaning::Unknown
+            && word.text.contains(&b'_')
+            && matches!(&words[at + 1..], [lead, took, ..] if matches!(lead.text, b"in" | b"after") && matches!(took.meaning, Meaning::Duration(_)));
+        if (is_labelled || is_last || is_timed)
             && word.meaning != Meaning::Stop
             && outcome_word(word.text) == Some(FieldOutcome::Failure)
         {

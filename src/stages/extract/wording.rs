@@ -70,6 +70,15 @@ impl Wording {
         if let Wording::Message(_, direction) = self { direction } else { Direction::Unknown }
     }
 
+    /// The wording of a message in the other direction.
+    pub fn reversed(self) -> Wording {
+        match self {
+            Wording::Message(hash, Direction::Inbound) => Wording::Message(hash, Direction::Outbound),
+            Wording::Message(hash, Direction::Outbound) => Wording::Message(hash, Direction::Inbound),
+            other => other,
+        }
+    }
+
     /// Whether the directions allow this message to answer a request.
     pub fn may_answer(self, request: WordingKey) -> bool {
         self.direction() == Direction::Unknown || request.0 & 3 != self.direction() as u32

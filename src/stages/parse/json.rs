@@ -19,6 +19,7 @@ use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Batch, Cell, ErrorClass, Identity, Level, Levels, RecordField, Row, Span, Text, Value};
 
 use super::formats::LineTime;
+use crate::lexer::client_entry::ClientEntry;
 use crate::lexer::short_text::{BLOCK, is_utf8};
 use crate::lexer::timestamp::TimeReader;
 use crate::stages::fields::export_keys::is_export;
@@ -109,6 +110,12 @@ impl JsonReader {
                 return None;
             }
             self.pick_members(text, span, source, &mut doc, &mut picked);
+            if doc.message.is_none()
+                && let Some(ClientEntry { is_error, text, .. }) = ClientEntry::parse(text)
+            {
+                (doc.message, picked.message) = (Some(span.slice(text.start, text.end).escaped(true)), 0);
+                doc.level = Some(if is_error { Level::Error } else { Level::Debug });
+            }
         }
         if picked.is_journal {
             self.read_journal(batch, span, &mut doc, &picked);

@@ -121,7 +121,8 @@ impl<'a> MultilineBatch<'a> {
         state.batches += 1;
         // An envelope may have the level or the text that a condition asks for.
         let held = state.slots.iter().filter_map(|slot| slot.buffered.as_ref()?.origin.as_ref());
-        let keeps_all = batch.is_tapped || batch.origins.iter().chain(held).any(|origin| origin.is_unwrapped);
+        let keeps_all =
+            batch.is_tapped || batch.origins.iter().chain(held).any(|origin| origin.wrapping.is_some());
         let prefiltered = parse.prefilter.is_some() && !batch.rows.is_empty() && !keeps_all;
         if prefiltered && !batch.hits.is_searched() {
             parse.search(batch);
@@ -326,7 +327,7 @@ impl<'a> MultilineBatch<'a> {
             // A call line may fall between the lines of the server's record, and must not vanish in it.
             joins = joins && !is_call_line(&view) && !(self.reads_exports && is_export_line(row, stored));
             // A log shipper may relay several files under one tag.
-            if joins && row.origin != 0 && !self.batch.origin(row).is_unwrapped {
+            if joins && row.origin != 0 && self.batch.origin(row).wrapping.is_none() {
                 let first = match &open.buffered {
                     Some(held) => held.origin.as_ref().map_or("", |origin| &origin.envelope),
                     None => &self.batch.origin(&open.row).envelope,

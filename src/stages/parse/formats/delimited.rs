@@ -73,10 +73,11 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
             .or_else(|| Some(at + f.line.get(at..)?.strip_suffix(b" -").filter(|_| !f.has_level())?.len()));
         if !f.has_level()
             && let Some(word) = level_at(f.line, at)
-            && matches!(f.at(word.end), Some(b':'))
+            && let colon = if word.case == LetterCase::Upper { f.skip(word.end) } else { word.end }
+            && matches!(f.at(colon), Some(b':'))
         {
             f.set_level(at, word);
-            return after_level_colon(f, "python", word.end + 1);
+            return after_level_colon(f, "python", colon + 1);
         }
         // ZooKeeper's layout: `TIME - LEVEL [thread] - text`.
         if !f.has_level()
