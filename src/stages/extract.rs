@@ -323,6 +323,10 @@ impl Extract {
             // No call line repeats a call from before the start line.
             let is_start = walk.scratch.seen[0].phase == CallPhase::Watching;
             if is_start {
+                // The container engine copies each stream on its own, so a response may overtake the start line.
+                let is_later =
+                    |call: &ToolCall| row.timestamp != NO_TIME && call.place.engine_time >= row.timestamp;
+                state.containers[host].responses.retain(|response| !is_later(response));
                 self.end_container(state, host, false, at, &mut walk.synthetic);
             }
             let calls = &mut state.containers[host];

@@ -53,6 +53,17 @@ fn bytes_pass_unchanged_and_open_calls_are_lost_with_the_server() {
 }
 
 #[test]
+fn response_that_overtakes_the_start_line_counts_once() {
+    let output = wrap_shell("cat").stdin(format!("{}\n{}\n", call(1, "add"), result(1, "3", false))).output();
+    let entry = |stream, line: &str| {
+        json!({ "log": format!("{line}\n"), "stream": stream, "time": lines(&output.stderr).last().unwrap()["time"] }).to_string() + "\n"
+    };
+    let own = output.stderr.lines().map(|line| entry("stderr", line));
+    let log = entry("stdout", &result(1, "3", false)) + &String::from_iter(own);
+    assert_eq!(counted_calls(&log), ["add"]);
+}
+
+#[test]
 fn server_gets_its_arguments_environment_and_limits_unchanged() {
     let script = r#"printf '%s|' "$@" "$SHOP" "$(ulimit -Sn)""#;
     let mut command = Command::new("sh");
