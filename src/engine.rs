@@ -198,6 +198,7 @@ struct EngineState {
     spooled: AtomicU64,
     health: Vec<Arc<SinkHealth>>,
     fail_fast: bool,
+    once: bool,
     giving_up: GivingUp,
     /// Shutdown was requested.
     stopping: AtomicBool,

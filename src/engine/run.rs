@@ -134,6 +134,7 @@ fn start(
         spooled: AtomicU64::new(0),
         health,
         fail_fast: options.fail_fast,
+        once: options.once,
         giving_up: GivingUp::new(options.fail_fast),
         stopping: AtomicBool::new(false),
         save_failure: SaveFailure::new(options.progress.checkpoints.clone()),

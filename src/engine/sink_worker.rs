@@ -178,6 +178,11 @@ async fn run_network(
         Delivered::All => SinkEnd::Done,
         Delivered::Spooled(events) => {
             shared.spooled.fetch_add(events, Ordering::Relaxed);
+            // A job that archives logs must not succeed before they are stored, unless it has asked for a spool.
+            if shared.once && delivery.fills_requests && branch.spool.is_none() {
+                let reason = "events are spooled but not stored; run again to store them".to_owned();
+                return SinkEnd::Failed(SendError::Refused { destination: branch.name.clone(), reason });
+            }
             SinkEnd::Done
         }
         Delivered::Left(reason) => {

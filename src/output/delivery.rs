@@ -437,7 +437,10 @@ impl<'a> DeliveryQueue<'a> {
                     }
                 }
                 Verdict::EventFails(request, rejection) => self.dead_letters.add(&request, &rejection),
-                Verdict::GroupFails(group) => self.separated.push(group),
+                Verdict::GroupFails(group) => {
+                    self.outage_log.hand_over();
+                    self.separated.push(group);
+                }
                 Verdict::Moved(key, parts) => self.delegate(key, &parts),
                 Verdict::DestinationFails(reason) => {
                     if self.group.is_none() || self.closing {

@@ -167,3 +167,17 @@ fn a_single_run_retries_and_fails_unless_its_objects_are_stored() {
     wait_until("retries", || web.requests().len() > 2);
     assert!(!process.stop().status.success());
 }
+
+#[test]
+fn a_single_run_fails_if_it_stops_with_spooled_events() {
+    let is_first = std::sync::atomic::AtomicBool::new(true);
+    let web = MockServer::start(move |_| match is_first.swap(false, std::sync::atomic::Ordering::SeqCst) {
+        true => HttpReply::Full(200, vec![("ETag", "1".to_owned())], Vec::new()),
+        false => HttpReply::status(503),
+    });
+    let sink = json!({ "bucket": "logs", "endpoint": web.url(), "auth": { "bearer": "token" } });
+    let forwarder = Forwarder::new(json!({ "s3": sink, "delivery": { "events": 1 } }), &numbered_lines(0..3));
+    let process = forwarder.once().start();
+    wait_until("retries", || web.requests().len() > 4);
+    assert!(!process.stop().status.success());
+}

@@ -80,6 +80,11 @@ impl OutageLog {
         self.recovered_after = Some(outage);
     }
 
+    /// Leaves the outage to the log of the one group that fails. The success of others was no recovery.
+    pub(super) fn hand_over(&mut self) {
+        (self.recovered_after, self.is_reported_down) = (None, false);
+    }
+
     /// Logs the recovery. Called once the spool is delivered. It waits while the `oldest` batch in memory is from the outage.
     pub(super) fn log_recovery(&mut self, name: &str, oldest: Option<Instant>) {
         if (oldest.is_none() || oldest > self.failed_at)

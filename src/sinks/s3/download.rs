@@ -175,7 +175,15 @@ async fn list(
         }
     }
     if has_named && !prefix.is_empty() && !prefix.ends_with('/') {
+        let listed = objects.len();
         objects.retain(is_named);
+        if objects.len() < listed {
+            let (others, prefix) =
+                (crate::wording::count((listed - objects.len()) as u64, "object"), prefix.escape_debug());
+            tracing::warn!(
+                "skipping {others} beside the folder or object `{prefix}`; lengthen the prefix to read those"
+            );
+        }
     }
     has_any.then_some(objects).ok_or_else(|| "no object has this prefix".to_owned())
 }
