@@ -3,7 +3,7 @@
 #   BUCKET=my-logs AWS_REGION=eu-west-1 mcpp run pipelines/s3.yaml
 #   AWS_REGION=eu-west-1 mcpp analyze s3://my-logs/mcp --since 24h
 #
-# Credentials are found as by the AWS CLI. For another store, set AWS_ENDPOINT_URL.
+# Credentials come from the environment, ~/.aws or the machine's role. For another store, set AWS_ENDPOINT_URL.
 sources:
   deployments:
     docker: { all: true, labels: ["${LABEL:-}"] }  # includes new containers; narrow with LABEL=team=web

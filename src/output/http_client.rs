@@ -203,6 +203,11 @@ impl HttpClient {
         Arc::make_mut(&mut self.secrets).add_header(name, text, settings);
     }
 
+    /// Whether it obtains and renews its own credentials.
+    pub fn signs_in(&self) -> bool {
+        self.sign_in.is_some()
+    }
+
     /// Names the AWS service for an address that shows none.
     pub fn set_usual_aws_service(&mut self, service: &'static str) {
         if let Some(SignIn::Aws(signer)) = &mut self.sign_in {

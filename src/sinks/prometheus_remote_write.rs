@@ -270,6 +270,10 @@ impl SampleWriter {
                 Err(RequestError::ServerError { reason, .. }) => {
                     return self.schedule_retry(waiting, &reason, None);
                 }
+                // The token service may be down, and a refused token is replaced.
+                Err(RequestError::Denied { reason }) if self.server.current().client.signs_in() => {
+                    return self.schedule_retry(waiting, &reason, None);
+                }
                 Err(
                     RequestError::Rejected { reason, .. }
                     | RequestError::TooLarge { reason }

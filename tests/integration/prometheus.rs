@@ -161,6 +161,21 @@ fn only_retryable_statuses_are_retried() {
     }
 }
 
+#[test]
+fn samples_wait_while_the_token_service_is_down() {
+    let dir = test_dir();
+    append(dir.path().join("app.log"), calls(0..7));
+    let (tokens, web) =
+        (MockServer::start(|_| HttpReply::status(503)), MockServer::start(|_| HttpReply::status(200)));
+    let auth =
+        format!("auth: {{ oauth2: {{ token_url: '{}', client_id: a, client_secret: b }} }}", tokens.url());
+    let pipeline = writes_to(dir.path(), &web.url(), &format!("1s, {auth}"));
+    let life = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
+    wait_until("the refusal", || life.stderr_so_far().contains("503"));
+    assert!(!life.stderr_so_far().contains("dropping"), "{}", life.stderr_so_far());
+    life.kill();
+}
+
 /// The dashboard's queries, with all deployments selected and a shorter range.
 fn queries() -> Vec<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("dashboards/mcpp.json");

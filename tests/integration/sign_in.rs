@@ -208,11 +208,15 @@ fn a_token_is_replaced_when_it_is_refused_or_ages() {
 fn broken_aws_settings_are_reported_instead_of_replaced_by_defaults() {
     let forwarder = Forwarder::new(json!({ "s3": { "bucket": "logs" } }), "");
     write_file(forwarder.dir.path(), "config", "[default\n");
-    for (name, message) in
-        [("AWS_CONFIG_FILE", "cannot read the AWS profiles"), ("AWS_ACCESS_KEY_ID", "need each other")]
-    {
+    write_file(forwarder.dir.path(), "private", "[default]\nservices = own\n");
+    for (name, value, message) in [
+        ("AWS_CONFIG_FILE", "config", "cannot read the AWS profiles"),
+        ("AWS_CONFIG_FILE", "private", "profile's `services`"),
+        ("AWS_SHARED_CREDENTIALS_FILE", ".", "cannot read .:"),
+        ("AWS_ACCESS_KEY_ID", "key", "need each other"),
+    ] {
         let check = crate::harness::mcpp(["check", "p.yaml"]).current_dir(forwarder.dir.path());
-        check.env(name, "config").output().assert_code(78).assert_stderr_contains(message);
+        check.env(name, value).output().assert_code(78).assert_stderr_contains(message);
     }
 }
 

@@ -86,6 +86,21 @@ impl AwsSigner {
                 diags.error(given.range(), message, "here", None);
             }
         }
+        // The library takes an unreadable file for an empty one, and would go on to the machine's role.
+        let home = std::env::home_dir().unwrap_or_default();
+        for (variable, usual) in
+            [("AWS_SHARED_CREDENTIALS_FILE", "credentials"), ("AWS_CONFIG_FILE", "config")]
+        {
+            let path = std::env::var_os(variable).map_or_else(|| home.join(".aws").join(usual), Into::into);
+            let is_needed = !has_key && (settings.profile.is_some() || !is_set("AWS_ACCESS_KEY_ID"));
+            if is_needed
+                && path.exists()
+                && let Err(cause) = std::fs::read(&path)
+            {
+                let message = format!("cannot read {}: {cause}; let mcpp's user read it", path.display());
+                diags.error(given.range(), message, "needed here", None);
+            }
+        }
         let connection =
             ConnectionSettings { proxy: destination.proxy.clone(), ..ConnectionSettings::default() };
         let context = context::with_network(HttpClient::from_settings(&connection, given, diags)?);

@@ -96,6 +96,16 @@ impl Bucket {
         let profile = aws::read_profile(own.profile.as_deref(), given, diags)?;
         let from_profile = profile.endpoint_url().map(str::to_owned);
         let endpoint = first_set([endpoint, std::env::var("AWS_ENDPOINT_URL_S3").ok(), from_profile]);
+        if endpoint.is_none() && profile.get("services").is_some() {
+            let help = Some("set `endpoint` or AWS_ENDPOINT_URL_S3".to_owned());
+            diags.error(
+                given.range(),
+                "mcpp does not read the AWS profile's `services`",
+                "needed here",
+                help,
+            );
+            return None;
+        }
         let from_host = endpoint
             .as_ref()
             .and_then(|text| Some(aws::scope_of_host(Url::parse(text).ok()?.host_str()?)?.1.to_owned()));
