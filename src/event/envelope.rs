@@ -2,14 +2,22 @@
 //!
 //! The members travel with the origin, because `parse` rebuilds a row's fields and may hold its line for a later batch.
 
-use super::json::{self, JsonType};
-use super::{Batch, Cell, RecordField, RowFlags};
+use std::sync::Arc;
 
-/// The members of an envelope that may name a line's file. Numbers, such as offsets, differ within one.
+use super::field::aliases_of;
+use super::json::{self, JsonType};
+use super::{Batch, Cell, Field, RecordField, RowFlags, SharedOrigin, escape};
+
+/// The envelope of a line that continues the record before it.
+pub const CONTINUATION: &str = "{}";
+
+/// The members of an envelope that may name a line's file. Times, and numbers such as offsets, differ within one.
 pub fn text_members(envelope: &str) -> Vec<&str> {
     let mut all = Vec::new();
     json::members(envelope.as_bytes(), |member| {
-        all.extend(envelope.get(member.key.0..member.value.1).filter(|_| member.kind == JsonType::String));
+        let is_time = aliases_of(Field::TIMESTAMP).contains(&&envelope[member.key.0..member.key.1]);
+        let is_name = member.kind == JsonType::String && !is_time;
+        all.extend(envelope.get(member.key.0..member.value.1).filter(|_| is_name));
     });
     all
 }
@@ -51,6 +59,36 @@ impl Batch {
             self.rows[at].fields_start = start as u32;
             self.rows[at].fields_len = u16::try_from(self.pairs.len() - start).unwrap_or(u16::MAX);
         }
+    }
+
+    /// Replaces the values in a row's envelope by those of its fields, so that a later `parse` restores no secret.
+    pub fn update_envelope(&mut self, at: usize) {
+        let row = self.rows[at];
+        let old = self.origin(&row);
+        if old.envelope.is_empty() {
+            return;
+        }
+        let mut envelope = vec![b'{'];
+        json::members(old.envelope.as_bytes(), |member| {
+            let key = &old.envelope.as_bytes()[member.key.0..member.key.1];
+            let field = self.record_fields(&row).iter().rfind(|field| self.text.stored(field.key) == key);
+            let Some(&RecordField { value: cell @ (Cell::Text(span) | Cell::Json(span)), .. }) = field else {
+                return;
+            };
+            let quote: &[u8] = if matches!(cell, Cell::Text(_)) { b"\"" } else { b"" };
+            let comma: &[u8] = if envelope.len() > 1 { b"," } else { b"" };
+            envelope.extend([comma, b"\"", key, b"\":", quote].concat());
+            if quote.is_empty() || span.is_escaped() {
+                envelope.extend_from_slice(self.text.stored(span));
+            } else {
+                escape::escape_into(self.text.stored(span), &mut envelope);
+            }
+            envelope.extend_from_slice(quote);
+        });
+        envelope.push(b'}');
+        let envelope = String::from_utf8_lossy(&envelope).into_owned();
+        self.origins[usize::from(row.origin)] =
+            Arc::new(SharedOrigin { envelope, ..SharedOrigin::clone(old) });
     }
 
     fn envelope_members(&mut self, origin: usize) -> Vec<RecordField> {

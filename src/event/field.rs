@@ -195,6 +195,11 @@ pub const ALIASES: &[(Field, &[&str])] = &[
     ),
 ];
 
+/// The keys that `parse` maps to a built-in field.
+pub fn aliases_of(field: Field) -> &'static [&'static str] {
+    ALIASES.iter().find(|(target, _)| *target == field).map_or(&[], |(_, keys)| keys)
+}
+
 /// One line of the table in `docs/fields.md`.
 #[derive(Debug)]
 pub struct KnownField {

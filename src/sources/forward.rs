@@ -132,7 +132,7 @@ impl Source for Forward {
     fn schema(&self) -> Schema {
         let mut schema = text_schema(KIND.name);
         schema.set_known(Field::ENGINE_TIME, Presence::Always, KIND.name);
-        schema.without_files = true;
+        (schema.open, schema.without_files) = (true, true);
         schema
     }
 

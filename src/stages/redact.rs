@@ -120,7 +120,11 @@ impl Map for Redact {
                 next += 1;
             }
             if batch.rows[row].alive() {
+                let before = redactor.masked;
                 redactor.redact_row(batch, row, &mut cells[first..next]);
+                if redactor.masked > before {
+                    batch.update_envelope(row);
+                }
             }
         }
         batch.counts.redacted += redactor.masked;

@@ -18,10 +18,14 @@ struct Server {
 
 impl Server {
     fn start(settings: &str, sink: &str) -> Server {
+        Server::with_stages(settings, "parse: auto, extract: tools", sink)
+    }
+
+    fn with_stages(settings: &str, stages: &str, sink: &str) -> Server {
         let (dir, address) = (test_dir(), format!("127.0.0.1:{}", crate::harness::scrape::port()));
         let text = format!(
             "sources: {{ in: {{ forward: {{ listen: '{address}', {settings} }} }} }}\n\
-             stages: [ parse: auto, extract: tools ]\nsinks: {{ out: {{ {sink} }} }}\nshutdown: 1s"
+             stages: [ {stages} ]\nsinks: {{ out: {{ {sink} }} }}\nshutdown: 1s"
         );
         write_file(dir.path(), "p.yaml", text);
         let process = mcpp(["run", "p.yaml", "--data-dir", "data"]).current_dir(dir.path()).start();
@@ -336,4 +340,34 @@ fn no_record_vanishes_in_another_and_no_member_displaces_one() {
     );
     assert_eq!(json!([jobs[4]["ids"], jobs[4]["log_ids"]]), json!([[1, 2], null]));
     assert_eq!(parts.iter().map(export::message).collect::<Vec<_>>(), ["BBB", "AAAaaa"]);
+}
+
+#[test]
+fn errors_pass_a_filter_whatever_stands_beside_their_line() {
+    let server = Server::with_stages("", "parse: auto, filter: level >= ERROR", "file: { path: out }");
+    let timed = |line, second| json!({ "log": line, "@timestamp": format!("2026-01-27T16:47:00.{second}Z") });
+    let records = json!([
+        { "message": "ERROR cri", "stream": "stderr" }, { "message": "ERROR tail", "tailed_path": "/a.log" },
+        timed("Traceback (most recent call last):", 1), timed("  File \"a.py\", line 1", 2), timed("KeyError: 1", 3),
+    ]);
+    server.send_from_python(&records, &json!({}));
+    wait_until("all errors", || server.stored().len() == 3);
+    let events = server.stored();
+    let mut ends = Vec::from_iter(events.iter().map(|event| export::message(event).lines().last().unwrap()));
+    ends.sort_unstable();
+    assert_eq!(ends, ["KeyError: 1", "cri", "tail"]);
+}
+
+#[test]
+fn parse_restores_no_secret_beside_a_line() {
+    let server = Server::with_stages("", "redact: {}, parse: auto", "file: { path: out }");
+    let record = json!({ "log": "INFO hi", "stream": "stdout", "password": "hunter2", "job": 7, "user": { "token": "hunter2abcdefgh" } });
+    server.send_from_python(&json!([record, record]), &json!({}));
+    wait_until("the records", || server.stored().len() == 2);
+    for event in server.stored() {
+        assert!(
+            event["job"] == 7 && event["password"].is_string() && !event.to_string().contains("hunter2"),
+            "{event}"
+        );
+    }
 }

@@ -1,7 +1,7 @@
 //! Takes apart the records in which Fluent Bit and Fluentd relay a line.
 
 use super::msgpack::{Reader, Token};
-use crate::event::field::ALIASES;
+use crate::event::field::aliases_of;
 use crate::event::{Field, Nanos, Origin, OutputStream, json};
 use crate::lexer::timestamp::parse_rfc3339;
 use crate::sources::container_files::pod_origin;
@@ -81,15 +81,13 @@ impl<'a> Record<'a> {
             _ => OutputStream::None,
         };
         let has = |name: &str| self.get(name.as_bytes()).is_some();
-        // Fluent Bit's parser `cri` and its multiline parser of that name use different keys.
-        let key: &[u8] = if has("logtag") && !has("log") { b"message" } else { b"log" };
+        let has_level = || aliases_of(Field::LEVEL).iter().any(|key| has(key));
+        // Fluent Bit's parser `cri` and Fluentd's `tail` put the line in `message`.
+        let is_tailed = || (stream != OutputStream::None || has("tailed_path")) && !has_level();
+        let key: &[u8] = if !has("log") && (has("logtag") || is_tailed()) { b"message" } else { b"log" };
         let text = self.text(key)?;
-        let is_event = || {
-            let levels =
-                ALIASES.iter().filter(|(field, _)| *field == Field::LEVEL).flat_map(|(_, keys)| *keys);
-            text.trim_ascii().is_empty()
-                || levels.chain(&["message", "msg", "timestamp", "@timestamp"]).any(|key| has(key))
-        };
+        let is_event =
+            || text.trim_ascii().is_empty() || has_level() || has("msg") || has("log") && has("message");
         if stream == OutputStream::None && is_event() {
             return None;
         }
