@@ -96,6 +96,7 @@ pub fn mask(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     // The ends of the quotations that stay.
     let (mut at, mut is_spaced, mut closings) = (0, false, Vec::new());
+    let mut follows_request = false;
     while let Some(&byte) = text.as_bytes().get(at) {
         if byte.is_ascii_whitespace() {
             (at, is_spaced) = (at + 1, !out.is_empty());
@@ -109,7 +110,10 @@ pub fn mask(text: &str) -> String {
         {
             let end = at + found.open.len() + found.text.len();
             if found.is_value
-                && !found.text.split_at_checked(3).is_some_and(|(code, rest)| is_status(code, &out, rest))
+                && !found
+                    .text
+                    .split_at_checked(3)
+                    .is_some_and(|(code, rest)| is_status(code, &out, rest, false))
             {
                 let value = [found.open, ANY, found.close].concat();
                 match out.strip_suffix(',').is_some_and(|list| list.ends_with(&value)) {
@@ -126,7 +130,7 @@ pub fn mask(text: &str) -> String {
         let (token, is_value) = read_token(text, at);
         let after = &text[at + token.len()..];
         let is_value = match is_value {
-            true => !is_status(token, &out, after),
+            true => !is_status(token, &out, after, follows_request),
             false => !is_spaced && is_user(token, &out) || is_rejected_name(token, &out, after),
         };
         if let Some(end) = joined_value_end(&out, token, is_value) {
@@ -134,6 +138,8 @@ pub fn mask(text: &str) -> String {
         } else {
             out.extend([blank, if is_value { ANY } else { token }]);
         }
+        follows_request = is_value && (token.contains("://") || token.starts_with("HTTP/"))
+            || follows_request && matches!(token, "\"" | ":");
         (at, is_spaced) = (at + token.len(), false);
     }
     out
@@ -151,8 +157,9 @@ fn joined_value_end(out: &str, token: &str, is_value: bool) -> Option<usize> {
     before.ends_with(ANY).then_some(before.len())
 }
 
-/// Whether a token is an HTTP failure status, judged by its number and the words around it.
-fn is_status(token: &str, before: &str, after: &str) -> bool {
+/// Whether a token is an HTTP failure status, judged by its number and the words around it. `follows_request`: a URL or
+/// the protocol's version precedes it.
+fn is_status(token: &str, before: &str, after: &str, follows_request: bool) -> bool {
     if token.len() != 3 || !matches!(token.parse(), Ok(400..=431 | 451 | 499..=511 | 520..=530)) {
         return false;
     }
@@ -161,7 +168,11 @@ fn is_status(token: &str, before: &str, after: &str) -> bool {
     let has_phrase = matches!(next.as_bytes(), [b'A'..=b'Z', b'a'..=b'z', b'a'..=b'z', ..]);
     !is_unit(next)
         && !after.starts_with(char::is_alphanumeric)
-        && (has_phrase || BEFORE_STATUS.iter().any(|known| word.ends_with(known)))
+        && (has_phrase
+            || follows_request
+            || before.ends_with("->")
+            || word == "got" && next.is_empty()
+            || BEFORE_STATUS.iter().any(|known| word.ends_with(known)))
 }
 
 /// Whether a token is the name in `user=NAME`.
@@ -348,6 +359,15 @@ mod tests {
                 "GitHub API 403: rate limit exceeded for installation 81234, resets in 12 s",
                 "GitHub API 403: rate limit exceeded for installation <*>, resets in <*>",
             ),
+            ("GET https://a.example/v1 404", "GET <*> 404"),
+            ("HTTP/1.1 502", "<*> 502"),
+            ("request to /v1 -> 401", "request to <*> -> 401"),
+            ("lookup: got 500", "lookup: got 500"),
+            (r#"upstream said "certificate has expired""#, r#"upstream said "certificate has expired""#),
+            (
+                r#"call failed with "access denied" stderr="no space""#,
+                r#"call failed with "access denied" stderr="no space""#,
+            ),
             ("No such file: '/data/my notes.txt'", "No such file: '<*>'"),
             ("open /data/my old notes.txt: permission denied", "open <*>: permission denied"),
             (
@@ -387,6 +407,12 @@ mod tests {
         ] {
             assert_eq!(mask(text), pattern);
         }
+    }
+
+    #[test]
+    fn a_wrapped_exception_has_its_root_cause() {
+        let text = "RuntimeException: call failed\n\tat a.B.c(B.java:1)\nCaused by: A: x\nCaused by: OutOfMemoryError: heap";
+        assert_eq!(of_message(text), "RuntimeException: call failed: OutOfMemoryError: heap");
     }
 
     #[test]

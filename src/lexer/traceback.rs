@@ -55,6 +55,12 @@ pub fn cause(text: &str) -> Cow<'_, str> {
 /// Completes a line of `text` that only announces the next ones.
 pub fn with_details<'a>(line: &'a str, text: &str) -> Cow<'a, str> {
     let line = line.trim_end();
+    // Java's outer exception only wraps the last of its causes.
+    if let Some(root) = text.lines().filter_map(|line| line.strip_prefix("Caused by: ")).next_back()
+        && !line.contains(root.trim_end())
+    {
+        return format!("{line}: {}", root.trim_end()).into();
+    }
     let is_pydantic = line.contains(" validation error");
     if !is_pydantic && !line.ends_with(['[', '{', ':']) {
         return line.into();

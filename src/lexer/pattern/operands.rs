@@ -177,7 +177,9 @@ pub(super) fn quoted<'a>(rest: &'a str, before: &str) -> Option<Quoted<'a>> {
     let is_subject = after.starts_with([' ', ':']) && signs == ":" && !after.starts_with(" }");
     let is_argument = is_error_name(word) && word != "KeyError" && !signs.is_empty()
         || before.is_empty() && after.is_empty();
-    let is_announced = is_among(word, &["error", "reason", "message"]) || before.ends_with("` value:");
+    let is_announced = is_among(word, &["error", "reason", "message", "said", "replied", "stderr", "body"])
+        || before.ends_with("` value:")
+        || before.ends_with("failed with");
     let is_message =
         !is_subject && (expects_reason(before) || (is_argument || is_announced) && text.contains(' '));
     Some(Quoted { open, text, close, is_value: !is_key && !is_message })
