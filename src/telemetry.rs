@@ -42,6 +42,8 @@ pub struct Progress {
     pub in_period: Counter,
     /// Events that it has kept although they have no time.
     pub untimed: Counter,
+    /// Exports that are known to lack records or their lines.
+    pub incomplete_exports: Counter,
     /// The times outside that range.
     pub outside_period: Mutex<TimeExtent>,
     /// Batches run again after a panic.

@@ -59,7 +59,7 @@ pub fn pair_servers(totals: &Totals, earlier: &mut Totals) -> bool {
     let (now, before) = (files(totals), files(earlier));
     let mut partners = BTreeMap::new();
     let mut taken = BTreeSet::new();
-    for keys in [file_names, distinct_parts] {
+    for keys in [file_names, undated_names, distinct_parts] {
         let [now, before] = [&now, &before].map(|paths| by_unique_key(paths, keys(paths)));
         for (old, new) in before.iter().filter_map(|(key, old)| old.zip(*now.get(key)?)) {
             if !partners.contains_key(old) && taken.insert(new) {
@@ -93,6 +93,10 @@ fn by_unique_key(paths: &[String], keys: Vec<String>) -> BTreeMap<String, Option
 
 fn file_names(paths: &[String]) -> Vec<String> {
     paths.iter().map(|path| path.rsplit('/').next().unwrap_or(path).to_owned()).collect()
+}
+
+fn undated_names(paths: &[String]) -> Vec<String> {
+    file_names(paths).iter().map(|name| name.replace(|c: char| c.is_ascii_digit(), "")).collect()
 }
 
 /// The paths without the words that all of them have: `shop` of `old/shop-1.log` beside `old/mail-1.log`.

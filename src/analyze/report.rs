@@ -28,7 +28,7 @@ pub struct Report {
     pub records: u64,
     /// Damaged lines, which count nowhere else.
     pub unparsed: u64,
-    /// Whether an input was not read to its end.
+    /// Whether an input was not read to its end, or is only a part of a log service's answer.
     pub partial: bool,
     /// The logs without times and levels, or of one huge record.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -86,6 +86,7 @@ struct Analysis<'a> {
     code: u8,
     gaps: u64,
     unknown_logs: BTreeSet<String>,
+    is_incomplete: bool,
 }
 
 impl Analysis<'_> {
@@ -118,6 +119,7 @@ impl Analysis<'_> {
         let outcome = self.reader.read(inputs)?;
         (self.code, self.gaps) = (self.code.max(outcome.code), outcome.gaps);
         self.unknown_logs.extend(outcome.unknown_logs);
+        self.is_incomplete |= outcome.is_incomplete;
         let totals = collectors.map(|collector| collector.take());
         totals.iter().try_for_each(Totals::check).map_err(|error| fail(&error.to_string()))?;
         Ok(totals)
@@ -189,11 +191,12 @@ pub fn run(args: &AnalyzeArgs) -> CommandResult {
         code: DONE,
         gaps: 0,
         unknown_logs: BTreeSet::new(),
+        is_incomplete: false,
     };
     let (totals, earlier) = analysis.read_all(unix_now())?;
     let mut report = to_report(totals, args.compare.as_deref().zip(earlier));
     (report.zone, report.not_understood) = (args.input.zone, Vec::from_iter(analysis.unknown_logs));
-    report.partial = analysis.code != DONE;
+    report.partial = analysis.code != DONE || analysis.is_incomplete;
     // The gaps of containers are also records.
     report.gaps = report.gaps.max(analysis.gaps);
     let written = write(args, &report)?;

@@ -221,6 +221,8 @@ pub(super) struct ReadOutcome {
     pub(super) code: u8,
     /// The gaps that the readers found.
     pub(super) gaps: u64,
+    /// Whether an export is known to lack records.
+    pub(super) is_incomplete: bool,
 }
 
 /// Reads inputs with a progress bar. The first Ctrl-C ends the reading, and the second the process.
@@ -280,6 +282,7 @@ impl InputReader {
             unknown_logs: explain_input(&watch, &progress),
             code,
             gaps: progress.read.gaps.get(),
+            is_incomplete: progress.incomplete_exports.get() > 0,
         })
     }
 }

@@ -45,6 +45,7 @@ struct LogSample {
     lines: u64,
     joined: u64,
     has_meaning: bool,
+    is_table: bool,
 }
 
 impl InputWatch {
@@ -93,13 +94,14 @@ impl InputWatch {
         }
         let entry = seen.logs.entry(batch.partition.name.clone()).or_insert_with(|| Some(Box::default()));
         let Some(log) = entry else { return };
+        log.is_table |= log.bytes == 0 && is_header(batch.text.buf());
         log.bytes += batch.text.buf().len() as u64;
         log.lines += batch.counts.read;
         log.joined += batch.counts.joined;
         log.has_meaning |= batch.counts.with_level > 0
             || !batch.calls.is_empty()
             || batch.rows.iter().any(|row| row.timestamp != NO_TIME || row.engine_time != NO_TIME);
-        if log.has_meaning && log.lines > log.joined + 1 {
+        if log.has_meaning && !log.is_table && log.lines > log.joined + 1 {
             *entry = None;
         } else if log.first_line.is_empty() {
             log.first_line = quote(batch.text.buf());
@@ -112,6 +114,7 @@ impl InputWatch {
             let log = log.as_ref().filter(|log| !log.first_line.is_empty())?;
             let reason = match log.lines <= log.joined + 1 && log.bytes > HUGE_RECORD {
                 true => format!("it is one record of {}", bytes(log.bytes)),
+                false if log.is_table => "it is a table without the columns `time` and `message`".to_owned(),
                 false if log.has_meaning => return None,
                 false => "it has no times and no levels".to_owned(),
             };
@@ -141,6 +144,19 @@ impl InputWatch {
         };
         self.unseen().filter(|_| seen.has_records).map(hint).collect()
     }
+}
+
+/// Whether the first line is three or more names of columns.
+fn is_header(text: &[u8]) -> bool {
+    let line = text.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii_end();
+    let is_name = |cell: &[u8]| {
+        cell.first().is_some_and(|first| first.is_ascii_alphabetic() || b"\"@_".contains(first))
+            && cell.iter().all(|byte| byte.is_ascii_alphanumeric() || b" \"@_.-[]()".contains(byte))
+    };
+    b",;".iter().any(|sign| {
+        let mut cells = line.split(|byte| byte == sign);
+        cells.clone().count() >= 3 && cells.all(is_name)
+    })
 }
 
 /// Whether unparsed text has the last part of a name as a key.

@@ -33,6 +33,12 @@ use pieces::{Piece, PieceSink};
 /// The number of bytes that decide the layout. They must hold the first record.
 pub(crate) const HEAD_BYTES: usize = 256 << 10;
 
+/// The lines that may precede an export, such as a prompt or a command's messages.
+const MAX_LEADING_LINES: usize = 3;
+
+/// The documents that may precede the first one with logs, such as the Collector's metrics.
+const MAX_LEADING_DOCUMENTS: usize = 20;
+
 /// How long the records of a followed log wait to be sorted.
 const LIVE_DELAY: Duration = Duration::from_secs(1);
 
@@ -47,24 +53,49 @@ impl Export {
     /// Finds the layout of the text that starts with `head`.
     pub(crate) fn detect(head: &[u8]) -> Option<Export> {
         let head = strip_bom(head);
-        let mut exports = CATALOG.layouts.iter().map(|layout| Export { layout, header: None });
         if head.trim_ascii_start().starts_with(b"{") {
-            let first = &head[..memmem::find(head, b"}\n{").map_or(head.len(), |end| end + 1)];
-            return exports.find(|export| export.fits_document(first));
+            return Export::detect_documents(head);
         }
         let headers = tables::headers(head);
         let start = &head[..head.len().min(16 << 10)];
         let lines = String::from_utf8_lossy(&start[..memchr::memrchr(b'\n', start).unwrap_or(start.len())]);
-        exports.find_map(|export @ Export { layout, .. }| match &layout.text {
-            Some(pattern) => text::fits(&lines, pattern.get(), layout).then_some(export),
+        let found = CATALOG.layouts.iter().find_map(|layout| match &layout.text {
+            Some(pattern) => {
+                text::fits(&lines, pattern.get(), layout).then_some(Export { layout, header: None })
+            }
             None => {
                 let (header, _) = headers.iter().find(|(_, names)| layout.table && layout.fits(names))?;
                 Some(Export { layout, header: Some(*header) })
             }
+        });
+        found.or_else(|| {
+            let mut starts =
+                memchr::memchr_iter(b'\n', head).take(MAX_LEADING_LINES).map(|end| &head[end + 1..]);
+            Export::detect_documents(starts.find(|rest| rest.starts_with(b"{"))?)
         })
     }
 
-    fn fits_document(self, mut text: &[u8]) -> bool {
+    /// The first document that fits a layout decides, unless a server's own record precedes it.
+    fn detect_documents(head: &[u8]) -> Option<Export> {
+        let mut start = 0;
+        let ends = memmem::find_iter(head, b"}\n{").map(|end| end + 1).chain([head.len()]);
+        for end in ends.take(MAX_LEADING_DOCUMENTS) {
+            let text = head[std::mem::replace(&mut start, end)..end].trim_ascii_start();
+            let mut is_record = false;
+            json::members(text, |member| {
+                is_record |=
+                    matches!(&text[member.key.0..member.key.1], b"level" | b"severity" | b"msg" | b"message");
+            });
+            let mut exports = CATALOG.layouts.iter().map(|layout| Export { layout, header: None });
+            let found = exports.find(|export| export.fits_document(text, is_record));
+            if found.is_some() || is_record {
+                return found;
+            }
+        }
+        None
+    }
+
+    fn fits_document(self, mut text: &[u8], is_record: bool) -> bool {
         let Some(path) = &self.layout.json else { return false };
         let has_key =
             |name: &str| memmem::find(text, name.split('.').next().unwrap_or(name).as_bytes()).is_some();
@@ -72,18 +103,17 @@ impl Export {
             return false;
         }
         // A server's own record may quote such a list.
-        let (mut fits, mut is_record) = (false, false);
-        json::members(text, |member| {
-            is_record |=
-                matches!(&text[member.key.0..member.key.1], b"level" | b"severity" | b"msg" | b"message");
-        });
         if is_record && !path.is_empty() {
             return false;
         }
+        let mut fits = false;
         drop(self.read(&mut text, &mut |piece| {
             fits = match piece {
                 Piece::Record(fields) => self.layout.fits(&fields),
-                Piece::Summary(_) => path.contains('.'),
+                // Only a list within an object is evidence while it is empty.
+                Piece::Summary(rest) => {
+                    path.split_once('.').is_some_and(|(outer, _)| rest.contains_key(outer))
+                }
                 Piece::Stray(_) | Piece::Damaged => false,
             };
             Err(io::ErrorKind::Other.into())
@@ -97,7 +127,7 @@ impl Export {
         input.consume(mark);
         match (self.header, &self.layout.text) {
             (Some(header), _) => tables::read(input, header, self.layout, sink),
-            (None, Some(pattern)) => text::read(input, pattern.get(), sink),
+            (None, Some(pattern)) => text::read(input, pattern.get(), self.layout, sink),
             (None, None) => documents::read(input, self.layout, sink),
         }
     }
@@ -110,6 +140,7 @@ impl Export {
         input: impl Read,
         out: impl Write,
         options: ExportOptions,
+        progress: &Progress,
     ) -> io::Result<()> {
         let conversion = RefCell::new(Conversion::new(self.layout, options, out));
         let input = FlushingReader { input, conversion: &conversion, flushed_at: Instant::now() };
@@ -119,7 +150,9 @@ impl Export {
         let mut conversion = conversion.into_inner();
         conversion.flush()?;
         read?;
-        for warning in conversion.warnings() {
+        let omissions = conversion.omissions();
+        progress.incomplete_exports.add((!omissions.is_empty()).into());
+        for warning in omissions.into_iter().chain(conversion.warnings()) {
             tracing::warn!("{name}, an export of {}: {warning}", self.layout.name);
         }
         conversion.damage().map_or(Ok(()), |damage| Err(io::Error::new(io::ErrorKind::InvalidData, damage)))

@@ -191,8 +191,8 @@ impl PathsProvider for GlobPaths {
     }
 
     fn matches_path(&self, path: &Path) -> bool {
-        self.paths.matches_path(path)
-            || self.unwrapped.as_ref().is_some_and(|files| files.names.contains_key(path))
+        let Some(files) = &self.unwrapped else { return self.paths.matches_path(path) };
+        (self.paths.matches_path(path) || files.names.contains_key(path)) && !files.replaced.contains(path)
     }
 
     fn describe(&mut self, path: &Path, backlog: Vec<PathBuf>) -> Option<FileTarget> {

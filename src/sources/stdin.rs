@@ -220,7 +220,8 @@ impl Stdin {
         if let Some(options) = sender.exports()
             && let Some(export) = Export::detect(&input.pending)
         {
-            input = self.read_head(unwrapping::spawn(export, options, input).map_err(failed)?, shutdown);
+            let lines = unwrapping::spawn(export, options, input, sender.progress().clone());
+            input = self.read_head(lines.map_err(failed)?, shutdown);
         }
         if input.pending.is_empty() {
             return input.failed.map_or(Ok(()), |cause| Err(failed(cause)));

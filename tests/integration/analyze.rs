@@ -378,7 +378,14 @@ fn compared_files_need_not_have_the_same_names() {
             );
         }
     }
-    for (new, old, slower) in [("new-shop.log", "old-shop.log", 1), ("new-*", "old-*", 2)] {
+    for (from, to) in [("new-shop.log", "shop-0310.log"), ("old-shop.log", "before/shop-0309.log")] {
+        std::fs::create_dir_all(dir.path().join("before")).unwrap();
+        std::fs::copy(dir.path().join(from), dir.path().join(to)).unwrap();
+    }
+    write_file(dir.path(), "before/mail-0309.log", "INFO idle\n");
+    for (new, old, slower) in
+        [("new-shop.log", "old-shop.log", 1), ("new-*", "old-*", 2), ("shop-0310.log", "before", 1)]
+    {
         let run = mcpp(["analyze", new, "--compare", old, "--format=json"]).current_dir(dir.path());
         let found = &run.output().assert_no_stderr().json_document()["compare"];
         assert_eq!(

@@ -123,7 +123,8 @@ fn every_layout_of_the_sinks_reads_back_with_the_same_calls_servers_and_redeploy
 fn export_that_lacks_records_says_so() {
     let hit = json!({ "_source": { "@timestamp": "2026-03-10T02:00:00Z", "message": "INFO ready" } });
     let page = json!({ "hits": { "total": { "value": 880 }, "hits": [hit, hit] } }).to_string();
-    analyze(&page, &[]).assert_code(0).assert_stderr_contains("2 of the 880 records");
+    let part = analyze(&page, &[]).assert_code(0).assert_stderr_contains("2 of the 880 records");
+    assert_eq!(part.json_document()["partial"], true);
     let cut = analyze(&page[..page.rfind("ready").unwrap()], &[])
         .assert_code(1)
         .assert_stderr_contains("first after 1 record");
@@ -138,6 +139,8 @@ fn unknown_format_is_named_with_its_first_line() {
     let output = analyze("when;what;password=hunter2\nx;y;z\n", &[])
         .assert_stderr_contains("starts with: when;what;password=***");
     assert!(output.json_document()["not_understood"][0].as_str().unwrap().ends_with("/export"));
+    analyze("Generated [UTC],Name,Text\n2026-03-10T02:00:00Z,a,b\n2026-03-10T02:00:01Z,a,c\n", &[])
+        .assert_stderr_contains("it is a table without");
     let huge = json!({ "time": "2026-03-10T02:00:00Z", "rows": vec!["ERROR x"; 20_000] });
     analyze(huge.to_string(), &[]).assert_stderr_contains("it is one record of");
     analyze("INFO a\nINFO b\n", &["--where", "level >= ERROR"]).assert_no_stderr();
@@ -192,4 +195,58 @@ fn bundle_is_read_to_its_end_and_writes_nothing_outside_its_temporary_directory(
         (shown, std::fs::read_dir(dir.path()).unwrap().count()),
         (vec!["one".into(), "two".into()], 1)
     );
+}
+
+#[test]
+fn neither_the_first_line_nor_a_word_hides_the_layout() {
+    let time = "2026-03-10T02:00:00.123000+00:00";
+    let google = json!({ "timestamp": time, "severity": "ERROR", "textPayload": "boom", "resource": { "labels": { "service_name": "shop" } } });
+    let request = json!({ "timestamp": time, "severity": "INFO", "logName": "requests", "resource": google["resource"] });
+    let datadog = json!({ "timestamp": time, "service": "shop", "status": "error", "message": "boom", "attributes": { "status": 502, "from": "upstream" } });
+    let attribute = json!({ "key": "service.name", "value": { "stringValue": "shop" } });
+    let record = json!({ "timeUnixNano": "1773108000000000000", "body": { "stringValue": "ERROR boom" } });
+    let otlp = json!({ "resourceLogs": [{ "resource": { "attributes": [attribute] }, "scopeLogs": [{ "logRecords": [record] }] }] });
+    for text in [
+        format!("{request}\n{google}\n"),
+        format!("# exported\n{google}\n"),
+        json!({ "data": [{ "attributes": datadog }] }).to_string(),
+        format!("{{\"resourceMetrics\":[]}}\n{otlp}\n"),
+        format!("$ aws logs tail shop\n\x1b[32m{time}\x1b[0m \x1b[36mecs/shop/0a1b\x1b[0m ERROR boom\n"),
+        format!(
+            "http://localhost:3100/loki\nCommon labels: {{}}\n{time} {{container=\"shop\"}} ERROR boom\n"
+        ),
+    ] {
+        let report = analyze(&text, &[]).assert_code(0).json_document();
+        assert_eq!(
+            columns(&report["error_groups"], &["server", "pattern"]),
+            json!([["shop", "boom"]]),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_record_with_one_level_stays_whole_and_counts_once_beside_a_rotated_file() {
+    let dir = test_dir();
+    let entry =
+        json!({ "timestamp": 1_769_500_000, "severity": "ERROR", "textPayload": "query failed\nSELECT 1" });
+    write_file(dir.path(), "app.log", format!("{entry}\n"));
+    write_file(dir.path(), "app.log.1", "INFO older\n");
+    let shown = mcpp(["logs", "--file", "app.log*", "--format=json"]).current_dir(dir.path()).output();
+    let mut shown = shown.assert_code(0).messages();
+    shown.sort();
+    assert_eq!(shown, ["older", "query failed\nSELECT 1"]);
+}
+
+#[test]
+fn filebeats_documents_are_parsed_beside_those_of_mcpp() {
+    let document = |version: &str, more: Value| {
+        let mut all = json!({ "@timestamp": "2026-03-10T02:00:00Z", "container": { "name": "shop" }, "agent": { "type": "filebeat", "version": version } });
+        all.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        format!("{all}\n")
+    };
+    let text = document("8.17.0", json!({ "message": "tool_call: old" }))
+        + &document("0.1.0", json!({ "mcp": { "tool": { "call": true, "name": "new" } } }));
+    let report = analyze(text, &[]).json_document();
+    assert_eq!(columns(&report["tools"], &["tool", "calls"]), json!([["new", 1], ["old", 1]]));
 }

@@ -33,7 +33,8 @@ pub(super) struct Conversion<W> {
     counted: FxHashSet<u64>,
     /// The servers whose last written record is a warning or worse.
     serious: FxHashSet<u64>,
-    has_lines: bool,
+    /// The records that have a line.
+    lines: u64,
     /// The records that have lost long fields.
     shortened: u64,
     /// The mark of a search that has failed, on any page.
@@ -63,7 +64,7 @@ impl<W: Write> Conversion<W> {
             trend: 0,
             counted: FxHashSet::default(),
             serious: FxHashSet::default(),
-            has_lines: false,
+            lines: 0,
             shortened: 0,
             failure: None,
             records: 0,
@@ -80,7 +81,7 @@ impl<W: Write> Conversion<W> {
             Piece::Record(fields) => {
                 let (entry, time) = Entry::new(fields, self.layout, &mut self.clock);
                 self.records += 1;
-                self.has_lines |= entry.has_line;
+                self.lines += u64::from(entry.has_line);
                 self.untimed += u64::from(time.is_none());
                 (entry, time.unwrap_or(self.last_time))
             }
@@ -153,8 +154,9 @@ impl<W: Write> Conversion<W> {
             tied.reverse();
         }
         tied.drain(..).try_for_each(|mut entry| {
-            let is_counted = self.counted.contains(&server_key(&entry)) && !entry.is_bare()
-                || !self.counted.is_empty() && entry.has_id(self.layout);
+            let is_counted =
+                self.counted.contains(&server_key(&entry)) && !entry.is_bare() && !entry.is_from_beat()
+                    || !self.counted.is_empty() && entry.has_id(self.layout);
             if !entry.is_serious() {
                 self.serious.remove(&server_key(&entry));
             } else if !is_counted
@@ -180,8 +182,8 @@ impl<W: Write> Conversion<W> {
         ))
     }
 
-    /// The reasons why an answer from this export may be incomplete or wrong.
-    pub fn warnings(&self) -> Vec<String> {
+    /// The reasons why an answer from this export is incomplete.
+    pub fn omissions(&self) -> Vec<String> {
         let total = self.layout.total.iter().find_map(|name| get(&self.summary, name)?.as_f64());
         let missing = match total.filter(|total| *total > self.records as f64) {
             Some(total) => Some(format!(
@@ -195,11 +197,20 @@ impl<W: Write> Conversion<W> {
                 .find(&self.summary)
                 .map(|name| format!("`{name}` shows that it lacks records")),
         };
-        let warnings = [
+        let omissions = [
             missing.map(|missing| format!("{missing}; export the other pages too")),
             self.failure.map(|name| format!("`{name}` shows that the search did not finish; repeat it")),
-            (self.records > 0 && !self.has_lines)
-                .then(|| "no record has a line; export the field `message` too".to_owned()),
+            (10 * self.lines < self.records).then(|| {
+                let few = if self.lines == 0 { "no" } else { "hardly any" };
+                format!("{few} record has a line; export the field `message` too")
+            }),
+        ];
+        omissions.into_iter().flatten().collect()
+    }
+
+    /// Other reasons why it may be wrong.
+    pub fn warnings(&self) -> Vec<String> {
+        let warnings = [
             (self.shortened > 0).then(|| {
                 format!(
                     "fields of over {} KiB are omitted in {}",

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::layouts::{CATALOG, Fields, Layout, Part, get, remove};
+use crate::event::envelope::CONTINUATION;
 use crate::event::time_resolution::{DefaultZone, ZoneState, resolve};
 use crate::event::{ErrorClass, Level, NO_TIME, Nanos, Origin, template_of, time};
 use crate::input::decode::{UnwrappedPrefix, owner_of_pod, service_of_task};
@@ -108,6 +109,7 @@ impl Entry {
         entry.line = match line {
             Some(line) => line,
             None if entry.has_id(layout) && get(&entry.fields, "mcp").is_some() => String::new(),
+            None if entry.has_counts(layout) || get(&entry.fields, "mcp.kind").is_some() => String::new(),
             None => Value::Object(std::mem::take(&mut entry.fields)).to_string(),
         };
         (entry, time)
@@ -147,6 +149,11 @@ impl Entry {
         self.origin.deployment.is_none() && self.level.is_none() && self.fields.is_empty()
     }
 
+    /// Whether Filebeat itself has shipped it. In its place, mcpp writes a version that starts with 0.
+    pub fn is_from_beat(&self) -> bool {
+        get(&self.fields, "agent.version").and_then(to_text).is_some_and(|version| !version.starts_with("0."))
+    }
+
     /// Whether it has an id as mcpp's sinks write it.
     pub fn has_id(&self, layout: &Layout) -> bool {
         find(&self.fields, layout, Part::Id, to_id).is_some()
@@ -181,11 +188,14 @@ impl Entry {
         }
         // It would be taken for a request's id.
         self.fields.retain(|key, value| key != "_id" && (key != "id" || to_id(value).is_none()));
+        // A service that gives a text one level takes it for one record.
+        let later = if self.level.is_some() { CONTINUATION } else { "" };
         self.fields.extend(self.level.map(|level| ("level".to_owned(), level.into())));
         let mut envelope =
             if self.fields.is_empty() { String::new() } else { Value::Object(self.fields).to_string() };
         for line in self.line.trim_start_matches(['\r', '\n']).split('\n') {
-            UnwrappedPrefix::write(time, &self.stream, &self.origin, &std::mem::take(&mut envelope), out)?;
+            UnwrappedPrefix::write(time, &self.stream, &self.origin, &envelope, out)?;
+            later.clone_into(&mut envelope);
             writeln!(out, "{line}")?;
         }
         Ok(())
@@ -322,9 +332,7 @@ impl<'a> Parts<'a> {
 
     fn origin(&mut self) -> Origin {
         let (pod, container) = (self.find(Part::Pod, to_text), self.find(Part::Container, to_text));
-        let named = self
-            .find(Part::Server, |value| server_name(to_text(value)?))
-            .or_else(|| self.find(Part::Server, to_text));
+        let named = self.find(Part::Server, |value| server_name(to_text(value)?));
         let is_exact = named.as_ref().is_some_and(|(key, _)| *key == "deployment")
             || self.find(Part::Id, to_id).is_some();
         self.fields
@@ -383,8 +391,10 @@ fn lift(fields: &mut Fields, name: &str) {
             Value::Array(mut one) if has_only_lists && one.len() == 1 => one.remove(0),
             other => other,
         };
-        // The service's time and line outrank a parsed line's fields of the same name.
-        if !matches!(key.as_str(), "timestamp" | "line" | "body") || !fields.contains_key(&key) {
+        // The service's level, time and line outrank a parsed line's fields of the same name.
+        if key == "status" && fields.get(&key).is_some_and(|level| *level != value) {
+            fields.insert("log_status".to_owned(), value);
+        } else if !matches!(key.as_str(), "timestamp" | "line" | "body") || !fields.contains_key(&key) {
             fields.insert(key, value);
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! A member's name decides only the last part of its path, and links are skipped, so a bundle cannot write elsewhere.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read};
 use std::os::unix::fs::PermissionsExt as _;
@@ -30,6 +30,8 @@ pub(crate) struct UnwrappedFiles {
     pub(crate) paths: Vec<PathBuf>,
     /// The name that the user knows each temporary file by.
     pub(crate) names: HashMap<PathBuf, String>,
+    /// The exports and bundles, which must not be read beside their contents.
+    pub(crate) replaced: HashSet<PathBuf>,
     dir: Option<TempDir>,
 }
 
@@ -90,10 +92,11 @@ impl Unwrapping<'_> {
     fn add(&mut self, path: &Path, name: &str, depth: usize) {
         match self.replace(path, name, depth) {
             Ok(true) => {}
-            Ok(false) => self.files.paths.push(path.to_owned()),
+            Ok(false) => return self.files.paths.push(path.to_owned()),
             Err(_) if *self.shutdown.borrow() => {}
             Err(error) => report_damage(name, &error, self.progress),
         }
+        self.files.replaced.insert(path.to_owned());
     }
 
     /// Returns `false` for an ordinary log.
@@ -159,7 +162,7 @@ impl Unwrapping<'_> {
             let text = open()?;
             let (lines, file) = self.create(name)?;
             self.files.paths.push(lines);
-            export.convert(name, text, BufWriter::new(file), self.options)?;
+            export.convert(name, text, BufWriter::new(file), self.options, self.progress)?;
         } else {
             return Ok(false);
         }

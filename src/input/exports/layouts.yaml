@@ -115,7 +115,7 @@ layouts:
   - { name: Datadog archive, json: "", has: [_id, date, status, message|attributes], inside: [attributes], omit: [_id], parts: *datadog }
 
   # https://cloud.google.com/logging/docs/reference/v2/rest/v2/LogEntry
-  - { name: Google Cloud Logging, json: "", has: &payload [timestamp, jsonPayload|textPayload|protoPayload], omit: &entry_metadata [receiveTimestamp] }
+  - { name: Google Cloud Logging, json: "", has: &payload [timestamp, jsonPayload|textPayload|protoPayload|logName], omit: &entry_metadata [receiveTimestamp] }
   - { name: Google Cloud Logging, json: entries, has: *payload, omit: *entry_metadata, incomplete: { nextPageToken: . } }
 
   # https://opentelemetry.io/docs/specs/otel/protocol/file-exporter/
@@ -164,6 +164,7 @@ layouts:
     text: '^(?<time>[0-9-]{10}T[0-9:.]+Z) (?<container>[0-9A-Za-z_.-]+@[^ ]+) +\| ?(?<line>.*)'
   - name: logcli
     text: '^(?<time>[0-9-]{10}T[^ ]+) \{(?<labels>(?:[0-9A-Za-z_]+="(?:[^"\\]|\\.)*"(?:, )?)*)\}(?: +|$)(?<line>.*)'
+    title: '^(?:[0-9/]{10} [0-9:]{8} )?(?:https?://|Common labels: )'
     parts: *loki
     newest_first: true
   - name: Grafana

@@ -12,6 +12,7 @@ fn lines(text: &str) -> (Vec<String>, bool) {
         text.as_bytes(),
         &mut out,
         ExportOptions::default(),
+        &Progress::default(),
     );
     let strip = |line: &str| String::from_utf8(UnwrappedPrefix::strip(line.as_bytes()).to_vec()).unwrap();
     (String::from_utf8(out).unwrap().lines().map(strip).collect(), result.is_ok())

@@ -6,9 +6,11 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
+use super::MAX_LEADING_LINES;
 use super::layouts::{Fields, Layout};
 use super::pieces::{Piece, PieceSink, decode_text, read_line};
 use crate::event::Level;
+use crate::lexer::ansi;
 
 static LABEL: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"([0-9A-Za-z_]+)=("(?:[^"\\]|\\.)*")"#).expect("the pattern is valid"));
@@ -20,10 +22,26 @@ fn is_title(layout: &Layout, line: &str) -> bool {
     line.trim().is_empty() || layout.title.as_ref().is_some_and(|title| title.get().is_match(line))
 }
 
-/// Whether the first line has the layout, and so does every other one that starts with the same date and `T`.
+/// Removes the colours of a header. `parse` would remove those of the line anyway.
+fn without_colours(text: String) -> String {
+    if !text.contains(char::from(ansi::ESC)) {
+        return text;
+    }
+    let mut plain = Vec::new();
+    ansi::strip_into(text.as_bytes(), &mut plain);
+    String::from_utf8_lossy(&plain).into_owned()
+}
+
+/// Whether one of the first lines has the layout, and so does every other one that starts with the same date and `T`.
 pub(super) fn fits(head: &str, pattern: &Regex, layout: &Layout) -> bool {
-    let mut lines = head.lines().skip_while(|line| is_title(layout, line)).take(SAMPLE_LINES).peekable();
-    let Some(date) = lines.peek().and_then(|first| first.get(.."2026-01-27T".len())) else { return false };
+    let head = &without_colours(head.to_owned());
+    let lines = head.lines().skip_while(|line| is_title(layout, line)).take(SAMPLE_LINES);
+    let Some(first) = lines.clone().take(MAX_LEADING_LINES + 1).position(|line| pattern.is_match(line))
+    else {
+        return false;
+    };
+    let date = lines.clone().nth(first).and_then(|line| line.get(.."2026-01-27T".len()));
+    let Some(date) = date else { return false };
     let all: Option<Vec<_>> =
         lines.filter(|line| line.starts_with(date)).map(|line| pattern.captures(line)).collect();
     let Some(all) = all else { return false };
@@ -39,10 +57,15 @@ pub(super) fn fits(head: &str, pattern: &Regex, layout: &Layout) -> bool {
 }
 
 /// Reads all lines. One without a header belongs to the record before it.
-pub(super) fn read(input: &mut dyn BufRead, pattern: &Regex, sink: PieceSink<'_>) -> io::Result<()> {
+pub(super) fn read(
+    input: &mut dyn BufRead,
+    pattern: &Regex,
+    layout: &Layout,
+    sink: PieceSink<'_>,
+) -> io::Result<()> {
     let (mut bytes, mut fields) = (Vec::new(), Fields::new());
     while read_line(input, &mut bytes)? {
-        let line = decode_text(&std::mem::take(&mut bytes));
+        let line = without_colours(decode_text(&std::mem::take(&mut bytes)));
         if let Some(found) = pattern.captures(&line) {
             fields.clear();
             for label in LABEL.captures_iter(found.name("labels").map_or("", |labels| labels.as_str())) {
@@ -54,6 +77,9 @@ pub(super) fn read(input: &mut dyn BufRead, pattern: &Regex, sink: PieceSink<'_>
             let names = pattern.capture_names().flatten().filter(|name| *name != "labels");
             fields.extend(names.map(|name| (name.to_owned(), found[name].into())));
         } else if fields.is_empty() {
+            if !is_title(layout, &line) {
+                sink(Piece::Stray(line))?;
+            }
             continue;
         } else {
             fields.insert("line".to_owned(), line.into());

@@ -1,23 +1,26 @@
 //! Unwraps a log service's export on its way from standard input to the source.
 
 use std::io::{self, BufWriter, Read, Write};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
 use super::{POLL_INTERVAL, READ_AHEAD, READ_BYTES, StdinBuffer, StdinPiece};
 use crate::input::ExportOptions;
 use crate::input::exports::Export;
+use crate::telemetry::Progress;
 
 /// Returns the export's lines, which a detached thread writes.
 pub(super) fn spawn(
     export: Export,
     options: ExportOptions,
     input: StdinBuffer,
+    progress: Arc<Progress>,
 ) -> io::Result<Receiver<StdinPiece>> {
     let (sender, receiver) = sync_channel(READ_AHEAD);
     std::thread::Builder::new().name("stdin-export".to_owned()).spawn(move || {
         let out = BufWriter::with_capacity(READ_BYTES, PieceWriter(&sender));
-        drop(sender.send(export.convert("stdin", input, out, options).map(|()| Vec::new())));
+        drop(sender.send(export.convert("stdin", input, out, options, &progress).map(|()| Vec::new())));
     })?;
     Ok(receiver)
 }

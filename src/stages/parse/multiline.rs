@@ -24,7 +24,7 @@ use super::record::{RecordContext, RecordParser, analyse_first_line, finish_reco
 use super::settings::{Multiline, ParseFormat};
 use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState, origin_hash};
 use super::{Parse, formats};
-use crate::event::envelope::text_members;
+use crate::event::envelope::{CONTINUATION, text_members};
 use crate::event::{
     Batch, Cell, Column, DropReason, Field, FlushReason, Identity, Levels, Nanos, OutputStream, Row,
     RowFlags, SharedOrigin, Span, Text, escape,
@@ -324,6 +324,7 @@ impl<'a> MultilineBatch<'a> {
                     }
                 };
             }
+            joins = joins || row.origin != 0 && self.batch.origin(row).envelope == CONTINUATION;
             // A call line may fall between the lines of the server's record, and must not vanish in it.
             joins = joins && !is_call_line(&view) && !(self.reads_exports && is_export_line(row, stored));
             // A log shipper may relay several files under one tag.
