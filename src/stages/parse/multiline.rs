@@ -722,8 +722,10 @@ impl MultilineBatch<'_> {
     fn origin_index(&mut self, origin: Option<&Arc<SharedOrigin>>) -> u16 {
         let Some(origin) = origin else { return 0 };
         let origins = &mut self.batch.origins;
-        let at = match origins.iter().position(|o| o.origin == origin.origin && o.envelope == origin.envelope)
-        {
+        let same = |o: &Arc<SharedOrigin>| {
+            o.origin == origin.origin && o.envelope == origin.envelope && o.wrapping == origin.wrapping
+        };
+        let at = match origins.iter().position(same) {
             Some(at) => at,
             None => {
                 origins.push(origin.clone());
