@@ -2,6 +2,7 @@
 //!
 //! * librdkafka reports the failure of each connection and, separately, that all brokers are down. An outage begins with
 //!   the second report, or with a failed authentication, and has the first as its reason.
+//! * A connection that the broker closes is only logged, not reported.
 //! * librdkafka does not report a recovery, so the client ends the outage when a broker responds.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,13 +10,20 @@ use std::time::Duration;
 
 use rdkafka::ClientContext;
 use rdkafka::client::Client;
-use rdkafka::config::RDKafkaLogLevel;
+use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 
 use crate::telemetry::librdkafka;
 
 /// Timeout for each request of a connection check.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Empty settings for a client whose log reaches its [`BrokerOutage`].
+pub fn client_config() -> ClientConfig {
+    let mut config = ClientConfig::new();
+    config.set_log_level(RDKafkaLogLevel::Info);
+    config
+}
 
 /// Why no broker can be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +74,10 @@ impl BrokerOutage {
 impl ClientContext for BrokerOutage {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
         librdkafka::log(level, facility, text);
+        let mut state = self.lock();
+        if facility == "FAIL" && !state.is_denied {
+            state.cause = Some(text.to_owned());
+        }
     }
 
     fn error(&self, error: KafkaError, reason: &str) {

@@ -210,7 +210,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
 
 /// Builds and validates the librdkafka configuration.
 fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<ClientConfig> {
-    let mut config = ClientConfig::new();
+    let mut config = crate::net::kafka::client_config();
     for (key, value) in settings.cluster.options(|path| given.dir.join(path).display().to_string()) {
         config.set(key, value);
     }
