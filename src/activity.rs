@@ -1,13 +1,18 @@
 //! Counts, history and error causes of tool calls. Every view of calls takes its figures from here.
 //!
-//! [`tool_events`] finds the calls in a batch. The [`counter`] reduces batches to [`counts`] per deployment, tool and
-//! window, which merge in any order. [`history`] keeps them per template, and [`deployments`] per deployment.
+//! [`tool_events`] finds the calls in a batch. The [`counter`] reduces batches to [`log_counts`]: [`counts`] per deployment,
+//! tool and window, which merge in any order. [`history`] keeps them per template, and [`deployments`] per deployment.
+//! [`conversation`] has what only a relay's lines show, and [`tool_lists`] compares the tools that servers offer.
 
 pub mod causes;
+pub mod conversation;
 pub mod counter;
 pub mod counts;
 pub mod deployments;
+pub mod event_values;
 pub mod history;
+pub mod log_counts;
 pub mod periods;
 pub mod signal_evidence;
 pub mod tool_events;
+pub mod tool_lists;

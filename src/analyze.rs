@@ -12,6 +12,7 @@ pub mod assertion;
 pub mod baseline;
 mod batch_facts;
 pub mod collector;
+mod conversation;
 mod error_text;
 pub mod findings;
 mod history;

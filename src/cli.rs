@@ -38,6 +38,7 @@ pub mod rollouts;
 mod rules_files;
 pub mod run;
 mod run_report;
+mod server_flags;
 mod signals;
 pub mod spool;
 pub mod status;

@@ -17,6 +17,7 @@ pub mod canary;
 pub mod container_metrics;
 mod container_rules;
 pub mod containers;
+pub mod conversation_rules;
 mod deployment_health;
 pub mod disk_rules;
 mod engine_poll;

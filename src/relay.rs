@@ -1,9 +1,10 @@
-//! `mcpp wrap` and `mcpp proxy`: relay the traffic between an MCP client and its server, and log each tool call.
+//! `mcpp wrap` and `mcpp proxy`: relay the traffic between an MCP client and its server, and log each request.
 //!
 //! * Bytes are copied unchanged. Nothing is re-encoded, buffered, limited, retried or timed out, and traffic that
 //!   cannot be parsed still passes.
 //! * Memory does not depend on the size of a message, and logging never delays the traffic.
-//! * Arguments, results and error texts are logged only on request, and then masked.
+//! * Arguments, results and error texts are logged only on request, and then masked. The cause of a failed start is
+//!   always logged, masked too.
 //!
 //! A transport ([`wrap`], [`proxy`]) passes the bytes to a [`scanner`], whose messages update the [`call_table`]. The
 //! table reports calls to the [`call_log`], whose lines the [`log_queue`] writes to stderr or a [`log_file`].

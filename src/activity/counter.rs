@@ -6,20 +6,22 @@ use memchr::memmem::Finder;
 use rustc_hash::FxHashMap;
 
 use super::causes::cause_key;
+use super::conversation::{Conversation, for_each_relay_line};
 use super::counts::{
-    DurationSummary as _, Emitter, ErrorLine, LogCounts, LogState, MAX_ERROR_LINES, Merge as _, Occurrences,
-    OpenCalls, Refusals, Service, ToolCounts, Traffic, add_cause,
+    DurationSummary as _, Emitter, ErrorLine, LogState, MAX_ERROR_LINES, Merge as _, Occurrences, OpenCalls,
+    Refusals, Service, ToolCounts, Traffic, add_cause,
 };
+use super::event_values::{event_time, label_text};
+use super::log_counts::LogCounts;
 use super::periods::{COARSE_STEP, WEEK, window_end};
 use super::tool_events::for_each_tool_event;
 use crate::event::reducer::Reducer;
 use crate::event::tool_calls::LOCKED_OUT;
 use crate::event::{
-    Batch, DAY, ErrorClass, Event, Field, HOUR, Level, MINUTE, NO_TIME, Nanos, OutputStream, Row, RowFlags,
-    SECOND, ServerId, Signals, Value,
+    Batch, DAY, ErrorClass, Event, Field, HOUR, Level, NO_TIME, Nanos, OutputStream, Row, RowFlags, SECOND,
+    ServerId, Signals, Value,
 };
-use crate::text::human::{self, CallLine, clean, failure_reason};
-use crate::text::template::write_value;
+use crate::text::human::{self, CallLine, failure_reason};
 
 /// The weight of the window entries that wait to be applied. The way to a monitor has up to six such collections.
 pub const MAX_LIVE_ENTRIES: usize = 20_000;
@@ -27,10 +29,6 @@ pub const MAX_LIVE_ENTRIES: usize = 20_000;
 const MAX_RECORDED_ENTRIES: usize = 1_000_000;
 /// The window length of counts that are too old for anything but their day's durations.
 const OLD_STEP: Nanos = 6 * HOUR;
-/// A timestamp further from the container engine's has a wrong time zone, or was held back in a buffer.
-const MAX_CLOCK_ERROR: Nanos = 5 * MINUTE;
-/// Length limit of labels and quoted lines, in characters.
-const MAX_TEXT: usize = 200;
 /// Of error lines closer together than this, only the last can be the cause of an exit.
 const ERROR_LINE_SPACING: Nanos = SECOND / 20;
 
@@ -52,13 +50,6 @@ pub struct TimedRow {
     pub time: Nanos,
     /// The end of its window.
     pub end: Nanos,
-}
-
-/// The time at which an event counts: its timestamp, unless the container engine's clock contradicts it.
-pub fn event_time(row: &Row) -> Option<Nanos> {
-    let [own, engine] = [row.timestamp, row.engine_time].map(|time| (time != NO_TIME).then_some(time));
-    own.filter(|own| engine.is_none_or(|engine| own.abs_diff(engine) <= MAX_CLOCK_ERROR.unsigned_abs()))
-        .or(engine)
 }
 
 impl ActivityCounter {
@@ -90,6 +81,7 @@ impl ActivityCounter {
         let mut rows = self.timed_rows(batch, &mut delta.untimed);
         let mut tools = count_tools(batch, &rows);
         add_logged_causes(&mut tools, batch, &rows);
+        let mut conversations = conversations(batch, &rows);
         let origin = |row: &TimedRow| batch.rows[row.index].origin;
         rows.sort_by_key(|row| (origin(row), row.end));
         for rows in rows.chunk_by(|a, b| origin(a) == origin(b)) {
@@ -103,6 +95,11 @@ impl ActivityCounter {
                     emitter.clone(),
                     Traffic { records, requests, refusals: refusals(batch, window) },
                 );
+                if let Some(mut own) = conversations.remove(&(origin(&window[0]), end)) {
+                    // No rule or view needs these.
+                    (own.counts.requests, own.counts.results) = Default::default();
+                    delta.conversations.add(end, emitter.clone(), own);
+                }
                 for (tool, counts) in tools.remove(&(origin(&window[0]), end)).unwrap_or_default() {
                     delta.tools.add(end, (emitter.clone(), label_text(Value::Text(&tool))), counts);
                 }
@@ -181,6 +178,17 @@ fn count_tools(batch: &Batch, rows: &[TimedRow]) -> BatchTools {
                 );
             }
         }
+    });
+    all
+}
+
+/// The facts in a relay's lines, by origin and window end. `rows` are in their original order.
+fn conversations(batch: &Batch, rows: &[TimedRow]) -> FxHashMap<(u16, Nanos), Conversation> {
+    let mut all = FxHashMap::<_, Conversation>::default();
+    for_each_relay_line(batch, |mut line| {
+        let Ok(at) = rows.binary_search_by_key(&line.index, |row| row.index) else { return };
+        line.time = rows[at].time;
+        all.entry((batch.rows[line.index].origin, rows[at].end)).or_default().add(&line);
     });
     all
 }
@@ -270,14 +278,6 @@ pub fn headline(batch: &Batch, row: usize) -> String {
     let mut scratch = Vec::new();
     let text = String::from_utf8_lossy(batch.text.plain(batch.rows[row].message, &mut scratch));
     label_text(Value::Text(human::headline(&text).as_bytes()))
-}
-
-/// Converts a value to one short line without control characters.
-pub fn label_text(value: Value<'_>) -> String {
-    let mut bytes = Vec::new();
-    write_value(value, &mut bytes);
-    bytes.truncate(4 * MAX_TEXT);
-    clean(&bytes, true).chars().take(MAX_TEXT).map(|c| if c == '\n' { ' ' } else { c }).collect()
 }
 
 fn record_coverage(delta: &mut LogCounts, batch: &Batch) {

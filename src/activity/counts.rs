@@ -599,6 +599,11 @@ pub struct Windowed<K, V> {
 }
 
 impl<K: Ord, V: Merge> Windowed<K, V> {
+    /// The end of the last window.
+    pub(super) fn last_end(&self) -> Option<Nanos> {
+        Some(self.entries.last_key_value()?.0.0)
+    }
+
     /// Adds a value to the window that ends at `end`.
     pub fn add(&mut self, end: Nanos, key: K, value: V) {
         let own = self.entries.entry((end, key)).or_insert_with(|| {
@@ -628,12 +633,12 @@ impl<K: Ord, V: Merge> Windowed<K, V> {
     }
 
     /// Adds `other` with its times moved by `shift`.
-    fn merge(&mut self, other: Windowed<K, V>, shift: Nanos) {
+    pub(super) fn merge(&mut self, other: Windowed<K, V>, shift: Nanos) {
         other.entries.into_iter().for_each(|((end, key), value)| self.add(end + shift, key, value));
     }
 
     /// Drops the oldest entries beyond `limit`, and returns their number.
-    fn drop_oldest(&mut self, limit: usize) -> usize {
+    pub(super) fn drop_oldest(&mut self, limit: usize) -> usize {
         let excess = self.entries.len().saturating_sub(limit);
         for _ in 0..excess {
             self.pop_until(Nanos::MAX);
@@ -690,7 +695,7 @@ impl NamedCounts for Occurrences {
 impl<O: Ord + Hash + Clone + Default, N: Ord + Hash + Default, V: Merge> Windowed<(O, N), V> {
     /// Above the weight `limit`, moves a quarter of it to [`OTHER`], which keeps the owners' totals. Returns the number
     /// of entries moved or dropped.
-    fn fold(&mut self, limit: usize) -> usize
+    pub(super) fn fold(&mut self, limit: usize) -> usize
     where
         V: NamedCounts<Name = N>,
     {
@@ -734,57 +739,5 @@ impl<O: Ord + Hash + Clone + Default, N: Ord + Hash + Default, V: Merge> Windowe
             is_folded[at] = kept > limit / 4 * 3;
         }
         is_folded
-    }
-}
-
-/// The counts of some events.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct LogCounts {
-    /// By deployment and tool.
-    pub tools: Windowed<(Emitter, String), ToolCounts>,
-    /// By deployment. Every window with an event has an entry.
-    pub traffic: Windowed<Emitter, Traffic>,
-    /// Matches of `logs:` rules, by the rule's fingerprint and the group's labels.
-    pub matches: Windowed<(u64, Labels), Occurrences>,
-    /// By deployment.
-    pub states: BTreeMap<ServerId, LogState>,
-    /// Window entries that the size limit has dropped, or moved to [`OTHER`].
-    pub dropped: usize,
-    /// Events without a usable time of their own.
-    pub untimed: u64,
-}
-
-impl LogCounts {
-    /// Adds later counts, keeping the [weight](Merge::weight) of the tools and of the matches within `limit`.
-    pub fn merge(&mut self, other: LogCounts, limit: usize) {
-        self.merge_shifted(other, 0, limit);
-    }
-
-    /// Moves all windows into the past, after the clock was set back.
-    pub fn rewind(&mut self, by: Nanos) {
-        let old = std::mem::take(self);
-        self.merge_shifted(old, -by, usize::MAX);
-    }
-
-    fn merge_shifted(&mut self, other: LogCounts, shift: Nanos, limit: usize) {
-        self.untimed += other.untimed;
-        self.tools.merge(other.tools, shift);
-        self.traffic.merge(other.traffic, shift);
-        self.matches.merge(other.matches, shift);
-        // Entries of traffic are small, and a log cannot invent their keys.
-        self.dropped += other.dropped
-            + self.tools.fold(limit)
-            + self.matches.fold(limit)
-            + self.traffic.drop_oldest(limit.saturating_mul(5));
-        for (deployment, state) in other.states {
-            if self.states.len() < MAX_TRACKED || self.states.contains_key(&deployment) {
-                self.states.entry(deployment).or_default().merge(state);
-            }
-        }
-    }
-
-    /// The ends of the first and the last window; `None` without events.
-    pub fn span(&self) -> Option<(Nanos, Nanos)> {
-        Some((self.traffic.first()?.0, self.traffic.entries.last_key_value()?.0.0))
     }
 }

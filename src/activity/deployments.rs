@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::conversation::{Conversation, RelayCounts};
 use super::counts::{
     Durations, ERROR_LINE_RETENTION, Emitter, LogState, MAX_TOOLS, MAX_TRACKED, Merge as _, OTHER, Service,
     ToolCounts,
@@ -46,6 +47,15 @@ pub struct DeploymentActivity {
     /// The end of the latest window with a request that kept a client out.
     #[serde(default)]
     pub last_refusal: Nanos,
+    /// The time of its latest failed start.
+    #[serde(default)]
+    pub last_problem: Nanos,
+    /// The latest number of its proxy's open sessions, after its time; for display.
+    #[serde(skip)]
+    sessions: Option<(Nanos, u64)>,
+    /// Its relay's counts by the end of their window, for display.
+    #[serde(skip)]
+    relayed: BTreeMap<Nanos, RelayCounts>,
     last_seen: Nanos,
 }
 
@@ -99,6 +109,8 @@ pub struct RecentCalls {
     pub shows: Signals<bool>,
     /// The number of open calls, and the start of the oldest.
     pub running: Option<(u64, Nanos)>,
+    /// The clients and the open sessions, if a relay shows them.
+    pub relayed: RelayCounts,
 }
 
 impl RecentCalls {
@@ -189,6 +201,7 @@ impl Deployments {
         self.deployments.retain(|_, own| {
             let needs_room = is_crowded || own.totals.len() >= MAX_TOOLS;
             expire(&mut own.recent, now - retention.sums);
+            expire(&mut own.relayed, now - retention.tools);
             // The last line may explain an exit that no poll has shown yet.
             let lines = &mut own.log.error_lines;
             let old = lines.partition_point(|line| line.time <= now - ERROR_LINE_RETENTION);
@@ -210,6 +223,7 @@ impl Deployments {
             rewind(&mut own.recent, by);
             own.log.error_lines.clear();
             own.last_refusal -= by;
+            own.last_problem -= by;
             for totals in own.totals.values_mut() {
                 totals.last_failure -= by;
                 totals.last_rejection -= by;
@@ -220,6 +234,22 @@ impl Deployments {
 }
 
 impl DeploymentActivity {
+    /// Adds a window of a relay's lines. `is_shown` also keeps its counts for display.
+    pub fn add_conversation(&mut self, end: Nanos, conversation: &Conversation, is_shown: bool) {
+        self.last_problem = self.last_problem.max(conversation.starts.last_problem());
+        if is_shown {
+            self.sessions = self.sessions.max(conversation.counts.sessions);
+            self.relayed.entry(end).or_default().merge(conversation.counts.clone());
+        }
+    }
+
+    /// Its relay's counts in the windows that end after `time`, with the latest number of sessions.
+    pub fn relayed_after(&self, time: Nanos) -> RelayCounts {
+        let mut all = RelayCounts { sessions: self.sessions, ..RelayCounts::default() };
+        self.relayed.range(time + 1..).for_each(|(_, counts)| all.merge(counts.clone()));
+        all
+    }
+
     /// The counts of each tool in the windows that end after `time`.
     pub fn tools_after(&self, time: Nanos) -> impl Iterator<Item = (&String, ToolCounts)> {
         let tools = self.totals.iter();
@@ -239,6 +269,7 @@ impl DeploymentActivity {
             counts: ToolCounts::sum(self.recent.range(time + 1..)),
             shows: self.log.coverage.unwrap_or_default(),
             running: oldest.map(|since| (open().map(|calls| calls.count).sum(), since)),
+            relayed: RelayCounts::default(),
         }
     }
 }

@@ -6,15 +6,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::conversation::listings::Listings;
+use super::conversation::starts::Starts;
 use super::counts::{
     Durations, Emitter, MAX_TOOLS, MAX_TRACKED, Merge as _, OTHER, Pairs, Refusals, Service, ToolCounts,
     Traffic,
 };
 use super::periods::{COARSE_STEP, WEEK, expire, rewind, window_end};
+use super::tool_lists::{KnownLists, MAX_LISTED_TOOLS, ToolChange};
 use crate::event::{DAY, ErrorClass, HOUR, MINUTE, Nanos};
 
 /// Durations that stand in for the usual ones until there is a previous day.
 const EARLIEST_DURATIONS: u64 = 100;
+
+/// How long a change of the offered tools is a finding.
+const CHANGE_RETENTION: Nanos = HOUR;
 
 /// The history of all services.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -42,6 +48,14 @@ pub struct ServiceHistory {
     /// The recent requests that have kept a client out, by the end of their window.
     #[serde(default)]
     pub refusals: BTreeMap<Nanos, Refusals>,
+    /// Its recent failed starts.
+    #[serde(default)]
+    pub starts: Starts,
+    /// The recent changes of its tools, oldest first.
+    #[serde(default)]
+    pub tool_changes: Vec<(Nanos, ToolChange)>,
+    #[serde(default)]
+    tool_lists: KnownLists,
     last_duration: Nanos,
     last_seen: Nanos,
     /// Its newest container.
@@ -249,6 +263,14 @@ impl History {
         }
     }
 
+    /// Adds a window of a relay's lines.
+    pub fn add_conversation(&mut self, end: Nanos, service: Service, starts: Starts, listings: &Listings) {
+        let Some(service) = self.service(service, end) else { return };
+        service.starts.merge(starts);
+        service.tool_changes.extend(listings.changes(&mut service.tool_lists));
+        service.tool_changes.drain(..service.tool_changes.len().saturating_sub(MAX_LISTED_TOOLS));
+    }
+
     /// Records the newest container of a service.
     pub fn observe_release(&mut self, service: Service, mut release: Release, now: Nanos) {
         let Some(service) = self.service(service, now) else { return };
@@ -275,6 +297,8 @@ impl History {
             let needs_room = is_full || service.tools.len() >= MAX_TOOLS;
             expire(&mut service.calls, now - 2 * DAY);
             expire(&mut service.refusals, now - window);
+            service.starts.problems.retain(|_, problem| now - problem.seen.latest.0 < window);
+            service.tool_changes.retain(|(time, _)| now - time < CHANGE_RETENTION);
             service.tools.retain(|_, tool| {
                 while let Some(old) = tool.windows.first_entry().filter(|old| *old.key() <= now - window) {
                     let durations = old.remove().durations;
@@ -302,6 +326,8 @@ impl History {
         for service in self.services.values_mut() {
             rewind(&mut service.calls, by);
             rewind(&mut service.refusals, by);
+            service.starts = Starts::default();
+            service.tool_changes.iter_mut().for_each(|(time, _)| *time -= by);
             service.last_call -= by;
             service.last_success -= by;
             for tool in service.tools.values_mut() {

@@ -9,7 +9,7 @@ use super::instances::Transition;
 use super::known_metrics::uses_log_clock;
 use super::notify::{Notification, Simulation};
 use super::rule::Rule;
-use crate::activity::counts::LogCounts;
+use crate::activity::log_counts::LogCounts;
 use crate::event::{DAY, MINUTE, Nanos, nanos};
 
 /// A pause in the recording is skipped after this time, so that one wrong date does not cost years of evaluations.

@@ -16,7 +16,9 @@ use crate::health::phrases::{argument, logs_command, time_of_day};
 use crate::health::thresholds::{
     Blind, CoverageLost, CrashLoop, Down, NotAnswering, Silent, Slower, ToolFailing,
 };
-use crate::health::{Facts, Finding, Health, Rule, Severity, Subject, disk_rules, tool_rules};
+use crate::health::{
+    Facts, Finding, Health, Rule, Severity, Subject, conversation_rules, disk_rules, tool_rules,
+};
 use crate::telemetry::read_counters::GapCause;
 
 mod blind;
@@ -31,6 +33,8 @@ pub(super) enum DefaultRule {
     NotAnswering(NotAnswering),
     ToolFailing(ToolFailing),
     RequestsRefused,
+    StartFailing,
+    ToolsChanged,
     Slower(Slower),
     Silent(Silent),
     LogDisk,
@@ -80,6 +84,8 @@ impl DefaultRule {
                 all.requests_refused
                     .unwrap_or(all.tool_failing.get().is_some())
                     .then_some(Self::RequestsRefused),
+                all.start_failing.unwrap_or(all.tool_failing.get().is_some()).then_some(Self::StartFailing),
+                all.tools_changed.then_some(Self::ToolsChanged),
                 all.slower.get().map(Self::Slower),
                 all.silent.get().map(Self::Silent),
                 all.log_disk.get().map(|_| Self::LogDisk),
@@ -104,6 +110,8 @@ impl DefaultRule {
             Self::NotAnswering(_) => "not_answering",
             Self::ToolFailing(_) => "tool_failing",
             Self::RequestsRefused => "requests_refused",
+            Self::StartFailing => "start_failing",
+            Self::ToolsChanged => "tools_changed",
             Self::Slower(_) => "slower",
             Self::Silent(_) => "silent",
             Self::LogDisk => "log_disk",
@@ -119,7 +127,15 @@ impl DefaultRule {
     }
 
     pub fn uses_log_clock(self) -> bool {
-        matches!(self, Self::ToolFailing(_) | Self::RequestsRefused | Self::Slower(_) | Self::Silent(_))
+        matches!(
+            self,
+            Self::ToolFailing(_)
+                | Self::RequestsRefused
+                | Self::StartFailing
+                | Self::ToolsChanged
+                | Self::Slower(_)
+                | Self::Silent(_)
+        )
     }
 
     /// The time window that must be observed before an alert can resolve.
@@ -139,6 +155,7 @@ impl DefaultRule {
         let needed = match self {
             Self::ToolFailing(_) | Self::Slower(_) => self.window(),
             Self::RequestsRefused => limits.tool_window,
+            Self::StartFailing | Self::ToolsChanged => nanos(limits.tool_failing.within.0),
             Self::CrashLoop(_) | Self::OutOfMemory | Self::HealthWarning | Self::RestartsExhausted => {
                 nanos(limits.crash_loop.within.0)
             }
@@ -163,6 +180,8 @@ impl DefaultRule {
         let findings = match self {
             Self::ToolFailing(_) => return tools::failing(facts),
             Self::RequestsRefused => return tools::refusing(facts),
+            Self::StartFailing => conversation_rules::start_failing(&facts.health),
+            Self::ToolsChanged => conversation_rules::tools_changed(&facts.health),
             Self::Slower(_) => tool_rules::slower(&facts.health),
             Self::Silent(_) => tool_rules::silent(&facts.health),
             Self::CoverageLost(_) => tool_rules::coverage_lost(&facts.health),
@@ -180,7 +199,9 @@ impl DefaultRule {
             Self::ToolFailing(_) => tools::failing_resolution(instance, facts),
             Self::Silent(_) => tools::silent_resolution(instance, facts),
             Self::RequestsRefused => tools::refusing_resolution(instance, facts),
+            Self::StartFailing => tools::start_resolution(instance, facts),
             Self::Slower(_)
+            | Self::ToolsChanged
             | Self::CoverageLost(_)
             | Self::LogDisk
             | Self::ReplicasMissing
@@ -214,7 +235,22 @@ impl RuleFacts<'_> {
                 let name = release.and_then(|release| argument(&release.deployment));
                 found.annotate("see", format!("mcpp doctor {}", name.unwrap_or_default()))
             }
-            Subject::Service if finding.rule == Rule::RequestsRefused => {
+            Subject::Service if finding.rule == Rule::ToolsChanged => {
+                let history = self.health.state.history.services.get(service);
+                let latest = history
+                    .and_then(|own| own.tool_changes.last())
+                    .filter(|(time, _)| Some(*time) > finding.since);
+                found
+                    .annotate("see", logs(&service.id.name, ""))
+                    .annotate(
+                        "update",
+                        latest
+                            .map(|(time, _)| format!("They changed again at {}.", time_of_day(*time)))
+                            .unwrap_or_default(),
+                    )
+                    .annotate("resolved", tools::about(service, "its tools have not changed for an hour."))
+            }
+            Subject::Service if matches!(finding.rule, Rule::RequestsRefused | Rule::StartFailing) => {
                 found.annotate("see", logs(&service.id.name, ""))
             }
             Subject::Tool(_) | Subject::Service => found

@@ -101,6 +101,9 @@ fn difference(rule: DefaultRule) -> Option<&'static str> {
         DefaultRule::LogDisk => "omitted; use node_exporter's file system metrics",
         DefaultRule::ReplicasMissing | DefaultRule::CanaryFailing => "omitted; only mcpp reads groups",
         DefaultRule::RequestsRefused => "omitted; no metric counts refused requests",
+        DefaultRule::StartFailing | DefaultRule::ToolsChanged => {
+            "omitted; only mcpp reads these lines of a relay"
+        }
         DefaultRule::RestartsExhausted => "omitted; only mcpp restarts containers",
         _ => return None,
     })
@@ -166,6 +169,8 @@ fn translate(rule: DefaultRule) -> Vec<ExportedRule> {
         | DefaultRule::RestartsExhausted
         | DefaultRule::ReceiverFailing
         | DefaultRule::RequestsRefused
+        | DefaultRule::StartFailing
+        | DefaultRule::ToolsChanged
         | DefaultRule::ReplicasMissing
         | DefaultRule::CanaryFailing => {
             return Vec::new();

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::activity::counts::LogCounts;
+use crate::activity::log_counts::LogCounts;
 use crate::event::{BoxFuture, Nanos};
 use crate::metrics::MetricsSnapshot;
 use crate::output::SendError;

@@ -222,6 +222,11 @@ pub struct DefaultRules {
     pub(super) tool_failing: Toggle<ToolFailing>,
     /// A server's proxy or balancer reports that its clients are refused. By default it is on if `tool_failing` is.
     pub(super) requests_refused: Option<bool>,
+    /// A relay reports that its server does not start, fails its handshake or writes text to stdout. By default it is on if
+    /// `tool_failing` is.
+    pub(super) start_failing: Option<bool>,
+    /// A relay reports that a tool was added, removed or changed.
+    pub(super) tools_changed: bool,
     pub(super) slower: Toggle<Slower>,
     pub(super) silent: Toggle<Silent>,
     pub(super) log_disk: Toggle<LogDisk>,

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use super::error_text::ErrorText;
 use super::history::{ContainerEvent, LineKind};
 use super::timeline::{TimeSpan, Timeline};
-use crate::activity::counter::{error_line_has_level, event_time};
+use crate::activity::conversation::{Conversation, for_each_relay_line};
+use crate::activity::counter::error_line_has_level;
+use crate::activity::event_values::event_time;
 use crate::activity::signal_evidence::SignalEvidence;
 use crate::activity::tool_events::{ToolEvent, for_each_tool_event};
 use crate::event::{Batch, Cell, Event, Field, Level, NO_TIME, Nanos, RowFlags, SharedOrigin, Value};
@@ -42,6 +44,7 @@ pub(super) struct OriginFacts {
     pub(super) levels: [u64; 7],
     pub(super) span: TimeSpan,
     pub(super) evidence: SignalEvidence,
+    pub(super) conversation: Option<Box<Conversation>>,
 }
 
 pub(super) struct CallFact {
@@ -83,6 +86,10 @@ impl BatchFacts {
             let time = Some(times[event.index]).filter(|time| *time != NO_TIME);
             self.calls.push(CallFact { origin, tool, time, event });
             failed.extend(event.error.map(|_| event.index));
+        });
+        for_each_relay_line(batch, |line| {
+            let origin = &mut self.origins[base + usize::from(batch.rows[line.index].origin)];
+            origin.conversation.get_or_insert_default().add(&line);
         });
         let others = errors.iter().filter(|index| failed.binary_search(index).is_err());
         for (index, is_failed_call) in

@@ -3,14 +3,15 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::lifecycle;
 use super::report::{
-    CallBucket, Change, Comparison, Coverage, DeploymentRow, ErrorGroup, Onset, Report, SlowerTool,
-    Timestamp, ToolRow,
+    CallBucket, Change, Comparison, Coverage, DeploymentRow, ErrorGroup, Onset, Report, ResultCost,
+    SlowerTool, Timestamp, ToolRow,
 };
 use super::timeline::TimeSpan;
 use super::totals::{CallCell, ErrorKey, Tool, Totals};
+use super::{conversation, lifecycle};
 use crate::activity::counts::Merge as _;
+use crate::activity::tool_lists::estimated_tokens;
 use crate::event::{DAY, HOUR, Level, Nanos};
 use crate::health::Thresholds;
 use crate::lexer::pattern;
@@ -53,7 +54,7 @@ pub fn to_report(mut totals: Totals, earlier: Option<(&str, Totals)>) -> Report 
         let count: u64 = totals.deployments.iter().map(|deployment| deployment.levels[at]).sum();
         levels.extend((count > 0).then_some((name, count)));
     }
-    Report {
+    let mut report = Report {
         records: totals.records(),
         unparsed: totals.damaged,
         partial: false,
@@ -73,7 +74,10 @@ pub fn to_report(mut totals: Totals, earlier: Option<(&str, Totals)>) -> Report 
         onset: onset(&totals, &changes),
         changes,
         compare,
-    }
+        ..Report::default()
+    };
+    conversation::add_to(&mut report, &totals);
+    report
 }
 
 impl Totals {
@@ -141,7 +145,14 @@ fn tool_rows(totals: &Totals) -> Vec<ToolRow> {
             errors: cell.errors.count,
             durations: cell.durations.to_counts(),
         };
+        let results = totals.servers[server].conversation.counts.results.get(&*String::from_utf8_lossy(name));
         ToolRow {
+            results: results.map(|sizes| ResultCost {
+                mean_bytes: sizes.total / sizes.count,
+                max_bytes: sizes.max,
+                mean_tokens: estimated_tokens(sizes.total / sizes.count),
+                tokens: estimated_tokens(sizes.total),
+            }),
             server: totals.servers[server].name.clone(),
             tool: tool_name(name),
             calls,

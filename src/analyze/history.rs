@@ -6,8 +6,8 @@
 use rustc_hash::FxHashMap;
 
 use super::timeline::{TimeSpan, Timeline};
-use crate::activity::counter::label_text;
 use crate::activity::counts::{ErrorLine, Merge};
+use crate::activity::event_values::label_text;
 use crate::event::{Event, Field, NO_TIME, Nanos, Origin};
 
 /// The kinds of lines that may explain an exit.

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Serialize, Serializer};
 
+use crate::activity::conversation::starts::ProblemKind;
+use crate::activity::tool_lists::ChangeKind;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, time};
 
@@ -60,6 +62,21 @@ pub struct Report {
     pub crash_loops: Vec<CrashLoop>,
     /// By time.
     pub changes: Vec<Change>,
+    /// Those without a later success first, then the latest. This list and the next four need a relay's lines.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub start_problems: Vec<StartProblem>,
+    /// Worst first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub requests: Vec<RequestRow>,
+    /// Worst first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub clients: Vec<ClientRow>,
+    /// Largest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tool_lists: Vec<ToolListRow>,
+    /// By time.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tool_changes: Vec<ToolChangeRow>,
     /// The start of the clearest rise in failed calls.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub onset: Option<Onset>,
@@ -134,9 +151,116 @@ pub struct ToolRow {
     /// The reason of its latest failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
+    /// The size of its successful responses, if a relay has logged them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub results: Option<ResultCost>,
     /// Its calls over time.
     #[serde(skip)]
     pub series: Vec<CallBucket>,
+}
+
+/// The size of a tool's responses. Tokens are estimated.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct ResultCost {
+    /// The mean length.
+    pub mean_bytes: u64,
+    /// The greatest length.
+    pub max_bytes: u64,
+    /// The mean in tokens.
+    pub mean_tokens: u64,
+    /// The sum in tokens.
+    pub tokens: u64,
+}
+
+/// Failed starts or handshakes with one cause.
+#[derive(Debug, Serialize)]
+pub struct StartProblem {
+    /// The server.
+    pub server: String,
+    /// What has failed.
+    pub kind: ProblemKind,
+    /// The latest, as a sentence.
+    pub cause: String,
+    /// Their number.
+    pub count: u64,
+    /// The time of the first.
+    pub first: Timestamp,
+    /// The time of the last.
+    pub last: Timestamp,
+    /// Whether the same step has succeeded since.
+    #[serde(rename = "over")]
+    pub is_over: bool,
+    /// The last lines on stderr before the latest exit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stderr: Option<String>,
+}
+
+/// The requests of one method other than `tools/call`.
+#[derive(Debug, Serialize)]
+pub struct RequestRow {
+    /// The server.
+    pub server: String,
+    /// The method.
+    pub method: String,
+    /// Their number.
+    pub requests: u64,
+    /// The failed ones.
+    pub errors: u64,
+    /// The median duration, accurate to 5 %.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub p50_ms: Option<f64>,
+    /// The 95th percentile, likewise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub p95_ms: Option<f64>,
+}
+
+/// One client of a server.
+#[derive(Debug, Serialize)]
+pub struct ClientRow {
+    /// The server.
+    pub server: String,
+    /// The name that the client gives itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client: Option<String>,
+    /// Its successful handshakes.
+    pub sessions: u64,
+    /// Its tool calls.
+    pub calls: u64,
+    /// Its failed calls.
+    pub errors: u64,
+}
+
+/// A server's latest list of tools. Tokens are estimated.
+#[derive(Debug, Serialize)]
+pub struct ToolListRow {
+    /// The server.
+    pub server: String,
+    /// The number of tools.
+    pub tools: u64,
+    /// The length of their definitions.
+    pub bytes: u64,
+    /// The same in tokens.
+    pub tokens: u64,
+    /// The tools without a call in the period, largest first.
+    pub unused: Vec<String>,
+    /// The tokens of their definitions.
+    pub unused_tokens: u64,
+}
+
+/// A tool that differs from the previous list of the same client.
+#[derive(Debug, Serialize)]
+pub struct ToolChangeRow {
+    /// The server.
+    pub server: String,
+    /// The tool.
+    pub tool: String,
+    /// How it differs.
+    pub kind: ChangeKind,
+    /// The time of the list.
+    pub timestamp: Timestamp,
+    /// The time of the server's redeploy, if that was within the day before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub redeploy: Option<Timestamp>,
 }
 
 /// A tool's calls in one time bucket. All buckets of a report have the same length.

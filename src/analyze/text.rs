@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::report::{Comparison, DeploymentRow, ErrorGroup, Report, Timestamp, ToolRow};
+use super::report::{Comparison, DeploymentRow, ErrorGroup, Report, StartProblem, Timestamp, ToolRow};
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{DAY, Nanos};
 use crate::text::csv::text_cell;
 use crate::text::human::table::{Colour, TableCell, plain, truncate_middle, wrap};
-use crate::text::human::{BARS, UNKNOWN, blank_controls, clean, duration, percent, time_span};
+use crate::text::human::{BARS, UNKNOWN, blank_controls, bytes, clean, duration, percent, time_span};
 use crate::wording::{self, grouped};
 
 /// The most columns of the sparkline.
@@ -85,8 +85,17 @@ fn image_change(before: Option<&str>, after: Option<&str>) -> Option<String> {
     })
 }
 
-/// The lines above the tables.
-fn headlines(report: &Report) -> Vec<String> {
+fn start_problem(problem: &StartProblem, clock: Clock) -> String {
+    let times = if problem.count > 1 { format!("{} times, ", grouped(problem.count)) } else { String::new() };
+    let (when, outcome) = (
+        clock.range(Some(problem.first), Some(problem.last)),
+        if problem.is_over { "; it has worked since" } else { "" },
+    );
+    format!("{}: {} ({times}{when}{outcome})", subject(&problem.server, None), problem.cause)
+}
+
+/// The lines above the tables, with at most `top` failed starts.
+fn headlines(report: &Report, top: usize) -> Vec<String> {
     let servers = |rows: &mut dyn Iterator<Item = &DeploymentRow>| {
         rows.map(|row| &row.server).collect::<BTreeSet<_>>().len() as u64
     };
@@ -103,7 +112,11 @@ fn headlines(report: &Report) -> Vec<String> {
     parts.extend((report.outliers > 0).then(|| format!("{} with a distant time", grouped(report.outliers))));
     parts.push(if report.gaps > 0 { wording::count(report.gaps, "gap") } else { "no gaps".to_owned() });
     let partial = if report.partial { "PARTIAL, the input was not read to its end: " } else { "" };
-    let mut lines = vec![format!("{partial}{}", parts.join(", "))];
+    let mut lines = Vec::from_iter(
+        report.start_problems.iter().take(top).map(|problem| start_problem(problem, clock(report))),
+    );
+    lines.extend(omitted(report.start_problems.len(), top));
+    lines.push(format!("{partial}{}", parts.join(", ")));
     let visible = servers(&mut report.deployments.iter().filter(|row| row.coverage.calls));
     if visible < all {
         lines.push(format!(
@@ -217,6 +230,87 @@ fn tools<'a>(title: &str, tools: impl IntoIterator<Item = &'a ToolRow>) -> Secti
     Section { title: title.to_owned(), header, left: 1, rows: tools.into_iter().map(row).collect() }
 }
 
+/// The tables that only a relay's lines fill.
+fn relay_sections(report: &Report) -> [Section; 5] {
+    let section = |title: &str, header, left, rows| Section { title: title.to_owned(), header, left, rows };
+    let changes = report.tool_changes.iter().map(|row| {
+        let context = match row.redeploy {
+            Some(redeploy) => format!("{} after its redeploy", time_span(row.timestamp.0 - redeploy.0)),
+            None => "with no redeploy in the logs".to_owned(),
+        };
+        vec![
+            subject(&row.server, Some(&row.tool)),
+            clock(report).time(row.timestamp),
+            format!("{}, {context}", row.kind.as_str()),
+        ]
+    });
+    let requests = report.requests.iter().map(|row| {
+        let [p50, p95] = [row.p50_ms, row.p95_ms].map(milliseconds);
+        vec![
+            subject(&row.server, None),
+            row.method.clone(),
+            grouped(row.requests),
+            grouped(row.errors),
+            p50,
+            p95,
+            String::new(),
+        ]
+    });
+    let clients = report.clients.iter().map(|row| {
+        let client = truncate_middle(row.client.as_deref().unwrap_or("(not named)"), NAME_WIDTH);
+        vec![
+            subject(&row.server, None),
+            client,
+            grouped(row.sessions),
+            grouped(row.calls),
+            grouped(row.errors),
+            String::new(),
+        ]
+    });
+    let lists = report.tool_lists.iter().map(|row| {
+        let unused = match row.unused.len() {
+            0 => String::new(),
+            count => format!("{count}, {} tokens: {}", grouped(row.unused_tokens), row.unused.join(", ")),
+        };
+        vec![subject(&row.server, None), grouped(row.tools), bytes(row.bytes), grouped(row.tokens), unused]
+    });
+    let mut sized = Vec::from_iter(report.tools.iter().filter_map(|tool| Some((tool, tool.results?))));
+    sized.sort_by_key(|(_, cost)| std::cmp::Reverse(cost.tokens));
+    let results = sized.into_iter().map(|(tool, cost)| {
+        let name = subject(&tool.server, Some(tool.tool.as_deref().unwrap_or("(not named)")));
+        vec![
+            name,
+            bytes(cost.mean_bytes),
+            bytes(cost.max_bytes),
+            grouped(cost.mean_tokens),
+            grouped(cost.tokens),
+            String::new(),
+        ]
+    });
+    [
+        section("CHANGED TOOLS", &["tool", "when", "change"], 2, changes.collect()),
+        section(
+            "OTHER REQUESTS",
+            &["server", "method", "requests", "failed", "p50", "p95", ""],
+            2,
+            requests.collect(),
+        ),
+        section("CLIENTS", &["server", "client", "sessions", "calls", "failed", ""], 2, clients.collect()),
+        section(
+            "TOOL LISTS, at 4 bytes a token",
+            &["server", "tools", "size", "tokens", "never called"],
+            1,
+            lists.collect(),
+        ),
+        section(
+            "RESULTS, at 4 bytes a token",
+            &["tool", "mean", "max", "mean tokens", "all tokens", ""],
+            1,
+            results.collect(),
+        ),
+    ]
+}
+
 fn sections(report: &Report, top: usize) -> Vec<Section> {
     let clock = clock(report);
     let section = |title: &str, header, left, rows| Section { title: title.to_owned(), header, left, rows };
@@ -244,13 +338,19 @@ fn sections(report: &Report, top: usize) -> Vec<Section> {
         let images = image_change(change.image_before.as_deref(), change.image.as_deref());
         vec![change.deployment.clone(), clock.time(change.timestamp), images.unwrap_or_default()]
     });
+    let [tool_changes, requests, clients, lists, results] = relay_sections(report);
     let tables = [
+        tool_changes,
         tools("TOOLS, worst first", &report.tools),
         section("ERRORS", &["where", "when", "count", "pattern"], 2, groups(false)),
         section("TRACEBACKS", &["where", "when", "count", "exception (last own frame)"], 2, groups(true)),
         section("CRASH LOOPS", &["deployment", "when", "exits", "cause"], 2, loops.collect()),
         section("EXITS", &["deployment", "when", "exits", "code", "cause"], 2, exits.collect()),
         section("REDEPLOYS", &["deployment", "when", "image"], 2, changes.collect()),
+        requests,
+        clients,
+        lists,
+        results,
     ];
     let compare = report.compare.as_ref().map(|compare| comparison(compare, clock, top));
     compare.into_iter().chain(tables.into_iter().filter(|section| !section.rows.is_empty())).collect()
@@ -261,12 +361,12 @@ fn one_line(text: &str) -> String {
     blank_controls(&clean(text.as_bytes(), true))
 }
 
-impl Section {
-    fn omitted(&self, top: usize) -> Option<String> {
-        let more = self.rows.len().checked_sub(top).filter(|more| *more > 0)?;
-        Some(format!("and {} more; use --top N or --format json", grouped(more as u64)))
-    }
+fn omitted(rows: usize, top: usize) -> Option<String> {
+    let more = rows.checked_sub(top).filter(|more| *more > 0)?;
+    Some(format!("and {} more; use --top N or --format json", grouped(more as u64)))
+}
 
+impl Section {
     fn to_table(&self, style: TextStyle) -> String {
         let mut out = one_line(&self.title) + "\n";
         if self.rows.is_empty() {
@@ -293,7 +393,7 @@ impl Section {
             let text = Colour::Faint.paint(&text, style.colours && at == 0);
             out.extend([format!(" {}{text}", line.trim_end_matches('|')).trim_end(), "\n"]);
         }
-        out.extend(self.omitted(style.top).map(|more| format!(" {more}\n")));
+        out.extend(omitted(self.rows.len(), style.top).map(|more| format!(" {more}\n")));
         out
     }
 
@@ -312,7 +412,7 @@ impl Section {
         out.extend(
             self.rows.iter().take(top).map(|row| line(row.iter().map(|cell| markdown_text(cell)).collect())),
         );
-        out.extend(self.omitted(top).map(|more| format!("\n{more}\n")));
+        out.extend(omitted(self.rows.len(), top).map(|more| format!("\n{more}\n")));
         out
     }
 }
@@ -330,7 +430,8 @@ fn markdown_text(text: &str) -> String {
 
 /// The report for a terminal.
 pub fn to_table(report: &Report, style: TextStyle) -> String {
-    let mut out: String = headlines(report).iter().map(|line| wrap(&one_line(line), style.width)).collect();
+    let mut out: String =
+        headlines(report, style.top).iter().map(|line| wrap(&one_line(line), style.width)).collect();
     out.extend(sections(report, style.top).iter().map(|section| format!("\n{}", section.to_table(style))));
     out
 }
@@ -343,7 +444,7 @@ pub fn tools_table(title: &str, rows: &[&ToolRow], style: TextStyle) -> String {
 /// The report for an issue or a chat, with at most `top` rows per table.
 pub fn to_markdown(report: &Report, top: usize) -> String {
     let mut out: String =
-        headlines(report).iter().map(|line| format!("- {}\n", markdown_text(line))).collect();
+        headlines(report, top).iter().map(|line| format!("- {}\n", markdown_text(line))).collect();
     out.extend(sections(report, top).iter().map(|section| format!("\n{}", section.to_markdown(top))));
     out
 }

@@ -9,6 +9,7 @@ use super::batch_facts::{BatchFacts, CallFact, ErrorFact, OriginFacts};
 use super::error_text::to_example;
 use super::history::{History, LineKind};
 use super::timeline::{TimeSpan, Timeline, longer_step};
+use crate::activity::conversation::Conversation;
 use crate::activity::counts::{DurationSummary as _, Durations, MAX_TRACKED, Merge, ToolCounts};
 use crate::activity::signal_evidence::SignalEvidence;
 use crate::event::{Nanos, SECOND};
@@ -75,6 +76,7 @@ pub(super) struct Server {
     /// By name, which is empty if the log gives none.
     pub(super) tools: FxHashMap<Box<[u8]>, Box<Tool>>,
     pub(super) errors: FxHashMap<ErrorKey, ErrorKind>,
+    pub(super) conversation: Conversation,
 }
 
 pub(super) struct Tool {
@@ -105,6 +107,7 @@ pub(super) struct ErrorKind {
 struct Sizes {
     containers: usize,
     events: usize,
+    listed: usize,
     tools: usize,
     error_kinds: usize,
     example_bytes: usize,
@@ -148,6 +151,7 @@ impl Totals {
         let limits = [
             ("containers", sizes.containers, MAX_CONTAINERS),
             ("container events", sizes.events, MAX_EVENTS),
+            ("tool lists and listed tools", sizes.listed, MAX_EVENTS),
             ("tools", sizes.tools, MAX_TRACKED),
             ("different errors", sizes.error_kinds, MAX_ERROR_KINDS),
             ("bytes of different errors", sizes.example_bytes, MAX_EXAMPLE_BYTES),
@@ -176,6 +180,13 @@ impl Totals {
         let indexes: Vec<_> =
             facts.origins.iter().map(|own| self.add_origin(own, &facts.log, &mut key)).collect();
         let deployment = |origin: usize| indexes[origin].expect("the origin has this record");
+        for (own, at) in facts.origins.iter_mut().zip(&indexes) {
+            let Some((own, at)) = own.conversation.take().zip(*at) else { continue };
+            let all = &mut self.servers[self.deployments[at].server].conversation;
+            self.sizes.listed -= all.listings.size();
+            all.merge(*own);
+            self.sizes.listed += all.listings.size();
+        }
         for call in &facts.calls {
             self.add_call(deployment(call.origin), &facts.texts[call.tool.clone()], call);
         }

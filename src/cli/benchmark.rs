@@ -1,4 +1,4 @@
-//! `mcpp benchmark`: calls a deployment's tools repeatedly, and prints their durations and the container's usage.
+//! `mcpp benchmark`: calls a server's tools repeatedly, and prints their durations and the container's usage.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -9,16 +9,14 @@ use tokio::sync::watch;
 
 use super::deployments::{DeploymentFormat, humanize};
 use super::engine_flags::{self, EngineFlags};
+use super::server_flags::{FoundServer, ServerFlags};
 use super::status::parse_interval;
 use super::terminal::terminal_width;
-use super::{
-    CommandError, CommandResult, FAILED, INTERRUPTED, fail, print, print_notice, signals, tools, usage,
-};
+use super::{CommandError, CommandResult, FAILED, INTERRUPTED, fail, print, print_notice, signals, usage};
 use crate::config::suggest;
 use crate::event::{Nanos, nanos};
 use crate::fleet::benchmark::{self, CallResults, Load, Measurements, ToolCall};
 use crate::health::phrases::argument;
-use crate::platform::Deployment;
 use crate::platform::mcp::ToolInfo;
 use crate::platform::status_collector::StatusCollector;
 use crate::text::human::table::{TableCell, framed, pairs, wrap};
@@ -31,6 +29,7 @@ const EXAMPLES: &str = "\
 Examples:
   mcpp benchmark filesystem-prod
   mcpp benchmark github --tool search_code --args '{\"q\": \"auth\"}' --duration 10s --concurrency 2
+  mcpp benchmark --duration 10s -- node server.js
 
 The calls are real, and follow each other without a pause. Without --tool, mcpp calls only the tools that declare
 readOnlyHint and require no argument. The exit code is 1 if no call succeeded or the server stopped accepting sessions.";
@@ -38,16 +37,12 @@ readOnlyHint and require no argument. The exit code is 1 if no call succeeded or
 /// The id of `--tool`.
 pub(super) const CALLED_TOOL: &str = "called_tool";
 
-const STDIO_HINT: &str =
-    "  benchmark needs HTTP; for a stdio server, `mcpp wrap` logs the durations of real calls instead\n";
-
 /// Arguments of `mcpp benchmark`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct BenchmarkArgs {
-    /// Deployment name, id or id prefix, or a template (one of its running deployments is called).
-    #[arg(value_name = "NAME")]
-    pub name: String,
+    #[command(flatten)]
+    server: ServerFlags,
     /// Call this tool, even if it writes; repeatable.
     #[arg(id = CALLED_TOOL, long = "tool", value_name = "TOOL")]
     pub tools: Vec<String>,
@@ -57,15 +52,12 @@ pub struct BenchmarkArgs {
     /// Start calls for this long.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_interval)]
     pub duration: Duration,
-    /// Call from N sessions at once.
+    /// Call from N sessions at once. Each starts its own COMMAND.
     #[arg(long, value_name = "N", default_value = "5", value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub concurrency: u16,
     /// Count a call as failed after this long.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_interval)]
     pub timeout: Duration,
-    /// Use this endpoint: http://HOST:PORT/PATH, or :PORT/PATH or /PATH on the deployment.
-    #[arg(long)]
-    pub url: Option<String>,
     /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     pub format: DeploymentFormat,
@@ -100,20 +92,21 @@ pub fn run(args: &BenchmarkArgs) -> CommandResult {
     let caught = signals::listen(stop, INTERRUPTED)?;
     engine_flags::runtime()?.block_on(async {
         let find = async {
-            let client = args.engine.connect().await?;
-            let (mut one, url, offer) =
-                tools::find_server(&client, &args.name, args.url.as_deref(), args.timeout, STDIO_HINT)
-                    .await?;
-            let engine = StatusCollector::start(&client).await;
-            one = engine.inspect(one.clone(), false).await.unwrap_or(one);
-            Ok::<_, CommandError>((engine.client, one, url, offer))
+            let mut server = args.server.find(&args.engine, args.timeout).await?;
+            if let Some((client, one)) = &mut server.container {
+                let engine = StatusCollector::start(client).await;
+                *one = engine.inspect(one.clone(), false).await.unwrap_or(one.clone());
+                *client = engine.client;
+            }
+            Ok::<_, CommandError>(server)
         };
-        let (client, one, url, offer) = tokio::select! {
+        let server = tokio::select! {
             found = find => found?,
             _ = stopped.wait_for(|stop| *stop) => return Ok(INTERRUPTED),
         };
-        let calls = choose_calls(&one.name, named, &offer.tools)?;
-        if one.is_balancer() {
+        let container = server.container.as_ref().map(|(client, one)| (client, one));
+        let calls = choose_calls(&server, named)?;
+        if container.is_some_and(|(_, one)| one.is_balancer()) {
             print_notice("memory and CPU are the balancer's; name a replica to measure a server's");
         }
         let load =
@@ -123,19 +116,19 @@ pub fn run(args: &BenchmarkArgs) -> CommandResult {
             let time = human::duration(nanos(load.duration));
             print_notice(&format!("calling {names} for {time}; Ctrl-C ends early"));
         }
-        let measured = benchmark::run(&load, &offer.endpoint, &client, &one, stopped).await;
+        let measured = benchmark::run(&load, &server.offer.endpoint, container, stopped).await;
         let code = print(&match args.format {
-            DeploymentFormat::Json => to_json(&to_output(&one, &url, &load, &measured, caught.any())),
-            DeploymentFormat::Table => to_table(&one, &load, &measured, caught.any()),
+            DeploymentFormat::Json => to_json(&to_output(&server, &load, &measured, caught.any())),
+            DeploymentFormat::Table => to_table(&server, &load, &measured, caught.any()),
         });
         if caught.any() {
             return Ok(INTERRUPTED);
         }
         if let Some((lost, error)) = &measured.lost_sessions {
-            let (name, all) = (&one.name, load.concurrency);
-            return Err(fail(&format!(
-                "{lost} of {all} sessions ended early: {url} {error}; see `mcpp status {name}`"
-            )));
+            let (address, all) = (server.url.as_ref().unwrap_or(&server.name), load.concurrency);
+            let hint =
+                container.map(|(_, one)| format!("; see `mcpp status {}`", one.name)).unwrap_or_default();
+            return Err(fail(&format!("{lost} of {all} sessions ended early: {address} {error}{hint}")));
         }
         if measured.results.iter().all(|tool| tool.durations.count() == 0) {
             return Err(fail("no call succeeded"));
@@ -149,11 +142,9 @@ fn required_arguments(tool: &ToolInfo) -> impl Iterator<Item = String> {
 }
 
 /// Checks the `named` calls against the offered tools. Without any, selects the tools that are safe to call.
-fn choose_calls(
-    name: &str,
-    named: Vec<ToolCall>,
-    offered: &[ToolInfo],
-) -> Result<Vec<ToolCall>, CommandError> {
+fn choose_calls(server: &FoundServer, named: Vec<ToolCall>) -> Result<Vec<ToolCall>, CommandError> {
+    let (name, offered) = (&server.name, &server.offer.tools);
+    let command = if server.container.is_some() { format!("mcpp benchmark {name} ") } else { String::new() };
     for call in &named {
         let Some(tool) = offered.iter().find(|tool| tool.name == call.tool) else {
             let help = suggest::help(&call.tool, offered.iter().map(|tool| tool.name.as_str()));
@@ -184,7 +175,7 @@ fn choose_calls(
         let keys = Vec::from_iter(keys).join(", ");
         let flag = if keys.is_empty() { keys } else { format!(" --args '{{{keys}}}'") };
         let effect = if tool.is_read_only() { "read-only" } else { "may write" };
-        format!("  mcpp benchmark {name} --tool {}{flag}  # {effect}\n", argument(&tool.name).unwrap_or("…"))
+        format!("  {command}--tool {}{flag}  # {effect}\n", argument(&tool.name).unwrap_or("…"))
     };
     let message =
         format!("nothing was called: no tool of {name} is read-only and works without arguments; name one:");
@@ -204,8 +195,7 @@ fn rate(results: &CallResults, measured: &Measurements) -> f64 {
 }
 
 fn to_output(
-    one: &Deployment,
-    url: &str,
+    server: &FoundServer,
     load: &Load,
     measured: &Measurements,
     is_stopped: bool,
@@ -226,13 +216,13 @@ fn to_output(
     });
     let usage = &measured.usage;
     object! {
-        deployment: &one.name,
-        url: url,
+        deployment: &server.name,
+        url: &server.url,
         duration_seconds: decimal(measured.elapsed.as_secs_f64()),
         concurrency: load.concurrency,
         partial: is_stopped || measured.lost_sessions.is_some(),
         tools: Vec::from_iter(tools),
-        container: object! {
+        container: server.container.as_ref().map(|(_, one)| object! {
             memory_usage: usage.memory,
             memory_peak: usage.peak_memory,
             memory_limit: one.own_memory_limit(),
@@ -240,11 +230,11 @@ fn to_output(
             cpu_peak_percent: usage.peak_cpu.map(decimal),
             cpu_limit: one.own_cpu_limit(),
             throttled_percent: usage.throttling.percent().map(decimal),
-        },
+        }),
     }
 }
 
-fn to_table(one: &Deployment, load: &Load, measured: &Measurements, is_stopped: bool) -> String {
+fn to_table(server: &FoundServer, load: &Load, measured: &Measurements, is_stopped: bool) -> String {
     let (mut rows, mut failures, width) = (Vec::new(), String::new(), terminal_width());
     for (call, results) in load.calls.iter().zip(&measured.results) {
         let [calls, failed] = [results.counts.calls, results.counts.failures].map(grouped);
@@ -267,9 +257,13 @@ fn to_table(one: &Deployment, load: &Load, measured: &Measurements, is_stopped: 
     let header = ["Tool", "Calls", "Failed", "Calls/s", "Mean", "Median", "p95", "Max"];
     format!(
         "{}: {sessions} for {time}{}\n",
-        blank_controls(&one.name),
+        blank_controls(&server.name),
         if is_stopped { ", interrupted" } else { "" }
     ) + &framed(&header, &rows, &[0], width, false)
         + &failures
-        + &pairs(humanize::usage_rows(one, memory, cpu, usage.throttling), "")
+        + &server
+            .container
+            .as_ref()
+            .map(|(_, one)| pairs(humanize::usage_rows(one, memory, cpu, usage.throttling), ""))
+            .unwrap_or_default()
 }

@@ -34,7 +34,12 @@ pub(super) fn bind(command: Command, prefix: &str) -> Command {
                 || makes_changes && !is_shared
                 || lists_fleet && ["all", "project"].contains(&long)
                 || lists_fleet && long == "label" && !is_watch
-                || [super::relay::LOG_FILE, super::benchmark::CALLED_TOOL].contains(&arg.get_id().as_str());
+                || [
+                    super::relay::LOG_FILE,
+                    super::benchmark::CALLED_TOOL,
+                    super::server_flags::SERVER_HEADER,
+                ]
+                .contains(&arg.get_id().as_str());
             let prefix = if is_own { prefix } else { "MCPP_" };
             let variable = format!("{prefix}{}", upper_snake_case(long));
             let arg = arg.env(variable).hide_env_values(true);

@@ -41,7 +41,7 @@ struct CallLogFlags {
     /// Append the calls to a file instead of stderr. It is rotated at 10 MiB, and may be shared.
     #[arg(long = "log", id = LOG_FILE, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Log the start of each call's arguments, with secrets masked.
+    /// Log the start of each call's arguments, and each resource's URI, with secrets masked.
     #[arg(long)]
     arguments: bool,
     /// Log the start of each result, with secrets masked.

@@ -74,7 +74,7 @@ pub struct StatusArgs {
     /// Show only health and its reasons.
     #[arg(long, conflicts_with = "detailed")]
     pub health_only: bool,
-    /// Also show network, disk, restarts and timestamps.
+    /// Also show network, disk, restarts, timestamps, clients and sessions.
     #[arg(long)]
     pub detailed: bool,
     /// Also request the tool list of each running deployment, like an MCP client.
@@ -466,6 +466,18 @@ fn recent_calls(status: &DeploymentHealth) -> Option<String> {
     Some(parts.join(", "))
 }
 
+/// Formats each client's calls in the window: `inspector: 12 calls, 1 failed`.
+fn clients(status: &DeploymentHealth) -> impl Iterator<Item = String> {
+    status.calls.relayed.named_clients().map(|(name, own)| {
+        let name = if name.is_empty() { "(not named)" } else { name };
+        format!("{name}: {}, {} failed", count(own.calls, "call"), grouped(own.errors))
+    })
+}
+
+fn open_sessions(status: &DeploymentHealth) -> Option<String> {
+    status.calls.relayed.sessions.map(|(_, open)| format!("{} open", count(open, "session")))
+}
+
 /// Formats a container's place in its group: `demo: canary 10%, 4 sessions`.
 pub(super) fn group(status: &DeploymentHealth) -> Option<String> {
     let (one, name) = (&status.deployment, status.deployment.group()?);
@@ -544,6 +556,13 @@ pub(super) fn to_table(
         let name = human::blank_controls(&seen.deployment.qualified_name());
         for line in wrap(&format!("{sign} {name}: {reasons}"), width).lines() {
             text += &(colour_of(seen).paint(line, colours) + "\n");
+        }
+    }
+    for seen in all.iter().filter(|_| detail.detailed) {
+        let parts = Vec::from_iter(open_sessions(seen).into_iter().chain(clients(seen)));
+        if !parts.is_empty() {
+            let line = format!("👥 {}: {}", seen.deployment.qualified_name(), parts.join("; "));
+            text += &wrap(&human::blank_controls(&line), width);
         }
     }
     if all.iter().any(DeploymentHealth::only_runs) {
@@ -647,6 +666,8 @@ pub(super) fn to_facts(status: &DeploymentHealth, detailed: bool) -> Vec<(&'stat
         one.exit_code.filter(|_| one.state != ContainerState::Running).map(|code| code.to_string()),
     );
     if detailed {
+        clients(status).for_each(|client| add("Client", Some(client)));
+        add("Sessions", open_sessions(status));
         let when = |time: Option<i64>| time.map(crate::event::time::to_rfc3339);
         add("Created", when(one.created));
         add("Started", when(details.and_then(|details| details.started)));

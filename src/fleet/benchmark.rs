@@ -140,33 +140,27 @@ pub struct Measurements {
     pub usage: UsageSummary,
 }
 
-/// Applies the load to the server in `container`, until its end or until `stop` is set.
+/// Applies the load to a server, until its end or until `stop` is set. Without a `container`, the usage is unknown.
 pub async fn run(
     load: &Load,
     endpoint: &McpEndpoint,
-    engine: &Client,
-    container: &Deployment,
+    container: Option<(&Client, &Deployment)>,
     stop: watch::Receiver<bool>,
 ) -> Measurements {
     let results = RefCell::new(load.calls.iter().map(|_| CallResults::default()).collect());
     let (start, begun) = (Barrier::new(load.concurrency.into()), Cell::new(Instant::now()));
-    let run = BenchmarkRun {
-        load,
-        endpoint,
-        engine,
-        container,
-        start,
-        begun,
-        started_calls: Cell::new(0),
-        results,
-    };
+    let run = BenchmarkRun { load, endpoint, container, start, begun, started_calls: Cell::new(0), results };
     let (done, is_done) = watch::channel(false);
     let calling = async {
         let ends = join_all((0..load.concurrency).map(|_| run.work(stop.clone()))).await;
         done.send_replace(true);
         ends
     };
-    let (ends, usage) = tokio::join!(calling, sample_usage(engine, &container.id, is_done));
+    let sampling = async {
+        let Some((engine, container)) = container else { return UsageSummary::default() };
+        sample_usage(engine, &container.id, is_done).await
+    };
+    let (ends, usage) = tokio::join!(calling, sampling);
     let errors = ends.iter().filter_map(|(_, error)| error.as_ref());
     Measurements {
         elapsed: ends.iter().map(|(elapsed, _)| *elapsed).max().unwrap_or_default(),
@@ -180,8 +174,7 @@ pub async fn run(
 struct BenchmarkRun<'a> {
     load: &'a Load,
     endpoint: &'a McpEndpoint,
-    engine: &'a Client,
-    container: &'a Deployment,
+    container: Option<(&'a Client, &'a Deployment)>,
     start: Barrier,
     begun: Cell<Instant>,
     started_calls: Cell<usize>,
@@ -214,8 +207,9 @@ impl BenchmarkRun<'_> {
 
     /// Fails unless the container is still in the run whose endpoint was found.
     async fn check_container(&self) -> Result<(), McpError> {
-        let reason = match self.engine.inspect(&self.container.id).await {
-            Ok(now) if now.has_processes() && now.running_since() == self.container.running_since() => {
+        let Some((engine, container)) = self.container else { return Ok(()) };
+        let reason = match engine.inspect(&container.id).await {
+            Ok(now) if now.has_processes() && now.running_since() == container.running_since() => {
                 return Ok(());
             }
             Ok(_) => "its container has stopped or restarted".to_owned(),

@@ -22,7 +22,15 @@ const NO_HEALTH: [&str; 4] = ["silent", "coverage_lost", "log_disk", "mcpp_blind
 const POLLED: [&str; 5] = ["down", "health_critical", "health_warning", "replicas_missing", "canary_failing"];
 
 /// The default alerts that need only a log, and so may be about a pod.
-const OF_LOGS: [&str; 5] = ["tool_failing", "requests_refused", "slower", "silent", "coverage_lost"];
+const OF_LOGS: [&str; 7] = [
+    "tool_failing",
+    "requests_refused",
+    "start_failing",
+    "tools_changed",
+    "slower",
+    "silent",
+    "coverage_lost",
+];
 
 /// A firing alert on display.
 #[derive(Clone)]

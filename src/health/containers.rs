@@ -379,11 +379,13 @@ impl Container<'_> {
         RecentCalls { running: calls.running.filter(|_| self.is_running()), ..calls }
     }
 
-    /// The same with durations, as far as a view retains their windows.
+    /// The same with durations and clients, as far as a view retains their windows.
     pub fn calls_after(&self, time: Nanos) -> RecentCalls {
         let mut calls = self.counts_after(time);
         let tools = self.activity.into_iter().flat_map(|own| own.tools_after(time));
         tools.for_each(|(_, counts)| calls.counts.durations.merge(counts.durations));
+        calls.relayed = self.activity.map(|own| own.relayed_after(time)).unwrap_or_default();
+        calls.relayed.sessions.take_if(|_| !self.is_running());
         calls
     }
 

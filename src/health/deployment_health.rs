@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::containers::Container;
 use super::{
-    EnginePoll, Facts, Finding, Health, HealthLevel, HealthSettings, HealthState, Rule, tool_rules, unserved,
+    EnginePoll, Facts, Finding, Health, HealthLevel, HealthSettings, HealthState, Rule, conversation_rules,
+    tool_rules, unserved,
 };
 use crate::activity::counts::Service;
 use crate::activity::deployments::RecentCalls;
@@ -61,14 +62,22 @@ impl<'a> Facts<'a> {
     /// The health of each polled container. A finding about a tool applies to the deployments that contribute to it.
     pub fn health(&self) -> Vec<(Container<'a>, Health)> {
         let mut tools: BTreeMap<Service, Vec<Finding>> = BTreeMap::new();
-        for finding in
-            [tool_rules::failing(self), tool_rules::slower(self), unserved::refusing(self)].concat()
+        for finding in [
+            tool_rules::failing(self),
+            tool_rules::slower(self),
+            unserved::refusing(self),
+            conversation_rules::start_failing(self),
+        ]
+        .concat()
         {
             tools.entry(finding.service.clone()).or_default().push(finding);
         }
         let assess = |container: Container<'a>| {
             let contributes = |finding: &&Finding| {
                 let Some(own) = container.activity.filter(|_| container.is_running()) else { return false };
+                if finding.rule == Rule::StartFailing {
+                    return Some(own.last_problem) >= finding.since;
+                }
                 let Some(tool) = finding.tool() else { return Some(own.last_refusal) >= finding.since };
                 let totals = own.totals.get(tool);
                 if finding.rule == Rule::Slower {

@@ -31,6 +31,10 @@ pub enum Rule {
     ToolFailing,
     /// The server refuses the requests of its clients.
     RequestsRefused,
+    /// The server does not start, or fails its handshake.
+    StartFailing,
+    /// The server offers other tools than before.
+    ToolsChanged,
     /// One tool is slower than usual.
     Slower,
     /// A template lacks its usual calls.
@@ -61,6 +65,8 @@ impl Rule {
             Rule::Restarted | Rule::Usage | Rule::ToolErrors => "health_warning",
             Rule::ToolFailing => "tool_failing",
             Rule::RequestsRefused => "requests_refused",
+            Rule::StartFailing => "start_failing",
+            Rule::ToolsChanged => "tools_changed",
             Rule::Slower => "slower",
             Rule::Silent => "silent",
             Rule::CoverageLost => "coverage_lost",

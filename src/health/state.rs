@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::containers::{ContainerRecord, details_of};
 use super::slowdown::Slowdown;
 use super::{EnginePoll, HealthSettings, outages};
-use crate::activity::counts::{LogCounts, Merge as _, Service};
+use crate::activity::counts::{Merge as _, Service};
 use crate::activity::deployments::{Deployments, WindowRetention};
 use crate::activity::history::{History, Release};
+use crate::activity::log_counts::LogCounts;
 use crate::event::{Nanos, ServerId, nanos};
 
 /// The remembered facts about all deployments.
@@ -58,6 +59,12 @@ impl HealthState {
             if emitter.service.is_template || !own.service.is_template {
                 own.service = emitter.service;
             }
+        }
+        while let Some(((end, emitter), conversation)) = counts.conversations.pop_until(until) {
+            if let Some(own) = self.activity.touch(&emitter.deployment, end) {
+                own.add_conversation(end, &conversation, is_shown);
+            }
+            self.history.add_conversation(end, emitter.service, conversation.starts, &conversation.listings);
         }
         while let Some(((end, (emitter, tool)), counts)) = counts.tools.pop_until(until) {
             is_complete &= end <= late || self.activity.add(end, &emitter, &tool, &counts, is_shown);

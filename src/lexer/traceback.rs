@@ -52,6 +52,25 @@ pub fn cause(text: &str) -> Cow<'_, str> {
     with_details(find(text).map_or(text.lines().next().unwrap_or_default(), |found| found.exception), text)
 }
 
+/// The line of a program's last output that explains its exit: an exception, the first error, or else the last line.
+pub fn last_words(text: &str) -> Option<Cow<'_, str>> {
+    /// Errors before these lines have not ended the program.
+    const LAST_LINES: usize = 30;
+    let lines =
+        Vec::from_iter(text.lines().map(str::trim).filter(|line| line.contains(char::is_alphanumeric)));
+    let last = &lines[lines.len().saturating_sub(LAST_LINES)..];
+    let is_last = |line: &&str| last.contains(&line.trim());
+    let is_error = |line: &&str| {
+        let line = line.to_ascii_lowercase();
+        ["error", "fatal", "panic"].iter().any(|word| line.contains(word))
+    };
+    let exception = find(text).map(|found| found.exception).filter(is_last);
+    Some(with_details(
+        exception.or_else(|| last.iter().copied().find(is_error)).or(last.last().copied())?,
+        text,
+    ))
+}
+
 /// Completes a line of `text` that only announces the next ones.
 pub fn with_details<'a>(line: &'a str, text: &str) -> Cow<'a, str> {
     let line = line.trim_end();

@@ -47,6 +47,8 @@ impl MetricInfo {
 
 const DEPLOYMENT: &[&str] = &["deployment"];
 const TOOL: &[&str] = &["deployment", "template", "tool"];
+const CLIENT: &[&str] = &["deployment", "template", "client"];
+const METHOD: &[&str] = &["deployment", "template", "method"];
 const PIPELINE: &[&str] = &["pipeline"];
 const SINK: &[&str] = &["pipeline", "sink"];
 
@@ -148,6 +150,23 @@ pub const TOOLS: &[MetricInfo] = &[
     )
     .alert("increasing: a label has too many values"),
     counter("mcpp_metrics_refused_total", &["metric"], "Values rejected as non-numeric or negative."),
+];
+
+/// Metrics of the `metrics` stage that need `mcpp wrap` or `mcpp proxy`.
+pub const RELAYS: &[MetricInfo] = &[
+    counter("mcp_client_calls_total", CLIENT, "Tool calls by the name that the client gives itself."),
+    counter("mcp_client_errors_total", CLIENT, "Failed tool calls by client."),
+    counter("mcp_requests_total", METHOD, "Requests other than tool calls."),
+    counter("mcp_request_errors_total", METHOD, "Failed requests other than tool calls.")
+        .alert("increasing for `initialize` or `tools/list`: `mcpp analyze` shows why"),
+    histogram("mcp_request_duration_seconds", METHOD, "Duration of requests other than tool calls."),
+    counter("mcp_tool_result_bytes_total", TOOL, "Bytes in the responses to successful tool calls."),
+    gauge(
+        "mcp_tool_list_bytes",
+        &["deployment", "template"],
+        "Bytes in the tools' definitions of the latest list.",
+    ),
+    gauge("mcp_sessions_open", &["deployment", "template"], "Sessions that are open at a proxy."),
 ];
 
 /// mcpp's internal metrics, served at the `api:` address.
@@ -312,7 +331,7 @@ pub const INTERNAL: &[MetricInfo] = &[
 
 /// Returns a metric's entry. Call it in a `const { }` block, so that an unknown name is a compile error.
 pub const fn lookup(name: &str) -> &'static MetricInfo {
-    let (lists, mut list) = ([CONTAINERS, TOOLS, INTERNAL], 0);
+    let (lists, mut list) = ([CONTAINERS, TOOLS, RELAYS, INTERNAL], 0);
     while list < lists.len() {
         let mut at = 0;
         while at < lists[list].len() {

@@ -1,4 +1,4 @@
-//! An MCP client over streamable HTTP that lists a server's tools. Only `mcpp benchmark` also calls them.
+//! An MCP client over streamable HTTP or stdio that lists a server's tools. Only `mcpp benchmark` also calls them.
 //!
 //! * A listing is limited in time, total response size and pages. A call is limited in response size.
 //! * The requests are identical in all protocol versions with a handshake, so the server may choose any of them.
@@ -6,7 +6,10 @@
 //! * If a server refuses the `Host` header, the client retries with `localhost`.
 //! * A listing always closes its MCP session, even after an error.
 
+mod stdio;
+
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +29,7 @@ use super::address::TlsFiles;
 use super::client::{describe_io_error, tls_config};
 use super::group::Tunnel;
 use super::lenient;
+use stdio::ServerProcess;
 
 /// The newest protocol version that begins with a handshake.
 const PROTOCOL: &str = "2025-11-25";
@@ -81,16 +85,34 @@ pub struct ToolListing {
 /// A server's address, with the `Host` header and the kind of protocol that it accepts.
 #[derive(Clone, Debug)]
 pub struct McpEndpoint {
-    client: Client,
-    url: Url,
+    route: Route,
     host: Option<HeaderValue>,
     /// Whether requests use [`STATELESS_PROTOCOL`].
     is_stateless: bool,
-    /// Stays open for as long as `client` needs it.
+    /// Stays open for as long as the route needs it.
     tunnel: Option<Arc<Tunnel>>,
 }
 
+#[derive(Clone, Debug)]
+enum Route {
+    Http(Client, Url),
+    /// Each session starts this command.
+    Stdio(Arc<[OsString]>),
+}
+
 impl McpEndpoint {
+    fn new(route: Route) -> McpEndpoint {
+        McpEndpoint { route, host: None, is_stateless: false, tunnel: None }
+    }
+
+    /// Lists the tools in a session of its own.
+    async fn list(&self, deadline: Instant) -> Result<ToolListing, McpError> {
+        let mut session = McpSession::new(self);
+        let listed = timeout_at(deadline, session.list()).await.unwrap_or(Err(McpError::Timeout));
+        session.close().await;
+        listed
+    }
+
     /// The same endpoint for a client that calls the server `host`.
     pub fn with_host(&self, host: &str) -> McpEndpoint {
         McpEndpoint { host: HeaderValue::try_from(host).ok(), ..self.clone() }
@@ -129,6 +151,15 @@ impl ToolInfo {
         Some(ToolInfo { name, description, extra: members })
     }
 
+    /// The tool as the server has described it.
+    pub fn to_value(&self) -> Value {
+        let extra = self.extra.iter().map(|(key, value)| {
+            (key.as_str(), serde_json::from_str(value.get()).unwrap_or(json!(value.get())))
+        });
+        let description = self.description.iter().map(|text| ("description", json!(text)));
+        extra.chain(description).chain([("name", json!(self.name))]).collect()
+    }
+
     /// Whether the tool declares that it changes nothing.
     pub fn is_read_only(&self) -> bool {
         let hints = self.extra.get("annotations").and_then(|hints| serde_json::from_str(hints.get()).ok());
@@ -161,6 +192,9 @@ pub enum McpError {
     /// The connection failed or broke; another address may work.
     #[error("cannot be reached: {0}")]
     Unreachable(String),
+    /// A stdio server cannot be started, or has ended.
+    #[error("{0}")]
+    Process(String),
     /// The deadline passed.
     #[error("timed out")]
     Timeout,
@@ -259,15 +293,17 @@ impl McpError {
 
 /// An HTTP client for any number of servers. It ignores proxy environment variables.
 pub fn client() -> Result<Client, McpError> {
-    build_client(http_defaults::client())
+    build_client(nearby())
+}
+
+fn nearby() -> reqwest::ClientBuilder {
+    http_defaults::client().no_proxy().connect_timeout(CONNECT_TIMEOUT)
 }
 
 fn build_client(builder: reqwest::ClientBuilder) -> Result<Client, McpError> {
     let tls = tls_config(&TlsFiles::default()).map_err(McpError::Unreachable)?;
     let built = builder
-        .no_proxy()
         .http1_only()
-        .connect_timeout(CONNECT_TIMEOUT)
         // Servers close idle connections within seconds, and a connection serves only one MCP session.
         .pool_idle_timeout(Duration::from_secs(1))
         .tls_backend_preconfigured(tls)
@@ -287,22 +323,33 @@ pub async fn list_tools(
     let ports = url.port_or_known_default().into_iter().chain(container_port);
     let hosts = ports.map(|port| format!("localhost:{port}")).chain(["localhost".to_owned()]);
     let mut hosts = hosts.flat_map(HeaderValue::try_from).collect::<Vec<_>>().into_iter();
-    let mut endpoint = McpEndpoint {
-        client: client.clone(),
-        url: url.clone(),
-        host: None,
-        is_stateless: false,
-        tunnel: None,
-    };
+    let mut endpoint = McpEndpoint::new(Route::Http(client.clone(), url.clone()));
     loop {
-        let mut session = McpSession::new(&endpoint);
-        let listed = timeout_at(deadline, session.list()).await.unwrap_or(Err(McpError::Timeout));
-        session.close().await;
+        let listed = endpoint.list(deadline).await;
         match hosts.next() {
             Some(host) if listed.as_ref().is_err_and(McpError::is_refused_host) => endpoint.host = Some(host),
             _ => return listed,
         }
     }
+}
+
+/// Lists the tools of a server that may be remote, with these headers and the proxy of the environment.
+pub async fn list_tools_at(
+    url: &Url,
+    headers: HeaderMap,
+    deadline: Instant,
+) -> Result<ToolListing, McpError> {
+    let is_local =
+        url.host_str().is_some_and(|host| matches!(host, "localhost" | "[::1]") || host.starts_with("127."));
+    let builder = if is_local { nearby() } else { http_defaults::client() };
+    McpEndpoint::new(Route::Http(build_client(builder.default_headers(headers))?, url.clone()))
+        .list(deadline)
+        .await
+}
+
+/// Starts a stdio server, and lists its tools.
+pub async fn list_tools_of_command(command: &[OsString], deadline: Instant) -> Result<ToolListing, McpError> {
+    McpEndpoint::new(Route::Stdio(command.into())).list(deadline).await
 }
 
 /// Like [`list_tools`], with all connections through a tunnel.
@@ -311,7 +358,7 @@ pub(super) async fn list_tools_through(
     url: &Url,
     deadline: Instant,
 ) -> Result<ToolListing, McpError> {
-    let client = build_client(http_defaults::client().unix_socket(tunnel.socket()))?;
+    let client = build_client(nearby().unix_socket(tunnel.socket()))?;
     let mut listing = list_tools(&client, url, None, deadline).await?;
     listing.endpoint.tunnel = Some(tunnel.clone());
     Ok(listing)
@@ -325,6 +372,8 @@ pub struct McpSession {
     /// Remaining response size budget.
     remaining_bytes: usize,
     last_request_id: u64,
+    /// A stdio server, from the first request on.
+    process: Option<ServerProcess>,
 }
 
 /// The response members of a JSON-RPC message.
@@ -411,7 +460,13 @@ impl McpSession {
     /// Creates a session that has sent nothing.
     pub fn new(endpoint: &McpEndpoint) -> McpSession {
         let headers = endpoint.host.iter().map(|host| (HOST, host.clone())).collect();
-        McpSession { endpoint: endpoint.clone(), headers, remaining_bytes: LARGEST, last_request_id: 0 }
+        McpSession {
+            endpoint: endpoint.clone(),
+            headers,
+            remaining_bytes: LARGEST,
+            last_request_id: 0,
+            process: None,
+        }
     }
 
     /// Prepares the session for calls. It must be closed even if this fails.
@@ -534,8 +589,13 @@ impl McpSession {
         self.last_request_id += 1;
         let request =
             json!({ "jsonrpc": "2.0", "id": self.last_request_id, "method": method, "params": params });
-        let response = self.send(&request).await?;
-        let RpcResponse { result, error } = self.read(response).await?;
+        let RpcResponse { result, error } = match (self.send(&request).await?, &mut self.process) {
+            (Some(response), _) => self.read(response).await?,
+            (None, process) => {
+                let process = process.as_mut().expect("a message without an HTTP response went to a process");
+                process.receive(self.last_request_id, &mut self.remaining_bytes).await?
+            }
+        };
         if let Some(RpcError { code, message }) = error {
             let message = http_defaults::body_excerpt(message.unwrap_or_default().as_bytes());
             return Err(McpError::Rpc { code: code.unwrap_or_default(), message });
@@ -544,12 +604,17 @@ impl McpSession {
         serde_json::from_str(result).map_err(|why| invalid_response(format!("{method}: {why}")))
     }
 
-    /// Sends a message; a non-2xx status is an error.
-    async fn send(&mut self, message: &Value) -> Result<Response, McpError> {
-        let request = self
-            .endpoint
-            .client
-            .post(self.endpoint.url.clone())
+    /// Sends a message, and returns its HTTP response, if any. A non-2xx status is an error.
+    async fn send(&mut self, message: &Value) -> Result<Option<Response>, McpError> {
+        let (client, url) = match &self.endpoint.route {
+            Route::Http(client, url) => (client, url),
+            Route::Stdio(command) => {
+                let process = self.process.take().map_or_else(|| ServerProcess::start(command), Ok)?;
+                return self.process.insert(process).send(message).await.map(|()| None);
+            }
+        };
+        let request = client
+            .post(url.clone())
             .headers(self.headers.clone())
             .header(ACCEPT, "application/json, text/event-stream")
             .header(CONTENT_TYPE, "application/json")
@@ -560,7 +625,7 @@ impl McpSession {
         }
         let status = response.status();
         if status.is_success() {
-            return Ok(response);
+            return Ok(Some(response));
         }
         // Most servers explain the rejection in a JSON-RPC error.
         let body = self.read_all(response).await.unwrap_or_default();
@@ -619,8 +684,12 @@ impl McpSession {
 
     /// Closes the MCP session, if any. A server may reject this and expire it later.
     pub async fn close(self) {
-        if self.headers.contains_key(SESSION) {
-            let request = self.endpoint.client.delete(self.endpoint.url.clone()).headers(self.headers);
+        if let Some(process) = self.process {
+            process.close().await;
+        } else if let Route::Http(client, url) = self.endpoint.route
+            && self.headers.contains_key(SESSION)
+        {
+            let request = client.delete(url).headers(self.headers);
             drop(timeout(CLOSE_TIMEOUT, request.send()).await);
         }
     }

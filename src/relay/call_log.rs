@@ -1,4 +1,4 @@
-//! Formats the relay's JSON lines: one per call, and notices.
+//! Formats the relay's JSON lines: one per request, and notices.
 //!
 //! * A line is shorter than [`ATOMIC_WRITE`] bytes, whatever the client or the server sends.
 //! * Keys follow OpenTelemetry's conventions for MCP where those have one.
@@ -12,16 +12,25 @@ use std::time::Duration;
 use hyper::StatusCode;
 
 use super::LogOptions;
-use super::call_table::{Call, CallEnd, CallEvent, MAX_TEXT, Reporter, Scope, masked};
+use super::call_table::{Call, CallEnd, CallEvent, MAX_TEXT, Notice, Reporter, Scope, ServerExit, masked};
 use super::log_queue::{ATOMIC_WRITE, LogQueue};
+use super::scanner::MAX_TOOL_BYTES;
+use crate::activity::conversation::starts::ProblemKind;
+use crate::activity::tool_lists::{ChangeKind, MAX_LISTED_TOOLS, ToolChange, ToolList};
 use crate::event::time::TimeWriter;
 use crate::event::tool_calls::LOCKED_OUT;
 use crate::event::tool_calls::NAME_MAX;
-use crate::event::unix_now;
+use crate::event::{Nanos, unix_now};
 use crate::lexer::escape::escape_into;
+use crate::lexer::traceback;
+use crate::masking::mask_text;
+use crate::text::human::clean;
 
 /// Maximum escaped length of a short value. Three of them, two names and three texts leave 800 bytes for the rest.
 const MAX_SHORT: usize = 96;
+
+/// The escaped length at which a line of a tool list takes no further tool. The longest digest still fits.
+const MAX_DIGESTS: usize = 3000;
 
 /// The command that writes the lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +62,11 @@ impl Line {
             return;
         }
         self.raw(key, '"');
+        self.end_text(value, limit);
+    }
+
+    /// Adds the rest of a string after its opening quote.
+    fn end_text(&mut self, value: &str, limit: usize) {
         let start = self.0.len();
         escape_into(value.as_bytes(), &mut self.0);
         if self.0.len() - start > limit {
@@ -98,6 +112,9 @@ impl CallLog {
         let mut log = CallLog { queue, options, transport, process_id, time: TimeWriter::default() };
         let mut line = log.line("info", "watching tool calls");
         line.word("mcpp.version", env!("CARGO_PKG_VERSION"));
+        if transport == Transport::Http {
+            line.raw("mcpp.sessions", 0);
+        }
         log.queue.push(line.finish(), true);
         log
     }
@@ -131,38 +148,126 @@ impl CallLog {
         self.queue.push_report(line.finish(), count);
     }
 
+    /// Reports the start of a line on a stdio server's stdout that is no message.
+    pub fn report_stray_text(&mut self, start: &[u8]) {
+        // The start of a broken message may have a result.
+        let is_json =
+            start.trim_ascii_start().starts_with(b"{") && memchr::memmem::find(start, b"jsonrpc").is_some();
+        let text = if is_json {
+            "a broken message".into()
+        } else {
+            masked(clean(start.trim_ascii(), true).as_bytes())
+        };
+        let mut line = self.notice(
+            "warn",
+            &format!("the server wrote text to stdout, where clients expect messages: {text}"),
+        );
+        line.word("mcpp.problem", ProblemKind::Stdout.as_str());
+        self.queue.push(line.finish(), true);
+    }
+
+    fn report_exit(&mut self, exit: ServerExit<'_>) {
+        let stderr = mask_text(&clean(exit.stderr, true));
+        let stderr = stderr.trim_end();
+        let cause = traceback::last_words(stderr)
+            .map_or_else(|| ", and nothing on stderr".to_owned(), |cause| format!(": {cause}"));
+        let mut line = self.notice(
+            "error",
+            &format!("the server exited before the handshake with code {}{cause}", exit.code),
+        );
+        line.word("mcpp.problem", ProblemKind::Exit.as_str());
+        line.raw("process.exit.code", exit.code);
+        // Escapes at most double these lines.
+        let end = &stderr[stderr.ceil_char_boundary(stderr.len().saturating_sub(MAX_TEXT))..];
+        let whole_lines =
+            end.split_once('\n').filter(|_| end.len() < stderr.len()).map_or(end, |(_, rest)| rest);
+        line.text("mcpp.stderr", whole_lines, 2 * MAX_TEXT);
+        self.queue.push(line.finish(), true);
+    }
+
+    /// Writes the changes and then the list, all with one time, by which a reader finds the parts of a long list.
+    fn report_list(&mut self, request: &Call, list: &ToolList, changes: &[ToolChange]) {
+        let (time, client) = (unix_now(), request.peer.client.as_deref().unwrap_or_default());
+        for change in changes {
+            let level = if change.kind == ChangeKind::Changed { "warn" } else { "info" };
+            let mut line = self.line_at(time, level, &format!("tool {}", change.kind.as_str()));
+            line.text("mcpp.tool.name", &change.tool, NAME_MAX);
+            line.word("mcpp.tool.fingerprint", &change.fingerprint);
+            line.text("mcpp.client", client, MAX_SHORT);
+            self.queue.push(line.finish(), false);
+        }
+        let (mut tools, fingerprint) = (list.0.iter().peekable(), list.fingerprint());
+        loop {
+            let mut line = self.line_at(time, "info", "tools listed");
+            line.raw("mcpp.tools.count", list.0.len());
+            line.raw("mcpp.tools.size", list.size());
+            line.word("mcpp.tools.fingerprint", &fingerprint);
+            line.text("mcpp.client", client, MAX_SHORT);
+            if request.credentials != 0 {
+                line.raw("mcpp.tools.personal", true);
+            }
+            line.raw("mcpp.tools.digests", '[');
+            while let Some((name, tool)) = tools.next_if(|_| line.0.len() < MAX_DIGESTS) {
+                line.0.extend_from_slice(if line.0.ends_with(b"[") { b"\"" } else { b",\"" });
+                line.end_text(&format!("{} {} {name}", tool.fingerprint, tool.size), 2 * NAME_MAX);
+            }
+            line.0.push(b']');
+            self.queue.push(line.finish(), false);
+            if tools.peek().is_none() {
+                return;
+            }
+        }
+    }
+
+    /// Starts a line that names neither a tool nor a request id. The protocol's name lets it pass the prefilter of `extract`.
+    fn notice(&mut self, level: &str, message: &str) -> Line {
+        let mut line = self.line(level, message);
+        line.word("rpc.system.name", "jsonrpc");
+        line
+    }
+
+    /// The line of a request that is no tool call.
+    fn report_request(&mut self, call: &Call, event: &CallEvent<'_>) -> bool {
+        let (mut line, problem) = match event {
+            // A monitor probes every few seconds.
+            _ if call.is_probe => return true,
+            CallEvent::Withdrawn => return true,
+            CallEvent::Running(_) => (self.line("warn", "request running"), Some(ProblemKind::Handshake)),
+            CallEvent::Ended(CallEnd { error: None, .. }) => (self.line("info", "request finished"), None),
+            CallEvent::Ended(end) => (self.line("warn", "request failed"), end.problem),
+        };
+        line.word("mcpp.call", format_args!("{:08x}-{}", self.process_id, call.serial));
+        line.text("mcp.method.name", &call.method, MAX_SHORT);
+        problem.into_iter().for_each(|problem| line.word("mcpp.problem", problem.as_str()));
+        if call.method == "prompts/get" {
+            line.text("gen_ai.prompt.name", &call.tool, NAME_MAX);
+        }
+        if self.options.arguments {
+            line.text("mcp.resource.uri", &masked(&call.uri), MAX_TEXT);
+        }
+        match event {
+            CallEvent::Ended(end) => add_outcome(&mut line, end, self.options.errors || problem.is_some()),
+            CallEvent::Running(elapsed) => line.milliseconds("mcpp.elapsed_ms", *elapsed),
+            CallEvent::Withdrawn => {}
+        }
+        self.add_request(&mut line, call);
+        self.queue.push(line.finish(), false)
+    }
+
     fn line(&mut self, level: &str, message: &str) -> Line {
+        self.line_at(unix_now(), level, message)
+    }
+
+    fn line_at(&mut self, time: Nanos, level: &str, message: &str) -> Line {
         let mut line = Line(Vec::with_capacity(1024));
         line.0.extend_from_slice(b"{\"time\":\"");
-        self.time.write(unix_now(), &mut line.0);
+        self.time.write(time, &mut line.0);
         line.0.push(b'"');
         line.word("level", level);
         line.word("logger", if self.transport == Transport::Stdio { "mcpp.wrap" } else { "mcpp.proxy" });
         line.text("message", message, MAX_TEXT);
         line.text("service.name", self.options.service.as_deref().unwrap_or_default(), NAME_MAX);
         line
-    }
-
-    fn add_outcome(&self, line: &mut Line, end: &CallEnd<'_>) {
-        if let Some(duration) = end.duration {
-            line.milliseconds("duration_ms", duration);
-        }
-        if let Some(error) = end.error {
-            line.word("error.type", error.as_str());
-            if self.options.errors {
-                line.text("error.message", &masked(end.text), MAX_TEXT);
-            }
-        }
-        if let Some(code) = end.code {
-            line.word("rpc.response.status_code", code);
-        }
-        if let Some(status) = end.status {
-            line.raw("http.response.status_code", status.as_u16());
-        }
-        if let Some(response) = end.response {
-            line.raw("mcpp.response.size", response.size);
-            line.text("gen_ai.tool.call.result", &masked(&response.excerpt), MAX_TEXT);
-        }
     }
 
     fn add_request(&self, line: &mut Line, call: &Call) {
@@ -180,12 +285,38 @@ impl CallLog {
         if let Some(id) = call.trace_id {
             line.word("trace_id", format_args!("{id:032x}"));
         }
-        line.text("gen_ai.tool.call.arguments", &call.arguments, MAX_TEXT);
+        if call.is_tool_call() {
+            line.text("gen_ai.tool.call.arguments", &call.arguments, MAX_TEXT);
+        }
+    }
+}
+
+fn add_outcome(line: &mut Line, end: &CallEnd<'_>, has_error_text: bool) {
+    if let Some(duration) = end.duration {
+        line.milliseconds("duration_ms", duration);
+    }
+    if let Some(error) = end.error {
+        line.word("error.type", error.as_str());
+        if has_error_text {
+            line.text("error.message", &masked(end.text), MAX_TEXT);
+        }
+    }
+    if let Some(code) = end.code {
+        line.word("rpc.response.status_code", code);
+    }
+    if let Some(status) = end.status {
+        line.raw("http.response.status_code", status.as_u16());
+    }
+    if let Some(response) = end.response {
+        line.raw("mcpp.response.size", response.size);
     }
 }
 
 impl Reporter for CallLog {
     fn report(&mut self, call: &Call, event: CallEvent<'_>) -> bool {
+        if !call.is_tool_call() {
+            return self.report_request(call, &event);
+        }
         let mut line = match &event {
             CallEvent::Running(_) => self.line("info", "tool call running"),
             CallEvent::Ended(CallEnd { error: None, .. }) => self.line("info", "tool call finished"),
@@ -197,7 +328,11 @@ impl Reporter for CallLog {
             line.word("mcp.method.name", "tools/call");
             line.text("gen_ai.tool.name", &call.tool, NAME_MAX);
             match &event {
-                CallEvent::Ended(end) => self.add_outcome(&mut line, end),
+                CallEvent::Ended(end) => {
+                    add_outcome(&mut line, end, self.options.errors);
+                    let result = end.response.map(|response| masked(&response.excerpt));
+                    line.text("gen_ai.tool.call.result", &result.unwrap_or_default(), MAX_TEXT);
+                }
                 CallEvent::Running(elapsed) => line.milliseconds("mcpp.elapsed_ms", *elapsed),
                 CallEvent::Withdrawn => {}
             }
@@ -208,6 +343,22 @@ impl Reporter for CallLog {
             CallEvent::Running(_) if self.queue.is_full() => false,
             // Without its end, an announced call would appear to hang.
             _ => self.queue.push(line.finish(), call.is_announced),
+        }
+    }
+
+    fn notify(&mut self, notice: Notice<'_>) {
+        match notice {
+            Notice::Listed { request, list, changes } => self.report_list(request, list, changes),
+            Notice::Exited(exit) => self.report_exit(exit),
+            Notice::UnreadList => self.warn(&format!(
+                "cannot watch the tool list for changes: it is invalid, or has over {MAX_LISTED_TOOLS} tools or one of over {} KiB",
+                MAX_TOOL_BYTES >> 10
+            )),
+            Notice::Sessions(count) => {
+                let mut line = self.notice("info", "sessions open");
+                line.raw("mcpp.sessions", count);
+                self.queue.push(line.finish(), false);
+            }
         }
     }
 }

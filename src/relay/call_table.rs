@@ -1,14 +1,18 @@
-//! Matches tool calls with their answers.
+//! Matches a client's requests with their answers.
 //!
-//! * A call is a client's `tools/call` request. It is reported as ended exactly once, or withdrawn if the client
+//! * A call is a client's request of any method; a tool call may also become a task. It is reported as ended exactly once, or withdrawn if the client
 //!   repeats it. A refused call that it does not repeat is a failure; see [`refusals`].
 //! * An id identifies a call only within its [`Scope`], and only until it is answered.
 //! * The number and the age of open calls are bounded. A call beyond either limit is lost.
 //!
 //! The table has no clock and performs no I/O.
 
+mod handshake;
+mod listing;
 mod refusals;
+mod sessions;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,11 +22,16 @@ use hyper::StatusCode;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::scanner::{Answer, Message, RequestId};
+use crate::activity::conversation::starts::ProblemKind;
+use crate::activity::tool_lists::{ToolChange, ToolList};
 use crate::event::ErrorClass;
 use crate::event::error_class::ELICITATION_REQUIRED;
 use crate::event::tool_calls::NAME_MAX;
 use crate::masking::mask_text;
+pub use handshake::ServerExit;
+use listing::Lists;
 use refusals::Refusal;
+use sessions::Session;
 
 /// Age at which an open call is reported as running.
 const RUNNING_AFTER: Duration = Duration::from_secs(10);
@@ -42,8 +51,11 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a call waits for a cancellation after its client has closed the connection.
 const CANCELLATION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Maximum number of sessions whose client is remembered.
-const MAX_PEERS: usize = 4096;
+/// JSON-RPC's code for wrong parameters.
+const INVALID_PARAMS: i64 = -32602;
+
+/// The method of a tool call.
+const TOOL_CALL: &str = "tools/call";
 
 /// Bytes kept of an id, a client's name and a revision.
 const MAX_LABEL: usize = 64;
@@ -81,6 +93,10 @@ pub struct Channel {
     pub version: Option<Arc<str>>,
     /// The trace id in the header `traceparent`.
     pub trace_id: Option<u128>,
+    /// The hash of the request's credentials; 0 if it has none.
+    pub credentials: u64,
+    /// Whether it is from mcpp's own client.
+    pub is_probe: bool,
     /// The response's status, once it is known.
     pub status: Option<StatusCode>,
 }
@@ -99,8 +115,18 @@ pub struct Peer {
 pub struct Call {
     /// Identifies the call within this process.
     pub serial: u64,
-    /// The tool; empty if the request names none.
+    /// The method.
+    pub method: Cow<'static, str>,
+    /// The tool or prompt; empty if the request names none.
     pub tool: Box<str>,
+    /// The resource's URI, unmasked.
+    pub uri: Box<[u8]>,
+    /// The hash of the request's credentials; 0 if it has none.
+    pub credentials: u64,
+    /// Whether it is from mcpp's own client.
+    pub is_probe: bool,
+    /// The hash of the cursor of a request for a later page.
+    cursor: Option<u64>,
     /// The start of the JSON-RPC id.
     pub id: Box<str>,
     /// The scope of the id.
@@ -130,6 +156,11 @@ pub struct Call {
 }
 
 impl Call {
+    /// Whether it calls a tool.
+    pub fn is_tool_call(&self) -> bool {
+        self.method == TOOL_CALL
+    }
+
     fn has_stateless_revision(&self) -> bool {
         self.peer.version.as_deref().is_some_and(|version| version >= STATELESS_REVISION)
     }
@@ -159,6 +190,8 @@ pub struct CallEnd<'a> {
     pub text: &'a [u8],
     /// The message that ended the call.
     pub response: Option<&'a Message>,
+    /// Why a client cannot connect, if this end shows that.
+    pub problem: Option<ProblemKind>,
 }
 
 /// A change of a call.
@@ -172,10 +205,33 @@ pub enum CallEvent<'a> {
     Withdrawn,
 }
 
+/// A fact that belongs to no single call.
+#[derive(Debug)]
+pub enum Notice<'a> {
+    /// A client has received a whole list of tools.
+    Listed {
+        /// The request for its last page.
+        request: &'a Call,
+        /// The list.
+        list: &'a ToolList,
+        /// Its changes that are not reported yet.
+        changes: &'a [ToolChange],
+    },
+    /// A list of tools exceeds a limit.
+    UnreadList,
+    /// This many sessions are open.
+    Sessions(usize),
+    /// The server has exited before the end of the handshake.
+    Exited(ServerExit<'a>),
+}
+
 /// Receives the changes of calls.
 pub trait Reporter {
     /// Returns whether the change was recorded.
     fn report(&mut self, call: &Call, event: CallEvent<'_>) -> bool;
+
+    /// Records a notice.
+    fn notify(&mut self, notice: Notice<'_>);
 }
 
 /// How an HTTP exchange ended.
@@ -217,8 +273,13 @@ pub struct CallTable<R> {
     /// By serial number, so oldest first.
     calls: BTreeMap<u64, Call>,
     links: BTreeSet<(Link, u64)>,
-    /// With the number of the exchange that has introduced each.
-    peers: BTreeMap<Scope, (u64, Peer)>,
+    sessions: BTreeMap<Scope, Session>,
+    /// The last reported number of open sessions and its time, unless it was 0.
+    reported_sessions: Option<(usize, Instant)>,
+    lists: Lists,
+    /// Whether the server has sent any response.
+    has_answered: bool,
+    has_reported_exit: bool,
     /// The hashes of the tools whose calls the server has accepted.
     known_tools: BTreeSet<u64>,
     last_serial: u64,
@@ -233,7 +294,11 @@ impl<R: Reporter> CallTable<R> {
             reporter,
             calls: BTreeMap::new(),
             links: BTreeSet::new(),
-            peers: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+            reported_sessions: None,
+            lists: Lists::default(),
+            has_answered: false,
+            has_reported_exit: false,
             known_tools: BTreeSet::new(),
             last_serial: 0,
             last_exchange: 0,
@@ -243,11 +308,14 @@ impl<R: Reporter> CallTable<R> {
     /// Applies a message of the client.
     pub fn on_client_message(&mut self, channel: &Channel, message: &Message, now: Instant) {
         self.last_exchange = self.last_exchange.max(channel.exchange);
+        let last_seen = (!channel.is_probe).then_some(now);
+        if let Some(session) = self.sessions.get_mut(&channel.scope) {
+            session.last_seen = last_seen;
+        }
         match (&message.method[..], &message.id) {
-            (b"tools/call", Some(id)) => self.open(channel, id, message, now),
             (b"initialize", Some(_)) => {
                 let peer = Peer { client: label(&message.client), version: label(&message.version) };
-                self.remember(channel.scope, (channel.exchange, peer));
+                self.remember(channel.scope, Session { exchange: channel.exchange, peer, last_seen });
             }
             (b"tasks/result", Some(id)) => {
                 if let Some(serial) = self.find_task(channel, message) {
@@ -262,6 +330,9 @@ impl<R: Reporter> CallTable<R> {
                 match found {
                     // Cancelling the request for a task's result does not cancel the task.
                     Some(serial) if self.calls[&serial].is_task() => {
+                        if let Some(request) = self.find_result_request(serial) {
+                            self.fail(request, ErrorClass::Cancelled, None, now);
+                        }
                         self.relink(serial, |call| call.request = None)
                     }
                     Some(serial) => self.fail(serial, ErrorClass::Cancelled, None, now),
@@ -269,6 +340,9 @@ impl<R: Reporter> CallTable<R> {
                 }
             }
             _ => {}
+        }
+        if let Some(id) = message.id.as_ref().filter(|_| !message.method.is_empty()) {
+            self.open(channel, id, message, now);
         }
     }
 
@@ -279,9 +353,15 @@ impl<R: Reporter> CallTable<R> {
         }
         // The server's own requests have ids that collide with the client's.
         let response = message.answer.as_ref().filter(|_| message.method.is_empty());
-        if let Some(answer) = response
-            && let Some(serial) = message.id.as_ref().and_then(|id| self.find_request(channel, id))
-        {
+        self.has_answered |= response.is_some();
+        let mut found = response.and(message.id.as_ref()).and_then(|id| self.find_request(channel, id));
+        if let Some((answer, serial)) = response.zip(found) {
+            let other = found.take_if(|serial| !self.calls[serial].is_tool_call());
+            if let Some(request) = other.or_else(|| self.find_result_request(serial)) {
+                self.on_other_answer(request, channel, (message, answer), now);
+            }
+        }
+        if let Some((answer, serial)) = response.zip(found) {
             let is_handle = message.task.is_handle || message.result_type == b"task";
             let call = &self.calls[&serial];
             let needs_input = message.result_type == b"input_required"
@@ -305,12 +385,39 @@ impl<R: Reporter> CallTable<R> {
         }
         if response.is_some()
             && let Some(version) = label(&message.version)
-            && let Some((_, peer)) = self.peers.get_mut(&channel.scope)
+            && let Some(Session { peer, .. }) = self.sessions.get_mut(&channel.scope)
         {
             peer.version = Some(version);
         }
         if response.is_some() || message.method.starts_with(b"notifications/tasks") {
             self.on_task_state(channel, message, now);
+        }
+    }
+
+    /// Ends a request that is no tool call.
+    fn on_other_answer(
+        &mut self,
+        serial: u64,
+        channel: &Channel,
+        (message, answer): (&Message, &Answer),
+        now: Instant,
+    ) {
+        if message.result_type == b"input_required" && !self.calls[&serial].method.starts_with("tasks/") {
+            return self.withdraw(serial);
+        }
+        if refusals::is_refusal(channel.status, answer) {
+            return self.await_repetition(serial, channel.status, Some(answer), now);
+        }
+        // The result of a task may have `isError`, which is the tool's failure.
+        let error = answer.is_rpc_error.then_some(match answer.code {
+            Some(INVALID_PARAMS) => ErrorClass::InvalidParams,
+            _ => ErrorClass::Protocol,
+        });
+        let end = CallEnd { error, status: channel.status, response: Some(message), ..outcome(answer) };
+        if let Some(request) =
+            self.end_call(serial, end, Some(now)).filter(|call| call.method == "tools/list")
+        {
+            self.on_tools_page(&request, message, now);
         }
     }
 
@@ -339,14 +446,14 @@ impl<R: Reporter> CallTable<R> {
 
     /// Assigns the client of an `initialize` exchange to the session that the server has opened for it.
     pub fn on_session_start(&mut self, exchange: Scope, session: Scope) {
-        if let Some(peer) = self.peers.remove(&exchange) {
-            self.remember(session, peer);
+        if let Some(known) = self.sessions.remove(&exchange) {
+            self.remember(session, known);
         }
     }
 
     /// Ends the calls and tasks of a session.
     pub fn on_session_end(&mut self, scope: Scope, now: Instant) {
-        self.peers.remove(&scope);
+        self.sessions.remove(&scope);
         let mut serials = self.find_all(Link::Request(scope, 0, 0), Link::Request(scope, u64::MAX, u64::MAX));
         serials.extend(self.find_all(Link::Task(scope, 0), Link::Task(scope, u64::MAX)));
         for serial in serials {
@@ -356,6 +463,9 @@ impl<R: Reporter> CallTable<R> {
 
     /// Ends the calls that wait for a stream of this session to be resumed. Other calls have their own connection.
     pub fn on_session_expired(&mut self, scope: Scope, now: Instant) {
+        if let Some(session) = self.sessions.get_mut(&scope) {
+            session.last_seen = None;
+        }
         for serial in self.find_all(Link::Stream(scope, 0), Link::Stream(scope, u64::MAX)) {
             self.abandon(serial, now);
         }
@@ -389,7 +499,7 @@ impl<R: Reporter> CallTable<R> {
     ) {
         let has_session = matches!(channel.scope, Scope::Session(_));
         if !has_session {
-            self.peers.remove(&channel.scope);
+            self.sessions.remove(&channel.scope);
         }
         let status = channel.status;
         let exchange = Link::Exchange(channel.exchange);
@@ -432,6 +542,7 @@ impl<R: Reporter> CallTable<R> {
                 expired.push(call.serial);
             // A task that the client does not ask about would look like a hung call.
             } else if now >= call.next_report
+                && (call.is_tool_call() || call.is_handshake() && !call.is_announced)
                 && !call.is_unattended()
                 && call.refusal.is_none()
                 && self.reporter.report(call, CallEvent::Running(age))
@@ -442,6 +553,7 @@ impl<R: Reporter> CallTable<R> {
         for serial in expired {
             self.abandon(serial, now);
         }
+        self.count_sessions(now);
     }
 
     /// Ends all calls, because the server or the relay exits.
@@ -449,11 +561,15 @@ impl<R: Reporter> CallTable<R> {
         while let Some((&serial, _)) = self.calls.first_key_value() {
             self.abandon(serial, now);
         }
+        self.sessions.clear();
+        self.count_sessions(now);
     }
 
-    /// Whether a client is waiting for an answer on an open connection.
+    /// Whether a client is waiting for a tool's answer on an open connection.
     pub fn has_waiting_client(&self) -> bool {
-        self.calls.values().any(|call| matches!(call.carrier, None | Some(Link::Exchange(_))))
+        self.calls
+            .values()
+            .any(|call| call.is_tool_call() && matches!(call.carrier, None | Some(Link::Exchange(_))))
     }
 
     fn open(&mut self, channel: &Channel, id: &RequestId, message: &Message, now: Instant) {
@@ -462,9 +578,11 @@ impl<R: Reporter> CallTable<R> {
         {
             self.abandon(oldest, now);
         }
-        let known = self.peers.get(&channel.scope).map(|(_, peer)| peer);
+        let known = self.sessions.get(&channel.scope).map(|session| &session.peer);
         let peer = Peer {
-            client: label(&message.client).or_else(|| known?.client.clone()),
+            client: label(&message.client)
+                .or_else(|| known?.client.clone())
+                .or_else(|| channel.is_probe.then(|| "mcpp".into())),
             version: label(&message.version)
                 .or_else(|| channel.version.clone())
                 .or_else(|| known?.version.clone()),
@@ -472,7 +590,16 @@ impl<R: Reporter> CallTable<R> {
         self.last_serial += 1;
         let call = Call {
             serial: self.last_serial,
+            method: if message.method == TOOL_CALL.as_bytes() {
+                TOOL_CALL.into()
+            } else {
+                String::from(truncated(&message.method, MAX_LABEL)).into()
+            },
             tool: truncated(&message.name, NAME_MAX),
+            uri: message.uri[..message.uri.len().min(MAX_TEXT)].into(),
+            credentials: channel.credentials,
+            is_probe: channel.is_probe,
+            cursor: message.cursor,
             id: truncated(&id.text, MAX_LABEL),
             scope: channel.scope,
             peer,
@@ -492,14 +619,10 @@ impl<R: Reporter> CallTable<R> {
         self.insert(call);
     }
 
-    fn remember(&mut self, scope: Scope, peer: (u64, Peer)) {
-        // Most sessions are never closed.
-        if self.peers.len() >= MAX_PEERS
-            && let Some((&oldest, _)) = self.peers.iter().min_by_key(|(_, (exchange, _))| *exchange)
-        {
-            self.peers.remove(&oldest);
-        }
-        self.peers.insert(scope, peer);
+    /// Finds the request `tasks/result` that a task waits for.
+    fn find_result_request(&self, task: u64) -> Option<u64> {
+        let link = self.calls.get(&task).filter(|call| call.is_task())?.request?;
+        self.find(link, link).find(|serial| !self.calls[serial].is_tool_call())
     }
 
     /// Finds the oldest call with this id, preferring one of the same exchange.
@@ -558,9 +681,22 @@ impl<R: Reporter> CallTable<R> {
     }
 
     fn end(&mut self, serial: u64, end: CallEnd<'_>, time: Option<Instant>) {
-        let Some(call) = self.remove(serial) else { return };
-        let duration = time.map(|time| time.saturating_duration_since(call.started));
-        self.reporter.report(&call, CallEvent::Ended(CallEnd { duration, ..end }));
+        self.end_call(serial, end, time);
+    }
+
+    /// Reports the end of a call, and returns the call.
+    fn end_call(&mut self, serial: u64, mut end: CallEnd<'_>, time: Option<Instant>) -> Option<Call> {
+        let call = self.remove(serial)?;
+        let mut duration = time.map(|time| time.saturating_duration_since(call.started));
+        // A subscription lasts until one side leaves.
+        if call.method == "subscriptions/listen"
+            && matches!(end.error, None | Some(ErrorClass::Cancelled | ErrorClass::Lost))
+        {
+            (end.error, duration) = (None, None);
+        }
+        let problem = self.problem_of(&call, &end);
+        self.reporter.report(&call, CallEvent::Ended(CallEnd { duration, problem, ..end }));
+        Some(call)
     }
 
     fn fail(&mut self, serial: u64, error: ErrorClass, status: Option<StatusCode>, now: Instant) {
@@ -581,7 +717,7 @@ impl<R: Reporter> CallTable<R> {
     }
 
     fn withdraw(&mut self, serial: u64) {
-        if let Some(call) = self.remove(serial).filter(|call| call.is_announced) {
+        if let Some(call) = self.remove(serial).filter(|call| call.is_announced && call.is_tool_call()) {
             self.reporter.report(&call, CallEvent::Withdrawn);
         }
     }

@@ -6,10 +6,11 @@
 
 use std::ffi::OsString;
 use std::io::{self, PipeWriter};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{ChildStdin, Command, Stdio};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitOptions, getpgid, getpgrp, kill_process, wait};
@@ -19,7 +20,8 @@ use signal_hook::low_level::siginfo::{Cause, Origin};
 use tokio::sync::mpsc;
 
 use super::RelayError;
-use super::descriptors::{READ_SIZE, ServerOutput, ServerRead};
+use super::call_table::ServerExit;
+use super::descriptors::{self, READ_SIZE, ServerOutput, ServerRead};
 use super::log_queue::LogQueue;
 use super::watcher::Watcher;
 
@@ -37,6 +39,9 @@ const LINE_TIMEOUT: Duration = Duration::from_millis(100);
 /// After a request to stop, how long the server's last output waits for a client that does not read.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Bytes kept of the end of the server's stderr, to explain an exit.
+const STDERR_TAIL: usize = 8 << 10;
+
 /// A running server.
 #[derive(Debug)]
 pub(super) struct Server {
@@ -48,13 +53,15 @@ pub(super) struct Server {
     exit_pipes: Vec<PipeWriter>,
     /// Each copying thread holds a sender until it ends.
     copying: (mpsc::Sender<()>, mpsc::Receiver<()>),
-    log: LogQueue,
+    stderr_tail: Arc<Mutex<Vec<u8>>>,
+    is_piped: bool,
+    watcher: Arc<Watcher>,
 }
 
 impl Server {
     /// Starts the server, with pipes for stdin and stdout if `is_piped`. Call it on the main thread: Linux kills the
     /// server when the thread that started it ends.
-    pub fn start(command: &[OsString], is_piped: bool, watcher: &Watcher) -> Result<Server, RelayError> {
+    pub fn start(command: &[OsString], is_piped: bool, watcher: &Arc<Watcher>) -> Result<Server, RelayError> {
         let (program, arguments) =
             command.split_first().ok_or_else(|| io::Error::other("the command is empty"))?;
         let mut process = Command::new(program);
@@ -64,8 +71,14 @@ impl Server {
         }
         let stdio = |is_piped| if is_piped { Stdio::piped() } else { Stdio::inherit() };
         process.args(arguments).stdin(stdio(is_piped)).stdout(stdio(is_piped));
-        process.stderr(stdio(watcher.options.file.is_none()));
-        let mut child = process.spawn().map_err(|cause| program_error(program, cause))?;
+        process.stderr(Stdio::piped());
+        let mut child =
+            process.spawn().map_err(|cause| program_error(program, cause)).inspect_err(|error| {
+                let (code, text) = (error.exit_code(), error.to_string());
+                let exit =
+                    ServerExit { code, stderr: text.as_bytes(), is_requested: false, has_client_left: false };
+                watcher.table().on_server_exit(exit);
+            })?;
         // The handlers come second, so that the server inherits ignored signals.
         let signals = receive_signals()?;
         let mut server = Server {
@@ -74,11 +87,13 @@ impl Server {
             signals,
             exit_pipes: Vec::new(),
             copying: mpsc::channel(1),
-            log: watcher.queue.clone(),
+            stderr_tail: Arc::default(),
+            is_piped,
+            watcher: watcher.clone(),
         };
         if let Some(stderr) = child.stderr.take() {
-            let log = server.log.clone();
-            server.copy_output("stderr", stderr.into(), move |output| copy_stderr(output, &log))?;
+            let (log, tail) = (watcher.stderr.clone(), server.stderr_tail.clone());
+            server.copy_output("stderr", stderr.into(), move |output| copy_stderr(output, &log, &tail))?;
         }
         Ok(server)
     }
@@ -111,7 +126,8 @@ impl Server {
             is_stopping |= self.forward_next_signal().await;
         };
         self.exit_pipes.clear();
-        self.log.lift_limits();
+        self.watcher.stderr.lift_limits();
+        let is_requested = is_stopping;
         let (running, mut copying) = self.copying;
         drop(running);
         let given_up = async {
@@ -124,6 +140,9 @@ impl Server {
             _ = copying.recv() => {}
             () = given_up => {}
         }
+        let has_client_left = self.is_piped && descriptors::is_readable(io::stdin().as_fd());
+        let stderr = &self.stderr_tail.lock().unwrap_or_else(PoisonError::into_inner);
+        self.watcher.table().on_server_exit(ServerExit { code, stderr, is_requested, has_client_left });
         code
     }
 
@@ -168,7 +187,7 @@ fn asks_to_stop(origin: &Origin) -> bool {
 }
 
 /// Passes the server's stderr to the log, in whole lines where the server ends them promptly.
-fn copy_stderr(mut output: ServerOutput, log: &LogQueue) {
+fn copy_stderr(mut output: ServerOutput, log: &LogQueue, tail: &Mutex<Vec<u8>>) {
     let mut buffer = vec![0; READ_SIZE];
     let (mut filled, mut deadline) = (0, None::<Instant>);
     loop {
@@ -182,6 +201,7 @@ fn copy_stderr(mut output: ServerOutput, log: &LogQueue) {
                 .map_or(if is_due { filled } else { 0 }, |end| end + 1);
         }
         if ready > 0 {
+            keep_tail(&mut tail.lock().unwrap_or_else(PoisonError::into_inner), &buffer[..ready]);
             log.push_from_server(&buffer[..ready]);
             buffer.copy_within(ready..filled, 0);
             (filled, deadline) = (filled - ready, None);
@@ -192,6 +212,15 @@ fn copy_stderr(mut output: ServerOutput, log: &LogQueue) {
         if filled > 0 {
             deadline.get_or_insert_with(|| Instant::now() + LINE_TIMEOUT);
         }
+    }
+}
+
+/// Appends to the end of the stderr, and drops whole lines before it. Half a secret would not be masked.
+fn keep_tail(tail: &mut Vec<u8>, more: &[u8]) {
+    tail.extend_from_slice(more);
+    if tail.len() > 2 * STDERR_TAIL {
+        let start = tail.len() - STDERR_TAIL;
+        tail.drain(..memchr::memchr(b'\n', &tail[start..]).map_or(tail.len(), |end| start + end + 1));
     }
 }
 

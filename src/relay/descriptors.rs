@@ -17,6 +17,11 @@ pub fn read(source: BorrowedFd<'_>, buffer: &mut [u8]) -> io::Result<usize> {
     retry(source, PollFlags::IN, || rustix::io::read(source, &mut *buffer))
 }
 
+/// Whether a read would not wait. While another thread reads everything, this shows the end of the input.
+pub fn is_readable(source: BorrowedFd<'_>) -> bool {
+    poll(&mut [PollFd::new(&source, PollFlags::IN)], Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
+}
+
 /// Writes all bytes.
 pub fn write_all(target: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {

@@ -179,7 +179,7 @@ impl Proxy {
             return text_response(status, format!("{refusal}\n"));
         }
         let is_compressed = headers::is_compressed(&head.headers);
-        let exchange = Exchange::begin(self, address, &head);
+        let exchange = Exchange::begin(self, from, &head);
         let body = RequestBody::new(body, exchange.clone());
         let mut response = match self.client.send(Request::from_parts(head, body.clone()), peer).await {
             Ok(response) => response,

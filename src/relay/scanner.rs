@@ -1,4 +1,4 @@
-//! Streaming scanner for JSON-RPC messages: keeps the few members that describe a tool call and skips the rest.
+//! Streaming scanner for JSON-RPC messages: keeps the few members that describe a request and skips the rest.
 //!
 //! * Input may be split anywhere, and members may come in any order.
 //! * A member counts only at its own depth, so arguments and results cannot imitate one.
@@ -6,8 +6,13 @@
 //!
 //! It does not validate. Text that cannot be a message is ignored until [`Scanner::reset`].
 
+mod tools_page;
+
+use xxhash_rust::xxh3::xxh3_64;
+
 use crate::lexer::escape::unescape_into;
 use crate::lexer::sse::append_up_to;
+pub use tools_page::{MAX_TOOL_BYTES, ToolsPage};
 
 /// Bytes kept of a scalar: the 400 characters that classify an error, even if each is a `\u` escape.
 const MAX_SCALAR: usize = 2400;
@@ -26,6 +31,12 @@ pub struct Message {
     pub method: Vec<u8>,
     /// `params.name`.
     pub name: Vec<u8>,
+    /// `params.uri`.
+    pub uri: Vec<u8>,
+    /// The hash of `params.cursor` or `result.nextCursor`, unless it is empty.
+    pub cursor: Option<u64>,
+    /// `result.tools`.
+    pub tools: Option<ToolsPage>,
     /// `params.requestId`, the subject of a cancellation.
     pub cancelled_id: Option<RequestId>,
     /// The name in `clientInfo`.
@@ -103,6 +114,10 @@ enum Member {
     Method,
     Params,
     Name,
+    Uri,
+    Cursor,
+    Tools,
+    Tool,
     Arguments,
     CancelledId,
     Meta,
@@ -138,6 +153,9 @@ impl Member {
             (Message, b"result") => OWN_RESULT,
             (Message, b"error") => Error(Owner::Message),
             (Params, b"name") => Name,
+            (Params, b"uri") => Uri,
+            (Params, b"cursor") | (OWN_RESULT, b"nextCursor") => Cursor,
+            (OWN_RESULT, b"tools") => Tools,
             (Params, b"arguments") => Arguments,
             (Params, b"requestId") => CancelledId,
             (Params, b"_meta") => Meta,
@@ -166,6 +184,7 @@ impl Member {
     fn element(self) -> Option<Member> {
         match self {
             Member::Batch => Some(Member::Message),
+            Member::Tools => Some(Member::Tool),
             Member::Content(owner) => Some(Member::ContentItem(owner)),
             _ => None,
         }
@@ -210,6 +229,8 @@ pub struct Scanner {
     next: Option<Member>,
     /// The depth at which the excerpt ends, while one is being copied.
     excerpt_depth: Option<usize>,
+    /// The text of the current element of `result.tools`, while one is being copied.
+    tool: Option<Vec<u8>>,
     /// Stream offsets of the current piece and of the current message.
     piece_offset: u64,
     message_offset: u64,
@@ -226,6 +247,7 @@ impl Scanner {
     pub fn reset(&mut self) {
         (self.token, self.skipped, self.next, self.excerpt_depth) = (Token::None, 0, None, None);
         self.open.clear();
+        self.tool = None;
     }
 
     /// Scans a piece of a stream in which each line is a message.
@@ -240,7 +262,7 @@ impl Scanner {
 
     /// Scans a piece, and passes on each message that ends in it.
     pub fn push(&mut self, piece: &[u8], mut on_message: impl FnMut(Message)) {
-        let (mut at, mut excerpt_start) = (0, 0);
+        let (mut at, mut excerpt_start, mut tool_start) = (0, 0, 0);
         while at < piece.len() {
             at += match self.token {
                 Token::None | Token::Invalid => 0,
@@ -261,6 +283,9 @@ impl Scanner {
             match piece[at] {
                 b'"' => self.begin_scalar(Token::String),
                 bracket @ (b'{' | b'[') => {
+                    if self.skipped == 0 && self.open.last() == Some(&Member::Tools) {
+                        (self.tool, tool_start) = (Some(Vec::new()), at);
+                    }
                     if self.open_container(bracket == b'{', self.piece_offset + at as u64) {
                         excerpt_start = at;
                     }
@@ -270,6 +295,10 @@ impl Scanner {
                     if self.excerpt_depth == Some(self.open.len() + self.skipped) {
                         append_up_to(&mut self.message.excerpt, &piece[excerpt_start..=at], MAX_EXCERPT);
                         self.excerpt_depth = None;
+                    }
+                    if let Some(mut text) = self.tool.take_if(|_| self.skipped == 0) {
+                        append_up_to(&mut text, &piece[tool_start..=at], MAX_TOOL_BYTES);
+                        self.message.tools.get_or_insert_default().add(&text);
                     }
                     if closed == Some(Member::Message) {
                         self.message.size = self.piece_offset + at as u64 + 1 - self.message_offset;
@@ -285,6 +314,9 @@ impl Scanner {
         }
         if self.excerpt_depth.is_some() {
             append_up_to(&mut self.message.excerpt, &piece[excerpt_start..], MAX_EXCERPT);
+        }
+        if let Some(text) = &mut self.tool {
+            append_up_to(text, &piece[tool_start..], MAX_TOOL_BYTES);
         }
         self.piece_offset += piece.len() as u64;
     }
@@ -308,6 +340,7 @@ impl Scanner {
         match member {
             Member::Message => (self.message, self.message_offset) = (Message::default(), offset),
             Member::TaskHandle => self.message.task.is_handle = true,
+            Member::Tools if !is_object => self.message.tools = Some(ToolsPage::default()),
             Member::Result(owner) => _ = self.message.answer_of(owner),
             Member::Error(owner) => self.message.answer_of(owner).is_rpc_error = true,
             _ => {}
@@ -415,6 +448,8 @@ impl Message {
             Member::CancelledId => self.cancelled_id = id(),
             Member::Method => self.method = text(),
             Member::Name => self.name = text(),
+            Member::Uri => self.uri = text(),
+            Member::Cursor => self.cursor = (!is_null && !value.is_empty()).then(|| xxh3_64(value)),
             Member::Client => self.client = text(),
             Member::Version => self.version = text(),
             Member::Traceparent => self.traceparent = text(),

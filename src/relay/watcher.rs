@@ -22,14 +22,17 @@ pub struct Watcher {
     pub options: LogOptions,
     /// The queue of the log.
     pub queue: LogQueue,
+    /// The queue of the server's stderr. It is that of the log, unless the log is a file.
+    pub stderr: LogQueue,
     table: Mutex<CallTable<CallLog>>,
 }
 
 impl Watcher {
     /// Opens the log and writes the start line.
     pub fn start(options: LogOptions, transport: Transport) -> Result<Arc<Watcher>, RelayError> {
+        let stderr = LogQueue::start(|block| descriptors::write_all(io::stderr().as_fd(), block))?;
         let queue = match &options.file {
-            None => LogQueue::start(|block| descriptors::write_all(io::stderr().as_fd(), block))?,
+            None => stderr.clone(),
             Some(path) => {
                 let opened = LogFile::open(path, ROTATION_SIZE);
                 let mut file = opened.map_err(|cause| RelayError::LogFile { path: path.clone(), cause })?;
@@ -37,7 +40,7 @@ impl Watcher {
             }
         };
         let table = Mutex::new(CallTable::new(CallLog::start(queue.clone(), options.clone(), transport)));
-        Ok(Arc::new(Watcher { options, queue, table }))
+        Ok(Arc::new(Watcher { options, queue, stderr, table }))
     }
 
     /// Locks the table. No holder of the lock waits for I/O.
@@ -62,6 +65,9 @@ impl Watcher {
         // A name lookup may still block a thread.
         runtime.shutdown_background();
         self.queue.flush();
+        if self.options.file.is_some() {
+            self.stderr.flush();
+        }
         ended
     }
 

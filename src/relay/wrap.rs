@@ -17,6 +17,10 @@ use super::descriptors::{self, READ_SIZE, ServerOutput, ServerRead};
 use super::scanner::Scanner;
 use super::watcher::Watcher;
 use super::{LogOptions, RelayError};
+use crate::lexer::sse::append_up_to;
+
+/// Bytes kept of a line that is no message. More than is logged, so that a secret is masked before it is truncated.
+const MAX_STRAY_TEXT: usize = 2048;
 
 /// Runs the server until it exits, and returns its exit code.
 pub fn run(command: &[OsString], options: LogOptions) -> Result<u8, RelayError> {
@@ -50,11 +54,25 @@ fn copy_requests(server: ChildStdin, watcher: &Watcher) {
 fn copy_responses(mut server: ServerOutput, watcher: &Watcher) {
     let (mut buffer, mut scanner) = (vec![0; READ_SIZE], Scanner::new(watcher.options.results));
     let (client, channel) = (io::stdout(), Channel::default());
+    // The start of the current line, until it proves to be a message. Only the first other line is reported.
+    let (mut line, mut is_message, mut has_reported) = (Vec::new(), false, false);
     while let ServerRead::Bytes(length) = server.read(&mut buffer, None) {
-        let piece = &buffer[..length];
-        scanner.push_lines(piece, |message| {
-            watcher.table().on_server_message(&channel, &message, Instant::now())
-        });
+        let (piece, mut start) = (&buffer[..length], 0);
+        for end in memchr::memchr_iter(b'\n', piece).map(|end| end + 1).chain([length]) {
+            let part = &piece[std::mem::replace(&mut start, end)..end];
+            append_up_to(&mut line, part, MAX_STRAY_TEXT);
+            scanner.push_lines(part, |message| {
+                is_message |= message.is_json_rpc;
+                watcher.table().on_server_message(&channel, &message, Instant::now())
+            });
+            if part.ends_with(b"\n") {
+                if !std::mem::take(&mut is_message) && !has_reported && !line.trim_ascii().is_empty() {
+                    has_reported = true;
+                    watcher.table().reporter.report_stray_text(&line);
+                }
+                line.clear();
+            }
+        }
         if descriptors::write_all(client.as_fd(), piece).is_err() {
             return;
         }

@@ -337,10 +337,7 @@ impl Extract {
                 state.refresh();
             }
         }
-        if let Some(origin) = named {
-            let index = synthetic_events::origin_index(batch, &origin);
-            batch.rows[at].origin = u16::try_from(index).unwrap_or(row.origin);
-        }
+        move_to(batch, at, named);
         let row = batch.rows[at];
         if let Some((open, done)) = logged
             && let Some(target) = self.container(state, batch, &row, at, walk)
@@ -456,6 +453,14 @@ fn events_of(
     synthetic: &mut Vec<SyntheticEvent>,
 ) -> impl FnMut(&ToolCall, RecordOutcome) {
     move |call, outcome| synthetic.push(SyntheticEvent::call(before, &origin, call, outcome))
+}
+
+/// Gives a relay's line the origin that it names.
+fn move_to(batch: &mut Batch, at: usize, named: Option<Arc<SharedOrigin>>) {
+    if let Some(origin) = named {
+        let index = synthetic_events::origin_index(batch, &origin);
+        batch.rows[at].origin = u16::try_from(index).unwrap_or(batch.rows[at].origin);
+    }
 }
 
 fn set_error_text(batch: &mut Batch, row: usize, text: &[u8]) {
@@ -669,6 +674,9 @@ impl Scan for Extract {
                 for seen in seen.iter_mut().filter(|seen| seen.format == CallFormat::Record) {
                     seen.evidence = NameEvidence::Format;
                 }
+            }
+            if walk.scratch.seen.is_empty() {
+                move_to(batch, at, named.take());
             }
             if walk.scratch.seen.is_empty()
                 || is_received && !is_traced && state.spans.is_repeated_record(batch, at)

@@ -15,7 +15,8 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::StageKind;
 use super::aggregator::{Aggregator, EmittedEvent, ExistingContainers, Watermark, parse_saved};
-use crate::activity::counts::OTHER;
+use crate::activity::conversation::{RelayCounts, for_each_relay_line};
+use crate::activity::counts::{Merge as _, OTHER};
 use crate::activity::periods::REMOVED_RETENTION;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
@@ -30,11 +31,12 @@ use crate::text::json_yaml::object;
 mod definition;
 mod deployment_labels;
 mod events;
+mod relay_metrics;
 mod series;
 mod settings;
 mod tool_metrics;
 
-use definition::LabelSet;
+use definition::{LabelSet, deployment_of};
 pub(super) use definition::{MAX_VALUE_BYTES, truncate};
 use deployment_labels::DeploymentLabels;
 use series::{SeriesRow, SeriesTable, SeriesValue, values};
@@ -80,6 +82,8 @@ pub struct SeriesCounts {
     tables: Vec<SeriesTable>,
     /// By the [key](ServerId::to_key) of the deployment.
     deployments: BTreeMap<Arc<str>, DeploymentTools>,
+    /// The same for the deployments with a relay.
+    relayed: BTreeMap<Arc<str>, RelayCounts>,
     /// Number of non-numeric or negative values per group.
     rejected: Vec<u64>,
     /// When events were last emitted; [`NO_TIME`] in a new run.
@@ -91,6 +95,7 @@ impl Default for SeriesCounts {
         SeriesCounts {
             tables: Vec::new(),
             deployments: BTreeMap::new(),
+            relayed: BTreeMap::new(),
             rejected: Vec::new(),
             last_emitted: NO_TIME,
         }
@@ -117,6 +122,11 @@ impl Metrics {
                 continue;
             }
             into.deployments.entry(name).or_default().merge(theirs);
+        }
+        for (name, theirs) in std::mem::take(&mut from.relayed) {
+            if into.deployments.contains_key(&name) {
+                into.relayed.entry(name).or_default().merge(theirs);
+            }
         }
     }
 
@@ -237,6 +247,7 @@ pub fn saved_tools(saved: &RawValue, is_wanted: impl Fn(&str) -> bool) -> Option
         uses[&ServerId::from(key).name] > 1 && one.container_id().is_some_and(|id| !is_wanted(id))
     };
     let others: BTreeMap<_, _> = counts.deployments.extract_if(.., |key, one| is_other(key, one)).collect();
+    counts.relayed.retain(|key, _| !others.contains_key(key));
     counts.tables[0].retain(|key| values(key).next().is_none_or(|key| !others.contains_key(key)));
     Some(tools.snapshot(&counts))
 }
@@ -255,6 +266,15 @@ impl Reducer for Metrics {
         self.ensure_tables(delta);
         for (at, group) in self.groups.iter().enumerate() {
             delta.rejected[at] += group.absorb(&mut delta.tables[at], batch);
+        }
+        if self.tools {
+            let mut by_origin = BTreeMap::<_, RelayCounts>::new();
+            for_each_relay_line(batch, |line| {
+                by_origin.entry(batch.rows[line.index].origin).or_default().add(&line)
+            });
+            for (origin, counts) in by_origin {
+                delta.relayed.entry(deployment_of(batch, origin.into()).into()).or_default().merge(counts);
+            }
         }
         tool_metrics::for_each_deployment(batch, &self.labels, |name, found| {
             match delta.deployments.get_mut(name) {
@@ -348,6 +368,11 @@ impl Aggregator for Metrics {
         for (name, known) in saved["deployments"].as_object().into_iter().flatten() {
             counts.deployments.insert(name.as_str().into(), DeploymentTools::from_json(name, known));
         }
+        for (name, known) in saved["relayed"].as_object().into_iter().flatten() {
+            counts
+                .relayed
+                .extend(RelayCounts::deserialize(known).ok().map(|known| (name.as_str().into(), known)));
+        }
         counts
     }
 
@@ -383,6 +408,7 @@ impl Aggregator for Metrics {
         if total.deployments.len() == before {
             return false;
         }
+        total.relayed.retain(|name, _| total.deployments.contains_key(name));
         for (group, table) in self.groups.iter().zip(&mut total.tables) {
             let Some(label) = group.deployment else { continue };
             table.retain(|key| {
@@ -402,6 +428,7 @@ impl Aggregator for Metrics {
             version: VERSION,
             groups: BTreeMap::from_iter(groups),
             deployments: BTreeMap::from_iter(deployments),
+            relayed: BTreeMap::from_iter(total.relayed.iter().map(|(name, counts)| (&**name, counts))),
             sifted: self.filtered.load(Ordering::Relaxed),
         };
         to_raw_value(&saved).expect("all map keys are texts")
@@ -421,10 +448,11 @@ impl Aggregator for Metrics {
             });
             let mut in_flight =
                 tool_metrics::in_flight(total.deployments.iter().map(|(name, one)| (&**name, one)), rows);
-            for family in families.iter_mut().take(SIGNALS.len()).chain(&mut in_flight) {
+            let mut relayed = relay_metrics::families(&total.relayed);
+            for family in families.iter_mut().take(SIGNALS.len()).chain(&mut in_flight).chain(&mut relayed) {
                 self.add_deployment_labels(total, family);
             }
-            families.extend(in_flight);
+            families.extend(in_flight.into_iter().chain(relayed));
             let series = total.deployments.iter().flat_map(|(name, one)| {
                 SIGNALS.iter().zip(CallSignal::ALL).map(|(label, signal)| Series {
                     labels: vec![

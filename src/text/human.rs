@@ -175,7 +175,7 @@ impl Human {
         let is_unwrapped = batch.origin(row).wrapping == Some(Wrapping::Export);
         if !message_is_whole_record(batch, row) || is_unwrapped && !row.flags.has(RowFlags::JSON) {
             let is_shown = |key: &[u8]| {
-                !is_relayed || RELAYED_KEYS.contains(&key) || tool.is_none() && key == b"gen_ai.tool.name"
+                !is_relayed || RELAYED_KEYS.contains(&key) || tool.is_none() && REQUEST_KEYS.contains(&key)
             };
             for pair in batch.record_fields(row).iter().filter(|pair| is_shown(batch.text.stored(pair.key))) {
                 if !is_unwrapped || !is_service_metadata(batch, row, pair) {
@@ -352,9 +352,22 @@ const RELAYED_KEYS: [&[u8]; 6] = [
     b"gen_ai.tool.call.result",
 ];
 
-/// Whether `mcpp wrap` or `mcpp proxy` wrote the record about a call.
+/// The further fields of a relay's line that has no summary of a call.
+const REQUEST_KEYS: [&[u8]; 9] = [
+    b"gen_ai.tool.name",
+    b"mcp.method.name",
+    b"gen_ai.prompt.name",
+    b"mcp.resource.uri",
+    b"duration_ms",
+    b"error.type",
+    b"http.response.status_code",
+    b"mcpp.tools.count",
+    b"mcpp.tools.size",
+];
+
+/// Whether `mcpp wrap` or `mcpp proxy` wrote the record about a request or a tool list.
 fn is_relayed_call(batch: &Batch, row: &Row) -> bool {
-    batch.own_value(row, b"mcpp.call") != Value::Missing
+    [&b"mcpp.call"[..], b"mcpp.tools.digests"].iter().any(|key| batch.own_value(row, key) != Value::Missing)
 }
 
 /// Whether the message is a JSON document.

@@ -6,11 +6,12 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::conversation::busy_log;
 use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape::{get, port};
 use crate::harness::{mcp, mcpp, services, test_dir, wait_for, wait_until, write_file};
-use mcpp::metrics::catalog::{CONTAINERS, INTERNAL, MetricInfo, TOOLS};
+use mcpp::metrics::catalog::{CONTAINERS, INTERNAL, MetricInfo, RELAYS, TOOLS};
 use serde_json::{Value, json};
 
 const HEAD: &[u8] = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";
@@ -304,7 +305,7 @@ fn container_history_is_recorded_every_minute() {
 
 /// Returns the metric names in a scrape and checks each metric against the catalogue.
 fn listed(text: &str) -> BTreeSet<&'static str> {
-    let all = || [CONTAINERS, TOOLS, INTERNAL].into_iter().flatten();
+    let all = || [CONTAINERS, TOOLS, RELAYS, INTERNAL].into_iter().flatten();
     let (mut names, mut last) = (BTreeSet::new(), None::<&MetricInfo>);
     for line in text.lines() {
         if let Some(rest) = line.strip_prefix("# HELP ") {
@@ -347,9 +348,12 @@ fn exposed_metrics_match_the_catalog() {
         call.replace('7', "6")
     );
     let log = write_file(dir.path(), "app.log", log);
+    let sessions =
+        r#"{"logger":"mcpp.proxy","message":"sessions open","rpc.system.name":"jsonrpc","mcpp.sessions":1}"#;
+    let relayed = write_file(dir.path(), "relayed.log", format!("{sessions}\n{}", busy_log(&[])));
     let away = MockServer::start(|_| HttpReply::status(503));
     let text = format!(
-        "api: {{ listen: '127.0.0.1:{own}' }}\nsources: {{ app: {{ file: {{ paths: ['{log}'] }} }} }}\n\
+        "api: {{ listen: '127.0.0.1:{own}' }}\nsources: {{ app: {{ file: {{ paths: ['{log}', '{relayed}'] }} }} }}\n\
          stages: [ {{ parse: auto }}, {{ extract: tools }} ]\nsinks:\n\
          \x20 scrape: {{ stages: [ {{ metrics: tools }} ], prometheus: {{ listen: '127.0.0.1:{scraped}' }} }}\n\
          \x20 away: {{ http: {{ url: '{}/in' }} }}\n",
@@ -357,16 +361,19 @@ fn exposed_metrics_match_the_catalog() {
     );
     let pipeline = write_file(dir.path(), "pipeline.yaml", text);
     let run = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
-    for (port, name) in
-        [(serves, "mcpp_engine_up"), (scraped, "mcp_tool_calls_in_flight"), (own, "mcpp_sink_failing")]
-    {
+    for (port, name) in [
+        (serves, "mcpp_engine_up"),
+        (scraped, "mcp_client_errors_total"),
+        (scraped, "mcp_tool_calls_in_flight"),
+        (own, "mcpp_sink_failing"),
+    ] {
         let sample = format!("\n{name}");
         wait_until(name, || get(port, "/metrics").is_some_and(|text| text.contains(&sample)));
         shown.extend(listed(&get(port, "/metrics").unwrap()));
     }
     run.kill();
     exporter.stop().assert_code(0);
-    let all = [CONTAINERS, TOOLS, INTERNAL].into_iter().flatten().map(|metric| metric.name);
+    let all = [CONTAINERS, TOOLS, RELAYS, INTERNAL].into_iter().flatten().map(|metric| metric.name);
     assert_eq!(all.filter(|name| !shown.contains(name)).collect::<Vec<_>>(), Vec::<&str>::new());
 }
 

@@ -6,7 +6,7 @@ use std::fmt::Write;
 use std::fs;
 
 use mcpp::config::{Interval, Size};
-use mcpp::metrics::catalog::{CONTAINERS, INTERNAL, MetricInfo, TOOLS};
+use mcpp::metrics::catalog::{CONTAINERS, INTERNAL, MetricInfo, RELAYS, TOOLS};
 use mcpp::metrics::unit_of;
 use mcpp::output::AnySink;
 use mcpp::plan::{CheckOptions, Plan, reference};
@@ -28,7 +28,7 @@ Labels without a value are omitted. A series with an unknown value is omitted to
 ";
 
 /// Sections of the metrics page: title, where the metrics are exposed, and their entries.
-const METRICS_SECTIONS: [(&str, &str, &[MetricInfo]); 3] = [
+const METRICS_SECTIONS: [(&str, &str, &[MetricInfo]); 4] = [
     (
         "Containers",
         "Exposed by `mcpp metrics`, and by `mcpp metrics --serve ADDRESS` at `/metrics`. JSON and CSV name them without `mcp_deployment_` and `_total`.",
@@ -38,6 +38,11 @@ const METRICS_SECTIONS: [(&str, &str, &[MetricInfo]); 3] = [
         "Tool calls",
         "Exposed by `mcpp metrics` and by the `prometheus` sink of pipelines with a `metrics: tools` stage. The last two also cover custom metrics.",
         TOOLS,
+    ),
+    (
+        "Clients and other requests",
+        "Exposed with the tool calls, for servers behind [a relay](wrap.md). After 64 clients of a server, further ones count as `__other__`, like a method that MCP does not define.",
+        RELAYS,
     ),
     ("mcpp itself", "Exposed by `mcpp run` at `/metrics` on the `api:` address, in this order.", INTERNAL),
 ];

@@ -569,6 +569,12 @@ fn a_balancer_fails_a_call_that_its_client_cancels_or_leaves() {
     };
     wait_until("both calls", || calls().len() == 2);
     assert_eq!(Vec::from_iter(calls()), [r#""ship" "lost""#, r#""who" "cancelled""#]);
+    let report = run(&site, "analyze SITE --format json").json_document();
+    let requests = report["requests"].as_array().unwrap().iter();
+    let requests = Vec::from_iter(
+        requests.map(|row| format!("{} {} {}", row["method"], row["requests"], row["errors"])),
+    );
+    assert_eq!(requests, [r#""initialize" 1 0"#]);
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod collector;
 mod commands;
 mod config_errors;
 mod conformance;
+mod conversation;
 mod dashboard;
 mod data_dir;
 mod delivery_kill;

@@ -381,7 +381,7 @@ fn file_reader_marks_call_lost_when_its_container_exits() {
 }
 
 /// A pipeline that counts the calls in `app.log`.
-fn file_pipeline(dir: &Path, port: u16) -> String {
+pub fn file_pipeline(dir: &Path, port: u16) -> String {
     let log = dir.join("app.log");
     let text = format!(
         "sources: {{ in: {{ file: {{ paths: ['{}'], deployment: demo }} }} }}\nstages: [ {{ parse: auto }}, {{ extract: tools }} ]\n\

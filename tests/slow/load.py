@@ -25,13 +25,17 @@ class Call:
     text: str
 
 
-def typescript_sdk() -> Path:
-    """Installs the SDK into target/, and returns the directory that has its node_modules."""
-    directory = TOOLS / f"typescript-sdk-{SDK_VERSION}"
+def npm_package(name: str, version: str) -> Path:
+    """Installs a package of the MCP project into target/, and returns the directory that has its node_modules."""
+    directory = TOOLS / f"typescript-{name}-{version}"
     if not (directory / "node_modules/.package-lock.json").exists():
-        package = f"@modelcontextprotocol/sdk@{SDK_VERSION}"
+        package = f"@modelcontextprotocol/{name}@{version}"
         run("npm", "install", "--prefix", directory, "--ignore-scripts", "--no-audit", "--no-fund", package)
     return directory
+
+
+def typescript_sdk() -> Path:
+    return npm_package("sdk", SDK_VERSION)
 
 
 def typescript_client() -> list[str]:

@@ -26,7 +26,7 @@ interface Chart {
 
 interface Mark {
   at: number;
-  colour: "redeploy" | "exit";
+  colour: "redeploy" | "tool" | "exit";
   label?: string;
 }
 
@@ -79,11 +79,11 @@ function describe({ tools, groups }: Selection, bins: Bins): Chart[] {
   ];
 }
 
-/** Draws a line for a redeploy, and a triangle above the chart for an exit. */
+/** Draws a line for a redeploy or a changed tool, and a triangle above the chart for an exit. */
 function drawMarks(plot: uPlot, marks: Mark[], labelled: boolean): void {
   const { ctx, bbox } = plot;
   const px = uPlot.pxRatio;
-  const colours = { redeploy: colour("redeploy"), exit: colour("exit") };
+  const colours = { redeploy: colour("redeploy"), tool: colour("warn"), exit: colour("exit") };
   let labelEnd = 0;
   ctx.save();
   ctx.font = `600 ${12 * px}px ${FONT}`;
@@ -233,24 +233,34 @@ function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[]): uPl
 }
 
 export function showCharts(selection: Selection, choose: (range?: Range) => void): void {
-  const { visible, changes, exits } = selection;
+  const { visible, changes, toolChanges, exits } = selection;
   for (const plot of plots.splice(0)) plot.destroy();
   if (!visible) {
     fill("charts", heading("Over time"), empty("No record has a time."));
     return;
   }
   const bins = new Bins(visible, Math.max(60, byId("charts").clientWidth / BIN_PIXELS));
-  const label = (text: string) => (changes.length <= MAX_LABELS ? text.trim() : undefined);
+  const label = (text: string) => (changes.length + toolChanges.length <= MAX_LABELS ? text.trim() : undefined);
   const marks = [
     ...changes.map((change): Mark => {
       const text = `${change.server} ${format.imageChange(change)}`;
       return { at: millis(change.timestamp), colour: "redeploy", label: label(text) };
     }),
+    ...toolChanges.map(
+      (change): Mark => ({
+        at: millis(change.timestamp),
+        colour: "tool",
+        label: label(`${change.tool} ${change.kind}`),
+      }),
+    ),
     ...exits.filter(({ code }) => code !== 0).map((exit): Mark => ({ at: millis(exit.timestamp), colour: "exit" })),
-  ].filter((mark) => contains(visible, mark.at));
+  ]
+    .filter((mark) => contains(visible, mark.at))
+    .sort((a, b) => a.at - b.at);
 
   const head = heading("Over time", `Drag across a chart to select a time range. A bar is ${format.span(bins.width)}.`);
   if (marks.some((mark) => mark.colour === "redeploy")) head.append(key("redeploy", "redeploy"));
+  if (marks.some((mark) => mark.colour === "tool")) head.append(key("changed-tool", "changed tool"));
   if (marks.some((mark) => mark.colour === "exit")) head.append(key("exit", "failed exit"));
   if (selection.range) head.append(button("Show the whole period", () => choose()));
   const charts = describe(selection, bins).map((chart) => {

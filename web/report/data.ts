@@ -36,6 +36,8 @@ export type Exit = ContainerEvent & { code?: number };
 export type Change = ContainerEvent & { image?: string; image_before?: string };
 type Slower = Subject & { calls: number; p95_ms: number; p95_ms_before: number };
 
+export type ToolChange = Required<Subject> & { kind: string; timestamp: string; redeploy?: string };
+
 interface Report {
   records: number;
   unparsed: number;
@@ -53,6 +55,8 @@ interface Report {
   exits: Exit[];
   crash_loops: { server: string; deployment: string; exits: number; first: string; last: string; cause?: string }[];
   changes: Change[];
+  start_problems?: { server: string; cause: string; count: number; last: string; over: boolean }[];
+  tool_changes?: ToolChange[];
   onset?: Subject & { timestamp: string; redeploy?: string };
   compare?: { against: string; new?: ErrorGroup[]; gone?: ErrorGroup[]; slower?: Slower[] };
 }

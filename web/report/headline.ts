@@ -7,11 +7,14 @@ import { type Filter, total } from "./selection";
 import { zone } from "./zone";
 
 const NAMED_SERVERS = 5;
+const NAMED_PROBLEMS = 10;
 
 function finding(): string {
   const { onset, crash_loops, error_groups, tools } = report;
   const [calls, failed] = [total(tools, "calls"), total(tools, "errors")];
   const errors = error_groups.reduce((sum, group) => sum + group.count, 0);
+  const [problem] = report.start_problems ?? [];
+  if (problem && !problem.over) return `${problem.server} has trouble starting`;
   if (onset) return `Failures of ${format.subject(onset)} rose at ${format.time(onset.timestamp, false)} ${zone}`;
   if (crash_loops[0]) return `${crash_loops[0].server} crashed ${format.count(crash_loops[0].exits)} times in a row`;
   if (failed) return `${format.plural(failed, "tool call")} failed`;
@@ -54,6 +57,10 @@ export function showHeadline(apply: (filter: Filter) => void): void {
         redeploy(),
         button(`Show only ${onset.server}`, () => apply({ server: onset.server })),
       ),
+    ...(report.start_problems ?? []).slice(0, NAMED_PROBLEMS).map(({ server, cause, count, last, over }) => {
+      const when = `${format.plural(count, "time")}, last at ${format.time(last)}${over ? "; it has worked since" : ""}`;
+      return el("p", over ? "story" : "warning", `${server}: ${cause} (${when})`);
+    }),
     report.partial && el("p", "warning", "Partial: an input was not read to its end, so records are missing."),
     report.not_understood &&
       el("p", "warning", `Format not understood, so failures may be missing: ${report.not_understood.join(", ")}`),

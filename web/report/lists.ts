@@ -111,7 +111,7 @@ function exitRow(exit: Exit): HTMLElement {
 }
 
 export function showEvents(matches: Matches): void {
-  const { changes, exits, loops } = matches;
+  const { changes, toolChanges, exits, loops } = matches;
   const entries: { timestamp: string; row: () => HTMLElement }[] = [];
   // A crash loop opens to its exits, so that they do not hide the other events.
   const single = new Set(exits);
@@ -130,12 +130,17 @@ export function showEvents(matches: Matches): void {
     const row = () => el("div", "row", ...eventRow(badge("change", "REDEPLOY"), change, text));
     entries.push({ timestamp: change.timestamp, row });
   }
+  for (const change of toolChanges) {
+    const text = `${change.kind}, ${change.redeploy ? "after a redeploy" : "with no redeploy in the logs"}`;
+    const cells = () => columns(badge("warn", "TOOL"), format.subject(change), [text], format.time(change.timestamp));
+    entries.push({ timestamp: change.timestamp, row: () => el("div", "row", ...cells()) });
+  }
   for (const exit of single) entries.push({ timestamp: exit.timestamp, row: () => exitRow(exit) });
   entries.sort((a, b) => millis(a.timestamp) - millis(b.timestamp));
   const rows = list(entries, FIRST_ROWS, ({ row }) => row());
   fill(
     "events",
-    heading("Redeploys and exits"),
+    heading(report.tool_changes ? "Redeploys, changed tools and exits" : "Redeploys and exits"),
     ...rows,
     entries.length === 0 && empty(noMatch("redeploy or exit", matches) || "The logs show none here."),
   );

@@ -28,6 +28,7 @@ export function search(selection: Selection, text: string) {
     ),
     loops,
     changes: selection.changes.filter((change) => event("redeploy", change)),
+    toolChanges: selection.toolChanges.filter((change) => matches(`tool ${change.kind}`, format.subject(change))),
   };
 }
 

@@ -132,6 +132,7 @@ export function select(filter: Filter) {
       .sort((a, b) => b.count - a.count),
     exits: ofServer(report.exits).filter(during),
     changes: ofServer(report.changes).filter(during),
+    toolChanges: ofServer(report.tool_changes ?? []).filter(during),
     loops: ofServer(report.crash_loops).filter(
       (loop) => !range || (millis(loop.first) < range.to && millis(loop.last) >= range.from),
     ),

@@ -158,7 +158,14 @@ impl ContainerCheck<'_> {
     fn health_warning(&self) -> Option<(Violation, bool)> {
         let container = Some(self.container).filter(|one| !one.is_stopped_by_request())?;
         let has_own_rule = |one: &Finding| {
-            matches!(one.rule, Rule::ToolFailing | Rule::RequestsRefused | Rule::Slower | Rule::OutOfMemory)
+            matches!(
+                one.rule,
+                Rule::ToolFailing
+                    | Rule::RequestsRefused
+                    | Rule::StartFailing
+                    | Rule::Slower
+                    | Rule::OutOfMemory
+            )
         };
         let rest = Health(self.health.0.iter().filter(|one| !has_own_rule(one)).cloned().collect());
         (rest.level() >= HealthLevel::Warning).then(|| {

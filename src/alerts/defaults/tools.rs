@@ -47,6 +47,18 @@ pub(super) fn refusing_resolution(instance: &Instance, facts: &RuleFacts<'_>) ->
     Some(about(&service, &outcome))
 }
 
+/// Clients that have given up are no recovery here either.
+pub(super) fn start_resolution(instance: &Instance, facts: &RuleFacts<'_>) -> Option<String> {
+    let service = Service::from_labels(&instance.alert.labels);
+    let starts = &facts.health.state.history.services.get(&service)?.starts;
+    let text = if starts.problems.values().any(|problem| starts.is_over(problem)) {
+        "completes its handshakes again."
+    } else {
+        "has had no failed start lately; it may not have been started again."
+    };
+    Some(about(&service, text))
+}
+
 /// Adds the state of the other tools, and announces a new cause.
 fn describe_failing(finding: &Finding, facts: &RuleFacts<'_>) -> Violation {
     let (name, found) = (finding.tool().unwrap_or_default(), facts.to_violation(finding));

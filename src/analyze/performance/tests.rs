@@ -2,7 +2,8 @@ use serde_json::json;
 
 use super::BottleneckKind::{CpuBusy, CpuThrottled, MemoryNearLimit, OutOfMemory, SlowTool, SlowerTool};
 use super::*;
-use crate::activity::counts::{DurationSummary as _, Emitter, LogCounts};
+use crate::activity::counts::{DurationSummary as _, Emitter};
+use crate::activity::log_counts::LogCounts;
 use crate::event::{DAY, HOUR, MINUTE};
 use crate::fleet::trends::sample::format_time;
 use crate::health::testing::{NOW, event, running};

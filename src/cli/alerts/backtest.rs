@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 use tokio::sync::watch;
 
-use crate::activity::counts::LogCounts;
+use crate::activity::log_counts::LogCounts;
 use crate::alerts::backtest::{self, BacktestEntry};
 use crate::alerts::config::AlertsConfig;
 use crate::cli::alert_files::{AlertFiles, counting_plan};

@@ -3,9 +3,8 @@ use ratatui::crossterm::event::{Event, KeyCode};
 use ratatui::layout::Rect;
 
 use super::*;
-use crate::activity::counts::{
-    Emitter, LogCounts, MAX_TOOLS, Occurrences, OpenCalls, Service, ToolCounts, add_cause,
-};
+use crate::activity::counts::{Emitter, MAX_TOOLS, Occurrences, OpenCalls, Service, ToolCounts, add_cause};
+use crate::activity::log_counts::LogCounts;
 use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
 use crate::event::server_id::NAMESPACE_LABEL;
 use crate::event::{DAY, MINUTE, SECOND};

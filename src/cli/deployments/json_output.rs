@@ -77,9 +77,15 @@ pub(in crate::cli) fn nested(
         started: rfc3339(details.and_then(|details| details.started)),
         finished: rfc3339(details.and_then(|details| details.finished)),
     };
+    let relayed = Some(&observed.calls.relayed).filter(|_| detail.detailed);
+    let clients = relayed.iter().flat_map(|own| own.named_clients()).map(|(name, own)| {
+        object! { name: Some(name).filter(|name| !name.is_empty()).map(Quoted), calls: own.calls, errors: own.errors }
+    });
     let figures = object! {
         container: container(observed, detail.detailed),
         tool_calls: observed.logged_calls().map(tool_calls),
+        clients: non_empty(clients),
+        open_sessions: relayed.and_then(|own| own.sessions).map(|(_, open)| open),
         backend_type: engine.client.product().as_str(),
     };
     object! {

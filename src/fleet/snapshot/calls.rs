@@ -92,7 +92,7 @@ fn to_rows(own: &DeploymentActivity, now: Nanos) -> Vec<ToolRow> {
     }
     let to_row = |(name, counts): (&String, ToolCounts)| ToolRow {
         name: name.clone(),
-        calls: RecentCalls { counts, shows: own.log.coverage.unwrap_or_default(), running: None },
+        calls: RecentCalls { counts, shows: own.log.coverage.unwrap_or_default(), ..RecentCalls::default() },
         last_error: own.totals.get(name).and_then(|totals| totals.last_error.clone()),
     };
     tools.into_iter().chain(others.map(|counts| (&other_name, counts))).map(to_row).collect()

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde_json::json;
 
-use crate::activity::counts::LogCounts;
+use crate::activity::log_counts::LogCounts;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::{Batch, Event, Field, Level, NO_TIME, Nanos, Schema, Value};

@@ -1,5 +1,6 @@
 use crate::activity::counter::ActivityCounter;
-use crate::activity::counts::{Emitter, LogCounts, Service, ToolCounts};
+use crate::activity::counts::{Emitter, Service, ToolCounts};
+use crate::activity::log_counts::LogCounts;
 use crate::event::{DAY, MINUTE, Nanos, SECOND};
 use crate::health::testing::{NOW, event, running};
 use crate::health::{EnginePoll, Facts, HealthSettings, HealthState};

@@ -1,5 +1,6 @@
 use crate::activity::causes::cause_key;
-use crate::activity::counts::{Emitter, LogCounts, Occurrences, Service, ToolCounts, add_cause};
+use crate::activity::counts::{Emitter, Occurrences, Service, ToolCounts, add_cause};
+use crate::activity::log_counts::LogCounts;
 use crate::activity::periods::window_end;
 use crate::activity::tool_events::ToolEvent;
 use crate::event::{Cell, DAY, ErrorClass, HOUR, MINUTE, Nanos, SECOND};

@@ -42,7 +42,7 @@ pub(super) fn is_refusal(status: Option<StatusCode>, answer: &Answer) -> bool {
 }
 
 fn repetition_link(call: &Call) -> Link {
-    Link::Repetition(FxBuildHasher.hash_one((call.address, &call.tool)))
+    Link::Repetition(FxBuildHasher.hash_one((call.address, &call.method, &call.tool)))
 }
 
 impl<R: Reporter> CallTable<R> {
@@ -72,7 +72,7 @@ impl<R: Reporter> CallTable<R> {
     /// that was opened since, or after a request for a correction.
     pub(super) fn withdraw_repeated(&mut self, new: &Call) {
         let link = repetition_link(new);
-        let session_start = self.peers.get(&new.scope).map(|(exchange, _)| *exchange);
+        let session_start = self.sessions.get(&new.scope).map(|session| session.exchange);
         let is_repeated = |serial: &u64| {
             let old = &self.calls[serial];
             old.refusal.as_ref().is_some_and(|refusal| {
@@ -94,7 +94,10 @@ impl<R: Reporter> CallTable<R> {
         let has_lost_session = matches!(call.scope, Scope::Session(_))
             && matches!(status, Some(StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND));
         let may_be_stranger = answer.is_none() || status == Some(StatusCode::UNAUTHORIZED);
-        if may_be_stranger && !self.known_tools.contains(&xxh3_64(call.tool.as_bytes())) {
+        if call.is_tool_call()
+            && may_be_stranger
+            && !self.known_tools.contains(&xxh3_64(call.tool.as_bytes()))
+        {
             if !has_lost_session {
                 return self.withdraw(serial);
             }

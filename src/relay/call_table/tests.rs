@@ -3,10 +3,13 @@ use serde_json::{Value, json};
 use super::*;
 use crate::relay::scanner::Scanner;
 
-/// Each change as `tool outcome [seconds]`.
+/// Each change of a tool call as `tool outcome [seconds]`.
 impl Reporter for Vec<String> {
+    fn notify(&mut self, _: Notice<'_>) {}
+
     fn report(&mut self, call: &Call, event: CallEvent<'_>) -> bool {
         self.push(match event {
+            _ if !call.is_tool_call() => return true,
             CallEvent::Running(age) => format!("{} running {}", call.tool, age.as_secs()),
             CallEvent::Withdrawn => format!("{} withdrawn", call.tool),
             CallEvent::Ended(end) => {
@@ -215,16 +218,16 @@ fn resumed_stream_keeps_its_calls_and_a_replayed_answer_counts_once() {
 #[test]
 fn open_calls_and_remembered_clients_are_bounded() {
     let mut t = Traffic::new();
-    for id in 0..MAX_OPEN_CALLS as u64 + 2 {
+    for id in 0..MAX_OPEN_CALLS as u64 / 2 + 2 {
         t.on(id + 1, Some(xxh3_64(&id.to_le_bytes())))
             .client(json!({ "id": 0, "method": "initialize" }))
             .call(1, &format!("t{id}"));
     }
     t.expect(&["t0 lost 0", "t1 lost 0"]);
-    assert_eq!((t.table.calls.len(), t.table.peers.len()), (MAX_OPEN_CALLS, MAX_PEERS));
-    assert_eq!(t.table.peers.values().map(|(exchange, _)| *exchange).min(), Some(12_291));
+    assert_eq!((t.table.calls.len(), t.table.sessions.len()), (MAX_OPEN_CALLS, sessions::MAX_SESSIONS));
+    assert_eq!(t.table.sessions.values().map(|session| session.exchange).min(), Some(4_099));
     t.wait(MAX_AGE.as_secs()).expect_empty();
-    assert_eq!(t.table.reporter.len(), MAX_OPEN_CALLS);
+    assert_eq!(t.table.reporter.len(), MAX_OPEN_CALLS / 2);
 }
 
 #[test]

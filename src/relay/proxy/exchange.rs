@@ -3,7 +3,6 @@
 //! The exchange ends when both of its bodies are dropped, so a client that leaves at any point is noticed.
 
 use std::collections::hash_map::Entry;
-use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -13,7 +12,7 @@ use hyper::http::{request, response};
 use hyper::{HeaderMap, Method, StatusCode};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::lockout::RequestKind;
+use super::lockout::{RequestKind, Requester};
 use super::{Proxy, headers};
 use crate::lexer::sse::{EventParser, EventPart};
 use crate::relay::call_table::{Channel, ExchangeEnd, Scope, label, trace_id};
@@ -50,7 +49,7 @@ struct ExchangeState {
 
 impl Exchange {
     /// Begins the exchange of a request.
-    pub fn begin(proxy: &Arc<Proxy>, client: IpAddr, head: &request::Parts) -> Arc<Exchange> {
+    pub fn begin(proxy: &Arc<Proxy>, from: Requester, head: &request::Parts) -> Arc<Exchange> {
         let exchange = proxy.last_exchange.fetch_add(1, Ordering::Relaxed) + 1;
         let header = |name| head.headers.get(name).map(HeaderValue::as_bytes);
         let endpoint = || {
@@ -64,7 +63,9 @@ impl Exchange {
             scope: session.map_or(Scope::Exchange(exchange), Scope::Session),
             exchange,
             is_endpoint: endpoint.is_some(),
-            address: Some(client),
+            address: Some(from.address),
+            credentials: from.credentials,
+            is_probe: from.is_probe,
             version: header(PROTOCOL_VERSION).and_then(label),
             trace_id: header(TRACEPARENT).and_then(trace_id),
             status: None,

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use hyper::header::{AUTHORIZATION, USER_AGENT};
 use hyper::{HeaderMap, StatusCode};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::relay::call_table::STATELESS_REVISION;
 use crate::relay::scanner::Message;
@@ -38,8 +39,9 @@ impl RequestKind {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Requester {
     pub address: IpAddr,
-    has_credentials: bool,
-    is_probe: bool,
+    /// The hash of its credentials; 0 if it has none.
+    pub credentials: u64,
+    pub is_probe: bool,
     is_stateless: bool,
 }
 
@@ -47,9 +49,10 @@ impl Requester {
     pub fn new(address: IpAddr, headers: &HeaderMap) -> Requester {
         let is_key =
             |name: &str| name.ends_with("key") && !name.starts_with("sec-") || name.ends_with("token");
+        let keys = headers.iter().filter(|(name, _)| *name == AUTHORIZATION || is_key(name.as_str()));
         Requester {
             address,
-            has_credentials: headers.keys().any(|name| name == AUTHORIZATION || is_key(name.as_str())),
+            credentials: keys.fold(0, |hash, (_, value)| xxh3_64_with_seed(value.as_bytes(), hash) | 1),
             is_probe: headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"mcpp/")),
             is_stateless: headers
                 .get("mcp-protocol-version")
@@ -66,7 +69,7 @@ impl Lockout {
     /// Applies a response, which `is_json` or not, and returns whether it keeps a client out: it refuses a call, or a
     /// second request in a row.
     pub fn observe(&self, from: Requester, kind: RequestKind, status: StatusCode, is_json: bool) -> bool {
-        let is_challenge = status == StatusCode::UNAUTHORIZED && !from.has_credentials;
+        let is_challenge = status == StatusCode::UNAUTHORIZED && from.credentials == 0;
         // The stateless revision sends wrong parameters with the status 400, and an unknown method with 404.
         let is_answer = from.is_stateless
             && is_json

@@ -1,0 +1,159 @@
+//! Why a server does not start, or its clients do not connect.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::RelayLine;
+use crate::activity::causes::cause_key;
+use crate::activity::counts::{Merge, Occurrences};
+use crate::activity::event_values::label_text;
+use crate::event::{Field, NO_TIME, Nanos};
+
+/// Maximum number of different problems of one server. The latest are kept.
+const MAX_PROBLEMS: usize = 16;
+
+/// The value of `mcpp.problem`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ProblemKind {
+    /// The program cannot run, or has exited before the end of the handshake.
+    Exit,
+    /// The server has failed `initialize` or `tools/list`, or does not answer it.
+    Handshake,
+    /// It has refused that request for its credentials.
+    Credentials,
+    /// It has refused that request for another reason, or with an HTTP error.
+    Refused,
+    /// The proxy has not reached it.
+    Unreachable,
+    /// A stdio server has written text that is no message to its stdout.
+    Stdout,
+}
+
+impl ProblemKind {
+    const ALL: [ProblemKind; 6] =
+        [Self::Exit, Self::Handshake, Self::Credentials, Self::Refused, Self::Unreachable, Self::Stdout];
+
+    /// Its word in a line.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            ProblemKind::Exit => "exit",
+            ProblemKind::Handshake => "handshake",
+            ProblemKind::Credentials => "credentials",
+            ProblemKind::Refused => "refused",
+            ProblemKind::Unreachable => "unreachable",
+            ProblemKind::Stdout => "stdout",
+        }
+    }
+}
+
+/// Problems with one cause.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Problem {
+    /// Their kind.
+    pub kind: ProblemKind,
+    /// Whether the request was `tools/list`.
+    pub is_listing: bool,
+    /// The time of the first.
+    pub first: Nanos,
+    /// Their number, and the latest as a sentence.
+    pub seen: Occurrences,
+    /// The last lines on stderr before the latest exit.
+    pub stderr: String,
+}
+
+/// The failed starts of one server, and its latest successes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Starts {
+    /// By the key of their cause.
+    pub problems: BTreeMap<String, Problem>,
+    /// The time of the latest successful request of any method.
+    last_served: Option<Nanos>,
+    /// The time of the latest successful `tools/list`.
+    last_listed: Option<Nanos>,
+}
+
+/// Describes a request's line that has a problem.
+fn describe(line: &RelayLine<'_>, kind: ProblemKind, method: &str) -> String {
+    let status = line
+        .number("http.response.status_code")
+        .and_then(|code| hyper::StatusCode::from_u16(code as u16).ok());
+    let status = status.filter(|status| !status.is_success()).map(|status| format!(" with HTTP {status}"));
+    let text =
+        Some(line.text("error.message")).filter(|text| !text.is_empty()).map(|text| format!(": {text}"));
+    let details = status.unwrap_or_default() + &text.unwrap_or_default();
+    match kind {
+        ProblemKind::Credentials => format!("the server refused the credentials of `{method}`{details}"),
+        ProblemKind::Refused => format!("the server refused `{method}`{details}"),
+        ProblemKind::Unreachable => format!("the server was unreachable for `{method}`"),
+        _ if line.has("mcpp.response.size") => format!("`{method}` failed{details}"),
+        _ => format!("the server did not answer `{method}`"),
+    }
+}
+
+impl Starts {
+    pub(super) fn add(&mut self, line: &RelayLine<'_>) {
+        let time = Some(line.time);
+        if matches!(line.message(), b"tool call finished" | b"request finished") {
+            self.last_served = self.last_served.max(time);
+            if line.message() == b"request finished" && line.text("mcp.method.name") == "tools/list" {
+                self.last_listed = self.last_listed.max(time);
+            }
+            return;
+        }
+        let word = line.text("mcpp.problem");
+        let Some(kind) = ProblemKind::ALL.into_iter().find(|kind| kind.as_str() == word) else { return };
+        let method = line.text("mcp.method.name");
+        let text = match kind {
+            ProblemKind::Exit | ProblemKind::Stdout => {
+                label_text(line.batch.value(line.index, Field::MESSAGE))
+            }
+            _ => describe(line, kind, &method),
+        };
+        let key = format!("{method} {}", cause_key(&text));
+        let seen = Occurrences { count: 1, latest: (line.time, text) };
+        let stderr = line.whole_text("mcpp.stderr");
+        self.add_problem(
+            key,
+            Problem { kind, is_listing: method == "tools/list", first: line.time, seen, stderr },
+        );
+    }
+
+    fn add_problem(&mut self, key: String, mut problem: Problem) {
+        if let Some(mut known) = self.problems.remove(&key) {
+            if known.seen.latest > problem.seen.latest {
+                std::mem::swap(&mut known, &mut problem);
+            }
+            problem.first = problem.first.min(known.first);
+            problem.seen.merge(known.seen);
+        }
+        self.problems.insert(key, problem);
+        if self.problems.len() > MAX_PROBLEMS {
+            let oldest =
+                self.problems.iter().min_by_key(|(_, one)| one.seen.latest.0).map(|(key, _)| key.clone());
+            oldest.into_iter().for_each(|key| drop(self.problems.remove(&key)));
+        }
+    }
+
+    /// The time of the latest problem.
+    pub fn last_problem(&self) -> Nanos {
+        self.problems.values().map(|problem| problem.seen.latest.0).max().unwrap_or(NO_TIME)
+    }
+
+    /// Whether the same step has succeeded since the problem. Some clients tolerate text on stdout and others do not, so a
+    /// success says nothing about that.
+    pub fn is_over(&self, problem: &Problem) -> bool {
+        let success = if problem.is_listing { self.last_listed } else { self.last_served };
+        problem.kind != ProblemKind::Stdout && success > Some(problem.seen.latest.0)
+    }
+}
+
+impl Merge for Starts {
+    fn merge(&mut self, other: Starts) {
+        self.last_served = self.last_served.max(other.last_served);
+        self.last_listed = self.last_listed.max(other.last_listed);
+        other.problems.into_iter().for_each(|(key, problem)| self.add_problem(key, problem));
+    }
+}

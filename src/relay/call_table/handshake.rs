@@ -1,0 +1,66 @@
+//! Decides when a request or an exit shows that the server does not start, or that a client does not connect.
+//!
+//! The handshake is `initialize` and `tools/list`. Each failed start has one problem.
+
+use hyper::StatusCode;
+
+use super::{Call, CallEnd, CallTable, Notice, Reporter, Scope};
+use crate::activity::conversation::starts::ProblemKind;
+use crate::event::ErrorClass;
+
+/// The answer of a server that has no tools.
+const METHOD_NOT_FOUND: i64 = -32601;
+
+/// The end of the server's process.
+#[derive(Clone, Copy, Debug)]
+pub struct ServerExit<'a> {
+    /// Its exit code.
+    pub code: u8,
+    /// The end of its stderr, unmasked.
+    pub stderr: &'a [u8],
+    /// Whether a signal has asked it to stop.
+    pub is_requested: bool,
+    /// Whether the client has closed its input.
+    pub has_client_left: bool,
+}
+
+impl Call {
+    /// Whether it is a request without which a client offers no tool.
+    pub fn is_handshake(&self) -> bool {
+        matches!(&*self.method, "initialize" | "tools/list")
+    }
+}
+
+impl<R: Reporter> CallTable<R> {
+    /// Reports an exit that has kept the server from serving.
+    pub fn on_server_exit(&mut self, exit: ServerExit<'_>) {
+        let is_awaited = self.calls.values().any(Call::is_handshake);
+        let is_unexpected = exit.code != 0 || !exit.has_client_left;
+        let has_failed =
+            if self.has_answered { is_awaited && is_unexpected } else { is_awaited || is_unexpected };
+        if has_failed && !exit.is_requested {
+            self.has_reported_exit = true;
+            self.reporter.notify(Notice::Exited(exit));
+        }
+    }
+
+    /// The problem that the end of a request shows.
+    pub(super) fn problem_of(&self, call: &Call, end: &CallEnd<'_>) -> Option<ProblemKind> {
+        let error = end.error.filter(|_| call.is_handshake() && !self.has_reported_exit)?;
+        let status = end.status.unwrap_or_default();
+        Some(match error {
+            _ if end.code == Some(METHOD_NOT_FOUND) && &*call.method == "tools/list" => return None,
+            _ if status == StatusCode::UNAUTHORIZED => ProblemKind::Credentials,
+            _ if status == StatusCode::FORBIDDEN && call.credentials != 0 => ProblemKind::Credentials,
+            _ if !status.is_success() || error.is_callers_fault() => ProblemKind::Refused,
+            ErrorClass::Lost if call.scope != Scope::Process && end.status.is_none() => {
+                ProblemKind::Unreachable
+            }
+            // A client that quits leaves requests open, and a long wait is reported already.
+            ErrorClass::Lost | ErrorClass::Cancelled if self.has_answered || call.is_announced => {
+                return None;
+            }
+            _ => ProblemKind::Handshake,
+        })
+    }
+}
