@@ -60,6 +60,12 @@ impl BrokerOutage {
         })
     }
 
+    /// Whether any connection has failed. librdkafka may not report that it was the last one.
+    pub fn is_suspected(&self) -> bool {
+        let state = self.lock();
+        state.is_down || state.cause.is_some()
+    }
+
     /// The outage behind a failed request, or else the request's own error.
     pub fn explain(&self, error: &KafkaError) -> ConnectError {
         self.current().unwrap_or_else(|| ConnectError { reason: error.to_string(), is_denied: false })
@@ -107,23 +113,25 @@ pub fn describe_cluster(client: &Client<impl ClientContext>) -> KafkaResult<Stri
 fn diagnose(message: &str) -> String {
     let reason = simplify_reason(message);
     let has = |part: &str| message.contains(part);
-    // librdkafka adds its hints only if a read finds the connection closed, but a write may come first.
-    let write_failed_in = |state: &str| has("Send failed") && has(&format!("in state {state}"));
+    // Either a read or a write finds the connection closed.
+    let closed_in =
+        |state: &str| (has("Disconnected") || has("Send failed")) && has(&format!("in state {state}"));
+    let milliseconds =
+        message.rsplit_once("(after ").and_then(|(_, rest)| rest.split_once("ms")?.0.parse().ok());
+    // A coordinator's name does not show the protocol.
+    let is_early = milliseconds.is_some_and(|age: u32| age < 2000) && !has("Coordinator");
     let cause = if has("certificate verify failed") {
         "the broker's certificate is not trusted; set `tls.ca` to the CA certificate that signed it, and check that it \
          names this host and has not expired"
-    } else if has("SSL alert number")
-        || has("might be caused by broker version")
-        || has("SSL") && write_failed_in("APIVERSION_QUERY")
-    {
-        // The others are a reset that overtook the alert.
+    } else if has("SSL alert number") || has("ssl://") && closed_in("APIVERSION_QUERY") {
+        // The latter is a reset that overtook the alert.
         "the broker ended the TLS session; if it requires a client certificate, set `tls.cert` and `tls.key` to one that \
          it trusts"
-    } else if has("connecting to a SSL listener") {
+    } else if is_early && closed_in("APIVERSION_QUERY") {
         "the broker closed the connection at the first request; if this port serves TLS, set `tls`"
-    } else if has("Disconnected") && has("SSL_HANDSHAKE") {
+    } else if closed_in("SSL_HANDSHAKE") {
         "the broker closed the connection during the TLS handshake; if this port serves no TLS, remove `tls`"
-    } else if has("might require SASL") || !has("sasl_") && write_failed_in("UP") {
+    } else if is_early && !has("sasl_") && closed_in("UP") {
         "the broker closed the connection before answering; if this port requires authentication, set `sasl`"
     } else if has("not valid in current SASL state") {
         "this port has no SASL authentication; remove `sasl`"
@@ -167,7 +175,7 @@ mod tests {
             outage.clear();
             // One broker of several may fail.
             outage.error(KafkaError::Global(refused.0), refused.1);
-            assert_eq!(outage.current(), None);
+            assert!(outage.current().is_none() && outage.is_suspected());
         }
     }
 
@@ -181,6 +189,7 @@ mod tests {
         assert!(failed("ssl", "UP").ends_with("set `sasl`"));
         assert!(failed("ssl", "APIVERSION_QUERY").contains("`tls.cert`"));
         assert!(failed("sasl_ssl", "UP").ends_with("Broken pipe"));
+        assert!(diagnose("a:1/1: Disconnected (after 9000ms in state UP)").ends_with("Disconnected"));
     }
 
     #[test]

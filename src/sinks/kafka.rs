@@ -32,7 +32,7 @@ use crate::config::kafka::ClusterSettings;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings, secret_masking};
 use crate::event::{BoxFuture, Event, EventId, EventKey, NO_TIME, Schema};
-use crate::net::kafka::describe_cluster;
+use crate::net::kafka::{client_config, describe_cluster};
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::RequestBody;
 use crate::output::line_format::LineFormat;
@@ -210,7 +210,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
 
 /// Builds and validates the librdkafka configuration.
 fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<ClientConfig> {
-    let mut config = crate::net::kafka::client_config();
+    let mut config = client_config();
     for (key, value) in settings.cluster.options(|path| given.dir.join(path).display().to_string()) {
         config.set(key, value);
     }

@@ -25,6 +25,7 @@ use crate::event::{BoxFuture, Origin, Schema, SharedOrigin};
 use crate::input::decode::template_of;
 use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, stream_schema};
+use crate::net::kafka::client_config;
 
 mod connection;
 mod consumer;
@@ -100,7 +101,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
 }
 
 fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<ClientConfig> {
-    let mut config = crate::net::kafka::client_config();
+    let mut config = client_config();
     for (key, value) in settings.cluster.options(|path| given.dir.join(path).display().to_string()) {
         config.set(key, value);
     }

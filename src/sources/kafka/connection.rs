@@ -2,7 +2,7 @@
 //!
 //! * The test is a request for the group's offsets. Unlike metadata, it needs the coordinator's advertised address and
 //!   the permission to use the group.
-//! * A running source tests only at its start and during an outage.
+//! * A running source tests only at its start, after a connection has failed, and during an outage.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -89,8 +89,7 @@ impl ConnectionStatus {
     /// Tests the connection if it is in doubt. `has_records`: records have just arrived, which proves it.
     pub fn update(&mut self, consumer: &KafkaConsumer, has_records: bool) {
         let outage = &consumer.context().outage;
-        if Instant::now() < self.next_test || (self.health.failure().is_none() && outage.current().is_none())
-        {
+        if Instant::now() < self.next_test || (self.health.failure().is_none() && !outage.is_suspected()) {
             return;
         }
         if !has_records && let Err(error) = request_offset(consumer, &self.topic, TEST_INTERVAL) {
