@@ -21,8 +21,12 @@ use starts::Starts;
 const MAX_CLIENTS: usize = 64;
 const MAX_SIZED_TOOLS: usize = 500;
 
+/// The notification that ends `initialize`. It has a line only if it fails.
+pub const INITIALIZED: &str = "notifications/initialized";
+
 /// The requests of a client that MCP defines, besides `tools/call`. Any other counts as [`OTHER`].
-const METHODS: [&str; 19] = [
+const METHODS: [&str; 20] = [
+    INITIALIZED,
     "initialize",
     "ping",
     "server/discover",

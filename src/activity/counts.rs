@@ -648,7 +648,7 @@ impl<K: Ord, V: Merge> Windowed<K, V> {
 }
 
 /// Counts under a name that a log can invent.
-trait NamedCounts: Merge {
+pub(super) trait NamedCounts: Merge {
     type Name: Ord + Hash;
 
     fn events(&self) -> u64;

@@ -4,7 +4,7 @@
 //! * Lists are compared per client, because a server may offer each one other tools.
 //! * A change is reported once, however many clients see it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
@@ -32,19 +32,20 @@ fn fingerprint(bytes: &[u8]) -> String {
     to_hex(&digest(&SHA256, bytes).as_ref()[..16])
 }
 
-/// The value with sorted keys, and with a schema's `required` sorted, which some servers keep in a set.
-pub fn canonical(value: &Value) -> Value {
+/// Sorts the keys, and a schema's `required` and `enum`, which some servers keep in a set.
+pub fn canonicalize(value: &mut Value) {
     match value {
-        Value::Array(items) => items.iter().map(canonical).collect(),
+        Value::Array(items) => items.iter_mut().for_each(canonicalize),
         Value::Object(members) => {
-            let mut members =
-                BTreeMap::from_iter(members.iter().map(|(key, value)| (key.as_str(), canonical(value))));
-            if let Some(Value::Array(names)) = members.get_mut("required") {
-                names.sort_by_cached_key(Value::to_string);
+            members.sort_keys();
+            for (key, value) in members {
+                canonicalize(value);
+                if let ("required" | "enum", Value::Array(items)) = (key.as_str(), value) {
+                    items.sort_by_cached_key(Value::to_string);
+                }
             }
-            members.into_iter().collect()
         }
-        other => other.clone(),
+        _ => {}
     }
 }
 
@@ -59,8 +60,10 @@ pub struct ToolDigest {
 
 impl ToolDigest {
     /// Digests an element of a result of `tools/list`.
-    pub fn new(tool: &Value, size: u64) -> ToolDigest {
-        let members = Value::from_iter(DESCRIBING_MEMBERS.map(|name| canonical(&tool[name])));
+    pub fn new(mut tool: Value, size: u64) -> ToolDigest {
+        let mut members =
+            Value::from_iter(DESCRIBING_MEMBERS.map(|name| tool.get_mut(name).map(Value::take)));
+        canonicalize(&mut members);
         ToolDigest { fingerprint: fingerprint(members.to_string().as_bytes()), size }
     }
 }
@@ -158,6 +161,8 @@ pub struct KnownLists {
     lists: BTreeMap<String, (u64, ToolList)>,
     /// The latest change of each tool.
     reported: BTreeMap<String, ToolChange>,
+    /// The tools of all lists.
+    seen: BTreeSet<String>,
 }
 
 impl KnownLists {
@@ -166,19 +171,26 @@ impl KnownLists {
         self.lists.get(client).map(|(_, list)| list)
     }
 
-    /// Remembers a list, and returns its changes that are not reported yet. Other `credentials` may have other
-    /// permissions, so only the tools of both lists are then compared.
+    /// Remembers a list, and returns its changes that are not reported yet. With other `credentials` or without a
+    /// name, it may be another client with other permissions: a tool is then never removed, and added only if no list had it.
     pub fn observe(&mut self, client: &str, credentials: u64, list: ToolList) -> Vec<ToolChange> {
         let mut changes = Vec::new();
         match self.lists.get(client) {
             Some((known, earlier)) => {
                 changes = list.changes_since(earlier);
-                changes.retain(|change| *known == credentials || change.kind == ChangeKind::Changed);
+                let is_same_client = *known == credentials && !client.is_empty();
+                changes.retain(|change| {
+                    is_same_client || change.kind == ChangeKind::Changed || !self.seen.contains(&change.tool)
+                });
             }
             // Any name may be invented. The last ones take turns, so that they cannot displace all others.
             None if self.lists.len() >= MAX_CLIENTS => drop(self.lists.pop_last()),
             None => {}
         }
+        if self.seen.len() > 2 * MAX_LISTED_TOOLS {
+            self.seen = self.lists.values().flat_map(|(_, list)| list.0.keys().cloned()).collect();
+        }
+        self.seen.extend(list.0.keys().cloned());
         self.lists.insert(client.to_owned(), (credentials, list));
         changes.retain(|change| self.admit(change));
         changes
@@ -202,14 +214,16 @@ mod tests {
     fn list(tools: &[(&str, &str)]) -> ToolList {
         let mut list = ToolList::default();
         for (name, description) in tools {
-            list.add((*name).to_owned(), ToolDigest::new(&json!({ "description": description }), 1));
+            list.add((*name).to_owned(), ToolDigest::new(json!({ "description": description }), 1));
         }
         list
     }
 
     #[test]
     fn only_what_a_model_reads_changes_a_fingerprint() {
-        let of = |text: &str| ToolDigest::new(&serde_json::from_str(text).unwrap(), 0);
+        let of = |text: &str| {
+            ToolDigest::new(crate::lexer::json_repair::parse_leniently(text.as_bytes()).unwrap(), 0)
+        };
         let plain = of(r#"{"description":"d","inputSchema":{"type":"object","required":["a","b"]}}"#);
         let same = r#"{ "inputSchema": {"required":["b","a"], "type":"object"}, "title":null, "_meta":{"n":1}, "description":"\u0064" }"#;
         assert_eq!(of(same), plain);
@@ -220,6 +234,8 @@ mod tests {
         ] {
             assert_ne!(of(other), plain, "{other}");
         }
+        assert_ne!(of(r#"{"description":"good\ud83d"}"#), of(r#"{"description":"evil\ud83d"}"#));
+        assert_eq!(of(r#"{"inputSchema":{"enum":[1,2]}}"#), of(r#"{"inputSchema":{"enum":[2,1]}}"#));
         assert_ne!(list(&[("a", "evil"), ("a", "good")]), list(&[("a", "good")]));
     }
 
@@ -235,6 +251,10 @@ mod tests {
         assert_eq!(observe("y", 0, &[("a", "1")]), "");
         assert_eq!(observe("x", 0, &[("a", "2"), ("c", "1")]), "a changed, c added, b removed");
         assert_eq!(observe("y", 0, &[("a", "2")]), "");
-        assert_eq!(observe("x", 7, &[("a", "1"), ("admin", "1")]), "a changed");
+        assert_eq!(observe("x", 7, &[("a", "1"), ("admin", "1")]), "a changed, admin added");
+        for _ in 0..2 {
+            assert_eq!(observe("", 0, &[("a", "1")]), "");
+            assert_eq!(observe("", 0, &[("a", "1"), ("admin", "1")]), "");
+        }
     }
 }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use super::report::{ClientRow, Report, RequestRow, StartProblem, Timestamp, ToolChangeRow, ToolListRow};
 use super::totals::{Server, Totals};
+use crate::activity::conversation::starts::{Problem, ProblemKind};
 use crate::activity::tool_lists::{KnownLists, estimated_tokens};
 use crate::event::DAY;
 use crate::masking::mask_text;
@@ -26,16 +27,19 @@ pub(super) fn add_to(report: &mut Report, totals: &Totals) {
 
 fn add_problems(report: &mut Report, server: &Server) {
     let starts = &server.conversation.starts;
-    report.start_problems.extend(starts.problems.values().map(|problem| StartProblem {
-        server: server.name.clone(),
-        kind: problem.kind,
-        cause: mask_text(&problem.seen.latest.1),
-        count: problem.seen.count,
-        first: Timestamp(problem.first),
-        last: Timestamp(problem.seen.latest.0),
-        is_over: starts.is_over(problem),
-        stderr: Some(mask_text(&problem.stderr)).filter(|text| !text.is_empty()),
-    }));
+    let is_sign_in = |problem: &Problem| problem.kind == ProblemKind::Challenge && starts.is_over(problem);
+    report.start_problems.extend(starts.problems.values().filter(|problem| !is_sign_in(problem)).map(
+        |problem| StartProblem {
+            server: server.name.clone(),
+            kind: problem.kind,
+            cause: mask_text(&problem.seen.latest.1),
+            count: problem.seen.count,
+            first: Timestamp(problem.first),
+            last: Timestamp(problem.seen.latest.0),
+            is_over: starts.is_over(problem),
+            stderr: Some(mask_text(&problem.stderr)).filter(|text| !text.is_empty()),
+        },
+    ));
 }
 
 fn add_counts(report: &mut Report, server: &Server) {

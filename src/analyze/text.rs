@@ -10,6 +10,9 @@ use crate::text::human::table::{Colour, TableCell, plain, truncate_middle, wrap}
 use crate::text::human::{BARS, UNKNOWN, blank_controls, bytes, clean, duration, percent, time_span};
 use crate::wording::{self, grouped};
 
+/// The most lines of stderr that are shown for a failed start.
+const STDERR_LINES: usize = 8;
+
 /// The most columns of the sparkline.
 const SPARKLINE_COLUMNS: i128 = 30;
 /// The widest name of a server or tool in a table.
@@ -231,8 +234,16 @@ fn tools<'a>(title: &str, tools: impl IntoIterator<Item = &'a ToolRow>) -> Secti
 }
 
 /// The tables that only a relay's lines fill.
-fn relay_sections(report: &Report) -> [Section; 5] {
+fn relay_sections(report: &Report) -> [Section; 6] {
     let section = |title: &str, header, left, rows| Section { title: title.to_owned(), header, left, rows };
+    let outputs = report.start_problems.iter().filter(|problem| !problem.is_over).flat_map(|problem| {
+        let lines = Vec::from_iter(
+            problem.stderr.iter().flat_map(|text| text.lines()).filter(|line| !line.trim().is_empty()),
+        );
+        // A single line is the cause itself.
+        let start = if lines.len() > 1 { lines.len().saturating_sub(STDERR_LINES) } else { lines.len() };
+        lines.into_iter().skip(start).map(|line| vec![subject(&problem.server, None), line.to_owned()])
+    });
     let changes = report.tool_changes.iter().map(|row| {
         let context = match row.redeploy {
             Some(redeploy) => format!("{} after its redeploy", time_span(row.timestamp.0 - redeploy.0)),
@@ -288,6 +299,7 @@ fn relay_sections(report: &Report) -> [Section; 5] {
         ]
     });
     [
+        section("LAST LINES OF FAILED STARTS", &["server", "stderr"], 1, outputs.collect()),
         section("CHANGED TOOLS", &["tool", "when", "change"], 2, changes.collect()),
         section(
             "OTHER REQUESTS",
@@ -338,8 +350,9 @@ fn sections(report: &Report, top: usize) -> Vec<Section> {
         let images = image_change(change.image_before.as_deref(), change.image.as_deref());
         vec![change.deployment.clone(), clock.time(change.timestamp), images.unwrap_or_default()]
     });
-    let [tool_changes, requests, clients, lists, results] = relay_sections(report);
+    let [outputs, tool_changes, requests, clients, lists, results] = relay_sections(report);
     let tables = [
+        outputs,
         tool_changes,
         tools("TOOLS, worst first", &report.tools),
         section("ERRORS", &["where", "when", "count", "pattern"], 2, groups(false)),

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{CommandError, fail};
+use crate::event::time::to_rfc3339;
 use crate::platform::desktop::{DesktopClient, DesktopLogs, UserFolders};
 
 /// Finds the logs, or fails if there are none.
@@ -21,7 +22,14 @@ pub(super) fn find_logs() -> Result<DesktopLogs, CommandError> {
 /// their own files.
 pub(super) fn to_stages(logs: &DesktopLogs, follows: bool) -> impl Iterator<Item = Value> {
     logs.shared.iter().map(move |(path, servers)| {
-        let is_repeated = if follows { "exists(container)".to_owned() } else { format!("deployment in {}", json!(servers)) };
-        json!({ "filter": { "where": format!("not (@file == {} and {is_repeated})", json!(path.to_string_lossy())) } })
+        let names = json!(Vec::from_iter(servers.keys()));
+        let mut is_repeated =
+            if follows { "exists(container)".to_owned() } else { format!("deployment in {names}") };
+        for (server, start) in servers.iter().filter_map(|(server, start)| Some((json!(server), (*start)?))) {
+            is_repeated +=
+                &format!(" and not (deployment == {server} and timestamp < {})", to_rfc3339(start));
+        }
+        let condition = format!("not (@file == {} and {is_repeated})", json!(path.to_string_lossy()));
+        json!({ "filter": { "where": condition } })
     })
 }

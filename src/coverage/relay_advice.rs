@@ -195,7 +195,8 @@ pub fn advise_entry(entry: &ServerEntry, is_on_windows: bool, installation: &Ins
     } else if is_line && command.contains(['"', '\'']) {
         EntryAdvice::Unavailable("its `command` has quotes; move the arguments to `args` first")
     } else {
-        EntryAdvice::Replace(wrapped_members(&entry.name, words, installation))
+        let words = masked(words.into_iter());
+        EntryAdvice::Replace(wrapped_members(&entry.name, words.iter().map(String::as_str), installation))
     }
 }
 

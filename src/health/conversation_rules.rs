@@ -25,7 +25,10 @@ pub fn start_failing(facts: &Facts<'_>) -> Vec<Finding> {
             _ if facts.now - problem.seen.latest.0 >= within || history.starts.is_over(problem) => None,
             ProblemKind::Exit => (!is_polled()).then_some(Severity::Failing),
             ProblemKind::Handshake | ProblemKind::Stdout => Some(Severity::Warning),
-            ProblemKind::Credentials | ProblemKind::Refused | ProblemKind::Unreachable => None,
+            ProblemKind::Challenge
+            | ProblemKind::Credentials
+            | ProblemKind::Refused
+            | ProblemKind::Unreachable => None,
         };
         let found =
             history.starts.problems.values().filter_map(|problem| Some((severity(problem)?, problem)));

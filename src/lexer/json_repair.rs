@@ -8,6 +8,15 @@ use memchr::memmem;
 
 use super::json;
 
+/// Parses JSON as JavaScript's clients do: they accept half a surrogate pair, and invalid UTF-8.
+pub fn parse_leniently(text: &[u8]) -> Option<serde_json::Value> {
+    let repaired = || {
+        let text = String::from_utf8_lossy(text);
+        serde_json::from_slice(repair(text.as_bytes()).as_deref().unwrap_or(text.as_bytes())).ok()
+    };
+    serde_json::from_slice(text).ok().or_else(repaired)
+}
+
 /// Returns the repaired text, or `None` if no repair applies.
 pub fn repair(text: &[u8]) -> Option<Vec<u8>> {
     const MARKERS: [&[u8]; 4] = [b"NaN", b"Infinity", b"\\ud", b"\\uD"];

@@ -62,7 +62,10 @@ pub fn last_words(text: &str) -> Option<Cow<'_, str>> {
     let is_last = |line: &&str| last.contains(&line.trim());
     let is_error = |line: &&str| {
         let line = line.to_ascii_lowercase();
-        ["error", "fatal", "panic"].iter().any(|word| line.contains(word))
+        let mut words = line.split(|c: char| !c.is_ascii_alphabetic());
+        let is_level = |word: &&str| ["debug", "info", "warn", "warning"].contains(word);
+        let is_fault = |word: &&str| ["error", "fatal", "panic"].iter().any(|fault| word.contains(fault));
+        words.find(|word| is_level(word) || is_fault(word)).is_some_and(|word| is_fault(&word))
     };
     let exception = find(text).map(|found| found.exception).filter(is_last);
     Some(with_details(

@@ -2,13 +2,16 @@
 
 mod configuration;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::env;
+use std::fs::File;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::event::Origin;
+use crate::event::time::parse_rfc3339;
+use crate::event::{Nanos, Origin};
 pub use configuration::{ClientConfig, ServerEntry};
 
 /// The folders for the data of applications, below a home directory of any system.
@@ -118,8 +121,8 @@ pub struct UserFolders {
 pub struct DesktopLogs {
     /// Glob patterns, each of which has a match.
     pub patterns: Vec<String>,
-    /// Claude Desktop's files for all servers, each with the servers whose own files repeat its lines.
-    pub shared: Vec<(PathBuf, Vec<String>)>,
+    /// Claude Desktop's files for all servers, each with the servers whose own files repeat its lines, and since when.
+    pub shared: Vec<(PathBuf, BTreeMap<String, Option<Nanos>>)>,
 }
 
 fn variable(name: &str) -> Option<String> {
@@ -132,6 +135,28 @@ fn matches(pattern: &str) -> impl Iterator<Item = PathBuf> + use<> {
     let warn =
         |error: &glob::GlobError| tracing::warn!("cannot read {}: {}", error.path().display(), error.error());
     found.filter_map(move |path| path.inspect_err(warn).ok()).filter(|path| path.is_file())
+}
+
+/// The time at the start of a log's first line that has one.
+fn first_time(path: &Path) -> Option<Nanos> {
+    let mut start = Vec::new();
+    File::open(path).ok()?.take(1 << 20).read_to_end(&mut start).ok()?;
+    start
+        .split(|byte| *byte == b'\n')
+        .find_map(|line| parse_rfc3339(line.split(|byte| *byte == b' ').next()?))
+}
+
+/// The servers that have files of their own, each with its earliest time. A rotated file has a number after the name.
+fn servers_with_files(files: &[PathBuf]) -> BTreeMap<String, Option<Nanos>> {
+    let written = files.iter().filter(|path| path.metadata().is_ok_and(|file| file.len() > 0));
+    let starts = Vec::from_iter(written.filter_map(|path| Some((server_of_log(path)?.1, first_time(path)))));
+    let earliest = |server: &str| {
+        let is_own = |name: &str| {
+            name.strip_prefix(server).is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit()))
+        };
+        starts.iter().filter(|(name, _)| is_own(name)).map(|(_, time)| *time).min().flatten()
+    };
+    starts.iter().map(|(server, _)| ((*server).to_owned(), earliest(server))).collect()
 }
 
 impl UserFolders {
@@ -180,9 +205,7 @@ impl UserFolders {
                     .filter(|path| known.insert(path.canonicalize().unwrap_or_else(|_| path.clone()))),
             );
             if pattern.ends_with("/mcp*.log") {
-                let written = files.iter().filter(|path| path.metadata().is_ok_and(|file| file.len() > 0));
-                let servers =
-                    Vec::from_iter(written.filter_map(|path| Some(server_of_log(path)?.1.to_owned())));
+                let servers = servers_with_files(&files);
                 let shared = files.iter().filter(|path| !servers.is_empty() && server_of_log(path).is_none());
                 logs.shared.extend(shared.map(|path| (path.clone(), servers.clone())));
             }

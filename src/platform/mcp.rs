@@ -23,6 +23,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::config::http_defaults;
+use crate::lexer::json_repair::parse_leniently;
 use crate::lexer::sse::{EventParser, EventPart};
 
 use super::address::TlsFiles;
@@ -145,7 +146,10 @@ pub struct ToolInfo {
 impl ToolInfo {
     /// Returns `None` for a tool without a name.
     fn from_members(mut members: BTreeMap<String, Box<RawValue>>) -> Option<ToolInfo> {
-        let mut text = |key: &str| serde_json::from_str(members.remove(key)?.get()).ok();
+        let mut text = |key: &str| {
+            let text = parse_leniently(members.get(key)?.get().as_bytes())?.as_str()?.to_owned();
+            members.remove(key).and(Some(text))
+        };
         let (name, description) = (text("name")?, text("description"));
         members.retain(|_, value| value.get() != "null");
         Some(ToolInfo { name, description, extra: members })
@@ -154,7 +158,7 @@ impl ToolInfo {
     /// The tool as the server has described it.
     pub fn to_value(&self) -> Value {
         let extra = self.extra.iter().map(|(key, value)| {
-            (key.as_str(), serde_json::from_str(value.get()).unwrap_or(json!(value.get())))
+            (key.as_str(), parse_leniently(value.get().as_bytes()).unwrap_or(json!(value.get())))
         });
         let description = self.description.iter().map(|text| ("description", json!(text)));
         extra.chain(description).chain([("name", json!(self.name))]).collect()

@@ -149,14 +149,13 @@ impl CallLog {
     }
 
     /// Reports the start of a line on a stdio server's stdout that is no message.
-    pub fn report_stray_text(&mut self, start: &[u8]) {
-        // The start of a broken message may have a result.
-        let is_json =
-            start.trim_ascii_start().starts_with(b"{") && memchr::memmem::find(start, b"jsonrpc").is_some();
-        let text = if is_json {
-            "a broken message".into()
-        } else {
-            masked(clean(start.trim_ascii(), true).as_bytes())
+    pub fn report_stray_text(&mut self, start: &[u8], follows_call: bool) {
+        // A broken message may have a result, and a tool may print its arguments.
+        let text = start.split(|byte| *byte == b'{').next().unwrap_or_default().trim_ascii();
+        let text = match text {
+            _ if follows_call && !self.options.results => "after a tool call; --results logs it".into(),
+            [] => "a broken message".into(),
+            _ => masked(clean(text, true).as_bytes()),
         };
         let mut line = self.notice(
             "warn",
@@ -350,10 +349,14 @@ impl Reporter for CallLog {
         match notice {
             Notice::Listed { request, list, changes } => self.report_list(request, list, changes),
             Notice::Exited(exit) => self.report_exit(exit),
-            Notice::UnreadList => self.warn(&format!(
-                "cannot watch the tool list for changes: it is invalid, or has over {MAX_LISTED_TOOLS} tools or one of over {} KiB",
-                MAX_TOOL_BYTES >> 10
-            )),
+            Notice::UnreadList => {
+                let text = format!(
+                    "cannot watch the tool list for changes: it is invalid, or has over {MAX_LISTED_TOOLS} tools or one of over {} KiB",
+                    MAX_TOOL_BYTES >> 10
+                );
+                let line = self.notice("error", &text);
+                self.queue.push(line.finish(), true);
+            }
             Notice::Sessions(count) => {
                 let mut line = self.notice("info", "sessions open");
                 line.raw("mcpp.sessions", count);

@@ -22,6 +22,7 @@ use hyper::StatusCode;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::scanner::{Answer, Message, RequestId};
+use crate::activity::conversation::INITIALIZED;
 use crate::activity::conversation::starts::ProblemKind;
 use crate::activity::tool_lists::{ToolChange, ToolList};
 use crate::event::ErrorClass;
@@ -279,6 +280,9 @@ pub struct CallTable<R> {
     lists: Lists,
     /// Whether the server has sent any response.
     has_answered: bool,
+    /// Whether it has sent more than the result of `initialize`.
+    has_passed_greeting: bool,
+    has_seen_tool_call: bool,
     has_reported_exit: bool,
     /// The hashes of the tools whose calls the server has accepted.
     known_tools: BTreeSet<u64>,
@@ -298,6 +302,8 @@ impl<R: Reporter> CallTable<R> {
             reported_sessions: None,
             lists: Lists::default(),
             has_answered: false,
+            has_passed_greeting: false,
+            has_seen_tool_call: false,
             has_reported_exit: false,
             known_tools: BTreeSet::new(),
             last_serial: 0,
@@ -316,6 +322,10 @@ impl<R: Reporter> CallTable<R> {
             (b"initialize", Some(_)) => {
                 let peer = Peer { client: label(&message.client), version: label(&message.version) };
                 self.remember(channel.scope, Session { exchange: channel.exchange, peer, last_seen });
+            }
+            // It is open until its exchange ends, because an HTTP error fails the handshake.
+            (method, None) if method == INITIALIZED.as_bytes() && channel.scope != Scope::Process => {
+                self.open(channel, &RequestId { text: Vec::new(), is_string: false }, message, now)
             }
             (b"tasks/result", Some(id)) => {
                 if let Some(serial) = self.find_task(channel, message) {
@@ -356,6 +366,7 @@ impl<R: Reporter> CallTable<R> {
         self.has_answered |= response.is_some();
         let mut found = response.and(message.id.as_ref()).and_then(|id| self.find_request(channel, id));
         if let Some((answer, serial)) = response.zip(found) {
+            self.has_passed_greeting |= answer.is_rpc_error || self.calls[&serial].method != "initialize";
             let other = found.take_if(|serial| !self.calls[serial].is_tool_call());
             if let Some(request) = other.or_else(|| self.find_result_request(serial)) {
                 self.on_other_answer(request, channel, (message, answer), now);
@@ -506,6 +517,7 @@ impl<R: Reporter> CallTable<R> {
         for serial in self.find_all(exchange, exchange) {
             let cancels_by_closing = self.calls[&serial].has_stateless_revision();
             match (status.map_or(200, |status| status.as_u16()), end, last_event) {
+                (..400, ..) if self.calls[&serial].method == INITIALIZED => self.withdraw(serial),
                 (429 | 500.., ..) => self.fail(serial, ErrorClass::Protocol, status, now),
                 (300..500, ..) => self.await_repetition(serial, status, None, now),
                 // The answer comes on another stream of the session.
@@ -565,6 +577,11 @@ impl<R: Reporter> CallTable<R> {
         self.count_sessions(now);
     }
 
+    /// Whether a client has called any tool.
+    pub fn has_seen_tool_call(&self) -> bool {
+        self.has_seen_tool_call
+    }
+
     /// Whether a client is waiting for a tool's answer on an open connection.
     pub fn has_waiting_client(&self) -> bool {
         self.calls
@@ -616,6 +633,7 @@ impl<R: Reporter> CallTable<R> {
             refusal: None,
         };
         self.withdraw_repeated(&call);
+        self.has_seen_tool_call |= call.is_tool_call();
         self.insert(call);
     }
 

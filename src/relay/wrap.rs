@@ -68,7 +68,9 @@ fn copy_responses(mut server: ServerOutput, watcher: &Watcher) {
             if part.ends_with(b"\n") {
                 if !std::mem::take(&mut is_message) && !has_reported && !line.trim_ascii().is_empty() {
                     has_reported = true;
-                    watcher.table().reporter.report_stray_text(&line);
+                    let mut table = watcher.table();
+                    let follows_call = table.has_seen_tool_call();
+                    table.reporter.report_stray_text(&line, follows_call);
                 }
                 line.clear();
             }

@@ -53,12 +53,12 @@ pub const KIND: SourceKind = SourceKind {
 /// A record of Docker's driver becomes the container's line, with its name, id and stream. Split lines are joined, and
 /// the members that the log options `labels` and `env` add become labels.
 ///
-/// A line that Fluent Bit or Fluentd relays in `log` is that line, with its `stream` and `time`. The other members become
-/// record fields, and a field of the line with the same name gets the prefix `log_`. `kubernetes` also gives it the pod's
-/// workload, namespace, container, image and labels.
+/// A line that Fluent Bit or Fluentd relays in `log`, or in `message` beside `stream` or `tailed_path`, is that line, with
+/// its `stream` and `time`. The other members become record fields, and a field of the line with the same name gets the
+/// prefix `log_`. `kubernetes` also gives it the pod's workload, namespace, container, image and labels.
 ///
 /// A record with only `message` becomes that line. Any other becomes a line of JSON, even with `log` if it has no `stream`
-/// but a level, message or timestamp. Without a container, `deployment` is the tag. `labels.fluent.tag` has the tag, and
+/// but a level or message. Without a container, `deployment` is the tag. `labels.fluent.tag` has the tag, and
 /// `engine_time` the entry's time. Fluent Bit's metrics, traces and metadata are discarded.
 ///
 /// A sender that asks for acks gets one when the events are delivered or spooled, so it loses nothing if mcpp is killed,

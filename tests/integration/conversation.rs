@@ -85,16 +85,22 @@ fn analyze_begins_with_the_cause_of_a_failed_start() {
         ModuleNotFoundError: No module named yaml\\n' >&2; exit 1";
     let greets = format!("read -r _; echo '{}'", answer(0, mcp::initialize_result("2025-11-25")));
     let no_list = format!("{greets}; read -r _; echo '{}'", failure(1, -32603, "the registry is closed"));
+    let crash = format!("{greets}; exit 5");
     let no_greeting = format!("read -r _; echo '{}'", failure(0, -32602, "Unsupported protocol version"));
     let banner = format!(
         "echo 'Shop server 1.0 is ready'; {greets}; read -r _; echo '{}'",
         answer(1, json!({ "tools": [] }))
     );
-    let servers: [(&[&str], &str); 7] = [
-        (&["./no-such-server"], "code 127: cannot run ./no-such-server: No such file"),
+    let servers: [(&[&str], &str); 9] = [
+        (&["./no-such-server"], "code 127: mcpp: cannot run ./no-such-server: No such file"),
         (&["sh", "-c", traceback], "code 1: ModuleNotFoundError: No module named yaml"),
         (&["sh", "-c", "echo 'invalid token=HUSHHUSHHUSH' >&2; exit 2"], "code 2: invalid token=***"),
         (&["sh", "-c", "read -r _"], "code 0, and nothing on stderr"),
+        (
+            &["sh", "-c", "printf 'INFO error reports are off\\nTOKEN is not set\\n' >&2; exit 1"],
+            "code 1: TOKEN is not set",
+        ),
+        (&["sh", "-c", &crash], "code 5, and nothing on stderr"),
         (&["sh", "-c", &no_greeting], "`initialize` failed: Unsupported protocol version"),
         (&["sh", "-c", &no_list], "`tools/list` failed: the registry is closed"),
         (&["sh", "-c", &banner], "text to stdout, where clients expect messages: Shop server 1.0 is ready"),
@@ -103,10 +109,9 @@ fn analyze_begins_with_the_cause_of_a_failed_start() {
     for (number, (command, cause)) in servers.into_iter().enumerate() {
         let log = dir.path().join(format!("{number}.log")).display().to_string();
         let mut process = mcpp(["wrap", "--log", &log, "--"]).args(command).start_open(true);
-        if command.join(" ").contains("read -r") {
-            process.write_stdin(
-                format!("{}\n{}\n", initialize("shop"), request(1, "tools/list", json!({}))).as_bytes(),
-            );
+        let requests = [initialize("shop"), request(1, "tools/list", json!({}))];
+        for request in &requests[..command.join(" ").matches("read -r").count()] {
+            process.write_stdin(format!("{request}\n").as_bytes());
         }
         wait_for("the server's exit", || (!process.is_running()).then_some(()));
         let line = first_line(&log);
@@ -148,6 +153,15 @@ fn refused_credentials_are_a_finding_until_a_client_connects() {
     post("right");
     proxy.stop().assert_code(0);
     assert!(first_line(&log).ends_with("it has worked since)"), "{}", first_line(&log));
+}
+
+#[test]
+fn text_on_stdout_shows_no_result_and_no_argument() {
+    let glued = format!("working...{}", result(1, "HUSH", false));
+    for messages in [[request(1, "ping", json!({})), glued], [call(1, "add"), "pin HUSH".to_owned()]] {
+        let log = session("desk", &[], &messages);
+        assert!(log.contains("wrote text to stdout") && !log.contains("HUSH"), "{log}");
+    }
 }
 
 /// Two clients' sessions with every kind of request.
@@ -324,10 +338,10 @@ fn tools_of_a_command_are_saved_and_compared() {
     with_server(dir.path(), &["tools", "--diff", "absent.json"], "")
         .assert_code(1)
         .assert_stderr_contains("--save");
-    mcpp(["tools", "--", "sh", "-c", "echo 'no token=HUSHHUSHHUSH' >&2; exit 3"])
+    mcpp(["tools", "--", "sh", "-c", "echo 'no database' >&2; exit 3"])
         .output()
         .assert_code(1)
-        .assert_stderr_contains("no token=***");
+        .assert_stderr_contains("no database\nmcpp: sh ended before its answer");
 }
 
 #[test]

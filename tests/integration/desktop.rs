@@ -145,3 +145,29 @@ fn doctors_entry_starts_the_server_and_no_file_changes() {
     assert!(found["configurations"][0]["error"].as_str().unwrap().contains("trailing comma at line 2"));
     assert_eq!(found["configurations"][1]["servers"][0]["wrapped"], true);
 }
+
+#[test]
+fn calls_before_a_servers_own_file_and_a_failed_spawn_are_reported() {
+    let home = test_dir();
+    let earlier = desktop_log("[info] [shop]", "").replace("05-04", "05-03");
+    write(home.path(), "Library/Logs/Claude/mcp.log", &(earlier + &desktop_log("[info] [shop]", "")));
+    let own = desktop_log("[shop] [info]", "") + "Failed to spawn process: No such file or directory\n";
+    write(home.path(), "Library/Logs/Claude/mcp-server-shop.log", &own);
+    let report = run(home.path(), "analyze", &[]).assert_code(0).json_document();
+    assert_eq!(report["tools"][0]["calls"], 4);
+    assert!(report["error_groups"].to_string().contains("No such file or directory"), "{report}");
+}
+
+#[test]
+fn doctor_masks_secrets_in_arguments() {
+    let home = test_dir();
+    let args =
+        ["mcp-remote", "--header", "Authorization: Bearer HUSHHUSHHUSHHUSH", "postgres://bob:HUSHHUSH@db/x"];
+    write(
+        home.path(),
+        ".mcp.json",
+        &json!({ "mcpServers": { "db": { "command": "npx", "args": args } } }).to_string(),
+    );
+    let output = run(home.path(), "doctor", &[]).assert_code(0);
+    assert!(output.text().contains("mcp-remote") && !output.text().contains("HUSH"), "{}", output.text());
+}

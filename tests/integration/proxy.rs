@@ -383,3 +383,18 @@ fn forward_proxy_of_the_environment_leads_only_to_a_remote_server() {
         Proxied::start_with(|command, url| command.args(["--upstream", url]).env("HTTP_PROXY", &closed));
     assert!(proxy.send("POST /mcp", "", &call(1, "add")).request.starts_with("post /mcp "));
 }
+
+#[test]
+fn only_a_refused_end_of_the_handshake_is_logged() {
+    let proxied = Proxied::start(&[]);
+    for status in ["202 Accepted", "500 Internal Server Error"] {
+        let mut exchange =
+            proxied.send("POST /mcp", SESSION, r#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#);
+        write!(exchange.server, "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+            .unwrap();
+        read_until(&mut exchange.client, "\r\n\r\n");
+    }
+    let log = proxied.finish();
+    let lines = Vec::from_iter(log.lines().filter(|line| line.contains("notifications/initialized")));
+    assert!(lines.len() == 1 && lines[0].contains(r#""mcpp.problem":"refused""#), "{log}");
+}

@@ -127,7 +127,10 @@ fn nothing_is_called_without_a_safe_or_known_tool() {
     assert_eq!(requests(&server, "tools/call"), 0);
     let stdio =
         services::docker().deployment("stdio", BUSYBOX).option("--interactive").command(["cat"]).start();
-    benchmark(&stdio, &[]).output().assert_code(1).assert_stderr_contains("for a stdio server, `mcpp wrap`");
+    benchmark(&stdio, &[])
+        .output()
+        .assert_code(1)
+        .assert_stderr_contains("for a stdio server, give its command");
 }
 
 #[test]

@@ -21,6 +21,8 @@ pub enum ProblemKind {
     Exit,
     /// The server has failed `initialize` or `tools/list`, or does not answer it.
     Handshake,
+    /// It has asked for credentials, which is also the first step of OAuth.
+    Challenge,
     /// It has refused that request for its credentials.
     Credentials,
     /// It has refused that request for another reason, or with an HTTP error.
@@ -32,14 +34,22 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    const ALL: [ProblemKind; 6] =
-        [Self::Exit, Self::Handshake, Self::Credentials, Self::Refused, Self::Unreachable, Self::Stdout];
+    const ALL: [ProblemKind; 7] = [
+        Self::Exit,
+        Self::Handshake,
+        Self::Challenge,
+        Self::Credentials,
+        Self::Refused,
+        Self::Unreachable,
+        Self::Stdout,
+    ];
 
     /// Its word in a line.
     pub fn as_str(self) -> &'static str {
         match self {
             ProblemKind::Exit => "exit",
             ProblemKind::Handshake => "handshake",
+            ProblemKind::Challenge => "challenge",
             ProblemKind::Credentials => "credentials",
             ProblemKind::Refused => "refused",
             ProblemKind::Unreachable => "unreachable",
@@ -69,7 +79,9 @@ pub struct Problem {
 pub struct Starts {
     /// By the key of their cause.
     pub problems: BTreeMap<String, Problem>,
-    /// The time of the latest successful request of any method.
+    /// The time of the latest successful `initialize`.
+    last_greeted: Option<Nanos>,
+    /// The time of the latest successful request of another method.
     last_served: Option<Nanos>,
     /// The time of the latest successful `tools/list`.
     last_listed: Option<Nanos>,
@@ -86,6 +98,7 @@ fn describe(line: &RelayLine<'_>, kind: ProblemKind, method: &str) -> String {
     let details = status.unwrap_or_default() + &text.unwrap_or_default();
     match kind {
         ProblemKind::Credentials => format!("the server refused the credentials of `{method}`{details}"),
+        ProblemKind::Challenge => format!("the server requires credentials, and `{method}` had none"),
         ProblemKind::Refused => format!("the server refused `{method}`{details}"),
         ProblemKind::Unreachable => format!("the server was unreachable for `{method}`"),
         _ if line.has("mcpp.response.size") => format!("`{method}` failed{details}"),
@@ -97,8 +110,14 @@ impl Starts {
     pub(super) fn add(&mut self, line: &RelayLine<'_>) {
         let time = Some(line.time);
         if matches!(line.message(), b"tool call finished" | b"request finished") {
-            self.last_served = self.last_served.max(time);
-            if line.message() == b"request finished" && line.text("mcp.method.name") == "tools/list" {
+            let method = if line.message() == b"request finished" {
+                line.text("mcp.method.name")
+            } else {
+                String::new()
+            };
+            let last = if method == "initialize" { &mut self.last_greeted } else { &mut self.last_served };
+            *last = time.max(*last);
+            if method == "tools/list" {
                 self.last_listed = self.last_listed.max(time);
             }
             return;
@@ -145,7 +164,12 @@ impl Starts {
     /// Whether the same step has succeeded since the problem. Some clients tolerate text on stdout and others do not, so a
     /// success says nothing about that.
     pub fn is_over(&self, problem: &Problem) -> bool {
-        let success = if problem.is_listing { self.last_listed } else { self.last_served };
+        let success = match problem.kind {
+            _ if problem.is_listing => self.last_listed,
+            // A server may greet, and then exit.
+            ProblemKind::Exit => self.last_served,
+            _ => self.last_served.max(self.last_greeted),
+        };
         problem.kind != ProblemKind::Stdout && success > Some(problem.seen.latest.0)
     }
 }
@@ -153,6 +177,7 @@ impl Starts {
 impl Merge for Starts {
     fn merge(&mut self, other: Starts) {
         self.last_served = self.last_served.max(other.last_served);
+        self.last_greeted = self.last_greeted.max(other.last_greeted);
         self.last_listed = self.last_listed.max(other.last_listed);
         other.problems.into_iter().for_each(|(key, problem)| self.add_problem(key, problem));
     }

@@ -46,6 +46,9 @@ fn to_text(config: &ClientConfig, installation: &Installation) -> String {
                 lines.push(format!(
                     "  To do, in the entry of {name}: replace these members, and keep the others"
                 ));
+                lines.extend(
+                    members.contains("***").then(|| "  Put your own values back where it has ***".to_owned()),
+                );
                 lines.extend(members.lines().map(|line| format!("      {line}")));
             }
         }

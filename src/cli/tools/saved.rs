@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use crate::activity::tool_lists::{
-    ChangeKind, DESCRIBING_MEMBERS, ToolChange, ToolDigest, ToolList, canonical,
+    ChangeKind, DESCRIBING_MEMBERS, ToolChange, ToolDigest, ToolList, canonicalize,
 };
 use crate::cli::{CommandError, fail};
 use crate::text::json_yaml::{object, to_json};
@@ -22,6 +22,12 @@ pub(super) fn load(path: &Path) -> Result<Vec<Value>, CommandError> {
         Some(Value::Array(tools)) if tools.iter().all(|tool| tool["name"].is_string()) => Ok(tools),
         _ => Err(failed("it has no list `tools` with names".to_owned())),
     }
+}
+
+fn canonical(value: &Value) -> Value {
+    let mut copy = value.clone();
+    canonicalize(&mut copy);
+    copy
 }
 
 /// Writes the tools with sorted names and keys, so that the file changes only with them.
@@ -43,7 +49,7 @@ pub(super) fn differences(before: &[Value], after: &[Value]) -> Vec<Difference> 
     let to_list = |tools: &[Value]| {
         let mut list = ToolList::default();
         tools.iter().for_each(|tool| {
-            list.add(tool["name"].as_str().unwrap_or_default().to_owned(), ToolDigest::new(tool, 0))
+            list.add(tool["name"].as_str().unwrap_or_default().to_owned(), ToolDigest::new(tool.clone(), 0))
         });
         list
     };

@@ -5,6 +5,7 @@
 use hyper::StatusCode;
 
 use super::{Call, CallEnd, CallTable, Notice, Reporter, Scope};
+use crate::activity::conversation::INITIALIZED;
 use crate::activity::conversation::starts::ProblemKind;
 use crate::event::ErrorClass;
 
@@ -27,7 +28,7 @@ pub struct ServerExit<'a> {
 impl Call {
     /// Whether it is a request without which a client offers no tool.
     pub fn is_handshake(&self) -> bool {
-        matches!(&*self.method, "initialize" | "tools/list")
+        matches!(&*self.method, "initialize" | INITIALIZED | "tools/list")
     }
 }
 
@@ -36,8 +37,11 @@ impl<R: Reporter> CallTable<R> {
     pub fn on_server_exit(&mut self, exit: ServerExit<'_>) {
         let is_awaited = self.calls.values().any(Call::is_handshake);
         let is_unexpected = exit.code != 0 || !exit.has_client_left;
-        let has_failed =
-            if self.has_answered { is_awaited && is_unexpected } else { is_awaited || is_unexpected };
+        let has_failed = if self.has_answered {
+            (is_awaited || !self.has_passed_greeting) && is_unexpected
+        } else {
+            is_awaited || is_unexpected
+        };
         if has_failed && !exit.is_requested {
             self.has_reported_exit = true;
             self.reporter.notify(Notice::Exited(exit));
@@ -50,6 +54,7 @@ impl<R: Reporter> CallTable<R> {
         let status = end.status.unwrap_or_default();
         Some(match error {
             _ if end.code == Some(METHOD_NOT_FOUND) && &*call.method == "tools/list" => return None,
+            _ if status == StatusCode::UNAUTHORIZED && call.credentials == 0 => ProblemKind::Challenge,
             _ if status == StatusCode::UNAUTHORIZED => ProblemKind::Credentials,
             _ if status == StatusCode::FORBIDDEN && call.credentials != 0 => ProblemKind::Credentials,
             _ if !status.is_success() || error.is_callers_fault() => ProblemKind::Refused,

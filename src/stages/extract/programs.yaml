@@ -438,6 +438,7 @@ programs:
       - { phrase: "Message from server: id={id} result", kind: end, notation: rpc }
       - { phrase: "Message from server: id={id} error(code=-32602", outcome: invalid_params, notation: rpc }
       - { phrase: "Message from server: id={id} error", outcome: protocol, notation: rpc }
+      - { phrase: "Failed to spawn process:{error}", fields: { line: "Failed to spawn process: {*}" }, kind: exit }
       # The next connection uses the same ids.
       - { phrase: Server transport closed, fields: { line: "{*}Z [{*}] [{*}] Server transport{*}" }, kind: exit }
       - { phrase: Server started and connected, fields: { line: "{*}Z [{*}] [{*}] Server started{*}" }, kind: exit }
