@@ -101,7 +101,7 @@ fn analyze_begins_with_the_cause_of_a_failed_start() {
             "code 1: TOKEN is not set",
         ),
         (&["sh", "-c", &crash], "code 5, and nothing on stderr"),
-        (&["sh", "-c", &no_greeting], "`initialize` failed: Unsupported protocol version"),
+        (&["sh", "-c", &no_greeting], "the server refused `initialize`: Unsupported protocol version"),
         (&["sh", "-c", &no_list], "`tools/list` failed: the registry is closed"),
         (&["sh", "-c", &banner], "text to stdout, where clients expect messages: Shop server 1.0 is ready"),
     ];

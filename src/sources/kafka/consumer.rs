@@ -208,12 +208,12 @@ impl GroupMember {
             if let KafkaError::MessageConsumptionFatal(code) = failed {
                 return Err(SourceError::Nothing(format!("kafka: {code}")));
             }
-            // The connection status reports these, with their cause.
+            // The connection status reports these, with their cause. During an outage, they arrive faster than one per step.
             use RDKafkaErrorCode::{AllBrokersDown, BrokerTransportFailure};
             if !matches!(failed.rdkafka_error_code(), Some(AllBrokersDown | BrokerTransportFailure)) {
                 self.warn_throttled(failed.to_string());
+                break;
             }
-            break;
         }
         // A test blocks, so the pending errors and records come first.
         if quiet || has_records {
