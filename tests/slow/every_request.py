@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from collections.abc import Awaitable
 
 from mcp import ClientSession, McpError, StdioServerParameters, stdio_client
 from mcp.client.streamable_http import streamable_http_client
@@ -10,7 +11,7 @@ from mcp.types import Implementation, PromptReference
 URI = "demo://resource/dynamic/text/1"
 
 
-async def record(method, request):
+async def record(method: str, request: Awaitable[object]) -> None:
     try:
         has_failed = getattr(await request, "isError", False)
     except McpError:
@@ -18,7 +19,7 @@ async def record(method, request):
     print(method, "failed" if has_failed else "ok")
 
 
-async def main(command, *args):
+async def main(command: str, *args: str) -> None:
     stdio = StdioServerParameters(command=command, args=list(args))
     transport = streamable_http_client(command) if command.startswith("http:") else stdio_client(stdio)
     name = Implementation(name="slow-test", version="1")

@@ -4,6 +4,8 @@ import json
 import shlex
 import shutil
 from collections import Counter
+from collections.abc import Callable, Iterator
+from pathlib import Path
 
 from harness import HERE, MCPP, TOOLS, Case, run
 from load import npm_package, typescript_sdk
@@ -11,11 +13,11 @@ from load import npm_package, typescript_sdk
 SERVER_VERSION, PYTHON_SDK = "2026.8.31", "mcp==1.30.0"
 
 
-def server():
+def server() -> list[object]:
     return ["node", npm_package("server-everything", SERVER_VERSION) / "node_modules/.bin/mcp-server-everything"]
 
 
-def clients():
+def clients() -> Iterator[tuple[str, list[object]]]:
     environment = TOOLS / PYTHON_SDK
     if not (environment / "bin/mcp").exists():
         run("python3", "-m", "venv", environment)
@@ -24,12 +26,12 @@ def clients():
     yield "typescript", ["node", shutil.copy(HERE / "every_request.mjs", typescript_sdk())]
 
 
-def line(*words):
+def line(*words: object) -> str:
     return shlex.join(map(str, words))
 
 
 class Conversation(Case):
-    def check(self, script):
+    def check(self, script: Callable[[list[object], Path], str]) -> None:
         """`script` gives the shell line for a client and a log. It runs without a network."""
         for name, client in clients():
             with self.subTest(name):
@@ -38,7 +40,7 @@ class Conversation(Case):
                 expected = Counter(record.splitlines())
                 self.assertEqual(expected["resources/read ok"] + expected["resources/read failed"], 2)
                 report = json.loads(self.mcpp("analyze", log, "--format=json"))
-                found = Counter()
+                found: Counter[str] = Counter()
                 for row in report["requests"] + report["tools"]:
                     method = row.get("method", "tools/call")
                     found[f"{method} ok"] += row.get("requests", row.get("calls")) - row["errors"]
@@ -48,11 +50,11 @@ class Conversation(Case):
                 self.assertNotIn("start_problems", report)
                 self.assertNotIn("echo", report["tool_lists"][0]["unused"])
 
-    def test_stdio(self):
+    def test_stdio(self) -> None:
         self.check(lambda client, log: line(*client, MCPP, "wrap", "--log", log, "--", *server(), "stdio"))
 
-    def test_http(self):
-        def script(client, log):
+    def test_http(self) -> None:
+        def script(client: list[object], log: Path) -> str:
             flags = ["--listen=127.0.0.1:9000", "--upstream=http://127.0.0.1:3001", "--log", log]
             proxy = line(MCPP, "proxy", *flags, "--", *server(), "streamableHttp")
             wait = "until ss -ltn | grep -q :3001; do kill -0 $!; sleep 0.1; done"
