@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::deployments::{DeploymentFormat, humanize};
 use super::engine_flags::{self, EngineFlags};
-use super::server_flags::{FoundServer, ServerFlags};
+use super::server_flags::{FoundServer, ServerFlags, usage_lines};
 use super::status::parse_interval;
 use super::terminal::terminal_width;
 use super::{CommandError, CommandResult, FAILED, INTERRUPTED, fail, print, print_notice, signals, usage};
@@ -39,7 +39,7 @@ pub(super) const CALLED_TOOL: &str = "called_tool";
 
 /// Arguments of `mcpp benchmark`.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, override_usage = usage_lines("benchmark"))]
 pub struct BenchmarkArgs {
     #[command(flatten)]
     server: ServerFlags,

@@ -23,11 +23,18 @@ pub(super) const SERVER_HEADER: &str = "server_header";
 /// The least time that a command gets for its first answer, because it may have to be downloaded.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The usage lines of a command with these flags.
+pub(super) fn usage_lines(command: &str) -> String {
+    ["<NAME>", "<URL>", "-- <COMMAND>..."]
+        .map(|server| format!("mcpp {command} [OPTIONS] {server}"))
+        .join("\n       ")
+}
+
 /// Names a server.
 #[derive(Clone, Debug, Args)]
 pub struct ServerFlags {
     /// Deployment name, id or id prefix; a template, for one of its running deployments; or a server's URL.
-    #[arg(value_name = "NAME|URL", required_unless_present = "command")]
+    #[arg(value_name = "NAME", required_unless_present = "command")]
     name: Option<String>,
     /// Use this endpoint of the deployment: http://HOST:PORT/PATH, :PORT/PATH or /PATH. The container label mcpp.url sets
     /// it permanently.

@@ -18,7 +18,7 @@ use crate::wording::grouped;
 
 use super::deployments::DeploymentFormat;
 use super::engine_flags::{self, EngineFlags};
-use super::server_flags::{FoundServer, ServerFlags};
+use super::server_flags::{FoundServer, ServerFlags, usage_lines};
 use super::status::parse_interval;
 use super::terminal::terminal_width;
 use super::{CommandResult, DONE, MATCHED, print};
@@ -39,7 +39,7 @@ const MAX_CELL_WIDTH: usize = 80;
 
 /// Arguments of `mcpp tools`.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, override_usage = usage_lines("tools"))]
 pub struct ToolsArgs {
     #[command(flatten)]
     server: ServerFlags,

@@ -50,7 +50,7 @@ fn the_documented_files_are_valid_once_there_is_a_mail_server() {
     check().assert_stderr_contains("alert-config.json");
     let email = json!({ "smtp_server": "mail.invalid", "smtp_port": "25", "from": "a@b.invalid", "to": "c@b.invalid" });
     write_file(dir.path(), "alert-config.json", json!({ "email": email }).to_string());
-    assert!(check().assert_code(0).text().contains("alert-config.json: good\n19 alert rules; receivers: "));
+    assert!(check().assert_code(0).text().contains("alert-config.json: good\n20 alert rules; receivers: "));
 }
 
 #[test]

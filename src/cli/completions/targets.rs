@@ -87,7 +87,8 @@ fn extend_zsh(script: &str) -> String {
         if let Some(name) = line.trim().strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
             takes_targets = COMMANDS.contains(&name);
         }
-        if takes_targets && (line.starts_with("':") || line.starts_with("'*:")) {
+        let is_positional = line.starts_with("':") || line.starts_with("'*:");
+        if takes_targets && is_positional && !line.starts_with("'*::command ") {
             out += &line.replace(":_default'", &format!(":{{compadd -- $({LIST})}}'"));
         } else {
             out += line;
