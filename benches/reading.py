@@ -23,10 +23,15 @@ def short_lines(count: int) -> tuple[str, int]:
 
 
 def rare_word(log: str) -> tuple[str, int]:
-    """The id of the log's first request, and the number of lines that have it."""
+    """The id of the log's first request, and the number of messages that have it."""
+
+    def message(line: str) -> str:
+        text = json.loads(line)["log"]
+        return str(json.loads(text)["message"] if text.startswith("{") else text)
+
     with open(log) as file:
         word = next(found[1] for line in file if (found := re.search(r": request id=(\w+)", line)))
-        return word, 1 + sum(word in line for line in file)
+        return word, 1 + sum(word in line and word in message(line) for line in file)
 
 
 def discarding(command: list[str]) -> Figures:
