@@ -329,6 +329,8 @@ pub fn command() -> Command {
 fn init_logging(filter: &str) {
     use tracing_subscriber::EnvFilter;
     let filter = EnvFilter::try_new(filter).unwrap_or_else(|_| EnvFilter::new("warn"));
+    // kube warns at each connection to a cluster whose certificate is not verified, and logs the errors that it returns.
+    let filter = "kube_client=off".parse().into_iter().fold(filter, EnvFilter::add_directive);
     let colour = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let started = tracing_subscriber::fmt()
         .with_env_filter(filter)

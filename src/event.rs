@@ -13,6 +13,7 @@ pub mod json;
 pub mod observed;
 pub mod partition;
 mod pattern_cache;
+pub mod pod;
 pub mod prefilter_hits;
 pub mod reducer;
 pub mod schema;

@@ -36,8 +36,9 @@ pub(crate) mod testing;
 pub mod thresholds;
 pub mod tool_rules;
 pub mod unserved;
+mod workload_rules;
 
-pub use deployment_health::{DeploymentHealth, listed_level};
+pub use deployment_health::{DeploymentHealth, listed_levels};
 pub use engine_poll::EnginePoll;
 pub use facts::Facts;
 pub use finding::{Finding, Health, HealthLevel, Rule, Severity, Subject};

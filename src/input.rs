@@ -19,6 +19,7 @@ mod dir_stamp;
 pub(crate) mod exports;
 pub(crate) mod file_reader;
 pub(crate) mod idle_timer;
+pub(crate) mod lifecycle;
 pub(crate) mod path_patterns;
 pub(crate) mod receiver;
 pub mod sender;
@@ -55,6 +56,13 @@ pub(crate) fn text_schema(source: &str) -> Schema {
         schema.set_known(field, Presence::Maybe, source);
     }
     schema
+}
+
+/// Declares the fields of a pod's events. In other logs, a record's own field of such a name may have any type.
+pub(crate) fn add_pod_fields(schema: &mut Schema, source: &str) {
+    for (field, _) in crate::event::pod::pod_fields() {
+        schema.set(field, crate::event::FieldType::Json, Presence::Maybe, source);
+    }
 }
 
 /// The schema of unparsed lines that come from no file and no container.

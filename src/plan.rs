@@ -58,9 +58,10 @@ pub struct PlannedSource {
 }
 
 impl PlannedSource {
-    /// The container engine and the selection of containers that it follows.
+    /// The backend and the selection of deployments that it follows.
     pub fn containers(&self) -> Option<(&EngineChoice, &Selection)> {
-        crate::sources::docker::containers_of(&*self.source)
+        use crate::sources::{docker, kubernetes};
+        docker::containers_of(&*self.source).or_else(|| kubernetes::pods_of(&*self.source))
     }
 }
 

@@ -1,11 +1,13 @@
-//! Container engine access: discovery, deployments and their status.
+//! Access to container engines and Kubernetes: discovery, deployments and their status.
 //!
-//! * [`discovery::find`] returns a [`Client`], which makes all requests to the engine.
+//! * [`backend::connect`] returns a [`Backend`](backend::Backend), through which commands observe either.
+//! * [`discovery::find`] returns a [`Client`], which makes all requests to a container engine.
 //! * [`deployment`] is the shared container model. Decoding tolerates missing and unknown fields.
 //! * [`probe`] lists the tools of the servers themselves, over [`mcp`].
 
 pub mod address;
 mod api_types;
+pub mod backend;
 pub mod client;
 pub mod deployment;
 pub mod desktop;
@@ -13,6 +15,7 @@ pub mod discovery;
 pub mod docker_context;
 pub mod events;
 pub mod group;
+pub mod kubernetes;
 mod lenient;
 pub mod liveness;
 pub mod mcp;
@@ -21,11 +24,14 @@ pub mod own_program;
 pub mod probe;
 pub mod proxies;
 pub mod recent_events;
+pub mod replica;
 pub mod resource_usage;
 pub mod select;
 pub mod self_container;
 pub mod status_collector;
+pub mod tunnel;
 
 pub use api_types::SystemInfo;
+pub use backend::SharedBackend;
 pub use client::{Client, ClientError, EngineProduct};
 pub use deployment::Deployment;

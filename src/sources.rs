@@ -7,6 +7,7 @@ pub mod forward;
 pub mod http;
 #[cfg(feature = "kafka")]
 pub mod kafka;
+pub mod kubernetes;
 pub mod otlp;
 pub mod stdin;
 
@@ -17,6 +18,7 @@ pub const KINDS: &[SourceKind] = &[
     file::KIND, //
     container_files::KIND,
     docker::KIND,
+    kubernetes::KIND,
     #[cfg(feature = "kafka")]
     kafka::KIND,
     stdin::KIND,

@@ -6,6 +6,27 @@ metadata:
     # The baseline and restricted levels forbid hostPath volumes.
     pod-security.kubernetes.io/enforce: privileged
 ---
+apiVersion: v1
+kind: ServiceAccount
+metadata: { name: mcpp }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: { name: mcpp }
+rules: [ { apiGroups: [""], resources: [pods], verbs: [list, watch] } ]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: { name: mcpp }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: mcpp }
+subjects: [ { kind: ServiceAccount, name: mcpp } ]
+---
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata: { name: mcpp }
+value: 1000000
+description: Keeps mcpp on a full node.
+---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -18,7 +39,8 @@ spec:
       labels: { app.kubernetes.io/name: mcpp }
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9598" }
     spec:
-      automountServiceAccountToken: false
+      serviceAccountName: mcpp
+      priorityClassName: mcpp
       # A Service named mcpp would set MCPP_PORT, and mcpp reads MCPP_* as flags.
       enableServiceLinks: false
       nodeSelector: { kubernetes.io/os: linux }

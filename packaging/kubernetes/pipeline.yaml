@@ -8,14 +8,16 @@ sources:
     container_files:
       paths: ["/var/log/pods/*/*/*.log"]
       exclude: ["/var/log/pods/${POD_NAMESPACE:-mcpp}_mcpp-*/mcpp/*"]   # mcpp's own log
+      namespaces: []                  # all; or such as [mcp-servers, "team-*"]
+      labels: {}                      # any; or such as { team: search }
+      kubernetes:                     # ask the API server for labels, owner, image and node
+        servers_only: false           # true reads only the workloads of `mcpp logs --all`
 
 stages:
   - parse: auto                       # find time, level, message and fields
   - extract: tools                    # tool calls, errors and durations
   - redact: {}                        # mask keys, tokens and passwords
-  - enrich:
-      labels: true                    # namespace, pod and container
-      fields: { node: "${NODE_NAME:-unknown}" }
+  - enrich: { labels: true, image: true }
 
 sinks:
   logs:

@@ -306,7 +306,13 @@ fn record_coverage(delta: &mut LogCounts, batch: &Batch) {
         // A proxy or spans report every signal in place of the server's own log.
         let is_observed = batch.partition.origin.has_observer();
         state.coverage = Some(if is_observed { [true; 3].into() } else { calls.shows });
-        state.in_flight = in_flight.filter(|_| !is_observed);
+        match (in_flight.filter(|_| !is_observed), origin.pod().and(origin.container.as_ref())) {
+            (Some(calls), Some(container)) => {
+                state
+                    .merge(LogState { replicas: [(container.clone(), calls)].into(), ..LogState::default() });
+            }
+            (calls, _) => state.in_flight = calls,
+        }
     }
 }
 

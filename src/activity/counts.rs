@@ -564,6 +564,13 @@ impl OpenCalls {
         let known = starts.into_iter().filter(|start| *start != NO_TIME);
         OpenCalls { count, oldest, starts: known.take(MAX_OPEN_STARTS).collect() }
     }
+
+    fn add(&mut self, other: &OpenCalls) {
+        (self.count, self.oldest) = (self.count + other.count, self.oldest.min(other.oldest));
+        self.starts.extend(&other.starts);
+        self.starts.sort_unstable();
+        self.starts.truncate(MAX_OPEN_STARTS);
+    }
 }
 
 /// The latest state of a deployment's log.
@@ -573,6 +580,9 @@ pub struct LogState {
     pub coverage: Option<Signals<bool>>,
     /// By tool.
     pub in_flight: Option<BTreeMap<String, OpenCalls>>,
+    /// The open calls of each pod's container, of which `in_flight` is then the sum.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub replicas: BTreeMap<String, BTreeMap<String, OpenCalls>>,
     /// Oldest first.
     pub error_lines: Vec<ErrorLine>,
 }
@@ -581,6 +591,14 @@ impl Merge for LogState {
     fn merge(&mut self, later: LogState) {
         self.coverage = later.coverage.or(self.coverage);
         self.in_flight = later.in_flight.or(self.in_flight.take());
+        if !later.replicas.is_empty() {
+            self.replicas.extend(later.replicas);
+            let mut sum = BTreeMap::<String, OpenCalls>::new();
+            for (tool, calls) in self.replicas.values().flatten() {
+                sum.entry(tool.clone()).and_modify(|all| all.add(calls)).or_insert_with(|| calls.clone());
+            }
+            self.in_flight = Some(sum);
+        }
         self.error_lines.extend(later.error_lines);
         self.error_lines.sort_by_key(|line| line.time);
         self.error_lines.drain(..self.error_lines.len().saturating_sub(MAX_ERROR_LINES));

@@ -131,10 +131,13 @@ impl RecentCalls {
 }
 
 impl Deployments {
-    /// Looks up a container of a single engine, whose name is unique there.
+    /// Looks up a deployment of a single backend by its name, or by `NAMESPACE/NAME`.
     pub fn by_name(&self, name: &str) -> Option<&DeploymentActivity> {
-        let first = self.deployments.range(ServerId::from(name)..).next();
-        first.filter(|(id, _)| id.name == name).map(|(_, own)| own)
+        let (namespace, name) = name.split_once('/').unwrap_or(("", name));
+        let wanted =
+            ServerId { name: name.to_owned(), namespace: namespace.to_owned(), ..ServerId::default() };
+        let (id, own) = self.deployments.range(wanted..).next()?;
+        (id.name == name && (namespace.is_empty() || id.namespace == namespace)).then_some(own)
     }
 
     /// Returns a deployment's entry and marks it as active at `time`; `None` at the limit.

@@ -45,7 +45,7 @@ pub struct AlertsConfig {
     /// The deployments to monitor; all if empty.
     pub deployments: Vec<String>,
     pub(super) defaults: Toggle<DefaultRules>,
-    pub(super) actions: Option<Actions>,
+    pub(crate) actions: Option<Actions>,
     /// The container label that names a deployment's team.
     pub team_label: String,
 }

@@ -220,7 +220,13 @@ impl RuleFacts<'_> {
             Subject::Deployment(name) => format!("{}: {}", service.id.with_name(name), finding.why),
             _ => tools::about(service, &finding.why),
         };
-        let logs = |target: &str, flag: &str| logs_command(target, finding.since.unwrap_or(now), now) + flag;
+        let logs = |name: &str, flag: &str| {
+            // A template is no target within a namespace.
+            let is_deployment = !service.is_template || matches!(finding.subject, Subject::Deployment(_));
+            let target =
+                if is_deployment { service.id.with_name(name).scoped_name() } else { name.to_owned() };
+            logs_command(&target, finding.since.unwrap_or(now), now) + flag
+        };
         let found = Violation::new(service.to_labels(), finding.severity, summary)
             .annotate("description", finding.cause.clone())
             .annotate("before", self.redeployment(service).unwrap_or_default());

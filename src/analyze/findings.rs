@@ -28,7 +28,10 @@ const MIN_EXCESS: f64 = 5.0;
 const MIN_DEVIATIONS: f64 = 5.0;
 
 /// Builds the report of `totals`, compared with an earlier period and its name, if given.
-pub fn to_report(mut totals: Totals, earlier: Option<(&str, Totals)>) -> Report {
+pub fn to_report(mut totals: Totals, mut earlier: Option<(&str, Totals)>) -> Report {
+    Totals::qualify_names(&mut Vec::from_iter(
+        [&mut totals].into_iter().chain(earlier.as_mut().map(|(_, earlier)| earlier)),
+    ));
     let (mut exits, mut crash_loops, changes) = lifecycle::findings(&mut totals);
     let causes =
         exits.iter_mut().map(|exit| &mut exit.cause).chain(crash_loops.iter_mut().map(|run| &mut run.cause));

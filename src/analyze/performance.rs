@@ -13,6 +13,7 @@ use super::report::Timestamp;
 use crate::activity::counts::{Durations, Merge as _, Service, ToolCounts};
 use crate::activity::history::ToolHistory;
 use crate::config::Interval;
+use crate::event::ServerId;
 use crate::event::{Nanos, SECOND};
 use crate::fleet::trends::sample::TrendSample;
 use crate::health::phrases::tool_name;
@@ -21,9 +22,12 @@ use crate::health::slowdown::Slowdown;
 use crate::health::thresholds::Slower;
 use crate::health::{DeploymentHealth, HealthState, Rule, Thresholds};
 use crate::platform::EngineProduct;
+use crate::platform::deployment::Details;
+use crate::platform::replica::Workload;
 use crate::platform::resource_usage::{Throttling, memory_limit};
 use crate::text::human::{bytes, duration, percent};
 use crate::wording::count;
+use crate::wording::shell_word;
 
 /// The percentage of throttled periods above which a CPU limit matters. Short bursts reach any limit now and then.
 const THROTTLED_PERCENT: f64 = 25.0;
@@ -43,6 +47,8 @@ pub struct Observations {
     pub limits: Thresholds,
     /// The container engine, for suggested commands.
     pub product: EngineProduct,
+    /// The flags that name the cluster, in Kubernetes.
+    pub cluster_flags: Vec<String>,
     /// The deployments, as `mcpp status` shows them.
     pub deployments: Vec<DeploymentHealth>,
     /// The calls of the period, without any expired window.
@@ -176,9 +182,9 @@ impl Observations {
         let mut report = PerformanceReport::default();
         for one in &self.deployments {
             report.bottlenecks.extend(self.cpu(one).into_iter().chain(self.memory(one)));
-            report
-                .unknown
-                .extend(self.unknowns(one).iter().map(|text| format!("{}: {text}", one.deployment.name)));
+            report.unknown.extend(
+                self.unknowns(one).iter().map(|text| format!("{}: {text}", one.deployment.scoped_name())),
+            );
         }
         let lacks_cpu = report.bottlenecks.iter().any(|found| found.kind == BottleneckKind::CpuThrottled);
         let (mut rare, needed) = (Vec::new(), 2 * self.limits.slower.calls);
@@ -191,7 +197,7 @@ impl Observations {
                 };
                 let times = [(p50 * 1e9) as Nanos, (p95 * 1e9) as Nanos, max];
                 let row = ToolTimes {
-                    server: service.id.name.clone(),
+                    server: service.id.scoped_name(),
                     tool: name.clone(),
                     measured: all.count(),
                     times,
@@ -206,8 +212,7 @@ impl Observations {
             report.unknown.push(format!("too few calls to show a slowdown, which takes {needed}: {names}"));
         }
         if self.trends.is_empty() {
-            let text =
-                "no recorded trends, so usage is one sample; `mcpp run` records them with a `docker` source";
+            let text = "no recorded trends, so usage is one sample; `mcpp run` records them with a `docker` or `kubernetes` source";
             report.unknown.push(text.to_owned());
         }
         report.tools.sort_by_key(|row| std::cmp::Reverse(row.times[1]));
@@ -274,18 +279,20 @@ impl Observations {
         }));
         let filter = argument(&row.tool).map(|name| format!(" --tool {name}")).unwrap_or_default();
         let (target, start) = (argument(&service.id.name).unwrap_or("--all"), self.time(since));
+        let scope =
+            argument(&service.id.namespace).map(|name| format!(" --namespace {name}")).unwrap_or_default();
         let first = if lacks_cpu { "raise the CPU limit first, then" } else { "to find what it waits for," };
         let advice = format!(
-            "{first} read its slow calls: mcpp logs {target}{filter} --since {start} --where 'tool.duration > {}ms'",
+            "{first} read its slow calls: mcpp logs {target}{scope}{filter} --since {start} --where 'tool.duration > {}ms'",
             limits.p95.0.as_millis()
         );
         let (subject, since) =
-            (format!("{}/{}", service.id.name, tool_name(&row.tool)), Some(Timestamp(since)));
+            (format!("{}/{}", service.id.scoped_name(), tool_name(&row.tool)), Some(Timestamp(since)));
         Some(Bottleneck { kind, is_warning: warning.is_some(), subject, summary, since, evidence, advice })
     }
 
     fn trends_of(&self, one: &DeploymentHealth) -> impl Iterator<Item = &TrendSample> {
-        self.trends.iter().filter(|sample| sample.deployment == one.deployment.name)
+        self.trends.iter().filter(|sample| sample.deployment == one.deployment.scoped_name())
     }
 
     /// Finds the recorded samples whose `share` of a limit is above `threshold`. A single one may be a burst.
@@ -309,8 +316,26 @@ impl Observations {
         })
     }
 
-    fn update_command(&self, one: &DeploymentHealth, flags: &str) -> String {
-        format!("{} update {flags} {}", self.product.as_str(), one.deployment.name)
+    /// The command that raises a limit: with `flags` on a container engine, and to `limit` in each pod.
+    fn update_command(
+        &self,
+        one: &DeploymentHealth,
+        flags: &str,
+        limit: impl Fn(&Details) -> Option<String>,
+    ) -> String {
+        let Some(replica) = &one.deployment.replica else {
+            return format!("{} update {flags} {}", self.product.as_str(), one.deployment.name);
+        };
+        let Workload { kind, name, namespace, .. } = &*replica.workload;
+        let limit = one
+            .pods
+            .iter()
+            .find_map(|(pod, _)| limit(pod.deployment.details.as_deref()?))
+            .unwrap_or_default();
+        let cluster =
+            String::from_iter(self.cluster_flags.iter().map(|word| format!(" {}", shell_word(word))));
+        let (kind, container) = (kind.to_lowercase(), &replica.container);
+        format!("kubectl{cluster} -n {namespace} set resources {kind}/{name} -c {container} --limits {limit}")
     }
 
     fn cpu(&self, one: &DeploymentHealth) -> Option<Bottleneck> {
@@ -336,13 +361,15 @@ impl Observations {
             high.as_ref().map(|high| high.evidence.clone()),
         ];
         let advice = match limit.filter(|cpus| host.is_none_or(|host| *cpus < host)) {
-            Some(cpus) => {
-                self.update_command(one, &format!("--cpus {}", (2.0 * cpus).min(host.unwrap_or(f64::MAX))))
-            }
+            Some(cpus) => self.update_command(
+                one,
+                &format!("--cpus {}", (2.0 * cpus).min(host.unwrap_or(f64::MAX))),
+                |pod| Some(format!("cpu={}m", 2 * pod.nano_cpus? / 1_000_000)),
+            ),
             None => "it may already use every CPU; move it to a larger host, or add deployments on others"
                 .to_owned(),
         };
-        let (subject, since) = (one.deployment.name.clone(), high.map(|high| Timestamp(high.first)));
+        let (subject, since) = (one.deployment.scoped_name(), high.map(|high| Timestamp(high.first)));
         let evidence = evidence.into_iter().flatten().collect();
         Some(Bottleneck { kind, is_warning, subject, summary, since, evidence, advice })
     }
@@ -386,13 +413,15 @@ impl Observations {
             // The engine refuses a memory limit above that of memory and swap together, which is twice it by default.
             Some(own) => {
                 let more = 2 * own.div_ceil(1 << 20);
-                self.update_command(one, &format!("--memory {more}m --memory-swap {}m", 2 * more))
+                self.update_command(one, &format!("--memory {more}m --memory-swap {}m", 2 * more), |pod| {
+                    Some(format!("memory={}Mi", 2 * pod.memory_limit?.div_ceil(1 << 20)))
+                })
             }
             None => "the host has little more memory; reduce the server's usage, or move it to a larger host"
                 .to_owned(),
         };
         let (subject, since) =
-            (one.deployment.name.clone(), killed.or(high.map(|high| high.first)).map(Timestamp));
+            (one.deployment.scoped_name(), killed.or(high.map(|high| high.first)).map(Timestamp));
         let evidence = evidence.into_iter().flatten().collect();
         Some(Bottleneck {
             kind,
@@ -412,12 +441,12 @@ impl Observations {
             .calls
             .activity
             .deployments
-            .get(&deployment.name.as_str().into())
+            .get(&ServerId { namespace: one.id.namespace.clone(), ..deployment.name.as_str().into() })
             .into_iter()
             .flat_map(|own| own.totals.values());
         // A balancer's calls count for its replicas.
         if !deployment.is_balancer() && tools.map(|tool| tool.durations.count()).sum::<u64>() == 0 {
-            let name = &deployment.name;
+            let name = deployment.to_arguments();
             all.push(format!(
                 "its log shows no call durations in the period; `mcpp doctor {name}` explains why"
             ));
@@ -425,6 +454,7 @@ impl Observations {
         let Some(usage) = &one.usage else {
             let why = match deployment.has_processes() {
                 true if deployment.is_stand_in() => "it has a container per call".to_owned(),
+                true if deployment.replica.is_some() => "the cluster reports no usage".to_owned(),
                 true => "the container engine reports no usage".to_owned(),
                 false => format!("it is not running ({})", deployment.state_name()),
             };
@@ -434,7 +464,8 @@ impl Observations {
         match one.deployment.own_cpu_limit() {
             None => all.push("it has no CPU limit; waits for the host's CPUs are not visible".to_owned()),
             Some(_) if usage.throttling.periods == 0 => {
-                all.push("the container engine reports no throttling counters for its CPU limit".to_owned());
+                let backend = if deployment.replica.is_some() { "cluster" } else { "container engine" };
+                all.push(format!("the {backend} reports no throttling counters for its CPU limit"));
             }
             Some(_) => {}
         }

@@ -12,6 +12,7 @@ use super::timeline::{TimeSpan, Timeline, longer_step};
 use crate::activity::conversation::Conversation;
 use crate::activity::counts::{DurationSummary as _, Durations, MAX_TRACKED, Merge, ToolCounts};
 use crate::activity::signal_evidence::SignalEvidence;
+use crate::event::pod::scoped_name;
 use crate::event::{Nanos, SECOND};
 use crate::metrics::Percentiles;
 use crate::wording::grouped;
@@ -70,6 +71,8 @@ pub(super) struct Deployment {
 
 #[derive(Default)]
 pub(super) struct Server {
+    /// Its namespace in Kubernetes, until that is [part of its name](Totals::qualify_names).
+    namespace: Option<String>,
     pub(super) name: String,
     /// Whether the name is only that of its file.
     pub(super) is_file: bool,
@@ -122,7 +125,7 @@ pub struct Totals {
     pub(super) times: Timeline<TimeSpan>,
     pub(super) damaged: u64,
     pub(super) gaps: u64,
-    /// By server and name, separated by NUL.
+    /// By server, name and namespace, separated by NUL.
     deployment_index: FxHashMap<String, usize>,
     server_index: FxHashMap<String, usize>,
     sizes: Sizes,
@@ -158,6 +161,29 @@ impl Totals {
         ];
         let exceeded = limits.into_iter().find(|(_, size, limit)| size > limit);
         exceeded.map_or(Ok(()), |(what, _, limit)| Err(TooManyGroups { what, limit }))
+    }
+
+    /// Names the servers and deployments `NAMESPACE/NAME` if two namespaces have one of the same name. No batch may follow.
+    pub(super) fn qualify_names(periods: &mut [&mut Totals]) {
+        let mut namespaces = FxHashMap::default();
+        let is_unique = periods
+            .iter()
+            .flat_map(|totals| totals.deployments.iter().map(|one| (one, &totals.servers[one.server])))
+            .all(|(one, server)| {
+                [(true, &server.name), (false, &one.name)]
+                    .into_iter()
+                    .all(|key| *namespaces.entry(key).or_insert(&server.namespace) == &server.namespace)
+            });
+        for Totals { deployments, servers, .. } in
+            periods.iter_mut().map(|totals| &mut **totals).filter(|_| !is_unique)
+        {
+            deployments
+                .iter_mut()
+                .for_each(|one| one.name = scoped_name(servers[one.server].namespace.as_deref(), &one.name));
+            servers.iter_mut().for_each(|server| {
+                server.name = scoped_name(server.namespace.take().as_deref(), &server.name)
+            });
+        }
     }
 
     /// The number of records.
@@ -220,11 +246,13 @@ impl Totals {
         if !has_records && !facts.evidence.is_reported() {
             return None;
         }
+        let namespace = origin.pod().map(|[namespace, ..]| namespace);
         key.clear();
-        key.extend([server, "\0", name]);
+        key.extend([server, "\0", name, "\0", namespace.unwrap_or_default()]);
         let at = self.deployment_index.get(key).copied().unwrap_or_else(|| {
-            let server = *self.server_index.entry(server.to_owned()).or_insert_with(|| {
+            let server = *self.server_index.entry(scoped_name(namespace, server)).or_insert_with(|| {
                 self.servers.push(Server {
+                    namespace: namespace.map(str::to_owned),
                     name: server.to_owned(),
                     is_file: server == log && origin.deployment.is_none(),
                     ..Server::default()

@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::deployments::{self, DeploymentFormat, humanize};
-use super::engine_flags::{self, EngineFlags};
+use super::engine_flags::{self, BackendFlags};
 use super::terminal::terminal_width;
 use super::{CommandResult, FAILED, existing_data_dir, fail, print, usage};
 use crate::analyze::performance::{Observations, PerformanceReport};
@@ -16,7 +16,7 @@ use crate::config::units;
 use crate::event::{Nanos, SECOND, unix_now};
 use crate::fleet::data_dirs::pipeline_dirs;
 use crate::fleet::health_tracker::{HealthTracker, SharedCounts};
-use crate::fleet::log_reader::{LogRequest, docker_source};
+use crate::fleet::log_reader::{LogRequest, backend_source};
 use crate::fleet::trends::sample::TrendSample;
 use crate::fleet::trends::store;
 use crate::health::phrases::past_time;
@@ -58,7 +58,7 @@ pub struct PerformanceArgs {
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     #[command(flatten)]
-    engine: EngineFlags,
+    engine: BackendFlags,
 }
 
 /// Collects the facts, and prints the analysis.
@@ -78,20 +78,22 @@ async fn analyze(args: &PerformanceArgs) -> CommandResult {
         Err(error) if args.data_dir.is_some() => return Err(error),
         dir => dir.ok(),
     };
-    let (engine, client) = (args.engine.to_choice()?, args.engine.connect().await?);
-    let chosen = deployments::select(&client, std::slice::from_ref(&args.name)).await?;
+    let (engine, backend) = (args.engine.to_choice()?, args.engine.connect().await?);
+    let chosen = deployments::select(&backend, std::slice::from_ref(&args.name)).await?;
     if chosen.is_empty() {
         return Err(fail(&format!("'{}' is mcpp itself", args.name)));
     }
-    let (mut tracker, collector) =
-        (HealthTracker::read(&engine, &chosen, settings.limits, None), StatusCollector::start(&client).await);
+    let (mut tracker, collector) = (
+        HealthTracker::read(&engine, &chosen, settings.limits, None),
+        StatusCollector::start(&backend).await,
+    );
     let deployments = tracker.assess_once(&collector, chosen.clone(), None, false).await;
 
     // The long read follows the CPU sample, which it would disturb.
     let start = chosen.iter().filter_map(|one| one.created).min().unwrap_or(0).max(since).max(0);
     let step = ((now - start) / WINDOWS / SECOND).max(1) * SECOND;
     let targets = Vec::from_iter(chosen.iter().map(|one| log_target(&one.id)));
-    let source = docker_source(&engine, Some(since), json!({ "targets": targets }));
+    let source = backend_source(&engine, Some(since), json!({ "targets": targets }));
     let (counts, mut calls) = (SharedCounts::recording(&settings, step), HealthState::default());
     let read =
         async { LogRequest::new("analyze-performance", source).reduce(counts.clone()).read()?.wait().await };
@@ -99,8 +101,18 @@ async fn analyze(args: &PerformanceArgs) -> CommandResult {
     calls.add_counts(counts.take(), now);
 
     let trends = data_dir.map(|dir| read_trends(&dir, &chosen, start, now)).unwrap_or_default();
-    let (limits, product) = (settings.limits, client.product());
-    let seen = Observations { since, now: unix_now(), step, limits, product, deployments, calls, trends };
+    let (limits, product) = (settings.limits, backend.product());
+    let seen = Observations {
+        since,
+        now: unix_now(),
+        step,
+        limits,
+        product,
+        cluster_flags: engine.cluster.to_flags(),
+        deployments,
+        calls,
+        trends,
+    };
     let mut report = seen.analyze();
     let is_partial = outcome.unreadable > 0 || !outcome.failed.is_empty();
     report
@@ -117,8 +129,9 @@ async fn analyze(args: &PerformanceArgs) -> CommandResult {
 fn read_trends(dir: &Path, chosen: &[Deployment], from: Nanos, to: Nanos) -> Vec<TrendSample> {
     let all =
         pipeline_dirs(dir).into_iter().flat_map(|(_, home)| store::read(&home, from / SECOND, to / SECOND));
-    let own =
-        all.filter_map(|(_, row)| row).filter(|row| chosen.iter().any(|one| one.name == row.deployment));
+    let own = all
+        .filter_map(|(_, row)| row)
+        .filter(|row| chosen.iter().any(|one| one.scoped_name() == row.deployment));
     BTreeMap::from_iter(own.map(|row| ((row.time, row.deployment.clone()), row))).into_values().collect()
 }
 
@@ -127,6 +140,7 @@ fn to_output(seen: &Observations, report: &PerformanceReport) -> impl serde::Ser
         let usage = one.usage.clone().unwrap_or_default();
         object! {
             deployment: &one.deployment.name,
+            namespace: one.deployment.namespace(),
             state: one.deployment.state_name(),
             health: one.health.level().as_str(),
             reasons: non_empty(one.health.reasons()),
@@ -155,7 +169,7 @@ fn to_output(seen: &Observations, report: &PerformanceReport) -> impl serde::Ser
 fn to_summary(one: &DeploymentHealth) -> String {
     let reasons =
         non_empty(one.health.reasons()).map(|all| format!(": {}", all.join("; "))).unwrap_or_default();
-    let head = format!("{}  {}{reasons}", humanize::health(one), one.deployment.name);
+    let head = format!("{}  {}{reasons}", humanize::health(one), one.deployment.scoped_name());
     let usage = one.usage.clone().unwrap_or_default();
     let rows = humanize::usage_rows(
         &one.deployment,

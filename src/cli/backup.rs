@@ -2,6 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use std::sync::Arc;
+
+use crate::platform::SharedBackend;
 use clap::Args;
 
 use super::deployments::selection::SelectionFlags;
@@ -61,7 +64,12 @@ pub fn run(args: &BackupArgs) -> CommandResult {
         let selection = Selection { is_exact: true, ..args.selection.to_selection(&args.names) };
         let is_of_everything = selection.all && selection.labels.is_empty() && selection.projects.is_empty();
         let request = BackupRequest {
-            deployments: deployments::select_by(&deployer.client, &selection).await?.1,
+            deployments: deployments::select_by(
+                &(Arc::new(deployer.client.clone()) as SharedBackend),
+                &selection,
+            )
+            .await?
+            .1,
             is_of_everything,
             templates: custom_dir().filter(|_| is_of_everything),
             includes_data: args.include_data,

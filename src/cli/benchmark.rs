@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
 use super::deployments::{DeploymentFormat, humanize};
-use super::engine_flags::{self, EngineFlags};
+use super::engine_flags::{self, BackendFlags};
 use super::server_flags::{FoundServer, ServerFlags, usage_lines};
 use super::status::parse_interval;
 use super::terminal::terminal_width;
@@ -62,7 +62,7 @@ pub struct BenchmarkArgs {
     #[arg(long, value_enum, default_value = "table")]
     pub format: DeploymentFormat,
     #[command(flatten)]
-    engine: EngineFlags,
+    engine: BackendFlags,
 }
 
 impl BenchmarkArgs {
@@ -96,7 +96,7 @@ pub fn run(args: &BenchmarkArgs) -> CommandResult {
             if let Some((client, one)) = &mut server.container {
                 let engine = StatusCollector::start(client).await;
                 *one = engine.inspect(one.clone(), false).await.unwrap_or(one.clone());
-                *client = engine.client;
+                *client = engine.backend;
             }
             Ok::<_, CommandError>(server)
         };
@@ -108,6 +108,19 @@ pub fn run(args: &BenchmarkArgs) -> CommandResult {
         let calls = choose_calls(&server, named)?;
         if container.is_some_and(|(_, one)| one.is_balancer()) {
             print_notice("memory and CPU are the balancer's; name a replica to measure a server's");
+        }
+        if let Some(replica) = container.and_then(|(_, one)| one.replica.as_ref()) {
+            let way = if container.is_some_and(|(backend, _)| backend.is_local()) {
+                ""
+            } else {
+                "; times include a port-forward"
+            };
+            let usage = if args.duration < benchmark::MIN_SAMPLED_IN_CLUSTER {
+                "; its CPU and memory need --duration 1m"
+            } else {
+                ""
+            };
+            print_notice(&format!("calling only the pod {}{way}{usage}", replica.pod));
         }
         let load =
             Load { calls, duration: args.duration, concurrency: args.concurrency, timeout: args.timeout };
@@ -126,8 +139,9 @@ pub fn run(args: &BenchmarkArgs) -> CommandResult {
         }
         if let Some((lost, error)) = &measured.lost_sessions {
             let (address, all) = (server.url.as_ref().unwrap_or(&server.name), load.concurrency);
-            let hint =
-                container.map(|(_, one)| format!("; see `mcpp status {}`", one.name)).unwrap_or_default();
+            let hint = container
+                .map(|(_, one)| format!("; see `mcpp status {}`", one.to_arguments()))
+                .unwrap_or_default();
             return Err(fail(&format!("{lost} of {all} sessions ended early: {address} {error}{hint}")));
         }
         if measured.results.iter().all(|tool| tool.durations.count() == 0) {

@@ -244,7 +244,7 @@ impl<'a> Dashboard<'a> {
 
     fn send(&mut self, ContainerRequest { operation, engine, id, name }: ContainerRequest) {
         let watch = &self.engines[engine].watch;
-        let Some(client) = watch.state().client.clone() else { return };
+        let Some(client) = watch.state().client() else { return };
         self.controls.notice = Some(Notice::info(format!("waiting for {name} to {}", operation.verb())));
         let (request, done): (BoxFuture<'static, _>, _) = match operation {
             Operation::Stop => (watch.stop(client, id), "stopped"),

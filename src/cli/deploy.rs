@@ -124,6 +124,9 @@ pub struct DeployArgs {
     /// Print a file for this program, and change nothing.
     #[arg(long, value_enum, value_name = "PROGRAM", conflicts_with_all = ["canary", "dry_run"])]
     render: Option<RenderFlag>,
+    /// Put the objects of --render kubernetes into this namespace.
+    #[arg(long, value_name = "NAME", requires = "render")]
+    namespace: Option<String>,
     #[command(flatten)]
     group: GroupFlags,
 }
@@ -364,7 +367,10 @@ pub fn run(args: &DeployArgs) -> CommandResult {
     let group = args.to_group_request(&request.template_name)?;
     if let Some(target) = args.render {
         let target = match target {
-            RenderFlag::Kubernetes => RenderTarget::Kubernetes,
+            RenderFlag::Kubernetes => RenderTarget::Kubernetes(args.namespace.as_deref()),
+            RenderFlag::Compose if args.namespace.is_some() => {
+                return Err(usage("--namespace needs --render kubernetes"));
+            }
             RenderFlag::Compose => RenderTarget::Compose,
         };
         let host = Host::current(false).map_err(|why| fail(&why))?;

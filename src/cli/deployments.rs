@@ -16,7 +16,7 @@ use clap::ValueEnum;
 use super::{CommandError, FAILED, fail};
 use crate::platform::probe::Prober;
 use crate::platform::select::{ResolvedSelection, Selection, is_mcp};
-use crate::platform::{Client, Deployment};
+use crate::platform::{Deployment, SharedBackend};
 use selection::SelectionFlags;
 
 /// Output format for deployments.
@@ -30,17 +30,20 @@ pub enum DeploymentFormat {
 }
 
 /// Returns the deployments matching `targets` (all MCP deployments if empty), sorted by name.
-pub(super) async fn select(client: &Client, targets: &[String]) -> Result<Vec<Deployment>, CommandError> {
-    Ok(select_by(client, &SelectionFlags::default().to_selection(targets)).await?.1)
+pub(super) async fn select(
+    backend: &SharedBackend,
+    targets: &[String],
+) -> Result<Vec<Deployment>, CommandError> {
+    Ok(select_by(backend, &SelectionFlags::default().to_selection(targets)).await?.1)
 }
 
 /// Selects deployments by a full selection. Also returns the resolved selection, for matching containers that appear
 /// later.
 pub(super) async fn select_by(
-    client: &Client,
+    backend: &SharedBackend,
     selection: &Selection,
 ) -> Result<(ResolvedSelection, Vec<Deployment>), CommandError> {
-    let all = client.containers(false).await.map_err(|error| fail(&error.to_string()))?;
+    let all = backend.list().await.map_err(|error| fail(&error.to_string()))?;
     let choice = resolve(selection, &all)?;
     let chosen = filter_selected(all, &choice);
     Ok((choice, chosen))
@@ -58,22 +61,29 @@ pub(super) fn resolve(selection: &Selection, all: &[Deployment]) -> Result<Resol
 /// Returns the deployments that match the selection, sorted by name.
 pub(super) fn filter_selected(all: Vec<Deployment>, selection: &ResolvedSelection) -> Vec<Deployment> {
     let mut chosen: Vec<Deployment> = all.into_iter().filter(|one| selection.matches(one)).collect();
-    chosen.sort_by(|a, b| a.name.cmp(&b.name));
+    chosen.sort_by(|a, b| (&a.name, a.namespace()).cmp(&(&b.name, b.namespace())));
     chosen
 }
 
 /// Builds a prober if there is a `timeout` for its probes.
-pub(super) fn prober(client: &Client, timeout: Option<Duration>) -> Result<Option<Prober>, CommandError> {
-    timeout.map(|timeout| Prober::new(client, timeout)).transpose().map_err(|error| fail(&error.to_string()))
+pub(super) fn prober(
+    backend: &SharedBackend,
+    timeout: Option<Duration>,
+) -> Result<Option<Prober>, CommandError> {
+    timeout.map(|timeout| Prober::new(backend, timeout)).transpose().map_err(|error| fail(&error.to_string()))
 }
 
 /// Returns the hint printed if there are no MCP deployments.
 fn no_deployments_hint(all: &[Deployment]) -> String {
-    let others: Vec<&str> =
-        all.iter().filter(|one| !is_mcp(one)).take(3).map(|one| one.name.as_str()).collect();
-    let Some(first) = others.first() else { return "mcpp: no containers found".to_owned() };
+    let unit = if all.iter().any(|one| one.replica.is_some()) { "pods" } else { "containers" };
+    let Some(first) = all.iter().find(|one| !is_mcp(one)).map(Deployment::to_arguments) else {
+        return "mcpp: no containers found".to_owned();
+    };
+    let mut others: Vec<&str> = all.iter().filter(|one| !is_mcp(one)).map(|one| one.name.as_str()).collect();
+    others.dedup();
+    others.truncate(3);
     format!(
-        "mcpp: no MCP deployments among {} containers ({}{}); select one by name: mcpp status {first}; \
+        "mcpp: no MCP deployments among {} {unit} ({}{}); select one by name: mcpp status {first}; \
          to always include it, add the label mcpp.collect=true",
         all.len(),
         others.join(", "),

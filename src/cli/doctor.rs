@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 
 use super::deployments::selection::SelectionFlags;
 use super::deployments::{self, DeploymentFormat};
-use super::engine_flags::{self, EngineFlags};
+use super::engine_flags::{self, BackendFlags};
 use super::terminal::{ColorFlag, has_colour};
 use super::{CommandError, CommandResult, fail, print, usage};
 use crate::config::units;
 use crate::coverage::{Diagnosis, Evidence, Installation, SIGNALS, SignalCoverage, diagnose, rules};
 use crate::event::{Nanos, SECOND, time, unix_now};
-use crate::fleet::log_reader::docker_source;
+use crate::fleet::log_reader::backend_source;
 use crate::fleet::proxy_check::{self, ClientAccess};
 use crate::fleet::watch::ProbeSettings;
 use crate::platform::Deployment;
@@ -68,7 +68,7 @@ pub struct DoctorArgs {
     #[arg(long, value_enum, default_value = "auto")]
     pub color: ColorFlag,
     #[command(flatten)]
-    engine: EngineFlags,
+    engine: BackendFlags,
 }
 
 fn parse_since(text: &str) -> Result<Nanos, String> {
@@ -128,8 +128,8 @@ async fn diagnose_text(
 
 /// Inspects the selected deployments and reads their logs.
 async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, CommandError> {
-    let client = args.engine.connect().await?;
-    let mut chosen = deployments::select_by(&client, &args.selection.to_selection(&args.names)).await?.1;
+    let (engine, backend) = (args.engine.to_choice()?, args.engine.connect().await?);
+    let mut chosen = deployments::select_by(&backend, &args.selection.to_selection(&args.names)).await?.1;
     // A balancer's calls count for its replicas.
     let groups: Vec<String> = chosen
         .iter()
@@ -137,9 +137,15 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, Co
         .filter_map(|one| one.group().map(str::to_owned))
         .collect();
     chosen.retain(|one| !one.is_balancer() || groups.iter().all(|group| one.group() != Some(group)));
+    // One pod represents its workload: a ready one, and of those the newest.
+    chosen.sort_by_cached_key(|one| {
+        let rank = one.replica.as_ref().map(|own| (!own.is_ready, std::cmp::Reverse(one.created)));
+        (one.name.clone(), one.scoped_name(), rank)
+    });
+    chosen.dedup_by_key(|one| one.row_id());
     for one in &mut chosen {
         // Not fatal: a container that was just removed may still have logged something.
-        if let Err(error) = client.inspect_into(one, false).await {
+        if let Err(error) = backend.inspect(one, false).await {
             tracing::info!(container = %one.name, %error, "cannot inspect container");
         }
     }
@@ -151,21 +157,25 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, Co
         if silent.is_empty() {
             break;
         }
-        let targets: Vec<_> = silent.iter().map(|(one, ..)| &one.id).collect();
-        let source = docker_source(&args.engine.to_choice()?, Some(since), json!({ "targets": targets }));
+        let targets: Vec<_> = silent.iter().map(|(one, ..)| one.row_id()).collect();
+        let source = backend_source(&engine, Some(since), json!({ "targets": targets }));
         let found = evidence::read(source, None).await?;
         for (one, start, evidence) in silent {
-            (*start, *evidence) = (since, found.get(one.id.as_str()).copied().unwrap_or_default());
+            (*start, *evidence) = (since, found.get(one.row_id().as_str()).copied().unwrap_or_default());
         }
     }
-    let containers = client.containers(false).await.map_err(|error| fail(&error.to_string()))?;
-    let installation = installation(!matches!(client.address(), Address::Unix(_)));
-    let prober = deployments::prober(&client, Some(ProbeSettings::default().timeout))?;
+    let containers = backend.list().await.map_err(|error| fail(&error.to_string()))?;
+    let is_remote = backend.engine().is_some_and(|client| !matches!(client.address(), Address::Unix(_)));
+    let installation = Installation { cluster_flags: engine.cluster.to_flags(), ..installation(is_remote) };
+    let prober = deployments::prober(&backend, Some(ProbeSettings::default().timeout))?;
     let report = async |(one, since, mut evidence): (Deployment, Nanos, Evidence)| {
         let is_behind = |proxy: &&Deployment| {
             proxied_by(proxy, containers.iter()).iter().any(|target| target.id == one.id)
         };
-        let proxy = containers.iter().filter(is_behind).max_by_key(|proxy| proxy.state.is_active());
+        // ToolHive's proxy reports no calls.
+        let is_relay = |proxy: &&Deployment| proxy.replica.is_none() || proxy.runs_relay();
+        let proxy =
+            containers.iter().filter(is_relay).filter(is_behind).max_by_key(|proxy| proxy.state.is_active());
         evidence.relay |= proxy.is_some_and(|proxy| proxy.state.is_active());
         let clients = match prober.as_ref().filter(|_| one.state.is_active()) {
             Some(prober) => {
@@ -195,6 +205,7 @@ fn installation(is_remote: bool) -> Installation {
         static_program: text(&static_program),
         is_remote,
         call_log: text(&home.join("mcpp-calls.log")),
+        cluster_flags: Vec::new(),
     }
 }
 
@@ -226,7 +237,7 @@ impl DoctorReport {
         let since = self.since.map(format).unwrap_or_default();
         let server: String =
             program.iter().chain(library).map(|one| human::blank_controls(&one.name) + ", ").collect();
-        let name = human::blank_controls(&self.deployment.name);
+        let name = human::blank_controls(&self.deployment.scoped_name());
         let mut text = format!("{name}: {server}{} records{since}\n", self.records);
         for (name, signal) in SIGNALS.iter().zip(signals) {
             let (icon, colour, description) = match signal {
@@ -289,6 +300,7 @@ impl DoctorReport {
         });
         object! {
             deployment: &self.deployment.name,
+            namespace: self.deployment.namespace(),
             template: &self.deployment.template,
             server: library.map(|library| library.name.to_lowercase()),
             program: program.map(|program| &program.name),

@@ -1,15 +1,17 @@
-//! Flags for selecting and connecting to a container engine.
+//! Flags for selecting and connecting to a container engine or a Kubernetes cluster.
+
+use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-use crate::platform::discovery::{self, EngineChoice, Environment};
-use crate::platform::{Client, EngineProduct};
+use crate::platform::discovery::{self, ClusterChoice, EngineChoice, Environment};
+use crate::platform::{Client, EngineProduct, SharedBackend, backend};
 
 use super::{CommandError, CommandResult, DONE, INTERRUPTED, fail, signals, usage};
 
-/// Flags of every command that talks to a container engine.
+/// Flags of the commands that change a container engine.
 #[derive(Clone, Debug, Default, Args)]
 pub struct EngineFlags {
     /// Container engine address: unix:///path, tcp://host:port or https://host:port. Default: DOCKER_HOST, the Docker
@@ -42,18 +44,121 @@ impl EngineFlags {
             Some(EngineBackend::Podman) => Some(EngineProduct::Podman),
             Some(EngineBackend::Kubernetes) => {
                 return Err(usage(
-                    "--backend kubernetes: mcpp reads Docker and Podman; for Kubernetes pipe \
-                            `kubectl logs --prefix --timestamps …` into `mcpp logs -`",
+                    "--backend kubernetes: mcpp only reads a cluster; change it with kubectl, for which \
+                     `mcpp deploy --render kubernetes` prints a manifest",
                 ));
             }
         };
-        Ok(EngineChoice { host: self.host.clone(), product })
+        Ok(EngineChoice { host: self.host.clone(), product, ..EngineChoice::default() })
     }
 
     /// Connects to the container engine.
     pub async fn connect(&self) -> Result<Client, CommandError> {
         let choice = self.to_choice()?;
         discovery::find(&choice, &Environment::current()).await.map_err(|error| fail(&error.to_string()))
+    }
+}
+
+/// Flags of the commands that observe one container engine or cluster.
+#[derive(Clone, Debug, Default, Args)]
+pub struct BackendFlags {
+    /// Container engine address: unix:///path, tcp://host:port or https://host:port. Default: DOCKER_HOST, the Docker
+    /// context, CONTAINER_HOST, then the usual Docker and Podman sockets.
+    #[arg(long, value_name = "ADDRESS")]
+    pub host: Option<String>,
+    /// The kind of backend, and the cluster.
+    #[command(flatten)]
+    pub kind: BackendKindFlags,
+}
+
+impl BackendFlags {
+    /// Converts the flags to a choice of engine or cluster.
+    pub fn to_choice(&self) -> Result<EngineChoice, CommandError> {
+        self.kind.to_choice(self.host.clone())
+    }
+
+    /// Connects to the container engine or the cluster.
+    pub async fn connect(&self) -> Result<SharedBackend, CommandError> {
+        backend::connect(&self.to_choice()?).await.map_err(|error| fail(&error.to_string()))
+    }
+}
+
+/// A kind of backend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum BackendKind {
+    /// Docker.
+    Docker,
+    /// Podman.
+    Podman,
+    /// A Kubernetes cluster.
+    Kubernetes,
+}
+
+/// The flags beside `--host`. Each flag about a cluster implies `--backend kubernetes`.
+#[derive(Clone, Debug, Default, Args)]
+pub struct BackendKindFlags {
+    /// Use only this kind of backend. Kubernetes is never chosen by itself.
+    #[arg(long, value_enum)]
+    pub backend: Option<BackendKind>,
+    /// Read this Kubernetes namespace; repeatable. Default with --backend kubernetes: all, or without that permission
+    /// the context's and mcp-servers.
+    #[arg(long, value_name = "NAME")]
+    pub namespace: Vec<String>,
+    /// Read the cluster of this context of the kubeconfig, instead of the current one.
+    #[arg(long, visible_alias = "context", value_name = "NAME")]
+    pub kube_context: Option<String>,
+    /// Use this kubeconfig file. Default: KUBECONFIG, ~/.kube/config, then the pod's service account.
+    #[arg(long, value_name = "FILE")]
+    pub kubeconfig: Option<PathBuf>,
+    /// Take the container of this name in each pod as the server, and read only its log.
+    #[arg(long, value_name = "NAME")]
+    pub container: Option<String>,
+    /// Follow at most N logs of pods, and read further ones every few seconds. Default: 50.
+    #[arg(long, value_name = "N")]
+    pub max_streams: Option<u32>,
+}
+
+impl BackendKindFlags {
+    fn to_cluster(&self) -> ClusterChoice {
+        ClusterChoice {
+            kubeconfig: self
+                .kubeconfig
+                .as_ref()
+                .map(|path| std::path::absolute(path).unwrap_or(path.clone())),
+            context: self.kube_context.clone(),
+            namespaces: self.namespace.clone(),
+            container: self.container.clone(),
+            node: None,
+            max_streams: self.max_streams,
+        }
+    }
+
+    /// Whether the flags choose a Kubernetes cluster.
+    pub fn is_cluster(&self) -> bool {
+        self.backend.map_or_else(
+            || self.to_cluster() != ClusterChoice::default(),
+            |kind| kind == BackendKind::Kubernetes,
+        )
+    }
+
+    /// The choice of the cluster, or of the engine at `host`.
+    pub fn to_choice(&self, host: Option<String>) -> Result<EngineChoice, CommandError> {
+        let product = match self.backend {
+            _ if self.is_cluster() && host.is_some() => {
+                return Err(usage(
+                    "--host names a container engine; for Kubernetes, name the cluster with --kube-context",
+                ));
+            }
+            _ if self.is_cluster() => return Ok(EngineChoice::for_cluster(self.to_cluster())),
+            _ if self.to_cluster() != ClusterChoice::default() => {
+                return Err(usage(
+                    "--namespace, --kube-context, --kubeconfig, --container and --max-streams need --backend kubernetes",
+                ));
+            }
+            Some(BackendKind::Podman) => Some(EngineProduct::Podman),
+            kind => kind.map(|_| EngineProduct::Docker),
+        };
+        Ok(EngineChoice { host, product, ..EngineChoice::default() })
     }
 }
 

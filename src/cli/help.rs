@@ -18,12 +18,15 @@ const TASKS: [(&str, &[&str]); 6] = [
 /// The commands that `-h` only names.
 const OTHER: &str = "Other";
 
+/// The commands that also read a cluster.
+const OBSERVERS: &str = "logs analyze query list status dashboard tools metrics monitor doctor analyze-performance benchmark list-deployments";
+
 /// The start of a help template.
 const INTRODUCTION: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
 
 /// The headings in their order: the commands that have one (all if none are named), its title, and its flags. A flag
 /// stands under the first heading that names it.
-const HEADINGS: [(&str, &str, &str); 13] = [
+const HEADINGS: [(&str, &str, &str); 14] = [
     (
         "logs analyze query",
         "Input",
@@ -41,6 +44,7 @@ const HEADINGS: [(&str, &str, &str); 13] = [
     ("deploy", "Groups", "strategy instances canary ha-config watch reset drain force"),
     ("stop start restart", "Selection", "template"),
     ("", "Selection", "all label project"),
+    (OBSERVERS, "Backend", "host backend namespace kube-context kubeconfig container max-streams"),
     ("", "Container engine", "engine host backend"),
     (
         "status",
@@ -53,10 +57,13 @@ const HEADINGS: [(&str, &str, &str); 13] = [
 
 /// The flags that only `--help` shows, by command.
 const RARE: [(&str, &str); 5] = [
-    ("", "log rules backend color no-color timezone threads"),
-    ("logs", "as strict grep exclude tool after-context before-context timestamps utc quiet header project"),
+    ("", "log rules backend color no-color timezone threads kube-context kubeconfig container max-streams"),
+    (
+        "logs",
+        "as strict grep exclude tool after-context before-context timestamps utc quiet header project namespace",
+    ),
     ("analyze query", "as utc quiet project top"),
-    ("deploy", "override transport url no-pull data-dir force engine drain watch reset"),
+    ("deploy", "override transport url no-pull data-dir force engine drain watch reset namespace"),
     (
         "status",
         "probe-timeout cpu-warning memory-warning sustained restarts-critical restart-window \

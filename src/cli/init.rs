@@ -38,6 +38,8 @@ const PIPELINES: &[(&str, &str)] = embed![
     "container-files",
     "kafka-agent",
     "kafka-aggregator",
+    "kafka-metrics",
+    "kafka-alerts",
     "sidecar",
     "quickstart-docker",
     "tail-all-errors",

@@ -74,15 +74,19 @@ fn parse_zone(text: &str) -> Result<DefaultZone, &'static str> {
     DefaultZone::parse(text).ok_or("unknown time zone; write local, +02:00 or a name such as Europe/Berlin")
 }
 
-/// Whether an input names files and not a deployment. An existing path takes precedence.
-fn is_path(input: &str) -> bool {
+/// Whether an input names files and not a deployment. An existing path takes precedence. In a cluster, one slash follows a
+/// namespace.
+fn is_path(input: &str, is_cluster: bool) -> bool {
     let has_match = || glob::glob(input).is_ok_and(|mut paths| paths.next().is_some());
     let is_log_name = || {
         [".log", ".json", ".ndjson", ".jsonl", ".txt", ".csv", ".gz", ".zst", ".zip", ".tar", ".tgz"]
             .iter()
             .any(|end| input.ends_with(end))
     };
-    Path::new(input).exists() || input.contains('/') || is_log_name() || has_match()
+    Path::new(input).exists()
+        || input.matches('/').count() > usize::from(is_cluster)
+        || is_log_name()
+        || has_match()
 }
 
 /// The pattern of the `file` source for a file, a glob, or all files below a directory.
@@ -104,7 +108,8 @@ impl InputFlags {
 
     /// Whether containers are read.
     pub(super) fn reads_deployments(&self) -> bool {
-        !self.selection.is_empty() || self.inputs.iter().any(|input| input != "-" && !is_path(input))
+        !self.selection.is_empty()
+            || self.inputs.iter().any(|input| input != "-" && !is_path(input, self.engine.kind.is_cluster()))
     }
 
     /// Whether standard input is read: if it is named, or is a pipe or file and nothing else is named.
@@ -160,7 +165,8 @@ impl InputFlags {
     /// Resolves the inputs. The request has no period; `period` only spares reading logs and objects outside it.
     pub(super) fn request(&self, command: &'static str, period: Period) -> Result<Inputs, CommandError> {
         let named = self.inputs.iter().filter(|input| *input != "-");
-        let (mut paths, targets): (Vec<_>, Vec<_>) = named.cloned().partition(|input| is_path(input));
+        let (mut paths, targets): (Vec<_>, Vec<_>) =
+            named.cloned().partition(|input| is_path(input, self.engine.kind.is_cluster()));
         let mut args = LogsArgs {
             targets,
             selection: self.selection.clone(),

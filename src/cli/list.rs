@@ -5,18 +5,18 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 
 use super::deployments::engines::{EngineSetFlags, ListedEngine, all_containers, print_result};
-use super::deployments::json_output::{DetailLevel, EngineStatuses};
+use super::deployments::json_output::{DetailLevel, EngineStatuses, Listed};
 use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
 use super::deployments::{self, DeploymentFormat, humanize, json_output};
-use super::engine_flags::{self, EngineFlags};
+use super::engine_flags::{self, BackendFlags};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandResult, print, status};
 use crate::fleet::health_tracker::HealthTracker;
-use crate::health::{HealthLevel, Thresholds, listed_level};
-use crate::platform::Client;
-use crate::platform::deployment::{ContainerState, Deployment};
+use crate::health::{HealthLevel, Thresholds, listed_levels};
+use crate::platform::deployment::{ContainerState, Deployment, has_several_namespaces};
 use crate::platform::select::ResolvedSelection;
 use crate::platform::status_collector::StatusCollector;
+use crate::platform::{EngineProduct, SharedBackend};
 use crate::text::human::table::{Colour, TableCell, framed};
 use crate::text::json_yaml::to_json;
 
@@ -66,7 +66,7 @@ pub struct ListDeploymentsArgs {
     #[arg(long, value_enum, default_value = "table")]
     pub format: DeploymentFormat,
     #[command(flatten)]
-    engine: EngineFlags,
+    engine: BackendFlags,
 }
 
 /// Lists the deployments.
@@ -79,15 +79,20 @@ pub fn run_flat(args: &ListDeploymentsArgs) -> CommandResult {
     engine_flags::block_on(list_flat(args))
 }
 
-/// Inspects the deployments whose health depends on their restart policy.
-async fn with_policies(client: &Client, mut all: Vec<Deployment>) -> Vec<Deployment> {
+/// The rows of a list. It inspects the containers whose health depends on their restart policy.
+async fn to_rows(backend: &SharedBackend, mut all: Vec<Deployment>) -> Vec<Listed> {
+    let product = backend.product();
     let exited = all.iter_mut().filter(|one| one.state == ContainerState::Exited && !one.has_failed());
-    stream::iter(exited)
+    stream::iter(exited.filter(|_| product != EngineProduct::Kubernetes))
         .for_each_concurrent(MAX_CONCURRENT_INSPECTS, |one| async move {
-            one.should_run = client.inspect(&one.id).await.is_ok_and(|inspected| inspected.should_run);
+            let mut inspected = one.clone();
+            one.should_run = backend.inspect(&mut inspected, false).await.is_ok() && inspected.should_run;
         })
         .await;
-    all
+    listed_levels(all)
+        .into_iter()
+        .map(|(deployment, health)| Listed { deployment, health, product })
+        .collect()
 }
 
 async fn list(args: &ListArgs) -> CommandResult {
@@ -99,10 +104,8 @@ async fn list(args: &ListArgs) -> CommandResult {
     }
     let mut all = Vec::new();
     for engine in &engines {
-        let Some(client) = engine.client() else { continue };
-        all.extend(
-            with_policies(client, engine.selected(&choice)).await.into_iter().map(|one| (one, client)),
-        );
+        let Some(backend) = engine.backend() else { continue };
+        all.extend(to_rows(backend, engine.selected(&choice)).await);
     }
     let text = match args.format {
         DeploymentFormat::Json => to_json(&json_output::list(&all)),
@@ -115,10 +118,13 @@ async fn list(args: &ListArgs) -> CommandResult {
 async fn render_statuses(args: &ListArgs, engines: &[ListedEngine], choice: &ResolvedSelection) -> String {
     let limits = Thresholds::default();
     let collected = join_all(engines.iter().map(|engine| async move {
-        let (client, chosen) = (engine.client()?.clone(), engine.selected(choice));
-        let collector = StatusCollector::start(&client).await;
+        let (backend, chosen) = (engine.backend()?, engine.selected(choice));
+        let collector = StatusCollector::start(backend).await;
         let mut tracker = HealthTracker::read(&engine.choice, &chosen, limits, None);
-        Some(EngineStatuses { client, statuses: tracker.assess_once(&collector, chosen, None, false).await })
+        Some(EngineStatuses {
+            product: backend.product(),
+            statuses: tracker.assess_once(&collector, chosen, None, false).await,
+        })
     }));
     let collected: Vec<EngineStatuses> = collected.await.into_iter().flatten().collect();
     if args.format == DeploymentFormat::Json {
@@ -129,14 +135,14 @@ async fn render_statuses(args: &ListArgs, engines: &[ListedEngine], choice: &Res
 }
 
 async fn list_flat(args: &ListDeploymentsArgs) -> CommandResult {
-    let client = args.engine.connect().await?;
-    let all = with_policies(&client, deployments::select(&client, &[]).await?).await;
+    let backend = args.engine.connect().await?;
+    let all = to_rows(&backend, deployments::select(&backend, &[]).await?).await;
     if args.format == DeploymentFormat::Json {
-        return Ok(print(&to_json(&json_output::list_deployments(&all, &client))));
+        return Ok(print(&to_json(&json_output::list_deployments(&all))));
     }
     let rows: Vec<Vec<TableCell>> = all
         .iter()
-        .map(|one| {
+        .map(|Listed { deployment: one, product, .. }| {
             let cells = [
                 one.short_id(),
                 &one.name,
@@ -144,7 +150,7 @@ async fn list_flat(args: &ListDeploymentsArgs) -> CommandResult {
                 one.state_name(),
                 one.image.as_deref().unwrap_or_default(),
                 &humanize::ports(&one.ports),
-                client.product().as_str(),
+                product.as_str(),
             ];
             cells.map(TableCell::new).to_vec()
         })
@@ -153,11 +159,12 @@ async fn list_flat(args: &ListDeploymentsArgs) -> CommandResult {
     Ok(print(&framed(&header, &rows, &[4, 1], terminal_width(), false)))
 }
 
-fn to_table(all: &[(Deployment, &Client)], colours: bool) -> String {
+fn to_table(all: &[Listed], colours: bool) -> String {
+    let shows_namespace = has_several_namespaces(all.iter().map(|one| &one.deployment));
     let rows: Vec<Vec<TableCell>> = all
         .iter()
-        .map(|(one, _)| {
-            let colour = match listed_level(one) {
+        .map(|Listed { deployment: one, health, .. }| {
+            let colour = match health {
                 HealthLevel::Critical => Colour::Red,
                 HealthLevel::Warning => Colour::Yellow,
                 HealthLevel::Healthy => Colour::Green,
@@ -171,7 +178,7 @@ fn to_table(all: &[(Deployment, &Client)], colours: bool) -> String {
                 status_text
             };
             vec![
-                TableCell::new(&one.qualified_name()),
+                TableCell::new(&one.qualified_name(shows_namespace)),
                 TableCell::new(one.template.as_deref().unwrap_or_default()),
                 TableCell::coloured(one.state_name(), colour),
                 TableCell::new(status_text),
@@ -180,6 +187,7 @@ fn to_table(all: &[(Deployment, &Client)], colours: bool) -> String {
             ]
         })
         .collect();
-    let header = ["Deployment", "Template", "State", "Since", "Image", "Ports"];
+    let since = if all.iter().any(|one| one.deployment.replica.is_some()) { "Replicas" } else { "Since" };
+    let header = ["Deployment", "Template", "State", since, "Image", "Ports"];
     framed(&header, &rows, &[4, 0], terminal_width(), colours)
 }

@@ -65,7 +65,7 @@ Examples:
   mcpp logs --file 'logs/*.log' old.log.gz --since 24h --format json > export.json
   mcpp logs --file server.log --where 'tool.duration > 500ms' --tools
   mcpp logs --all --follow --redact --to https://logs.example.com/mcp-platform
-  kubectl logs --prefix --timestamps -l app=mcp | mcpp logs - --level warn";
+  mcpp logs --backend kubernetes --namespace mcp-servers --all --follow --level warn";
 
 /// Matches tool events, with or without a tool name. It is joined to other conditions with `and`.
 const TOOL_EVENTS: &str =
@@ -80,7 +80,7 @@ const LINES_AND_FAILURES: &str = "(not event.kind == \"tool_call\") or exists(to
 
 /// Arguments of `mcpp logs`.
 #[derive(Clone, Debug, Default, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, mut_arg("kube_context", |arg| arg.visible_alias(None)))]
 pub struct LogsArgs {
     /// Deployment names, patterns, ids, templates, groups or s3://BUCKET/PREFIX. `-` reads standard input.
     #[arg(value_name = "TARGET")]
@@ -155,9 +155,9 @@ pub struct LogsArgs {
     /// Show N records before each match.
     #[arg(short = 'B', long = "before-context", value_name = "N")]
     pub before: Option<usize>,
-    /// Show N records before and after each match.
+    /// Show N records before and after each match. With --backend kubernetes, a name is that of --kube-context.
     #[arg(short = 'C', long = "context", value_name = "N")]
-    pub context: Option<usize>,
+    pub context: Vec<String>,
     /// Output format; auto is plain text, with colours on a terminal.
     #[arg(long, value_enum, default_value = "auto")]
     pub format: LogFormat,
@@ -345,7 +345,27 @@ impl LogsArgs {
 
     /// Returns the number of context records before and after a match.
     fn context_counts(&self) -> (usize, usize) {
-        (self.before.or(self.context).unwrap_or(0), self.after.or(self.context).unwrap_or(0))
+        let both = self.context_records();
+        (self.before.or(both).unwrap_or(0), self.after.or(both).unwrap_or(0))
+    }
+
+    /// The number that `--context` has.
+    fn context_records(&self) -> Option<usize> {
+        self.context.iter().rev().find_map(|value| value.parse().ok())
+    }
+
+    /// Takes the name that `--context` has as a cluster's, as the other commands do.
+    fn take_cluster_context(&mut self) -> Result<(), CommandError> {
+        let Some(name) = self.context.iter().rfind(|value| value.parse::<usize>().is_err()) else {
+            return Ok(());
+        };
+        if !self.engine.kind.is_cluster() {
+            return Err(usage(&format!(
+                "--context: '{name}' is no number; for a cluster of that name, add --backend kubernetes"
+            )));
+        }
+        self.engine.kind.kube_context = Some(name.clone());
+        Ok(())
     }
 
     /// Whether records go to standard output.
@@ -550,7 +570,7 @@ impl LogsArgs {
         }
         for (key, own) in [("before", self.before), ("after", self.after)] {
             // Context is meaningless without a filter.
-            if let Some(records) = own.or(self.context).filter(|_| !filter.is_empty()) {
+            if let Some(records) = own.or(self.context_records()).filter(|_| !filter.is_empty()) {
                 filter.insert(key.to_owned(), json!(records));
             }
         }
@@ -727,6 +747,7 @@ pub fn run(args: &LogsArgs) -> CommandResult {
         crate::expr::set_now(env.now);
     }
     let mut args = args.clone();
+    args.take_cluster_context()?;
     if args.desktop {
         args.desktop_logs = desktop::find_logs()?;
         args.file.extend(args.desktop_logs.patterns.clone());

@@ -11,7 +11,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
-use super::engine_flags::{self, EngineFlags};
+use super::engine_flags::{self, BackendFlags};
 use super::run_report::report;
 use super::status::parse_interval;
 use super::{CommandError, CommandResult, FAILED, deployments, fail, print, print_notice, usage};
@@ -19,7 +19,7 @@ use crate::config::units;
 use crate::event::{Nanos, unix_now};
 use crate::fleet::exporter::Exporter;
 use crate::fleet::health_tracker::HealthTracker;
-use crate::fleet::log_reader::docker_source;
+use crate::fleet::log_reader::backend_source;
 use crate::fleet::tool_counts::counted_stand_ins;
 use crate::fleet::tool_metrics::ToolsByDeployment;
 use crate::fleet::watch::ProbeSettings;
@@ -75,7 +75,7 @@ pub struct MetricsArgs {
     #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     pub serve: Option<SocketAddr>,
     #[command(flatten)]
-    engine: EngineFlags,
+    engine: BackendFlags,
 }
 
 /// Output format for metrics.
@@ -126,7 +126,7 @@ async fn serve(args: &MetricsArgs, listen: SocketAddr) -> CommandResult {
     let (selection, existing) = deployments::select_by(&args.engine.connect().await?, &wanted).await?;
     let settings = args.selection.to_source(&selection.to_targets());
     let (source, probes) =
-        (docker_source(&engine, Some(since), settings), args.probe.then(ProbeSettings::default));
+        (backend_source(&engine, Some(since), settings), args.probe.then(ProbeSettings::default));
     let exporter = Exporter {
         data_dir: args.data_dir.clone(),
         listen,
@@ -142,16 +142,16 @@ async fn serve(args: &MetricsArgs, listen: SocketAddr) -> CommandResult {
 
 async fn show(args: &MetricsArgs) -> CommandResult {
     let since = args.start_time()?;
-    let client = args.engine.connect().await?;
+    let backend = args.engine.connect().await?;
     let pipelines = counting::pipelines(args)?;
-    let mut all = client.containers(false).await.map_err(|error| fail(&error.to_string()))?;
+    let mut all = backend.list().await.map_err(|error| fail(&error.to_string()))?;
     all.extend(counted_stand_ins(&pipelines));
     let choice = deployments::resolve(&args.to_selection(), &all)?;
     let chosen = deployments::filter_selected(all, &choice);
     let mut tracker = HealthTracker::read(&args.engine.to_choice()?, &chosen, Thresholds::default(), None)
         .with_data_dir(args.data_dir.as_deref());
-    let collector = StatusCollector::start(&client).await;
-    let prober = deployments::prober(&client, args.probe.then_some(ProbeSettings::default().timeout))?;
+    let collector = StatusCollector::start(&backend).await;
+    let prober = deployments::prober(&backend, args.probe.then_some(ProbeSettings::default().timeout))?;
     let calls = counting::count(args, since, &chosen, &pipelines).await?;
     let statuses = tracker.assess_once(&collector, chosen, prober.as_ref(), true).await;
     let tools = calls.counted;

@@ -13,13 +13,13 @@ use tokio::sync::watch;
 
 use super::alert_files::{AlertFiles, counting_plan};
 use super::deployments::selection::SelectionFlags;
-use super::engine_flags::EngineFlags;
+use super::engine_flags::BackendFlags;
 use super::run_report::report;
 use super::signals::{self, RunSignal};
 use super::timeline::TimelineFormat;
 use super::{CommandError, CommandResult, FAILED, fail, in_background, required_data_dir};
 use crate::engine::{self, EngineOptions};
-use crate::fleet::log_reader::docker_source;
+use crate::fleet::log_reader::backend_source;
 use crate::fleet::monitor::{self, MonitorOptions};
 
 use crate::plan::Plan;
@@ -55,7 +55,7 @@ pub struct MonitorArgs {
     #[arg(long, value_enum, default_value = "text")]
     format: TimelineFormat,
     #[command(flatten)]
-    engine: EngineFlags,
+    engine: BackendFlags,
 }
 
 /// Runs until a signal arrives.
@@ -86,7 +86,7 @@ impl MonitorArgs {
         }
         // Existing logs provide the history at the first start.
         (settings["events"], settings["since"]) = (json!(true), json!("7d"));
-        let mut plan = counting_plan(&docker_source(&self.engine.to_choice()?, None, settings))?;
+        let mut plan = counting_plan(&backend_source(&self.engine.to_choice()?, None, settings))?;
         plan.add_alerts(config, false);
         Ok(plan)
     }

@@ -1,5 +1,6 @@
 //! The flags with which `tools` and `benchmark` name an MCP server: a deployment, a URL or a command.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -8,13 +9,13 @@ use reqwest::Url;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use tokio::time::Instant;
 
-use super::engine_flags::EngineFlags;
+use super::engine_flags::BackendFlags;
 use super::{CommandError, FAILED, USAGE, deployments, fail, usage};
 use crate::config::http_defaults::without_secrets;
-use crate::platform::deployment::ContainerState;
+use crate::platform::deployment::{ContainerState, has_several_namespaces};
 use crate::platform::mcp::{self, McpError, ToolListing};
 use crate::platform::probe::{LABEL, ProbeError, Prober};
-use crate::platform::{Client, Deployment};
+use crate::platform::{Deployment, SharedBackend};
 use crate::text::human::blank_controls;
 
 /// The id of `--header`, whose variable is not that of `logs --to`.
@@ -56,14 +57,14 @@ pub(super) struct FoundServer {
     pub url: Option<String>,
     pub offer: ToolListing,
     /// Its container, if it is a deployment.
-    pub container: Option<(Client, Deployment)>,
+    pub container: Option<(SharedBackend, Deployment)>,
 }
 
 impl ServerFlags {
     /// Finds the server and lists its tools.
     pub(super) async fn find(
         &self,
-        engine: &EngineFlags,
+        engine: &BackendFlags,
         timeout: Duration,
     ) -> Result<FoundServer, CommandError> {
         let target = self.name.as_deref().unwrap_or_default();
@@ -107,18 +108,26 @@ impl ServerFlags {
 
     async fn find_deployment(
         &self,
-        client: Client,
+        backend: SharedBackend,
         name: &str,
         timeout: Duration,
     ) -> Result<FoundServer, CommandError> {
         let url = self.url.as_deref();
-        let chosen = deployments::select(&client, &[name.to_owned()]).await?;
+        let chosen = deployments::select(&backend, &[name.to_owned()]).await?;
+        if has_several_namespaces(&chosen) {
+            let names = BTreeSet::from_iter(chosen.iter().map(Deployment::scoped_name));
+            return Err(fail(&format!(
+                "'{name}' is in several namespaces; name one of {}",
+                Vec::from_iter(names).join(", ")
+            )));
+        }
         let mut running: Vec<_> = chosen.iter().filter(|one| one.state == ContainerState::Running).collect();
-        // A group's clients use its balancer.
-        running.sort_by_key(|one| !one.is_balancer());
+        // A group's clients use its balancer, and a workload's its ready pods.
+        running
+            .sort_by_key(|one| (!one.is_balancer(), one.replica.as_ref().is_some_and(|own| !own.is_ready)));
         let first = running.first().copied().or(chosen.first());
         let mut one = first.ok_or_else(|| fail(&format!("'{name}' is mcpp itself")))?;
-        let prober = Prober::new(&client, timeout).map_err(|error| fail(&error.to_string()))?;
+        let prober = Prober::new(&backend, timeout).map_err(|error| fail(&error.to_string()))?;
         let mut response = prober.list_tools(one, url).await;
         // If several deployments match, use the first that has a port.
         for other in running.drain(..).skip(1) {
@@ -132,14 +141,16 @@ impl ServerFlags {
                 name: one.name.clone(),
                 url: Some(url),
                 offer,
-                container: Some((client, one.clone())),
+                container: Some((backend, one.clone())),
             }),
             Err(error) => {
-                let advice = probe_advice(&error).map(|advice| format!("  {advice}\n")).unwrap_or_default();
+                let kind = if one.replica.is_some() { "annotation" } else { "label" };
+                let advice =
+                    probe_advice(&error, kind).map(|advice| format!("  {advice}\n")).unwrap_or_default();
                 // An invalid --url is a usage error; an invalid label is not.
                 let is_usage = matches!(error, ProbeError::InvalidEndpoint) && url.is_some();
                 let code = if is_usage { USAGE } else { FAILED };
-                Err(CommandError::new(code, [format!("{}: {error}", one.name)]).with_hint(&advice))
+                Err(CommandError::new(code, [format!("{}: {error}", one.scoped_name())]).with_hint(&advice))
             }
         }
     }
@@ -156,10 +167,11 @@ fn advice(error: &McpError, remedy: &str) -> Option<String> {
     }
 }
 
-fn probe_advice(error: &ProbeError) -> Option<String> {
-    let elsewhere = format!("if it listens elsewhere: --url http://HOST:PORT/PATH, or the label {LABEL}");
+/// `kind` is the kind of metadata that names an endpoint.
+fn probe_advice(error: &ProbeError, kind: &str) -> Option<String> {
+    let elsewhere = format!("if it listens elsewhere: --url http://HOST:PORT/PATH, or the {kind} {LABEL}");
     match error {
-        ProbeError::NotRunning(_) | ProbeError::InvalidEndpoint => None,
+        ProbeError::NotRunning(_) | ProbeError::InvalidEndpoint | ProbeError::NoTunnel(_) => None,
         ProbeError::NoPort => Some(format!(
             "for a stdio server, give its command instead: -- docker run -i --rm IMAGE\n  \
              if it listens on a port that its image does not declare: --url :PORT, such as :8000\n  {elsewhere}"

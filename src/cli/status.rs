@@ -18,12 +18,13 @@ use super::deployments::{self, humanize};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandError, CommandResult, DONE, engine_flags, fail, print_notice};
 use crate::config::units::Interval;
+use crate::event::pod::NODE_LABEL;
 use crate::event::{Nanos, nanos};
 use crate::fleet::health_tracker::{CallVisibility, HealthTracker};
 use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::health::thresholds::{CrashLoop, NotAnswering};
 use crate::health::{DeploymentHealth, HealthLevel, Rule, Severity, Thresholds};
-use crate::platform::deployment::ContainerState;
+use crate::platform::deployment::{ContainerState, has_several_namespaces};
 use crate::platform::probe::Probe;
 use crate::platform::resource_usage::memory_limit;
 use crate::platform::select::ResolvedSelection;
@@ -218,14 +219,18 @@ async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
         let choice = selection.resolve(&all_containers(&engines)).unwrap_or_else(|_| selection.to_matcher());
         let polls =
             engines.iter().zip(&mut calls).zip(&watches).map(async |((engine, calls), (watch, _))| {
-                let client = engine.client()?.clone();
+                let product = engine.backend()?.product();
                 let tracker = calls.tracker(args, engine, &choice);
                 tracker.catch_up().await;
                 let mut statuses = tracker.assess(&watch.to_poll());
                 calls.check_visibility(args, engine, &choice).await;
-                statuses.retain(|one| choice.matches(&one.deployment) || one.deployment.is_stand_in());
+                statuses.retain(|one| {
+                    let mut members =
+                        one.pods.iter().map(|(pod, _)| &pod.deployment).chain([&one.deployment]);
+                    members.any(|member| choice.matches(member)) || one.deployment.is_stand_in()
+                });
                 statuses.iter_mut().for_each(|one| one.status.deployment.host.clone_from(&engine.name));
-                Some(EngineStatuses { client, statuses })
+                Some(EngineStatuses { product, statuses })
             });
         let view = StatusView::new(args, &engines, join_all(polls).await, &calls);
         let mut text = view.render(false);
@@ -281,13 +286,13 @@ async fn collect(
     calls: &mut EngineCalls,
     choice: &ResolvedSelection,
 ) -> Result<Option<EngineStatuses>, CommandError> {
-    let Some(client) = engine.client() else { return Ok(None) };
-    let prober = deployments::prober(client, args.probe.then_some(args.probe_timeout))?;
-    let (tracker, collector) = (calls.tracker(args, engine, choice), StatusCollector::start(client).await);
+    let Some(backend) = engine.backend() else { return Ok(None) };
+    let prober = deployments::prober(backend, args.probe.then_some(args.probe_timeout))?;
+    let (tracker, collector) = (calls.tracker(args, engine, choice), StatusCollector::start(backend).await);
     let statuses =
         tracker.assess_once(&collector, engine.selected(choice), prober.as_ref(), args.detailed).await;
     calls.check_visibility(args, engine, choice).await;
-    Ok(Some(EngineStatuses { client: client.clone(), statuses }))
+    Ok(Some(EngineStatuses { product: backend.product(), statuses }))
 }
 
 /// The tool calls in the logs of one container engine.
@@ -361,7 +366,10 @@ impl<'a> StatusView<'a> {
         let invisible = servers.filter(|one| self.invisible.contains(&one.id));
         let subject = match invisible.collect::<Vec<_>>()[..] {
             [] => return String::new(),
-            [one] => human::blank_controls(&one.name),
+            [one] => human::blank_controls(&one.to_arguments()),
+            ref several if several[0].replica.is_some() => {
+                format!("--backend kubernetes ({} deployments)", several.len())
+            }
             ref several => format!("({} deployments)", several.len()),
         };
         wrap(&format!("– tool calls not visible: mcpp doctor {subject}"), terminal_width())
@@ -429,6 +437,9 @@ fn resources(status: &DeploymentHealth, limits: &Thresholds) -> String {
         parts.extend(usage.cpu_percent.map(|share| format!("{} CPU", human::percent(share))));
         parts.extend(usage.memory.map(human::bytes));
     }
+    if parts.is_empty() && status.deployment.replica.is_some() {
+        return human::UNKNOWN.to_owned();
+    }
     if parts.is_empty() {
         return status.deployment.status.clone().unwrap_or_else(|| status.deployment.state_name().to_owned());
     }
@@ -486,6 +497,27 @@ pub(super) fn group(status: &DeploymentHealth) -> Option<String> {
     Some(format!("{name}: {}{share}, {}", group.role_of(one), count(group.sessions_of(one), "session")))
 }
 
+/// Formats each pod of a workload: `github-7d9c-x2k4p on node-1: running, 2 restarts, 3% CPU, 41 MB`.
+fn pods(status: &DeploymentHealth) -> impl Iterator<Item = String> {
+    status.pods.iter().filter_map(|(pod, health)| {
+        let (one, replica) = (&pod.deployment, pod.deployment.replica.as_ref()?);
+        let node = one.label(NODE_LABEL).map(|name| format!(" on {name}")).unwrap_or_default();
+        let mut parts = vec![if replica.is_ready { "ready" } else { one.state_name() }.to_owned()];
+        let restarts =
+            one.details.as_ref().and_then(|details| details.restarts).filter(|restarts| *restarts > 0);
+        parts.extend(restarts.map(|restarts| count(restarts, "restart")));
+        parts.extend(
+            pod.usage
+                .iter()
+                .flat_map(|usage| usage.cpu_percent)
+                .map(|share| format!("{} CPU", human::percent(share))),
+        );
+        parts.extend(pod.usage.iter().flat_map(|usage| usage.memory).map(human::bytes));
+        let reasons = String::from_iter(health.reasons().iter().map(|why| format!("; {why}")));
+        Some(format!("{}{node}: {}{reasons}", replica.pod, parts.join(", ")))
+    })
+}
+
 /// Renders one row per deployment, followed by any problems.
 pub(super) fn to_table(
     all: &[DeploymentHealth],
@@ -495,6 +527,12 @@ pub(super) fn to_table(
     colours: bool,
 ) -> String {
     let mut header = vec!["Deployment", "Template", "Status"];
+    let shows_namespace = has_several_namespaces(all.iter().map(|seen| &seen.deployment));
+    let name_of = |seen: &DeploymentHealth| seen.deployment.qualified_name(shows_namespace);
+    let has_replicas = all.iter().any(|seen| seen.deployment.replica.is_some());
+    if has_replicas {
+        header.push("Replicas");
+    }
     let has_groups = !detail.health_only && all.iter().any(|seen| seen.deployment.group().is_some());
     if has_groups {
         header.push("Group");
@@ -518,10 +556,13 @@ pub(super) fn to_table(
         .map(|seen| {
             let one = &seen.deployment;
             let mut row = vec![
-                TableCell::new(&one.qualified_name()),
+                TableCell::new(&name_of(seen)),
                 TableCell::new(one.template.as_deref().unwrap_or_default()),
                 TableCell::coloured(humanize::health(seen), colour_of(seen)),
             ];
+            if has_replicas {
+                row.push(TableCell::new(one.status.as_deref().unwrap_or_default()));
+            }
             if has_groups {
                 row.push(TableCell::new(&group(seen).unwrap_or_default()));
             }
@@ -553,15 +594,18 @@ pub(super) fn to_table(
     {
         let (sign, _) = humanize::level(seen.health.level()).split_once(' ').unwrap_or_default();
         let reasons = human::blank_controls(&seen.health.reasons().join("; "));
-        let name = human::blank_controls(&seen.deployment.qualified_name());
+        let name = human::blank_controls(&name_of(seen));
         for line in wrap(&format!("{sign} {name}: {reasons}"), width).lines() {
             text += &(colour_of(seen).paint(line, colours) + "\n");
         }
     }
     for seen in all.iter().filter(|_| detail.detailed) {
+        for pod in pods(seen) {
+            text += &wrap(&human::blank_controls(&format!("📦 {}: {pod}", name_of(seen))), width);
+        }
         let parts = Vec::from_iter(open_sessions(seen).into_iter().chain(clients(seen)));
         if !parts.is_empty() {
-            let line = format!("👥 {}: {}", seen.deployment.qualified_name(), parts.join("; "));
+            let line = format!("👥 {}: {}", name_of(seen), parts.join("; "));
             text += &wrap(&human::blank_controls(&line), width);
         }
     }
@@ -572,10 +616,7 @@ pub(super) fn to_table(
         seen.health.of(Rule::NotAnswering).is_none_or(|found| found.severity == Severity::Hung)
     }) {
         if let Some(Err(error)) = &seen.probe {
-            text += &wrap(
-                &human::blank_controls(&format!("– {}: {error}", seen.deployment.qualified_name())),
-                width,
-            );
+            text += &wrap(&human::blank_controls(&format!("– {}: {error}", name_of(seen))), width);
         }
     }
     text
@@ -584,12 +625,12 @@ pub(super) fn to_table(
 /// Renders the summary line, without the names of the health levels if they do not fit.
 fn to_summary(all: &[DeploymentHealth], width: Option<usize>) -> String {
     let count = |level: HealthLevel| all.iter().filter(|seen| seen.health.level() == level).count();
-    let memory: u64 = all.iter().filter_map(|seen| seen.usage.as_ref()?.memory).fold(0, u64::saturating_add);
+    let memory = all.iter().filter_map(|seen| seen.usage.as_ref()?.memory).reduce(u64::saturating_add);
+    let is_unknown = memory.is_none() && all.iter().any(|seen| seen.deployment.has_processes());
+    let memory = if is_unknown { human::UNKNOWN.to_owned() } else { human::bytes(memory.unwrap_or(0)) };
     let [healthy, warning, critical, unknown] =
         [HealthLevel::Healthy, HealthLevel::Warning, HealthLevel::Critical, HealthLevel::Unknown].map(count);
-    let line = |levels: String| {
-        format!("🚀 Deployments: {}    {levels}    📊 Memory: {}\n", all.len(), human::bytes(memory))
-    };
+    let line = |levels: String| format!("🚀 Deployments: {}    {levels}    📊 Memory: {memory}\n", all.len());
     let running = all.iter().filter(|seen| seen.only_runs()).count();
     let healthy = healthy - running;
     let [named, short] = match running {
@@ -611,7 +652,7 @@ fn to_page(status: &DeploymentHealth, detail: DetailLevel, colours: bool) -> Str
     let mut text = format!(
         "{}  {}\n",
         colour_of(status).paint(humanize::health(status), colours),
-        human::blank_controls(&one.qualified_name())
+        human::blank_controls(&one.qualified_name(true))
     );
     for reason in status.health.reasons() {
         text += &format!("  {}\n", colour_of(status).paint(&human::blank_controls(reason), colours));
@@ -639,7 +680,13 @@ pub(super) fn to_facts(status: &DeploymentHealth, detailed: bool) -> Vec<(&'stat
     let uptime = status.uptime().map(|time| format!(", up {}", human::time_span(time)));
     add("State", Some(format!("{}{}", one.state_name(), uptime.unwrap_or_default())));
     add("Image", one.image.clone());
-    add("Container", Some(one.short_id().to_owned()));
+    match &one.replica {
+        Some(own) => add(
+            "Workload",
+            Some(format!("{}, {}", own.workload.kind, one.status.as_deref().unwrap_or_default())),
+        ),
+        None => add("Container", Some(one.short_id().to_owned())),
+    }
     add("Ports", Some(humanize::ports(&one.ports)));
     let of_limit = |share: Option<f64>| {
         share.map(|share| format!(" ({} of its limit)", human::percent(share))).unwrap_or_default()
@@ -657,7 +704,8 @@ pub(super) fn to_facts(status: &DeploymentHealth, detailed: bool) -> Vec<(&'stat
         }),
     );
     if let Some(restarts) = details.and_then(|details| details.restarts) {
-        add("Restarts", Some(format!("{restarts} by the engine, {} recent", status.recent_restarts)));
+        let actor = if one.replica.is_some() { "kubelet" } else { "engine" };
+        add("Restarts", Some(format!("{restarts} by the {actor}, {} recent", status.recent_restarts)));
     }
     add("Calls", recent_calls(status));
     add("Tools", tools(status).or_else(|| Some(format!("– {}", status.probe.as_ref()?.as_ref().err()?))));
@@ -666,6 +714,7 @@ pub(super) fn to_facts(status: &DeploymentHealth, detailed: bool) -> Vec<(&'stat
         one.exit_code.filter(|_| one.state != ContainerState::Running).map(|code| code.to_string()),
     );
     if detailed {
+        pods(status).for_each(|pod| add("Pod", Some(pod)));
         clients(status).for_each(|client| add("Client", Some(client)));
         add("Sessions", open_sessions(status));
         let when = |time: Option<i64>| time.map(crate::event::time::to_rfc3339);

@@ -17,7 +17,7 @@ use crate::text::json_yaml::{decimal, object, to_json, verbatim};
 use crate::wording::grouped;
 
 use super::deployments::DeploymentFormat;
-use super::engine_flags::{self, EngineFlags};
+use super::engine_flags::{self, BackendFlags};
 use super::server_flags::{FoundServer, ServerFlags, usage_lines};
 use super::status::parse_interval;
 use super::terminal::terminal_width;
@@ -56,7 +56,7 @@ pub struct ToolsArgs {
     #[arg(long, value_enum, default_value = "table")]
     pub format: DeploymentFormat,
     #[command(flatten)]
-    engine: EngineFlags,
+    engine: BackendFlags,
 }
 
 /// Requests and prints the tool list.

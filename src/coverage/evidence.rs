@@ -82,7 +82,7 @@ fn keep_lowest<T: Ord>(lowest: &mut Option<T>, other: Option<T>) {
     *lowest = lowest.take().into_iter().chain(other).min();
 }
 
-/// Evidence by container id. Records without a container count for their deployment, or else for their partition.
+/// Evidence by container id, or by `NAMESPACE/NAME` of a workload. Other records count for their deployment, or else for their partition.
 pub type EvidenceByContainer = HashMap<Box<str>, Evidence>;
 
 /// The meaning of a text in a record.
@@ -168,7 +168,11 @@ impl EvidenceScanner {
         }
         for (origin, seen) in batch.origins.iter().zip(&all) {
             if *seen != Evidence::default() {
-                let key = origin.origin.container.as_deref().or(origin.origin.deployment.as_deref());
+                let workload = origin.origin.workload_id();
+                let key = workload
+                    .as_deref()
+                    .or(origin.origin.container.as_deref())
+                    .or(origin.origin.deployment.as_deref());
                 let key = key.unwrap_or(&batch.partition.name);
                 scratch.entry(key.into()).or_default().merge(seen);
             }

@@ -3,6 +3,8 @@
 //! * Each change is complete: it works without any other advice.
 //! * Secrets in the server's command are masked. Environment values are never used.
 
+mod pod_patch;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -44,6 +46,8 @@ pub struct Installation {
     pub is_remote: bool,
     /// The file for call lines of servers without a container log.
     pub call_log: String,
+    /// The flags that name the cluster, in Kubernetes.
+    pub cluster_flags: Vec<String>,
 }
 
 impl Installation {
@@ -114,6 +118,9 @@ pub(super) fn for_container(
         is_loopback: evidence.loopback,
         command,
     };
+    if let Some(replica) = &deployment.replica {
+        return vec![change.pod_patch(replica)];
+    }
     let mut all = vec![match &deployment.service {
         Some(service) => change.compose(service),
         None => change.docker_run(),

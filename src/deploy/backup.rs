@@ -194,7 +194,7 @@ impl Deployer {
             home: self.host.home.clone(),
             ..Manifest::default()
         };
-        let prober = Prober::new(&self.client, PROBE_TIMEOUT)
+        let prober = Prober::for_engine(&self.client, PROBE_TIMEOUT)
             .map_err(|error| DeployError::Failed(error.to_string()))?;
         let deployments = self.with_whole_groups(&request.deployments).await?;
         let specs = futures_util::stream::iter(&deployments).map(|one| self.describe_container(one, &prober));

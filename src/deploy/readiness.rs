@@ -68,8 +68,8 @@ pub(super) async fn wait_until_ready(
         if let Some(why) = describe_exit(&container, restarts) {
             break format!("{name} {why}");
         }
-        let prober =
-            Prober::new(client, probe_timeout).map_err(|error| DeployError::Failed(error.to_string()))?;
+        let prober = Prober::for_engine(client, probe_timeout)
+            .map_err(|error| DeployError::Failed(error.to_string()))?;
         let probed = match spec.readiness {
             Readiness::Runs => Err(ProbeError::NoPort),
             _ => prober.list_tools(&container, None).await,

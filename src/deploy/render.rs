@@ -24,9 +24,9 @@ use crate::text::json_yaml::{Quoted, to_yaml};
 
 /// The program that reads the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RenderTarget {
-    /// Manifests for `kubectl apply`.
-    Kubernetes,
+pub enum RenderTarget<'a> {
+    /// Manifests for `kubectl apply`, in this namespace or in the context's.
+    Kubernetes(Option<&'a str>),
     /// A file for `docker compose`.
     Compose,
 }
@@ -56,7 +56,7 @@ struct Workload<'a> {
 
 /// Renders a deployment, with the replicas of `group` if it has one.
 pub fn render(
-    target: RenderTarget,
+    target: RenderTarget<'_>,
     request: &DeployRequest,
     group: Option<&GroupRequest>,
     host: &Host,
@@ -93,7 +93,9 @@ pub fn render(
     let is_exclusive = group.is_some_and(|group| group.is_exclusive == Some(true));
     let workload = Workload { name, template, server, secrets, instances, policy, drain, is_exclusive };
     let documents = match target {
-        RenderTarget::Kubernetes => kubernetes::manifests(&workload, host, &mut plan.notes),
+        RenderTarget::Kubernetes(namespace) => {
+            kubernetes::manifests(&workload, namespace, host, &mut plan.notes)
+        }
         RenderTarget::Compose => vec![compose::file(&workload, group, &mut plan.notes)],
     };
     let documents: Vec<String> = documents.iter().map(|document| to_yaml(&Yaml(document))).collect();

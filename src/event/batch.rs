@@ -16,8 +16,9 @@ use super::json;
 use super::level::Level;
 use super::partition::{Origin, PartitionId, SharedOrigin};
 use super::pattern_cache::PatternCache;
+use super::pod::{NAMESPACE_LABEL, pod_fields};
 use super::prefilter_hits::PrefilterHits;
-use super::server_id::{NAMESPACE_LABEL, ServerId};
+use super::server_id::ServerId;
 use super::span::{Span, Text};
 use super::time::{NO_TIME, Nanos};
 use super::tool_calls::ToolCallCoverage;
@@ -246,6 +247,17 @@ impl Batch {
         self.partition = partition;
     }
 
+    /// Gives every row the namespace, pod and node of its partition, if that is a pod's log.
+    pub fn add_pod_fields(&mut self) {
+        let shared = &self.partition.origin;
+        let Some(shared) = shared.origin.pod().is_some().then(|| shared.clone()) else { return };
+        for (field, label) in pod_fields() {
+            if let Some(value) = shared.origin.label(label) {
+                self.set_column(field, Column::All(Constant::Text(value.into())));
+            }
+        }
+    }
+
     /// Removes all rows without counting them, once they have been consumed. Keeps the text.
     pub fn clear_rows(&mut self) {
         self.rows.clear();
@@ -288,10 +300,9 @@ impl Batch {
     /// The identity of the server `name` in the scope of one of the batch's origins.
     pub fn server_id(&self, origin: &Origin, name: String) -> ServerId {
         let host = origin.host.as_ref().or(self.partition.origin.origin.host.as_ref());
-        let namespace = origin.labels.iter().find(|(key, _)| key == NAMESPACE_LABEL).map(|(_, value)| value);
         ServerId {
             name,
-            namespace: namespace.cloned().unwrap_or_default(),
+            namespace: origin.label(NAMESPACE_LABEL).unwrap_or_default().to_owned(),
             host: host.cloned().unwrap_or_default(),
         }
     }

@@ -13,9 +13,17 @@ pub struct ObservedElsewhere {
     pub has_proxy: bool,
     /// The start of the first call that a span has reported.
     pub spans_since: Option<Nanos>,
+    /// Whether another container of its pod counts the calls. Unlike a proxy, that one may show none.
+    pub is_sidecar: bool,
 }
 
 impl ObservedElsewhere {
+    /// For a container whose pod counts the calls of another.
+    pub fn sidecar() -> ObservedElsewhere {
+        let always = Nanos::MIN..Nanos::MAX;
+        ObservedElsewhere { periods: vec![always], is_sidecar: true, ..ObservedElsewhere::default() }
+    }
+
     /// Whether a proxy reports the calls at this engine time.
     pub fn is_proxied(&self, time: Nanos) -> bool {
         self.periods.iter().any(|period| period.contains(&time))

@@ -4,9 +4,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The container label that holds a pod's namespace.
-pub const NAMESPACE_LABEL: &str = "io.kubernetes.pod.namespace";
-
 /// The labels of series and alerts that hold a server's host and namespace. An alert's `host` is the monitor's.
 pub const SCOPE_LABELS: [&str; 2] = ["engine", "namespace"];
 
@@ -40,6 +37,11 @@ impl ServerId {
     /// The known parts of its scope, as labels.
     pub fn scope_labels(&self) -> impl Iterator<Item = (&'static str, &str)> {
         SCOPE_LABELS.into_iter().zip([&*self.host, &*self.namespace]).filter(|(_, value)| !value.is_empty())
+    }
+
+    /// `NAMESPACE/NAME`, as far as known. It is unique within a backend.
+    pub fn scoped_name(&self) -> String {
+        super::pod::scoped_name(Some(&self.namespace), &self.name)
     }
 
     /// One text for all parts, which `From<&str>` reads. Without a scope it is the name.

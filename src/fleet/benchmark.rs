@@ -21,7 +21,7 @@ use crate::event::{Nanos, nanos};
 use crate::metrics::Percentiles;
 use crate::platform::mcp::{McpEndpoint, McpError, McpSession};
 use crate::platform::resource_usage::{Throttling, Usage, UsageSampler};
-use crate::platform::{Client, Deployment};
+use crate::platform::{Deployment, SharedBackend};
 
 /// The wait after a failed request, so that a dead server causes no busy loop.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -95,6 +95,9 @@ impl CallResults {
     }
 }
 
+/// A cluster renews its figures every 15 s or less often, so those of a shorter run would be from before it.
+pub const MIN_SAMPLED_IN_CLUSTER: Duration = Duration::from_secs(60);
+
 /// A container's usage during a run, from a sample per second.
 #[derive(Debug, Default)]
 pub struct UsageSummary {
@@ -144,7 +147,7 @@ pub struct Measurements {
 pub async fn run(
     load: &Load,
     endpoint: &McpEndpoint,
-    container: Option<(&Client, &Deployment)>,
+    container: Option<(&SharedBackend, &Deployment)>,
     stop: watch::Receiver<bool>,
 ) -> Measurements {
     let results = RefCell::new(load.calls.iter().map(|_| CallResults::default()).collect());
@@ -157,7 +160,9 @@ pub async fn run(
         ends
     };
     let sampling = async {
-        let Some((engine, container)) = container else { return UsageSummary::default() };
+        let is_sampled =
+            |(_, one): &(_, &Deployment)| one.replica.is_none() || load.duration >= MIN_SAMPLED_IN_CLUSTER;
+        let Some((engine, container)) = container.filter(is_sampled) else { return UsageSummary::default() };
         sample_usage(engine, &container.id, is_done).await
     };
     let (ends, usage) = tokio::join!(calling, sampling);
@@ -174,7 +179,7 @@ pub async fn run(
 struct BenchmarkRun<'a> {
     load: &'a Load,
     endpoint: &'a McpEndpoint,
-    container: Option<(&'a Client, &'a Deployment)>,
+    container: Option<(&'a SharedBackend, &'a Deployment)>,
     start: Barrier,
     begun: Cell<Instant>,
     started_calls: Cell<usize>,
@@ -208,11 +213,12 @@ impl BenchmarkRun<'_> {
     /// Fails unless the container is still in the run whose endpoint was found.
     async fn check_container(&self) -> Result<(), McpError> {
         let Some((engine, container)) = self.container else { return Ok(()) };
-        let reason = match engine.inspect(&container.id).await {
-            Ok(now) if now.has_processes() && now.running_since() == container.running_since() => {
+        let mut now = container.clone();
+        let reason = match engine.inspect(&mut now, false).await {
+            Ok(()) if now.has_processes() && now.running_since() == container.running_since() => {
                 return Ok(());
             }
-            Ok(_) => "its container has stopped or restarted".to_owned(),
+            Ok(()) => "its container has stopped or restarted".to_owned(),
             Err(error) => format!("its container's state is unknown: {error}"),
         };
         Err(McpError::Unreachable(reason))
@@ -247,12 +253,20 @@ impl BenchmarkRun<'_> {
 }
 
 /// Samples the container until `done` is set. A run that is shorter than the first sample waits for it.
-async fn sample_usage(engine: &Client, container: &str, mut done: watch::Receiver<bool>) -> UsageSummary {
+async fn sample_usage(
+    engine: &SharedBackend,
+    container: &str,
+    mut done: watch::Receiver<bool>,
+) -> UsageSummary {
     let (mut sampler, mut summary) = (UsageSampler::default(), UsageSummary::default());
     let mut is_first = true;
     loop {
+        let next = async {
+            // A cluster answers at once, and an engine takes longer than this.
+            tokio::join!(engine.usage(container, Some(&mut sampler)), sleep(PAUSE)).0
+        };
         let sample = tokio::select! {
-            sample = sampler.sample(engine, container) => sample,
+            sample = next => sample,
             _ = done.wait_for(|done| *done), if !is_first => return summary,
         };
         is_first = false;

@@ -24,6 +24,11 @@ impl CommandFlags {
             [EngineChoice { host: Some(host), .. }] if !host.contains('@') => {
                 format!(" --host {}", shell_word(host))
             }
+            [engine] if engine.is_cluster() => {
+                let context =
+                    engine.cluster.context.iter().map(|name| format!(" --kube-context {}", shell_word(name)));
+                " --backend kubernetes".to_owned() + &context.collect::<String>()
+            }
             [EngineChoice { product: Some(product), .. }] => format!(" --backend {product}").to_lowercase(),
             _ => String::new(),
         };
@@ -36,6 +41,9 @@ impl CommandFlags {
             && !["--host", "--backend", "--file"].iter().any(|flag| see.contains(flag))
         {
             see.insert_str(command.len(), &self.engine);
+            // A user may be allowed to read only this namespace.
+            let namespace = alert.labels.get("namespace").filter(|_| self.engine.contains("kubernetes"));
+            see.extend(namespace.map(|name| format!(" --namespace {}", shell_word(name))));
         }
         if !self.data_dir.is_empty() {
             let command = SilenceTarget::for_alert(&alert.labels).to_command() + &self.data_dir;

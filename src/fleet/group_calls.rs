@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::health_tracker::SharedCounts;
-use super::log_reader::{LogRequest, docker_source};
+use super::log_reader::{LogRequest, backend_source};
 use crate::activity::counts::{Merge as _, ToolCounts};
 use crate::deploy::group::{CallsByTool, Group};
 use crate::event::{DAY, Nanos};
@@ -23,7 +23,7 @@ async fn read(
     until: Option<Nanos>,
 ) -> Result<BTreeMap<(String, String), ToolCounts>, String> {
     let counts = SharedCounts::recording_until(&HealthSettings::default(), DAY, until);
-    let source = docker_source(engine, Some(since), json!({ "targets": [format!("id:{container}")] }));
+    let source = backend_source(engine, Some(since), json!({ "targets": [format!("id:{container}")] }));
     let read = async { LogRequest::new("rollout", source).reduce(counts.clone()).read()?.wait().await };
     if let Some(why) = read.await.map_err(|error| error_chain(&error))?.failed.first() {
         return Err(why.to_string());

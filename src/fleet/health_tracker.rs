@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::log_reader::{LogReader, LogRequest, docker_source};
+use super::log_reader::{LogReader, LogRequest, backend_source};
 use super::{data_dirs, monitors};
 use crate::activity::counter::ActivityCounter;
 use crate::activity::deployments::WindowRetention;
@@ -146,7 +146,7 @@ impl HealthTracker {
         };
         let containers = chosen.iter().filter(|one| !one.is_stand_in());
         let targets: Vec<_> = containers.filter(is_relevant).map(|one| format!("id:{}", one.id)).collect();
-        let source = docker_source(engine, Some(unix_now() - period), json!({ "targets": targets }));
+        let source = backend_source(engine, Some(unix_now() - period), json!({ "targets": targets }));
         let counts = SharedCounts::new(&settings, period, end);
         let reader =
             (!targets.is_empty()).then(|| LogRequest::new("status", source).reduce(counts.clone()).read());
@@ -173,7 +173,8 @@ impl HealthTracker {
     ) -> Self {
         let now = Some(unix_now());
         let tracker = HealthTracker::read(engine, chosen, limits, now);
-        let request = LogRequest::new("status", docker_source(engine, now, selection)).reduce(tracker.sink());
+        let request =
+            LogRequest::new("status", backend_source(engine, now, selection)).reduce(tracker.sink());
         HealthTracker { _follower: request.follow().ok(), ..tracker }
     }
 
@@ -230,7 +231,7 @@ impl HealthTracker {
         if self.skip_stuck(&statuses) {
             self.catch_up().await;
         }
-        let (machine, omits_stops) = (collector.machine, collector.client.omits_stops());
+        let (machine, omits_stops) = (collector.machine, collector.backend.omits_stops());
         self.assess(&EnginePoll {
             began: Some(unix_now()),
             machine,
@@ -263,7 +264,7 @@ impl HealthTracker {
 pub struct CallVisibility {
     /// Ids of the containers that were running at the last update.
     checked: HashSet<String>,
-    /// Ids of those without a logged call.
+    /// The [row ids](Deployment::row_id) of those without a logged call.
     pub invisible: HashSet<String>,
 }
 
@@ -276,15 +277,15 @@ impl CallVisibility {
         // The logs of a template's earlier calls were removed with their containers.
         let servers = chosen.iter().filter(|one| !one.is_stand_in() && !one.is_one_call());
         let running = servers.filter(|one| one.state == ContainerState::Running);
-        let idle: Vec<_> = running.clone().filter(|one| recent.lacks_calls(&one.name)).collect();
+        let idle: Vec<_> = running.clone().filter(|one| recent.lacks_calls(&one.scoped_name())).collect();
         let new: Vec<_> =
             idle.iter().copied().filter(|one| !self.checked.contains(&one.id)).cloned().collect();
         self.checked = running.map(|one| one.id.clone()).collect();
-        self.invisible = idle.iter().filter_map(|one| self.invisible.take(&one.id)).collect();
+        self.invisible = idle.iter().filter_map(|one| self.invisible.take(&one.row_id())).collect();
         let mut search = HealthTracker::read_period(engine, &new, recent.settings.limits, LOOKBACK, None);
         search.patience = LOOKBACK_TIMEOUT;
         search.catch_up().await;
-        let silent = new.into_iter().filter(|one| search.has_read && search.lacks_calls(&one.name));
-        self.invisible.extend(silent.map(|one| one.id));
+        let silent = new.into_iter().filter(|one| search.has_read && search.lacks_calls(&one.scoped_name()));
+        self.invisible.extend(silent.map(|one| one.row_id()));
     }
 }

@@ -14,7 +14,7 @@ use crate::metrics::MetricsSnapshot;
 use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError, SummarySink};
 use crate::plan::{CheckOptions, Plan};
-use crate::platform::discovery::EngineChoice;
+use crate::platform::discovery::{ClusterChoice, EngineChoice};
 
 /// Why logs were not read.
 #[derive(Debug, thiserror::Error)]
@@ -33,14 +33,30 @@ pub enum LogReadError {
     Panicked,
 }
 
-/// Builds a `docker` source that reads an engine, from `since` if given. `settings` is an object with further settings.
-pub fn docker_source(engine: &EngineChoice, since: Option<Nanos>, mut settings: Value) -> Value {
-    let product = engine.product.map(|product| product.as_str().to_owned());
-    let own = [("host", engine.host.clone()), ("backend", product), ("since", since.map(time::to_rfc3339))];
-    for (key, value) in own.into_iter().filter(|(_, value)| value.is_some()) {
-        settings[key] = json!(value);
+/// Builds the source that reads a backend, from `since` if given. `settings` has further settings of a `docker` source.
+pub fn backend_source(engine: &EngineChoice, since: Option<Nanos>, mut settings: Value) -> Value {
+    let ClusterChoice { kubeconfig, context, namespaces, container, max_streams, .. } = &engine.cluster;
+    let (kind, own) = if engine.is_cluster() {
+        settings
+            .as_object_mut()
+            .into_iter()
+            .for_each(|all| all.retain(|key, _| key != "projects" && key != "read"));
+        let kubeconfig = kubeconfig.as_ref().map(|path| path.to_string_lossy());
+        let own = json!({
+            "kubeconfig": kubeconfig, "context": context, "namespaces": namespaces, "container": container,
+            "max_streams": max_streams,
+        });
+        ("kubernetes", own)
+    } else {
+        ("docker", json!({ "host": engine.host, "backend": engine.product.map(|product| product.as_str()) }))
+    };
+    let since = [("since".to_owned(), json!(since.map(time::to_rfc3339)))];
+    for (key, value) in
+        own.as_object().cloned().into_iter().flatten().chain(since).filter(|(_, value)| !value.is_null())
+    {
+        settings[key] = value;
     }
-    json!({ "docker": settings })
+    json!({ kind: settings })
 }
 
 /// A range of time that includes its ends.

@@ -24,6 +24,7 @@ use crate::alerts::evaluator::{Evaluator, EvaluatorState, LATENESS, Observations
 use crate::alerts::handoff::Parcel;
 use crate::alerts::notify::Notification;
 use crate::alerts::notify::{Notifier, SilenceStore, Simulation};
+use crate::alerts::settings::FailureAction;
 use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
 use crate::event::{Nanos, unix_now};
 use crate::metrics::self_metrics::{self, ObservedPipeline};
@@ -128,6 +129,10 @@ pub fn start(
     (options.report)(MonitorEvent::Started(&alerts.config));
     let host = hostname::get().ok().map(|name| name.to_string_lossy().into_owned());
     let engines = selections_by_engine(plan);
+    let restarts = alerts.config.actions.is_some_and(|actions| actions.on_failure == FailureAction::Restart);
+    if restarts && engines.iter().any(|(engine, _)| engine.is_cluster()) {
+        tracing::warn!("`on_failure: restart` does not apply to pods; give them a liveness probe");
+    }
     let mut evaluation = EvaluationLoop {
         alerts: alerts.clone(),
         evaluator: Evaluator::new(alerts.config.clone(), state, host),

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use crate::activity::counts::Service;
 use crate::alerts::alert::Alert;
 use crate::alerts::status::read_all;
-use crate::event::{MINUTE, Nanos, is_container_id};
+use crate::event::{MINUTE, Nanos, ServerId, is_container_id};
 use crate::health::{DeploymentHealth, Finding, Rule, Severity, Subject};
-use crate::platform::deployment::ContainerState;
+use crate::platform::deployment::{ContainerState, Deployment};
 use crate::text::human::time_span;
 
 /// A monitor evaluates at least once a minute. One that has not for this long is suspended or stuck.
@@ -54,9 +54,18 @@ impl FiringAlert {
         self.alert.label("deployment").or(self.alert.label("template"))
     }
 
-    /// Whether it may concern the container engine that has the containers with these ids.
-    pub(crate) fn concerns_engine<'a>(&self, ids: impl Iterator<Item = &'a str>) -> bool {
-        let mut ids = ids.filter(|id| is_container_id(id)).peekable();
+    /// Whether a server is in its namespace, if that server has one.
+    pub(crate) fn fits_namespace(&self, id: &ServerId) -> bool {
+        id.namespace.is_empty() || self.alert.label("namespace") == Some(&id.namespace)
+    }
+
+    /// Whether it may concern the backend that has these deployments.
+    pub(crate) fn concerns_backend<'a>(&self, all: impl Iterator<Item = &'a Deployment>) -> bool {
+        let mut all = all.peekable();
+        if all.peek().is_some_and(|first| first.replica.is_some()) {
+            return self.containers.is_none();
+        }
+        let mut ids = all.map(|one| one.id.as_str()).filter(|id| is_container_id(id)).peekable();
         let is_comparable = ids.peek().is_some();
         // A user's rule may add this label to an alert about a polled container.
         let is_pod = self.alert.label("namespace").is_some()
@@ -79,7 +88,11 @@ impl FiringAlert {
             }
         };
         let is_known = NO_HEALTH.contains(&alert.name()) || POLLED.contains(&alert.name());
-        if !is_named || is_known || deployment.state != ContainerState::Running {
+        if !is_named
+            || !self.fits_namespace(&one.id)
+            || is_known
+            || deployment.state != ContainerState::Running
+        {
             return None;
         }
         let severity = match alert.name() {
@@ -157,13 +170,13 @@ pub(crate) fn read(data_dir: &Path, now: Nanos) -> (Vec<FiringAlert>, Vec<String
 /// further back.
 pub(crate) fn add_findings(alerts: &[FiringAlert], all: &mut [DeploymentHealth]) {
     for alert in alerts {
-        let mut of_team = all.iter().filter(|one| alert.fits_team(one));
+        let mut of_team = all.iter().filter(|one| alert.fits_team(one) && alert.fits_namespace(&one.id));
         // A view's warning must not hide a page about the same thing.
         let shows = |finding: &Finding| {
             alert.repeats(finding) && (!alert.alert.is_critical() || finding.severity < Severity::Warning)
         };
         let is_shown = of_team.any(|one| one.health.0.iter().any(shows));
-        if is_shown || !alert.concerns_engine(all.iter().map(|one| &*one.deployment.id)) {
+        if is_shown || !alert.concerns_backend(all.iter().map(|one| &one.deployment)) {
             continue;
         }
         for one in &mut *all {

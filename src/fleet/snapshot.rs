@@ -22,6 +22,7 @@ use crate::health::{
 };
 use crate::masking::mask_text;
 use crate::platform::Deployment;
+use crate::platform::deployment::has_several_namespaces;
 use crate::platform::discovery::EngineChoice;
 use calls::{CallChart, DISPLAY_WINDOW, SHOWN, ToolReport};
 use feed::EngineFeed;
@@ -150,7 +151,7 @@ impl FleetEntry {
 
     pub(crate) fn key(&self) -> EntryKey {
         let name = match &self.container {
-            Some(name) => name.clone(),
+            Some(name) => self.service.id.with_name(name).scoped_name(),
             // No container's name has a space.
             None if self.findings.is_empty() => format!("alert {}", self.name),
             None => String::new(),
@@ -197,6 +198,11 @@ impl FleetEntry {
         }
         let worst = self.findings.first();
         let rule = worst.map_or("", |finding| finding.rule.alert_name());
+        if !self.service.id.namespace.is_empty() {
+            let mut labels = self.alert_labels();
+            labels.retain(|name, _| ["namespace", "deployment", "template", "tool"].contains(&name.as_str()));
+            return SilenceTarget::Labels(labels);
+        }
         match worst.and_then(Finding::tool) {
             Some(tool) => SilenceTarget::Part(
                 self.service.id.name.clone(),
@@ -304,16 +310,23 @@ impl Fleet {
                 self.entries.push(entry);
             }
         }
-        // The statuses are moved, because copying them would be the largest cost of a snapshot.
         let assessed = Vec::from_iter(facts.health().into_iter().map(|(one, health)| {
             let entry =
                 FleetEntry::for_server(engine, &one.record.name, &one.record.service, health.0.clone());
-            (entry, health, one.recent_restarts(), one.counts_after(now - DISPLAY_WINDOW), one.log_bytes())
+            let workload = one.replica().map(|_| one.to_row_status());
+            (
+                workload,
+                entry,
+                health,
+                one.recent_restarts(),
+                one.counts_after(now - DISPLAY_WINDOW),
+                one.log_bytes(),
+            )
         }));
-        let mut keys = HashMap::new();
-        for (status, (entry, health, recent_restarts, calls, log_bytes)) in
-            poll.statuses.into_iter().zip(assessed)
-        {
+        // The statuses of containers are moved, because copying them would be the largest cost of a snapshot.
+        let (mut keys, mut statuses) = (HashMap::new(), poll.statuses.into_iter());
+        for (workload, entry, health, recent_restarts, calls, log_bytes) in assessed {
+            let Some(status) = workload.or_else(|| statuses.next()) else { continue };
             let (one, machine) = (&status.deployment, poll.machine);
             let id = entry.service.id.with_name(&one.name);
             keys.insert(one.id.clone(), entry.key());
@@ -329,6 +342,7 @@ impl Fleet {
                     health,
                     recent_restarts,
                     calls,
+                    pods: Vec::new(),
                 },
             };
             self.entries.push(FleetEntry { since, server: Some(server), ..entry });
@@ -357,13 +371,15 @@ impl Fleet {
     /// user has not selected.
     pub(crate) fn add_alert(&mut self, firing: FiringAlert, is_selected: bool) {
         let is_concerned = |engine| {
-            firing.concerns_engine(
-                self.entries.iter().filter(|one| one.engine == engine).filter_map(FleetEntry::id),
+            firing.concerns_backend(
+                self.entries.iter().filter(|one| one.engine == engine).filter_map(FleetEntry::deployment),
             )
         };
         let concerned: Vec<bool> = (0..self.hosts.len()).map(is_concerned).collect();
         let rank = |entry: &FleetEntry| {
-            concerned.get(entry.engine).filter(|is_concerned| **is_concerned)?;
+            concerned
+                .get(entry.engine)
+                .filter(|is_concerned| **is_concerned && firing.fits_namespace(&entry.service.id))?;
             let is_repeated = entry.findings.iter().any(|finding| firing.repeats(finding));
             let is_named = match firing.alert.label("deployment") {
                 Some(name) => entry.container.as_deref() == Some(name),
@@ -421,8 +437,14 @@ impl Fleet {
         self.feed.sort_by_key(|one| one.line.time);
     }
 
-    /// Extends equal names with the end of the generated name, or else with the host.
+    /// Adds the namespaces if there are several. Extends equal names with the end of the generated name, or else with the
+    /// host.
     fn disambiguate_names(&mut self) {
+        if has_several_namespaces(self.entries.iter().filter_map(FleetEntry::deployment)) {
+            self.entries
+                .iter_mut()
+                .for_each(|entry| entry.name = entry.service.id.with_name(&entry.name).scoped_name());
+        }
         let mut uses: HashMap<String, usize> = HashMap::new();
         self.entries.iter().for_each(|entry| *uses.entry(entry.name.clone()).or_default() += 1);
         for entry in self.entries.iter_mut().filter(|entry| uses[&entry.name] > 1) {
@@ -439,7 +461,7 @@ impl Fleet {
     pub(crate) fn full_name(&self, entry: &FleetEntry) -> String {
         match &entry.container {
             Some(name) if self.hosts.len() > 1 => format!("{name}@{}", self.hosts[entry.engine]),
-            Some(name) => name.clone(),
+            Some(_) => entry.key().1,
             None => entry.name.clone(),
         }
     }

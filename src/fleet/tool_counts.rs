@@ -17,7 +17,8 @@ use crate::platform::deployment::TEMPLATE;
 use crate::stages::metrics::{saved_templates, saved_tools};
 use crate::telemetry::error_chain;
 
-use super::log_reader::{LastMetrics, LogRequest, docker_source};
+use super::log_reader::{LastMetrics, LogRequest, backend_source};
+use super::tool_metrics::deployment_of;
 use crate::platform::discovery::EngineChoice;
 
 /// Requests the logs of these deployments from `since`, to count their tool calls in `last`.
@@ -28,7 +29,7 @@ pub fn request_logs(
     last: &LastMetrics,
 ) -> LogRequest {
     let targets: Vec<_> = deployments.iter().map(|one| format!("id:{}", one.id)).collect();
-    LogRequest::new("metrics", docker_source(engine, since, json!({ "targets": targets }))).count_tools(last)
+    LogRequest::new("metrics", backend_source(engine, since, json!({ "targets": targets }))).count_tools(last)
 }
 
 /// Counts from the checkpoints of running pipelines.
@@ -47,11 +48,11 @@ impl SavedCounts {
         for (name, home) in running(homes) {
             let left: Vec<&Deployment> = deployments
                 .iter()
-                .filter(|one| !all.pipeline_by_deployment.contains_key(&one.name))
+                .filter(|one| !all.pipeline_by_deployment.contains_key(&one.scoped_name()))
                 .collect();
             let counted = load_saved(home, name, &left);
             all.pipeline_by_deployment
-                .extend(deployment_names(&counted).into_iter().map(|one| (one.to_owned(), name.clone())));
+                .extend(deployment_names(&counted).into_iter().map(|one| (one, name.clone())));
             all.counted.merge(counted);
         }
         all
@@ -83,23 +84,24 @@ pub fn load_saved(home: &Path, pipeline: &str, deployments: &[&Deployment]) -> M
     let saved = saved.unwrap_or_default();
     let read: HashSet<&str> = saved.partitions.keys().filter_map(|key| key.rsplit('/').next()).collect();
     let counted = deployments.iter().filter(|one| read.contains(&*one.id) || one.is_stand_in());
-    let mut left: HashSet<&str> = counted.map(|one| &*one.name).collect();
+    let mut left: HashSet<String> = counted.map(|one| one.scoped_name()).collect();
     let is_wanted = |id: &str| deployments.iter().any(|one| one.id == id);
     let mut all = MetricsSnapshot::default();
     // Two sinks may count the same deployment; use the first.
     for aggregator in saved.folds.into_iter().collect::<BTreeMap<_, _>>().values() {
         let Some(mut counted) = saved_tools(&aggregator.get(), is_wanted) else { continue };
         for family in &mut counted.families {
-            family.series.retain(|one| one.label("deployment").is_some_and(|name| left.contains(name)));
+            family.series.retain(|one| deployment_of(one).is_some_and(|name| left.contains(&name)));
         }
-        left.retain(|name| !deployment_names(&counted).contains(name));
+        let names = deployment_names(&counted);
+        left.retain(|name| !names.contains(name));
         all.merge(counted);
     }
     all
 }
 
 /// Returns the deployment names that occur in the metrics.
-fn deployment_names(metrics: &MetricsSnapshot) -> BTreeSet<&str> {
+fn deployment_names(metrics: &MetricsSnapshot) -> BTreeSet<String> {
     let series = metrics.families.iter().flat_map(|family| &family.series);
-    series.filter_map(|series| series.label("deployment")).collect()
+    series.filter_map(deployment_of).collect()
 }

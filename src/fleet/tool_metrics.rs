@@ -3,11 +3,17 @@
 use std::collections::BTreeMap;
 
 use crate::event::Signals;
-use crate::metrics::{Histogram, MetricValue, MetricsSnapshot};
+use crate::event::pod::scoped_name;
+use crate::metrics::{Histogram, MetricValue, MetricsSnapshot, Series};
 
-/// Tools by deployment.
+/// The deployment of a series, as `NAMESPACE/NAME` in Kubernetes.
+pub fn deployment_of(series: &Series) -> Option<String> {
+    Some(scoped_name(series.label("namespace"), series.label("deployment")?))
+}
+
+/// Tools by the [scoped name](deployment_of) of their deployment.
 #[derive(Debug, Default)]
-pub struct ToolsByDeployment<'a>(BTreeMap<&'a str, DeploymentToolMetrics<'a>>);
+pub struct ToolsByDeployment<'a>(BTreeMap<String, DeploymentToolMetrics<'a>>);
 
 /// The tool metrics of one deployment.
 #[derive(Debug, Default)]
@@ -35,7 +41,7 @@ impl<'a> ToolsByDeployment<'a> {
         let mut all = ToolsByDeployment::default();
         for family in &snapshot.families {
             for series in &family.series {
-                let Some(own) = series.label("deployment") else { continue };
+                let Some(own) = deployment_of(series) else { continue };
                 let own = all.0.entry(own).or_default();
                 let name = series.label("tool").unwrap_or_default();
                 match (&*family.name, &series.value) {

@@ -27,7 +27,7 @@ use crate::platform::group::GroupStatus;
 use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::{DeploymentStatus, RunMeasurements, StatusCollector};
-use crate::platform::{Client, ClientError, Deployment};
+use crate::platform::{Client, ClientError, Deployment, SharedBackend};
 
 /// Settings of an [`EngineWatch`].
 #[derive(Clone)]
@@ -77,7 +77,7 @@ impl Default for ProbeSettings {
 #[derive(Debug, Default)]
 pub struct EngineState {
     /// The latest connection.
-    pub client: Option<Client>,
+    pub backend: Option<SharedBackend>,
     /// Name of the engine's machine.
     pub hostname: Option<String>,
     /// Capacity of the engine's machine.
@@ -105,6 +105,11 @@ pub struct EngineState {
 }
 
 impl EngineState {
+    /// The latest connection, if it is to a container engine. Only that can be changed.
+    pub fn client(&self) -> Option<Client> {
+        self.backend.as_ref()?.engine().cloned()
+    }
+
     /// The selected containers by name; none during an outage.
     pub fn deployments(&self) -> Vec<Deployment> {
         self.current().map(|known| Deployment::clone(&known.deployment)).collect()
@@ -112,7 +117,9 @@ impl EngineState {
 
     fn current(&self) -> impl Iterator<Item = &WatchedContainer> {
         let mut all: Vec<_> = self.containers.values().filter(|_| self.error.is_none()).collect();
-        all.sort_by_key(|known| &known.deployment.name);
+        all.sort_by_key(|known| {
+            (&known.deployment.name, known.deployment.namespace(), known.deployment.created)
+        });
         all.into_iter()
     }
 }
@@ -217,8 +224,10 @@ impl EngineWatch {
             engine: engine
                 .host
                 .clone()
+                .or(engine.cluster.context.clone())
                 .or(engine.product.map(|product| product.to_string()))
                 .unwrap_or_default(),
+            is_cluster: engine.is_cluster(),
             began: state.began.map(|(_, time)| time),
             error: state.error.clone(),
             ..EnginePoll::default()
@@ -232,7 +241,7 @@ impl EngineWatch {
         };
         let statuses: Vec<_> = state.current().map(with_group).collect();
         EnginePoll {
-            omits_stops: state.client.as_ref().is_some_and(Client::omits_stops),
+            omits_stops: state.backend.as_ref().is_some_and(|backend| backend.omits_stops()),
             machine: state.machine,
             statuses,
             removed: state.removed.clone(),
@@ -260,8 +269,9 @@ impl EngineWatch {
         status: &DeploymentStatus,
     ) -> Result<bool, ClientError> {
         let (polled, mut events) = (&status.deployment, RecentEvents::default());
+        let backend: SharedBackend = Arc::new(client.clone());
         let (engine, window) =
-            (StatusCollector::start(client).await, nanos(self.shared.settings.limits.crash_loop.within.0));
+            (StatusCollector::start(&backend).await, nanos(self.shared.settings.limits.crash_loop.within.0));
         engine
             .read_events(window, |event| {
                 if event.id == polled.id {

@@ -1,11 +1,12 @@
 //! The rules about one container.
 
 use super::containers::{Container, ExitCause, describe_exit};
-use super::{Finding, Rule, Severity};
+use super::{Finding, HealthSettings, Rule, Severity};
 use crate::event::{MINUTE, Nanos, SECOND, nanos};
 use crate::masking::mask_text;
 use crate::platform::deployment::{ContainerState, HealthCheck};
 use crate::platform::liveness::ProbeFault;
+use crate::platform::replica::Wait;
 use crate::platform::resource_usage::UsageSample;
 use crate::wording::count;
 
@@ -19,6 +20,12 @@ fn minutes(window: Nanos) -> String {
     } else {
         count((window / SECOND).unsigned_abs(), "second")
     }
+}
+
+/// Formats the restarts in the window of crash loops.
+pub(super) fn describe_restarts(restarts: u32, settings: &HealthSettings) -> String {
+    let times = if restarts == 1 { String::new() } else { format!(" {restarts} times") };
+    format!("restarted{times} in the last {}", minutes(nanos(settings.limits.crash_loop.within.0)))
 }
 
 impl Container<'_> {
@@ -59,6 +66,19 @@ impl Container<'_> {
                     cause: self.record.exit_causes(1),
                     ..self.finding(Rule::Restarting, Severity::Warning, why)
                 }
+            }
+            (ContainerState::Waiting, _) => match self.replica().and_then(|own| own.wait.as_ref()) {
+                Some(Wait::Pending(why)) => down(&format!("is pending: {why}")),
+                Some(Wait::CannotStart(why)) => down(&format!("cannot start: {why}")),
+                Some(Wait::Starting(why)) => {
+                    self.finding(Rule::Restarting, Severity::Warning, format!("is starting: {why}"))
+                }
+                Some(Wait::BackOff) | None => idle("has no pod"),
+            },
+            (ContainerState::Exited, _)
+                if let Some(why) = self.replica().and_then(|own| own.eviction.as_ref()) =>
+            {
+                self.finding(Rule::Stopped, Severity::Warning, mask_text(&format!("was evicted: {why}")))
             }
             (ContainerState::Exited, _) => self.exit(),
             (ContainerState::Dead, _) => down("dead: the engine can neither start nor remove it"),
@@ -102,10 +122,7 @@ impl Container<'_> {
     /// Reports a crash loop until the server serves again, and otherwise recent restarts.
     fn restarts(&self) -> Option<Finding> {
         let (limits, crashes) = (self.settings.limits.crash_loop, self.recent_crashes());
-        let recent = |restarts: u32| {
-            let times = if restarts == 1 { String::new() } else { format!(" {restarts} times") };
-            format!("restarted{times} in the last {}", minutes(nanos(limits.within.0)))
-        };
+        let recent = |restarts: u32| describe_restarts(restarts, self.settings);
         let total = self.details.restarts.unwrap_or(0);
         let (rule, severity, mut why) = if crashes >= limits.restarts && !self.serves_again() {
             (Rule::CrashLoop, Severity::Down, format!("crash loop, {}", recent(crashes)))
@@ -118,6 +135,10 @@ impl Container<'_> {
         if rule == Rule::CrashLoop && self.out_of_memory().is_some() {
             why += ", out of memory";
         }
+        let liveness = self.replica().and_then(|own| own.failed_liveness.as_ref());
+        if let Some((_, message)) = liveness.filter(|(time, _)| *time >= self.restart_window_start()) {
+            why += &mask_text(&format!(", after: {}", message.trim()));
+        }
         let first = self.crashes().next().map(|crash| crash.restarted).filter(|_| rule == Rule::CrashLoop);
         let (since, cause) = (first.or(self.details.finished), self.record.exit_causes(crashes));
         Some(Finding { since, cause, ..self.finding(rule, severity, why) })
@@ -125,7 +146,8 @@ impl Container<'_> {
 
     fn has_failed_to_start(&self) -> bool {
         let run = self.details.finished.zip(self.details.started).map(|(end, start)| end - start);
-        !self.is_running() && run.is_some_and(|run| run < SHORT_RUN)
+        let is_delayed = self.replica().is_some_and(|own| own.wait == Some(Wait::BackOff));
+        is_delayed || !self.is_running() && run.is_some_and(|run| run < SHORT_RUN)
     }
 
     /// Whether the current run has lasted twice as long as those of the crash loop.
@@ -215,7 +237,8 @@ impl Container<'_> {
             (HealthCheck::Starting, _) => (Severity::Warning, "is still starting".to_owned()),
             (HealthCheck::Healthy | HealthCheck::Other(_), _) => return None,
         };
-        Some(self.finding(Rule::HealthCheck, severity, format!("its health check {why}")))
+        let check = if self.replica().is_some() { "readiness check" } else { "health check" };
+        Some(self.finding(Rule::HealthCheck, severity, format!("its {check} {why}")))
     }
 
     /// Samples arrive irregularly, so they need not cover the whole window.

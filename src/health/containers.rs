@@ -347,6 +347,7 @@ impl Container<'_> {
     /// Whether the targets list it by name.
     pub(super) fn is_named(&self) -> bool {
         self.settings.targets.contains(&self.record.name)
+            && self.replica().is_none_or(|own| !own.workload.is_job)
     }
 
     /// Whether a target matches it in any way.
@@ -369,7 +370,8 @@ impl Container<'_> {
 
     /// Whether it has served, so that an exit without a request is a failure. Podman omits half of its stop events.
     pub(super) fn has_stopped_serving(&self) -> bool {
-        self.record.has_served && !(self.poll.omits_stops && self.status.events.ended)
+        let is_job = self.replica().is_some_and(|own| own.workload.is_job);
+        self.record.has_served && !is_job && !(self.poll.omits_stops && self.status.events.ended)
     }
 
     /// Its calls in the windows that end after `time`, without their durations, which are costly to merge.
@@ -469,6 +471,8 @@ impl Container<'_> {
     pub fn needs_restart(&self) -> bool {
         let deployment = &self.status.deployment;
         match (&deployment.state, self.record.exit_cause) {
+            // The kubelet restarts a pod's containers.
+            _ if deployment.replica.is_some() => false,
             (_, ExitCause::Requested) => false,
             (ContainerState::Running, _) => {
                 self.health_check() == Some(&HealthCheck::Unhealthy) || self.is_hung()

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::containers::Container;
 use super::{
     EnginePoll, Facts, Finding, Health, HealthLevel, HealthSettings, HealthState, Rule, conversation_rules,
-    tool_rules, unserved,
+    tool_rules, unserved, workload_rules,
 };
 use crate::activity::counts::Service;
 use crate::activity::deployments::RecentCalls;
@@ -32,6 +32,8 @@ pub struct DeploymentHealth {
     pub recent_restarts: u32,
     /// Its recent calls.
     pub calls: RecentCalls,
+    /// The pods of a workload, each with its own findings.
+    pub pods: Vec<(DeploymentStatus, Health)>,
 }
 
 impl std::ops::Deref for DeploymentHealth {
@@ -59,8 +61,13 @@ impl DeploymentHealth {
 }
 
 impl<'a> Facts<'a> {
-    /// The health of each polled container. A finding about a tool applies to the deployments that contribute to it.
+    /// The health of each polled container and workload. One of its pods represents a workload.
     pub fn health(&self) -> Vec<(Container<'a>, Health)> {
+        workload_rules::fold(self.container_health())
+    }
+
+    /// The health of each container and pod. A finding about a tool applies to the deployments that contribute to it.
+    fn container_health(&self) -> Vec<(Container<'a>, Health)> {
         let mut tools: BTreeMap<Service, Vec<Finding>> = BTreeMap::new();
         for finding in [
             tool_rules::failing(self),
@@ -105,25 +112,34 @@ impl<'a> Facts<'a> {
     /// The same as values of their own, with the calls of the deployment's window.
     pub fn deployments(&self) -> Vec<DeploymentHealth> {
         let start = self.now - self.settings.limits.tool_window;
+        let all = self.container_health();
+        let mut pods: BTreeMap<ServerId, Vec<_>> = BTreeMap::new();
+        for (one, health) in
+            all.iter().filter(|(one, _)| one.replica().is_some_and(|own| !own.pod.is_empty()))
+        {
+            pods.entry(one.record.id()).or_default().push((one.status.clone(), health.clone()));
+        }
         let describe = |(container, health): (Container<'_>, Health)| DeploymentHealth {
             id: container.record.id(),
             team: container.record.service.team.clone(),
-            status: container.status.clone(),
+            status: container.to_row_status(),
             machine: container.poll.machine,
             health,
             recent_restarts: container.recent_restarts(),
             calls: container.calls_after(start),
+            pods: pods.remove(&container.record.id()).unwrap_or_default(),
         };
-        self.health().into_iter().map(describe).collect()
+        workload_rules::fold(all).into_iter().map(describe).collect()
     }
 }
 
-/// The level of a deployment by the container list alone, without usage, events or calls.
-pub fn listed_level(deployment: &Deployment) -> HealthLevel {
-    let statuses = vec![DeploymentStatus { deployment: deployment.clone(), ..DeploymentStatus::default() }];
-    let engines = &[EnginePoll { statuses, ..EnginePoll::default() }];
+/// The containers and workloads of a list, with their levels by that list alone: without usage, events or calls.
+pub fn listed_levels(listed: Vec<Deployment>) -> Vec<(Deployment, HealthLevel)> {
+    let statuses =
+        listed.into_iter().map(|deployment| DeploymentStatus { deployment, ..DeploymentStatus::default() });
+    let engines = &[EnginePoll { statuses: statuses.collect(), ..EnginePoll::default() }];
     let (mut state, settings) = (HealthState::default(), &HealthSettings::default());
     state.observe(engines, 0, settings);
     let all = Facts { now: 0, settings, state: &state, engines }.health();
-    all.first().map_or(HealthLevel::Unknown, |(_, health)| health.level())
+    all.into_iter().map(|(one, health)| (one.to_row_status().deployment, health.level())).collect()
 }

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::event::{Nanos, ServerId, server_id::NAMESPACE_LABEL};
+use crate::event::pod::NAMESPACE_LABEL;
+use crate::event::{Nanos, ServerId};
 use crate::platform::Deployment;
 use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Machine;
@@ -19,6 +20,8 @@ pub struct EnginePoll {
     pub began: Option<Nanos>,
     /// Why the engine is unreachable.
     pub error: Option<String>,
+    /// Whether the backend is a Kubernetes cluster.
+    pub is_cluster: bool,
     /// Whether a stop request may leave no event, as in Podman 4.
     pub omits_stops: bool,
     /// The monitored containers.

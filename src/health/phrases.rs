@@ -23,8 +23,10 @@ pub fn tool_name(tool: &str) -> &str {
 
 /// Returns `name` if it is safe as an argument of a suggested command. Names in log files can be any text.
 pub fn argument(name: &str) -> Option<&str> {
-    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.'));
-    (is_plain && !name.is_empty() && !name.starts_with('-')).then_some(name)
+    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.' | '/'));
+    // A slash separates a namespace from a name.
+    let is_name = |part: &str| !part.is_empty() && !part.starts_with('-');
+    (is_plain && name.split('/').count() <= 2 && name.split('/').all(is_name)).then_some(name)
 }
 
 /// Builds the command that shows a target's log from shortly before `time`.

@@ -13,6 +13,7 @@ use crate::activity::deployments::{Deployments, WindowRetention};
 use crate::activity::history::{History, Release};
 use crate::activity::log_counts::LogCounts;
 use crate::event::{Nanos, ServerId, nanos};
+use crate::platform::Deployment;
 
 /// The remembered facts about all deployments.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -33,6 +34,7 @@ impl HealthState {
         for (deployment, log) in std::mem::take(&mut counts.states) {
             if let Some(own) = self.activity.touch(&deployment, now) {
                 own.log.merge(log);
+                own.log.replicas.retain(|_, calls| !calls.is_empty());
             }
         }
         for emitter in counts.traffic.keys().filter(|emitter| emitter.service.is_template) {
@@ -151,14 +153,21 @@ impl HealthState {
         // A stdio tool has a new container for each call.
         let all = polls.iter().flat_map(|poll| &poll.statuses);
         let all = all.filter(|one| !one.deployment.is_stand_in() && !details_of(one).serves_one_client());
-        let all = all.filter(|one| !one.deployment.is_balancer());
+        let is_server = |one: &Deployment| one.replica.as_ref().is_none_or(|own| own.revised.is_some());
+        let all = all.filter(|one| !one.deployment.is_balancer() && is_server(&one.deployment));
         let mut all: Vec<_> =
             all.filter_map(|one| Some((&self.containers.get(&one.deployment.id)?.service, one))).collect();
         all.sort_by_key(|(_, one)| one.deployment.created);
         for (service, status) in BTreeMap::from_iter(all) {
             let release = Release {
                 deployment: status.deployment.name.clone(),
-                created: status.deployment.created.unwrap_or(0),
+                // A further replica is no release.
+                created: status
+                    .deployment
+                    .replica
+                    .as_ref()
+                    .map_or(status.deployment.created, |own| own.revised)
+                    .unwrap_or(0),
                 image: status.deployment.image.clone().unwrap_or_default(),
                 is_probed: status.probe.is_some() || status.deployment.health.is_some(),
                 ..Release::default()

@@ -58,7 +58,12 @@ pub(super) fn rejecting(
 
 /// The open calls of each tool. The log of a container that does not run has no end for them.
 pub(super) fn open_calls<'a>(facts: &Facts<'a>) -> BTreeMap<(&'a Service, &'a str), Vec<&'a OpenCalls>> {
-    let running = facts.containers().filter(|one| one.is_running()).filter_map(|one| one.activity);
+    // The pods of a workload share their activity.
+    let running = facts
+        .containers()
+        .filter(|one| one.is_running())
+        .filter_map(|one| Some((one.record.id(), one.activity?)));
+    let running = BTreeMap::from_iter(running).into_values();
     let unpolled = facts.state.activity.deployments.values().filter(|_| facts.engines.is_empty());
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for own in running.chain(unpolled) {

@@ -115,8 +115,10 @@ pub(super) fn read_section(
     let engines = || plan.sources.iter().map(|planned| planned.containers().map(|(engine, _)| engine));
     let all = Vec::from_iter(engines().flatten());
     // Any other source than a container engine may read pods.
-    let is_used =
-        [all.iter().any(|engine| engine.name_among(&all).is_some()), engines().any(|one| one.is_none())];
+    let is_used = [
+        all.iter().any(|engine| engine.name_among(&all).is_some()),
+        engines().any(|one| one.is_none_or(|engine| engine.is_cluster())),
+    ];
     let scope = Vec::from_iter(
         SCOPE_LABELS.into_iter().zip(is_used).filter_map(|(name, is_used)| is_used.then_some(name)),
     );

@@ -212,7 +212,7 @@ fn enabled_inputs<'a>(
         .flat_map(Setting::items)
         .flat_map(modules::filesets);
     inputs
-        .chain(filesets.filter_map(|fileset| FilebeatInput::read(fileset.input(), Some(fileset), false)))
+        .chain(filesets.filter_map(|fileset| FilebeatInput::read(fileset.input(), Some(fileset), None)))
         .collect()
 }
 

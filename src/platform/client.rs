@@ -106,13 +106,15 @@ impl fmt::Display for ApiVersion {
     }
 }
 
-/// The container engine implementation.
+/// The kind of backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EngineProduct {
     /// Docker or a compatible engine.
     Docker,
     /// Podman.
     Podman,
+    /// A Kubernetes cluster, which has no [`Client`].
+    Kubernetes,
 }
 
 impl EngineProduct {
@@ -121,6 +123,7 @@ impl EngineProduct {
         match self {
             EngineProduct::Docker => "docker",
             EngineProduct::Podman => "podman",
+            EngineProduct::Kubernetes => "kubernetes",
         }
     }
 }
@@ -130,6 +133,7 @@ impl fmt::Display for EngineProduct {
         f.write_str(match self {
             EngineProduct::Docker => "Docker",
             EngineProduct::Podman => "Podman",
+            EngineProduct::Kubernetes => "Kubernetes",
         })
     }
 }

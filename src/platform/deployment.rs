@@ -2,6 +2,7 @@
 //!
 //! * A deployment is a container and has the container's name. The one-call containers of a template together are one
 //!   deployment, with the template's name.
+//! * In Kubernetes, each pod is one, with the name of its workload and with a [`Replica`].
 //! * A missing or malformed field is `None` and does not affect other fields.
 //! * Listing fills the basic fields; [`Client::inspect`] adds the details.
 
@@ -9,12 +10,14 @@ use std::collections::HashMap;
 use std::fmt;
 use std::net::IpAddr;
 
+use crate::event::pod::scoped_name;
 use crate::event::{Nanos, Origin, SECOND, template_of, time};
 use crate::lexer::percent::percent_encode;
 
 use super::api_types::{ContainerDetails, ContainerSummary, PortBinding, PortSummary};
 use super::client::{Client, ClientError, MAX_LIST_BYTES};
 use super::events::ContainerEvent;
+use super::replica::Replica;
 
 /// Size limit for an inspect response.
 const MAX_INSPECT_BYTES: usize = 8 << 20;
@@ -34,6 +37,11 @@ const ALLOWED_VARIABLES: [&str; 11] = [
     "RUST_VERSION",
 ];
 
+/// Whether an environment variable describes logging or the language runtime, and so holds no secret.
+pub(super) fn is_harmless_variable(name: &str) -> bool {
+    ALLOWED_VARIABLES.contains(&name)
+}
+
 /// The variable of the flag `--as` of `mcpp wrap` and `mcpp proxy`.
 const AS_VARIABLE: &str = "MCPP_AS";
 
@@ -49,7 +57,7 @@ const STAND_IN_PREFIX: &str = "template:";
 /// A container and its metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Deployment {
-    /// Full id of the container.
+    /// Full id of the container, or the uid of a pod. A whole workload has its [scoped name](Deployment::scoped_name).
     pub id: String,
     /// Container name without the leading slash, or the short id if it has none.
     pub name: String,
@@ -92,6 +100,8 @@ pub struct Deployment {
     pub should_run: bool,
     /// Fields that only [`Client::inspect`] provides.
     pub details: Option<Box<Details>>,
+    /// Its pod and workload, in Kubernetes.
+    pub replica: Option<Box<Replica>>,
 }
 
 /// Container fields that require an inspect request.
@@ -187,6 +197,8 @@ impl Details {
 pub enum ContainerState {
     /// Created but never started.
     Created,
+    /// A pod whose server has not started, or cannot.
+    Waiting,
     /// Running.
     Running,
     /// Paused.
@@ -237,6 +249,7 @@ impl ContainerState {
     pub fn as_str(&self) -> &str {
         match self {
             ContainerState::Created => "created",
+            ContainerState::Waiting => "waiting",
             ContainerState::Running => "running",
             ContainerState::Paused => "paused",
             ContainerState::Restarting => "restarting",
@@ -360,17 +373,39 @@ impl Deployment {
 
     /// See [`is_one_call`].
     pub fn is_one_call(&self) -> bool {
-        is_one_call(&self.name, &self.labels, self.details.as_deref())
+        self.replica.is_none() && is_one_call(&self.name, &self.labels, self.details.as_deref())
     }
 
     /// The first twelve digits of the id.
     pub fn short_id(&self) -> &str {
-        self.id.get(..12).filter(|_| !self.is_stand_in()).unwrap_or(&self.id)
+        self.id.get(..12).filter(|_| !self.is_stand_in() && !self.id.contains('/')).unwrap_or(&self.id)
     }
 
-    /// The name, as `NAME@HOST` if a command combines several container engines.
-    pub fn qualified_name(&self) -> String {
-        self.host.as_ref().map_or_else(|| self.name.clone(), |host| format!("{}@{host}", self.name))
+    /// Its Kubernetes namespace.
+    pub fn namespace(&self) -> Option<&str> {
+        Some(&self.replica.as_ref()?.workload.namespace)
+    }
+
+    /// The name, as `NAMESPACE/NAME` in Kubernetes. It is unique within a backend.
+    pub fn scoped_name(&self) -> String {
+        scoped_name(self.namespace(), &self.name)
+    }
+
+    /// The arguments that select it in a suggested command.
+    pub fn to_arguments(&self) -> String {
+        self.name.clone() + &self.namespace().map(|name| format!(" --namespace {name}")).unwrap_or_default()
+    }
+
+    /// The id of its row in a view: the container's, or that of a pod's workload.
+    pub fn row_id(&self) -> String {
+        if self.replica.is_some() { self.scoped_name() } else { self.id.clone() }
+    }
+
+    /// The name in a table: `NAME@HOST` if a command combines several container engines, and `NAMESPACE/NAME` if the
+    /// table [`has_several_namespaces`].
+    pub fn qualified_name(&self, shows_namespace: bool) -> String {
+        let name = if shows_namespace { self.scoped_name() } else { self.name.clone() };
+        self.host.as_ref().map_or_else(|| name.clone(), |host| format!("{name}@{host}"))
     }
 
     /// A label by its name.
@@ -414,7 +449,10 @@ impl Deployment {
         Origin {
             deployment: Some(self.name.clone()),
             template: self.template.clone(),
-            container: Some(self.id.clone()),
+            container: Some(match &self.replica {
+                Some(replica) => format!("{}/{}", replica.pod, replica.container),
+                None => self.id.clone(),
+            }),
             image: self.image.clone(),
             labels: self.labels.clone(),
             is_one_call: self.is_one_call(),
@@ -508,22 +546,16 @@ impl Deployment {
         })
     }
 
-    /// The flags of the `mcpp wrap` or `mcpp proxy` in the container's command, also inside a shell's `-c`.
     fn relay_flags(&self) -> Option<Vec<&str>> {
         let mut words: Vec<&str> = self.details.iter().flat_map(|details| details.command()).collect();
         if words.is_empty() {
             words.extend(self.command.0.iter().map(String::as_str));
         }
-        let words = words.into_iter().flat_map(str::split_whitespace);
-        let words: Vec<&str> = words.map(|word| word.trim_matches(['\'', '"'])).collect();
-        let at = words.iter().position(|word| matches!(*word, "wrap" | "proxy"))?;
-        let is_mcpp = |word: &&str| word.rsplit('/').next().is_some_and(|file| file.starts_with("mcpp"));
         // Podman's list omits the entry point.
-        let is_relay = words[..at].iter().any(is_mcpp) || at == 0 && self.details.is_none();
-        is_relay.then(|| words[at + 1..].iter().copied().take_while(|word| *word != "--").collect())
+        relay_flags(words, self.details.is_none())
     }
 
-    fn find_proxy_for(&self) -> Option<String> {
+    pub(super) fn find_proxy_for(&self) -> Option<String> {
         let mut variables = self.details.iter().flat_map(|details| &details.variables);
         let from_variable = variables.find(|(key, _)| key == AS_VARIABLE).map(|(_, name)| name.as_str());
         let from_relay = self.relay_flag("--as").or(from_variable.filter(|_| self.runs_relay()));
@@ -560,7 +592,7 @@ impl Deployment {
         let set = || host.cpuset_cpus.as_deref().and_then(count_cpus).map(|n| n * 1_000_000_000);
         let transport = inspected.config.env.iter().find_map(|line| line.strip_prefix("MCP_TRANSPORT="));
         let variables = inspected.config.env.iter().filter_map(|line| line.split_once('='));
-        let variables = variables.filter(|(name, _)| ALLOWED_VARIABLES.contains(name));
+        let variables = variables.filter(|(name, _)| is_harmless_variable(name));
         let published =
             host.port_bindings.iter().flat_map(|(key, all)| all.iter().map(move |one| (key, one)));
         let ports = published.chain(inspected.config.exposed_ports.iter().map(|(key, none)| (key, none)));
@@ -598,6 +630,17 @@ impl Deployment {
     }
 }
 
+/// The flags of the `mcpp wrap` or `mcpp proxy` in a command, also inside a shell's `-c`. With `may_omit_program`, the
+/// command may begin with `wrap` or `proxy`.
+pub(super) fn relay_flags(words: Vec<&str>, may_omit_program: bool) -> Option<Vec<&str>> {
+    let words = words.into_iter().flat_map(str::split_whitespace);
+    let words: Vec<&str> = words.map(|word| word.trim_matches(['\'', '"'])).collect();
+    let at = words.iter().position(|word| matches!(*word, "wrap" | "proxy"))?;
+    let is_mcpp = |word: &&str| word.rsplit('/').next().is_some_and(|file| file.starts_with("mcpp"));
+    let is_relay = words[..at].iter().any(is_mcpp) || at == 0 && may_omit_program;
+    is_relay.then(|| words[at + 1..].iter().copied().take_while(|word| *word != "--").collect())
+}
+
 /// Whether a container serves one call: the platform runs `docker run -i --rm --label template=…` for each call of a
 /// stdio tool, and labels its servers `managed-by` too.
 ///
@@ -620,6 +663,9 @@ pub fn proxied_by<'a>(
     all: impl Iterator<Item = &'a Deployment> + Clone,
 ) -> Vec<&'a Deployment> {
     let Some(name) = &proxy.proxy_for else { return Vec::new() };
+    if proxy.replica.is_some() {
+        return all.filter(|one| one.name == *name && one.namespace() == proxy.namespace()).collect();
+    }
     if proxy.is_balancer() {
         return all.filter(|one| one.group() == Some(name) && one.slot().is_some()).collect();
     }
@@ -643,9 +689,19 @@ fn mark_dead_proxies(all: &mut [Deployment]) {
     all.iter_mut().for_each(|one| one.dead_proxy = dead.remove(&one.id).flatten());
 }
 
+/// Whether a table of these deployments must show their namespaces.
+pub fn has_several_namespaces<'a>(all: impl IntoIterator<Item = &'a Deployment>) -> bool {
+    let mut namespaces = all.into_iter().filter_map(Deployment::namespace);
+    namespaces.next().is_some_and(|first| namespaces.any(|other| other != first))
+}
+
 /// The target that selects the logs of the deployment with this id.
 pub fn log_target(id: &str) -> String {
-    if id.starts_with(STAND_IN_PREFIX) { id.to_owned() } else { format!("id:{id}") }
+    match id {
+        _ if id.starts_with(STAND_IN_PREFIX) => id.to_owned(),
+        _ if id.contains('/') => format!("name:{id}"),
+        _ => format!("id:{id}"),
+    }
 }
 
 fn primary_name(names: &[String], id: &str) -> String {

@@ -16,20 +16,69 @@ use super::docker_context;
 /// Connect timeout for a candidate; short because a user is waiting.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The user's choice of container engine.
+/// The user's choice of a Kubernetes cluster, and of the part of it to watch.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterChoice {
+    /// The kubeconfig file, instead of those in `KUBECONFIG` or the home directory.
+    pub kubeconfig: Option<PathBuf>,
+    /// The context, instead of the current one.
+    pub context: Option<String>,
+    /// The namespaces; empty for all that the user may read.
+    pub namespaces: Vec<String>,
+    /// The name of the server's container in each pod.
+    pub container: Option<String>,
+    /// Watch only the pods on this node.
+    pub node: Option<String>,
+    /// The limit of followed logs, instead of the source's default.
+    pub max_streams: Option<u32>,
+}
+
+impl ClusterChoice {
+    /// The flags that name this cluster to kubectl, and to mcpp's commands but `logs`.
+    pub fn to_flags(&self) -> Vec<String> {
+        let kubeconfig =
+            self.kubeconfig.iter().map(|path| ["--kubeconfig".to_owned(), path.display().to_string()]);
+        kubeconfig
+            .chain(self.context.iter().map(|name| ["--context".to_owned(), name.clone()]))
+            .flatten()
+            .collect()
+    }
+}
+
+/// The user's choice of container engine or cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineChoice {
     /// An address in `DOCKER_HOST` syntax.
     pub host: Option<String>,
     /// Only an engine of this product.
     pub product: Option<EngineProduct>,
+    /// The cluster, if the product is Kubernetes.
+    pub cluster: ClusterChoice,
 }
 
 impl EngineChoice {
+    /// Chooses a Kubernetes cluster.
+    pub fn for_cluster(cluster: ClusterChoice) -> EngineChoice {
+        EngineChoice { host: None, product: Some(EngineProduct::Kubernetes), cluster }
+    }
+
+    /// Whether it is a Kubernetes cluster.
+    pub fn is_cluster(&self) -> bool {
+        self.product == Some(EngineProduct::Kubernetes)
+    }
+
     /// The shortest name that tells this engine from the others of `all`. `None` for the only or the default engine.
     pub fn name_among(&self, all: &[&EngineChoice]) -> Option<String> {
-        let others = || all.iter().filter(|other| **other != self);
+        // Sources that read different namespaces of one cluster have the same servers.
+        let is_same = |other: &EngineChoice| {
+            other == self
+                || self.is_cluster() && other.is_cluster() && other.cluster.context == self.cluster.context
+        };
+        let others = || all.iter().filter(|other| !is_same(other));
         others().next()?;
+        if let Some(context) = &self.cluster.context {
+            return Some(context.clone());
+        }
         let Some(host) = &self.host else { return self.product.map(|product| product.as_str().to_owned()) };
         let is_taken = |name: &String| {
             others().flat_map(|other| &other.host).any(|other| short_names(other).contains(name))

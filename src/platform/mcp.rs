@@ -28,8 +28,8 @@ use crate::lexer::sse::{EventParser, EventPart};
 
 use super::address::TlsFiles;
 use super::client::{describe_io_error, tls_config};
-use super::group::Tunnel;
 use super::lenient;
+use super::tunnel::Tunnel;
 use stdio::ServerProcess;
 
 /// The newest protocol version that begins with a handshake.

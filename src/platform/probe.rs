@@ -4,11 +4,12 @@
 //!   response wins.
 //! * Each port is tried at its published address, then at the container's IP, which only the engine's host can reach.
 //! * A container that publishes the port of its `mcpp proxy` is probed only through that.
-//! * A replica that has no route from here is reached through its balancer.
+//! * A replica that has no route from here is reached through its balancer, and a pod through a port-forward.
 //! * One timeout covers the whole probe.
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -19,9 +20,9 @@ use tokio::time::Instant;
 use crate::config::http_defaults::without_secrets;
 
 use super::address::Address;
+use super::backend::SharedBackend;
 use super::client::Client;
 use super::deployment::{ContainerState, Deployment};
-use super::group::Tunnel;
 use super::mcp::{self, McpError, McpSession, ToolListing};
 
 /// Label that sets a deployment's endpoint; see [`Prober::list_tools`] for the syntax.
@@ -49,7 +50,9 @@ pub struct Prober {
     is_local: bool,
     timeout: Duration,
     /// The connection for tunnels.
-    engine: Option<Client>,
+    backend: Option<SharedBackend>,
+    /// Whether a missing tunnel has been reported.
+    has_warned: Arc<AtomicBool>,
 }
 
 /// The result of a successful probe.
@@ -84,6 +87,9 @@ pub enum ProbeError {
     /// A stdio server, or no port is reachable from this host.
     #[error("it has no port reachable from here; stdio servers have none")]
     NoPort,
+    /// The cluster refuses a port-forward, which says nothing about the server.
+    #[error("cannot open a port-forward: {0}")]
+    NoTunnel(String),
     /// The configured endpoint is invalid. It is not shown because it may contain a password.
     #[error("invalid endpoint in --url or the label {LABEL}: use http://HOST:PORT/PATH, :PORT/PATH or /PATH")]
     InvalidEndpoint,
@@ -122,6 +128,8 @@ impl ProbeError {
 /// The endpoints to probe for one deployment.
 #[derive(Debug, PartialEq, Eq)]
 struct ProbeTargets {
+    /// The container's ports; none for a full URL.
+    numbers: Vec<u16>,
     /// Candidate addresses for each port.
     ports: Vec<Vec<String>>,
     /// Tried at each address.
@@ -130,8 +138,16 @@ struct ProbeTargets {
 
 impl Prober {
     /// Creates a prober. `timeout` applies to each deployment.
-    pub fn new(engine: &Client, timeout: Duration) -> Result<Prober, McpError> {
-        Ok(Prober { engine: Some(engine.clone()), ..Prober::from_address(engine.address(), timeout)? })
+    pub fn new(backend: &SharedBackend, timeout: Duration) -> Result<Prober, McpError> {
+        let here = Address::Unix(Default::default());
+        let prober =
+            Prober::from_address(backend.engine().map_or(&here, |engine| engine.address()), timeout)?;
+        Ok(Prober { is_local: backend.is_local(), backend: Some(backend.clone()), ..prober })
+    }
+
+    /// Creates a prober for the containers of an engine.
+    pub fn for_engine(client: &Client, timeout: Duration) -> Result<Prober, McpError> {
+        Prober::new(&(Arc::new(client.clone()) as SharedBackend), timeout)
     }
 
     fn from_address(engine: &Address, timeout: Duration) -> Result<Prober, McpError> {
@@ -144,7 +160,8 @@ impl Prober {
             host: host.to_owned(),
             is_local: engine.is_local(),
             timeout,
-            engine: None,
+            backend: None,
+            has_warned: Arc::default(),
         })
     }
 
@@ -161,6 +178,18 @@ impl Prober {
         let until = Instant::now() + self.timeout;
         let endpoint = endpoint.or_else(|| deployment.label(LABEL));
         let targets = self.targets(deployment, endpoint)?;
+        if deployment.replica.is_some() && !self.is_local && !targets.numbers.is_empty() {
+            let probe = |port: &u16| self.probe_tunnel(deployment, *port, &targets.paths, until);
+            let mut probes: FuturesUnordered<_> = targets.numbers.iter().map(probe).collect();
+            let mut tried = Vec::new();
+            while let Some(result) = probes.next().await {
+                match result {
+                    Err(ProbeError::AllFailed(failed)) => tried.extend(failed),
+                    other => return other,
+                }
+            }
+            return Err(ProbeError::AllFailed(tried));
+        }
         let mut probes: FuturesUnordered<_> = targets
             .ports
             .iter()
@@ -173,42 +202,46 @@ impl Prober {
                 Err(failed) => tried.extend(failed),
             }
         }
+        let labelled_port = || split_endpoint(deployment.label(LABEL)?).ok()?.0;
         if tried.iter().all(|address| address.error.may_lack_route())
-            && let Some(result) = self.probe_replica(deployment, &targets.paths, until).await
+            && let Some(port) = labelled_port().filter(|_| deployment.slot().is_some())
         {
-            return result.map_err(|failed| ProbeError::AllFailed(vec![failed]));
+            match self.probe_tunnel(deployment, port, &targets.paths, until).await {
+                Err(ProbeError::NoPort) => {}
+                other => return other,
+            }
         }
         if tried.is_empty() { Err(ProbeError::NoPort) } else { Err(ProbeError::AllFailed(tried)) }
     }
 
-    /// Probes a replica through its balancer; `None` for other containers.
-    async fn probe_replica(
+    /// Probes a port through the backend's tunnel.
+    async fn probe_tunnel(
         &self,
-        replica: &Deployment,
+        deployment: &Deployment,
+        port: u16,
         paths: &[String],
         until: Instant,
-    ) -> Option<Result<(String, ToolListing), FailedAddress>> {
-        let port = split_endpoint(replica.label(LABEL)?).ok()?.0?;
-        let tunnel = Tunnel::open(self.engine.as_ref()?, replica, port)?.map(Arc::new);
+    ) -> Result<(String, ToolListing), ProbeError> {
+        // The time that a cluster takes to open the tunnel is not the server's.
+        let began = Instant::now();
+        let tunnel = self.backend.as_ref().ok_or(ProbeError::NoPort)?.tunnel(deployment, port).await;
+        let tunnel = Arc::new(tunnel.ok_or(ProbeError::NoPort)?.map_err(ProbeError::NoTunnel)?);
+        let until = until + began.elapsed();
+        let name = deployment.replica.as_ref().map_or(&deployment.name, |replica| &replica.pod);
         let mut failed = None;
         for path in paths.iter().filter(|path| !path.is_empty()) {
-            let (url, shown) =
-                (format!("http://localhost:{port}{path}"), format!("http://{}:{port}{path}", replica.name));
-            let listed = match &tunnel {
-                Ok(tunnel) => mcp::list_tools_through(tunnel, &Url::parse(&url).ok()?, until).await,
-                Err(cause) => {
-                    Err(McpError::Unreachable(format!("cannot create a temporary socket: {cause}")))
-                }
-            };
-            match listed {
-                Ok(listing) => return Some(Ok((shown, listing))),
+            let url = Url::parse(&format!("http://localhost:{port}{path}"))
+                .map_err(|_| ProbeError::InvalidEndpoint)?;
+            let shown = format!("http://{name}:{port}{path}");
+            match mcp::list_tools_through(&tunnel, &url, until).await {
+                Ok(listing) => return Ok((shown, listing)),
                 Err(error) if error.is_wrong_path() => {
                     failed = failed.or(Some(FailedAddress { url: shown, error }));
                 }
-                Err(error) => return Some(Err(FailedAddress { url: shown, error })),
+                Err(error) => return Err(ProbeError::AllFailed(vec![FailedAddress { url: shown, error }])),
             }
         }
-        failed.map(Err)
+        Err(failed.map_or(ProbeError::NoPort, |failed| ProbeError::AllFailed(vec![failed])))
     }
 
     /// Measures `mcp_deployment_tools` and `mcp_deployment_probe_seconds`. `None` if the deployment is not running or
@@ -226,6 +259,12 @@ impl Prober {
                 Some(Ok(Probe { tools: offer.tools.len(), names, offers_nothing, took: offer.took }))
             }
             Err(ProbeError::NotRunning(_) | ProbeError::NoPort) => None,
+            Err(error @ ProbeError::NoTunnel(_)) => {
+                if !self.has_warned.swap(true, Ordering::Relaxed) {
+                    tracing::warn!("servers are not probed: {error}");
+                }
+                None
+            }
             Err(error) => Some(Err(error)),
         }
     }
@@ -285,12 +324,20 @@ impl Prober {
         if endpoint.contains("://") {
             let url = Url::parse(endpoint).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
             let url = url.filter(Url::has_host).ok_or(ProbeError::InvalidEndpoint)?;
-            return Ok(ProbeTargets { ports: vec![vec![url.into()]], paths: vec![String::new()] });
+            return Ok(ProbeTargets {
+                numbers: Vec::new(),
+                ports: vec![vec![url.into()]],
+                paths: vec![String::new()],
+            });
         }
         let (port, path) = split_endpoint(endpoint)?;
         // The server's own port would answer although clients do not get through the proxy.
         let is_published = |port: &u16| {
-            deployment.ports.iter().any(|open| open.container_port == *port && open.published.is_some())
+            deployment.replica.is_some()
+                || deployment
+                    .ports
+                    .iter()
+                    .any(|open| open.container_port == *port && open.published.is_some())
         };
         let port = port.or(deployment.proxy_port().filter(is_published));
         let paths =
@@ -303,7 +350,8 @@ impl Prober {
         }
         ports.extend(port);
         Ok(ProbeTargets {
-            ports: ports.into_iter().map(|port| self.addresses(deployment, port)).collect(),
+            ports: ports.iter().map(|port| self.addresses(deployment, *port)).collect(),
+            numbers: ports,
             paths,
         })
     }

@@ -195,7 +195,7 @@ impl ProxyLinks {
         let mut periods: Vec<Range<Nanos>> = own.filter_map(|link| link.period.clone()).collect();
         let has_proxy = !periods.is_empty();
         periods.extend(self.containers.get(id).into_iter().flat_map(|one| one.past_periods.clone()));
-        ObservedElsewhere { periods, has_proxy, spans_since: None }
+        ObservedElsewhere { periods, has_proxy, ..ObservedElsewhere::default() }
     }
 
     /// The origins of a selected balancer's replicas.

@@ -221,9 +221,10 @@ impl UsageSampler {
         };
         tokio::time::sleep(SAMPLE_INTERVAL.saturating_sub(received.elapsed())).await;
         let now = client.stats(id, true).await?;
-        let usage = match client.product() {
-            EngineProduct::Podman => Usage::from_podman_stats(&now, &before, received.elapsed()),
-            EngineProduct::Docker => Usage::from_stats(&now, before.cpu_stats.as_ref()),
+        let usage = if client.product() == EngineProduct::Podman {
+            Usage::from_podman_stats(&now, &before, received.elapsed())
+        } else {
+            Usage::from_stats(&now, before.cpu_stats.as_ref())
         };
         self.previous = Some((now, Instant::now()));
         Ok(usage)

@@ -3,6 +3,7 @@
 //! * An exact name takes precedence over an id, an id over a template, and a template over a group. Names never match by
 //!   prefix.
 //! * A target may be qualified: `name:github`, `id:3f4e5d`, `template:github`, `group:github`.
+//! * In Kubernetes, a name is a workload's, in any namespace unless it is `NAMESPACE/NAME`. `pod:NAME` is one pod.
 //! * Targets and `--all` form a union. Labels and projects filter it, or select on their own.
 //! * This process's own container is never selected, and neither is a group's standby.
 
@@ -77,6 +78,45 @@ pub fn is_mcp(deployment: &Deployment) -> bool {
     deployment.label("managed-by") == Some("mcp-template")
         || deployment.label(TEMPLATE).is_some_and(|template| !template.is_empty())
         || deployment.label("mcpp.collect") == Some("true")
+        || deployment.replica.is_some() && is_mcp_pod(deployment)
+}
+
+/// Whether the platform, kmcp or ToolHive has created a pod.
+fn is_mcp_pod(pod: &Deployment) -> bool {
+    pod.template.is_some()
+        || pod.label("app.kubernetes.io/managed-by") == Some("mcp-platform")
+        || has_operator(pod)
+}
+
+/// Whether the operator of kmcp or ToolHive maintains a pod's workload.
+pub fn has_operator(pod: &Deployment) -> bool {
+    pod.label("app.kubernetes.io/managed-by") == Some("kmcp") || pod.label("toolhive") == Some("true")
+}
+
+/// Whether `name` is the deployment's, alone or with its namespace.
+fn has_name(deployment: &Deployment, name: &str) -> bool {
+    let is = |name: &str| {
+        deployment.name == name
+            || deployment.replica.is_some() && deployment.proxy_for.as_deref() == Some(name)
+    };
+    match name.split_once('/') {
+        Some((namespace, name)) => deployment.namespace() == Some(namespace) && is(name),
+        None => is(name),
+    }
+}
+
+fn is_pod(deployment: &Deployment, name: &str) -> bool {
+    let Some(replica) = &deployment.replica else { return false };
+    let (namespace, name) = name.split_once('/').unwrap_or((&replica.workload.namespace, name));
+    replica.pod == name && replica.workload.namespace == namespace
+}
+
+fn matches_glob(deployment: &Deployment, pattern: &glob::Pattern) -> bool {
+    pattern.matches(&if pattern.as_str().contains('/') {
+        deployment.scoped_name()
+    } else {
+        deployment.name.clone()
+    })
 }
 
 /// A parsed target.
@@ -87,6 +127,7 @@ enum Target {
     Id(String),
     Template(String),
     Group(String),
+    Pod(String),
     /// Unresolved: matches a name, template, group or id.
     Unresolved(String),
 }
@@ -99,6 +140,7 @@ impl fmt::Display for Target {
             Target::Id(start) => write!(f, "id:{start}"),
             Target::Template(template) => write!(f, "template:{template}"),
             Target::Group(group) => write!(f, "group:{group}"),
+            Target::Pod(name) => write!(f, "pod:{name}"),
             Target::Glob(pattern) => write!(f, "{pattern}"),
             Target::Unresolved(word) => f.write_str(word),
         }
@@ -114,19 +156,21 @@ impl Target {
             "id" => Some(Target::Id(word.to_ascii_lowercase())),
             "template" => Some(Target::Template(word.to_owned())),
             "group" => Some(Target::Group(word.to_owned())),
+            "pod" => Some(Target::Pod(word.to_owned())),
             _ => None,
         }
     }
 
     fn matches(&self, deployment: &Deployment) -> bool {
         match self {
-            Target::Name(name) => deployment.name == *name,
-            Target::Glob(pattern) => pattern.matches(&deployment.name),
+            Target::Name(name) => has_name(deployment, name),
+            Target::Pod(name) => is_pod(deployment, name),
+            Target::Glob(pattern) => matches_glob(deployment, pattern),
             Target::Id(start) => deployment.id.starts_with(start.as_str()),
             Target::Template(template) => deployment.template.as_ref() == Some(template),
             Target::Group(group) => deployment.group() == Some(group),
             Target::Unresolved(word) => {
-                deployment.name == *word
+                has_name(deployment, word)
                     || deployment.group() == Some(word)
                     || deployment.template.as_ref() == Some(word)
                     || word.len() >= SHORT_ID_LENGTH
@@ -286,8 +330,11 @@ fn look_up(text: &str, all: &[Deployment], is_exact: bool) -> Result<Target, Unm
     {
         return Ok(target);
     }
-    if all.iter().any(|deployment| deployment.name == text) {
+    if all.iter().any(|deployment| has_name(deployment, text)) {
         return Ok(Target::Name(text.to_owned()));
+    }
+    if all.iter().any(|deployment| is_pod(deployment, text)) {
+        return Ok(Target::Pod(text.to_owned()));
     }
     if all.iter().any(|deployment| deployment.id == text) {
         return Ok(Target::Id(text.to_owned()));
@@ -298,7 +345,7 @@ fn look_up(text: &str, all: &[Deployment], is_exact: bool) -> Result<Target, Unm
     if all.iter().any(|deployment| deployment.group() == Some(text)) {
         return Ok(Target::Group(text.to_owned()));
     }
-    if let Some(pattern) = to_glob(text).filter(|pattern| all.iter().any(|d| pattern.matches(&d.name))) {
+    if let Some(pattern) = to_glob(text).filter(|pattern| all.iter().any(|d| matches_glob(d, pattern))) {
         return Ok(Target::Glob(pattern));
     }
     if let Some(proxy) = all.iter().find(|one| !is_exact && one.proxy_for.as_deref() == Some(text)) {

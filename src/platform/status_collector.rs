@@ -12,7 +12,8 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::event::{DAY, Nanos, SECOND, time, unix_now};
 
-use super::client::{Client, ClientError, Shell, Timeouts};
+use super::backend::SharedBackend;
+use super::client::{ClientError, Shell, Timeouts};
 use super::deployment::Deployment;
 use super::events::ContainerEvent;
 use super::group::{GroupStatus, managed_groups};
@@ -103,11 +104,11 @@ impl DeploymentStatus {
     }
 }
 
-/// Collects the status of one container engine's deployments.
+/// Collects the status of one backend's deployments.
 #[derive(Clone)]
 pub struct StatusCollector {
     /// The connection, with short timeouts.
-    pub client: Client,
+    pub backend: SharedBackend,
     /// Name of the engine's machine.
     pub hostname: Option<String>,
     /// Capacity of the engine's machine.
@@ -118,9 +119,9 @@ pub struct StatusCollector {
 
 impl StatusCollector {
     /// Fetches the host's name, capacity and clock from the container engine.
-    pub async fn start(client: &Client) -> StatusCollector {
-        let client = client.clone().with_timeouts(TIMEOUTS);
-        let info = client.info().await.unwrap_or_else(|cause| {
+    pub async fn start(backend: &SharedBackend) -> StatusCollector {
+        let backend = backend.clone().with_timeouts(TIMEOUTS);
+        let info = backend.info().await.unwrap_or_else(|cause| {
             tracing::warn!(%cause, "cannot get host information from the container engine");
             super::SystemInfo::default()
         });
@@ -131,7 +132,7 @@ impl StatusCollector {
             memory: info.memory.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0),
         };
         let clock_offset = if clock.abs() < CLOCK_TOLERANCE { 0 } else { clock };
-        StatusCollector { client, hostname: info.name, machine, clock_offset }
+        StatusCollector { backend, hostname: info.name, machine, clock_offset }
     }
 
     /// The time on the engine's clock.
@@ -170,9 +171,10 @@ impl StatusCollector {
 
     /// Asks a group's balancer, which may not run.
     pub async fn read_group(&self, name: &str, shell: &mut Option<Shell>) -> Option<Arc<GroupStatus>> {
-        let status = tokio::time::timeout(TIMEOUTS.read, GroupStatus::read_again(&self.client, name, shell))
-            .await
-            .ok()?;
+        let status =
+            tokio::time::timeout(TIMEOUTS.read, GroupStatus::read_again(self.backend.engine()?, name, shell))
+                .await
+                .ok()?;
         status.inspect_err(|cause| tracing::info!(%cause, "cannot get a group's status")).ok().map(Arc::new)
     }
 
@@ -192,7 +194,7 @@ impl StatusCollector {
                 run.liveness.check(prober, &one, limits, self.now()).await;
             }
         };
-        let (usage, ()) = tokio::join!(self.client.usage(&one.id), probe);
+        let (usage, ()) = tokio::join!(self.backend.usage(&one.id, None), probe);
         run.usage = usage
             .inspect_err(|cause| tracing::info!(deployment = one.name, %cause, "cannot get resource usage"))
             .ok();
@@ -207,7 +209,7 @@ impl StatusCollector {
         if listed.is_stand_in() {
             return Some(listed);
         }
-        match self.client.inspect_into(&mut listed, size).await {
+        match self.backend.inspect(&mut listed, size).await {
             Ok(()) => {}
             Err(ClientError::NotFound { .. }) => return listed.to_stand_in(),
             Err(cause) => tracing::warn!(deployment = listed.name, %cause, "cannot inspect the container"),
@@ -219,7 +221,7 @@ impl StatusCollector {
     pub async fn read_events(&self, period: Nanos, mut add: impl FnMut(&ContainerEvent)) {
         let read = async {
             let now = self.now();
-            let mut events = self.client.events(Some(now.saturating_sub(period)), Some(now)).await?;
+            let mut events = self.backend.events(Some(now.saturating_sub(period)), Some(now)).await?;
             while let Some(event) = events.try_next().await? {
                 add(&event);
             }

@@ -285,6 +285,7 @@ impl KafkaSink {
     }
 
     fn new_session(&self) -> Result<Arc<SinkSession>, KafkaError> {
+        raise_allocator_thresholds();
         let mut config = self.config.clone();
         config.set("batch.size", self.batch_bytes.load(Ordering::Relaxed).to_string());
         let producer = Arc::new(ProducerSession::new(&config)?);
@@ -477,6 +478,12 @@ fn topic_rejection(topic: &[u8], reason: &str) -> Rejection {
 
 fn display_topic(topic: &[u8]) -> String {
     format!("topic {}", secret_masking::mask(&String::from_utf8_lossy(topic)))
+}
+
+/// Makes glibc keep freed memory, by freeing one large block: see the dynamic mmap threshold in mallopt(3). Otherwise it
+/// returns librdkafka's buffers to the kernel after each batch, and the page faults take a sixth of an agent's CPU time.
+fn raise_allocator_thresholds() {
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(16 << 20)));
 }
 
 /// The id that tracks a message until its request completes.

@@ -11,6 +11,7 @@ use crate::activity::counts::ToolCounts;
 use crate::activity::signal_evidence::SignalEvidence;
 use crate::activity::tool_events::for_each_tool_event;
 use crate::config::{Diags, Settings};
+use crate::event::pod::scoped_name;
 use crate::event::reducer::{AnyAggregate, OWN_STATE, Reducer};
 use crate::event::{Batch, Cell, Field, RowFlags, Schema, Span};
 use crate::metrics::Percentiles;
@@ -98,7 +99,10 @@ pub struct SummaryCounts {
 /// Counts for one deployment, or for a file without a deployment name.
 #[derive(Debug, Default)]
 struct DeploymentCounts {
+    /// In Kubernetes, `NAMESPACE/NAME`.
     name: Box<str>,
+    /// The length of the namespace in `name`.
+    namespace_len: usize,
     template: Box<str>,
     is_file: bool,
     /// Has had input since it was last drained.
@@ -108,6 +112,20 @@ struct DeploymentCounts {
     tools: Vec<ToolRow>,
     index: FxHashMap<Box<[u8]>, usize>,
     evidence: SignalEvidence,
+}
+
+impl DeploymentCounts {
+    fn set_namespace(&mut self, length: usize) {
+        self.namespace_len = if &*self.name == OTHERS { 0 } else { length };
+    }
+
+    /// The namespace and the name within it.
+    fn split_name(&self) -> (Option<&str>, &str) {
+        match self.name.split_at_checked(self.namespace_len).filter(|_| self.namespace_len > 0) {
+            Some((namespace, rest)) => (Some(namespace), rest.strip_prefix('/').unwrap_or(rest)),
+            None => (None, &self.name),
+        }
+    }
 }
 
 /// One tool of a deployment.
@@ -146,6 +164,11 @@ impl SummaryCounts {
         let origin = &batch.origins[origin].origin;
         let template = origin.template.as_deref().unwrap_or("");
         match origin.counted_as() {
+            Some(name) if let Some([namespace, ..]) = origin.pod() => {
+                let at = self.deployment_index(&scoped_name(Some(namespace), name), template, false);
+                self.deployments[at].set_namespace(namespace.len());
+                at
+            }
             Some(name) => self.deployment_index(name, template, false),
             None => self.deployment_index(&batch.partition.name, template, true),
         }
@@ -174,6 +197,7 @@ impl SummaryCounts {
             theirs.seen = false;
             let index = self.deployment_index(&theirs.name, &theirs.template, theirs.is_file);
             let mine = &mut self.deployments[index];
+            mine.set_namespace(theirs.namespace_len);
             mine.evidence.merge(std::mem::take(&mut theirs.evidence));
             for (mine, theirs) in mine.levels.iter_mut().zip(&mut theirs.levels) {
                 *mine += std::mem::take(theirs);

@@ -8,14 +8,12 @@
 //! * An unreadable container never stops the others.
 //!
 //! [`supervisor`] tracks containers, [`early_open`] opens the log files of new ones, and [`log_files`] supplies the
-//! file reader. [`api_reader`] reads one container through the API, [`frames`] splits its responses into records, and
-//! [`lifecycle`] emits lifecycle events.
+//! file reader. [`api_reader`] reads one container through the API, and [`frames`] splits its responses into records.
 
 mod api_reader;
 mod early_open;
 mod frames;
 mod heartbeat;
-mod lifecycle;
 mod log_files;
 mod position;
 mod reader_context;
@@ -105,7 +103,7 @@ impl Default for LabelFilters {
 }
 
 impl LabelFilters {
-    fn to_labels(&self) -> Vec<LabelFilter> {
+    pub(super) fn to_labels(&self) -> Vec<LabelFilter> {
         let from_pair = |(key, value): (&String, &String)| LabelFilter {
             key: key.clone(),
             value: (!value.is_empty()).then(|| value.clone()),
@@ -140,19 +138,20 @@ pub enum ReadMethod {
     Api,
 }
 
+/// Parses the setting `since`; `None` if it is invalid.
+pub(super) fn parse_since(
+    text: Option<&str>,
+    given: &Settings<'_>,
+    diags: &mut Diags,
+) -> Option<Option<Nanos>> {
+    let parsed = text.map(|text| parse_time_bound(text, unix_now(), false)).transpose();
+    parsed.map_err(|why| diags.error(given.range_at(&["since"]), why, "invalid time", None)).ok()
+}
+
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     let settings: DockerSettings = given.read(diags)?;
     let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line);
-    let mut since = None;
-    if let Some(text) = &settings.since {
-        match parse_time_bound(text, unix_now(), false) {
-            Ok(time) => since = Some(time),
-            Err(why) => {
-                diags.error(given.range_at(&["since"]), why, "invalid time", None);
-                return None;
-            }
-        }
-    }
+    let since = parse_since(settings.since.as_deref(), given, diags)?;
     let mut selection = Selection {
         is_exact: false,
         all: settings.all,
@@ -169,7 +168,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     });
     Some(Box::new(Docker {
         selection,
-        engine: EngineChoice { host: settings.host, product },
+        engine: EngineChoice { host: settings.host, product, ..EngineChoice::default() },
         events: settings.events,
         read: settings.read,
         since,

@@ -11,6 +11,9 @@ use crate::config::{Diags, Settings};
 use crate::event::batch::is_core;
 use crate::event::escape::escape_into;
 use crate::event::partition::Origin;
+use crate::event::pod::{
+    ANNOTATION_PREFIX, CONTAINER_LABEL, NAMESPACE_LABEL, NODE_LABEL, OWNER_LABEL, POD_LABEL, UID_LABEL,
+};
 use crate::event::{Batch, Cell, Column, Constant, Field, FieldType, Presence, Schema, Value, time};
 
 use super::fields::field_writer::FieldWriter;
@@ -53,6 +56,10 @@ pub struct EnrichSettings {
     /// The name of a field for the container's labels, with `_` for the dots in their names.
     #[serde(default)]
     labels_into: Option<String>,
+    /// The name of a field for the facts of a pod, in Filebeat's layout: `namespace`, `pod.name`, `pod.uid`,
+    /// `container.name`, `node.name`, the workload such as `deployment.name`, and `labels` with `_` for dots.
+    #[serde(default)]
+    pod_into: Option<String>,
     /// The hostname of the machine that runs mcpp, as `host`.
     #[serde(default)]
     host: bool,
@@ -100,16 +107,20 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             },
         }
     }
-    if let Some(name) =
-        config.labels_into.as_ref().filter(|name| name.is_empty() || Field::named(name).known().is_some())
+    for (key, name, contents) in
+        [("labels_into", &config.labels_into, "labels"), ("pod_into", &config.pod_into, "pod")]
     {
-        let help = Some("choose a name that is not built in".to_owned());
-        diags.error(
-            settings.range_at(&["labels_into"]),
-            format!("`{name}` cannot hold the labels"),
-            "invalid target",
-            help,
-        );
+        if let Some(name) =
+            name.as_ref().filter(|name| name.is_empty() || Field::named(name).known().is_some())
+        {
+            let help = Some("choose a name that is not built in".to_owned());
+            diags.error(
+                settings.range_at(&[key]),
+                format!("`{name}` cannot hold the {contents}"),
+                "invalid target",
+                help,
+            );
+        }
     }
     if config.host {
         constants.push((Field::HOST, Constant::Text(host.into())));
@@ -222,7 +233,7 @@ impl Map for Enrich {
                 );
             }
         }
-        if let Some(name) = &self.config.labels_into {
+        for name in self.config.labels_into.iter().chain(&self.config.pod_into) {
             output.set(Field::named(name), FieldType::Json, Presence::Maybe, "enrich");
             (output.open, output.lost_by_joining) = (true, Some(KIND.name));
         }
@@ -275,7 +286,10 @@ impl Map for Enrich {
             });
         }
         if let Some(name) = &self.config.labels_into {
-            write_flat_labels(batch, Field::named(name));
+            write_object(batch, Field::named(name), flat_labels_json);
+        }
+        if let Some(name) = &self.config.pod_into {
+            write_object(batch, Field::named(name), pod_json);
         }
         for (field, constant) in &self.constants {
             batch.set_column(*field, Column::All(constant.clone()));
@@ -326,19 +340,54 @@ fn cell(batch: &mut Batch, constant: &Constant) -> Cell {
     }
 }
 
-/// Stores the labels as a record field, so that later stages can read and remove its members.
-fn write_flat_labels(batch: &mut Batch, field: Field) {
+/// Stores an object that depends only on the origin as a record field, so that later stages can read and remove its members.
+fn write_object(batch: &mut Batch, field: Field, to_json: impl Fn(&Origin) -> Option<String>) {
     let (writer, mut cells) = (FieldWriter::new(batch, field), vec![None; batch.origins.len()]);
     for row in 0..batch.rows.len() {
         let origin = usize::from(batch.rows[row].origin);
-        if batch.rows[row].alive() && !batch.origins[origin].origin.labels.is_empty() {
-            let cell = *cells[origin].get_or_insert_with(|| {
-                let labels = dedot::rename_labels(&batch.origins[origin].origin.labels, "_");
-                Cell::Json(batch.text.push(labels_json(&labels).as_bytes()))
-            });
+        let make = |batch: &mut Batch| {
+            Some(Cell::Json(
+                to_json(&batch.origins[origin].origin).map(|json| batch.text.push(json.as_bytes()))?,
+            ))
+        };
+        if batch.rows[row].alive()
+            && let Some(cell) = *cells[origin].get_or_insert_with(|| make(batch))
+        {
             writer.write(batch, row, cell);
         }
     }
+}
+
+fn flat_labels_json(origin: &Origin) -> Option<String> {
+    (!origin.labels.is_empty()).then(|| labels_json(&dedot::rename_labels(&origin.labels, "_")))
+}
+
+/// The facts of a pod. It reads only labels, which Docker has too for the containers of a kubelet.
+fn pod_json(origin: &Origin) -> Option<String> {
+    let mut pod = serde_json::json!({ "namespace": origin.label(NAMESPACE_LABEL)? });
+    let owner =
+        origin.label(OWNER_LABEL).and_then(|owner| owner.split_once('/')).filter(|(kind, _)| *kind != "Pod");
+    let names = [
+        ("pod", "name", POD_LABEL),
+        ("pod", "uid", UID_LABEL),
+        ("container", "name", CONTAINER_LABEL),
+        ("node", "name", NODE_LABEL),
+    ];
+    for (object, key, label) in names {
+        origin.label(label).inspect(|value| pod[object][key] = (*value).into());
+    }
+    // The kind of a custom resource may be any word.
+    if let Some((kind, name)) =
+        owner.filter(|(kind, _)| !["Namespace", "Labels"].iter().any(|own| own.eq_ignore_ascii_case(kind)))
+    {
+        pod[kind.to_lowercase()]["name"] = name.into();
+    }
+    let is_own = |key: &str| !key.starts_with("io.kubernetes.") && !key.starts_with(ANNOTATION_PREFIX);
+    let labels = Vec::from_iter(origin.labels.iter().filter(|(key, _)| is_own(key)).cloned());
+    for (key, value) in dedot::rename_labels(&labels, "_").iter() {
+        pod["labels"][key] = value.as_str().into();
+    }
+    Some(pod.to_string())
 }
 
 fn labels_json(labels: &[(String, String)]) -> String {

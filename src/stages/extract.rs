@@ -501,7 +501,7 @@ fn admit_sentence(
 
 /// Withdraws the coverage of a log whose calls another partition observes, so that the two do not alternate.
 fn leave_coverage_to_observer(batch: &mut Batch) {
-    if batch.partition.origin.has_observer() {
+    if batch.partition.origin.has_observer() || batch.partition.origin.observed.is_sidecar {
         batch.calls.clear();
     }
     let origins = &batch.origins;

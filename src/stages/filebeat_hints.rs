@@ -30,7 +30,7 @@ pub const KIND: StageKind = StageKind {
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HintsSettings {
-    /// The start of the labels that are hints.
+    /// The start of the labels that are hints. For pods, it begins with `annotation.`.
     #[serde(default = "prefix")]
     pub prefix: String,
     /// The input's name, by which sinks select its events.

@@ -397,6 +397,7 @@ impl Aggregator for Metrics {
         total.tables.iter_mut().for_each(|table| table.clamp_gauge_times(now));
         let before = total.deployments.len();
         total.deployments.retain(|_, one| {
+            one.replicas.retain(|_, calls| !calls.is_empty());
             let exists = one.container_id().map(|id| existing.contains(id));
             // A deployment restored from the last run may still be read, so its idle timer starts here too.
             if one.idle_since == NO_TIME || exists == Some(true) {

@@ -30,6 +30,8 @@ pub enum FollowNotice {
     EngineLost(String),
     /// The container engine is reachable again.
     EngineBack,
+    /// The API server of a cluster answers again.
+    ClusterBack,
 }
 
 impl fmt::Display for FollowNotice {
@@ -43,6 +45,7 @@ impl fmt::Display for FollowNotice {
             FollowNotice::Removed(name) => write!(f, "{name} was removed"),
             FollowNotice::EngineLost(why) => write!(f, "the container engine is unreachable: {why}"),
             FollowNotice::EngineBack => f.write_str("the container engine is back"),
+            FollowNotice::ClusterBack => f.write_str("the cluster is back"),
         }
     }
 }

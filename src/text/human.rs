@@ -52,6 +52,8 @@ mod label {
     pub const NONE: u8 = 0;
     pub const DEPLOYMENT: u8 = 1;
     pub const FILE: u8 = 2;
+    /// The name is `NAMESPACE/POD/CONTAINER`, and the workload replaces the template.
+    pub const POD: u8 = 3;
 }
 
 /// Size of a draft header: level, label kind, and the lengths of label and template.
@@ -253,12 +255,15 @@ impl Human {
 /// Appends the header and the labels of a draft.
 fn write_header(batch: &Batch, row: &Row, level: u8, out: &mut Vec<u8>) {
     let origin = &batch.origin(row).origin;
-    let (kind, name) = match (&origin.deployment, &*batch.partition.name) {
-        (Some(name), _) => (label::DEPLOYMENT, &**name),
-        (None, "") => (label::NONE, ""),
-        (None, name) => (label::FILE, name),
+    let (pod, template) =
+        (origin.pod().map(|names| names.join("/")), origin.template.as_deref().unwrap_or(""));
+    let (kind, name, template) = match (&origin.deployment, &pod, &*batch.partition.name) {
+        (Some(workload), Some(pod), _) => (label::POD, &**pod, &**workload),
+        (Some(name), ..) => (label::DEPLOYMENT, &**name, template),
+        (None, _, "") => (label::NONE, "", template),
+        (None, _, name) => (label::FILE, name, template),
     };
-    let (name, template) = (sanitize_label(name), sanitize_label(origin.template.as_deref().unwrap_or("")));
+    let (name, template) = (sanitize_label(name), sanitize_label(template));
     out.push(level);
     out.push(kind);
     out.extend_from_slice(&(name.len() as u16).to_le_bytes());

@@ -438,7 +438,9 @@ fn invalid_arguments_are_usage_errors() {
     for (args, part) in [
         (&["logs", "-", "--file", &weather] as &[&str], "together"),
         (&["logs", "weather", "--file", &weather], "--file and deployments"),
-        (&["logs", "--all", "--backend", "kubernetes"], "kubectl"),
+        (&["logs", "--all", "--namespace", "a", "--host", "/a.sock"], "--host names a container engine"),
+        (&["logs", "--all", "--namespace", "a", "--backend", "docker"], "need --backend kubernetes"),
+        (&["logs", "--all", "--context", "prod"], "'prod' is no number"),
         (&["logs", "--all", "--reorder", "5mn"], "--reorder"),
         (&["logs", "--file", &weather, "--level", "loud"], "unknown level 'loud'"),
         (&["logs", "--file", &weather, "--where", "level >="], "level >="),

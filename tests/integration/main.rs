@@ -52,6 +52,8 @@ mod kafka;
 #[cfg(feature = "kafka")]
 mod kafka_connection;
 mod kill;
+#[cfg(feature = "kubernetes")]
+mod kubernetes;
 mod logs;
 mod logstash;
 mod loki;

@@ -211,11 +211,9 @@ fn explicit_engine_has_no_fallback() {
     run(&engine, &["list", "--backend", "podman"])
         .assert_code(1)
         .assert_stderr_contains("found Docker, expected Podman");
-    for command in ["list", "status", "list-deployments"] {
-        run(&engine, &[command, "--backend", "kubernetes"])
-            .assert_code(2)
-            .assert_stderr_contains("Docker and Podman");
-    }
+    run(&engine, &["stop", "web", "--backend", "kubernetes"])
+        .assert_code(2)
+        .assert_stderr_contains("only reads a cluster");
     let text = mcpp([""; 0]).env("DOCKER_HOST", &engine.host()).output().assert_code(0).text().to_owned();
     assert!(text.contains("Docker Engine 20.10.24 (API 1.41)"), "{text}");
 }

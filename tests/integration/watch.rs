@@ -16,7 +16,8 @@ use crate::harness::services::{docker, podman, unique};
 
 /// Watches one container, and polls only on request.
 fn watch(host: &str, name: &str) -> EngineWatch {
-    let (engine, name) = (EngineChoice { host: Some(host.to_owned()), product: None }, name.to_owned());
+    let (engine, name) =
+        (EngineChoice { host: Some(host.to_owned()), ..EngineChoice::default() }, name.to_owned());
     EngineWatch::start(engine, WatchSettings::new(Duration::MAX, move |one| one.name == name))
 }
 

@@ -40,9 +40,10 @@ pub(super) fn evaluate(limits: Blind, facts: &RuleFacts<'_>) -> Vec<Violation> {
     let (engine_for, sink_for) = (nanos(limits.engine_for.0), nanos(limits.sink_for.0));
     let mut all = receivers(facts);
     for poll in facts.health.engines.iter().filter(|poll| !poll.has_succeeded()) {
-        let problem = "cannot reach the container engine, so its deployments are not monitored";
+        let backend = if poll.is_cluster { "cluster" } else { "container engine" };
+        let problem = format!("cannot reach the {backend}, so its deployments are not monitored");
         let wait = if poll.began.is_some() { engine_for } else { Nanos::MAX };
-        let found = violation("engine", wait, problem, "reaches the container engine again");
+        let found = violation("engine", wait, &problem, &format!("reaches the {backend} again"));
         all.push(
             found
                 .label("engine", &poll.engine)

@@ -89,7 +89,8 @@ impl ContainerCheck<'_> {
                 // The start period of a restart must not end the alert.
                 let severity = if container.is_in_start_period() { Severity::Hung } else { finding.severity };
                 let finding = Finding { severity, ..finding.clone() };
-                let see = argument(&container.record.name).map(|name| format!("mcpp tools {name}"));
+                let see =
+                    argument(&container.record.id().scoped_name()).map(|name| format!("mcpp tools {name}"));
                 let is_stopping = container.record.exit_cause == ExitCause::Requested;
                 let found = facts.to_violation(&finding).annotate("see", see.unwrap_or_default());
                 // A balancer without replicas answers 503.
@@ -106,10 +107,13 @@ impl ContainerCheck<'_> {
             }
             DefaultRule::ReplicasMissing => {
                 let found = facts.to_violation(self.health.of(Rule::ReplicasMissing)?);
-                let resolved = format!(
-                    "{}: all live replicas are in rotation, or the group is stopped.",
-                    container.record.name
-                );
+                let resolved = match container.replica() {
+                    Some(_) => format!("{}: all replicas are ready, or none is.", container.record.id()),
+                    None => format!(
+                        "{}: all live replicas are in rotation, or the group is stopped.",
+                        container.record.name
+                    ),
+                };
                 (Violation { pending_for: REPLACEMENT_TIME, ..found.annotate("resolved", resolved) }, false)
             }
             DefaultRule::CanaryFailing => {
@@ -214,8 +218,9 @@ fn missing(target: &str, facts: &RuleFacts<'_>) -> Option<Violation> {
 pub(super) fn is_still_down(alert: &Alert, facts: &Facts<'_>) -> bool {
     let Some(name) = alert.label("deployment") else { return false };
     let id = labelled_server(name, &alert.labels);
-    if let Some(container) = facts.containers().find(|one| one.record.id() == id) {
-        return !container.is_running() && !container.is_stopped_by_request();
+    let mut own = facts.containers().filter(|one| one.record.id() == id).peekable();
+    if own.peek().is_some() {
+        return own.all(|container| !container.is_running() && !container.is_stopped_by_request());
     }
     let template = alert.label("template").unwrap_or(name);
     alert.annotation("summary").is_some_and(|text| text.contains(REMOVED_AFTER_CRASH))

@@ -34,7 +34,10 @@ impl SilenceTarget {
     pub fn for_alert(labels: &Labels) -> SilenceTarget {
         let plain = |name: &str| labels.get(name).filter(|value| is_plain(value)).cloned();
         let rule = labels.get("alertname").cloned().unwrap_or_default();
-        if let Some(name) = plain("deployment").or_else(|| plain("template")) {
+        // Another namespace may have a server of the same name.
+        if let Some(name) =
+            plain("deployment").or_else(|| plain("template")).filter(|_| plain("namespace").is_none())
+        {
             return SilenceTarget::Part(name, plain("tool").unwrap_or(rule));
         }
         let mut own = labels.clone();

@@ -54,6 +54,7 @@ fn observe(statuses: Vec<DeploymentStatus>, phases: &[(i64, i64)]) -> Observatio
     let engines = &[EnginePoll { began: Some(NOW), machine: MACHINE, statuses, ..EnginePoll::default() }];
     recent.update(engines, NOW, settings);
     Observations {
+        cluster_flags: Vec::new(),
         since: NOW - DAY,
         now: NOW,
         step: MINUTE,

@@ -243,7 +243,7 @@ fn container_warning(planned: &PlannedSource, range: Range<usize>, connect: bool
     let environment = Environment::current();
     let (_, addresses) = discovery::candidates(wanted, &environment);
     let is_local = addresses.iter().all(|place| matches!(place, Ok(Address::Unix(_)) | Err(_)));
-    if !is_local && !connect {
+    if (!is_local || wanted.is_cluster()) && !connect {
         return None;
     }
     let warning = |message: String, label: &str, help: Option<String>| {
@@ -258,8 +258,9 @@ fn container_warning(planned: &PlannedSource, range: Range<usize>, connect: bool
     let runtime = crate::net::local_runtime().ok()?;
     let response = runtime.block_on(async {
         let request = async {
-            let client = discovery::find(wanted, &environment).await.map_err(|error| error.to_string())?;
-            client.containers(false).await.map_err(|error| error.to_string())
+            let backend =
+                crate::platform::backend::connect(wanted).await.map_err(|error| error.to_string())?;
+            backend.list().await.map_err(|error| error.to_string())
         };
         match connect {
             true => request.await,
@@ -277,7 +278,15 @@ fn container_warning(planned: &PlannedSource, range: Range<usize>, connect: bool
         Err(error) => {
             let (message, details) = error.split_once('\n').unwrap_or((&error, ""));
             let details = (!details.is_empty()).then(|| details.trim().to_owned());
-            warning(message.to_owned(), "container engine of this source", details)
+            warning(
+                message.to_owned(),
+                if wanted.is_cluster() {
+                    "cluster of this source"
+                } else {
+                    "container engine of this source"
+                },
+                details,
+            )
         }
     }
 }

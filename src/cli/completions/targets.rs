@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap_complete::Shell;
 
-use crate::cli::engine_flags::{self, EngineFlags};
+use crate::cli::engine_flags::{self, BackendFlags};
 use crate::cli::{CommandError, CommandResult, FAILED, command, deployments, print};
 
 /// The commands whose positional arguments are deployments.
@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Prints one candidate per line.
 pub(super) fn list() -> CommandResult {
-    let engine = EngineFlags { host: std::env::var("MCPP_HOST").ok(), backend: None };
+    let engine = BackendFlags { host: std::env::var("MCPP_HOST").ok(), ..BackendFlags::default() };
     engine_flags::block_on(async {
         let listed = async { deployments::select(&engine.connect().await?, &[]).await };
         let all =

@@ -420,6 +420,11 @@ impl Controls {
             let text = format!("cannot {} {}: it has a container per call", operation.verb(), entry.name);
             return self.notice = Some(Notice::error(text));
         }
+        if entry.deployment().is_some_and(|one| one.replica.is_some()) {
+            let text =
+                format!("cannot {} {}: mcpp only reads a cluster; use kubectl", operation.verb(), entry.name);
+            return self.notice = Some(Notice::error(text));
+        }
         let request = ContainerRequest {
             operation,
             engine: entry.engine,

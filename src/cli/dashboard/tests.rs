@@ -6,7 +6,7 @@ use super::*;
 use crate::activity::counts::{Emitter, MAX_TOOLS, Occurrences, OpenCalls, Service, ToolCounts, add_cause};
 use crate::activity::log_counts::LogCounts;
 use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
-use crate::event::server_id::NAMESPACE_LABEL;
+use crate::event::pod::NAMESPACE_LABEL;
 use crate::event::{DAY, MINUTE, SECOND};
 use crate::fleet::snapshot::calls::{MAX_TOOL_ROWS, ToolReport};
 use crate::fleet::snapshot::feed::{EngineFeed, FeedUpdate, MAX_REMOVED_CONTAINERS};

@@ -7,13 +7,13 @@
 use clap::Args;
 use futures_util::future::join_all;
 
-use crate::cli::engine_flags::{EngineBackend, EngineFlags};
+use crate::cli::engine_flags::BackendKindFlags;
 use crate::cli::{CommandError, FAILED};
 use crate::fleet::watch::EngineState;
 use crate::platform::address::Address;
-use crate::platform::discovery::{self, EngineChoice, Environment};
+use crate::platform::discovery::EngineChoice;
 use crate::platform::select::ResolvedSelection;
-use crate::platform::{Client, Deployment};
+use crate::platform::{Deployment, SharedBackend, backend};
 
 /// Flags of the commands that combine container engines.
 #[derive(Clone, Debug, Default, Args)]
@@ -22,15 +22,15 @@ pub struct EngineSetFlags {
     /// Default: DOCKER_HOST, the Docker context, CONTAINER_HOST, then the usual Docker and Podman sockets.
     #[arg(long, value_name = "ADDRESS")]
     pub host: Vec<String>,
-    /// Use only this kind of container engine.
-    #[arg(long, value_enum)]
-    pub backend: Option<EngineBackend>,
+    /// The kind of backend, and the cluster.
+    #[command(flatten)]
+    pub kind: BackendKindFlags,
 }
 
 impl EngineSetFlags {
     /// Validates the flags.
     pub(in crate::cli) fn check(&self) -> Result<(), CommandError> {
-        EngineFlags { host: None, backend: self.backend }.to_choice().map(drop)
+        self.kind.to_choice(self.host.first().cloned()).map(drop)
     }
 
     /// Returns each distinct engine of valid flags, not yet connected.
@@ -41,7 +41,7 @@ impl EngineSetFlags {
                 hosts.push(host);
             }
         }
-        let choice = |host| EngineFlags { host, backend: self.backend }.to_choice().unwrap_or_default();
+        let choice = |host| self.kind.to_choice(host).unwrap_or_default();
         let mut choices: Vec<_> = hosts.into_iter().map(|host| choice(Some(host.clone()))).collect();
         if choices.is_empty() {
             choices.push(choice(None));
@@ -50,7 +50,7 @@ impl EngineSetFlags {
         let engine = |choice: &EngineChoice| ListedEngine {
             name: choice.name_among(&all),
             choice: choice.clone(),
-            client: None,
+            backend: None,
             containers: Ok(Vec::new()),
         };
         choices.iter().map(engine).collect()
@@ -74,20 +74,20 @@ impl EngineSetFlags {
     }
 }
 
-/// A container engine and its latest container list.
+/// A container engine or cluster, and its latest container list.
 pub(in crate::cli) struct ListedEngine {
     /// Its name, if it is one of several.
     pub(in crate::cli) name: Option<String>,
     /// Selects this engine alone.
     pub(in crate::cli) choice: EngineChoice,
-    client: Option<Client>,
+    backend: Option<SharedBackend>,
     containers: Result<Vec<Deployment>, String>,
 }
 
 impl ListedEngine {
     /// Replaces the list with that of a watch.
     pub(in crate::cli) fn take_over(&mut self, state: &EngineState) {
-        self.client.clone_from(&state.client);
+        self.backend.clone_from(&state.backend);
         self.update(state.error.clone().map_or_else(|| Ok(state.deployments()), Err));
     }
 
@@ -97,15 +97,13 @@ impl ListedEngine {
     }
 
     async fn connect(&mut self) -> Result<Vec<Deployment>, String> {
-        let client = discovery::find(&self.choice, &Environment::current())
-            .await
-            .map_err(|error| error.to_string())?;
-        self.client.insert(client).containers(false).await.map_err(|error| error.to_string())
+        let backend = backend::connect(&self.choice).await.map_err(|error| error.to_string())?;
+        self.backend.insert(backend).list().await.map_err(|error| error.to_string())
     }
 
-    /// The client, if the latest request succeeded.
-    pub(in crate::cli) fn client(&self) -> Option<&Client> {
-        self.client.as_ref().filter(|_| self.containers.is_ok())
+    /// The connection, if the latest request succeeded.
+    pub(in crate::cli) fn backend(&self) -> Option<&SharedBackend> {
+        self.backend.as_ref().filter(|_| self.containers.is_ok())
     }
 
     /// Why the latest request failed.
@@ -149,7 +147,7 @@ mod tests {
             ("/a/docker.sock /b/docker.sock /x/b/docker.sock", "a /b/docker.sock /x/b/docker.sock"),
         ] {
             let host = hosts.split_whitespace().map(str::to_owned).collect();
-            let engines = EngineSetFlags { host, backend: None }.to_engines();
+            let engines = EngineSetFlags { host, ..EngineSetFlags::default() }.to_engines();
             let names: Vec<_> = engines.iter().map(|engine| engine.name.as_deref().unwrap_or("-")).collect();
             assert_eq!(names.join(" "), expected);
         }

@@ -12,12 +12,14 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::activity::deployments::RecentCalls;
+use crate::event::pod::NODE_LABEL;
 use crate::event::{Nanos, SECOND, time};
-use crate::health::{DeploymentHealth, HealthLevel, listed_level};
-use crate::platform::Client;
+use crate::health::{DeploymentHealth, Health, HealthLevel};
+use crate::platform::EngineProduct;
 use crate::platform::deployment::{ContainerState, Deployment, HealthCheck};
 use crate::platform::probe::{Probe, ProbeError};
 use crate::platform::resource_usage::memory_limit;
+use crate::platform::status_collector::DeploymentStatus;
 use crate::text::json_yaml::{Quoted, decimal, non_empty, object};
 
 use super::engines::ListedEngine;
@@ -34,8 +36,15 @@ pub(in crate::cli) struct DetailLevel {
 
 /// The deployment statuses of one container engine.
 pub(in crate::cli) struct EngineStatuses {
-    pub(in crate::cli) client: Client,
+    pub(in crate::cli) product: EngineProduct,
     pub(in crate::cli) statuses: Vec<DeploymentHealth>,
+}
+
+/// A deployment with its health by the list alone.
+pub(in crate::cli) struct Listed {
+    pub(in crate::cli) deployment: Deployment,
+    pub(in crate::cli) health: HealthLevel,
+    pub(in crate::cli) product: EngineProduct,
 }
 
 /// Iterates over the statuses of all engines.
@@ -86,25 +95,48 @@ pub(in crate::cli) fn nested(
         tool_calls: observed.logged_calls().map(tool_calls),
         clients: non_empty(clients),
         open_sessions: relayed.and_then(|own| own.sessions).map(|(_, open)| open),
-        backend_type: engine.client.product().as_str(),
+        backend_type: engine.product.as_str(),
     };
     object! {
-            deployment_id: Quoted(&one.name),
-            host: one.host.as_ref().map(Quoted),
-            template: object! { name: Quoted(template(one)) },
-            status: object! {
-                health: observed.health.level().as_str(),
-                unverified: observed.only_runs().then_some(true),
-                state: Quoted(one.state_name()),
-                uptime_seconds: uptime_seconds(observed),
-                reasons: non_empty(observed.health.reasons().into_iter().map(Quoted)),
-                #[serde(flatten)] runs: (!detail.health_only).then_some(runs),
-                #[serde(flatten)] times: detail.detailed.then_some(times),
-            },
-            group: group(observed),
-    probe: observed.probe.as_ref().map(probe),
-            #[serde(flatten)] figures: (!detail.health_only).then_some(figures),
-        }
+        deployment_id: Quoted(&one.name),
+        host: one.host.as_ref().map(Quoted),
+        namespace: one.namespace().map(Quoted),
+        template: object! { name: Quoted(template(one)) },
+        status: object! {
+            health: observed.health.level().as_str(),
+            unverified: observed.only_runs().then_some(true),
+            state: Quoted(one.state_name()),
+            uptime_seconds: uptime_seconds(observed),
+            reasons: non_empty(observed.health.reasons().into_iter().map(Quoted)),
+            #[serde(flatten)] runs: (!detail.health_only).then_some(runs),
+            #[serde(flatten)] times: detail.detailed.then_some(times),
+        },
+        group: group(observed),
+        workload: workload(one),
+        pods: non_empty(observed.pods.iter().filter(|_| detail.detailed).map(pod)),
+        probe: observed.probe.as_ref().map(probe),
+        #[serde(flatten)] figures: (!detail.health_only).then_some(figures),
+    }
+}
+
+fn workload(one: &Deployment) -> Option<impl Serialize> {
+    let workload = &one.replica.as_ref()?.workload;
+    Some(object! { kind: Quoted(&workload.kind), replicas: workload.desired, ready: workload.ready })
+}
+
+fn pod((status, health): &(DeploymentStatus, Health)) -> impl Serialize {
+    let (one, usage) = (&status.deployment, status.usage.as_ref());
+    object! {
+        name: one.replica.as_ref().map(|own| Quoted(&own.pod)),
+        node: one.label(NODE_LABEL).map(Quoted),
+        health: health.level().as_str(),
+        state: Quoted(one.state_name()),
+        ready: one.replica.as_ref().map(|own| own.is_ready),
+        reasons: non_empty(health.reasons().into_iter().map(Quoted)),
+        restarts: one.details.as_ref().and_then(|details| details.restarts),
+        memory_usage: usage.and_then(|usage| usage.memory),
+        cpu_percent: usage.and_then(|usage| usage.cpu_percent).map(decimal),
+    }
 }
 
 fn container(observed: &DeploymentHealth, is_detailed: bool) -> impl Serialize {
@@ -178,7 +210,7 @@ pub(in crate::cli) fn status(
     let count = |level: HealthLevel| all().filter(|seen| seen.health.level() == level).count();
     let mut backends = BTreeMap::new();
     for engine in collected {
-        let backend = backends.entry(engine.client.product().as_str());
+        let backend = backends.entry(engine.product.as_str());
         backend.or_insert(object! { status: "healthy", deployment_count: 0 }).deployment_count +=
             engine.statuses.len();
     }
@@ -199,7 +231,7 @@ pub(in crate::cli) fn status(
     }
 }
 
-fn flat(one: &Deployment, id: &str, health: HealthLevel, client: &Client) -> impl Serialize {
+fn flat(one: &Deployment, id: &str, health: HealthLevel, product: EngineProduct) -> impl Serialize {
     let outside = one.ports.iter().find_map(|port| port.published.as_ref().map(|(_, port)| *port));
     let transport = one.details.as_ref().and_then(|details| details.transport.as_deref());
     // Platform convention: a server without ports uses the stdio transport.
@@ -209,6 +241,8 @@ fn flat(one: &Deployment, id: &str, health: HealthLevel, client: &Client) -> imp
         id: id,
         name: &one.name,
         host: &one.host,
+        namespace: one.namespace(),
+        workload: workload(one),
         template: template(one),
         state: one.state_name(),
         status: &one.status,
@@ -220,7 +254,7 @@ fn flat(one: &Deployment, id: &str, health: HealthLevel, client: &Client) -> imp
         endpoint: outside.map(|port| format!("http://localhost:{port}")),
         transport: transport.unwrap_or(guessed),
         health: health.as_str(),
-        backend_type: client.product().as_str(),
+        backend_type: product.as_str(),
     }
 }
 
@@ -231,8 +265,8 @@ fn format_created(one: &Deployment) -> Option<String> {
 }
 
 /// `list --format json`.
-pub(in crate::cli) fn list(all: &[(Deployment, &Client)]) -> impl Serialize {
-    Vec::from_iter(all.iter().map(|(one, client)| flat(one, &one.name, listed_level(one), client)))
+pub(in crate::cli) fn list(all: &[Listed]) -> impl Serialize {
+    Vec::from_iter(all.iter().map(|one| flat(&one.deployment, &one.deployment.name, one.health, one.product)))
 }
 
 /// `list --status --format json`: the `list` fields plus health and usage.
@@ -240,7 +274,7 @@ pub(in crate::cli) fn list_status(all: &[EngineStatuses]) -> impl Serialize {
     Vec::from_iter(each_status(all).map(|(seen, engine)| {
         let (one, usage) = (&seen.deployment, seen.usage.as_ref());
         object! {
-            #[serde(flatten)] listed: flat(one, &one.name, seen.health.level(), &engine.client),
+            #[serde(flatten)] listed: flat(one, &one.name, seen.health.level(), engine.product),
             reasons: non_empty(seen.health.reasons()),
             uptime_seconds: uptime_seconds(seen),
             cpu_percent: usage.and_then(|usage| usage.cpu_percent).map(decimal),
@@ -251,6 +285,8 @@ pub(in crate::cli) fn list_status(all: &[EngineStatuses]) -> impl Serialize {
 }
 
 /// `list-deployments --format json`.
-pub(in crate::cli) fn list_deployments(all: &[Deployment], client: &Client) -> impl Serialize {
-    Vec::from_iter(all.iter().map(|one| flat(one, one.short_id(), listed_level(one), client)))
+pub(in crate::cli) fn list_deployments(all: &[Listed]) -> impl Serialize {
+    Vec::from_iter(
+        all.iter().map(|one| flat(&one.deployment, one.deployment.short_id(), one.health, one.product)),
+    )
 }

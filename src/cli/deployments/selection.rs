@@ -12,7 +12,8 @@ pub const TARGETS_HELP: &str =
 /// Flags that select deployments, beside a command's targets.
 #[derive(Clone, Debug, Default, Args)]
 pub struct SelectionFlags {
-    /// Select all MCP deployments: containers labelled managed-by=mcp-template, template, or mcpp.collect=true.
+    /// Select all MCP deployments: containers labelled managed-by=mcp-template, template, or mcpp.collect=true; in
+    /// Kubernetes also the workloads of the platform, ToolHive and kmcp.
     #[arg(long)]
     pub all: bool,
     /// Select containers with this label: KEY=VALUE, or KEY for any value. If repeated, all must match.

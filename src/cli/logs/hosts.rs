@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::{LogFormat, LogInput, LogsArgs, OUTPUT};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Column, Constant, Field, Schema, template_of};
-use crate::fleet::log_reader::docker_source;
+use crate::fleet::log_reader::backend_source;
 use crate::plan::{Plan, PlannedStage};
 use crate::stages::{Map, Stage};
 
@@ -19,7 +19,7 @@ pub(super) fn to_sources(args: &LogsArgs, source: Value) -> serde_json::Map<Stri
     let engines = args.engine.to_engines().into_iter().enumerate();
     let sources = engines
         .filter(|(index, _)| !args.skipped_engines.contains(index))
-        .map(|(index, engine)| (source_name(index), docker_source(&engine.choice, None, shared.clone())));
+        .map(|(index, engine)| (source_name(index), backend_source(&engine.choice, None, shared.clone())));
     sources.collect()
 }
 

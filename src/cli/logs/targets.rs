@@ -1,5 +1,6 @@
 //! Resolves command-line targets to deployments, and prints a hint if none match.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -55,6 +56,12 @@ pub(super) fn resolve(args: &mut LogsArgs) -> Result<(), CommandError> {
             };
             eprintln!("mcpp: {who} exited; waiting until {it} again; press Ctrl-C to exit");
         }
+        let waiting = chosen.iter().filter(|one| !args.quiet && one.state == ContainerState::Waiting);
+        let waiting = BTreeSet::from_iter(waiting.map(|one| one.scoped_name()));
+        if !waiting.is_empty() {
+            let names = Vec::from_iter(waiting.into_iter().take(MAX_LISTED)).join(", ");
+            eprintln!("mcpp: a pod has not started, and may have no log: {names}; `mcpp status --backend kubernetes` shows why");
+        }
         if chosen.is_empty() {
             let then = if args.follow { format!("; {}", args.waiting_message()) } else { String::new() };
             eprintln!("mcpp: no container matches{then}");
@@ -86,7 +93,7 @@ async fn hint(engines: &[ListedEngine], all: &[Deployment]) -> String {
     let unsure = rows.iter_mut().filter(|(_, alike)| !alike).take(MAX_SAMPLED);
     let probes = unsure.map(|(deployment, likely_mcp)| async move {
         let engine = engines.iter().find(|engine| engine.name == deployment.host);
-        let Some(client) = engine.and_then(ListedEngine::client) else { return };
+        let Some(client) = engine.and_then(|engine| engine.backend()?.engine()) else { return };
         *likely_mcp = mcp_detection::matches_log(client, &deployment.id, SAMPLE_TIMEOUT).await;
     });
     // Probe sequentially under one shared timeout, because the user is waiting.
@@ -101,10 +108,16 @@ async fn hint(engines: &[ListedEngine], all: &[Deployment]) -> String {
 
 fn table(rows: &[(&Deployment, bool)]) -> String {
     let mut rows = rows.to_vec();
-    rows.sort_by_key(|(deployment, alike)| (!alike, deployment.name.clone()));
+    rows.sort_by_key(|(deployment, alike)| (!alike, deployment.scoped_name()));
+    rows.dedup_by_key(|(deployment, _)| deployment.row_id());
+    let backend =
+        if rows.iter().any(|(one, _)| one.replica.is_some()) { " --backend kubernetes" } else { "" };
     let mut text = "running here (* looks like an MCP server):\n".to_owned();
     let shown = rows.iter().take(MAX_LISTED).map(|(one, alike)| {
-        (format!("{} {}", if *alike { '*' } else { ' ' }, one.name), one.image.as_deref().unwrap_or(""))
+        (
+            format!("{} {}", if *alike { '*' } else { ' ' }, one.scoped_name()),
+            one.image.as_deref().unwrap_or(""),
+        )
     });
     text += &pairs(shown, "  ");
     if rows.len() > MAX_LISTED {
@@ -116,10 +129,10 @@ fn table(rows: &[(&Deployment, bool)]) -> String {
     } else if mcp.iter().all(|deployment| select::is_mcp(deployment)) {
         "mcpp logs --all --follow".to_owned()
     } else {
-        let names: Vec<&str> = mcp.iter().take(5).map(|deployment| deployment.name.as_str()).collect();
+        let names: Vec<String> = mcp.iter().take(5).map(|deployment| deployment.scoped_name()).collect();
         format!("mcpp logs {} --follow", names.join(" "))
     };
-    text + &format!("follow them: {command}\n")
+    text + &format!("follow them: {command}{backend}\n")
 }
 
 #[cfg(test)]

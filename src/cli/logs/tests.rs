@@ -9,7 +9,7 @@ fn flags_become_a_pipeline() {
         filter: Some("ERROR|WARN".into()),
         level: Some("warning".into()),
         tool: Some("read\"file".into()),
-        context: Some(2),
+        context: vec!["2".into()],
         before: Some(1),
         ..LogsArgs::default()
     };

@@ -8,10 +8,12 @@ use std::path::PathBuf;
 use super::MetricsArgs;
 use crate::cli::run_report::report;
 use crate::cli::{CommandError, DONE, FAILED, existing_data_dir};
+use crate::event::pod::scoped_name;
 use crate::event::{Nanos, time};
 use crate::fleet::data_dirs::{data_dir, pipeline_dirs};
 use crate::fleet::log_reader::LastMetrics;
 use crate::fleet::tool_counts::{SavedCounts, request_logs};
+use crate::fleet::tool_metrics::deployment_of;
 use crate::metrics::MetricsSnapshot;
 use crate::platform::Deployment;
 
@@ -42,8 +44,9 @@ pub(super) async fn count(
     let rows: Vec<_> = chosen.iter().map(|one| one.to_stand_in().unwrap_or_else(|| one.clone())).collect();
     let running = SavedCounts::load(pipelines, &rows);
     let is_covered = |name: &str| running.pipeline_by_deployment.contains_key(name);
-    let (covered, mut uncovered): (Vec<_>, Vec<_>) =
-        chosen.iter().cloned().partition(|one| one.to_origin().counted_as().is_some_and(is_covered));
+    let (covered, mut uncovered): (Vec<_>, Vec<_>) = chosen.iter().cloned().partition(|one| {
+        one.to_origin().counted_as().is_some_and(|name| is_covered(&scoped_name(one.namespace(), name)))
+    });
     uncovered.retain(|one| !one.is_stand_in());
     let mut all = CountedCalls { counted: running.counted, code: DONE };
     if !covered.is_empty() {
@@ -59,7 +62,7 @@ pub(super) async fn count(
         let mut read = count_in_logs(args, since, &uncovered, !covered.is_empty()).await?;
         // A proxy's log counts for its target, which a pipeline may cover.
         for family in &mut read.counted.families {
-            family.series.retain(|one| !one.label("deployment").is_some_and(is_covered));
+            family.series.retain(|one| !deployment_of(one).is_some_and(|name| is_covered(&name)));
         }
         all.counted.merge(read.counted);
         all.code = read.code;

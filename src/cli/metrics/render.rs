@@ -1,6 +1,8 @@
 //! Metrics as JSON, CSV and tables.
 
+use crate::event::pod::scoped_name;
 use crate::health::DeploymentHealth;
+use crate::platform::deployment::has_several_namespaces;
 use crate::text::human::table::{TableCell, framed, wrap};
 use crate::text::human::{self, UNKNOWN, duration};
 use crate::text::json_yaml::{Members, decimal, exact, non_empty, object, to_json};
@@ -20,9 +22,12 @@ pub(super) struct MetricsView<'a> {
 impl MetricsView<'_> {
     /// A proxy's row has the calls of its target, unless that has a row of its own.
     fn tools_for(&self, status: &DeploymentHealth) -> Option<&DeploymentToolMetrics<'_>> {
-        let has_no_row = |name: &&String| self.statuses.iter().all(|other| other.deployment.name != **name);
-        let target = status.deployment.proxy_for.as_ref().filter(has_no_row);
-        self.tools.get(&status.deployment.name).or_else(|| self.tools.get(target?))
+        let one = &status.deployment;
+        let has_no_row =
+            |name: &String| self.statuses.iter().all(|other| other.deployment.scoped_name() != *name);
+        let target =
+            || one.proxy_for.as_ref().map(|name| scoped_name(one.namespace(), name)).filter(has_no_row);
+        self.tools.get(&one.scoped_name()).or_else(|| self.tools.get(&target()?))
     }
 
     /// Renders one JSON object, omitting unknown values.
@@ -34,6 +39,7 @@ impl MetricsView<'_> {
             let tools = own.into_iter().flat_map(|own| &own.tools);
             object! {
                 deployment: &seen.deployment.name,
+                namespace: seen.deployment.namespace(),
                 template: &seen.deployment.template,
                 #[serde(flatten)] values: Members(values.collect()),
                 tool_calls: own.and_then(DeploymentToolMetrics::calls).and_then(exact),
@@ -54,6 +60,7 @@ impl MetricsView<'_> {
     /// Renders tables of deployments and tools, followed by totals.
     pub(super) fn to_table(&self) -> String {
         let width = terminal_width();
+        let shows_namespace = has_several_namespaces(self.statuses.iter().map(|status| &status.deployment));
         let (mut rows, mut tools) = (Vec::new(), Vec::new());
         let (mut calls, mut errors) = (MetricsSummary::default(), MetricsSummary::default());
         for status in self.statuses {
@@ -71,7 +78,7 @@ impl MetricsView<'_> {
                 _ => total.add(value, complete),
             };
             let cells = [
-                Some(one.name.clone()),
+                Some(one.qualified_name(shows_namespace)),
                 one.template.clone(),
                 Some(humanize::health(status).to_owned()),
                 status.uptime().map(human::time_span),
@@ -95,7 +102,7 @@ impl MetricsView<'_> {
                 let latency =
                     |quantile| tool.durations?.quantile(quantile).map(|s| duration((s * 1e9) as i64));
                 let cells = [
-                    Some(one.name.clone()),
+                    Some(one.qualified_name(shows_namespace)),
                     Some(name.to_owned()),
                     tool.calls.map(|count| count.to_string()),
                     tool.errors.map(|count| count.to_string()),

@@ -43,7 +43,8 @@ impl BacklogReport {
     /// Creates the report.
     pub(super) fn new(plans: &[Plan], all: Vec<Arc<Progress>>, is_first: bool) -> BacklogReport {
         let mut sources = plans.iter().flat_map(|plan| &plan.sources);
-        let only_containers = sources.all(|source| matches!(source.kind, "docker" | "container_files"));
+        let only_containers =
+            sources.all(|source| matches!(source.kind, "docker" | "container_files" | "kubernetes"));
         let is_first = is_first && plans.iter().all(|plan| !plan.run.from_now);
         BacklogReport { all, input_noun: if only_containers { "container" } else { "log" }, is_first }
     }

@@ -59,7 +59,7 @@ impl Deployer {
         &self,
         check: &ToolCheck,
     ) -> Result<Option<ToolListing>, DeployError> {
-        let prober = Prober::new(&self.client, PROBE_TIMEOUT)
+        let prober = Prober::for_engine(&self.client, PROBE_TIMEOUT)
             .map_err(|error| DeployError::Failed(error.to_string()))?;
         for container in check.live.iter().take(3) {
             match prober.list_tools(container, None).await {

@@ -60,7 +60,7 @@ impl Deployer {
     async fn check_published_port(&self, group: &str) -> Result<(), DeployError> {
         let (name, began) = (balancer_name(group), Instant::now());
         let balancer = Deployment { addresses: Vec::new(), ..self.find_container(&name).await? };
-        let prober = Prober::new(&self.client, PROBE_TIMEOUT)
+        let prober = Prober::for_engine(&self.client, PROBE_TIMEOUT)
             .map_err(|error| DeployError::Failed(error.to_string()))?;
         let has_route = self.client.address().is_local() && !self_container::is_inside();
         loop {

@@ -5,7 +5,10 @@ use serde_json::{Value, json};
 use super::{Workload, escape_dollars};
 use crate::deploy::host::Host;
 use crate::deploy::spec::{Limits, MountSource};
+use crate::platform::deployment::TEMPLATE;
 use crate::platform::group::{Algorithm, Policy, ScaleTrigger};
+use crate::platform::probe;
+use crate::platform::replica::{POD_USER, restricted_security_context};
 
 /// Seconds for which a pod serves on after its deletion, until every node has removed it from the Service.
 const PRE_STOP: u64 = 5;
@@ -21,17 +24,31 @@ fn to_object_name(name: &str) -> String {
     format!("{:.63}", format!("{prefix}{name}")).trim_end_matches('-').to_owned()
 }
 
+/// A text as far as it is valid as a label's value.
+fn to_label_value(text: &str) -> String {
+    let valid = text.chars().map(|c| if c.is_ascii_alphanumeric() || "._".contains(c) { c } else { '-' });
+    String::from_iter(valid.take(63)).trim_matches(['-', '.', '_']).to_owned()
+}
+
 /// `512m` would be half a byte.
 fn to_quantity(bytes: u64) -> String {
     if bytes.is_multiple_of(1 << 20) { format!("{}Mi", bytes >> 20) } else { bytes.to_string() }
 }
 
-pub(super) fn manifests(workload: &Workload<'_>, host: &Host, notes: &mut Vec<String>) -> Vec<Value> {
+pub(super) fn manifests(
+    workload: &Workload<'_>,
+    namespace: Option<&str>,
+    host: &Host,
+    notes: &mut Vec<String>,
+) -> Vec<Value> {
     let (name, ports) = (to_object_name(workload.name), &workload.server.ports);
     let labels = json!({ "app.kubernetes.io/name": name });
-    let object = |version: &str, kind: &str, spec: Value| json!({ "apiVersion": version, "kind": kind, "metadata": { "name": name, "labels": labels }, "spec": spec });
+    let object = |version: &str, kind: &str, spec: Value| json!({ "apiVersion": version, "kind": kind, "metadata": { "name": name, "namespace": namespace, "labels": labels }, "spec": spec });
     let autoscaler =
         workload.policy.and_then(|policy| autoscaler(&name, policy, workload.server.limits, notes));
+    // A selector cannot change, so it has only the name.
+    let pod_labels = json!({ "app.kubernetes.io/name": name, "mcpp.collect": "true", TEMPLATE: to_label_value(workload.template) });
+    let annotations = workload.server.labels.get(probe::LABEL).map(|url| json!({ probe::LABEL: url }));
     let deployment = json!({
         // Applying the file again would reset the autoscaler's number.
         "replicas": autoscaler.is_none().then_some(workload.instances),
@@ -40,7 +57,7 @@ pub(super) fn manifests(workload: &Workload<'_>, host: &Host, notes: &mut Vec<St
             true => json!({ "type": "Recreate" }),
             false => json!({ "type": "RollingUpdate", "rollingUpdate": { "maxSurge": "100%", "maxUnavailable": 0 } }),
         },
-        "template": { "metadata": { "labels": labels }, "spec": pod(workload, &name, &labels, host, notes) },
+        "template": { "metadata": { "labels": pod_labels, "annotations": annotations }, "spec": pod(workload, &name, &labels, host, notes) },
     });
     let ports = ports.iter().map(|port| {
         json!({ "name": format!("tcp-{}", port.host_port), "port": port.host_port, "targetPort": port.container_port })
@@ -58,6 +75,7 @@ pub(super) fn manifests(workload: &Workload<'_>, host: &Host, notes: &mut Vec<St
         );
     }
     all.extend(autoscaler.map(|spec| object("autoscaling/v2", "HorizontalPodAutoscaler", spec)));
+    notes.push(format!("the server runs as user {POD_USER}, for Pod Security `restricted`; change its securityContext if the image needs another"));
     notes.push("Kubernetes checks the port instead of tools/list, compares no tools, and ends the sessions of old pods".into());
     notes.push(
         "no balancer logs the calls; if the server does not either, run it under `mcpp proxy`".to_owned(),
@@ -123,6 +141,7 @@ fn pod(workload: &Workload<'_>, name: &str, labels: &Value, host: &Host, notes: 
             "env": Value::from_iter(plain.chain(secret)),
             "ports": Value::from_iter(server.ports.iter().map(|port| json!({ "containerPort": port.container_port }))),
             "resources": limits.map(|limits| json!({ "limits": limits, "requests": limits })),
+            "securityContext": restricted_security_context(),
             "volumeMounts": mounts,
             "startupProbe": probe(1, STARTUP),
             "readinessProbe": probe(period, failures),

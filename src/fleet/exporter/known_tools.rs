@@ -9,6 +9,7 @@ use crate::event::{Nanos, unix_now};
 use crate::fleet::health_tracker::{LOOKBACK, READ_TIMEOUT};
 use crate::fleet::log_reader::{LastMetrics, LogReadError, LogReader};
 use crate::fleet::tool_counts::request_logs;
+use crate::fleet::tool_metrics::deployment_of;
 use crate::metrics::{MetricLabel, MetricValue, MetricsSnapshot, Series};
 use crate::platform::Deployment;
 use crate::platform::discovery::EngineChoice;
@@ -54,21 +55,21 @@ impl EarlierLogs {
     /// Returns the known tools of the current deployments.
     pub(super) fn known_tools(&self, statuses: &[DeploymentStatus]) -> KnownTools {
         let same = statuses.iter().map(|one| &one.deployment).filter(|one| self.ids.contains(&one.id));
-        let is_same_run: HashMap<&str, bool> =
-            same.map(|one| (&*one.name, one.running_since() <= Some(self.read_at))).collect();
+        let is_same_run: HashMap<String, bool> =
+            same.map(|one| (one.scoped_name(), one.running_since() <= Some(self.read_at))).collect();
         let mut earlier = self.metrics.snapshot();
         earlier.families.retain(|family| &*family.name == COVERAGE || signal_of(&family.name).is_some());
         for family in &mut earlier.families {
             let is_coverage = &*family.name == COVERAGE;
             family
                 .series
-                .retain(|series| is_same_run.get(key(series).0).is_some_and(|same| *same || !is_coverage));
+                .retain(|series| is_same_run.get(&key(series).0).is_some_and(|same| *same || !is_coverage));
             if !is_coverage {
                 family.series = family.series.iter().map(to_zero).collect();
             }
         }
         let offered = statuses.iter().filter_map(|one| {
-            Some((one.deployment.name.clone(), one.probe.as_ref()?.as_ref().ok()?.names.clone()))
+            Some((one.deployment.scoped_name(), one.probe.as_ref()?.as_ref().ok()?.names.clone()))
         });
         KnownTools { earlier, offered: offered.collect() }
     }
@@ -105,7 +106,10 @@ impl KnownTools {
                 continue;
             }
             // The sort is stable, so the first series of each key remains.
-            family.series.sort_by(|a, b| key(a).cmp(&key(b)));
+            family.series.sort_by_cached_key(|series| {
+                let (deployment, detail) = key(series);
+                (deployment, detail.to_owned())
+            });
             family.series.dedup_by(|a, b| key(a) == key(b));
         }
         all
@@ -114,13 +118,13 @@ impl KnownTools {
     /// Builds a series for each offered tool of the deployments that have a series with a tool name. The calls of other
     /// deployments cannot be attributed to tools.
     fn offered_like<'a>(&self, existing: impl Iterator<Item = &'a Series>) -> Vec<Series> {
-        let named: HashMap<&str, &Series> = existing
+        let named: HashMap<String, &Series> = existing
             .filter(|series| series.label("tool").is_some())
             .map(|series| (key(series).0, series))
             .collect();
         let mut all = Vec::new();
         for (deployment, example) in named {
-            for tool in self.offered.get(deployment).into_iter().flatten() {
+            for tool in self.offered.get(&deployment).into_iter().flatten() {
                 let mut series = to_zero(example);
                 series.labels.retain(|label| &*label.name != "tool");
                 series.labels.push(MetricLabel::new("tool", tool));
@@ -136,9 +140,9 @@ fn signal_of(metric: &str) -> Option<&'static str> {
 }
 
 /// Identifies a series within its metric: the deployment, and the tool or signal.
-fn key(series: &Series) -> (&str, &str) {
+fn key(series: &Series) -> (String, &str) {
     let detail = series.label("tool").or_else(|| series.label("signal"));
-    (series.label("deployment").unwrap_or_default(), detail.unwrap_or_default())
+    (deployment_of(series).unwrap_or_default(), detail.unwrap_or_default())
 }
 
 fn to_zero(series: &Series) -> Series {

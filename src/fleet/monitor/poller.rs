@@ -80,7 +80,7 @@ impl Poller {
                     after = began;
                     let poll = EnginePoll { host: self.host.clone(), ..self.watch.to_poll() };
                     self.latest.replace(poll.clone());
-                    let Some(client) = self.watch.state().client.clone().filter(|_| poll.has_succeeded()) else { continue };
+                    let Some(client) = self.watch.state().client().filter(|_| poll.has_succeeded()) else { continue };
                     let (groups, queries) = (watched_groups(&poll), self.scale_queries.borrow().clone());
                     let (engine, report) = (self.engine.clone(), report.clone());
                     let context = Rc::new(PollContext { engine, client, poll, queries, report, is_dry_run });
@@ -105,7 +105,7 @@ impl Poller {
     }
 
     async fn restart(&self, Restart { status, summary, .. }: &Restart, report: &MonitorReporter) {
-        let client = self.watch.state().client.clone();
+        let client = self.watch.state().client();
         let Some(client) = client.filter(|_| self.watch.state().error.is_none()) else { return };
         let (event, text) = match self.watch.restart_if_unchanged(&client, status).await {
             Ok(true) => ("restarted", summary.clone()),

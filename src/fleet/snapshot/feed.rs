@@ -6,6 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::log_line::{LineKind, LogLine, LogStore, field_text, kind_of, text_of, time_of};
+use crate::event::pod::scoped_name;
 use crate::event::{Batch, Event, Field, Level, Nanos, RowFlags};
 use crate::platform::Deployment;
 use crate::platform::status_collector::DeploymentStatus;
@@ -72,7 +73,7 @@ impl ContainerFeed {
 /// The feed of an engine's containers.
 #[derive(Default)]
 pub(crate) struct EngineFeed {
-    /// By container id.
+    /// By [row id](Deployment::row_id).
     pub(crate) containers: HashMap<String, ContainerFeed>,
 }
 
@@ -80,15 +81,15 @@ impl EngineFeed {
     /// Applies the current container list, and drops the oldest removed containers.
     pub(crate) fn sync(&mut self, listed: &[DeploymentStatus]) {
         for DeploymentStatus { deployment: one, .. } in listed {
-            let own = self.containers.entry(one.id.clone()).or_default();
-            own.name.clone_from(&one.name);
-            own.service.clone_from(one.template.as_ref().unwrap_or(&one.name));
+            let own = self.containers.entry(one.row_id()).or_default();
+            own.name = one.scoped_name();
+            own.service = scoped_name(one.namespace(), one.template.as_ref().unwrap_or(&one.name));
             (own.created, own.has_ended) = (one.created, !one.state.is_active());
             own.is_stand_in = one.is_stand_in();
         }
-        let listed: HashSet<_> = listed.iter().map(|status| &status.deployment.id).collect();
+        let listed: HashSet<_> = listed.iter().map(|status| status.deployment.row_id()).collect();
         let mut removed = Vec::new();
-        for (id, own) in self.containers.iter_mut().filter(|(id, _)| !listed.contains(id)) {
+        for (id, own) in self.containers.iter_mut().filter(|(id, _)| !listed.contains(*id)) {
             own.has_ended = true;
             removed.push((own.last_logged, id.clone()));
         }
@@ -115,16 +116,17 @@ impl LogStore for EngineFeed {
         let events = || batch.alive().map(|index| Event { batch, index });
         let origin = &batch.partition.origin.origin;
         let (id, name) = (
-            origin.container.clone().unwrap_or_default(),
+            origin.workload_id().or(origin.container.clone()).unwrap_or_default(),
             origin.counted_as().unwrap_or_default().to_owned(),
         );
         // A proxy's line must not hide that the server has fallen silent.
-        let is_own_log = batch.partition.key.contains(&id);
+        let namespace = origin.pod().map(|[namespace, ..]| namespace);
+        let is_own_log = namespace.is_some() || batch.partition.key.contains(&id);
         let last = events().filter(|event| is_own_log && !event.row().flags.has(RowFlags::EMITTED)).last();
         FeedUpdate {
             id: if origin.is_one_call { Deployment::stand_in(&name, Vec::new()).id } else { id },
-            service: origin.template.as_ref().unwrap_or(&name).clone(),
-            name,
+            service: scoped_name(namespace, origin.template.as_ref().unwrap_or(&name)),
+            name: scoped_name(namespace, &name),
             problems: events().filter_map(|event| to_problem(&event)).collect(),
             last_logged: last.as_ref().map(time_of),
         }

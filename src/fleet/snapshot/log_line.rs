@@ -9,7 +9,7 @@ use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::{Batch, Event, Field, Level, NO_TIME, Nanos, Schema, Value};
 use crate::fleet::health_tracker::SharedCounts;
-use crate::fleet::log_reader::{LogReadError, LogReader, LogRequest, docker_source};
+use crate::fleet::log_reader::{LogReadError, LogReader, LogRequest, backend_source};
 use crate::output::{SendError, SummarySink};
 use crate::platform::discovery::EngineChoice;
 use crate::text::human::Human;
@@ -107,7 +107,7 @@ impl<S: LogStore> LogFollower<S> {
         since: Nanos,
     ) -> Result<Self, LogReadError> {
         source["events"] = json!(true);
-        let source = docker_source(engine, Some(since), source);
+        let source = backend_source(engine, Some(since), source);
         let store = Arc::new(Mutex::new(store));
         Ok(LogFollower {
             _pipeline: LogRequest::new("dashboard", source)

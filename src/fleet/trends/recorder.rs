@@ -14,12 +14,12 @@ use tokio::time::Instant;
 use super::sample::{TrendSample, now};
 use super::store::{self, STEP};
 use crate::activity::counts::{Emitter, ToolCounts};
-use crate::event::unix_now;
+use crate::event::{ServerId, unix_now};
 use crate::fleet::tool_counts;
 use crate::fleet::tool_metrics::ToolsByDeployment;
 use crate::fleet::watch::{EngineWatch, WatchSettings};
 use crate::fleet::worker::Worker;
-use crate::health::{Facts, HealthSettings, HealthState};
+use crate::health::{DeploymentHealth, Facts, HealthSettings, HealthState};
 use crate::platform::discovery::EngineChoice;
 use crate::platform::select::Selection;
 
@@ -71,7 +71,7 @@ struct RecordedContainers {
     watch: EngineWatch,
     health: HealthState,
     /// The calls and errors of each deployment at the previous sample.
-    totals: HashMap<String, [u64; 2]>,
+    totals: HashMap<ServerId, [u64; 2]>,
 }
 
 impl RecordedContainers {
@@ -93,8 +93,11 @@ impl RecordedContainers {
         let tools = ToolsByDeployment::from_snapshot(&counted);
         let (now, polls, settings) = (unix_now(), [self.watch.to_poll()], HealthSettings::default());
         let totals = chosen.iter().filter_map(|one| {
-            let own = tools.get(&one.name)?;
-            Some((one.name.clone(), [own.calls(), own.errors()].map(|number| number.unwrap_or(0.0) as u64)))
+            let own = tools.get(&one.scoped_name())?;
+            Some((
+                polls[0].id_of(one),
+                [own.calls(), own.errors()].map(|number| number.unwrap_or(0.0) as u64),
+            ))
         });
         let before = std::mem::replace(&mut self.totals, totals.collect());
         for (name, total) in &self.totals {
@@ -104,7 +107,7 @@ impl RecordedContainers {
             let counts = ToolCounts { calls, rejected: errors, ..ToolCounts::default() };
             self.health.activity.add(
                 now,
-                &Emitter { deployment: name.as_str().into(), ..Emitter::default() },
+                &Emitter { deployment: name.clone(), ..Emitter::default() },
                 "",
                 &counts,
                 false,
@@ -112,7 +115,9 @@ impl RecordedContainers {
         }
         self.health.update(&polls, now, &settings);
         let all = Facts { now, settings: &settings, state: &self.health, engines: &polls }.deployments();
-        let row = |one| TrendSample::from_status(time, one, tools.get(&one.deployment.name));
+        let row = |one: &DeploymentHealth| {
+            TrendSample::from_status(time, one, tools.get(&one.deployment.scoped_name()))
+        };
         polls[0].has_succeeded().then(|| all.iter().map(row).collect())
     }
 }

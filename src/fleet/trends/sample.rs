@@ -16,7 +16,7 @@ use crate::health::container_metrics::COLUMNS;
 pub struct TrendSample {
     /// In seconds since the epoch.
     pub time: i64,
-    /// The container's name.
+    /// The container's name, or `NAMESPACE/NAME` of a workload.
     pub deployment: String,
     /// Its template.
     pub template: Option<String>,
@@ -42,7 +42,7 @@ impl TrendSample {
         let deployment = &status.deployment;
         TrendSample {
             time,
-            deployment: deployment.name.clone(),
+            deployment: deployment.scoped_name(),
             template: deployment.template.clone(),
             values: values.chain(tools).collect(),
         }

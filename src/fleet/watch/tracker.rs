@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
-use futures_util::{StreamExt as _, TryStreamExt as _};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -23,14 +23,13 @@ use crate::event::{DAY, Nanos, unix_now};
 use crate::platform::address::Address;
 use crate::platform::client::Shell;
 use crate::platform::deployment::ContainerState;
-use crate::platform::discovery::{self, Environment};
 use crate::platform::events::{ContainerAction, ContainerEvent};
 use crate::platform::group::managed_groups;
 use crate::platform::liveness::ProbeFault;
 use crate::platform::probe::Prober;
 use crate::platform::resource_usage::{UsageSample, UsageSampler};
 use crate::platform::status_collector::{EVENT_HISTORY, MAX_CONCURRENCY, RunMeasurements, StatusCollector};
-use crate::platform::{Client, ClientError, Deployment};
+use crate::platform::{ClientError, Deployment, SharedBackend, backend};
 
 /// Delay between an event and the next poll, so that a burst of events causes one.
 const DEBOUNCE: Duration = Duration::from_millis(400);
@@ -48,12 +47,12 @@ const MAX_CONCURRENT_INSPECTS: usize = 16;
 
 pub(super) async fn reconnect_forever(shared: &Arc<WatchContext>) -> Infallible {
     loop {
-        let (brief, error) = match discovery::find(&shared.engine, &Environment::current()).await {
-            Ok(client) => {
-                let Err(error) = ContainerTracker::run(&client, shared.clone()).await;
+        let (brief, error) = match backend::connect(&shared.engine).await {
+            Ok(backend) => {
+                let Err(error) = ContainerTracker::run(&backend, shared.clone()).await;
                 (None, error.to_string())
             }
-            Err(error) => (error.tried.first().map(|first| first.why.clone()), error.to_string()),
+            Err(error) => (error.brief(), error.to_string()),
         };
         shared.report_outage(brief, error);
         let pause = shared.settings.refresh.min(RECONNECT_INTERVAL);
@@ -127,17 +126,17 @@ impl Measurement {
 impl ContainerTracker {
     /// Polls until the engine is unreachable.
     async fn run(
-        client: &Client,
+        backend: &SharedBackend,
         shared: Arc<WatchContext>,
     ) -> Result<Infallible, Box<dyn std::error::Error + Send + Sync>> {
-        let (engine, settings) = (StatusCollector::start(client).await, shared.settings.clone());
+        let (engine, settings) = (StatusCollector::start(backend).await, shared.settings.clone());
         shared.state.send_modify(|state| {
-            (state.client, state.hostname) = (Some(engine.client.clone()), engine.hostname.clone());
+            (state.backend, state.hostname) = (Some(engine.backend.clone()), engine.hostname.clone());
             (state.machine, state.clock_offset) = (engine.machine, engine.clock_offset);
         });
         let mut refreshes = shared.refreshes.subscribe();
         let mut tracker = ContainerTracker {
-            prober: settings.probes.map(|probes| Prober::new(&engine.client, probes.timeout)).transpose()?,
+            prober: settings.probes.map(|probes| Prober::new(&engine.backend, probes.timeout)).transpose()?,
             engine,
             shared,
             subscription: None,
@@ -186,7 +185,7 @@ impl ContainerTracker {
         };
         engine.read_events(EVENT_HISTORY, add).await;
         // An engine may withhold the response until its first event, which must not delay the poll.
-        let events = stream::once(async move { engine.client.events(Some(last), None).await }).try_flatten();
+        let events = stream::once(async move { engine.backend.events(Some(last), None).await }).try_flatten();
         let is_new =
             move |event: &ContainerEvent| std::future::ready(event.time.is_none_or(|time| time > last));
         self.subscription = Some(events.try_filter(is_new).boxed());
@@ -204,7 +203,8 @@ impl ContainerTracker {
     }
 
     fn add_event(&mut self, event: &ContainerEvent) -> bool {
-        let unlisted = (!self.measurements.contains_key(&event.id)).then(|| Deployment::from_event(event));
+        let unlisted =
+            (!self.measurements.contains_key(&event.id)).then(|| self.engine.backend.subject_of(event));
         let is_selected = unlisted.as_ref().is_none_or(|one| (self.shared.settings.selects)(one));
         if !is_selected || matches!(&event.action, ContainerAction::Other(action) if action != "update") {
             return false;
@@ -224,7 +224,7 @@ impl ContainerTracker {
     /// Lists the containers, inspects the changed ones, publishes the result and starts the measurements.
     async fn poll(&mut self, began: Instant) -> Result<(), ClientError> {
         let (began_at, shared) = (unix_now(), self.shared.clone());
-        let mut listed = self.engine.client.containers(false).await?;
+        let mut listed = self.engine.backend.list().await?;
         listed.retain(|one| (shared.settings.selects)(one));
         let (listed, unchanged): (Vec<_>, Vec<_>) =
             listed.into_iter().partition(|one| !shared.settings.is_live || self.has_changed(one));
@@ -269,7 +269,8 @@ impl ContainerTracker {
                 known.events = self.events.get(id).cloned().unwrap_or_default();
             }
             state.removed = self.events.removed(&ids, self.engine.now());
-            if matches!(self.engine.client.address(), Address::Unix(_)) {
+            if self.engine.backend.engine().is_some_and(|client| matches!(client.address(), Address::Unix(_)))
+            {
                 log_disk::measure(state);
             }
             (state.began, state.listed_at) = (Some((began, began_at)), Some(unix_now()));
@@ -290,7 +291,10 @@ impl ContainerTracker {
         let state = self.shared.state.borrow();
         let known = state.containers.get(&listed.id).filter(|_| self.inspected.contains(&listed.id));
         known.is_none_or(|known| {
-            known.deployment.state != listed.state || known.deployment.dead_proxy != listed.dead_proxy
+            // A pod's inspection costs no request, and its workload's counts change without an event of its own.
+            listed.replica.is_some()
+                || known.deployment.state != listed.state
+                || known.deployment.dead_proxy != listed.dead_proxy
         })
     }
 
@@ -306,8 +310,17 @@ impl ContainerTracker {
                 .values()
                 .map(|known| &*known.deployment)
                 .filter(|one| one.has_processes() && !one.is_stand_in() && !ids.contains(&one.id));
-            exited.chain(vanished).map(|one| (one.id.clone(), run_of(one).1)).collect()
+            // A cluster's events come from the same cache as its list.
+            exited
+                .chain(vanished)
+                .filter(|one| one.replica.is_none())
+                .map(|one| (one.id.clone(), run_of(one).1))
+                .collect()
         };
+        while self.engine.backend.engine().is_none()
+            && self.subscription.is_some()
+            && self.next_event().now_or_never().is_some()
+        {}
         let deadline = Instant::now() + DIE_TIMEOUT;
         for (id, started) in exited {
             while self.subscription.is_some()
@@ -339,11 +352,11 @@ impl ContainerTracker {
         let (settings, poll) = (&self.shared.settings, (&*self.shared, began));
         let own = self.measurements.entry(known.deployment.id.clone()).or_default();
         let context = || (self.engine.clone(), self.shared.clone(), known.deployment.clone());
-        if let Some(interval) = settings.layer_sizes {
+        if let Some(interval) = settings.layer_sizes.filter(|_| known.deployment.replica.is_none()) {
             let ((engine, shared, one), permits) = (context(), self.size_permits.clone());
             own.size.start_if_due(poll, interval, async move {
                 let (_permit, mut sized) = (permits.acquire().await, Deployment::clone(&one));
-                if engine.client.inspect_into(&mut sized, true).await.is_ok() {
+                if engine.backend.inspect(&mut sized, true).await.is_ok() {
                     shared.update(&one.id, |known| known.written = sized.written);
                 }
             });
@@ -353,11 +366,12 @@ impl ContainerTracker {
         }
         let ((engine, shared, one), permits, sampler) =
             (context(), self.sample_permits.clone(), own.sampler.clone());
-        let spacing = if settings.is_live { SAMPLE_SPACING * count } else { Duration::ZERO };
+        let spacing =
+            if settings.is_live && one.replica.is_none() { SAMPLE_SPACING * count } else { Duration::ZERO };
         own.usage.start_if_due(poll, settings.refresh.max(spacing), async move {
             let _permit = permits.acquire().await;
             let (usage, now) =
-                (sampler.lock().await.sample(&engine.client, &one.id).await.ok(), engine.now());
+                (engine.backend.usage(&one.id, Some(&mut *sampler.lock().await)).await.ok(), engine.now());
             shared.update(&one.id, |WatchedContainer { deployment, run, .. }| {
                 run.samples
                     .retain(|sample| sample.time >= now.saturating_sub(shared.settings.limits.sustained));

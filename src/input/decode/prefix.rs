@@ -295,10 +295,21 @@ pub(crate) fn service_of_task(task: &str) -> Option<&str> {
 
 /// The name of the workload that owns a pod: the pod name without its hash or ordinal suffixes.
 pub(crate) fn owner_of_pod(pod: &str) -> &str {
+    // Kubernetes cuts `NAME-HASH-` so that five random characters make 63.
+    if let Some((start, random)) = pod.split_at_checked(58).filter(|(start, _)| !start.ends_with('-'))
+        && is_hash(random.as_bytes(), 5..=5)
+    {
+        return start
+            .rsplit_once('-')
+            .filter(|(_, hash)| is_hash(hash.as_bytes(), 1..=10))
+            .map_or(start, |(owner, _)| owner);
+    }
     let Some((rest, end)) = pod.rsplit_once('-') else { return pod };
+    // A CronJob appends the scheduled time in minutes.
+    let is_time = |text: &str| text.len() == 8 && text.bytes().all(|b| b.is_ascii_digit());
     if is_hash(end.as_bytes(), 5..=5) {
         return match rest.rsplit_once('-') {
-            Some((owner, hash)) if is_hash(hash.as_bytes(), 8..=10) => owner,
+            Some((owner, hash)) if is_hash(hash.as_bytes(), 8..=10) || is_time(hash) => owner,
             _ => rest,
         };
     }

@@ -651,6 +651,14 @@ impl Tail {
             }
             PathChange::Removed => {
                 open.is_final = true;
+                // The container's directory was removed, with the files after this one.
+                if self.target.container.is_some()
+                    && !self.target.tracks_streams
+                    && open.file.was_rotated_and_removed()
+                {
+                    let min_bytes = self.successor.take().map_or(0, |successor| successor.size);
+                    self.target.report_gap(Gap::new(min_bytes, None, &self.files), 0, cx.sender.progress());
+                }
                 return Ok(ReadStep::Progress);
             }
         }
@@ -1135,7 +1143,9 @@ impl Tail {
     /// Reports a gap if the previous file was removed and its successor may have been too. `follows` means that the
     /// previous file still exists.
     fn report_missing_successor(&mut self, follows: bool, cx: &TailContext<'_>) {
-        if follows || !self.target.tracks_streams {
+        // A writer that keeps no rotated file removes the previous one at each rotation.
+        let keeps_files = self.target.container.is_some() && self.files.len() != 1;
+        if follows || !self.target.tracks_streams && !keeps_files {
             return;
         }
         let known = self.successor.take();
@@ -1223,7 +1233,10 @@ impl Tail {
             let exists = !self.is_removed(cx);
             cx.owners.finish(id, &self.target.key, &position, exists);
         }
-        if self.last_file.is_none() && self.position.is_none() && self.target.gaps().is_some() {
+        if self.last_file.is_none()
+            && self.position.is_none()
+            && (self.target.gaps().is_some() || self.target.container.is_some() && !self.target.path.exists())
+        {
             self.target.report_gap(Gap::new(0, None, &self.files), 0, cx.sender.progress());
         }
         self.send_marker(FlushReason::EndOfInput, cx);

@@ -172,6 +172,14 @@ impl TextFile {
         self.file.metadata().map_or(0, |m| m.mtime().saturating_mul(SECOND).saturating_add(m.mtime_nsec()))
     }
 
+    /// Whether the file had a rotation suffix when it was removed. Only Linux knows the last name of an open file.
+    pub(super) fn was_rotated_and_removed(&self) -> bool {
+        let name =
+            std::fs::read_link(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&*self.file)));
+        let last = name.ok().and_then(|name| Some(PathBuf::from(name.to_str()?.strip_suffix(" (deleted)")?)));
+        last.is_some_and(|last| super::rotated_files::original_path(&last).is_some())
+    }
+
     pub(super) fn metadata(&self) -> io::Result<TextMetadata> {
         let file = self.file.metadata()?;
         let size = match &*self.text.borrow() {

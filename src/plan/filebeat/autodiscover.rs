@@ -1,4 +1,4 @@
-//! Translates a Docker provider of autodiscover to one `docker` source.
+//! Translates a provider of autodiscover to one source: `docker`, or for Kubernetes `container_files`.
 //!
 //! * Each line goes to the first input whose template and stream it matches. Hints apply if no template does.
 //! * The conditions test only the container, so each input can join lines in its own way.
@@ -6,10 +6,11 @@
 use std::ops::Range;
 
 use crate::config::document::Node;
+use crate::event::pod::ANNOTATION_PREFIX;
 
 use super::condition::Predicate;
 use super::fields::{FieldSet, reference};
-use super::inputs::FilebeatInput;
+use super::inputs::{Discovery, FilebeatInput, cluster_settings, drop_pod_fields};
 use super::modules;
 use super::setting::Setting;
 use super::stage_list::StageList;
@@ -18,9 +19,13 @@ use super::tree::{flag, list, map, text};
 /// The top-level settings that the stages of an input depend on.
 const GENERAL: [&str; 4] = ["name", "fields", "fields_under_root", "tags"];
 
+/// The logs that Filebeat reads for Kubernetes' autodiscover.
+const POD_LOGS: &str = "/var/log/containers/*.log";
+
 /// A provider with at least one input.
 pub(super) struct Provider<'a> {
     section: &'a Setting,
+    discovery: Discovery,
     /// Its part of the list of all inputs. The first one names the source.
     pub inputs: Range<usize>,
     /// For each input, the containers that it reads.
@@ -33,13 +38,17 @@ impl<'a> Provider<'a> {
     /// Reads a provider, and appends its inputs.
     pub fn read(section: &'a Setting, inputs: &mut Vec<FilebeatInput<'a>>) -> Option<Provider<'a>> {
         let ty = section.is_enabled().then(|| section.require("type"))??;
-        if ty.resolved() != "docker" {
-            section.mark_read();
-            ty.error(
-                "this provider is not supported",
-                "for Kubernetes, use a `container` input on /var/log/containers/*.log",
-            );
-            return None;
+        let discovery = match ty.resolved() {
+            "docker" => Discovery::Docker,
+            "kubernetes" => Discovery::Kubernetes,
+            _ => {
+                section.mark_read();
+                ty.error("this provider is not supported", "use `docker` or `kubernetes`");
+                return None;
+            }
+        };
+        if discovery == Discovery::Kubernetes {
+            check_watches_own_pods(section);
         }
         for (key, help) in [
             ("appenders", "put the settings into each template"),
@@ -60,20 +69,25 @@ impl<'a> Provider<'a> {
                 .map(|condition| Predicate::parse(condition, &FieldSet::of_container()));
             let condition = condition.unwrap_or(Predicate::Constant(true));
             inputs.extend(
-                template.require("config").into_iter().flat_map(Setting::items).flat_map(template_inputs),
+                template
+                    .require("config")
+                    .into_iter()
+                    .flat_map(Setting::items)
+                    .flat_map(|config| template_inputs(config, discovery)),
             );
             conditions.resize(inputs.len() - first, condition.clone());
             templates.push(condition);
         }
         let mut hint_prefix = None;
         if let Some(hints) = section.get("hints").filter(|hints| hints.is_enabled()) {
-            let prefix = format!("{}.logs/", section.text_at("prefix").unwrap_or("co.elastic"));
+            let start = if discovery == Discovery::Kubernetes { ANNOTATION_PREFIX } else { "" };
+            let prefix = format!("{start}{}.logs/", section.text_at("prefix").unwrap_or("co.elastic"));
             let config = hints.get("default_config").unwrap_or(hints);
             let label = |name: &str| format!("bool({})", reference(&format!("labels.{prefix}{name}")));
             let is_default = config.flag_at("enabled") != Some(false);
             let is_enabled =
                 format!("(({} ?? {is_default}) and not ({} ?? false))", label("enabled"), label("disable"));
-            inputs.push(FilebeatInput::read(config, None, true)?);
+            inputs.push(FilebeatInput::read(config, None, Some(discovery))?);
             conditions.push(Predicate::all([
                 Predicate::any(templates).negate(),
                 Predicate::Expression(is_enabled),
@@ -87,7 +101,7 @@ impl<'a> Provider<'a> {
             );
             return None;
         }
-        Some(Provider { section, inputs: first..inputs.len(), conditions, hint_prefix })
+        Some(Provider { section, discovery, inputs: first..inputs.len(), conditions, hint_prefix })
     }
 
     /// Returns the source, and adds its fields to those of the shared stages.
@@ -111,28 +125,72 @@ impl<'a> Provider<'a> {
             (out.fields.is_open, out.fields.has_json) = (true, true);
         }
         let mut out = StageList::default();
+        out.stages.extend((self.discovery == Discovery::Kubernetes).then(drop_pod_fields));
         out.push("enrich", map([("image", flag(true))]));
         out.filter(any_of(&arms), self.section);
         let selected = select(arms);
         out.stages.extend(selected.stages);
         shared.fields.merge(selected.fields);
-        let settings = [
-            ("targets", Some(list([text("*")]))),
-            ("host", self.section.text_node_at("host")),
-            ("longest_line", Some(text("10MiB"))),
-        ];
-        self.section.locate(map([("docker", map(settings)), ("stages", list(out.stages))]))
+        let (kind, mut settings) = match self.discovery {
+            Discovery::Docker => (
+                "docker",
+                vec![("targets", Some(list([text("*")]))), ("host", self.section.text_node_at("host"))],
+            ),
+            Discovery::Kubernetes => ("container_files", self.pod_settings(inputs)),
+        };
+        settings.push(("longest_line", Some(text("10MiB"))));
+        self.section.locate(map([(kind, map(settings)), ("stages", list(out.stages))]))
+    }
+
+    /// The settings that read the logs of this node's pods.
+    fn pod_settings(&self, inputs: &[FilebeatInput<'_>]) -> Vec<(&'static str, Option<Node>)> {
+        let hints = self
+            .hint_prefix
+            .iter()
+            .map(|prefix| prefix.trim_start_matches(ANNOTATION_PREFIX).trim_end_matches('/'));
+        let is_referenced = self.section.contains_key("annotations")
+            || self.section.contains_text("data.kubernetes.annotations.");
+        let annotations = hints.chain(is_referenced.then_some(""));
+        let mut cluster = cluster_settings(self.section);
+        cluster.extend([("annotations", Some(list(annotations.map(text)))), ("required", Some(flag(true)))]);
+        vec![
+            (
+                "paths",
+                inputs
+                    .iter()
+                    .find_map(FilebeatInput::paths_of_all_pods)
+                    .or_else(|| Some(list([text(POD_LOGS)]))),
+            ),
+            ("namespaces", self.section.text_node_at("namespace").map(|name| list([name]))),
+            ("kubernetes", Some(map(cluster))),
+        ]
     }
 }
 
-fn template_inputs(config: &Setting) -> Vec<FilebeatInput<'_>> {
+/// Refuses a provider that discovers anything but the pods of its own node.
+fn check_watches_own_pods(section: &Setting) {
+    let help = "mcpp reads the logs of the pods on its node; remove this provider";
+    section
+        .get("resource")
+        .filter(|resource| resource.resolved() != "pod")
+        .inspect(|resource| resource.refuse(help));
+    section.get("unique").filter(|_| section.is_on("unique")).inspect(|unique| unique.refuse(help));
+    section.accept(&["scope", "in_cluster", "sync_period", "cleanup_timeout", "kube_client_options"]);
+}
+
+fn template_inputs(config: &Setting, discovery: Discovery) -> Vec<FilebeatInput<'_>> {
     if config.get("module").is_some() {
         let filesets = modules::filesets(config).into_iter();
         return filesets
-            .filter_map(|fileset| FilebeatInput::read(fileset.input(), Some(fileset), true))
+            .filter_map(|fileset| FilebeatInput::read(fileset.input(), Some(fileset), Some(discovery)))
             .collect();
     }
-    config.is_enabled().then(|| FilebeatInput::read(config, None, true)).flatten().into_iter().collect()
+    config
+        .is_enabled()
+        .then(|| FilebeatInput::read(config, None, Some(discovery)))
+        .flatten()
+        .into_iter()
+        .collect()
 }
 
 fn any_of(arms: &[(Predicate, StageList)]) -> Predicate {

@@ -5,6 +5,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::event::pod::{
+    ANNOTATION_PREFIX, CONTAINER_LABEL, NAMESPACE_LABEL, NODE_LABEL, POD_LABEL, UID_LABEL,
+};
 use crate::output::beats;
 
 use super::setting::Setting;
@@ -146,6 +149,11 @@ impl FieldSet {
 
     /// The expression for a field's value. If no event has the field, reports that at `setting`.
     pub fn read(&self, name: &str, setting: &Setting) -> Option<String> {
+        if let Some(own) =
+            name.strip_prefix("kubernetes.").filter(|_| self.is_strict).and_then(container_field_of_pod)
+        {
+            return self.read(&own, setting);
+        }
         let name = match name {
             "agent.version" => return Some(quote(beats::VERSION)),
             _ if self.is_known(name) => name,
@@ -175,6 +183,21 @@ impl FieldSet {
         }
         None
     }
+}
+
+/// The field of a container that holds a field below `kubernetes`.
+fn container_field_of_pod(name: &str) -> Option<String> {
+    let label = match name {
+        "container.image" => return Some("container.image.name".to_owned()),
+        "namespace" => NAMESPACE_LABEL,
+        "pod.name" => POD_LABEL,
+        "pod.uid" => UID_LABEL,
+        "container.name" => CONTAINER_LABEL,
+        "node.name" => NODE_LABEL,
+        _ if let Some(key) = name.strip_prefix("annotations.") => &format!("{ANNOTATION_PREFIX}{key}"),
+        _ => name.strip_prefix("labels.")?,
+    };
+    Some(format!("container.labels.{label}"))
 }
 
 fn report_absent(name: &str, setting: &Setting) {

@@ -4,8 +4,9 @@
 
 use crate::config::Diags;
 use crate::config::document::{self, Node, NodeValue};
+use crate::event::pod::ANNOTATION_PREFIX;
 
-use super::inputs::FilebeatInput;
+use super::inputs::{Discovery, FilebeatInput};
 use super::setting::Setting;
 use super::tree::{MAX_VALUES, count_values, list, map, node, text};
 use super::variables::ReferenceScope;
@@ -62,7 +63,10 @@ pub(in crate::plan) fn hinted_stages(
     let [input, general] =
         [&input, settings.get("general").unwrap_or(&empty)].map(|node| Setting::from_document(node, &scope));
     input.accept(&["enabled", "index", "pipeline", "tail_files", "ignore_older"]);
-    let stages = FilebeatInput::read(&input, None, true).map(|mut hinted| {
+    let prefix = settings.get("prefix").map(Node::to_json).unwrap_or_default();
+    let is_of_pods = prefix.as_str().is_some_and(|prefix| prefix.starts_with(ANNOTATION_PREFIX));
+    let discovery = if is_of_pods { Discovery::Kubernetes } else { Discovery::Docker };
+    let stages = FilebeatInput::read(&input, None, Some(discovery)).map(|mut hinted| {
         if let Some(NodeValue::Text { text, .. }) = settings.get("name").map(|name| &name.value) {
             hinted.name.clone_from(text);
         }

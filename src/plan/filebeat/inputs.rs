@@ -3,11 +3,13 @@
 use crate::config::document::Node;
 use crate::config::pipeline_file::is_name_char;
 use crate::event::is_container_id;
+use crate::event::pod::POD_FIELDS;
+use crate::sources::container_files::is_docker_path;
 
 use super::condition::Predicate;
 use super::line_options::{LineOptions, LineSource};
 use super::modules::Fileset;
-use super::patterns::{glob_from_regex, regex_from_go};
+use super::patterns::{glob_from_regex, regex_from_go, split_container_values};
 use super::setting::Setting;
 use super::stage_list::StageList;
 use super::tree::{flag, list, map, text};
@@ -28,14 +30,22 @@ const AGENT_FIELDS: [&str; 6] =
 /// The settings of a source.
 type SourceSettings = Vec<(&'static str, Option<Node>)>;
 
+/// The provider of autodiscover that an input belongs to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Discovery {
+    Docker,
+    Kubernetes,
+}
+
 /// An enabled input.
 pub(super) struct FilebeatInput<'a> {
     pub section: &'a Setting,
     /// The source's name, under which positions are saved. It does not depend on the order of the inputs.
     pub name: String,
     ty: &'a str,
-    /// The kind of source; `docker` for an input of autodiscover.
+    /// The kind of source.
     kind: &'static str,
+    discovery: Option<Discovery>,
     lines: LineOptions<'a>,
     fileset: Option<Fileset<'a>>,
 }
@@ -43,15 +53,16 @@ pub(super) struct FilebeatInput<'a> {
 impl<'a> FilebeatInput<'a> {
     /// Returns `None` for a disabled or unsupported input.
     pub fn new(section: &'a Setting) -> Option<FilebeatInput<'a>> {
-        section.is_enabled().then(|| FilebeatInput::read(section, None, false))?
+        section.is_enabled().then(|| FilebeatInput::read(section, None, None))?
     }
 
     /// The input of a module's fileset, or of autodiscover, or both.
     pub fn read(
         section: &'a Setting,
         fileset: Option<Fileset<'a>>,
-        is_discovered: bool,
+        discovery: Option<Discovery>,
     ) -> Option<FilebeatInput<'a>> {
+        let is_discovered = discovery.is_some();
         let default = if is_discovered { "container" } else { "log" };
         let given = section.get("type").or_else(|| section.get("input_type"));
         let ty = given.map_or(default, Setting::resolved);
@@ -79,7 +90,8 @@ impl<'a> FilebeatInput<'a> {
         };
         let lines = LineOptions::new(section, ty, line_source, fileset.as_ref().and_then(Fileset::multiline));
         let kind = match (ty, lines.source) {
-            _ if is_discovered => "docker",
+            _ if discovery == Some(Discovery::Docker) => "docker",
+            _ if is_discovered => "container_files",
             ("stdin", _) => "stdin",
             (_, LineSource::Records) => "kafka",
             (_, LineSource::Requests) => "http",
@@ -94,7 +106,7 @@ impl<'a> FilebeatInput<'a> {
             (_, Some(path), _) => format!("{ty}-{:06x}", xxhash_rust::xxh3::xxh3_64(path.as_bytes()) >> 40),
             _ => ty.to_owned(),
         };
-        Some(FilebeatInput { section, name, ty, kind, lines, fileset })
+        Some(FilebeatInput { section, name, ty, kind, discovery, lines, fileset })
     }
 
     /// The setting that makes the input start at the end, if any.
@@ -117,7 +129,14 @@ impl<'a> FilebeatInput<'a> {
 
     /// Returns the source, and adds its fields to those of the shared stages.
     pub fn translate(&self, root: &Setting, shared: &mut StageList) -> Node {
-        let out = self.stages(root);
+        let mut out = self.stages(root);
+        let paths =
+            (self.kind == "container_files").then(|| self.paths()).flatten().map(|paths| paths.to_json());
+        let mut paths =
+            paths.iter().flat_map(|paths| paths.as_array()).flatten().filter_map(|path| path.as_str());
+        if !paths.all(is_docker_path) {
+            out.stages.insert(0, drop_pod_fields());
+        }
         shared.fields.merge(out.fields);
         self.section.locate(map([(self.kind, map(self.settings(root))), ("stages", list(out.stages))]))
     }
@@ -131,11 +150,14 @@ impl<'a> FilebeatInput<'a> {
         }
         self.lines.translate(&mut out);
         self.add_metadata(root, &mut out);
+        if self.discovery == Some(Discovery::Kubernetes) {
+            out.add_pod();
+        }
         self.filter_by_path(&mut out);
         out.add_fields_and_tags(root);
         out.add_fields_and_tags(self.section);
         processors::translate(self.section.items_at("processors"), &mut out);
-        if self.kind == "docker" {
+        if self.discovery.is_some() {
             self.check_reads_container_log();
         }
         let is_detected = |name: &str| name == "plain" || name.to_lowercase().starts_with("utf");
@@ -162,6 +184,27 @@ impl<'a> FilebeatInput<'a> {
             && self.section.items_at("paths").iter().any(may_be_in_container)
     }
 
+    /// The source's setting `kubernetes`, if `add_kubernetes_metadata` applies.
+    fn pod_lookup(&self, root: &Setting) -> Option<Node> {
+        let processors = [self.section, root].map(|owner| owner.get("processors"));
+        let options = processors.iter().flatten().find_map(|list| list.find_key("add_kubernetes_metadata"));
+        options.filter(|_| self.kind == "container_files").map(|options| map(cluster_settings(options)))
+    }
+
+    /// The paths of the logs of all pods, for an input of Kubernetes' autodiscover that names its container's.
+    pub fn paths_of_all_pods(&self) -> Option<Node> {
+        let paths = self.section.get("paths")?;
+        let to_glob = |path: &Setting| {
+            let parts = split_container_values(path.text_with_container_values()).into_iter();
+            text(parts.fold(String::new(), |glob, (literal, value)| {
+                let glob = glob.clone()
+                    + if glob.ends_with('*') { literal.trim_start_matches('*') } else { literal };
+                if value.is_some() && !glob.ends_with('*') { glob + "*" } else { glob }
+            }))
+        };
+        Some(paths.locate(list(paths.items().into_iter().map(to_glob))))
+    }
+
     fn settings(&self, root: &Setting) -> SourceSettings {
         let section = self.section;
         let mut settings = match self.kind {
@@ -179,6 +222,7 @@ impl<'a> FilebeatInput<'a> {
                     ("paths", self.paths()),
                     ("exclude", Some(list(globs.map(text)))),
                     ("ignore_older", section.get("ignore_older").map(Setting::to_duration_node)),
+                    ("kubernetes", self.pod_lookup(root)),
                     ("docker_metadata", self.finds_docker_metadata(root).then(|| flag(true))),
                 ]
             }
@@ -222,7 +266,8 @@ impl<'a> FilebeatInput<'a> {
         for path in
             ["paths", "containers.paths", "containers.ids"].map(|key| self.section.items_at(key)).concat()
         {
-            if !path.text_with_container_values().contains("container.id}") {
+            let names = ["container.id}", "kubernetes.container.name}"];
+            if !names.iter().any(|name| path.text_with_container_values().contains(name)) {
                 path.refuse(
                     "autodiscover reads the container's own log; list other files in `filebeat.inputs`",
                 );
@@ -289,6 +334,20 @@ impl<'a> FilebeatInput<'a> {
         }
         out.push("enrich", map(settings));
     }
+}
+
+/// The settings of `container_files.kubernetes` for the options of a provider or processor.
+pub(super) fn cluster_settings(options: &Setting) -> SourceSettings {
+    if options.is_empty() {
+        return Vec::new();
+    }
+    let node = options.text_node_at("node").or_else(|| options.text_node_at("host"));
+    vec![("node", node), ("kubeconfig", options.text_node_at("kube_config"))]
+}
+
+/// Removes the fields that mcpp gives a pod's events, which Filebeat has below `kubernetes`.
+pub(super) fn drop_pod_fields() -> Node {
+    map([("drop", list(POD_FIELDS.map(|(name, _)| text(name))))])
 }
 
 fn as_name(id: &str) -> String {

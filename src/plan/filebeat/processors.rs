@@ -115,23 +115,15 @@ fn add_docker_metadata(options: &Setting, out: &mut StageList) -> Option<()> {
     Some(())
 }
 
+/// The input takes the connection's options, and finds each log's pod by its path.
 fn add_kubernetes_metadata(options: &Setting, out: &mut StageList) -> Option<()> {
-    /// The file names in /var/log/containers. For /var/log/pods, the source sets labels.
-    const FILE_NAME: &str = "^([^_]+)_([^_]+)_(.+)-[0-9a-f]{64}$";
     options.mark_read();
     if out.fields.names.contains("container.name") {
-        options.note("`add_kubernetes_metadata` adds only the names of pod, namespace and container");
-        let names = [
-            ("pod.name", "pod.name", 1),
-            ("namespace", "pod.namespace", 2),
-            ("container.name", "container.name", 3),
-        ];
-        out.set(names.map(|(name, label, group)| {
-            (
-                format!("kubernetes.{name}"),
-                format!("labels.io.kubernetes.{label} ?? capture(deployment, \"{FILE_NAME}\", {group})"),
-            )
-        }));
+        out.add_pod();
+    } else {
+        options.note(
+            "`add_kubernetes_metadata` applies only to an input of the type or with the parser `container`",
+        );
     }
     Some(())
 }

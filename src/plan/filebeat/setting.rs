@@ -281,7 +281,20 @@ impl Setting {
 
     /// Whether this key occurs at any depth.
     pub fn contains_key(&self, key: &str) -> bool {
-        self.children().into_iter().any(|(name, child)| name == key || child.contains_key(key))
+        self.find_key(key).is_some()
+    }
+
+    /// Whether a value at any depth contains this text.
+    pub fn contains_text(&self, part: &str) -> bool {
+        matches!(&self.value, SettingValue::Scalar(text, _) if text.written.contains(part))
+            || self.children().into_iter().any(|(_, child)| child.contains_text(part))
+    }
+
+    /// The first value of this key at any depth.
+    pub fn find_key(&self, key: &str) -> Option<&Setting> {
+        self.children()
+            .into_iter()
+            .find_map(|(name, child)| if name == key { Some(child) } else { child.find_key(key) })
     }
 
     pub fn text_at(&self, path: &'static str) -> Option<&str> {

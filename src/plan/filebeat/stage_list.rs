@@ -6,7 +6,7 @@ use super::condition::Predicate;
 use super::fields::{DECODED_MESSAGE, FieldSet, nested_name, reference};
 use super::patterns::split_container_values;
 use super::setting::Setting;
-use super::tree::{list, map, quote, text};
+use super::tree::{flag, list, map, quote, text};
 
 /// A larger JSON object stays text: a record holds at most 65,535 fields, and later stages need room for theirs.
 const MAX_MEMBERS: usize = 60_000;
@@ -65,6 +65,13 @@ impl StageList {
         let values =
             map(values.into_iter().map(|(name, value)| (self.fields.add(name.as_ref()), text(value))));
         self.push("set", values);
+    }
+
+    /// Adds `kubernetes.*` and the image.
+    pub fn add_pod(&mut self) {
+        self.fields.add("container.image.name");
+        let target = self.fields.add("kubernetes");
+        self.push("enrich", map([("image", flag(true)), ("pod_into", text(target))]));
     }
 
     /// Removes the message: the Beats layout omits an empty one.

@@ -36,6 +36,27 @@ fn findings(text: &str) -> Vec<String> {
 }
 
 #[test]
+fn kubernetes_autodiscover_reads_the_logs_of_the_node() {
+    let pipeline = imported(
+        "output.console: {}
+filebeat.autodiscover.providers:
+  - type: kubernetes
+    node: a
+    namespace: shop
+    hints.enabled: true
+    templates:
+      - condition.equals.kubernetes.annotations.team: web
+        config: [{ type: container, paths: ['/logs/*${data.kubernetes.container.id}.log'] }]",
+    );
+    let cluster = json!({ "node": "a", "annotations": ["co.elastic.logs", ""], "required": true });
+    assert_eq!(
+        pipeline["sources"]["autodiscover"]["container_files"],
+        json!({ "paths": ["/logs/*.log"], "namespaces": ["shop"], "kubernetes": cluster, "longest_line": "10MiB" })
+    );
+    assert!(pipeline.to_string().contains(r#"labels.annotation.team"#), "{pipeline}");
+}
+
+#[test]
 fn dotted_and_nested_keys_are_the_same() {
     let dotted = "filebeat.inputs: [{ paths: [a], json.keys_under_root: true }]\noutput.logstash.hosts: [h]\noutput.logstash.ssl.enabled: true";
     let nested = "filebeat: { prospectors: [{ input_type: log, paths: a, json: { keys_under_root: yes } }] }\noutput: { logstash: { hosts: h, ssl: {} } }";
@@ -90,7 +111,11 @@ fn problems_are_reported_with_their_line() {
         ("processors: [dissect.tokenizer: '%{a']", "error `dissect.tokenizer` cannot be carried over"),
         ("filebeat.prospectors: [type: journald]", "error this type of input is not supported"),
         ("filebeat.modules: [module: cisco]", "error `module` cannot be carried over list its filesets"),
-        ("filebeat.autodiscover.providers: [type: kubernetes]", "error this provider is not supported"),
+        ("filebeat.autodiscover.providers: [type: nomad]", "error this provider is not supported"),
+        (
+            "filebeat.autodiscover.providers: [{ type: kubernetes, resource: service, hints.enabled: true }]",
+            "error `resource` cannot be carried over",
+        ),
         ("filebeat.autodiscover.providers: [type: docker]", "error this provider reads no container"),
         (
             "filebeat.autodiscover.providers: [{ type: docker, hints.default_config.paths: [/a.log] }]",

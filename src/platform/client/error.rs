@@ -114,6 +114,9 @@ pub enum ClientError {
         /// The engine's message.
         message: String,
     },
+    /// The failure of a request to a Kubernetes cluster.
+    #[error("{0}")]
+    Cluster(String),
     /// Any other status.
     #[error("{host} returned {status} for {resource}: {message}")]
     Rejected {

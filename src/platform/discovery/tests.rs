@@ -23,7 +23,7 @@ fn explicit_engine_has_no_fallback() {
     std::fs::write(directory.join("meta.json"), meta).unwrap();
     std::fs::write(dir.path().join("config.json"), r#"{"currentContext":"prod"}"#).unwrap();
     let config = ("DOCKER_CONFIG", dir.path().to_str().unwrap());
-    let host = EngineChoice { host: Some("unix:///a.sock".into()), product: None };
+    let host = EngineChoice { host: Some("unix:///a.sock".into()), ..EngineChoice::default() };
     let all = [config, ("DOCKER_HOST", "unix:///b.sock"), ("DOCKER_CONTEXT", "nowhere")];
     let unset = EngineChoice::default();
     for (wanted, variables, by, place) in [
@@ -116,7 +116,7 @@ fn container_host_selects_podman() {
         (&both[..1], Some(EngineProduct::Docker), "the default sockets"),
         (&[("CONTAINER_HOST", "node-7")], None, "the default sockets"),
     ] {
-        let choice = EngineChoice { host: None, product };
+        let choice = EngineChoice { product, ..EngineChoice::default() };
         assert_eq!(describe_candidates(&choice, &environment(variables)).0, by, "{variables:?}");
     }
 }

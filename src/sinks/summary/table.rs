@@ -1,5 +1,8 @@
 //! Renders a summary as tables or as JSON.
 
+use std::collections::BTreeSet;
+
+use crate::event::pod::scoped_name;
 use serde_json::{Map, Value, json};
 
 use crate::event::Level;
@@ -45,15 +48,20 @@ fn sorted(total: &SummaryCounts) -> Vec<(&DeploymentCounts, Vec<&ToolRow>)> {
 pub(super) fn as_table(total: &SummaryCounts, settings: &SummarySettings, colour: bool) -> String {
     let mut names = ShortNames::default();
     for deployment in &total.deployments {
-        names.add(deployment.is_file, &deployment.name, &deployment.template);
+        names.add(deployment.is_file, deployment.split_name().1, &deployment.template);
     }
+    let namespaces = BTreeSet::from_iter(total.deployments.iter().filter_map(|one| one.split_name().0));
+    let name_of = |deployment: &DeploymentCounts| {
+        let (namespace, name) = deployment.split_name();
+        scoped_name(namespace.filter(|_| namespaces.len() > 1), &names.get(name))
+    };
     let all = sorted(total);
     let mut out = String::new();
     if settings.tools {
         let header = ["deployment", "tool", "calls", "errors", "error %", "p50", "p95", "p99", "max"];
         let mut rows = vec![header.map(title).to_vec()];
         for (deployment, tools) in &all {
-            let name = names.get(&deployment.name);
+            let name = name_of(deployment);
             if tools.is_empty() {
                 rows.push([vec![TableCell::new(&name)], vec![TableCell::new(UNKNOWN); 8]].concat());
             }
@@ -75,7 +83,7 @@ pub(super) fn as_table(total: &SummaryCounts, settings: &SummarySettings, colour
         let mut rows = vec![header.map(title).collect()];
         for (deployment, _) in &all {
             let has_levels = deployment.levels[1..].iter().any(|count| *count > 0);
-            let mut row = vec![TableCell::new(&names.get(&deployment.name))];
+            let mut row = vec![TableCell::new(&name_of(deployment))];
             for level in &columns {
                 let count = deployment.levels[*level];
                 let red = *level >= Level::Error as usize && count > 0;
@@ -125,14 +133,20 @@ fn tool_name(tool: &ToolRow) -> String {
     clean(&tool.name, true).replace('\n', "␤")
 }
 
+/// The members that name a deployment.
+fn to_entry(deployment: &DeploymentCounts) -> Map<String, Value> {
+    let (namespace, name) = deployment.split_name();
+    let members = [("deployment", Some(name)), ("namespace", namespace)];
+    members.into_iter().filter_map(|(key, text)| Some((key.to_owned(), json!(text?)))).collect()
+}
+
 /// Renders one object with `tools` and `levels`; unknown values are omitted.
 pub(super) fn as_json(total: &SummaryCounts, settings: &SummarySettings) -> String {
     let (mut tools, mut levels) = (Vec::new(), Vec::new());
     for (deployment, own) in sorted(total) {
         for tool in own {
             let shows = ToolCoverage::new(deployment, tool);
-            let mut entry = Map::new();
-            entry.insert("deployment".into(), json!(deployment.name));
+            let mut entry = to_entry(deployment);
             if !tool.name.is_empty() {
                 entry.insert("tool".into(), json!(String::from_utf8_lossy(&tool.name)));
             }
@@ -158,8 +172,7 @@ pub(super) fn as_json(total: &SummaryCounts, settings: &SummarySettings) -> Stri
             }
             tools.push(Value::Object(entry));
         }
-        let mut entry = Map::new();
-        entry.insert("deployment".into(), json!(deployment.name));
+        let mut entry = to_entry(deployment);
         for (level, count) in deployment.levels.iter().enumerate().filter(|(_, count)| **count > 0) {
             let key = if level == 0 { "none" } else { level_name(level) };
             entry.insert(key.into(), json!(count));

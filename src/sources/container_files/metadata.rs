@@ -1,12 +1,12 @@
 //! Derives container metadata from a log file's path and neighbouring files.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use serde_json::Value;
 
-use crate::event::server_id::NAMESPACE_LABEL;
+use crate::event::pod::{CONTAINER_LABEL, NAMESPACE_LABEL, POD_LABEL, UID_LABEL};
 use crate::event::{Origin, is_container_id};
 use crate::input::decode::{owner_of_pod, template_of};
 
@@ -27,6 +27,9 @@ pub(super) fn from_path(path: &Path) -> ContainerInfo {
         return known;
     }
     let key = path.to_string_lossy().into_owned();
+    if let Some(origin) = from_pod_link(path) {
+        return ContainerInfo { key, origin };
+    }
     let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
     let origin = Origin {
         template: template_of(&stem).map(str::to_owned),
@@ -107,15 +110,30 @@ fn from_pod_path(path: &Path) -> Option<ContainerInfo> {
     Some(ContainerInfo { key: format!("{dir}/{container}/{restart}"), origin })
 }
 
+/// `/var/log/containers/POD_NAMESPACE_CONTAINER-ID.log`, which links to the pod's directory.
+fn from_pod_link(path: &Path) -> Option<Origin> {
+    if let Some(linked) = fs::read_link(path).ok().and_then(|target| from_pod_path(&target)) {
+        return Some(linked.origin);
+    }
+    let (names, id) = path.file_stem()?.to_str()?.rsplit_once('-')?;
+    let [pod, namespace, container] = Vec::from_iter(names.split('_')).try_into().ok()?;
+    is_container_id(id).then(|| pod_origin(namespace, pod, "", container))
+}
+
+/// The container and restart number of a pod's log, and the file in the pod's directory.
+pub(super) fn pod_run(path: &Path) -> Option<(String, u32, PathBuf)> {
+    let linked = || Some(path.parent()?.join(fs::read_link(path).ok()?));
+    let file = if from_pod_path(path).is_some() { path.to_owned() } else { linked()? };
+    let key = from_pod_path(&file)?.key;
+    let (container, number) = super::lost_runs::split_key(&key)?;
+    Some((container.to_owned(), number, file))
+}
+
 /// The origin of the lines of a pod's container. Unknown parts are empty.
 pub(in crate::sources) fn pod_origin(namespace: &str, pod: &str, uid: &str, container: &str) -> Origin {
     let owner = owner_of_pod(pod);
-    let labels = [
-        (NAMESPACE_LABEL, namespace),
-        ("io.kubernetes.pod.name", pod),
-        ("io.kubernetes.pod.uid", uid),
-        ("io.kubernetes.container.name", container),
-    ];
+    let labels =
+        [(NAMESPACE_LABEL, namespace), (POD_LABEL, pod), (UID_LABEL, uid), (CONTAINER_LABEL, container)];
     let labels = labels.into_iter().filter(|(_, value)| !value.is_empty());
     Origin {
         template: template_of(owner).map(str::to_owned),

@@ -43,7 +43,6 @@ use tokio::time::Instant;
 
 use super::frames::{RecordSplitter, ReplayCursor};
 use super::heartbeat::HeartbeatSender;
-use super::lifecycle::report_gap;
 use super::position::{SavedPosition, api_position};
 use super::reader_context::ReaderContext;
 use super::standby::{self, OPEN_TIMEOUT, StandbyPool, StandbyResponse};
@@ -52,6 +51,7 @@ use crate::event::time::to_rfc3339;
 use crate::event::{FlushReason, Identity, NO_TIME, Nanos, PartitionId, SECOND, SharedOrigin, unix_now};
 use crate::input::decode::{DockerStream, SinceFilter, StreamPositions};
 use crate::input::file_reader::container_seed;
+use crate::input::lifecycle::report_gap;
 use crate::input::{DynDecoder, PartitionStart};
 use crate::lexer::percent::percent_encode;
 use crate::net::backoff::Backoff;

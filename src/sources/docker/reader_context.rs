@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::lifecycle::LifecycleSender;
 use crate::event::Nanos;
+use crate::input::lifecycle::LifecycleSender;
 use crate::input::{Shutdown, SourceSender};
 use crate::platform::Client;
 

@@ -29,9 +29,6 @@ use tokio_stream::StreamExt as _;
 
 use super::api_reader::{ApiReader, ContainerLifecycle, ReadOutcome};
 use super::early_open::EarlyFiles;
-use super::lifecycle::{
-    LifecycleSender, lifecycle_container, lifecycle_key, lifecycle_name, report_gap, saved_event_time,
-};
 use super::log_files::{LogFiles, is_log, open_log};
 use super::position::SavedPosition;
 use super::reader_context::{MAX_CONCURRENT_READS, MAX_STANDBY_CONTAINERS, ReaderContext};
@@ -42,6 +39,9 @@ use crate::event::{
 };
 use crate::input::decode::DockerStream;
 use crate::input::file_reader::{self, FilePosition, GapReport, RunBoundaries, RunBoundary};
+use crate::input::lifecycle::{
+    LifecycleSender, lifecycle_container, lifecycle_key, lifecycle_name, report_gap, saved_event_time,
+};
 use crate::input::{DynDecoder, PartitionStart, RunMode, Shutdown, SourceError, SourceSender};
 use crate::net::backoff::Backoff;
 use crate::platform::deployment::ContainerState;

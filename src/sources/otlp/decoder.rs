@@ -108,7 +108,7 @@ impl OtlpDecoder {
         // Spans show neither a client's timeouts nor the rounds of a call, so a relay's lines count instead.
         if log.has_call_lines.load(Ordering::Relaxed) || log.observed.is_proxied(unix_now()) {
             let periods = Vec::from_iter(Some(Nanos::MIN..Nanos::MAX));
-            let observed = ObservedElsewhere { periods, has_proxy: true, spans_since: None };
+            let observed = ObservedElsewhere { periods, has_proxy: true, ..ObservedElsewhere::default() };
             return CurrentOrigin { origin: SharedOrigin::with_observed(container, observed), joined: None };
         }
         CurrentOrigin { origin: SharedOrigin::new(container), joined: Some(resource) }

@@ -53,6 +53,8 @@ pub struct DeploymentTools {
     pub idle_since: Nanos,
     /// The calls in flight; `None` if the output does not report them.
     pub running: Option<CallsInFlight>,
+    /// The calls in flight of each pod's container, of which `running` is then the sum.
+    pub replicas: BTreeMap<String, CallsInFlight>,
     /// The template and the selected container labels.
     pub labels: LabelValues,
     /// Whether the deployment consists of one-call containers.
@@ -90,6 +92,11 @@ impl DeploymentTools {
         self.is_one_call |= later.is_one_call;
         self.labels.extend(later.labels);
         self.running = later.running.or(self.running.take());
+        if !later.replicas.is_empty() {
+            self.replicas.extend(later.replicas);
+            let calls = self.replicas.values().flatten();
+            self.running = Some(sum_by_tool(calls.map(|(tool, (count, since))| (&**tool, *count, *since))));
+        }
     }
 
     /// The id of its newest container, if a container engine has assigned one.
@@ -115,6 +122,8 @@ impl DeploymentTools {
             covered: shows,
             idle_since: NO_TIME,
             running,
+            // Each pod reports its calls again with its next record.
+            replicas: BTreeMap::new(),
             labels,
             is_one_call: saved[4] == true,
             container,
@@ -145,8 +154,11 @@ pub fn for_each_deployment(
         let running =
             calls.running.as_ref().filter(|_| !found.is_one_call).map(|running| group_by_tool(running));
         let is_reported = found.container.is_some() && calls.formats != Signals::all(NO_FORMAT);
+        let origin = &batch.origins[usize::from(calls.origin)].origin;
+        let replica = origin.pod().and(origin.container.clone());
         found.merge(DeploymentTools {
             covered: calls.shows,
+            replicas: BTreeMap::from_iter(replica.zip(running.clone())),
             running,
             is_reported,
             ..DeploymentTools::default()
@@ -172,7 +184,11 @@ pub fn for_each_deployment(
             }
         }
     }
-    for (origin, found) in found.into_iter().enumerate() {
+    // A Kafka partition only carries the records of deployments.
+    let is_carrier = batch.partition.identity == Identity::Record
+        && batch.origins[0].origin.deployment.is_none()
+        && batch.rows.iter().all(|row| row.origin > 0 || !row.alive());
+    for (origin, found) in found.into_iter().enumerate().skip(is_carrier.into()) {
         f(&deployment_of(batch, origin), found);
     }
 }
@@ -190,12 +206,16 @@ fn sole_container(batch: &Batch, origin: usize) -> Option<(Box<str>, Nanos)> {
 }
 
 fn group_by_tool(running: &[CallInFlight]) -> CallsInFlight {
+    sum_by_tool(running.iter().map(|call| (call.tool.as_deref().unwrap_or(""), 1, call.since)))
+}
+
+/// Sums numbers of calls, each with its tool and the start of the oldest.
+fn sum_by_tool<'a>(calls: impl Iterator<Item = (&'a str, u64, Nanos)>) -> CallsInFlight {
     let mut flight = CallsInFlight::new();
-    for call in running {
-        let tool = call.tool.as_deref().unwrap_or("");
-        let (count, first) = flight.entry(tool.into()).or_insert((0, call.since));
-        *count += 1;
-        *first = (*first).min(call.since);
+    for (tool, more, since) in calls {
+        let (count, first) = flight.entry(tool.into()).or_insert((0, since));
+        *count += more;
+        *first = (*first).min(since);
     }
     flight
 }

@@ -28,6 +28,7 @@ use crate::event::{
 mod disconnect;
 mod klog_values;
 mod message;
+mod pod_fields;
 
 pub use message::{finish_record, level_of_fields};
 
@@ -35,6 +36,7 @@ use message::{
     contains_ansi, is_open_ended, level_from_prefix, read_json_message, skip_empty_first_line, strip_ansi,
     trim_message,
 };
+use pod_fields::PodFields;
 
 /// Capacity of the cross-batch cache of origins named in exported records.
 const MAX_CACHED_ORIGINS: usize = 4096;
@@ -348,20 +350,24 @@ impl RecordParser {
             Some(&origin) => row.origin = origin,
             None => {
                 self.set_origin(batch, row, record.origin);
-                self.batch_origins.insert(hash, row.origin);
+                // A pod's origin also depends on the record's fields.
+                if !batch.text.stored(record.origin[2]).contains(&b'/') {
+                    self.batch_origins.insert(hash, row.origin);
+                }
             }
         }
         Some(record.extra)
     }
 
-    /// Sets the origin that an exported record names by deployment, template and container.
+    /// Sets the origin that an exported record names by deployment, template and container, and for a pod by its fields.
     fn set_origin(&mut self, batch: &mut Batch, row: &mut Row, from: [Span; 3]) {
         let text = &batch.text;
         if from.iter().all(|name| name.is_empty()) {
             return;
         }
         self.text.clear();
-        for part in &from {
+        let pod = PodFields::find(batch, row, from[2]);
+        for part in from.iter().chain(pod.iter().flat_map(PodFields::spans)) {
             self.text.extend_from_slice(text.stored(*part));
             self.text.push(b'"');
         }
@@ -380,12 +386,10 @@ impl RecordParser {
                 let plain = text.plain(span, &mut plain);
                 (!plain.is_empty()).then(|| String::from_utf8_lossy(plain).into_owned())
             };
-            SharedOrigin::new(Origin {
-                deployment: name(from[0]),
-                template: name(from[1]),
-                container: name(from[2]),
-                ..Origin::default()
-            })
+            let [deployment, template, container] = from.map(name);
+            let mut origin = Origin { deployment, template, container, ..Origin::default() };
+            pod.iter().for_each(|pod| pod.restore(&mut origin, name));
+            SharedOrigin::new(origin)
         });
         batch.origins.push(shared.clone());
         self.batch_origins.insert(hash, index);

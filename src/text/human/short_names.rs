@@ -3,6 +3,8 @@
 //! * Short names are unique and at most [`MAX_WIDTH`] columns wide.
 //! * A deployment with a platform-generated name is shown as its template, plus the end of its name if the template has
 //!   several deployments. Other names are shown unchanged; long ones are elided in the middle.
+//! * A pod's container is shown as its workload. The namespace, the end of the pod's name and the container are added as far
+//!   as they differ, also beyond the maximum width.
 //! * A short name grows if needed to stay unique, but its colour never changes.
 
 use rustc_hash::FxHashMap;
@@ -68,6 +70,7 @@ impl KnownNames {
                 (if template.is_empty() { inferred } else { template }.to_owned(), true)
             }
             (label::DEPLOYMENT, None) => (full.to_owned(), false),
+            (label::POD, _) => (template.to_owned(), false),
             _ => (tail_of(full, 1), true),
         };
         let hash = BuildHasherDefault::<rustc_hash::FxHasher>::default().hash_one(full);
@@ -95,7 +98,7 @@ impl KnownNames {
 
     /// Width of the name column. A single file needs none.
     fn shown_width(&self) -> usize {
-        let alone = self.names.len() < 2 && self.names.iter().all(|name| name.kind != label::DEPLOYMENT);
+        let alone = self.names.len() < 2 && self.names.iter().all(|name| name.kind == label::FILE);
         if alone { 0 } else { self.names.iter().map(|name| name.short.width()).max().unwrap_or(0) }
     }
 
@@ -106,7 +109,7 @@ impl KnownNames {
 
     fn disambiguate(&mut self) {
         let mut groups: FxHashMap<&str, Vec<usize>> = FxHashMap::default();
-        for (at, name) in self.names.iter().enumerate() {
+        for (at, name) in self.names.iter().enumerate().filter(|(_, name)| name.kind != label::POD) {
             groups.entry(&name.base).or_default().push(at);
         }
         let mut shorts: Vec<String> = self.names.iter().map(|name| elide_middle(&name.base)).collect();
@@ -122,6 +125,7 @@ impl KnownNames {
                 }
             }
         }
+        name_pods(&self.names, &mut shorts);
         // Number the remaining duplicates. Real names take precedence over aliases.
         let (mut taken, mut order) = (HashSet::new(), Vec::from_iter(0..shorts.len()));
         order.sort_by_key(|at| self.names[*at].is_alias);
@@ -134,6 +138,35 @@ impl KnownNames {
         }
         for (name, short) in self.names.iter_mut().zip(shorts) {
             name.short = short;
+        }
+    }
+}
+
+/// Adds to the short names of pods' containers the parts that tell them apart.
+fn name_pods(names: &[ShortName], shorts: &mut [String]) {
+    let pods =
+        names.iter().enumerate().filter(|(_, name)| name.kind == label::POD).filter_map(|(at, name)| {
+            let (namespace, (pod, container)) =
+                name.full.split_once('/').and_then(|(first, rest)| Some((first, rest.split_once('/')?)))?;
+            Some((at, namespace, pod, container))
+        });
+    let (mut namespaces, mut workloads) = (HashSet::new(), FxHashMap::<_, [HashSet<&str>; 2]>::default());
+    for (at, namespace, pod, container) in pods.clone() {
+        namespaces.insert(namespace);
+        let [own_pods, own_containers] = workloads.entry((namespace, &names[at].base)).or_default();
+        own_pods.insert(pod);
+        own_containers.insert(container);
+    }
+    for (at, namespace, pod, container) in pods {
+        let [own_pods, own_containers] = &workloads[&(namespace, &names[at].base)];
+        if own_pods.len() > 1 {
+            shorts[at] += &format!("-{}", end_of(pod.rsplit('-').next().unwrap_or(pod), 5));
+        }
+        if own_containers.len() > 1 {
+            shorts[at] += &format!("/{}", elide_middle(container));
+        }
+        if namespaces.len() > 1 {
+            shorts[at].insert_str(0, &format!("{}/", elide_middle(namespace)));
         }
     }
 }
@@ -230,6 +263,22 @@ mod tests {
         assert_eq!(shorts(&[("mcp-demo-0127-164730-0a1b2c3d", "")]), ["demo"]);
         assert_eq!(shorts(&[("my-server", "")]), ["my-server"]);
         assert_eq!(shorts(&[("mcp-demo-0127-164730-0a1b2c3d", "demo"), ("web", "github")]), ["demo", "web"]);
+    }
+
+    #[test]
+    fn pods_are_named_by_the_parts_that_differ() {
+        let mut all = KnownNames::default();
+        let mut add = |full, workload| {
+            all.add(label::POD, full, workload);
+            Vec::from_iter(all.names.iter().map(|name| name.short.as_str())).join(" ")
+        };
+        assert_eq!(add("prod/web-7d9c-x2k4p/server", "web"), "web");
+        assert_eq!(add("prod/web-7d9c-b8wzq/server", "web"), "web-x2k4p web-b8wzq");
+        assert_eq!(add("test/db-0/server", "db"), "prod/web-x2k4p prod/web-b8wzq test/db");
+        assert_eq!(
+            add("test/db-0/backup", "db"),
+            "prod/web-x2k4p prod/web-b8wzq test/db/server test/db/backup"
+        );
     }
 
     #[test]

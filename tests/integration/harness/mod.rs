@@ -10,6 +10,8 @@ pub mod kafka;
 pub mod loki;
 pub mod lumberjack;
 pub mod mcp;
+#[cfg(feature = "kubernetes")]
+pub mod mock_cluster;
 pub mod mock_engine;
 pub mod mock_pipeline;
 pub mod mock_server;

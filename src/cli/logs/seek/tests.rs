@@ -80,7 +80,7 @@ fn compare_tails(dir: &Path, args: &LogsArgs, window: u64) -> [u64; 3] {
     [1, 5, 100].map(|count| {
         let limited =
             read(dir, &LogsArgs { tail: Some(TailCount::Last(count)), ..args.clone() }, Some(window));
-        let shown = count * (1 + 2 * args.context.unwrap_or(0));
+        let shown = count * (1 + 2 * args.context_records().unwrap_or(0));
         let last = |events: &[String]| events[events.len().saturating_sub(shown)..].to_vec();
         for (name, events) in &full.events {
             assert_eq!(last(&limited.events[name]), last(events), "{name} --tail {count}");
@@ -121,7 +121,7 @@ fn tail_of_every_sample_equals_a_full_read() {
         LogsArgs::default(),
         LogsArgs { level: Some("warn".into()), ..LogsArgs::default() },
         LogsArgs { where_: Some(CALL_RECORDS.into()), ..LogsArgs::default() },
-        LogsArgs { filter: Some("ERROR|tool".into()), context: Some(1), ..LogsArgs::default() },
+        LogsArgs { filter: Some("ERROR|tool".into()), context: vec!["1".into()], ..LogsArgs::default() },
     ] {
         let skipped: u64 =
             dirs.iter().flat_map(|(window, dir)| compare_tails(dir.path(), &args, *window)).sum();

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
+use super::decode::LifecycleDecoder;
 use crate::event::unix_now;
 use crate::event::{Identity, Nanos, Origin, PartitionId, SharedOrigin};
-use crate::input::decode::LifecycleDecoder;
 use crate::input::file_reader::container_seed;
 use crate::input::{PartitionSender, PartitionStart, SourceSender};
 use crate::platform::Deployment;
@@ -51,17 +51,17 @@ enum LifecycleRequest {
 type OpenPartitions = HashMap<String, (PartitionSender, Nanos)>;
 
 /// Key of a container's lifecycle partition.
-pub(super) fn lifecycle_key(id: &str) -> String {
+pub(crate) fn lifecycle_key(id: &str) -> String {
     format!("{id}/life")
 }
 
 /// The id of the container that a lifecycle partition belongs to.
-pub(super) fn lifecycle_container(key: &str) -> Option<&str> {
+pub(crate) fn lifecycle_container(key: &str) -> Option<&str> {
     key.strip_suffix("/life")
 }
 
 /// The time from which the container engine's events are not delivered yet, according to the saved state.
-pub(super) fn saved_event_time(source: &SourceSender) -> Option<Nanos> {
+pub(crate) fn saved_event_time(source: &SourceSender) -> Option<Nanos> {
     let keys = source.unclaimed();
     let saved = keys
         .iter()
@@ -76,13 +76,13 @@ fn saved_time(source: &SourceSender, key: &str) -> Option<Nanos> {
 }
 
 /// Display name of a container's lifecycle partition.
-pub(super) fn lifecycle_name(container: &str) -> String {
+pub(crate) fn lifecycle_name(container: &str) -> String {
     format!("{container} (life)")
 }
 
 /// Sends lifecycle events to the pipeline.
 #[derive(Clone)]
-pub(super) struct LifecycleSender {
+pub(crate) struct LifecycleSender {
     sender: mpsc::UnboundedSender<LifecycleRequest>,
 }
 
@@ -129,7 +129,7 @@ fn to_line(
 
 impl LifecycleSender {
     /// Spawns a task that forwards events to `source`. It ends when the last clone is dropped.
-    pub(super) fn new(source: Arc<SourceSender>) -> LifecycleSender {
+    pub(crate) fn new(source: Arc<SourceSender>) -> LifecycleSender {
         let (sender, mut receiver) = mpsc::unbounded_channel();
         tokio::spawn(async move {
             let mut open = OpenPartitions::new();
@@ -158,12 +158,12 @@ impl LifecycleSender {
     }
 
     /// Retires a removed container's partition after its queued events.
-    pub(super) fn retire(&self, id: &str) {
+    pub(crate) fn retire(&self, id: &str) {
         drop(self.sender.send(LifecycleRequest::Retire(id.to_owned())));
     }
 
     /// Queues a container event, and adds it to the container's `history`.
-    pub(super) fn send(
+    pub(crate) fn send(
         &self,
         event: &ContainerEvent,
         container: &Deployment,
@@ -183,7 +183,7 @@ impl LifecycleSender {
     }
 
     /// Sends a container's past events and waits until they are in flight. `last` closes the partition afterwards.
-    pub(super) async fn send_past(
+    pub(crate) async fn send_past(
         &self,
         container: &Deployment,
         past: &[ContainerEvent],
@@ -203,7 +203,7 @@ impl LifecycleSender {
     }
 
     /// Queues a gap event.
-    pub(super) fn send_gap(&self, id: &str, name: &str, origin: Option<Origin>, text: String) {
+    pub(crate) fn send_gap(&self, id: &str, name: &str, origin: Option<Origin>, text: String) {
         let time = unix_now();
         let line = json!({ "time": time, "kind": GAP, "level": "WARN", "text": text });
         let (id, name, lines) = (id.to_owned(), name.to_owned(), vec![(time, line)]);
@@ -212,7 +212,7 @@ impl LifecycleSender {
 }
 
 /// Counts and logs a gap, and emits a gap event if lifecycle events are enabled.
-pub(super) fn report_gap(
+pub(crate) fn report_gap(
     progress: &Progress,
     cause: GapCause,
     lifecycle: Option<&LifecycleSender>,

@@ -1,0 +1,209 @@
+//! Completes the origins of pods' log files with the facts that only the API server has.
+//!
+//! * A new file waits a few seconds for its pod, and is then read under the names in its path. Its origin is completed
+//!   as soon as the pod is known, so an outage of the API server delays no line for long.
+//! * A file whose selection depends on the pod waits for as long as it exists, with a warning.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::event::pod::{ANNOTATION_PREFIX, NODE_LABEL, UID_LABEL};
+use crate::event::{ObservedElsewhere, Origin, SharedOrigin};
+use crate::input::SourceSender;
+use crate::net::backoff::Backoff;
+use crate::platform::discovery::ClusterChoice;
+use crate::platform::kubernetes::{Cluster, ClusterState, PodEntry};
+use crate::platform::select::is_mcp;
+
+/// How long a file waits for its pod, and the source for the first list.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Adds the facts of the API server to the logs of a node's pods.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PodMetadataSettings {
+    /// The name of this node. Defaults to the variable `NODE_NAME`, then the host name.
+    pub node: Option<String>,
+    /// The kubeconfig file. Defaults to `KUBECONFIG`, then `~/.kube/config`, then the pod's service account.
+    pub kubeconfig: Option<PathBuf>,
+    /// Read only [MCP workloads](kubernetes.md#workloads).
+    #[serde(default)]
+    pub servers_only: bool,
+    /// Read no log before its pod is known, because a stage depends on its labels. Otherwise a log waits five seconds,
+    /// unless `labels` or `servers_only` need the pod.
+    #[serde(default)]
+    pub required: bool,
+    /// Add the annotations whose names start with one of these texts, as labels `annotation.NAME`.
+    /// `PREFIX.CONTAINER/KEY` overrides `PREFIX/KEY` for one container.
+    #[serde(default)]
+    pub annotations: Vec<String>,
+}
+
+/// What the API server knows about a file.
+pub(super) enum PodLookup {
+    /// The complete origin, and whether the pod is an MCP server.
+    Found(Arc<SharedOrigin>, bool),
+    /// The pod may still appear.
+    Waiting,
+    /// The pod has not appeared in time.
+    Unknown,
+}
+
+/// The pods of this node.
+pub(super) struct PodMetadata {
+    node: String,
+    annotations: Vec<String>,
+    /// The cache, once the API server has answered.
+    state: watch::Receiver<Option<watch::Receiver<ClusterState>>>,
+    /// The files without a known pod, and since when.
+    waiting: HashMap<PathBuf, Instant>,
+    /// The partition keys and origins of the files that are read without their pod.
+    incomplete: HashMap<PathBuf, (String, Origin)>,
+    patience: Duration,
+    _connection: JoinSet<()>,
+}
+
+impl PodMetadata {
+    /// Connects in the background, and waits briefly for the first list. With `once`, no file waits for its pod.
+    pub(super) async fn start(settings: &PodMetadataSettings, once: bool) -> PodMetadata {
+        let own_name = || hostname::get().unwrap_or_default().to_string_lossy().to_lowercase();
+        let named =
+            settings.node.clone().or_else(|| std::env::var("NODE_NAME").ok()).filter(|name| !name.is_empty());
+        let node = named.unwrap_or_else(own_name);
+        let choice = ClusterChoice {
+            kubeconfig: settings.kubeconfig.clone(),
+            node: Some(node.clone()),
+            ..ClusterChoice::default()
+        };
+        let (connected, mut state) = watch::channel(None);
+        let mut connection = JoinSet::new();
+        connection.spawn(keep_connected(choice, connected));
+        drop(tokio::time::timeout(2 * PATIENCE, state.changed()).await);
+        PodMetadata {
+            node,
+            annotations: settings.annotations.clone(),
+            state,
+            waiting: HashMap::new(),
+            incomplete: HashMap::new(),
+            patience: if once { Duration::ZERO } else { PATIENCE },
+            _connection: connection,
+        }
+    }
+
+    /// The complete origin of a log that has the names of its path, and whether its pod is an MCP server.
+    fn complete(&self, named: &Origin) -> Option<(Arc<SharedOrigin>, bool)> {
+        let ([namespace, name, container], uid) = (named.pod()?, named.label(UID_LABEL));
+        let cache = self.state.borrow().clone()?;
+        let state = cache.borrow();
+        let is_own = |entry: &&PodEntry| {
+            uid.map_or(entry.pod.name() == name && entry.pod.namespace() == namespace, |uid| {
+                entry.pod.log_uid() == uid
+            })
+        };
+        let entry = uid
+            .and_then(|uid| state.pod(uid))
+            .or_else(|| state.pods().filter(is_own).min_by_key(|entry| entry.is_deleted))?;
+        let mut origin = state.to_origin(&entry.pod, container);
+        // The annotations of one container sort before the general ones.
+        for (key, value) in entry.pod.annotations() {
+            let Some(prefix) = self.annotations.iter().find(|prefix| key.starts_with(*prefix)) else {
+                continue;
+            };
+            let key = key.replacen(&format!("{prefix}.{container}/"), &format!("{prefix}/"), 1);
+            let key = format!("{ANNOTATION_PREFIX}{key}");
+            if origin.label(&key).is_none() {
+                origin.labels.push((key, value.clone()));
+            }
+        }
+        // In other pods, nothing says which container is a server.
+        let is_server = is_mcp(&state.to_deployment(entry));
+        let is_counted = entry.pod.counts_calls_of(container, None) || !is_server;
+        let observed = if is_counted { ObservedElsewhere::default() } else { ObservedElsewhere::sidecar() };
+        Some((SharedOrigin::with_observed(origin, observed), is_server))
+    }
+
+    /// Looks up the pod of a file.
+    pub(super) fn look_up(&mut self, path: &Path, named: &Origin) -> PodLookup {
+        if let Some((origin, is_server)) = self.complete(named) {
+            self.waiting.remove(path);
+            return PodLookup::Found(origin, is_server);
+        }
+        let since = *self.waiting.entry(path.to_owned()).or_insert_with(Instant::now);
+        if since.elapsed() < self.patience { PodLookup::Waiting } else { PodLookup::Unknown }
+    }
+
+    /// Notes that a file is read without its pod, and returns its origin until then.
+    pub(super) fn read_without_pod(
+        &mut self,
+        path: &Path,
+        key: &str,
+        mut named: Origin,
+    ) -> Arc<SharedOrigin> {
+        self.waiting.remove(path);
+        named.labels.push((NODE_LABEL.to_owned(), self.node.clone()));
+        self.incomplete.insert(path.to_owned(), (key.to_owned(), named.clone()));
+        SharedOrigin::new(named)
+    }
+
+    /// Whether a file may be described differently at the next attempt.
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.waiting.is_empty() || !self.incomplete.is_empty()
+    }
+
+    /// Completes the origins whose pods have appeared, and forgets the files that are not among the sorted `paths`.
+    pub(super) fn update(&mut self, paths: &[PathBuf], sender: &SourceSender) {
+        self.waiting.retain(|path, _| paths.binary_search(path).is_ok());
+        for (path, (key, named)) in std::mem::take(&mut self.incomplete) {
+            match self.complete(&named) {
+                _ if paths.binary_search(&path).is_err() => {}
+                Some((origin, _)) => {
+                    sender.rename(&key, origin.origin.deployment.clone().unwrap_or_default().as_str(), origin)
+                }
+                None => drop(self.incomplete.insert(path, (key, named))),
+            }
+        }
+    }
+}
+
+/// Connects until that succeeds, and reports each outage once. Forwarding goes on, so the source stays healthy.
+async fn keep_connected(
+    choice: ClusterChoice,
+    connected: watch::Sender<Option<watch::Receiver<ClusterState>>>,
+) {
+    let report = |error: &dyn std::fmt::Display| {
+        tracing::warn!("new pods lack their labels, owner and image: {error}")
+    };
+    let (mut backoff, mut has_failed) = (Backoff::default(), false);
+    let cluster = loop {
+        match Cluster::connect(&choice).await {
+            Ok(cluster) => break cluster,
+            Err(error) if !std::mem::replace(&mut has_failed, true) => {
+                report(&error);
+                connected.send_replace(None);
+            }
+            Err(_) => {}
+        }
+        tokio::time::sleep(backoff.next_delay()).await;
+    };
+    let mut state = cluster.subscribe();
+    if state.borrow().pods().next().is_none() {
+        let node = choice.node.as_deref().unwrap_or_default();
+        report(&format!(
+            "the cluster has no pod on a node named '{node}'; set `node` or NODE_NAME from spec.nodeName"
+        ));
+    }
+    connected.send_replace(Some(state.clone()));
+    while let Ok(error) =
+        state.wait_for(|state| state.failure().is_some()).await.map(|state| state.failure().cloned())
+    {
+        error.iter().for_each(|error| report(error));
+        drop(state.wait_for(|state| state.failure().is_none()).await);
+    }
+}

@@ -1,0 +1,403 @@
+//! Starts a reader for each run of the selected pods' containers, as the watch cache shows them.
+//!
+//! * Restart numbers show the runs that began and vanished between two changes of a pod. They are gaps.
+//! * A finished run's position is kept while the API still serves the run, so that a restart does not read it again.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use serde::Deserialize as _;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+
+use super::reader::{ReaderContext, ReaderEnd, RunName, RunPosition, RunReader};
+use super::{KIND, Kubernetes};
+use crate::event::{Nanos, ObservedElsewhere, Origin, SECOND, SharedOrigin, unix_now};
+use crate::input::lifecycle::{LifecycleSender, lifecycle_container, saved_event_time};
+use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
+use crate::net::backoff::Backoff;
+use crate::platform::Deployment;
+use crate::platform::backend::Backend as _;
+use crate::platform::events::{ContainerAction, ContainerEvent};
+use crate::platform::kubernetes::{Cluster, ClusterState, ContainerRun, PodEntry, RunSlot};
+use crate::platform::recent_events::RecentEvents;
+use crate::platform::select::ResolvedSelection;
+use crate::sources::container_files::pod_origin;
+use crate::telemetry::follow_status::FollowNotice;
+use crate::telemetry::health::SourceHealth;
+use crate::telemetry::read_counters::GapCause;
+use crate::wording::count;
+
+/// Requests that wait for their response at one time.
+const MAX_CONCURRENT_REQUESTS: usize = 32;
+
+/// After an outage of the API server, a kubelet takes up to ten seconds to report the runs that it has started meanwhile.
+const STATUS_SYNC: Duration = Duration::from_secs(12);
+
+/// The least time between two polls of any logs.
+const POLL_SPACING: Duration = Duration::from_millis(50);
+
+/// How often the logs without a stream are reported, and how many by name.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_NAMED: usize = 20;
+
+/// A selected pod.
+#[derive(Default)]
+struct KnownPod {
+    name: String,
+    /// Its runs by partition key, and whether each is still being read.
+    runs: HashMap<String, bool>,
+    /// The number of each container's next run.
+    next_runs: HashMap<String, u32>,
+    /// The version of the cache up to which its events were sent.
+    version: u64,
+    history: RecentEvents,
+}
+
+struct Supervisor {
+    source: Kubernetes,
+    selection: ResolvedSelection,
+    shared: Arc<ReaderContext>,
+    /// By uid.
+    pods: HashMap<String, KnownPod>,
+    /// Each reader yields its pod's uid and its key.
+    readers: JoinSet<(String, String, ReaderEnd)>,
+    /// The version of the cache that has been applied; 0 before the start.
+    version: u64,
+    /// The time from which lifecycle events are wanted.
+    events_since: Option<Nanos>,
+    /// The lifecycle events of a single read, which must not wait in a queue.
+    past_events: Vec<(Deployment, Vec<ContainerEvent>)>,
+    /// The name of this process's pod.
+    own_pod: Option<String>,
+    has_outage: bool,
+}
+
+/// Reads until the end (`once`) or the shutdown.
+pub(super) async fn run(
+    source: Kubernetes,
+    sender: SourceSender,
+    mode: RunMode,
+    mut shutdown: Shutdown,
+) -> Result<(), SourceError> {
+    let (sender, stop) = (Arc::new(sender), shutdown.clone());
+    let health = sender.progress().sources.add(KIND.name);
+    let cluster = tokio::select! {
+        connected = connect(&source, &sender, &health, mode) => connected?,
+        _ = shutdown.wait_for(|stop| *stop) => return Ok(()),
+    };
+    let mut poll_turns = interval(POLL_SPACING);
+    poll_turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (polled, failing, denial) = Default::default();
+    let mut supervisor = Supervisor {
+        selection: source.selection.to_matcher(),
+        pods: HashMap::new(),
+        readers: JoinSet::new(),
+        version: 0,
+        events_since: source.since.max(saved_event_time(&sender)).max(mode.from_now.then(unix_now)),
+        past_events: Vec::new(),
+        own_pod: hostname::get()
+            .ok()
+            .filter(|_| cluster.is_local())
+            .map(|name| name.to_string_lossy().into_owned()),
+        has_outage: false,
+        shared: Arc::new(ReaderContext {
+            lifecycle: source.events.then(|| LifecycleSender::new(sender.clone())),
+            max_line_bytes: source.max_line_bytes,
+            streams: Semaphore::new(source.max_streams),
+            requests: Semaphore::new(MAX_CONCURRENT_REQUESTS),
+            poll_turns: poll_turns.into(),
+            current_from: watch::Sender::new(Some(Instant::now())),
+            shutdown: stop,
+            cluster,
+            sender,
+            health,
+            mode,
+            polled,
+            failing,
+            denial,
+        }),
+        source,
+    };
+    let mut changes = supervisor.shared.cluster.subscribe();
+    supervisor.start(&changes.borrow_and_update());
+    if mode.once {
+        return supervisor.read_once().await;
+    }
+    supervisor.shared.sender.ready();
+    let mut reports = interval(REPORT_INTERVAL);
+    loop {
+        tokio::select! {
+            _ = shutdown.changed() => break,
+            Ok(()) = changes.changed() => supervisor.apply(&changes.borrow_and_update()),
+            Some(ended) = supervisor.readers.join_next() => {
+                let (uid, key, end) = ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
+                if matches!(end, ReaderEnd::Stopped) {
+                    break;
+                }
+                supervisor.pods.get_mut(&uid).and_then(|pod| pod.runs.insert(key, false));
+                supervisor.retire(&changes.borrow(), &uid);
+            }
+            _ = reports.tick() => supervisor.report_polled(),
+        }
+    }
+    Ok(())
+}
+
+/// Connects; without `once`, until it succeeds.
+async fn connect(
+    source: &Kubernetes,
+    sender: &SourceSender,
+    health: &SourceHealth,
+    mode: RunMode,
+) -> Result<Arc<Cluster>, SourceError> {
+    let mut backoff = Backoff::default();
+    loop {
+        let connected = Cluster::connect(&source.engine.cluster).await;
+        let failure = connected.as_ref().map_or_else(
+            |error| Some(error.clone()),
+            |cluster| cluster.subscribe().borrow().failure().cloned(),
+        );
+        let Some(error) = failure else {
+            health.set_failure(None);
+            return connected.map_err(|error| SourceError::Nothing(error.to_string()));
+        };
+        if mode.once {
+            return Err(SourceError::Nothing(error.to_string()));
+        }
+        sender.ready();
+        if health.failure().is_none() {
+            tracing::warn!("{error}\n  waiting for it");
+        }
+        health.set_failure(Some(error.to_string()));
+        sleep(backoff.next_delay()).await;
+    }
+}
+
+impl Supervisor {
+    /// Opens the runs that exist, and ends the saved ones that are gone.
+    fn start(&mut self, state: &ClusterState) {
+        let sender = self.shared.sender.clone();
+        let saved = |key: &String| RunPosition::deserialize(sender.peek(key)?).ok();
+        let saved = Vec::from_iter(sender.unclaimed().iter().filter_map(saved));
+        for RunPosition { run, .. } in &saved {
+            let pod = self.pods.entry(run.uid.clone()).or_default();
+            let next = pod.next_runs.entry(run.container.clone()).or_default();
+            *next = (*next).max(run.number + 1);
+        }
+        self.apply(state);
+        for RunPosition { run, is_done, .. } in saved {
+            let (key, uid) = (run.key(), run.uid.clone());
+            let is_listed = state.pod(&uid).is_some_and(|entry| entry.pod.runs().any(|one| one.id == run.id));
+            let pod = self.pods.entry(uid.clone()).or_default();
+            if pod.runs.contains_key(&key) {
+                continue;
+            }
+            // A listed run is no longer selected, or not wanted.
+            if is_done || is_listed {
+                pod.runs.insert(key, false);
+                self.retire(state, &uid);
+            } else {
+                let origin = pod_origin(&run.namespace, &run.pod, &run.uid, &run.container);
+                let origin = SharedOrigin::new(Origin { deployment: Some(run.deployment.clone()), ..origin });
+                self.spawn(run, origin, self.source.since, false);
+            }
+        }
+        let keys = sender.unclaimed();
+        let unselected = keys
+            .iter()
+            .filter_map(|key| lifecycle_container(key))
+            .filter(|uid| !self.pods.contains_key(*uid));
+        unselected.for_each(|uid| self.shared.lifecycle.iter().for_each(|lifecycle| lifecycle.retire(uid)));
+    }
+
+    async fn read_once(mut self) -> Result<(), SourceError> {
+        let shared = self.shared.clone();
+        for (pod, events) in std::mem::take(&mut self.past_events) {
+            let Some(lifecycle) = &shared.lifecycle else { break };
+            lifecycle.send_past(&pod, &events, false, true).await;
+        }
+        shared.sender.ready();
+        let (all, mut unreadable) = (self.readers.len(), Vec::new());
+        for (.., end) in self.readers.join_all().await {
+            if let ReaderEnd::Unreadable(why) = end {
+                shared.sender.progress().read.failed.add(1);
+                unreadable.push(why);
+            }
+        }
+        match unreadable.pop().filter(|_| unreadable.len() + 1 == all) {
+            Some(why) => Err(SourceError::Nothing(why)),
+            None => Ok(()),
+        }
+    }
+
+    /// Applies the changes of the cache.
+    fn apply(&mut self, state: &ClusterState) {
+        let follow = &self.shared.sender.progress().follow;
+        if std::mem::replace(&mut self.has_outage, state.failure().is_some()) != self.has_outage {
+            let why = state.failure().map(ToString::to_string);
+            why.iter().for_each(|why| tracing::warn!("{why}\n  waiting for it"));
+            follow.reconnects.add(why.is_none().into());
+            if why.is_none() {
+                follow.push_notice(FollowNotice::ClusterBack);
+            }
+            self.shared.current_from.send_replace(why.is_none().then(|| Instant::now() + STATUS_SYNC));
+            self.shared.health.set_failure(why);
+        }
+        // Sorted, so that the order of partitions does not depend on a hash.
+        let changed = BTreeMap::from_iter(
+            state.changed_after(self.version).map(|entry| ((entry.pod.name(), entry.pod.uid()), entry)),
+        );
+        for entry in changed.into_values() {
+            self.apply_pod(state, entry);
+        }
+        self.version = state.version();
+        let names: HashSet<&String> = self.pods.values().map(|pod| &pod.name).collect();
+        self.shared.sender.progress().follow.deployments.set(names.len() as u64);
+    }
+
+    fn apply_pod(&mut self, state: &ClusterState, entry: &PodEntry) {
+        let (pod, is_start) = (&entry.pod, self.version == 0);
+        let (deployment, chosen) = (state.to_deployment(entry), self.source.engine.cluster.container.clone());
+        let is_selected = self.selection.matches(&deployment)
+            && self.own_pod.as_deref() != Some(pod.name())
+            && chosen.as_ref().is_none_or(|name| pod.has_container(name));
+        // A pod whose labels have changed stays selected.
+        let is_known = self.pods.get(pod.uid()).is_some_and(|known| known.version > 0);
+        if !is_known && (!is_selected || is_start && entry.is_deleted) {
+            return;
+        }
+        let (shared, shown) = (self.shared.clone(), format!("{}/{}", pod.namespace(), pod.name()));
+        let known = self.pods.entry(pod.uid().to_owned()).or_default();
+        known.name = deployment.scoped_name();
+        let notice = |notice| shared.sender.progress().follow.push_notice(notice);
+        if !is_known && !is_start {
+            notice(FollowNotice::Joined(shown.clone()));
+        }
+        let is_new = |event: &&ContainerEvent| is_known || !is_start || event.time >= self.events_since;
+        let events = Vec::from_iter(entry.events_after(known.version).filter(is_new).cloned());
+        known.version = state.version();
+        for event in events.iter().filter(|_| !shared.mode.once) {
+            shared
+                .lifecycle
+                .iter()
+                .for_each(|lifecycle| lifecycle.send(event, &deployment, &mut known.history, false));
+            match event.action {
+                _ if is_start => {}
+                ContainerAction::Die => notice(FollowNotice::Exited(shown.clone(), event.exit_code())),
+                ContainerAction::Destroy => notice(FollowNotice::Removed(shown.clone())),
+                _ => {}
+            }
+        }
+        if shared.mode.once {
+            self.past_events.push((deployment, events));
+        }
+        let runs = pod.runs().take(if self.source.logs { usize::MAX } else { 0 });
+        for run in runs.filter(|run| chosen.as_ref().is_none_or(|name| *name == run.container)) {
+            // A pod that is selected later has a past as well.
+            let is_old = is_start || !is_known && entry.version <= self.version;
+            self.open_run(state, entry, &run, is_old);
+        }
+        self.retire(state, pod.uid());
+    }
+
+    /// Starts a run's reader, unless it has had one. `is_old`: the run is from before its pod was selected.
+    fn open_run(&mut self, state: &ClusterState, entry: &PodEntry, run: &ContainerRun, is_old: bool) {
+        let pod = &entry.pod;
+        let name = RunName {
+            namespace: pod.namespace().to_owned(),
+            pod: pod.name().to_owned(),
+            uid: pod.uid().to_owned(),
+            container: run.container.clone(),
+            id: run.id.clone(),
+            number: run.number,
+            deployment: pod.deployment(),
+        };
+        let (key, known) = (name.key(), self.pods.entry(name.uid.clone()).or_default());
+        if known.runs.contains_key(&key) {
+            return;
+        }
+        known.runs.insert(key.clone(), false);
+        let is_counted = pod.counts_calls_of(&run.container, self.source.engine.cluster.container.as_deref());
+        let observed = if is_counted { ObservedElsewhere::default() } else { ObservedElsewhere::sidecar() };
+        let origin = SharedOrigin::with_observed(state.to_origin(pod, &run.container), observed);
+        let expected = known.next_runs.get(&run.container).copied();
+        let is_history = is_old && expected.is_none();
+        let next = expected.unwrap_or(if is_old { run.number } else { 0 });
+        known.next_runs.insert(run.container.clone(), next.max(run.number + 1));
+        if run.number > next {
+            let text = format!(
+                "{} before run {} left no log",
+                count((run.number - next).into(), "run"),
+                run.number + 1
+            );
+            self.shared.report_gap(GapCause::Removal, &name, &origin, &text);
+        }
+        let saved =
+            self.shared.sender.peek(&key).and_then(|position| RunPosition::deserialize(position).ok());
+        let skips_backlog = is_old && self.shared.mode.from_now && saved.is_none();
+        let since = self.source.since.max(skips_backlog.then(unix_now));
+        let has_ended_earlier =
+            run.exit.and_then(|(time, _)| time).is_some_and(|end| Some(end + SECOND) < since);
+        // Between two restarts, a status may show a run again that it has already dropped.
+        let is_retired = run.slot == RunSlot::Previous && run.number < next;
+        if !saved.map_or(has_ended_earlier || is_retired, |saved| saved.is_done) {
+            self.spawn(name, origin, since, is_history && run.exit.is_some());
+        }
+    }
+
+    fn spawn(
+        &mut self,
+        name: RunName,
+        origin: Arc<SharedOrigin>,
+        since: Option<Nanos>,
+        has_ended_before: bool,
+    ) {
+        let (uid, key) = (name.uid.clone(), name.key());
+        self.pods.entry(uid.clone()).or_default().runs.insert(key.clone(), true);
+        let reader = RunReader::open(self.shared.clone(), name, origin, since, has_ended_before);
+        self.readers.spawn(async move { (uid, key, reader.run().await) });
+    }
+
+    /// Discards the finished runs that the API has stopped serving, and a deleted pod once it has none.
+    fn retire(&mut self, state: &ClusterState, uid: &str) {
+        let Some(known) = self.pods.get_mut(uid) else { return };
+        let entry = state.pod(uid).filter(|entry| !entry.is_deleted);
+        // A deleted pod's last object still names its runs, and may be applied again.
+        let is_pending =
+            state.pod(uid).is_some_and(|entry| entry.version > known.version && known.version > 0);
+        if is_pending || entry.is_none() && known.runs.values().any(|is_read| *is_read) {
+            return;
+        }
+        known.runs.retain(|key, is_read| {
+            let is_served = entry.is_some_and(|entry| entry.pod.runs().any(|run| key.starts_with(&run.id)));
+            if !*is_read && !is_served {
+                self.shared.sender.retire(key, None);
+            }
+            *is_read || is_served
+        });
+        if entry.is_none() {
+            self.pods.remove(uid);
+            self.shared.lifecycle.iter().for_each(|lifecycle| lifecycle.retire(uid));
+        }
+    }
+
+    fn report_polled(&self) {
+        let mut names =
+            std::mem::take(&mut *self.shared.polled.lock().unwrap_or_else(PoisonError::into_inner));
+        if names.is_empty() {
+            return;
+        }
+        names.sort();
+        let more = names.split_off(names.len().min(MAX_NAMED)).len();
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        tracing::warn!(
+            "all {} streams are in use, so these logs are read only every few seconds: {}{more}; select fewer pods, or raise \
+             --max-streams or `max_streams`",
+            self.source.max_streams,
+            names.join(", ")
+        );
+    }
+}

@@ -1,0 +1,493 @@
+//! The Kubernetes backend, on recorded objects. `tests/slow/test_cluster.py` uses a real cluster.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::harness::mock_cluster::MockCluster;
+use crate::harness::{Process, export, mcpp, wait_until, write_file};
+
+const PROD: &str = "github-66d7b857f5-df4k9";
+const STAGING: &str = "github-7cf4f59576-m49lw";
+
+const CALL: &str = "INFO Tool 'search' completed in 250ms";
+const FAILURE: &str = "ERROR Tool 'search' failed after 9ms: no index";
+
+/// A log whose lines are a microsecond apart, from the second `start` after 03:15.
+fn log(start: u32, lines: &[&str]) -> String {
+    let line = |(at, text)| format!("2026-12-29T03:15:{start:02}.{at:06}000Z {text}\n");
+    lines.iter().enumerate().map(line).collect()
+}
+
+/// A cluster in which `github` has two calls in `prod`, and in `staging` a failed one that its sidecar logs too.
+fn with_calls() -> MockCluster {
+    let cluster = MockCluster::start();
+    cluster.objects().logs.extend([
+        (format!("{PROD}/server"), log(1, &[CALL, CALL])),
+        (format!("{STAGING}/server"), log(2, &[FAILURE])),
+        (format!("{STAGING}/sidecar"), log(3, &[FAILURE])),
+    ]);
+    cluster
+}
+
+/// A running pod without an owner.
+fn pod(cluster: &MockCluster, name: &str, labels: Value, containers: &[&str]) -> Value {
+    let mut pod = cluster.objects().find("Pod", PROD);
+    pod["metadata"] =
+        json!({ "name": name, "namespace": "more", "uid": format!("uid-{name}"), "labels": labels });
+    pod["spec"]["containers"] =
+        containers.iter().map(|name| json!({ "name": name, "image": "server:1" })).collect();
+    let mut status = pod["status"]["containerStatuses"][0].clone();
+    (status["name"], status["containerID"]) = (json!(containers[0]), json!(format!("containerd://{name}")));
+    pod["status"]["containerStatuses"] = json!([status]);
+    pod
+}
+
+fn owned_by(mut pod: Value, kind: &str, name: &str) -> Value {
+    pod["metadata"]["ownerReferences"] = json!([{ "kind": kind, "name": name, "controller": true }]);
+    pod
+}
+
+/// The health and the reasons of each workload.
+fn health(cluster: &MockCluster, arguments: &str) -> BTreeMap<String, String> {
+    let status =
+        cluster.mcpp(&format!("status --format json {arguments}")).output().assert_code(0).json_document();
+    let row = |one: &Value| {
+        let reasons =
+            one["status"]["reasons"].as_array().into_iter().flatten().map(|why| why.as_str().unwrap());
+        let text =
+            format!("{}: {}", one["status"]["health"].as_str().unwrap(), Vec::from_iter(reasons).join("; "));
+        (one["deployment_id"].as_str().unwrap().to_owned(), text)
+    };
+    status["deployments"].as_array().unwrap().iter().map(row).collect()
+}
+
+fn await_line(process: &Process, text: &str) {
+    wait_until(text, || process.stdout_so_far().contains(text));
+}
+
+#[test]
+fn health_has_the_causes_of_kubernetes() {
+    let found = health(&MockCluster::start(), "--namespace zoo --restart-window 36500d");
+    for (name, parts) in [
+        ("badinit", &["critical: cannot start: init container migrate: ended with exit code 2"][..]),
+        ("crash", &["critical: crash loop"]),
+        ("db", &["healthy"]),
+        ("evicted", &["healthy"]),
+        ("job", &["unknown: finished without an error"]),
+        ("noaccount", &["critical: has no pod", "serviceaccount \"missing\" not found"]),
+        ("noimage", &["critical: cannot start: ErrImageNeverPull"]),
+        ("nosecret", &["critical: cannot start", "secret \"missing\" not found"]),
+        ("oom", &["critical: crash loop", "out of memory"]),
+        ("pending", &["critical: is pending: 0/1 nodes are available"]),
+        ("unlive", &["critical: crash loop", "Liveness probe failed: stuck"]),
+        ("unready", &["critical: its readiness check"]),
+        ("zero", &["unknown: scaled to 0"]),
+    ] {
+        assert!(parts.iter().all(|part| found[name].contains(part)), "{name}: {}", found[name]);
+    }
+}
+
+#[test]
+fn a_missing_replica_warns_outside_a_rollout() {
+    let cluster = MockCluster::start();
+    let mut evicted = cluster.objects().find("Pod", PROD);
+    evicted["status"] = cluster.objects().find("Pod", "evicted-649f5cb579-hn4ct")["status"].clone();
+    cluster.objects().put(evicted);
+    let found = health(&cluster, "--namespace prod");
+    assert!(
+        found["github"]
+            .starts_with("warning: 1 of 2 replicas are ready; a pod was evicted: Usage of EmptyDir"),
+        "{found:?}"
+    );
+
+    let mut deployment = cluster.objects().find("Deployment", "github");
+    deployment["metadata"]["generation"] = json!(2);
+    cluster.objects().put(deployment);
+    assert_eq!(health(&cluster, "--namespace prod")["github"], "healthy: ");
+}
+
+#[test]
+fn all_selects_the_workloads_of_the_platform_and_of_operators() {
+    let cluster = MockCluster::start();
+    let mut platform = cluster.objects().find("Deployment", "fast");
+    platform["metadata"] = json!({
+        "name": "files", "namespace": "more", "uid": "files",
+        "labels": { "app.kubernetes.io/managed-by": "mcp-platform", "mcp-template.io/template-name": "filesystem" },
+    });
+    let (toolhive, hash) =
+        (json!({ "toolhive": "true", "pod-template-hash": "5d" }), json!({ "pod-template-hash": "5d" }));
+    for object in [
+        platform,
+        owned_by(pod(&cluster, "files-5d-a", hash, &["mcp-server"]), "ReplicaSet", "files-5d"),
+        owned_by(pod(&cluster, "fetch-0", toolhive.clone(), &["mcp"]), "StatefulSet", "fetch"),
+        owned_by(pod(&cluster, "fetch-5d-a", toolhive, &["toolhive"]), "ReplicaSet", "fetch-5d"),
+        owned_by(
+            pod(&cluster, "sync-29123456-a", json!({ "template": "sync" }), &["job"]),
+            "Job",
+            "sync-29123456",
+        ),
+        pod(&cluster, "weather", json!({ "app.kubernetes.io/managed-by": "kmcp" }), &["mcp-server"]),
+        pod(&cluster, "postgres", json!({}), &["postgres"]),
+    ] {
+        cluster.objects().put(object);
+    }
+    let listed = cluster.mcpp("list --namespace more --format json").output().assert_code(0).json_document();
+    let row = |one: &Value| {
+        format!("{} {} {}", one["name"], one["template"], one["workload"]["kind"]).replace('"', "")
+    };
+    assert_eq!(
+        Vec::from_iter(listed.as_array().unwrap().iter().map(row)),
+        [
+            "fetch unknown StatefulSet",
+            "fetch-proxy unknown Deployment",
+            "files filesystem Deployment",
+            "sync sync CronJob",
+            "weather unknown Pod"
+        ]
+    );
+}
+
+#[test]
+fn equal_names_in_two_namespaces_stay_apart() {
+    let cluster = with_calls();
+    let text = |words: &str| {
+        cluster.mcpp(&format!("{words} --backend kubernetes")).output().assert_code(0).text().to_owned()
+    };
+    let metrics = text("metrics github");
+    for series in [r#"namespace="prod"} 2"#, r#"namespace="staging"} 1"#] {
+        assert!(
+            metrics.contains(&format!(r#"mcp_tool_calls_total{{deployment="github",tool="search",{series}"#)),
+            "{metrics}"
+        );
+    }
+    for words in [
+        "list github",
+        "status github",
+        "metrics github --format table",
+        "doctor github --since 2026-01-01",
+        "logs github",
+    ] {
+        let shown = text(words);
+        assert!(shown.contains("prod/github") && shown.contains("staging/github"), "{shown}");
+    }
+    assert_eq!(text("logs staging/github --format raw --container sidecar"), format!("{FAILURE}\n"));
+
+    // An export has all that a later reader needs.
+    let file = write_file(cluster.dir.path(), "export.json", text("logs github --format json"));
+    for input in ["github", &file] {
+        let report: Value = serde_json::from_str(&text(&format!("analyze {input} --format json"))).unwrap();
+        let rows = report["deployments"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|one| format!("{} {}", one["deployment"], one["calls"]));
+        assert_eq!(Vec::from_iter(rows), [r#""prod/github" 2"#, r#""staging/github" 1"#]);
+    }
+    let pipeline = "{ sources: { in: { file: { paths: [export.json] } } }, stages: [parse: json], sinks: { out: { summary: { format: json } } } }";
+    write_file(cluster.dir.path(), "summary.yaml", pipeline);
+    let summary = cluster.mcpp("run summary.yaml --once").output().assert_code(0).json_document();
+    let rows = summary["tools"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|one| json!([one["namespace"], one["deployment"], one["calls"]]));
+    assert_eq!(Value::from_iter(rows), json!([["prod", "github", 2], ["staging", "github", 1]]));
+}
+
+#[test]
+fn unusable_settings_name_their_remedy() {
+    mcpp(["list", "--backend", "kubernetes"])
+        .output()
+        .assert_code(1)
+        .assert_stderr_contains("no kubeconfig at /nonexistent/.kube/config");
+    let cluster = MockCluster::start();
+    for words in ["list --context tets", "logs --all --backend kubernetes --context tets -C 2"] {
+        cluster
+            .mcpp(words)
+            .output()
+            .assert_code(1)
+            .assert_stderr_contains("no context 'tets' in the kubeconfig; did you mean 'test'?");
+    }
+    let valid = std::fs::read_to_string(cluster.kubeconfig()).unwrap();
+    let plugin = r#""exec":{"apiVersion":"client.authentication.k8s.io/v1","command":"sh","args":["-c","echo hunter2; exit 3"]}"#;
+    for (text, message) in [
+        ("users: { token: hunter2".to_owned(), "it is no valid kubeconfig"),
+        (valid.replace(r#""token":"test""#, plugin), "the credential plugin sh failed"),
+        (
+            valid.replace(&cluster.server.url(), "http://127.0.0.1:1"),
+            "cannot reach the Kubernetes API server http://127.0.0.1:1",
+        ),
+    ] {
+        write_file(cluster.dir.path(), "other", &text);
+        let failed =
+            cluster.mcpp("status --kubeconfig other").output().assert_code(1).assert_stderr_contains(message);
+        assert!(!failed.stderr.contains("hunter2"), "{}", failed.stderr);
+    }
+    // A kubeconfig alone does not choose its cluster.
+    cluster.mcpp("list").output().assert_code(1);
+    assert!(cluster.server.requests().is_empty());
+}
+
+#[test]
+fn a_refusal_costs_only_what_it_concerns() {
+    let cluster = with_calls();
+    let run = |refusals: &[(&'static str, u16)], words: &str| {
+        cluster.objects().refusals = refusals.to_vec();
+        cluster.mcpp(&format!("{words} --backend kubernetes")).output()
+    };
+    run(&[("/", 401)], "list")
+        .assert_code(1)
+        .assert_stderr_contains("rejects the credentials, which may have expired");
+    run(&[("/", 403)], "list").assert_code(1).assert_stderr_contains("the role `view` has it");
+    let narrowed = run(&[("v1/pods", 403)], "logs --all --format raw").assert_code(0);
+    assert_eq!(narrowed.assert_stderr_contains("using staging and mcp-servers").text().lines().count(), 2);
+    let partial = run(&[("/events", 403), ("/deployments", 403)], "status prod/github").assert_code(0);
+    assert!(
+        partial
+            .assert_stderr_contains("health is incomplete: missing permission")
+            .text()
+            .contains("2/2 ready")
+    );
+    run(&[("/log", 403)], "logs prod/github").assert_code(1).assert_stderr_contains("missing permission");
+    let rest = run(&[(STAGING, 500)], "logs github --strict --format raw").assert_code(1);
+    assert_eq!(rest.assert_stderr_contains("cannot read the log of staging/").text().lines().count(), 2);
+}
+
+#[test]
+fn following_survives_an_expired_watch_and_an_outage() {
+    let cluster = with_calls();
+    let follower = cluster.mcpp("logs --label app=github --follow --format raw --backend kubernetes").start();
+    await_line(&follower, FAILURE);
+    let add = |name: &str| {
+        let new = pod(&cluster, name, json!({ "app": "github" }), &["server"]);
+        let mut objects = cluster.objects();
+        objects.logs.insert(format!("{name}/server"), log(9, &[name]));
+        objects.put(new);
+        objects.expire();
+    };
+    add("unannounced");
+    await_line(&follower, "unannounced");
+
+    cluster.objects().refusals = vec![("/", 503)];
+    wait_until("the warning", || follower.stderr_so_far().contains("returned 503"));
+    add("meanwhile");
+    cluster.objects().logs.insert(format!("{PROD}/server"), log(1, &[CALL, CALL, "later"]));
+    cluster.objects().refusals.clear();
+    ["meanwhile", "later"].iter().for_each(|line| await_line(&follower, line));
+    let output = follower.stop().assert_stderr_contains("the cluster is back");
+    assert_eq!(
+        (output.text().lines().count(), output.stderr.contains("gap")),
+        (7, false),
+        "{}",
+        output.stderr
+    );
+}
+
+#[test]
+fn logs_without_a_stream_are_polled_and_named() {
+    let cluster = with_calls();
+    let follower = cluster.mcpp("logs prod/github --follow --format raw --max-streams 0").start();
+    await_line(&follower, CALL);
+    cluster.objects().logs.insert(format!("{PROD}/server"), log(1, &[CALL, CALL, "later"]));
+    await_line(&follower, "later");
+    wait_until("the warning", || {
+        follower.stderr_so_far().contains(&format!("only every few seconds: prod/{PROD}/server"))
+    });
+    assert_eq!(follower.stop().text().lines().count(), 3);
+    assert!(cluster.server.requests().iter().all(|request| !request.path.contains("follow=true")));
+}
+
+#[test]
+fn each_run_of_a_crash_loop_is_shown_once_or_is_a_gap() {
+    let cluster = MockCluster::start();
+    let mut crashing = pod(&cluster, "loop", json!({}), &["server"]);
+    let run = |number: u32| {
+        let time = format!("2026-12-29T03:15:{:02}Z", 5 * number);
+        json!({ "terminated": { "containerID": format!("run{number}"), "exitCode": 1, "startedAt": time, "finishedAt": time } })
+    };
+    let mut show = |number: u32, is_waiting: bool, text: &str| {
+        let (state, last) =
+            if is_waiting { (json!({ "waiting": {} }), number) } else { (run(number), number - 1) };
+        crashing["status"]["containerStatuses"] =
+            json!([{ "name": "server", "restartCount": number, "state": state, "lastState": run(last) }]);
+        let mut objects = cluster.objects();
+        objects.logs.insert(
+            "loop/server".to_owned(),
+            if text.is_empty() { log(5 * number, &[&format!("run {number}")]) } else { text.to_owned() },
+        );
+        objects.logs.insert("loop/server/previous".to_owned(), log(5 * last, &[&format!("run {last}")]));
+        objects.announce(crashing.clone());
+    };
+    let await_status = |number: usize| {
+        let version = format!("resourceVersion={number}");
+        wait_until("the watch", || cluster.server.requests().iter().any(|one| one.path.ends_with(&version)));
+    };
+    show(1, false, "");
+    let follower = cluster.mcpp("logs loop --follow --format raw --namespace more").start();
+    ["run 0", "run 1"].iter().for_each(|line| await_line(&follower, line));
+    // The kubelet alternates between these two states during a back-off.
+    show(1, true, "");
+    await_status(2);
+    show(1, false, "");
+    await_status(3);
+    show(5, false, "unable to retrieve container logs for containerd://run5");
+    await_line(&follower, "run 4");
+    for gap in ["2 runs before run 5 left no log", "the log of run 6 was deleted"] {
+        wait_until(gap, || follower.stderr_so_far().contains(gap));
+    }
+    assert_eq!(follower.stop().text(), "run 0\nrun 1\nrun 4\n");
+}
+
+#[test]
+fn the_source_resumes_and_reports_a_rotation() {
+    let cluster = with_calls();
+    let pipeline = format!(
+        "{{ sources: {{ pods: {{ kubernetes: {{ targets: ['pod:{PROD}'] }} }} }}, sinks: {{ out: {{ file: {{ path: out.json }} }} }} }}"
+    );
+    write_file(cluster.dir.path(), "pods.yaml", &pipeline);
+    let run = |text: String| {
+        cluster.objects().logs.insert(format!("{PROD}/server"), text);
+        cluster
+            .mcpp("run pods.yaml --once --data-dir data")
+            .output()
+            .assert_code(0)
+            .stderr
+            .contains("rotated away")
+    };
+    assert_eq!(
+        [log(1, &["a", "b"]), log(1, &["a", "b", "c"]), log(9, &["z"])].map(run),
+        [false, false, true]
+    );
+    let events = export::read(&cluster.dir.path().join("out.json"));
+    assert_eq!(Vec::from_iter(events.iter().map(export::message)), ["a", "b", "c", "z"]);
+    assert_eq!([&events[0]["namespace"], &events[0]["pod"], &events[0]["node"]], ["prod", PROD, "node-1"]);
+}
+
+/// Writes the log of a pod's first container as the kubelet does.
+fn write_node_log(cluster: &MockCluster, pod: &Value, run: u32, line: &str) -> std::path::PathBuf {
+    let [namespace, name, uid] =
+        ["namespace", "name", "uid"].map(|key| pod["metadata"][key].as_str().unwrap());
+    let dir = cluster.dir.path().join(format!("pods/{namespace}_{name}_{uid}/server"));
+    write_file(&dir, &format!("{run}.log"), format!("2026-12-29T03:15:00Z stdout F {line}\n")).into()
+}
+
+/// Runs `container_files` once with further settings. Returns the events and the warnings.
+fn read_node(cluster: &MockCluster, settings: &str, flags: &str) -> (Vec<Value>, String) {
+    let source = format!("{{ container_files: {{ paths: ['pods/*/*/*.log'], {settings} }} }}");
+    let rest =
+        "stages: [enrich: { labels: true, image: true }], sinks: { out: { console: { format: json } } }";
+    write_file(cluster.dir.path(), "node.yaml", format!("{{ sources: {{ pods: {source} }}, {rest} }}"));
+    let output = cluster.mcpp(&format!("run node.yaml --once{flags}")).env("NODE_NAME", "node-1").output();
+    (output.json(), output.stderr)
+}
+
+#[test]
+fn a_node_selects_pods_by_their_metadata() {
+    let cluster = MockCluster::start();
+    let other = pod(&cluster, "postgres", json!({ "team": "data" }), &["server"]);
+    cluster.objects().put(other.clone());
+    for (pod, line) in [(cluster.objects().find("Pod", PROD), "server"), (other, "database")] {
+        write_node_log(&cluster, &pod, 0, line);
+    }
+    for (settings, expected) in [
+        ("kubernetes: { servers_only: true }", "server"),
+        ("kubernetes: {}, labels: { team: data }", "database"),
+        ("namespaces: ['pr*']", "server"),
+    ] {
+        assert_eq!(
+            Vec::from_iter(read_node(&cluster, settings, "").0.iter().map(export::message)),
+            [expected],
+            "{settings}"
+        );
+    }
+    let event = read_node(&cluster, "kubernetes: {}, names: [github]", "").0.remove(0);
+    assert_eq!(
+        [&event["image"], &event["node"], &event["labels"]["io.kubernetes.pod.owner"]],
+        ["localhost/busybox:1", "node-1", "Deployment/github"]
+    );
+
+    cluster.objects().refusals = vec![("/", 403)];
+    let (events, warnings) = read_node(&cluster, "kubernetes: {}", "");
+    assert_eq!(
+        (events.len(), warnings.contains("lack their labels, owner and image: missing permission")),
+        (2, true)
+    );
+    let (events, warnings) = read_node(&cluster, "kubernetes: { required: true }", "");
+    assert_eq!((events.len(), warnings.contains("is not read until")), (0, true), "{warnings}");
+}
+
+#[test]
+fn a_path_alone_names_the_workload() {
+    let (cluster, long) = (MockCluster::start(), "w".repeat(58));
+    for (name, workload) in [
+        (format!("{}-7d9c5b6f4dx2k4p", &long[..47]), &long[..47]),
+        (format!("{}-7d9x2k4p", &long[..54]), &long[..54]),
+        (format!("{long}x2k4p"), &long),
+        ("sync-29123456-x2k4p".to_owned(), "sync"),
+    ] {
+        let file = write_node_log(&cluster, &pod(&cluster, &name, json!({}), &["server"]), 0, "line");
+        assert_eq!(read_node(&cluster, "", "").0[0]["deployment"], workload);
+        std::fs::remove_file(file).unwrap();
+    }
+    let file = write_node_log(&cluster, &cluster.objects().find("Pod", PROD), 0, "line");
+    std::os::unix::fs::symlink(
+        file,
+        cluster.dir.path().join(format!("{PROD}_prod_server-{}.log", "a".repeat(64))),
+    )
+    .unwrap();
+    write_file(
+        cluster.dir.path(),
+        "links.yaml",
+        "{ sources: { in: { container_files: { paths: ['*.log'] } } }, sinks: { out: { console: { format: json } } } }",
+    );
+    let event = cluster.mcpp("run links.yaml --once").output().assert_code(0).json().remove(0);
+    assert_eq!([&event["deployment"], &event["namespace"]], ["github", "prod"]);
+}
+
+#[test]
+fn runs_that_the_kubelet_has_deleted_are_a_gap() {
+    let cluster = MockCluster::start();
+    let pod = cluster.objects().find("Pod", PROD);
+    let first = write_node_log(&cluster, &pod, 4, "first");
+    assert!(!read_node(&cluster, "", " --data-dir data").1.contains("gap"));
+    std::fs::remove_file(first).unwrap();
+    write_node_log(&cluster, &pod, 7, "last");
+    let (events, warnings) = read_node(&cluster, "", " --data-dir data");
+    assert_eq!(Vec::from_iter(events.iter().map(export::message)), ["last"]);
+    assert!(
+        warnings.contains(&format!("prod/{PROD}/server: the logs of 2 runs before run 8 were deleted")),
+        "{warnings}"
+    );
+}
+
+#[test]
+fn doctor_patches_the_workload_in_the_named_cluster() {
+    let cluster = MockCluster::start();
+    let mut stdio =
+        owned_by(pod(&cluster, "fetch-0", json!({ "toolhive": "true" }), &["mcp"]), "StatefulSet", "fetch");
+    stdio["spec"]["containers"][0] =
+        json!({ "name": "mcp", "stdin": true, "command": ["serve", "--token", "hunter2hunter2"] });
+    cluster.objects().put(stdio);
+    let fix = |name: &str| {
+        let report = cluster
+            .mcpp(&format!("doctor {name} --context test --format json"))
+            .output()
+            .assert_code(0)
+            .json_document();
+        ["what", "paste"].map(|key| report["deployments"][0]["fixes"][0][key].as_str().unwrap().to_owned())
+    };
+    let [_, http] = fix("fast");
+    assert!(http.starts_with("kubectl --context test -n prod patch deployment fast -p '"), "{http}");
+    assert!(http.contains("http://0.0.0.0:8000") && http.contains("patch service fast"), "{http}");
+    let [steps, stdio] = fix("fetch");
+    assert!(
+        stdio.contains(r#""command":["/mcpp/mcpp","wrap","--","serve","--token","*"#)
+            && !stdio.contains("hunter2"),
+        "{stdio}"
+    );
+    assert!(
+        steps.contains("its operator reverts a patch") && steps.contains("put back the secrets"),
+        "{steps}"
+    );
+}
