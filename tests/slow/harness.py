@@ -1,16 +1,23 @@
 """The base class of the slow tests. Each test has its own name, HOME, network and images, and removes them."""
 
+import gzip
+import json
 import os
+import re
+import shutil
 import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import unittest
+import urllib.request
 import uuid
 from collections.abc import Callable
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -19,7 +26,7 @@ MCPP = os.environ["MCPP"]
 BUSYBOX, FASTMCP, HAPROXY = "mcpp-test/busybox", "mcpp-test/fastmcp", "mcpp-test/haproxy"
 PYTHON = "/opt/fastmcp4/bin/python"
 # Seconds after which a wait fails. It only ends a test that hangs.
-PATIENCE = 600
+PATIENCE = int(os.environ.get("MCPP_TEST_PATIENCE", "600"))
 # Options of a network on which ports can be published, but servers cannot call out.
 NO_MASQUERADING = {"com.docker.network.bridge.enable_ip_masquerade": "false"}
 
@@ -35,12 +42,14 @@ def run(*command: object, env: dict[str, str] | None = None, stdin: str = "") ->
     return done.stdout
 
 
-def until(description: str, condition: Callable[[], T | None], patience: float = PATIENCE) -> T:
-    """Returns the condition's first true value."""
+def until(
+    description: str, condition: Callable[[], T | None], patience: float = PATIENCE, describe: Callable[[], str] = str
+) -> T:
+    """Returns the condition's first true value. `describe` adds the state to a failure."""
     limit = time.monotonic() + patience
     while not (value := condition()):
         if time.monotonic() > limit:
-            raise AssertionError(f"waited {patience} s for {description}")
+            raise AssertionError(f"waited {patience} s for {description} {describe()}")
         time.sleep(1)
     return value
 
@@ -48,6 +57,17 @@ def until(description: str, condition: Callable[[], T | None], patience: float =
 def report(text: str) -> None:
     """Prints a figure that decides nothing."""
     print(f"\n    {text}", end=" ", file=sys.stderr, flush=True)
+
+
+def scrape(address: str, metric: str, **labels: str) -> float:
+    """The sum of the series of a metric that have these labels; 0 while nothing listens."""
+    try:
+        with urllib.request.urlopen(f"http://{address}/metrics") as response:
+            lines = response.read().decode().splitlines()
+    except OSError:
+        return 0
+    own = [line for line in lines if line.startswith(metric + "{")]
+    return sum(float(line.split()[-1]) for line in own if all(f'{key}="{text}"' in line for key, text in labels.items()))
 
 
 def free_port() -> int:
@@ -62,6 +82,34 @@ def conda_program(name: str) -> str:
     if not program.exists():
         run("micromamba", "create", "--quiet", "--yes", "--prefix", TOOLS / name, "--channel", "conda-forge", name)
     return str(program)
+
+
+class Sink(ThreadingHTTPServer):
+    """Collects the events of an `http` sink, or the notifications of a webhook."""
+
+    def __init__(self) -> None:
+        events: list[dict[str, Any]] = []
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_POST(self) -> None:
+                body = self.rfile.read(int(self.headers["Content-Length"]))
+                body = gzip.decompress(body) if self.headers["Content-Encoding"] == "gzip" else body
+                events.extend([json.loads(line) for line in body.splitlines()])
+                self.send_response(204)
+                self.end_headers()
+
+            def log_message(self, format: str, *args: object) -> None:
+                pass
+
+        address = os.environ.get("NODE_IP", "127.0.0.1")
+        super().__init__((address, 0), Handler)
+        self.events = events
+        self.url = f"http://{address}:{self.server_port}/logs"
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def numbers(self, word: str = "line") -> list[int]:
+        matches = (re.fullmatch(rf"{word} (\d+)", event["message"]) for event in self.events)
+        return [int(match[1]) for match in matches if match]
 
 
 class Case(unittest.TestCase):
@@ -91,6 +139,22 @@ class Case(unittest.TestCase):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
         return path
+
+    def spawn(self, *command: object, env: dict[str, str] | None = None, **streams: Any) -> subprocess.Popen[bytes]:
+        """Starts a process that is killed at the end of the test."""
+        process = self.enterContext(
+            subprocess.Popen([str(word) for word in command], env=self.env | (env or {}), **streams)
+        )
+        self.addCleanup(process.kill)
+        return process
+
+    def start_kafka(self, topic: str, partitions: int) -> str:
+        """Starts a private broker with one topic, and returns its address."""
+        script, host, port = ROOT / "tests/services/kafka", os.environ.get("NODE_IP", "127.0.0.1"), free_port()
+        self.spawn(script, "run", self.dir / "kafka", port, env={"KAFKA_ADDRESS": host}, stdout=subprocess.DEVNULL)
+        where = ("--bootstrap-server", f"{host}:{port}", "--topic", topic)
+        run(script, "tool", "org.apache.kafka.tools.TopicCommand", *where, "--create", "--partitions", partitions)
+        return f"{host}:{port}"
 
     def image(self, role: str) -> str:
         return f"localhost/{self.name}-{role}:1"
@@ -141,6 +205,18 @@ class ClusterCase(Case):
 
     def build_images(self) -> list[str]:
         raise NotImplementedError
+
+    def build_mcpp_image(self) -> str:
+        """Builds the final stage of packaging/Dockerfile, on busybox with this machine's libraries."""
+        root = self.dir / "mcpp/root"
+        for library in re.findall(r"(/\S+) \(0x", run("ldd", MCPP)):
+            copy = root / library.lstrip("/")
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(library, copy)
+        run("strip", "-o", self.dir / "mcpp/mcpp", MCPP)
+        _, rest = (ROOT / "packaging/Dockerfile").read_text().split("COPY --from=build /src/target/release/mcpp")
+        base = f"FROM {BUSYBOX}\nENV PATH=/usr/local/bin:/bin\nCOPY root /\n"
+        return self.build_image("mcpp", f"{base}COPY mcpp{rest}")
 
     def in_cluster(self, test: Callable[[], None]) -> None:
         if "CLUSTER_TEST" in os.environ:

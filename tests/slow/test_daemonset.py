@@ -1,19 +1,14 @@
 """Runs packaging/kubernetes on a real kubelet."""
 
-import gzip
 import json
 import os
 import re
 import shutil
 import signal
-import threading
-import urllib.request
 from collections import Counter
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any
 
-from harness import BUSYBOX, MCPP, ROOT, ClusterCase, report, run, until
+from harness import ROOT, ClusterCase, Sink, report, run, scrape, until
 
 # Writes numbered lines, of which every tenth is a tool call. The file `exit` restarts the container; `stop` ends the log.
 WRITER = """
@@ -29,32 +24,6 @@ done
 echo "INFO total $n"
 exec sleep 3600
 """
-
-
-class Sink(ThreadingHTTPServer):
-    """Collects the events of an `http` sink."""
-
-    def __init__(self) -> None:
-        events: list[dict[str, Any]] = []
-
-        class Handler(BaseHTTPRequestHandler):
-            def do_POST(self) -> None:
-                body = gzip.decompress(self.rfile.read(int(self.headers["Content-Length"])))
-                events.extend([json.loads(line) for line in body.splitlines()])
-                self.send_response(204)
-                self.end_headers()
-
-            def log_message(self, format: str, *args: object) -> None:
-                pass
-
-        super().__init__((os.environ["NODE_IP"], 0), Handler)
-        self.events = events
-        self.url = f"http://{os.environ['NODE_IP']}:{self.server_port}/logs"
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def numbers(self, word: str = "line") -> list[int]:
-        matches = (re.fullmatch(rf"{word} (\d+)", event["message"]) for event in self.events)
-        return [int(match[1]) for match in matches if match]
 
 
 def writer_file(name: str) -> Path:
@@ -92,25 +61,13 @@ def agent_pid() -> int:
 
 def tool_calls() -> float:
     address = agent("get", "pods", "--output", "jsonpath={.items[0].status.podIP}")
-    with urllib.request.urlopen(f"http://{address}:9598/metrics") as response:
-        lines = response.read().decode().splitlines()
-    labels = ('deployment="writer"', 'tool="search"', 'io_kubernetes_pod_namespace="default"')
-    calls = [line for line in lines if line.startswith("mcp_tool_calls_total{") and all(one in line for one in labels)]
-    return sum(float(line.split()[-1]) for line in calls)
+    labels = {"deployment": "writer", "tool": "search", "io_kubernetes_pod_namespace": "default"}
+    return scrape(f"{address}:9598", "mcp_tool_calls_total", **labels)
 
 
 class DaemonSet(ClusterCase):
     def build_images(self) -> list[str]:
-        """Builds the final stage of packaging/Dockerfile, on busybox with this machine's libraries."""
-        root = self.dir / "mcpp/root"
-        for library in re.findall(r"(/\S+) \(0x", run("ldd", MCPP)):
-            copy = root / library.lstrip("/")
-            copy.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(library, copy)
-        run("strip", "-o", self.dir / "mcpp/mcpp", MCPP)
-        _, rest = (ROOT / "packaging/Dockerfile").read_text().split("COPY --from=build /src/target/release/mcpp")
-        base = f"FROM {BUSYBOX}\nENV PATH=/usr/local/bin:/bin\nCOPY root /\n"
-        return [self.build_image("mcpp", f"{base}COPY mcpp{rest}")]
+        return [self.build_mcpp_image()]
 
     def install(self, sink: Sink) -> None:
         """Applies the shipped manifests with the two edits that the manual asks for."""
@@ -132,7 +89,7 @@ class DaemonSet(ClusterCase):
             "volumeMounts": [{"name": "state", "mountPath": "/state"}],
         }
         spec = {"containers": [container], "volumes": [{"name": "state", "emptyDir": {}}]}
-        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "writer"}, "spec": spec}
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "writer", "labels": {"team": "a"}}, "spec": spec}
         run("kubectl", "apply", "--filename", "-", stdin=json.dumps(pod))
 
     def assert_complete(self, sink: Sink, phase: str) -> None:
@@ -159,7 +116,6 @@ class DaemonSet(ClusterCase):
         status = Path(f"/proc/{agent_pid()}/status").read_text()
         for line in ("CapEff:\t0000000000000000", "NoNewPrivs:\t1", "Seccomp:\t2"):
             self.assertIn(line, status)
-        self.assertNotIn("serviceaccount", Path(f"/proc/{agent_pid()}/mounts").read_text())
 
         await_rotations()
         restart_writer()
@@ -190,8 +146,8 @@ class DaemonSet(ClusterCase):
         until(f"{total // 10} calls in the metrics", lambda: tool_calls() >= total // 10)
         self.assertEqual(tool_calls(), total // 10)
 
-        origins = {(event["deployment"], event["node"]) for event in sink.events}
-        self.assertEqual(origins, {("writer", "node-1")}, "mcpp must not read its own log")
+        origins = {(one["deployment"], one["node"], one["labels"]["team"], one["image"]) for one in sink.events}
+        self.assertEqual(origins, {("writer", "node-1", "a", self.image("pause"))}, "mcpp must not read its own log")
         others = {event["message"] for event in sink.events if not event["message"].startswith(("line ", "total "))}
         self.assertEqual(others, {"login password=*******"})
         report(f"{total} lines, {len(sink.numbers()) - total} resent after the kill, {total // 10} calls")

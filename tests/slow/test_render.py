@@ -4,7 +4,6 @@ import json
 import os
 import subprocess
 import urllib.request
-from typing import Any
 
 from harness import (
     NO_MASQUERADING,
@@ -17,6 +16,7 @@ from harness import (
     until,
 )
 from load import Load, assert_each_call_is_logged_once
+from workloads import get
 
 HA_CONFIG = """
 high_availability:
@@ -54,10 +54,6 @@ def call_tool(url: str, tool: str) -> str:
     return str(json.loads(stream.rpartition("data:")[2])["result"]["content"][0]["text"])
 
 
-def get(*arguments: str) -> Any:
-    return json.loads(run("kubectl", "get", "--output", "json", *arguments))
-
-
 class Kubernetes(ClusterCase):
     def build_images(self) -> list[str]:
         return [self.build_server_image()]
@@ -66,6 +62,8 @@ class Kubernetes(ClusterCase):
         self.in_cluster(self.apply_both_forms)
 
     def apply_both_forms(self) -> None:
+        levels = (f"pod-security.kubernetes.io/{mode}=restricted" for mode in ("enforce", "warn"))
+        run("kubectl", "label", "namespace", "default", *levels)
         run("kubectl", "create", "secret", "generic", self.name, f"--from-literal=API_TOKEN={RUNTIME_TOKEN}")
         kinds = {"deployment.apps", "service", "poddisruptionbudget.policy"}
         self.apply_and_call(kinds, "--instances", 2)
@@ -73,7 +71,7 @@ class Kubernetes(ClusterCase):
         self.apply_and_call(kinds | {"horizontalpodautoscaler.autoscaling"}, "--ha-config", ha_config)
 
     def apply_and_call(self, kinds: set[str], *arguments: object) -> None:
-        manifests = self.write("manifests.yaml", render(self, "kubernetes", "--port", 8000, *arguments))
+        manifests = self.write("manifests.yaml", render(self, "kubernetes", "--port", 8000, "--namespace", "default", *arguments))
         apply = ("kubectl", "apply", "--validate=strict", "--warnings-as-errors", "--filename", manifests)
         objects = run(*apply, "--dry-run=server", "--output", "name").split()
         self.assertEqual(set(objects), {f"{kind}/{self.name}" for kind in kinds})
@@ -92,6 +90,8 @@ class Kubernetes(ClusterCase):
 
         for url in until("two ready pods", ready_urls):
             self.assertEqual(call_tool(url, "token"), RUNTIME_TOKEN)
+        [listed] = json.loads(self.mcpp("list", "--backend", "kubernetes", "--format", "json"))
+        self.assertEqual((listed["name"], listed["status"]), (self.name, "2/2 ready"))
         container = get("deployment", self.name)["spec"]["template"]["spec"]["containers"][0]
         self.assertEqual(container["resources"]["limits"], {"cpu": "500m", "memory": "256Mi"})
         until("a budget that covers both pods", lambda: get("pdb", self.name)["status"]["currentHealthy"] == 2)

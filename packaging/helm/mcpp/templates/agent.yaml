@@ -1,0 +1,53 @@
+{{- define "mcpp.pipeline.agent" -}}
+name: agent
+memory: 64MiB
+sources:
+  pods:
+    container_files:
+      paths: ["/var/log/pods/*/*/*.log"]
+      exclude: ["/var/log/pods/{{ .Release.Namespace }}_{{ include "mcpp.name" (dict "root" . "part" "agent") }}-*/mcpp/*"]
+      namespaces: {{ toJson .Values.select.namespaces }}
+      labels: {{ toJson .Values.select.labels }}
+      kubernetes: { servers_only: {{ .Values.select.serversOnly }} }
+stages:
+  - parse: auto
+  - extract: tools
+  - redact: {}
+  - enrich: { labels: true, image: true }
+sinks:
+{{- if .Values.kafka.brokers }}
+  topic:
+    kafka: {{- include "mcpp.kafka" . | nindent 6 }}
+      topic: {{ quote .Values.kafka.topic }}
+      {{- /* Another workload, such as a DaemonSet, may log more than one partition takes. */}}
+      key: {{ .Values.select.serversOnly | ternary "{namespace}/{deployment}" "{namespace}/{pod}" | quote }}
+    spool: { max_size: 512MiB }
+{{- else }}
+  {{- include "mcpp.sinks" . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{- if .Values.agent.enabled }}
+{{- $part := dict "root" . "part" "agent" "counts" (empty .Values.kafka.brokers) }}
+{{- $pods := dict "apiGroups" (list "") "resources" (list "pods") "verbs" (list "list" "watch") }}
+{{ include "mcpp.rbac" (merge (dict "rules" (list $pods)) $part) }}
+---
+{{ include "mcpp.configMap" $part }}
+{{- with .Values.agent.priority }}
+---
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata: { name: {{ include "mcpp.clusterName" $part }} }
+value: {{ int . }}
+description: Keeps mcpp's agent on a full node.
+{{- end }}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {{- include "mcpp.metadata" $part | nindent 2 }}
+spec:
+  selector:
+    matchLabels: {{- include "mcpp.selector" $part | nindent 6 }}
+  updateStrategy: { rollingUpdate: { maxUnavailable: 10% } }
+  template: {{- include "mcpp.pod" $part | nindent 4 }}
+{{- end }}

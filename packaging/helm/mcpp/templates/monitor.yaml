@@ -1,0 +1,39 @@
+{{- define "mcpp.pipeline.monitor" -}}
+name: monitor
+sources:
+  pods:
+    kubernetes:
+      all: {{ or .Values.select.serversOnly (empty .Values.select.labels) }}
+      namespaces: {{ toJson .Values.select.namespaces }}
+      labels: {{ toJson .Values.select.labels }}
+      logs: {{ empty .Values.kafka.brokers }}
+      events: true
+      since: 7d
+{{- if .Values.kafka.brokers }}
+  # As the only member of its group, the monitor keeps every partition, and so its windows.
+  agents:
+    kafka: {{- include "mcpp.kafka" . | nindent 6 }}
+      topics: [{{ quote .Values.kafka.topic }}]
+      group: {{ include "mcpp.clusterName" (dict "root" . "part" "monitor") }}
+      group_instance_id: ${POD_NAME}
+{{- end }}
+stages:
+  - parse: auto
+  - extract: tools
+alerts: {{- .Values.monitor.alerts | default true | toYaml | nindent 2 }}
+{{- end }}
+
+{{- if .Values.monitor.enabled }}
+{{- $part := dict "root" . "part" "monitor" "counts" false "replicas" 1 }}
+{{- $watch := list "list" "watch" }}
+{{- $rules := list
+  (dict "apiGroups" (list "") "resources" (list "pods" "events") "verbs" $watch)
+  (dict "apiGroups" (list "apps") "resources" (list "deployments" "statefulsets") "verbs" $watch)
+  (dict "apiGroups" (list "metrics.k8s.io") "resources" (list "pods") "verbs" (list "list")) }}
+{{- if not .Values.kafka.brokers }}
+{{- $rules = append $rules (dict "apiGroups" (list "") "resources" (list "pods/log") "verbs" (list "get")) }}
+{{- end }}
+{{ include "mcpp.rbac" (merge (dict "rules" $rules "namespaces" .Values.select.namespaces) $part) }}
+---
+{{ include "mcpp.statefulSet" $part }}
+{{- end }}

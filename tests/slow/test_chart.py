@@ -1,0 +1,207 @@
+"""Installs and upgrades packaging/helm, and runs Filebeat's files for Kubernetes, on a real kubelet."""
+
+import json
+import os
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from harness import MCPP, ROOT, ClusterCase, Sink, run, scrape, until
+from workloads import (
+    IDLE,
+    apply,
+    await_ready,
+    calls,
+    get,
+    kubectl,
+    namespace,
+    shell,
+    workload,
+)
+
+LONG_NAME = "a-server-whose-name-is-so-long-that-its-pods-lose-their-hash"
+
+
+def pod_address(part: str, port: int) -> str:
+    [pod] = get("--namespace", "mcpp", "pods", "--selector", f"app.kubernetes.io/component={part}")["items"]
+    return f"{pod['status']['podIP']}:{port}"
+
+
+class Chart(ClusterCase):
+    def build_images(self) -> list[str]:
+        return [self.build_mcpp_image()]
+
+    def test_the_chart_is_installed_and_upgraded_to_kafka(self) -> None:
+        self.in_cluster(self.install_and_upgrade)
+
+    def helm(self, **values: Any) -> None:
+        name, tag = self.image("mcpp").split(":")
+        values = {
+            "image": {"repository": name, "tag": tag},
+            "sinks": {"logs": {"http": {"url": self.logs.url}}},
+            "monitor": {"storage": "", "alerts": {"notifications": {"webhook": self.pager.url}}},
+            **values,
+        }
+        file = self.write("values.json", json.dumps(values))
+        run(
+            "helm",
+            "upgrade",
+            "--install",
+            "--wait",
+            "--namespace",
+            "mcpp",
+            "--values",
+            file,
+            "mcpp",
+            ROOT / "packaging/helm/mcpp",
+        )
+
+    def may(self, part: str, *request: str) -> bool:
+        words = ["kubectl", "auth", "can-i", "--as", f"system:serviceaccount:mcpp:mcpp-{part}", *request]
+        return subprocess.run(words, capture_output=True, check=False).returncode == 0
+
+    def pages(self) -> list[tuple[str, str, str]]:
+        alerts = [one for event in self.pager.events for one in event["alerts"]]
+        return sorted((one["labels"].get("namespace"), one["labels"].get("deployment"), one["status"]) for one in alerts)
+
+    def install_and_upgrade(self) -> None:
+        self.logs, self.pager = self.enterContext(Sink()), self.enterContext(Sink())
+        self.addCleanup(self.logs.shutdown)
+        self.addCleanup(self.pager.shutdown)
+        other = workload("prod/other", shell(calls(1, 0)))
+        del other["spec"]["template"]["metadata"]["labels"]["mcpp.collect"]
+        apply(
+            *map(namespace, ("mcpp", "prod", "staging")),
+            other,
+            workload(f"prod/{LONG_NAME}", shell(calls(2, 0)), replicas=2),
+        )
+        self.helm()
+        apply(workload("staging/crash", shell("exit 1")))
+        until("four calls", lambda: scrape(pod_address("agent", 9598), "mcp_tool_calls_total", deployment=LONG_NAME) == 4)
+        until("four events", lambda: len(self.logs.events) == 4)
+        facts = {
+            (one["deployment"], one["namespace"], one["node"], one["image"], one["labels"]["app"])
+            for one in self.logs.events
+        }
+        self.assertEqual(facts, {(LONG_NAME, "prod", "node-1", os.environ["PAUSE_IMAGE"], LONG_NAME)})
+        until("the page about the crash loop", self.pages)
+        self.assertEqual(self.pages(), [("staging", "crash", "firing")])
+        self.assertIn(
+            "crash_loop",
+            kubectl("--namespace", "mcpp", "exec", "mcpp-monitor-0", "--", "mcpp", "alerts", "--data-dir", "/var/lib/mcpp"),
+        )
+        for part in ("agent", "monitor"):
+            for request in (
+                ("get", "secrets"),
+                ("create", "pods", "--subresource=exec"),
+                ("get", "nodes", "--subresource=proxy"),
+            ):
+                self.assertFalse(self.may(part, *request), (part, request))
+        kubectl("delete", "--namespace", "staging", "deployment/crash", "--cascade=foreground")
+
+        broker = self.start_kafka("mcp-logs", 3)
+        self.helm(
+            kafka={"brokers": [broker]},
+            aggregator={"replicas": 1, "storage": ""},
+            select={"namespaces": ["prod", "staging"]},
+        )
+        self.assertEqual(
+            [self.may("monitor", "list", "pods", "--namespace", name) for name in ("prod", "default")], [True, False]
+        )
+        self.assertFalse(self.may("monitor", "get", "pods", "--subresource=log", "--namespace", "prod"))
+        self.pager.events.clear()
+        apply(workload("prod/github", shell(calls(0, 4)), replicas=3), workload("staging/github", shell(calls(7, 0))))
+        until(
+            "all events, and none again",
+            lambda: len(self.logs.events) == 4 + 12 + 7,
+            describe=lambda: str(len(self.logs.events)),
+        )
+        aggregator, metric = pod_address("aggregator", 9598), "mcp_tool_calls_total"
+        until("the calls in prod", lambda: scrape(aggregator, metric, deployment="github", namespace="prod") == 12)
+        until("the calls in staging", lambda: scrape(aggregator, metric, deployment="github", namespace="staging") == 7)
+        self.assertEqual({one["labels"]["app"] for one in self.logs.events[4:]}, {"github"})
+        until("the page about the failing tool", self.pages)
+        self.assertEqual(self.pages(), [("prod", "github", "firing")])
+        run("helm", "uninstall", "--wait", "--namespace", "mcpp", "mcpp")
+
+
+AUTODISCOVER = """
+filebeat.autodiscover.providers:
+  - type: kubernetes
+    node: ${NODE_NAME}
+    hints.enabled: true
+    hints.default_config:
+      type: filestream
+      id: kubernetes-container-logs-${data.kubernetes.pod.name}-${data.kubernetes.container.id}
+      paths: ["/var/log/containers/*-${data.kubernetes.container.id}.log"]
+      parsers: [container: ~]
+      prospector.scanner: { fingerprint.enabled: true, symlinks: true }
+    templates:
+      - condition.equals.kubernetes.labels.app.kubernetes.io/name: json
+        config:
+          - type: container
+            paths: ["/var/log/containers/*${data.kubernetes.container.id}.log"]
+            json.keys_under_root: true
+            fields: { from: "${data.kubernetes.namespace}" }
+"""
+
+METADATA = """
+filebeat.inputs:
+  - type: container
+    paths: [/var/log/containers/*_shop_*.log]
+    processors:
+      - add_kubernetes_metadata: { host: "${NODE_NAME}", matchers: [logs_path.logs_path: /var/log/containers/] }
+processors:
+  - drop_event.when.not.equals.kubernetes.labels.app: hinted
+"""
+
+
+class Filebeat(ClusterCase):
+    def build_images(self) -> list[str]:
+        return []
+
+    def test_autodiscover_and_metadata(self) -> None:
+        self.in_cluster(self.run_both_files)
+
+    def events(self, settings: str) -> list[Any]:
+        file = self.write("filebeat.yml", f"{settings}\noutput.console: {{}}")
+        output = run(MCPP, "run", file, "--once", env=self.env | {"NODE_NAME": "node-1"})
+        return [one for one in map(json.loads, output.splitlines()) if one["kubernetes"]["namespace"] == "shop"]
+
+    def run_both_files(self) -> None:
+        hinted = workload(
+            "shop/hinted", shell(f"echo secret; echo first; echo ' second'; {IDLE}"), shell(f"echo off; {IDLE}", "quiet")
+        )
+        hinted["spec"]["template"]["metadata"]["annotations"] = {
+            "co.elastic.logs/multiline.pattern": "^ ",
+            "co.elastic.logs/multiline.match": "after",
+            "co.elastic.logs/exclude_lines": "^secret",
+            "co.elastic.logs.quiet/enabled": "false",
+        }
+        templated = workload("shop/templated", shell(f"""echo '{{"message": "paid", "namespace": "orders"}}'; {IDLE}"""))
+        templated["spec"]["template"]["metadata"]["labels"]["app.kubernetes.io/name"] = "json"
+        apply(namespace("shop"), hinted, templated)
+        await_ready("shop/hinted", "shop/templated")
+        until(
+            "the logs",
+            lambda: sum(len(path.read_text().splitlines()) for path in Path("/var/log/containers").glob("*_shop_*")) == 5,
+        )
+
+        first, second = sorted(self.events(AUTODISCOVER), key=lambda one: one["message"])
+        [pod] = get("--namespace", "shop", "pods", "--selector", "app=hinted")["items"]
+        expected = {
+            "namespace": "shop",
+            "pod": {"name": pod["metadata"]["name"], "uid": pod["metadata"]["uid"]},
+            "container": {"name": "server"},
+            "node": {"name": "node-1"},
+            "deployment": {"name": "hinted"},
+            "labels": {key.replace(".", "_"): value for key, value in pod["metadata"]["labels"].items()},
+        }
+        self.assertEqual((first["message"], first["kubernetes"]), ("first\n second", expected))
+        self.assertEqual(first["container"]["image"]["name"], os.environ["PAUSE_IMAGE"])
+        self.assertEqual(first.keys() & {"namespace", "pod", "node"}, set())
+        self.assertEqual((second["message"], second["namespace"], second["fields"]), ("paid", "orders", {"from": "shop"}))
+
+        events = self.events(METADATA)
+        self.assertEqual(sorted(one["message"] for one in events), [" second", "first", "off", "secret"])
+        self.assertIn(expected, [one["kubernetes"] for one in events])
