@@ -17,3 +17,14 @@ stages:
 alerts:                               # the default rules; docs/alerts.md has the other keys
   notifications:
     webhook: "${WEBHOOK:-http://localhost:9000/alerts}"
+
+sinks:
+  tools:
+    summary: {}                       # the calls that the rules have seen, printed at exit
+
+tests:
+  - name: an agent's failed call keeps its workload
+    input: |
+      {"timestamp":"2026-01-27T11:00:00.000000000Z","message":"failed","deployment":"files","container":"files-0/server","tool":"read","tool_call":true,"tool_error":"tool","namespace":"prod","pod":"files-0"}
+    expect:
+      tools: [ { deployment: files, namespace: prod, tool: read, tool_error: tool } ]

@@ -1,4 +1,4 @@
-# Aggregator that counts: expose the tool metrics of the events that kafka-agent.yaml writes.
+# Aggregator that counts: expose the tool metrics of the events that the agents write.
 # Run any number, and sum their series in Prometheus. See docs/scaling.md.
 #
 #   KAFKA=kafka-1:9092 mcpp run pipelines/kafka-metrics.yaml --data-dir /var/lib/mcpp

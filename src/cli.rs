@@ -194,7 +194,7 @@ impl CliCommand {
             | CliCommand::Deploy(_)
             | CliCommand::Promote(_)
             | CliCommand::AnalyzePerformance(_) => {
-                "warn,mcpp::sources=error,mcpp::engine=error,mcpp::stages=error"
+                "warn,mcpp::sources=error,mcpp::input::lifecycle=error,mcpp::engine=error,mcpp::stages=error"
             }
             // Log entries would overwrite the screen.
             CliCommand::Dashboard(_) => "off",

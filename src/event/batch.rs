@@ -247,6 +247,15 @@ impl Batch {
         self.partition = partition;
     }
 
+    /// Returns the index of an origin, adding it if missing.
+    pub fn origin_index(&mut self, origin: &Arc<SharedOrigin>) -> usize {
+        let same = |own: &Arc<SharedOrigin>| Arc::ptr_eq(own, origin) || own.origin == origin.origin;
+        self.origins.iter().position(same).unwrap_or_else(|| {
+            self.origins.push(origin.clone());
+            self.origins.len() - 1
+        })
+    }
+
     /// Gives every row the namespace, pod and node of its partition, if that is a pod's log.
     pub fn add_pod_fields(&mut self) {
         let shared = &self.partition.origin;

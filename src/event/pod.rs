@@ -41,6 +41,11 @@ pub fn scoped_name(namespace: Option<&str>, name: &str) -> String {
     }
 }
 
+/// Whether a part of a name is the time in minutes that a CronJob appends, as opposed to a date such as 20260127.
+pub fn is_scheduled_time(text: &str) -> bool {
+    text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_digit()) && text > "25000000"
+}
+
 impl Origin {
     /// A label by its name.
     pub fn label(&self, key: &str) -> Option<&str> {

@@ -73,6 +73,7 @@ impl Container<'_> {
                 Some(Wait::Starting(why)) => {
                     self.finding(Rule::Restarting, Severity::Warning, format!("is starting: {why}"))
                 }
+                Some(Wait::NodeLost(node)) => down(&format!("its node {node} is not ready")),
                 Some(Wait::BackOff) | None => idle("has no pod"),
             },
             (ContainerState::Exited, _)

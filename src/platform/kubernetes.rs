@@ -134,7 +134,7 @@ impl Cluster {
         };
         cluster.watch_pods().await?;
         // An agent needs no more than the pods of its node.
-        let kinds = [Resource::Deployments, Resource::StatefulSets];
+        let kinds = state::CONTROLLERS.map(Resource::Controllers);
         for resource in kinds.into_iter().filter(|_| cluster.choice.node.is_none()) {
             for started in join_all(cluster.scopes.iter().map(|scope| cluster.list(resource, scope))).await {
                 match started {
@@ -142,6 +142,13 @@ impl Cluster {
                     Err(error @ ClusterError::Forbidden { .. }) => cluster.denied.push(error),
                     Err(error) => return Err(error),
                 }
+            }
+        }
+        for name in &cluster.choice.namespaces {
+            if cluster.scopes.iter().flatten().any(|own| own == name)
+                && !cluster.state.borrow().has_namespace(name)
+            {
+                tracing::warn!("the namespace '{name}' has no workloads, or does not exist");
             }
         }
         Ok(cluster)

@@ -53,6 +53,8 @@ pub enum Wait {
     Pending(String),
     /// Its image, settings or init container keep it from starting; with the cause.
     CannotStart(String),
+    /// Its node, which has this name, has stopped reporting.
+    NodeLost(String),
     /// It has crashed repeatedly, and the kubelet delays the next run.
     BackOff,
 }

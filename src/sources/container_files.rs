@@ -234,7 +234,9 @@ impl Source for ContainerFiles {
         Box::pin(async move {
             let (handle, sender) = (Handle::current(), Arc::new(sender));
             let pods = match &self.kubernetes {
-                Some(settings) => Some(PodMetadata::start(settings, mode.once).await),
+                Some(settings) => Some(
+                    PodMetadata::start(settings, sender.progress().sources.add(KIND.name), mode.once).await,
+                ),
                 None => None,
             };
             let task = move || {
@@ -311,9 +313,11 @@ impl ContainerLogs {
         // A saved position shows that the file was selected.
         let is_saved = !is_required && self.sender.has_saved(&key);
         match pods.look_up(path, &origin) {
-            PodLookup::Found(found, is_server) => (source.selects(&found.origin)
-                && (is_server || !source.wants_only_servers()))
-            .then_some(found),
+            PodLookup::Found(found, is_server) => {
+                self.undecided.remove(path);
+                (source.selects(&found.origin) && (is_server || !source.wants_only_servers()))
+                    .then_some(found)
+            }
             PodLookup::Waiting if !is_saved => None,
             _ if is_saved || !is_required && source.selects(&origin) && !source.wants_only_servers() => {
                 Some(pods.read_without_pod(path, &key, origin))
@@ -351,7 +355,18 @@ impl PathsProvider for ContainerLogs {
         let paths = self.source.paths.list();
         self.runs.is_continuous |= self.sender.is_ready();
         self.pods.iter_mut().for_each(|pods| pods.update(&paths, &self.sender));
-        self.undecided.retain(|path| paths.binary_search(path).is_ok());
+        let removed = Vec::from_iter(self.undecided.extract_if(|path| paths.binary_search(path).is_err()));
+        if let Some(pods) = &self.pods {
+            // With a current cache, such a log is a leftover of a deleted pod.
+            let failure = pods.failure();
+            for path in removed.iter().filter(|_| failure.is_some()) {
+                self.report_loss(path, "it was deleted before the API server showed whether it is selected");
+            }
+            let failure = failure.filter(|_| !self.undecided.is_empty());
+            pods.health.set_failure(failure.map(|why| {
+                format!("{} wait for the API server: {why}", count(self.undecided.len() as u64, "log"))
+            }));
+        }
         if self.runs.len() > 2 * paths.len() + MAX_GONE_CONTAINERS {
             let existing: HashSet<String> =
                 paths.iter().filter_map(|path| Some(metadata::pod_run(path)?.0)).collect();

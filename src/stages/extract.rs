@@ -13,6 +13,7 @@ mod call_line;
 pub mod correlation;
 pub mod custom_rule;
 pub mod duration;
+mod exported_calls;
 mod js_object;
 pub mod json_rpc;
 mod mounted;
@@ -161,6 +162,24 @@ impl Extract {
             None => {}
         }
         None
+    }
+
+    /// Lets an exported record open or end a call in flight.
+    fn follow_exported_call(
+        &self,
+        state: &mut ExtractState,
+        batch: &Batch,
+        at: usize,
+        scratch: &mut RecognizerScratch,
+    ) {
+        scratch.clear();
+        let message = batch.text.stored(batch.rows[at].message);
+        if message.starts_with(b"tool call ") || message == b"watching tool calls" {
+            self.recognise(batch, at, scratch);
+        }
+        let seen = scratch.seen.first().filter(|seen| seen.format == CallFormat::CallLine);
+        let line = seen.map(|seen| (seen, &scratch.names[seen.name.clone().unwrap_or_default()]));
+        state.exported_calls.apply(batch, at, line);
     }
 
     /// Runs the built-in recognisers on a line of the server.
@@ -458,7 +477,7 @@ fn events_of(
 /// Gives a relay's line the origin that it names.
 fn move_to(batch: &mut Batch, at: usize, named: Option<Arc<SharedOrigin>>) {
     if let Some(origin) = named {
-        let index = synthetic_events::origin_index(batch, &origin);
+        let index = batch.origin_index(&origin);
         batch.rows[at].origin = u16::try_from(index).unwrap_or(batch.rows[at].origin);
     }
 }
@@ -651,6 +670,12 @@ impl Scan for Extract {
                 self.recognise(batch, at, &mut walk.scratch);
                 set_error_text(batch, at, &walk.scratch.error_text);
             }
+            if is_extracted
+                && (!state.exported_calls.is_empty()
+                    || batch.text.stored(row.message) == exported_calls::RUNNING)
+            {
+                self.follow_exported_call(state, batch, at, &mut walk.scratch);
+            }
             if is_extracted || row.flags.has(RowFlags::DAMAGED) {
                 continue;
             }
@@ -694,6 +719,7 @@ impl Scan for Extract {
                 batch.calls.push(synthetic_events::call_coverage(origin, container, &state.names));
             }
         }
+        state.exported_calls.report(batch);
         leave_coverage_to_observer(batch);
         synthetic_events::insert(batch, walk.synthetic, &mut walk.writer, &state.names);
     }
@@ -703,6 +729,10 @@ impl Scan for Extract {
         let at = batch.rows.len();
         state.exported &= matches!(reason, FlushReason::Idle | FlushReason::LivePause);
         state.rewritten &= state.exported;
+        if reason == FlushReason::EndOfInput {
+            state.exported_calls.end_all();
+            state.exported_calls.report(batch);
+        }
         for container in 0..state.containers.len() {
             if matches!(reason, FlushReason::Idle | FlushReason::LivePause) {
                 let calls = &mut state.containers[container];
@@ -721,7 +751,7 @@ impl Scan for Extract {
                 FlushReason::LivePause | FlushReason::EndOfText => {}
                 FlushReason::EndOfInput => self.end_container(state, container, false, at, &mut synthetic),
                 FlushReason::ContainerExit => {
-                    let origin = synthetic_events::origin_index(batch, &state.containers[container].origin);
+                    let origin = batch.origin_index(&state.containers[container].origin);
                     let mut calls =
                         synthetic_events::call_coverage(origin, &state.containers[container], &state.names);
                     // No call is running after the container exits.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::harness::mock_cluster::MockCluster;
-use crate::harness::{Process, export, mcpp, wait_until, write_file};
+use crate::harness::{Process, export, mcpp, scrape, wait_until, write_file};
 
 const PROD: &str = "github-66d7b857f5-df4k9";
 const STAGING: &str = "github-7cf4f59576-m49lw";
@@ -39,6 +39,7 @@ fn pod(cluster: &MockCluster, name: &str, labels: Value, containers: &[&str]) ->
         containers.iter().map(|name| json!({ "name": name, "image": "server:1" })).collect();
     let mut status = pod["status"]["containerStatuses"][0].clone();
     (status["name"], status["containerID"]) = (json!(containers[0]), json!(format!("containerd://{name}")));
+    status["state"]["running"]["startedAt"] = json!("2026-12-29T03:15:09Z");
     pod["status"]["containerStatuses"] = json!([status]);
     pod
 }
@@ -105,6 +106,35 @@ fn a_missing_replica_warns_outside_a_rollout() {
     deployment["metadata"]["generation"] = json!(2);
     cluster.objects().put(deployment);
     assert_eq!(health(&cluster, "--namespace prod")["github"], "healthy: ");
+}
+
+#[test]
+fn a_lost_node_and_a_daemon_set_without_pods_are_down() {
+    let cluster = MockCluster::start();
+    let (mut lost, mut daemons) = (
+        pod(&cluster, "lost", json!({ "template": "a" }), &["server"]),
+        cluster.objects().find("Deployment", "fast"),
+    );
+    lost["status"]["conditions"] = json!([
+        { "type": "Ready", "status": "False", "lastTransitionTime": "2026-12-29T03:20:00Z" },
+        { "type": "ContainersReady", "status": "True" },
+    ]);
+    (daemons["kind"], daemons["metadata"]) =
+        (json!("DaemonSet"), json!({ "name": "daemons", "namespace": "more", "uid": "daemons" }));
+    (daemons["spec"]["replicas"], daemons["status"]) = (Value::Null, json!({ "desiredNumberScheduled": 3 }));
+    let dated = owned_by(
+        pod(&cluster, "lost-20260127-a", json!({ "template": "a" }), &["job"]),
+        "Job",
+        "lost-20260127",
+    );
+    [lost, daemons, dated].into_iter().for_each(|object| cluster.objects().put(object));
+    let found = health(&cluster, "--namespace more");
+    assert_eq!(
+        [&found["lost"], &found["daemons"]],
+        ["critical: its node node-1 is not ready", "critical: has no pod; 0 of 3 replicas are ready"]
+    );
+    assert!(found.contains_key("lost-20260127"), "{found:?}");
+    cluster.mcpp("list --namespace mroe").output().assert_stderr_contains("'mroe' has no workloads");
 }
 
 #[test]
@@ -364,12 +394,37 @@ fn the_source_resumes_and_reports_a_rotation() {
     assert_eq!([&events[0]["namespace"], &events[0]["pod"], &events[0]["node"]], ["prod", PROD, "node-1"]);
 }
 
+#[test]
+fn a_log_that_went_unwatched_before_its_first_line_may_have_a_gap() {
+    let cluster = with_calls();
+    let follower = cluster.mcpp("logs --label app=github --follow --format raw --backend kubernetes").start();
+    await_line(&follower, FAILURE);
+    // Both pods have started long before they appear. The first line of one is from its start.
+    for (name, start) in [("whole", "2020-01-01T00:00:00Z"), ("rotated", "2019-01-01T00:00:00Z")] {
+        let mut new = pod(&cluster, name, json!({ "app": "github" }), &["server"]);
+        new["status"]["containerStatuses"][0]["state"]["running"]["startedAt"] = json!(start);
+        cluster.objects().logs.insert(format!("{name}/server"), format!("2020-01-01T00:00:00.5Z {name}\n"));
+        cluster.objects().announce(new);
+        await_line(&follower, name);
+    }
+    let warnings = follower.stop().stderr;
+    assert!(
+        warnings.contains("gap in the log of more/rotated/") && !warnings.contains("more/whole/"),
+        "{warnings}"
+    );
+}
+
 /// Writes the log of a pod's first container as the kubelet does.
 fn write_node_log(cluster: &MockCluster, pod: &Value, run: u32, line: &str) -> std::path::PathBuf {
     let [namespace, name, uid] =
         ["namespace", "name", "uid"].map(|key| pod["metadata"][key].as_str().unwrap());
     let dir = cluster.dir.path().join(format!("pods/{namespace}_{name}_{uid}/server"));
-    write_file(&dir, &format!("{run}.log"), format!("2026-12-29T03:15:00Z stdout F {line}\n")).into()
+    write_file(
+        &dir,
+        &format!("{run}.log"),
+        format!("{} stdout F {line}\n", mcpp::event::time::to_rfc3339(mcpp::event::unix_now())),
+    )
+    .into()
 }
 
 /// Runs `container_files` once with further settings. Returns the events and the warnings.
@@ -415,6 +470,51 @@ fn a_node_selects_pods_by_their_metadata() {
     );
     let (events, warnings) = read_node(&cluster, "kubernetes: { required: true }", "");
     assert_eq!((events.len(), warnings.contains("is not read until")), (0, true), "{warnings}");
+}
+
+/// Follows the node's logs into `out.json`.
+fn follow_node(cluster: &MockCluster, settings: &str) -> Process {
+    let source = format!("{{ container_files: {{ paths: ['pods/*/*/*.log'], {settings} }} }}");
+    let rest = "stages: [parse: auto, extract: tools], sinks: { out: { file: { path: out.json } } }";
+    write_file(cluster.dir.path(), "follow.yaml", format!("{{ sources: {{ pods: {source} }}, {rest} }}"));
+    cluster.mcpp("run follow.yaml").env("NODE_NAME", "node-1").start()
+}
+
+#[test]
+fn a_log_that_is_deleted_while_it_waits_for_the_api_server_is_a_gap() {
+    let cluster = MockCluster::start();
+    cluster.objects().refusals = vec![("/", 403)];
+    let file = write_node_log(&cluster, &cluster.objects().find("Pod", PROD), 0, "line");
+    let agent = follow_node(&cluster, "kubernetes: { servers_only: true }");
+    wait_until("the warning", || agent.stderr_so_far().contains("is not read until"));
+    std::fs::remove_file(file).unwrap();
+    wait_until("the gap", || {
+        agent.stderr_so_far().contains(&format!("gap in the log of prod/{PROD}/server"))
+    });
+}
+
+#[test]
+fn a_running_call_is_in_flight_behind_an_export_until_its_pod_is_deleted() {
+    let cluster = MockCluster::start();
+    let running = r#"{"level":"info","logger":"mcpp.wrap","message":"tool call running","mcpp.call":"a-1","gen_ai.tool.name":"slow","mcpp.elapsed_ms":10000}"#;
+    let file = write_node_log(&cluster, &cluster.objects().find("Pod", PROD), 0, running);
+    let _agent = follow_node(&cluster, "");
+    let port = scrape::port();
+    let sink = format!("{{ stages: [metrics: tools], prometheus: {{ listen: '127.0.0.1:{port}' }} }}");
+    let rest = format!("stages: [parse: json, extract: tools], sinks: {{ out: {sink} }}");
+    write_file(
+        cluster.dir.path(),
+        "count.yaml",
+        format!("{{ sources: {{ in: {{ file: {{ paths: [out.json] }} }} }}, {rest} }}"),
+    );
+    let _aggregator = cluster.mcpp("run count.yaml").start();
+    let has = |metric: &str, value: u32| {
+        let series = format!(r#"{metric}{{deployment="github",tool="slow",namespace="prod"}} {value}"#);
+        scrape::get(port, "/metrics").unwrap_or_default().lines().any(|line| line == series)
+    };
+    wait_until("the open call", || has("mcp_tool_calls_in_flight", 1));
+    std::fs::remove_file(file).unwrap();
+    wait_until("the lost call", || has("mcp_tool_errors_total", 1) && !has("mcp_tool_calls_in_flight", 1));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape;
 use crate::harness::search::{both, opensearch};
 use crate::harness::services::{Container, Engine, deployment_name, docker, unique};
-use crate::harness::{ProcessOutput, export, mcpp, test_dir, wait_until, write_file};
+use crate::harness::{ProcessOutput, export, mcpp, test_dir, wait_for, wait_until, write_file};
 
 /// The pipeline files that the tests below cover.
 const COVERED: &[&str] = &[
@@ -23,6 +23,8 @@ const COVERED: &[&str] = &[
     "http-forward",
     "kafka-agent",
     "kafka-aggregator",
+    "kafka-alerts",
+    "kafka-metrics",
     "logstash",
     "loki",
     "offline-export",
@@ -415,6 +417,47 @@ fn kafka_agent_and_kafka_aggregator_are_a_chain() {
     found.dedup_by_key(|event| id(event));
     assert_eq!(found, expected, "fields, times, levels, tools and origins are as the agent had them");
     assert!(expected.iter().any(|event| event["tool"] == "read_file" && event["tool_call"] == true));
+}
+
+/// No agent sees enough failures for an alert. `tests/slow/test_fleet.py` adds kills and rebalances.
+#[test]
+fn aggregators_count_and_alert_per_workload() {
+    let (dir, pager, port) = (test_dir(), MockServer::start(|_| HttpReply::status(200)), scrape::port());
+    let (broker, topic) = (crate::harness::services::address("MCPP_TEST_KAFKA"), unique("mcpp-fleet"));
+    let now = mcpp::event::time::to_rfc3339(mcpp::event::unix_now());
+    for node in 0..4 {
+        for (namespace, line) in [
+            ("prod", "ERROR Tool 'query' failed after 9ms: no index"),
+            ("test", "INFO Tool 'query' completed in 9ms"),
+        ] {
+            let path = format!("{node}/{namespace}_github-{node}_{namespace}{node}/server/0.log");
+            write_file(dir.path(), &path, format!("{now} stderr F {line}\n").repeat(3));
+        }
+        let logs = format!("{}/{node}/*/*/*.log", dir.path().display());
+        run("kafka-agent", dir.path(), &[("LOGS", &logs), ("KAFKA", &broker), ("TOPIC", &topic)])
+            .assert_code(0);
+    }
+    let _aggregators = ["kafka-metrics", "kafka-alerts"].map(|name| {
+        let command = mcpp(["run"]).args([file(name), "--data-dir".into(), dir.path().join(name)]);
+        let command = command.env("KAFKA", &broker).env("TOPIC", &topic).env("GROUP", &unique(name));
+        command.env("LISTEN", &format!("127.0.0.1:{port}")).env("WEBHOOK", &pager.url()).start()
+    });
+    let series = ["prod", "test"].map(|name| {
+        format!(r#"mcp_tool_calls_total{{deployment="github",tool="query",namespace="{name}"}} 12"#)
+    });
+    let metrics = wait_for("the calls", || {
+        scrape::get(port, "/metrics").filter(|text| series.iter().all(|one| text.contains(one)))
+    });
+    assert!(!metrics.contains(&topic), "a partition is no deployment: {metrics}");
+    let alerts =
+        serde_json::from_slice::<serde_json::Value>(&wait_for("the page", || pager.requests().pop()).body)
+            .unwrap()["alerts"]
+            .take();
+    assert_eq!(
+        (alerts.as_array().unwrap().len(), alerts[0]["labels"]["namespace"].as_str()),
+        (1, Some("prod")),
+        "{alerts}"
+    );
 }
 
 #[test]

@@ -140,7 +140,7 @@ class Case(unittest.TestCase):
         path.write_text(text)
         return path
 
-    def spawn(self, *command: object, env: dict[str, str] | None = None, **streams: Any) -> subprocess.Popen[bytes]:
+    def launch(self, *command: object, env: dict[str, str] | None = None, **streams: Any) -> subprocess.Popen[bytes]:
         """Starts a process that is killed at the end of the test."""
         process = self.enterContext(
             subprocess.Popen([str(word) for word in command], env=self.env | (env or {}), **streams)
@@ -151,7 +151,7 @@ class Case(unittest.TestCase):
     def start_kafka(self, topic: str, partitions: int) -> str:
         """Starts a private broker with one topic, and returns its address."""
         script, host, port = ROOT / "tests/services/kafka", os.environ.get("NODE_IP", "127.0.0.1"), free_port()
-        self.spawn(script, "run", self.dir / "kafka", port, env={"KAFKA_ADDRESS": host}, stdout=subprocess.DEVNULL)
+        self.launch(script, "run", self.dir / "kafka", port, env={"KAFKA_ADDRESS": host}, stdout=subprocess.DEVNULL)
         where = ("--bootstrap-server", f"{host}:{port}", "--topic", topic)
         run(script, "tool", "org.apache.kafka.tools.TopicCommand", *where, "--create", "--partitions", partitions)
         return f"{host}:{port}"

@@ -156,7 +156,7 @@ class Commands(ClusterCase):
     def check_monitor(self, viewer: Path) -> None:
         """Each broken workload fires, and the dashboard lists it."""
         data = self.dir / "monitor"
-        self.spawn(MCPP, "monitor", "--kubeconfig", viewer, "--data-dir", data, stdout=subprocess.DEVNULL)
+        self.launch(MCPP, "monitor", "--kubeconfig", viewer, "--data-dir", data, stdout=subprocess.DEVNULL)
         broken = {manifest["metadata"]["name"] for manifest, health, _ in broken_workloads() if health == "critical"}
 
         def firing() -> set[str]:
@@ -173,7 +173,7 @@ class Commands(ClusterCase):
         until("an alert for each broken workload", lambda: firing() == broken, describe=lambda: str(broken ^ firing()))
         screen = self.write("screen", "")
         line = f"stty rows 50 cols 200; exec {MCPP} dashboard --kubeconfig {viewer} --data-dir {data}"
-        dashboard = self.spawn(
+        dashboard = self.launch(
             "script", "-qfc", line, screen, env={"TERM": "xterm"}, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL
         )
         until(
@@ -212,7 +212,7 @@ class Follower:
 
     def __init__(self, case: ClusterCase, *arguments: object) -> None:
         command = (MCPP, "logs", "--all", "--follow", "--events", "--tail", "all", "--format", "json", *arguments)
-        self.process = case.spawn(*command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        self.process = case.launch(*command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         self.numbers: dict[str, list[int]] = defaultdict(list)
         self.gaps: list[str] = []
         self.is_reading = threading.Event()

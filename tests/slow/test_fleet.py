@@ -57,7 +57,7 @@ class Nodes:
 class Fleet(Case):
     def run_pipeline(self, pipeline: str, name: str, **variables: str) -> subprocess.Popen[bytes]:
         command = (MCPP, "run", ROOT / f"pipelines/kafka-{pipeline}.yaml", "--data-dir", self.dir / "data" / name)
-        return self.spawn(
+        return self.launch(
             *command, env={"KAFKA": self.broker, **variables}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
         )
 

@@ -60,7 +60,7 @@ pub(super) fn resolve(args: &mut LogsArgs) -> Result<(), CommandError> {
         let waiting = BTreeSet::from_iter(waiting.map(|one| one.scoped_name()));
         if !waiting.is_empty() {
             let names = Vec::from_iter(waiting.into_iter().take(MAX_LISTED)).join(", ");
-            eprintln!("mcpp: a pod has not started, and may have no log: {names}; `mcpp status --backend kubernetes` shows why");
+            eprintln!("mcpp: a pod is not running, and may have no log: {names}; `mcpp status --backend kubernetes` shows why");
         }
         if chosen.is_empty() {
             let then = if args.follow { format!("; {}", args.waiting_message()) } else { String::new() };

@@ -305,11 +305,13 @@ pub(crate) fn owner_of_pod(pod: &str) -> &str {
             .map_or(start, |(owner, _)| owner);
     }
     let Some((rest, end)) = pod.rsplit_once('-') else { return pod };
-    // A CronJob appends the scheduled time in minutes.
-    let is_time = |text: &str| text.len() == 8 && text.bytes().all(|b| b.is_ascii_digit());
     if is_hash(end.as_bytes(), 5..=5) {
         return match rest.rsplit_once('-') {
-            Some((owner, hash)) if is_hash(hash.as_bytes(), 8..=10) || is_time(hash) => owner,
+            Some((owner, hash))
+                if is_hash(hash.as_bytes(), 8..=10) || crate::event::pod::is_scheduled_time(hash) =>
+            {
+                owner
+            }
             _ => rest,
         };
     }

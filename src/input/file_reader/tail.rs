@@ -163,6 +163,8 @@ pub(super) struct Tail {
     rotation: RotationDetector,
     /// The file after the open one, as first observed.
     successor: Option<Box<Successor>>,
+    /// Whether the open file was read to its end and its successor was still empty, at the latest check.
+    awaits_successor: bool,
     /// The position before a truncation, in case the content is copied back.
     overwritten: Option<Box<TruncatedFile>>,
     /// A read error has been logged.
@@ -300,6 +302,7 @@ impl Tail {
             last_seed: (0, 0),
             rotation: RotationDetector::UNCHANGED,
             successor: None,
+            awaits_successor: false,
             overwritten: None,
             warned: false,
             pending_boundaries: 0,
@@ -654,10 +657,10 @@ impl Tail {
                 // The container's directory was removed, with the files after this one.
                 if self.target.container.is_some()
                     && !self.target.tracks_streams
+                    && !self.awaits_successor
                     && open.file.was_rotated_and_removed()
                 {
-                    let min_bytes = self.successor.take().map_or(0, |successor| successor.size);
-                    self.target.report_gap(Gap::new(min_bytes, None, &self.files), 0, cx.sender.progress());
+                    self.target.report_gap(Gap::new(0, None, &self.files), 0, cx.sender.progress());
                 }
                 return Ok(ReadStep::Progress);
             }
@@ -1120,6 +1123,7 @@ impl Tail {
         let (next, successor) = self.successors(cx);
         // Until a successor has text the writer may still write here.
         let has_text = size > 0 || next.len() > 1;
+        self.awaits_successor = !has_text;
         let grace = if self.closes_before_rename() { Duration::ZERO } else { REPLACED_GRACE };
         if !has_text || now - *self.rotation.replaced_since.get_or_insert(now) < grace {
             return false;
@@ -1215,6 +1219,10 @@ impl Tail {
             return ReadStep::Idle;
         }
         if self.target.container.is_some() || missing >= MISSING_TIMEOUT {
+            // No engine reports the exit of a container that is known only by its files.
+            if self.target.container.is_some() && !self.target.tracks_streams {
+                self.send_marker(FlushReason::ContainerExit, cx);
+            }
             return self.end(cx);
         }
         let PathState::Missing(since) = self.rotation.path else { return ReadStep::Idle };

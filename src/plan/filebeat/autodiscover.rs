@@ -154,17 +154,27 @@ impl<'a> Provider<'a> {
         let mut cluster = cluster_settings(self.section);
         cluster.extend([("annotations", Some(list(annotations.map(text)))), ("required", Some(flag(true)))]);
         vec![
-            (
-                "paths",
-                inputs
-                    .iter()
-                    .find_map(FilebeatInput::paths_of_all_pods)
-                    .or_else(|| Some(list([text(POD_LOGS)]))),
-            ),
+            ("paths", Some(common_paths(inputs))),
             ("namespaces", self.section.text_node_at("namespace").map(|name| list([name]))),
             ("kubernetes", Some(map(cluster))),
         ]
     }
+}
+
+/// The paths that all inputs name. One source reads them, so an input cannot select files of its own.
+fn common_paths(inputs: &[FilebeatInput<'_>]) -> Node {
+    let selects = |glob: &String| {
+        let mut parts = glob.trim_end_matches(".log").split('/').filter(|part| part.contains('*'));
+        parts.any(|part| part.contains(char::is_alphanumeric))
+    };
+    let mut all = inputs.iter().filter_map(FilebeatInput::paths_of_all_pods);
+    let Some((first, globs)) = all.next() else { return list([text(POD_LOGS)]) };
+    for (other, _) in all.filter(|(_, own)| *own != globs && own.iter().chain(&globs).any(selects)) {
+        other.refuse(
+            "give all inputs of a provider the same paths, and select containers in the template's condition",
+        );
+    }
+    first.locate(list(globs.into_iter().map(text)))
 }
 
 /// Refuses a provider that discovers anything but the pods of its own node.

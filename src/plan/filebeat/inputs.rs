@@ -192,17 +192,17 @@ impl<'a> FilebeatInput<'a> {
     }
 
     /// The paths of the logs of all pods, for an input of Kubernetes' autodiscover that names its container's.
-    pub fn paths_of_all_pods(&self) -> Option<Node> {
+    pub fn paths_of_all_pods(&self) -> Option<(&Setting, Vec<String>)> {
         let paths = self.section.get("paths")?;
         let to_glob = |path: &Setting| {
-            let parts = split_container_values(path.text_with_container_values()).into_iter();
-            text(parts.fold(String::new(), |glob, (literal, value)| {
-                let glob = glob.clone()
-                    + if glob.ends_with('*') { literal.trim_start_matches('*') } else { literal };
-                if value.is_some() && !glob.ends_with('*') { glob + "*" } else { glob }
-            }))
+            let mut glob = String::new();
+            for (literal, value) in split_container_values(path.text_with_container_values()) {
+                glob += if glob.ends_with('*') { literal.trim_start_matches('*') } else { literal };
+                glob.extend((value.is_some() && !glob.ends_with('*')).then_some('*'));
+            }
+            glob
         };
-        Some(paths.locate(list(paths.items().into_iter().map(to_glob))))
+        Some((paths, paths.items().into_iter().map(to_glob).collect()))
     }
 
     fn settings(&self, root: &Setting) -> SourceSettings {

@@ -116,6 +116,10 @@ fn problems_are_reported_with_their_line() {
             "filebeat.autodiscover.providers: [{ type: kubernetes, resource: service, hints.enabled: true }]",
             "error `resource` cannot be carried over",
         ),
+        (
+            "filebeat.autodiscover.providers: [{ type: kubernetes, templates: [config: [paths: ['/a/*_web-${data.container.id}.log'], paths: ['/a/*-${data.container.id}.log']]] }]",
+            "error `paths` cannot be carried over give all inputs",
+        ),
         ("filebeat.autodiscover.providers: [type: docker]", "error this provider reads no container"),
         (
             "filebeat.autodiscover.providers: [{ type: docker, hints.default_config.paths: [/a.log] }]",

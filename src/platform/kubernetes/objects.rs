@@ -67,6 +67,7 @@ objects! {
         restart_policy: String,
         init_containers: Vec<ContainerSpec>,
         containers: Vec<ContainerSpec>,
+        ephemeral_containers: Vec<ContainerSpec>,
     }
 
     pub(super) struct ContainerSpec {
@@ -101,6 +102,7 @@ objects! {
         #[serde(rename = "podIP")] pod_ip: String,
         init_container_statuses: Vec<ContainerStatus>,
         container_statuses: Vec<ContainerStatus>,
+        ephemeral_container_statuses: Vec<ContainerStatus>,
     }
 
     pub(super) struct Condition {
@@ -133,13 +135,19 @@ objects! {
         #[serde(deserialize_with = "time")] finished_at: Option<Nanos>,
     }
 
-    /// A Deployment or a StatefulSet.
+    /// A Deployment, StatefulSet or DaemonSet.
     pub(super) struct Controller { metadata: Metadata, spec: ControllerSpec, status: ControllerStatus, }
 
-    pub(super) struct ControllerSpec { replicas: Option<u32>, template: Pod, }
+    pub(super) struct ControllerSpec { replicas: Option<u32>, template: Pod, update_strategy: UpdateStrategy, }
+
+    pub(super) struct UpdateStrategy { #[serde(rename = "type")] kind: String, rolling_update: RollingUpdate, }
+
+    pub(super) struct RollingUpdate { partition: u32, }
 
     pub(super) struct ControllerStatus {
         observed_generation: i64,
+        desired_number_scheduled: Option<u32>,
+        updated_number_scheduled: u32,
         current_revision: String,
         update_revision: String,
         conditions: Vec<Condition>,

@@ -1,7 +1,9 @@
 //! The facts in one pod's object: its workload, its server, the runs of its containers and the origins of their logs.
 
 use super::objects::{ContainerSpec, ContainerStatus, Pod, RunFacts};
-use crate::event::pod::{CONTAINER_LABEL, NAMESPACE_LABEL, NODE_LABEL, OWNER_LABEL, POD_LABEL, UID_LABEL};
+use crate::event::pod::{
+    CONTAINER_LABEL, NAMESPACE_LABEL, NODE_LABEL, OWNER_LABEL, POD_LABEL, UID_LABEL, is_scheduled_time,
+};
 use crate::event::{Nanos, Origin, template_of};
 use crate::platform::deployment::{TEMPLATE, relay_flags};
 
@@ -132,10 +134,7 @@ impl Pod {
         match owner.kind.as_str() {
             "ReplicaSet" if self.label("pod-template-hash") == Some(suffix) => ("Deployment", parent),
             "ReplicaSet" if self.revision() == Some(suffix) => ("Rollout", parent),
-            // A CronJob appends the scheduled time in minutes.
-            "Job" if suffix.len() == 8 && suffix.bytes().all(|byte| byte.is_ascii_digit()) => {
-                ("CronJob", parent)
-            }
+            "Job" if is_scheduled_time(suffix) => ("CronJob", parent),
             kind => (kind, &owner.name),
         }
     }
@@ -152,7 +151,7 @@ impl Pod {
     }
 
     pub(super) fn containers(&self) -> impl Iterator<Item = &ContainerSpec> + Clone {
-        self.spec.containers.iter().chain(&self.spec.init_containers)
+        self.spec.containers.iter().chain(&self.spec.init_containers).chain(&self.spec.ephemeral_containers)
     }
 
     pub(super) fn status_of(&self, container: &str) -> Option<&ContainerStatus> {
@@ -160,7 +159,11 @@ impl Pod {
     }
 
     pub(super) fn statuses(&self) -> impl Iterator<Item = &ContainerStatus> {
-        self.status.init_container_statuses.iter().chain(&self.status.container_statuses)
+        self.status
+            .init_container_statuses
+            .iter()
+            .chain(&self.status.container_statuses)
+            .chain(&self.status.ephemeral_container_statuses)
     }
 
     /// The known runs of all its containers.

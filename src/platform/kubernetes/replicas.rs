@@ -132,12 +132,17 @@ fn summarise(state: &ClusterState, example: &Pod, pods: &[&Pod]) -> Workload {
     let stuck = condition(conditions, "Progressing", "False");
     let is_progressing = condition(conditions, "Progressing", "True")
         .is_some_and(|one| one.reason != "NewReplicaSetAvailable");
-    workload.desired = object.spec.replicas.unwrap_or(1);
+    workload.desired = object.spec.replicas.or(status.desired_number_scheduled).unwrap_or(1);
+    // With these strategies, old pods stay for any time.
+    let strategy = &object.spec.update_strategy;
+    let has_old_pods = strategy.kind != "OnDelete"
+        && strategy.rolling_update.partition == 0
+        && (status.current_revision != status.update_revision
+            || workload.is_rolling_out
+                && status.desired_number_scheduled > Some(status.updated_number_scheduled));
     workload.is_scaled_to_zero = workload.desired == 0;
     workload.is_rolling_out = stuck.is_none()
-        && (is_progressing
-            || object.metadata.generation > status.observed_generation
-            || status.current_revision != status.update_revision);
+        && (is_progressing || object.metadata.generation > status.observed_generation || has_old_pods);
     workload.failure =
         condition(conditions, "ReplicaFailure", "True").or(stuck).map(|one| one.message.clone());
     workload.restarts += restarts;
@@ -200,6 +205,13 @@ fn first_wait(pod: &Pod, server: Option<&ContainerStatus>, warning: Option<&Warn
     }
 }
 
+/// Since when a pod is not ready only because its node is not. The rest of its status is then out of date.
+fn node_lost_at(pod: &Pod) -> Option<Nanos> {
+    condition(&pod.status.conditions, "ContainersReady", "True")?;
+    let unready = condition(&pod.status.conditions, "Ready", "False");
+    unready.filter(|one| one.reason != "ReadinessGatesNotReady")?.last_transition_time
+}
+
 /// The state of a pod's server, and why it waits.
 fn lifecycle(
     pod: &Pod,
@@ -213,6 +225,9 @@ fn lifecycle(
         return (ContainerState::Exited, None);
     }
     let Some(status) = server else { return (ContainerState::Waiting, Some(first_wait(pod, None, warning))) };
+    if node_lost_at(pod).is_some() {
+        return (ContainerState::Waiting, Some(Wait::NodeLost(pod.spec.node_name.clone())));
+    }
     if status.state.running.is_some() {
         return (ContainerState::Running, None);
     }
@@ -321,7 +336,9 @@ fn describe(
         restarts: status.map(|status| status.restart_count.into()),
         out_of_memory: latest.is_some_and(|run| run.is_out_of_memory),
         started,
-        finished: runs.iter().rev().find_map(|run| run.exit?.0),
+        finished: node_lost_at(pod)
+            .filter(|_| is_current(pod))
+            .or_else(|| runs.iter().rev().find_map(|run| run.exit?.0)),
         tty: server.tty,
         open_stdin: server.stdin,
         memory_limit: limit(&server.resources.limits.memory, 1.0),

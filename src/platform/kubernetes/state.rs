@@ -21,7 +21,10 @@ const MAX_DELETED: usize = 4096;
 /// Events kept per pod, and restarts per workload.
 const MAX_HISTORY: usize = 100;
 
-/// Identifies a Deployment or StatefulSet: namespace, kind and name.
+/// The kinds of workloads whose own objects are watched.
+pub(super) const CONTROLLERS: [&str; 3] = ["Deployment", "StatefulSet", "DaemonSet"];
+
+/// Identifies a controller: namespace, kind and name.
 pub(super) type ControllerKey = (String, &'static str, String);
 
 /// A pod in the cache.
@@ -47,7 +50,7 @@ impl PodEntry {
     }
 }
 
-/// A Deployment or StatefulSet in the cache.
+/// A controller in the cache.
 #[derive(Default)]
 pub(super) struct ControllerEntry {
     pub object: Controller,
@@ -117,6 +120,12 @@ impl ClusterState {
         self.pods.values()
     }
 
+    /// Whether a namespace has a pod or a controller.
+    pub(super) fn has_namespace(&self, name: &str) -> bool {
+        self.pods().any(|entry| entry.pod.namespace() == name)
+            || self.controllers.keys().any(|(own, ..)| own == name)
+    }
+
     /// The warnings about a pod.
     pub(super) fn warnings_of<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = &'a Warning> {
         let later = self.warnings.range((uid.to_owned(), String::new())..);
@@ -125,7 +134,7 @@ impl ClusterState {
 
     pub(super) fn controller_key(pod: &Pod) -> Option<ControllerKey> {
         let (kind, name) = pod.owner();
-        let kind = ["Deployment", "StatefulSet"].into_iter().find(|known| *known == kind)?;
+        let kind = CONTROLLERS.into_iter().find(|known| *known == kind)?;
         Some((pod.namespace().to_owned(), kind, name.to_owned()))
     }
 

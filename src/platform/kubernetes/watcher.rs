@@ -38,8 +38,8 @@ const EXPIRED: u16 = 410;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Resource {
     Pods,
-    Deployments,
-    StatefulSets,
+    /// The objects of one of [`CONTROLLERS`](super::state::CONTROLLERS).
+    Controllers(&'static str),
     /// The events of the type `Warning` about pods.
     Warnings,
 }
@@ -97,8 +97,7 @@ impl Watcher {
     ) -> Result<Watcher, ClusterError> {
         let (group, plural, selector) = match resource {
             Resource::Pods => ("api/v1", "pods", node.map(|node| format!("spec.nodeName={node}"))),
-            Resource::Deployments => ("apis/apps/v1", "deployments", None),
-            Resource::StatefulSets => ("apis/apps/v1", "statefulsets", None),
+            Resource::Controllers(kind) => ("apis/apps/v1", &*format!("{}s", kind.to_lowercase()), None),
             Resource::Warnings => {
                 ("api/v1", "events", Some("type=Warning,involvedObject.kind=Pod".to_owned()))
             }
@@ -160,11 +159,9 @@ impl Watcher {
                 let pods = self.read_pages().await?;
                 self.state.send_modify(|state| state.replace_pods(namespace, pods, unix_now()));
             }
-            Resource::Deployments | Resource::StatefulSets => {
+            Resource::Controllers(kind) => {
                 let controllers = self.read_pages().await?;
-                self.state.send_modify(|state| {
-                    state.replace_controllers(self.controller_kind(), namespace, controllers)
-                });
+                self.state.send_modify(|state| state.replace_controllers(kind, namespace, controllers));
             }
             Resource::Warnings => {
                 let warnings = self.read_pages().await?;
@@ -172,10 +169,6 @@ impl Watcher {
             }
         }
         Ok(())
-    }
-
-    fn controller_kind(&self) -> &'static str {
-        if self.resource == Resource::Deployments { "Deployment" } else { "StatefulSet" }
     }
 
     async fn read_pages<T: DeserializeOwned>(&mut self) -> Result<Vec<T>, ClusterError> {
@@ -239,10 +232,8 @@ impl Watcher {
                 decode(object).into_iter().for_each(|pod| state.delete_pod(pod, unix_now()))
             }
             Resource::Pods => decode(object).into_iter().for_each(|pod| state.apply_pod(pod)),
-            Resource::Deployments | Resource::StatefulSets => {
-                decode(object)
-                    .into_iter()
-                    .for_each(|one| state.apply_controller(self.controller_kind(), one, is_deleted));
+            Resource::Controllers(kind) => {
+                decode(object).into_iter().for_each(|one| state.apply_controller(kind, one, is_deleted));
             }
             Resource::Warnings => {
                 decode(object).into_iter().for_each(|one| state.apply_warning(one, is_deleted))

@@ -21,6 +21,7 @@ use crate::net::backoff::Backoff;
 use crate::platform::discovery::ClusterChoice;
 use crate::platform::kubernetes::{Cluster, ClusterState, PodEntry};
 use crate::platform::select::is_mcp;
+use crate::telemetry::health::SourceHealth;
 
 /// How long a file waits for its pod, and the source for the first list.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -56,12 +57,16 @@ pub(super) enum PodLookup {
     Unknown,
 }
 
+/// The cache, or why the API server has not answered yet.
+type Connection = Result<watch::Receiver<ClusterState>, String>;
+
 /// The pods of this node.
 pub(super) struct PodMetadata {
     node: String,
     annotations: Vec<String>,
-    /// The cache, once the API server has answered.
-    state: watch::Receiver<Option<watch::Receiver<ClusterState>>>,
+    /// The source's health, which fails while logs wait for the API server.
+    pub health: Arc<SourceHealth>,
+    state: watch::Receiver<Connection>,
     /// The files without a known pod, and since when.
     waiting: HashMap<PathBuf, Instant>,
     /// The partition keys and origins of the files that are read without their pod.
@@ -72,7 +77,11 @@ pub(super) struct PodMetadata {
 
 impl PodMetadata {
     /// Connects in the background, and waits briefly for the first list. With `once`, no file waits for its pod.
-    pub(super) async fn start(settings: &PodMetadataSettings, once: bool) -> PodMetadata {
+    pub(super) async fn start(
+        settings: &PodMetadataSettings,
+        health: Arc<SourceHealth>,
+        once: bool,
+    ) -> PodMetadata {
         let own_name = || hostname::get().unwrap_or_default().to_string_lossy().to_lowercase();
         let named =
             settings.node.clone().or_else(|| std::env::var("NODE_NAME").ok()).filter(|name| !name.is_empty());
@@ -82,13 +91,14 @@ impl PodMetadata {
             node: Some(node.clone()),
             ..ClusterChoice::default()
         };
-        let (connected, mut state) = watch::channel(None);
+        let (connected, mut state) = watch::channel(Err("it has not answered".to_owned()));
         let mut connection = JoinSet::new();
         connection.spawn(keep_connected(choice, connected));
         drop(tokio::time::timeout(2 * PATIENCE, state.changed()).await);
         PodMetadata {
             node,
             annotations: settings.annotations.clone(),
+            health,
             state,
             waiting: HashMap::new(),
             incomplete: HashMap::new(),
@@ -100,7 +110,7 @@ impl PodMetadata {
     /// The complete origin of a log that has the names of its path, and whether its pod is an MCP server.
     fn complete(&self, named: &Origin) -> Option<(Arc<SharedOrigin>, bool)> {
         let ([namespace, name, container], uid) = (named.pod()?, named.label(UID_LABEL));
-        let cache = self.state.borrow().clone()?;
+        let cache = self.state.borrow().clone().ok()?;
         let state = cache.borrow();
         let is_own = |entry: &&PodEntry| {
             uid.map_or(entry.pod.name() == name && entry.pod.namespace() == namespace, |uid| {
@@ -127,6 +137,15 @@ impl PodMetadata {
         let is_counted = entry.pod.counts_calls_of(container, None) || !is_server;
         let observed = if is_counted { ObservedElsewhere::default() } else { ObservedElsewhere::sidecar() };
         Some((SharedOrigin::with_observed(origin, observed), is_server))
+    }
+
+    /// Why the cache cannot know new pods.
+    pub(super) fn failure(&self) -> Option<String> {
+        match &*self.state.borrow() {
+            Ok(cache) if cache.borrow().pods().next().is_none() => Some(no_pods(&self.node)),
+            Ok(cache) => cache.borrow().failure().map(ToString::to_string),
+            Err(why) => Some(why.clone()),
+        }
     }
 
     /// Looks up the pod of a file.
@@ -172,11 +191,12 @@ impl PodMetadata {
     }
 }
 
-/// Connects until that succeeds, and reports each outage once. Forwarding goes on, so the source stays healthy.
-async fn keep_connected(
-    choice: ClusterChoice,
-    connected: watch::Sender<Option<watch::Receiver<ClusterState>>>,
-) {
+fn no_pods(node: &str) -> String {
+    format!("the cluster has no pod on a node named '{node}'; set `node` or NODE_NAME from spec.nodeName")
+}
+
+/// Connects until that succeeds, and reports each outage once.
+async fn keep_connected(choice: ClusterChoice, connected: watch::Sender<Connection>) {
     let report = |error: &dyn std::fmt::Display| {
         tracing::warn!("new pods lack their labels, owner and image: {error}")
     };
@@ -186,7 +206,7 @@ async fn keep_connected(
             Ok(cluster) => break cluster,
             Err(error) if !std::mem::replace(&mut has_failed, true) => {
                 report(&error);
-                connected.send_replace(None);
+                drop(connected.send_replace(Err(error.to_string())));
             }
             Err(_) => {}
         }
@@ -194,12 +214,9 @@ async fn keep_connected(
     };
     let mut state = cluster.subscribe();
     if state.borrow().pods().next().is_none() {
-        let node = choice.node.as_deref().unwrap_or_default();
-        report(&format!(
-            "the cluster has no pod on a node named '{node}'; set `node` or NODE_NAME from spec.nodeName"
-        ));
+        report(&no_pods(choice.node.as_deref().unwrap_or_default()));
     }
-    connected.send_replace(Some(state.clone()));
+    drop(connected.send_replace(Ok(state.clone())));
     while let Ok(error) =
         state.wait_for(|state| state.failure().is_some()).await.map(|state| state.failure().cloned())
     {

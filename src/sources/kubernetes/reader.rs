@@ -6,7 +6,7 @@
 //! * Without a stream permit, the reader requests the new lines every few seconds.
 //! * The kubelet reports its errors inside a successful response, as a line without a time.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -45,6 +45,11 @@ const QUIET_TIME: Duration = Duration::from_secs(60);
 /// How long lines are collected for a batch. The kubelet sends each by itself.
 const LINGER: Duration = Duration::from_millis(10);
 
+/// A log without a delivered line may have been rotated if it was not watched for this long, unless its first line is as
+/// early as [`FIRST_LINE_DELAY`] after that began. A start time is in whole seconds.
+const MAX_UNWATCHED: Nanos = 5 * SECOND;
+const FIRST_LINE_DELAY: Nanos = 2 * SECOND;
+
 /// Failures in a row after which a reader warns, or gives up in `once` mode.
 const MAX_FAILURES: u32 = 4;
 
@@ -80,7 +85,7 @@ impl RunName {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct RunPosition {
     pub run: RunName,
-    cursor: Cursor,
+    pub cursor: Cursor,
     /// Whether the log has been read to its end, or its loss reported.
     pub is_done: bool,
 }
@@ -100,6 +105,8 @@ pub(super) struct ReaderContext {
     pub requests: Semaphore,
     /// Limits the rate of all polls.
     pub poll_turns: tokio::sync::Mutex<Interval>,
+    /// The longest that a poll waits for its turn.
+    pub poll_delay: AtomicI64,
     /// The logs that have just been left without a stream.
     pub polled: Mutex<Vec<String>>,
     /// The time from which the cache agrees with the kubelets; `None` during an outage.
@@ -192,6 +199,9 @@ pub(super) struct RunReader {
     sent: Cursor,
     /// The lines for the next batch, as frames of [`DockerStream`].
     frames: Vec<u8>,
+    /// Until the first line: the time up to which the log is known to be empty, and that at which it first went unwatched.
+    empty_until: Option<Nanos>,
+    unwatched_from: Option<Nanos>,
     is_following: bool,
     /// Whether the node has refused a stream for lack of inotify instances.
     must_poll: bool,
@@ -240,10 +250,17 @@ impl RunReader {
             cursor,
             sent: cursor,
             frames: Vec::new(),
+            empty_until: None,
+            unwatched_from: None,
             is_following: true,
             must_poll: false,
             failures: 0,
         }
+    }
+
+    /// Expects every line from this time on, as opposed to those that the log happens to have.
+    pub(super) fn expecting_from(self, time: Option<Nanos>) -> RunReader {
+        RunReader { empty_until: time.map(|time| time.max(self.since.unwrap_or(0))), ..self }
     }
 
     /// Reads until the end.
@@ -451,6 +468,13 @@ impl RunReader {
         if follows {
             self.idle.reset(Instant::now().into_std());
         }
+        let limit = MAX_UNWATCHED
+            + if self.is_following { 0 } else { self.shared.poll_delay.load(Ordering::Relaxed) };
+        let unwatched = self
+            .empty_until
+            .replace(unix_now())
+            .filter(|from| self.cursor.latest.is_none() && unix_now() - from > limit);
+        self.unwatched_from = self.unwatched_from.or(unwatched);
         let mut lines = ResponseLines {
             scan: self.cursor.scan(follows),
             partial: Vec::new(),
@@ -473,6 +497,9 @@ impl RunReader {
             }
         }
         self.send().await?;
+        if follows && !matches!(end, ResponseEnd::Abandoned) {
+            self.empty_until = Some(unix_now());
+        }
         Ok(match (end, lines.error) {
             (ResponseEnd::Clean, Some(error)) if error.contains("fsnotify") => {
                 tracing::warn!(
@@ -486,6 +513,8 @@ impl RunReader {
             (ResponseEnd::Clean, None) => {
                 if !follows && !is_confirming && self.cursor.finish(&lines.scan) {
                     self.report_rotation(self.cursor.latest, None)?;
+                } else if has_ended && self.cursor.latest.is_none() && unwatched.is_some() {
+                    self.report_rotation(unwatched, None)?;
                 }
                 ResponseEnd::Clean
             }
@@ -592,6 +621,9 @@ impl RunReader {
             Verdict::Abandon => return Ok(false),
             Verdict::DeliverAfterGap => self.report_rotation(after, Some(time))?,
             Verdict::Deliver => {}
+        }
+        if let Some(from) = self.unwatched_from.take().filter(|from| time - from > FIRST_LINE_DELAY) {
+            self.report_rotation(Some(from), Some(time))?;
         }
         let mut header = [0; HEADER_LEN];
         header[4..].copy_from_slice(&(line.len() as u32 + 1).to_be_bytes());

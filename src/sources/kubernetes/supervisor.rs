@@ -4,6 +4,7 @@
 //! * A finished run's position is kept while the API still serves the run, so that a restart does not read it again.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::reader::{ReaderContext, ReaderEnd, RunName, RunPosition, RunReader};
 use super::{KIND, Kubernetes};
-use crate::event::{Nanos, ObservedElsewhere, Origin, SECOND, SharedOrigin, unix_now};
+use crate::event::{Nanos, ObservedElsewhere, Origin, SECOND, SharedOrigin, nanos, unix_now};
 use crate::input::lifecycle::{LifecycleSender, lifecycle_container, saved_event_time};
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
 use crate::net::backoff::Backoff;
@@ -73,6 +74,8 @@ struct Supervisor {
     /// The name of this process's pod.
     own_pod: Option<String>,
     has_outage: bool,
+    /// The time of the latest line that an earlier process has delivered.
+    read_until: Option<Nanos>,
 }
 
 /// Reads until the end (`once`) or the shutdown.
@@ -90,7 +93,7 @@ pub(super) async fn run(
     };
     let mut poll_turns = interval(POLL_SPACING);
     poll_turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (polled, failing, denial) = Default::default();
+    let (polled, poll_delay, failing, denial) = Default::default();
     let mut supervisor = Supervisor {
         selection: source.selection.to_matcher(),
         pods: HashMap::new(),
@@ -103,6 +106,7 @@ pub(super) async fn run(
             .filter(|_| cluster.is_local())
             .map(|name| name.to_string_lossy().into_owned()),
         has_outage: false,
+        read_until: None,
         shared: Arc::new(ReaderContext {
             lifecycle: source.events.then(|| LifecycleSender::new(sender.clone())),
             max_line_bytes: source.max_line_bytes,
@@ -116,6 +120,7 @@ pub(super) async fn run(
             health,
             mode,
             polled,
+            poll_delay,
             failing,
             denial,
         }),
@@ -182,6 +187,7 @@ impl Supervisor {
         let sender = self.shared.sender.clone();
         let saved = |key: &String| RunPosition::deserialize(sender.peek(key)?).ok();
         let saved = Vec::from_iter(sender.unclaimed().iter().filter_map(saved));
+        self.read_until = saved.iter().filter_map(|position| position.cursor.latest).max();
         for RunPosition { run, .. } in &saved {
             let pod = self.pods.entry(run.uid.clone()).or_default();
             let next = pod.next_runs.entry(run.container.clone()).or_default();
@@ -202,7 +208,7 @@ impl Supervisor {
             } else {
                 let origin = pod_origin(&run.namespace, &run.pod, &run.uid, &run.container);
                 let origin = SharedOrigin::new(Origin { deployment: Some(run.deployment.clone()), ..origin });
-                self.spawn(run, origin, self.source.since, false);
+                self.spawn(run, origin, self.source.since, false, None);
             }
         }
         let keys = sender.unclaimed();
@@ -343,8 +349,17 @@ impl Supervisor {
             run.exit.and_then(|(time, _)| time).is_some_and(|end| Some(end + SECOND) < since);
         // Between two restarts, a status may show a run again that it has already dropped.
         let is_retired = run.slot == RunSlot::Previous && run.number < next;
+        let is_awaited = !is_old
+            || saved.is_some()
+            || self.version == 0 && self.read_until.is_some_and(|time| run.started > Some(time));
         if !saved.map_or(has_ended_earlier || is_retired, |saved| saved.is_done) {
-            self.spawn(name, origin, since, is_history && run.exit.is_some());
+            self.spawn(
+                name,
+                origin,
+                since,
+                is_history && run.exit.is_some(),
+                run.started.filter(|_| is_awaited),
+            );
         }
     }
 
@@ -354,10 +369,12 @@ impl Supervisor {
         origin: Arc<SharedOrigin>,
         since: Option<Nanos>,
         has_ended_before: bool,
+        expected_from: Option<Nanos>,
     ) {
         let (uid, key) = (name.uid.clone(), name.key());
         self.pods.entry(uid.clone()).or_default().runs.insert(key.clone(), true);
-        let reader = RunReader::open(self.shared.clone(), name, origin, since, has_ended_before);
+        let reader = RunReader::open(self.shared.clone(), name, origin, since, has_ended_before)
+            .expecting_from(expected_from);
         self.readers.spawn(async move { (uid, key, reader.run().await) });
     }
 
@@ -385,6 +402,7 @@ impl Supervisor {
     }
 
     fn report_polled(&self) {
+        self.shared.poll_delay.store(nanos(POLL_SPACING) * self.readers.len() as Nanos, Ordering::Relaxed);
         let mut names =
             std::mem::take(&mut *self.shared.polled.lock().unwrap_or_else(PoisonError::into_inner));
         if names.is_empty() {

@@ -12,6 +12,7 @@ use crate::event::{EventKey, NO_FORMAT, NO_TIME, Nanos, Origin, SharedOrigin, Si
 
 use super::correlation::lapse::Unclaimed;
 use super::correlation::{ContainerCalls, START_TIMEOUT_RECORDS};
+use super::exported_calls::ExportedCalls;
 use super::observation::CallFormat;
 use super::repetition::SentenceHistory;
 use super::span_history::SpanHistory;
@@ -80,6 +81,8 @@ pub struct ExtractState {
     pub exported: bool,
     /// Whether another tool has rewritten that export.
     pub rewritten: bool,
+    /// The calls that are in flight according to that export.
+    pub(super) exported_calls: ExportedCalls,
     /// Recent OpenTelemetry spans.
     pub spans: SpanHistory,
     /// Number of names that triggers the next compaction.
@@ -98,6 +101,7 @@ impl Default for ExtractState {
             due_seq: u64::MAX,
             exported: false,
             rewritten: false,
+            exported_calls: ExportedCalls::default(),
             spans: SpanHistory::default(),
             compact_at: MAX_NAMES,
         }
@@ -308,7 +312,7 @@ impl StageState for ExtractState {
             .collect();
         let names: Vec<&str> = self.names.list.iter().map(|name| &**name).collect();
         json!({
-            "version": VERSION, "names": names, "containers": containers,
+            "exported_calls": self.exported_calls, "version": VERSION, "names": names, "containers": containers,
             "exported": self.exported, "rewritten": self.rewritten, "spans": self.spans,
         })
     }
@@ -353,6 +357,8 @@ impl StageState for ExtractState {
             #[serde(default)]
             rewritten: bool,
             #[serde(default)]
+            exported_calls: ExportedCalls,
+            #[serde(default)]
             spans: SpanHistory,
         }
         match saved["version"].as_u64() {
@@ -362,7 +368,7 @@ impl StageState for ExtractState {
         let saved = <Saved as serde::Deserialize>::deserialize(saved).map_err(|e| e.to_string())?;
         let mut state =
             ExtractState { exported: saved.exported, rewritten: saved.rewritten, ..ExtractState::default() };
-        state.spans = saved.spans;
+        (state.spans, state.exported_calls) = (saved.spans, saved.exported_calls);
         for name in &saved.names {
             ToolNames::intern(&mut state.names, name.as_bytes());
         }

@@ -147,17 +147,8 @@ pub fn call_coverage(origin: usize, container: &ContainerCalls, names: &ToolName
     }
 }
 
-/// Returns the index of an origin in a batch, adding it if missing.
-pub fn origin_index(batch: &mut Batch, origin: &Arc<SharedOrigin>) -> usize {
-    let same = |o: &Arc<SharedOrigin>| Arc::ptr_eq(o, origin) || o.origin == origin.origin;
-    batch.origins.iter().position(same).unwrap_or_else(|| {
-        batch.origins.push(origin.clone());
-        batch.origins.len() - 1
-    })
-}
-
 fn build_row(batch: &mut Batch, event: &SyntheticEvent) -> Row {
-    let origin = origin_index(batch, &event.origin);
+    let origin = batch.origin_index(&event.origin);
     let seed = match batch.seeds.iter().position(|seed| *seed == event.record.seed) {
         Some(seed) => seed,
         None => {

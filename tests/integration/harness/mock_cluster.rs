@@ -113,6 +113,7 @@ fn answer(objects: &Mutex<Objects>, request: &RecordedRequest) -> HttpReply {
         [.., "pods"] => "Pod",
         [.., "deployments"] => "Deployment",
         [.., "statefulsets"] => "StatefulSet",
+        [.., "daemonsets"] => "DaemonSet",
         [.., "events"] => "Event",
         _ => return status(404, "not found"),
     };

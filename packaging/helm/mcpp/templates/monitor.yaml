@@ -25,10 +25,13 @@ alerts: {{- .Values.monitor.alerts | default true | toYaml | nindent 2 }}
 
 {{- if .Values.monitor.enabled }}
 {{- $part := dict "root" . "part" "monitor" "counts" false "replicas" 1 }}
+{{- range .Values.select.namespaces }}
+{{- if regexMatch "[^a-z0-9-]" . }}{{ fail (printf "select.namespaces: the monitor needs names, and %q is none" .) }}{{ end }}
+{{- end }}
 {{- $watch := list "list" "watch" }}
 {{- $rules := list
   (dict "apiGroups" (list "") "resources" (list "pods" "events") "verbs" $watch)
-  (dict "apiGroups" (list "apps") "resources" (list "deployments" "statefulsets") "verbs" $watch)
+  (dict "apiGroups" (list "apps") "resources" (list "deployments" "statefulsets" "daemonsets") "verbs" $watch)
   (dict "apiGroups" (list "metrics.k8s.io") "resources" (list "pods") "verbs" (list "list")) }}
 {{- if not .Values.kafka.brokers }}
 {{- $rules = append $rules (dict "apiGroups" (list "") "resources" (list "pods/log") "verbs" (list "get")) }}
