@@ -137,7 +137,8 @@ class Commands(ClusterCase):
         await_ready("prod/real")
         self.assertEqual(get("--namespace", "prod", "service", "real")["spec"]["ports"][0]["targetPort"], 18000)
         until("the old pod's end", lambda: len(get("--namespace", "prod", "pods", "--selector", "app=real")["items"]) == 1)
-        [tool] = self.read(editor, "benchmark", "real", "--tool", "who", "--duration", "1s", "--concurrency", 1)["tools"]
+        # The tool is slow, so that the kubelet does not rotate the relay's log.
+        [tool] = self.read(editor, "benchmark", "real", "--tool", "burn", "--duration", "1s", "--concurrency", 1)["tools"]
         [after] = self.read(editor, "doctor", "real")["deployments"]
         self.assertEqual((after["calls"]["count"], after["clients"]["get_through"]), (tool["calls"], True))
 

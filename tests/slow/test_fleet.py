@@ -1,5 +1,6 @@
 """Runs the shipped Kafka pipelines: 20 agents on generated node logs, aggregators that count, and one that alerts."""
 
+import os
 import subprocess
 import threading
 import time
@@ -54,9 +55,14 @@ class Nodes:
                     self.truth.update((metric, space, name) for metric in METRICS[: 1 + fails])
 
 
+def peak_memory(process: subprocess.Popen[bytes]) -> int:
+    """In MiB."""
+    return int(Path(f"/proc/{process.pid}/status").read_text().partition("VmHWM:")[2].split()[0]) >> 10
+
+
 class Fleet(Case):
-    def run_pipeline(self, pipeline: str, name: str, **variables: str) -> subprocess.Popen[bytes]:
-        command = (MCPP, "run", ROOT / f"pipelines/kafka-{pipeline}.yaml", "--data-dir", self.dir / "data" / name)
+    def run_pipeline(self, pipeline: str, name: str, *flags: str, **variables: str) -> subprocess.Popen[bytes]:
+        command = (MCPP, "run", ROOT / f"pipelines/kafka-{pipeline}.yaml", "--data-dir", self.dir / "data" / name, *flags)
         return self.launch(
             *command, env={"KAFKA": self.broker, **variables}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
         )
@@ -95,8 +101,10 @@ class Fleet(Case):
         self.addresses: dict[int, str] = {}
         nodes, pager = Nodes(self.dir / "nodes"), self.enterContext(Sink())
         self.addCleanup(pager.shutdown)
-        for node in range(NODES):
-            self.run_pipeline("agent", f"agent-{node}", LOGS=f"{self.dir}/nodes/node-{node}/*/*/*.log")
+        self.pager = pager.url
+        agents = [
+            self.run_pipeline("agent", f"agent-{n}", LOGS=f"{self.dir}/nodes/node-{n}/*/*/*.log") for n in range(NODES)
+        ]
         counters = [self.start_counter(number) for number in range(3)]
         alerts = self.run_pipeline("alerts", "alerts", WEBHOOK=pager.url)
         writer = threading.Thread(target=nodes.write)
@@ -133,3 +141,28 @@ class Fleet(Case):
         self.assertEqual(pages, [("firing", "prod", "github")])
         totals = [sum(value for key, value in counts.items() if key[0] == METRICS[0]) for counts in (nodes.truth, excess)]
         report(f"{totals[0]} calls, {totals[1]} counted twice after the kill")
+        nodes.has_ended.set()
+        writer.join()
+        report(f"an agent: {peak_memory(agents[0])} MiB; an aggregator: {peak_memory(counters[3])} MiB")
+        self.report_capacity(sum(value for key, value in nodes.truth.items() if key[0] == METRICS[0]))
+
+    def report_capacity(self, calls: int) -> None:
+        """Lets one process of each kind read all lines as a backlog, through another topic."""
+        for pipeline in ("agent", "metrics", "alerts"):
+            variables = {
+                "LOGS": f"{self.dir}/nodes/*/*/*/*.log",
+                "TOPIC": "backlog",
+                "GROUP": pipeline,
+                "WEBHOOK": self.pager,
+            }
+            process = self.run_pipeline(
+                pipeline, pipeline + "-backlog", "--once", LISTEN=f"127.0.0.1:{free_port()}", **variables
+            )
+            _, status, usage = os.wait4(process.pid, 0)
+            self.assertEqual(status, 0, pipeline)
+            report(
+                f"{pipeline}: {calls / (usage.ru_utime + usage.ru_stime):.0f} lines per CPU-second, {usage.ru_maxrss >> 10} MiB"
+            )
+        for topic in ("mcp-logs", "backlog"):
+            size = sum(file.stat().st_size for file in (self.dir / "kafka/data").glob(f"{topic}-*/*.log"))
+            report(f"{topic}: {size / calls:.0f} bytes per line on the broker")

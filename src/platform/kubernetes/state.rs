@@ -264,7 +264,8 @@ impl ClusterState {
     /// Adds, updates or removes a warning. The API server deletes each after an hour.
     pub(super) fn apply_warning(&mut self, warning: Warning, is_deleted: bool) {
         let key = (warning.involved_object.uid.clone(), warning.metadata.uid.clone());
-        if is_deleted {
+        // Remarks on a pod's DNS settings recur at every start, and keep none from succeeding.
+        if is_deleted || warning.reason.contains("DNS") {
             self.warnings.remove(&key);
         } else {
             self.warnings.insert(key, warning);
