@@ -477,7 +477,7 @@ fn follow_node(cluster: &MockCluster, settings: &str) -> Process {
     let source = format!("{{ container_files: {{ paths: ['pods/*/*/*.log'], {settings} }} }}");
     let rest = "stages: [parse: auto, extract: tools], sinks: { out: { file: { path: out.json } } }";
     write_file(cluster.dir.path(), "follow.yaml", format!("{{ sources: {{ pods: {source} }}, {rest} }}"));
-    cluster.mcpp("run follow.yaml").env("NODE_NAME", "node-1").start()
+    cluster.mcpp("run follow.yaml --data-dir data").env("NODE_NAME", "node-1").start()
 }
 
 #[test]
@@ -507,7 +507,7 @@ fn a_running_call_is_in_flight_behind_an_export_until_its_pod_is_deleted() {
         "count.yaml",
         format!("{{ sources: {{ in: {{ file: {{ paths: [out.json] }} }} }}, {rest} }}"),
     );
-    let _aggregator = cluster.mcpp("run count.yaml").start();
+    let _aggregator = cluster.mcpp("run count.yaml --data-dir counts").start();
     let has = |metric: &str, value: u32| {
         let series = format!(r#"{metric}{{deployment="github",tool="slow",namespace="prod"}} {value}"#);
         scrape::get(port, "/metrics").unwrap_or_default().lines().any(|line| line == series)

@@ -120,10 +120,6 @@ fn add_kubernetes_metadata(options: &Setting, out: &mut StageList) -> Option<()>
     options.mark_read();
     if out.fields.names.contains("container.name") {
         out.add_pod();
-    } else {
-        options.note(
-            "`add_kubernetes_metadata` applies only to an input of the type or with the parser `container`",
-        );
     }
     Some(())
 }
