@@ -1,22 +1,25 @@
 // Holds the view, and updates the sections and the URL when it changes.
 
-import { showCharts } from "./charts";
-import { period, type Range, report, servers } from "./data";
-import { byId } from "./dom";
-import * as format from "./format";
+import { onCanvasChange, showCharts } from "../shared/charts";
+import type { Range } from "../shared/data";
+import { byId } from "../shared/dom";
+import * as format from "../shared/format";
+import { showComparison, showErrors, showEvents } from "../shared/lists";
+import { search } from "../shared/search";
+import { select, wholeBuckets } from "../shared/selection";
+import { showTools } from "../shared/tools";
+import { setZone, zone } from "../shared/zone";
+import { analysis, period, report, servers, step } from "./embedded";
 import { showHeadline } from "./headline";
-import { showComparison, showErrors, showEvents } from "./lists";
-import { search } from "./search";
-import { select, wholeBuckets } from "./selection";
-import { showTools } from "./tools";
 import { fromFragment, toFragment, type View } from "./view";
-import { instant, zone } from "./zone";
+
+setZone(report.zone);
 
 const serverInput = byId<HTMLSelectElement>("server");
 const [fromInput, toInput] = [byId<HTMLInputElement>("from"), byId<HTMLInputElement>("to")];
 const searchInput = byId<HTMLInputElement>("search");
 let view = fromFragment("");
-let selection = select({});
+let selection = select(analysis, {});
 /** Whether the current history entry belongs to the search that is being typed. */
 let typing = false;
 
@@ -53,7 +56,7 @@ function show(change: Partial<View>): void {
 /** Updates the parts that depend only on the range and the server. */
 function showSelection(): void {
   const { range, server } = view;
-  selection = select({ range, server });
+  selection = select(analysis, { range, server });
   const { visible } = selection;
   serverInput.selectedIndex = server === undefined ? 0 : servers.indexOf(server) + 1;
   fromInput.value = visible ? format.boundary(visible.from) : "";
@@ -65,22 +68,12 @@ function showSelection(): void {
   drawCharts();
 }
 
-/** Reads `2026-03-10 03:05`, or `03:05` on the day of `previous`, with an optional offset. An empty field is `fallback`. */
-function parseTime(text: string, previous: number, fallback: number): number {
-  if (text.trim() === "") return fallback;
-  const [, date, time, offset] =
-    /^(\d{4}-\d\d-\d\d)?[ T]?(\d\d:\d\d(?::\d\d)?)?(Z|[+-]\d\d:\d\d)?$/.exec(text.trim()) ?? [];
-  if (!date && !time) return NaN;
-  const ms = Date.parse(`${date ?? format.dateTime(previous).slice(0, 10)}T${time ?? "00:00"}${offset ?? "Z"}`);
-  return offset || Number.isNaN(ms) ? ms : instant(ms);
-}
-
 /** Applies the typed range, widened to whole buckets. */
 function applyTypedRange(whole: Range): void {
   const shown = selection.range ?? whole;
-  const from = parseTime(fromInput.value, shown.from, whole.from);
-  const to = parseTime(toInput.value, shown.to - 1, whole.to);
-  const range = wholeBuckets(from, to, whole);
+  const from = format.parseTime(fromInput.value, shown.from, whole.from);
+  const to = format.parseTime(toInput.value, shown.to - 1, whole.to);
+  const range = wholeBuckets(from, to, whole, step);
   if (range) {
     apply({ range });
     return;
@@ -109,11 +102,4 @@ showHeadline(apply);
 const restore = () => show(fromFragment(location.hash.slice(1)));
 addEventListener("hashchange", restore);
 restore();
-
-// A canvas follows neither its width nor the colours by itself. Phones also report a resize when they scroll.
-let width = innerWidth;
-addEventListener("resize", () => {
-  if (width !== innerWidth) drawCharts();
-  width = innerWidth;
-});
-matchMedia("screen and (prefers-color-scheme: dark)").onchange = drawCharts;
+onCanvasChange(drawCharts);

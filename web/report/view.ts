@@ -1,8 +1,8 @@
 // The reader's choices, and their form in the URL fragment.
 
-import { period, servers } from "./data";
-import { type Filter, wholeBuckets } from "./selection";
-import { DEFAULT_ORDER, type Order, SORT_KEYS } from "./tools";
+import { type Filter, wholeBuckets } from "../shared/selection";
+import { DEFAULT_ORDER, type Order, SORT_KEYS } from "../shared/tools";
+import { period, servers, step } from "./embedded";
 
 export interface View extends Filter {
   search: string;
@@ -32,7 +32,7 @@ export function fromFragment(fragment: string): View {
   };
   const orders = SORT_KEYS.flatMap((key) => [true, false].map((descending) => ({ key, descending })));
   return {
-    range: period && wholeBuckets(time("from", period.from), time("to", period.to), period),
+    range: period && wholeBuckets(time("from", period.from), time("to", period.to), period, step),
     server: servers.find((server) => server === parts.get("server")),
     search: parts.get("q") ?? "",
     order: orders.find((order) => sortText(order) === parts.get("sort")) ?? DEFAULT_ORDER,

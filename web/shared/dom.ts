@@ -25,6 +25,15 @@ export function button(text: string, action: () => void): HTMLButtonElement {
   return Object.assign(el("button", "", text), { type: "button", onclick: action });
 }
 
+/** Names an element, so that its successor can be found after a refresh. */
+export function keyed<T extends HTMLElement>(key: string, element: T): T {
+  element.dataset.key = key;
+  return element;
+}
+
+/** For each button of `paged`: the number of rows in its list, and a function that appends more. */
+export const pagers = new WeakMap<Element, { shown: number; show: (rows: number) => void }>();
+
 /** Appends the first rows to `parent`, and returns the button that appends more. */
 export function paged<T>(parent: HTMLElement, items: T[], first: number, row: (item: T) => HTMLElement): HTMLElement {
   let shown = 0;
@@ -34,6 +43,7 @@ export function paged<T>(parent: HTMLElement, items: T[], first: number, row: (i
     shown += added.length;
     more.textContent = `Show more (${count(shown)} of ${count(items.length)} shown)`;
     more.hidden = shown === items.length;
+    pagers.set(more, { shown, show });
     return added[0];
   };
   // The keyboard continues at the first new row.

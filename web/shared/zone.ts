@@ -1,7 +1,5 @@
 // The time zone of the page. A wall time is the zone's date and time of day, as milliseconds since 1970.
 
-import { report } from "./data";
-
 const DAY = 86400e3;
 
 /** Reads the `+02:00` at the end of a text. Without one, the offset is 0. */
@@ -23,7 +21,13 @@ function resolve(name = "UTC"): [name: string, offsetAt: (ms: number) => number]
   }
 }
 
-export const [zone, offsetAt] = resolve(report.zone);
+export let [zone, offsetAt] = resolve();
+
+/** A page calls this once, before it shows a time. */
+export function setZone(name?: string): void {
+  [zone, offsetAt] = resolve(name);
+}
+
 export const wallTime = (ms: number) => ms + offsetAt(ms);
 
 /** The instants of a wall time: none in the hour that a clock change skips, and two in the hour that it repeats. */

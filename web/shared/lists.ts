@@ -1,7 +1,16 @@
 // The lists: the comparison, the error groups, and the redeploys and exits.
 
-import { type ContainerEvent, type ErrorGroup, type Exit, type Group, inLoop, millis, report } from "./data";
-import { badge, byId, type Child, el, empty, fill, heading, paged } from "./dom";
+import {
+  type ContainerEvent,
+  type ErrorGroup,
+  type Exit,
+  type Group,
+  groupKey,
+  inLoop,
+  millis,
+  type Range,
+} from "./data";
+import { badge, byId, type Child, el, empty, fill, heading, keyed, paged } from "./dom";
 import * as format from "./format";
 import { type Matches, noMatch } from "./search";
 import { Bins, type Selection } from "./selection";
@@ -23,16 +32,17 @@ function pattern(text: string): HTMLElement {
   return el("code", "", ...parts);
 }
 
-function times({ first, last }: { first?: string; last?: string }): string {
-  return first && last ? [...new Set([first, last].map((at) => format.time(at)))].join(" – ") : "";
+function times({ first, last }: { first?: string; last?: string }, period?: Range): string {
+  return first && last ? [...new Set([first, last].map((at) => format.time(at, period)))].join(" – ") : "";
 }
 
 /** A row that opens to the group's first example. */
-function opening(group: ErrorGroup, summary: HTMLElement[]): HTMLElement {
-  const seen = group.first && el("p", "", `Seen ${times(group)} ${zone}. The first:`);
+function opening(group: ErrorGroup, summary: HTMLElement[], period?: Range): HTMLElement {
+  const seen = group.first && el("p", "", `Seen ${times(group, period)} ${zone}. The first:`);
   const frame = group.frame && el("p", "", "Raised in ", el("code", "frame", group.frame));
   const example = Object.assign(el("pre", group.example.includes("\n") ? "lines" : "", group.example), { tabIndex: 0 });
-  return el("details", "", el("summary", "row", ...summary), el("div", "example", frame, seen, example));
+  const body = el("div", "example", frame, seen, example);
+  return keyed(groupKey(group), el("details", "", el("summary", "row", ...summary), body));
 }
 
 function list<T>(items: T[], first: number, row: (item: T) => HTMLElement): HTMLElement[] {
@@ -40,7 +50,7 @@ function list<T>(items: T[], first: number, row: (item: T) => HTMLElement): HTML
   return [parent, paged(parent, items, first, row)];
 }
 
-export function showComparison({ groups, slower, gone, range }: Selection): void {
+export function showComparison({ groups, slower, gone, range, report, period }: Selection): void {
   const { compare } = report;
   byId("compare").hidden = !compare;
   if (!compare) return;
@@ -54,7 +64,7 @@ export function showComparison({ groups, slower, gone, range }: Selection): void
     (tone: string, kind: string, suffix = "") =>
     (group: ErrorGroup) => {
       const aside = `${format.plural(group.count, "error")}${suffix}`;
-      return opening(group, columns(badge(tone, kind), format.subject(group), [pattern(group.pattern)], aside));
+      return opening(group, columns(badge(tone, kind), format.subject(group), [pattern(group.pattern)], aside), period);
     };
   fill(
     "compare",
@@ -80,13 +90,16 @@ function sparkline(counts: number[]): HTMLElement {
   return el("span", "spark", ...bars);
 }
 
-export function showErrors(matches: Matches): void {
-  const { groups, visible, range } = matches;
-  const bins = visible && new Bins(visible, SPARK_BARS);
+/** `action` adds a control beside each group. */
+export function showErrors(matches: Matches, action?: (group: Group) => HTMLElement): void {
+  const { groups, visible, range, step, period } = matches;
+  const bins = visible && new Bins(visible, step, SPARK_BARS);
   const row = (group: Group) => {
     const text = [group.isNew && badge("bad", "NEW"), pattern(group.pattern)];
     const spark = bins && sparkline(bins.errors([group]));
-    return opening(group, columns(el("b", "", format.count(group.count)), format.subject(group), text, spark));
+    const cells = columns(el("b", "", format.count(group.count)), format.subject(group), text, spark);
+    const details = opening(group, cells, period);
+    return action ? keyed(`${groupKey(group)} action`, el("div", "with-action", details, action(group))) : details;
   };
   const errors = groups.reduce((sum, group) => sum + group.count, 0);
   const counts = `${format.plural(errors, "error")} in ${format.plural(groups.length, "group")}`;
@@ -99,19 +112,19 @@ export function showErrors(matches: Matches): void {
   );
 }
 
-function eventRow(lead: Child, event: ContainerEvent, text: string): HTMLElement[] {
+function eventRow(lead: Child, event: ContainerEvent, text: string, period?: Range): HTMLElement[] {
   const detail = [text, event.cause && ": ", event.cause && el("code", "", event.cause)];
-  const cells = columns(lead, event.server, detail, format.time(event.timestamp));
+  const cells = columns(lead, event.server, detail, format.time(event.timestamp, period));
   return cells.map((cell) => Object.assign(cell, { title: event.deployment }));
 }
 
-function exitRow(exit: Exit): HTMLElement {
+function exitRow(exit: Exit, period?: Range): HTMLElement {
   const lead = badge(exit.code === 0 ? "" : "warn", "EXIT");
-  return el("div", "row", ...eventRow(lead, exit, `code ${exit.code ?? format.UNKNOWN}`));
+  return el("div", "row", ...eventRow(lead, exit, `code ${exit.code ?? format.UNKNOWN}`, period));
 }
 
 export function showEvents(matches: Matches): void {
-  const { changes, toolChanges, exits, loops } = matches;
+  const { changes, toolChanges, exits, loops, report, period } = matches;
   const entries: { timestamp: string; row: () => HTMLElement }[] = [];
   // A crash loop opens to its exits, so that they do not hide the other events.
   const single = new Set(exits);
@@ -122,20 +135,23 @@ export function showEvents(matches: Matches): void {
     const own = byDeployment.get(deployment)?.filter((exit) => inLoop(exit, loop)) ?? [];
     for (const exit of own) single.delete(exit);
     const text = `${format.count(loop.exits)} crashes in ${format.span(millis(last) - millis(first))}`;
-    const summary = () => el("summary", "row", ...eventRow(badge("bad", "LOOP"), { ...loop, timestamp: first }, text));
-    entries.push({ timestamp: first, row: () => el("details", "", summary(), ...list(own, FIRST_ROWS, exitRow)) });
+    const summary = () =>
+      el("summary", "row", ...eventRow(badge("bad", "LOOP"), { ...loop, timestamp: first }, text, period));
+    const rows = () => list(own, FIRST_ROWS, (exit) => exitRow(exit, period));
+    entries.push({ timestamp: first, row: () => keyed(deployment, el("details", "", summary(), ...rows())) });
   }
   for (const change of changes) {
     const text = format.imageChange(change) || (change.image ?? change.deployment);
-    const row = () => el("div", "row", ...eventRow(badge("change", "REDEPLOY"), change, text));
+    const row = () => el("div", "row", ...eventRow(badge("change", "REDEPLOY"), change, text, period));
     entries.push({ timestamp: change.timestamp, row });
   }
   for (const change of toolChanges) {
     const text = `${change.kind}, ${change.redeploy ? "after a redeploy" : "with no redeploy in the logs"}`;
-    const cells = () => columns(badge("warn", "TOOL"), format.subject(change), [text], format.time(change.timestamp));
+    const cells = () =>
+      columns(badge("warn", "TOOL"), format.subject(change), [text], format.time(change.timestamp, period));
     entries.push({ timestamp: change.timestamp, row: () => el("div", "row", ...cells()) });
   }
-  for (const exit of single) entries.push({ timestamp: exit.timestamp, row: () => exitRow(exit) });
+  for (const exit of single) entries.push({ timestamp: exit.timestamp, row: () => exitRow(exit, period) });
   entries.sort((a, b) => millis(a.timestamp) - millis(b.timestamp));
   const rows = list(entries, FIRST_ROWS, ({ row }) => row());
   fill(

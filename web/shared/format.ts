@@ -1,7 +1,7 @@
 // Counts, durations and times as people read them. The rules are those of src/text/human/quantities.rs.
 
-import { type Change, millis, period, type Range, type Subject } from "./data";
-import { instants, offsetAt, wallTime } from "./zone";
+import { type Change, millis, type Range, type Subject } from "./data";
+import { instant, instants, offsetAt, wallTime } from "./zone";
 
 export const [SECOND, MINUTE, HOUR, DAY] = [1e3, 60e3, 3600e3, 86400e3];
 export const UNKNOWN = "–";
@@ -48,14 +48,24 @@ export function dateTime(ms: number, seconds = true): string {
 export const boundary = (ms: number) => dateTime(ms, ms % MINUTE !== 0);
 const sameDay = (a: number, b: number) => Math.floor(wallTime(a) / DAY) === Math.floor(wallTime(b) / DAY);
 
-/** `03:05:12`, with the date unless the whole report is about that day. */
-export function time(timestamp: string, seconds = true): string {
+/** `03:05:12`, with the date unless all of `period` is on that day. */
+export function time(timestamp: string, period?: Range, seconds = true): string {
   const ms = millis(timestamp);
   return dateTime(ms, seconds).slice(period && sameDay(period.from, ms) && sameDay(period.to - 1, ms) ? 11 : 0);
 }
 
 /** `2026-03-10 02:00 – 04:00`. */
 export const range = ({ from, to }: Range) => `${boundary(from)} – ${boundary(to).slice(sameDay(from, to) ? 11 : 0)}`;
+
+/** Reads `2026-03-10 03:05`, or `03:05` on the day of `previous`, with an optional offset. An empty field is `fallback`. */
+export function parseTime(text: string, previous: number, fallback: number): number {
+  if (text.trim() === "") return fallback;
+  const [, date, time, offset] =
+    /^(\d{4}-\d\d-\d\d)?[ T]?(\d\d:\d\d(?::\d\d)?)?(Z|[+-]\d\d:\d\d)?$/.exec(text.trim()) ?? [];
+  if (!date && !time) return NaN;
+  const ms = Date.parse(`${date ?? dateTime(previous).slice(0, 10)}T${time ?? "00:00"}${offset ?? "Z"}`);
+  return offset || Number.isNaN(ms) ? ms : instant(ms);
+}
 
 /** `1.8 → 1.9`: the tags alone if the images differ only in them. Empty if an image is unknown or unchanged. */
 export function imageChange({ image, image_before }: Change): string {

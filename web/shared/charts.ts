@@ -14,12 +14,13 @@ interface Series {
   values: (number | undefined)[];
 }
 
-interface Chart {
+export interface Chart {
   title: string;
   figure: string;
   detail: string;
   kind: "bars" | "lines";
   series: Series[];
+  formatValue: (value?: number) => string;
   /** Shown instead of the chart if it has no series. */
   missing: string;
 }
@@ -37,7 +38,8 @@ const FONT = "system-ui, sans-serif";
 const compact = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 });
 const colour = (name: string) => getComputedStyle(document.body).getPropertyValue(`--${name}`);
 const key = (name: string, ...text: (string | Node)[]) => el("span", `key ${name}`, ...text);
-const plots: uPlot[] = [];
+/** By the id of their section. */
+const sectionPlots = new Map<string, uPlot[]>();
 
 function describe({ tools, groups }: Selection, bins: Bins): Chart[] {
   const cells = bins.starts.map((): CallCell[] => []);
@@ -57,6 +59,7 @@ function describe({ tools, groups }: Selection, bins: Bins): Chart[] {
       figure: format.count(calls),
       detail: calls ? `of ${format.plural(tools.filter((tool) => tool.calls).length, "tool")}` : "",
       kind: "bars",
+      formatValue: format.count,
       series: calls === undefined ? [] : [{ label: "calls", colour: "calls", values: sums(1) }],
       missing: "The logs show no tool calls.",
     },
@@ -65,6 +68,7 @@ function describe({ tools, groups }: Selection, bins: Bins): Chart[] {
       figure: format.count(failed),
       detail: rate === undefined ? "" : `${format.percent(rate)} of visible calls`,
       kind: "bars",
+      formatValue: format.count,
       series: failed === undefined ? [errors] : [errors, { label: "failed", colour: "failed", values: sums(2) }],
       missing: "",
     },
@@ -73,6 +77,7 @@ function describe({ tools, groups }: Selection, bins: Bins): Chart[] {
       figure: about(overall.p95_ms),
       detail: overall.p50_ms === undefined ? "" : `p50 ${about(overall.p50_ms)}`,
       kind: "lines",
+      formatValue: format.duration,
       series: overall.p95_ms === undefined ? [] : [p50, p95],
       missing: "The logs show no durations here.",
     },
@@ -108,7 +113,7 @@ function drawMarks(plot: uPlot, marks: Mark[], labelled: boolean): void {
 }
 
 /** Selects the bins that a mouse or a finger drags across. uPlot's own selection ignores fingers. */
-function listenForDrag(plot: uPlot, bins: Bins, choose: (range: Range) => void): void {
+function listenForDrag(plot: uPlot, plots: uPlot[], bins: Bins, choose: (range: Range) => void): void {
   const { over } = plot;
   const position = (event: PointerEvent) =>
     Math.max(0, Math.min(over.clientWidth, event.clientX - over.getBoundingClientRect().left));
@@ -169,9 +174,8 @@ function tick(ms: number, spacing: number): string {
   return new Date(wallTime(ms)).toLocaleDateString("en-US", { timeZone: "UTC", month: "short", day: "numeric" });
 }
 
-function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[]): uPlot {
+function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[], labelled: boolean): uPlot {
   const bars = chart.kind === "bars";
-  const labelled = plots.length === 0;
   const axis = { stroke: colour("muted"), font: `11px ${FONT}`, ticks: { show: false }, gap: 4 };
   const readout = el("span", "readout");
   const values = chart.series.map(() => el("b"));
@@ -182,7 +186,7 @@ function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[]): uPl
     readout.textContent = from === undefined ? "" : format.range({ from, to: from + bins.width });
     values.forEach((value, at) => {
       const number = chart.series[at]?.values[idx ?? -1];
-      value.textContent = from === undefined ? "" : (bars ? format.count : format.duration)(number);
+      value.textContent = from === undefined ? "" : chart.formatValue(number);
     });
   };
   const options: uPlot.Options = {
@@ -211,7 +215,7 @@ function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[]): uPl
         size: 52,
         space: 24,
         grid: { stroke: colour("line"), width: 1 },
-        values: (_plot, ticks) => ticks.map((n) => (bars ? (n % 1 ? "" : compact.format(n)) : format.duration(n))),
+        values: (_plot, ticks) => ticks.map((n) => (bars ? (n % 1 ? "" : compact.format(n)) : chart.formatValue(n))),
       },
     ],
     series: [
@@ -232,14 +236,43 @@ function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[]): uPl
   return new uPlot(options, [bins.starts.map((start) => start + bins.width / 2), ...columns], target);
 }
 
+/** Appends a row for each chart to a section, and destroys the section's previous plots. */
+export function appendCharts(id: string, charts: Chart[], bins: Bins, marks: Mark[], choose: (range: Range) => void) {
+  for (const plot of sectionPlots.get(id) ?? []) plot.destroy();
+  const plots: uPlot[] = [];
+  sectionPlots.set(id, plots);
+  for (const chart of charts) {
+    const target = chart.series.length > 0 ? el("div", "plot") : empty(chart.missing);
+    const figure = el("div", "total", el("h3", "", chart.title), el("b", "", chart.figure), el("p", "", chart.detail));
+    byId(id).append(el("div", "chart", figure, el("div", "", target)));
+    if (chart.series.length === 0) continue;
+    target.setAttribute("role", "img");
+    target.setAttribute("aria-label", `${chart.title} over time, ${format.range(bins.range)} ${zone}`);
+    const plot = draw(chart, target, bins, marks, plots.length === 0);
+    listenForDrag(plot, plots, bins, choose);
+    plots.push(plot);
+  }
+}
+
+/** A canvas follows neither its width nor the colours by itself. */
+export function onCanvasChange(redraw: () => void, signal?: AbortSignal): void {
+  let width = innerWidth;
+  // Phones also report a resize when they scroll.
+  const resize = () => {
+    if (width !== innerWidth) redraw();
+    width = innerWidth;
+  };
+  addEventListener("resize", resize, { signal });
+  matchMedia("screen and (prefers-color-scheme: dark)").addEventListener("change", redraw, { signal });
+}
+
 export function showCharts(selection: Selection, choose: (range?: Range) => void): void {
   const { visible, changes, toolChanges, exits } = selection;
-  for (const plot of plots.splice(0)) plot.destroy();
   if (!visible) {
     fill("charts", heading("Over time"), empty("No record has a time."));
     return;
   }
-  const bins = new Bins(visible, Math.max(60, byId("charts").clientWidth / BIN_PIXELS));
+  const bins = new Bins(visible, selection.step, Math.max(60, byId("charts").clientWidth / BIN_PIXELS));
   const label = (text: string) => (changes.length + toolChanges.length <= MAX_LABELS ? text.trim() : undefined);
   const marks = [
     ...changes.map((change): Mark => {
@@ -263,20 +296,10 @@ export function showCharts(selection: Selection, choose: (range?: Range) => void
   if (marks.some((mark) => mark.colour === "tool")) head.append(key("changed-tool", "changed tool"));
   if (marks.some((mark) => mark.colour === "exit")) head.append(key("exit", "failed exit"));
   if (selection.range) head.append(button("Show the whole period", () => choose()));
-  const charts = describe(selection, bins).map((chart) => {
-    const target = chart.series.length > 0 ? el("div", "plot") : empty(chart.missing);
-    const figure = el("div", "total", el("h3", "", chart.title), el("b", "", chart.figure), el("p", "", chart.detail));
-    return { chart, target, row: el("div", "chart", figure, el("div", "", target)) };
-  });
   const charted = selection.tools.flatMap((tool) => tool.series).filter(([bucket]) => bins.indexOf(bucket) >= 0);
   const unplaced = (total(selection.tools, "calls") ?? 0) - charted.reduce((sum, cell) => sum + cell[1], 0);
   const note = unplaced > 0 && empty(`The charts lack ${format.plural(unplaced, "call")} without a usable time.`);
-  fill("charts", head, ...charts.map(({ row }) => row), note);
-  for (const { chart, target } of charts.filter(({ chart }) => chart.series.length > 0)) {
-    target.setAttribute("role", "img");
-    target.setAttribute("aria-label", `${chart.title} over time, ${format.range(visible)} ${zone}`);
-    const plot = draw(chart, target, bins, marks);
-    listenForDrag(plot, bins, choose);
-    plots.push(plot);
-  }
+  fill("charts", head);
+  appendCharts("charts", describe(selection, bins), bins, marks, choose);
+  if (note) byId("charts").append(note);
 }

@@ -1,4 +1,4 @@
-// The embedded data. src/analyze/report.rs documents the fields, and src/analyze/html.rs the series.
+// The data of a report. src/analyze/report.rs documents the fields, and src/analyze/html.rs the series.
 
 export interface Subject {
   server: string;
@@ -38,7 +38,7 @@ type Slower = Subject & { calls: number; p95_ms: number; p95_ms_before: number }
 
 export type ToolChange = Required<Subject> & { kind: string; timestamp: string; redeploy?: string };
 
-interface Report {
+export interface Report {
   records: number;
   unparsed: number;
   partial: boolean;
@@ -56,6 +56,7 @@ interface Report {
   crash_loops: { server: string; deployment: string; exits: number; first: string; last: string; cause?: string }[];
   changes: Change[];
   start_problems?: { server: string; cause: string; count: number; last: string; over: boolean }[];
+  clients?: { server: string; client?: string; sessions: number; calls: number; errors: number }[];
   tool_changes?: ToolChange[];
   onset?: Subject & { timestamp: string; redeploy?: string };
   compare?: { against: string; new?: ErrorGroup[]; gone?: ErrorGroup[]; slower?: Slower[] };
@@ -64,7 +65,7 @@ interface Report {
 /** `durations` has each duration in milliseconds, followed by its count. */
 export type CallCell = [bucket: number, calls: number, errors: number, durations: number[]];
 
-interface PageData {
+export interface PageData {
   title: string;
   report: Report;
   step_ms: number;
@@ -78,32 +79,38 @@ export interface Range {
   to: number;
 }
 
-const data: PageData = JSON.parse(document.getElementById("data")?.textContent ?? "");
-export const { title, report, step_ms: step } = data;
-
 /** Not every browser parses nanoseconds. */
 export const millis = (timestamp: string) => Date.parse(timestamp.replace(/(\.\d{3})\d+/, "$1"));
-
-/** The buckets from the first record to the last, if records have times. */
-export const period: Range | undefined =
-  report.first && report.last
-    ? { from: Math.floor(millis(report.first) / step) * step, to: (Math.floor(millis(report.last) / step) + 1) * step }
-    : undefined;
 
 export const inLoop = ({ deployment, timestamp }: Exit, loop: Report["crash_loops"][number]) =>
   deployment === loop.deployment && timestamp >= loop.first && timestamp <= loop.last;
 
-export const servers = [...new Set(report.deployments.map((row) => row.server))];
-export const tools = report.tools.map((tool, at) => ({ ...tool, series: data.tool_series[at] ?? [] }));
-
 export const subjectKey = ({ server, tool }: Subject) => JSON.stringify([server, tool]);
-const groupKey = (group: ErrorGroup) => JSON.stringify([group.server, group.tool, group.pattern, group.frame]);
-const newKeys = new Set(report.compare?.new?.map(groupKey));
-export const groups = report.error_groups.map((group, at) => ({
-  ...group,
-  series: data.group_series[at] ?? [],
-  isNew: newKeys.has(groupKey(group)),
-}));
+export const groupKey = (group: ErrorGroup) => JSON.stringify([group.server, group.tool, group.pattern, group.frame]);
 
-export type Tool = (typeof tools)[number];
-export type Group = (typeof groups)[number];
+/** Joins the report's rows with their series. */
+export function toAnalysis({ title, report, step_ms: step, tool_series, group_series }: PageData) {
+  const bucketStart = (timestamp: string) => Math.floor(millis(timestamp) / step) * step;
+  const newKeys = new Set(report.compare?.new?.map(groupKey));
+  return {
+    title,
+    report,
+    step,
+    /** The buckets from the first record to the last, if records have times. */
+    period:
+      report.first && report.last
+        ? { from: bucketStart(report.first), to: bucketStart(report.last) + step }
+        : undefined,
+    servers: [...new Set(report.deployments.map((row) => row.server))],
+    tools: report.tools.map((tool, at) => ({ ...tool, series: tool_series[at] ?? [] })),
+    groups: report.error_groups.map((group, at) => ({
+      ...group,
+      series: group_series[at] ?? [],
+      isNew: newKeys.has(groupKey(group)),
+    })),
+  };
+}
+
+export type Analysis = ReturnType<typeof toAnalysis>;
+export type Tool = Analysis["tools"][number];
+export type Group = Analysis["groups"][number];

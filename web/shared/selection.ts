@@ -1,17 +1,6 @@
 // The figures for one time range and one server. Everything below the filters shows the same selection.
 
-import {
-  type CallCell,
-  type Figures,
-  groups,
-  millis,
-  period,
-  type Range,
-  report,
-  step,
-  type Tool,
-  tools,
-} from "./data";
+import { type Analysis, type CallCell, type Figures, millis, type Range, type Tool } from "./data";
 import { DAY, HOUR, MINUTE, SECOND } from "./format";
 
 /** Without a range, records without a time and outliers count too. */
@@ -33,6 +22,7 @@ export class Bins {
 
   constructor(
     readonly range: Range,
+    readonly step: number,
     most: number,
   ) {
     const least = (range.to - range.from) / most;
@@ -44,7 +34,7 @@ export class Bins {
 
   /** The bin of a bucket, or -1 outside the range. */
   indexOf(bucket: number): number {
-    const at = bucket * step;
+    const at = bucket * this.step;
     return contains(this.range, at) ? Math.floor((at - (this.starts[0] ?? 0)) / this.width) : -1;
   }
 
@@ -62,7 +52,7 @@ export class Bins {
 export const contains = (range: Range | undefined, at: number) => !range || (at >= range.from && at < range.to);
 
 /** Widens a range to whole buckets within `limits`. There is none if it is empty or has an invalid time. */
-export function wholeBuckets(start: number, end: number, limits: Range): Range | undefined {
+export function wholeBuckets(start: number, end: number, limits: Range, step: number): Range | undefined {
   const from = Math.max(limits.from, Math.floor(start / step) * step);
   const to = Math.min(limits.to, Math.ceil(end / step) * step);
   return from < to ? { from, to } : undefined;
@@ -104,7 +94,7 @@ export function errorRate(rows: Figures[]): number | undefined {
   return calls ? (total(known, "errors") ?? 0) / calls : undefined;
 }
 
-function narrow(tool: Tool, range: Range): Tool {
+function narrow(tool: Tool, range: Range, step: number): Tool {
   const series = tool.series.filter(([bucket]) => contains(range, bucket * step));
   const sum = (column: 1 | 2) => series.reduce((sum, cell) => sum + cell[column], 0);
   const calls = tool.calls === undefined ? undefined : sum(1);
@@ -113,7 +103,7 @@ function narrow(tool: Tool, range: Range): Tool {
   return { server: tool.server, tool: tool.tool, series, calls, errors, error_rate, ...percentiles(series) };
 }
 
-export function select(filter: Filter) {
+export function select({ report, step, period, tools, groups }: Analysis, filter: Filter) {
   const { range, server } = filter;
   const ofServer = <T extends { server: string }>(rows: T[] = []) =>
     server === undefined ? rows : rows.filter((row) => row.server === server);
@@ -122,10 +112,13 @@ export function select(filter: Filter) {
     series.reduce((sum, [bucket, count]) => sum + (contains(range, bucket * step) ? count : 0), 0);
   return {
     ...filter,
+    report,
+    step,
+    period,
     /** The range that the charts show. */
     visible: range ?? period,
     /** Also those without calls in the range, since they decide between 0 and unknown. */
-    tools: ofServer(tools).map((tool) => (range ? narrow(tool, range) : tool)),
+    tools: ofServer(tools).map((tool) => (range ? narrow(tool, range, step) : tool)),
     groups: ofServer(groups)
       .map((group) => (range ? { ...group, count: countOf(group.series) } : group))
       .filter((group) => group.count > 0)

@@ -1,0 +1,45 @@
+// The extent of a report: its period and size, and the reasons why its figures may be incomplete.
+
+import type { Analysis } from "./data";
+import { type Child, el } from "./dom";
+import * as format from "./format";
+
+const NAMED_SERVERS = 5;
+const NAMED_PROBLEMS = 10;
+
+export function callCoverage({ report, servers }: Analysis): HTMLElement {
+  const visible = new Set(report.deployments.filter((row) => row.coverage.calls).map((row) => row.server));
+  const unknown = servers.filter((server) => !visible.has(server));
+  const known = `Tool calls are visible on ${format.count(visible.size)} of ${format.plural(servers.length, "server")}`;
+  if (unknown.length === 0) return el("p", "coverage", `${known}.`);
+  const others = unknown.length > NAMED_SERVERS ? ` and ${format.count(unknown.length - NAMED_SERVERS)} more` : "";
+  const names = `${known}, and unknown on ${unknown.slice(0, NAMED_SERVERS).join(", ")}${others}. `;
+  return el("p", "coverage", names, el("code", "", "mcpp doctor"), " shows how to add them.");
+}
+
+export function warnings({ report, period }: Analysis): Child[] {
+  return [
+    ...(report.start_problems ?? []).slice(0, NAMED_PROBLEMS).map(({ server, cause, count, last, over }) => {
+      const when = `${format.plural(count, "time")}, last at ${format.time(last, period)}${over ? "; it has worked since" : ""}`;
+      return el("p", over ? "story" : "warning", `${server}: ${cause} (${when})`);
+    }),
+    report.partial && el("p", "warning", "Partial: an input was not read to its end, so records are missing."),
+    report.not_understood &&
+      el("p", "warning", `Format not understood, so failures may be missing: ${report.not_understood.join(", ")}`),
+  ];
+}
+
+export function facts({ report, servers }: Analysis, period: string): HTMLElement {
+  const { records, unparsed, gaps, outliers } = report;
+  const fact = (text: string, bad = false) => el("li", bad ? "bad" : "", text);
+  return el(
+    "ul",
+    "facts",
+    fact(period),
+    fact(format.plural(servers.length, "server")),
+    fact(format.plural(records, "record")),
+    fact(unparsed ? format.plural(unparsed, "damaged line") : "no damaged lines", unparsed > 0),
+    fact(gaps ? format.plural(gaps, "gap") : "no gaps", gaps > 0),
+    outliers > 0 && fact(`${format.plural(outliers, "record")} with a distant time, not in the charts`, true),
+  );
+}
