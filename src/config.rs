@@ -12,6 +12,7 @@ pub mod pipeline_file;
 pub mod renewal;
 pub mod report;
 pub mod secret_masking;
+pub mod server_tls;
 pub mod settings;
 pub mod source_files;
 pub mod source_map;

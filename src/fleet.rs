@@ -10,6 +10,7 @@
 pub mod benchmark;
 pub mod command_flags;
 pub mod data_dirs;
+pub(crate) mod evidence;
 pub mod exporter;
 pub mod group_calls;
 pub mod health_tracker;
@@ -18,6 +19,7 @@ pub mod monitor;
 pub(crate) mod monitors;
 pub mod proxy_check;
 pub(crate) mod snapshot;
+pub(crate) mod status_text;
 pub mod tool_counts;
 pub mod tool_metrics;
 pub mod trends;

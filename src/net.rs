@@ -1,10 +1,12 @@
 //! Networking shared by sources, sinks and commands.
 
 pub mod backoff;
+pub mod host;
 pub mod http_server;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod otlp;
+pub mod server_tls;
 pub mod tls;
 
 /// Builds a runtime that runs its tasks on the calling thread.

@@ -26,7 +26,7 @@ const TIES: &[(&str, &[&str])] = &[
     ("alerts", &["expr", "output", "stages"]),
     ("analyze", &["expr", "output", "stages"]),
     ("coverage", &["stages"]),
-    ("fleet", &["deploy", "engine", "output", "plan", "stages"]),
+    ("fleet", &["deploy", "engine", "input", "output", "plan", "stages"]),
     ("plan", &["alerts"]),
 ];
 

@@ -191,6 +191,19 @@ pub struct QueryNotes {
     pub not_numbers: u64,
 }
 
+impl QueryNotes {
+    /// One message for each count above 0.
+    pub fn to_texts(self) -> impl Iterator<Item = String> {
+        let all = [
+            ("damaged lines left out", self.damaged),
+            ("values left out because they are not numbers", self.not_numbers),
+        ];
+        all.into_iter()
+            .filter(|(_, number)| *number > 0)
+            .map(|(text, number)| format!("{text}: {}", grouped(number)))
+    }
+}
+
 /// What a collector takes from one batch.
 #[derive(Debug, Default)]
 pub struct QueryDelta {

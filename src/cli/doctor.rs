@@ -1,7 +1,5 @@
 //! `mcpp doctor`: reports which tool call signals deployments log, and how to enable the missing ones.
 
-use std::path::{Path, PathBuf};
-
 use chrono::DateTime;
 use clap::Args;
 use futures_util::future::join_all;
@@ -15,12 +13,11 @@ use super::{CommandError, CommandResult, fail, print, usage};
 use crate::config::units;
 use crate::coverage::{Diagnosis, Evidence, Installation, SIGNALS, SignalCoverage, diagnose, rules};
 use crate::event::{Nanos, SECOND, time, unix_now};
+use crate::fleet::evidence::{installation, installation_for, relay_of};
 use crate::fleet::log_reader::backend_source;
 use crate::fleet::proxy_check::{self, ClientAccess};
 use crate::fleet::watch::ProbeSettings;
 use crate::platform::Deployment;
-use crate::platform::address::Address;
-use crate::platform::deployment::proxied_by;
 use crate::text::human;
 use crate::text::human::table::Colour;
 use crate::text::json_yaml::{Members, object, to_json};
@@ -165,17 +162,10 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, Co
         }
     }
     let containers = backend.list().await.map_err(|error| fail(&error.to_string()))?;
-    let is_remote = backend.engine().is_some_and(|client| !matches!(client.address(), Address::Unix(_)));
-    let installation = Installation { cluster_flags: engine.cluster.to_flags(), ..installation(is_remote) };
+    let installation = installation_for(&engine, &backend);
     let prober = deployments::prober(&backend, Some(ProbeSettings::default().timeout))?;
     let report = async |(one, since, mut evidence): (Deployment, Nanos, Evidence)| {
-        let is_behind = |proxy: &&Deployment| {
-            proxied_by(proxy, containers.iter()).iter().any(|target| target.id == one.id)
-        };
-        // ToolHive's proxy reports no calls.
-        let is_relay = |proxy: &&Deployment| proxy.replica.is_none() || proxy.runs_relay();
-        let proxy =
-            containers.iter().filter(is_relay).filter(is_behind).max_by_key(|proxy| proxy.state.is_active());
+        let proxy = relay_of(&one, &containers);
         evidence.relay |= proxy.is_some_and(|proxy| proxy.state.is_active());
         let clients = match prober.as_ref().filter(|_| one.state.is_active()) {
             Some(prober) => {
@@ -187,26 +177,6 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, Co
         DoctorReport { clients, ..DoctorReport::new(one, Some(since), &evidence, &installation) }
     };
     Ok(join_all(all.into_iter().map(&report)).await)
-}
-
-/// Describes the running program.
-fn installation(is_remote: bool) -> Installation {
-    let text = |path: &Path| path.to_string_lossy().into_owned();
-    let home = std::env::var_os("HOME").map_or_else(std::env::temp_dir, PathBuf::from);
-    let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("mcpp"));
-    let static_program = if crate::platform::own_program::is_static() {
-        program.clone()
-    } else {
-        home.join(".local/bin/mcpp-static")
-    };
-    Installation {
-        program: text(&program),
-        needs_build: !static_program.is_file(),
-        static_program: text(&static_program),
-        is_remote,
-        call_log: text(&home.join("mcpp-calls.log")),
-        cluster_flags: Vec::new(),
-    }
 }
 
 /// The result for one deployment or file.

@@ -7,11 +7,12 @@ use futures_util::{StreamExt as _, stream};
 use super::deployments::engines::{EngineSetFlags, ListedEngine, all_containers, print_result};
 use super::deployments::json_output::{DetailLevel, EngineStatuses, Listed};
 use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
-use super::deployments::{self, DeploymentFormat, humanize, json_output};
+use super::deployments::{self, DeploymentFormat, json_output};
 use super::engine_flags::{self, BackendFlags};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandResult, print, status};
 use crate::fleet::health_tracker::HealthTracker;
+use crate::fleet::status_text;
 use crate::health::{HealthLevel, Thresholds, listed_levels};
 use crate::platform::deployment::{ContainerState, Deployment, has_several_namespaces};
 use crate::platform::select::ResolvedSelection;
@@ -149,7 +150,7 @@ async fn list_flat(args: &ListDeploymentsArgs) -> CommandResult {
                 one.template.as_deref().unwrap_or_default(),
                 one.state_name(),
                 one.image.as_deref().unwrap_or_default(),
-                &humanize::ports(&one.ports),
+                &status_text::ports(&one.ports),
                 product.as_str(),
             ];
             cells.map(TableCell::new).to_vec()
@@ -183,7 +184,7 @@ fn to_table(all: &[Listed], colours: bool) -> String {
                 TableCell::coloured(one.state_name(), colour),
                 TableCell::new(status_text),
                 TableCell::new(one.image.as_deref().unwrap_or_default()),
-                TableCell::new(&humanize::ports(&one.ports)),
+                TableCell::new(&status_text::ports(&one.ports)),
             ]
         })
         .collect();

@@ -8,9 +8,8 @@ use super::inputs::{InputFlags, InputReader};
 use super::logs::stdout_closed::stop_when_closed;
 use super::terminal::terminal_width;
 use super::{CommandError, CommandResult, DONE, INTERRUPTED, USAGE, check, fail, print_notice};
-use crate::analyze::query::{Query, QueryError, QueryFormat, QueryNotes};
+use crate::analyze::query::{Query, QueryError, QueryFormat};
 use crate::event::unix_now;
-use crate::wording::grouped;
 
 const EXAMPLES: &str = "\
 Steps, joined by |:
@@ -55,7 +54,7 @@ pub fn run(args: &QueryArgs) -> CommandResult {
     inputs.request = run.attach(inputs.request);
     let outcome = reader.read(inputs)?;
     match run.print_result() {
-        Ok(notes) => print_notes(notes),
+        Ok(notes) => notes.to_texts().for_each(|note| print_notice(&note)),
         Err(QueryError::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(outcome.code),
         Err(error) => return Err(fail(&error.to_string())),
     }
@@ -71,16 +70,4 @@ pub fn run(args: &QueryArgs) -> CommandResult {
         _ => print_notice("the result is partial: not all of the input was read"),
     }
     Ok(outcome.code)
-}
-
-fn print_notes(notes: QueryNotes) {
-    if notes.damaged > 0 {
-        print_notice(&format!("damaged lines left out: {}", grouped(notes.damaged)));
-    }
-    if notes.not_numbers > 0 {
-        print_notice(&format!(
-            "values left out because they are not numbers: {}",
-            grouped(notes.not_numbers)
-        ));
-    }
 }

@@ -11,8 +11,6 @@ use crate::event::MINUTE;
 use crate::expr::Expr;
 use crate::fleet::command_flags::data_dir_flag;
 use crate::telemetry::Progress;
-use crate::text::human::blank_controls;
-use crate::wording::count;
 
 /// The location of a pipeline's dead letters.
 #[derive(Clone, Debug)]
@@ -51,22 +49,8 @@ pub(super) fn fields_of(condition: Option<&str>) -> Vec<String> {
 
 /// Prints why a result may say less than it seems to. Returns the names of the logs that were not understood.
 pub(super) fn explain_input(watch: &InputWatch, progress: &Progress) -> Vec<String> {
-    const SHOWN: usize = 5;
-    let logs = watch.unknown_logs();
-    for (name, reason) in logs.iter().take(SHOWN) {
-        print_notice(&format!("the format of {} was not understood: {reason}", blank_controls(name)));
-    }
-    if logs.len() > SHOWN {
-        print_notice(&format!("the same applies to {}", count((logs.len() - SHOWN) as u64, "other file")));
-    }
-    watch.unknown_fields().iter().for_each(|hint| print_notice(hint));
-    if progress.untimed.get() > 0 {
-        let records = count(progress.untimed.get(), "record");
-        print_notice(&format!(
-            "the period includes {records} without a time; the condition `exists(timestamp)` excludes them"
-        ));
-    }
-    logs.into_iter().map(|(name, _)| name).collect()
+    watch.to_notes(progress).iter().for_each(|note| print_notice(note));
+    watch.unknown_logs().into_iter().map(|(name, _)| name).collect()
 }
 
 /// Reports the outcome of a run without a data directory and returns the exit code.

@@ -11,7 +11,10 @@ use crate::event::field::{FILE, KNOWN};
 use crate::event::{Batch, Field, Identity, NO_TIME};
 use crate::input::decode::UnwrappedPrefix;
 use crate::masking::mask_text;
+use crate::telemetry::Progress;
+use crate::text::human::blank_controls;
 use crate::text::human::{bytes, clean};
+use crate::wording::count;
 
 /// A log of one record that is longer than this is a document of an unknown layout.
 const HUGE_RECORD: u64 = 64 << 10;
@@ -106,6 +109,26 @@ impl InputWatch {
         } else if log.first_line.is_empty() {
             log.first_line = quote(batch.text.buf());
         }
+    }
+
+    /// The reasons why a result may say less than it seems to.
+    pub fn to_notes(&self, progress: &Progress) -> Vec<String> {
+        const SHOWN: usize = 5;
+        let (logs, mut notes) = (self.unknown_logs(), Vec::new());
+        for (name, reason) in logs.iter().take(SHOWN) {
+            notes.push(format!("the format of {} was not understood: {reason}", blank_controls(name)));
+        }
+        if logs.len() > SHOWN {
+            notes.push(format!("the same applies to {}", count((logs.len() - SHOWN) as u64, "other file")));
+        }
+        notes.extend(self.unknown_fields());
+        if progress.untimed.get() > 0 {
+            let records = count(progress.untimed.get(), "record");
+            notes.push(format!(
+                "the period includes {records} without a time; the condition `exists(timestamp)` excludes them"
+            ));
+        }
+        notes
     }
 
     /// The logs that were not understood, each with the reason.

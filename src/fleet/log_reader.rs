@@ -8,8 +8,9 @@ use tokio::sync::{oneshot, watch};
 
 use crate::config::flag_sources::FlagSources;
 use crate::config::report::Report;
-use crate::engine::{self, EngineOptions, RunOutcome, StartError};
+use crate::engine::{self, EngineOptions, RunOutcome, StartError, TrialPlan};
 use crate::event::{BoxFuture, Nanos, time};
+use crate::input::backlog_limit::TrialStages;
 use crate::metrics::MetricsSnapshot;
 use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError, SummarySink};
@@ -234,6 +235,14 @@ impl LogRequest {
         std::thread::Builder::new().spawn(move || drop(sender.send(engine::run(plan, options, &stopped))))?;
         Ok(LogReader { stop, ended })
     }
+}
+
+/// Builds `stages` for the sources of `pipeline`. Errors were reported when that pipeline was built.
+pub fn trial_stages(pipeline: &Value, stages: &[Value], new_from: Nanos) -> Option<Box<dyn TrialStages>> {
+    let sinks = json!({ "out": { "console": { "format": "json" } } });
+    let trial = json!({ "name": "logs", "sources": pipeline["sources"], "stages": stages, "sinks": sinks });
+    let plan = Plan::from_flags("logs", &trial, FlagSources::default(), &CheckOptions::default()).plan?;
+    Some(Box::new(TrialPlan::new(plan, new_from)))
 }
 
 /// A pipeline on a background thread, which does not delay process exit. It stops when this is dropped.

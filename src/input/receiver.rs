@@ -32,15 +32,14 @@ mod listener;
 mod rate_limit;
 mod refusal;
 mod server;
-mod tls;
 
+pub use crate::config::server_tls::ServerTlsSettings;
 pub use encoding::ContentEncoding;
 pub use intake::Intake;
 pub use listener::Listener;
 use rate_limit::RateLimit;
 pub use refusal::Refusal;
 pub use server::is_same_secret;
-pub use tls::ServerTlsSettings;
 
 /// Number of bodies that are decompressed and converted at once. Their output is not yet charged to the body budget.
 const MAX_CONVERSIONS: usize = 3;

@@ -36,6 +36,7 @@ use super::watcher::Watcher;
 use super::{LogOptions, RelayError};
 use crate::config::http_defaults::root_cause;
 use crate::event::BoxFuture;
+use crate::net::host::{requested_host, split_origin};
 use crate::net::http_server::{Handler, HttpServer, ServerRequest, ServerResponse, text_response};
 use crate::net::tls;
 use bodies::{RequestBody, ResponseBody};
@@ -170,7 +171,7 @@ impl Proxy {
         let (mut head, body) = request.into_parts();
         let address = headers::client_address(peer.ip(), &head.headers, &self.options.trusted_proxies);
         let from = Requester::new(address, &head.headers);
-        let (is_post, host) = (head.method == Method::POST, headers::requested_host(&head));
+        let (is_post, host) = (head.method == Method::POST, requested_host(&head));
         if let Err(refusal) = headers::prepare_request(&mut head, &self.options) {
             let (status, kind) =
                 (refusal.status(), if is_post { RequestKind::Request } else { RequestKind::Other });
@@ -245,7 +246,7 @@ impl Proxy {
     /// Makes a redirect to the server itself relative, and reports one that leads calls past the proxy. `host` is the
     /// one that the client has asked for.
     fn keep_redirect(&self, location: &mut HeaderValue, host: Option<&HeaderValue>, moves_calls: bool) {
-        let Some((target, _)) = headers::split_origin(location.as_bytes()) else { return };
+        let Some((target, _)) = split_origin(location.as_bytes()) else { return };
         let leaves = host.is_none_or(|host| host != target.as_str());
         // The server builds any redirect from a replaced `Host`, under which the client cannot reach it.
         if (leaves || self.options.host.is_some())

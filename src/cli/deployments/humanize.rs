@@ -2,7 +2,6 @@
 
 use crate::health::{DeploymentHealth, HealthLevel, Thresholds};
 use crate::platform::Deployment;
-use crate::platform::deployment::Port;
 use crate::platform::resource_usage::{Throttling, UsageSample};
 use crate::text::human::{bytes, percent};
 
@@ -39,25 +38,6 @@ pub(in crate::cli) fn usage_icon(sample: UsageSample, limits: &Thresholds) -> &'
     }
 }
 
-/// Formats ports as `HOST->CONTAINER`, published ports first, without duplicates.
-pub(in crate::cli) fn ports(ports: &[Port]) -> String {
-    let mut texts: Vec<String> = Vec::new();
-    let open = ports.iter().filter_map(|port| Some((port, port.published.as_ref()?.1)));
-    let open = open.map(|(port, outside)| format!("{outside}->{}{}", port.container_port, protocol(port)));
-    let closed = ports.iter().filter(|port| port.published.is_none());
-    for text in open.chain(closed.map(|port| format!("{}{}", port.container_port, protocol(port)))) {
-        // A port is listed once for IPv4 and once for IPv6.
-        if !texts.contains(&text) {
-            texts.push(text);
-        }
-    }
-    texts.join(", ")
-}
-
-fn protocol(port: &Port) -> String {
-    if port.protocol == "tcp" { String::new() } else { format!("/{}", port.protocol) }
-}
-
 /// Lists formatted memory and CPU usage beside the deployment's own limits. Unknown values have no row.
 pub(in crate::cli) fn usage_rows(
     one: &Deployment,
@@ -73,24 +53,4 @@ pub(in crate::cli) fn usage_rows(
         throttling.percent().map(|share| ("Throttled", format!("{} of its CPU periods", percent(share)))),
     ];
     rows.into_iter().flatten()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn dual_stack_port_is_listed_once() {
-        let port = |inside, outside: Option<(&str, u16)>, protocol: &str| Port {
-            container_port: inside,
-            protocol: protocol.to_owned(),
-            published: outside.map(|(address, port)| (address.to_owned(), port)),
-        };
-        let all = [
-            port(9, None, "udp"),
-            port(7071, Some(("0.0.0.0", 7071)), "tcp"),
-            port(7071, Some(("::", 7071)), "tcp"),
-        ];
-        assert_eq!(ports(&all), "7071->7071, 9/udp");
-    }
 }

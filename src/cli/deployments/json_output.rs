@@ -14,6 +14,7 @@ use serde::Serialize;
 use crate::activity::deployments::RecentCalls;
 use crate::event::pod::NODE_LABEL;
 use crate::event::{Nanos, SECOND, time};
+use crate::fleet::status_text;
 use crate::health::{DeploymentHealth, Health, HealthLevel};
 use crate::platform::EngineProduct;
 use crate::platform::deployment::{ContainerState, Deployment, HealthCheck};
@@ -23,7 +24,6 @@ use crate::platform::status_collector::DeploymentStatus;
 use crate::text::json_yaml::{Quoted, decimal, non_empty, object};
 
 use super::engines::ListedEngine;
-use super::humanize;
 
 /// Selects the fields written for a deployment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -152,7 +152,7 @@ fn container(observed: &DeploymentHealth, is_detailed: bool) -> impl Serialize {
         disk_read_bytes: usage.and_then(|usage| usage.disk_read),
         disk_write_bytes: usage.and_then(|usage| usage.disk_write),
         log_driver: details.and_then(|details| details.log_driver.as_ref()).map(Quoted),
-        ports: Some(humanize::ports(&one.ports)).filter(|ports| !ports.is_empty()).map(Quoted),
+        ports: Some(status_text::ports(&one.ports)).filter(|ports| !ports.is_empty()).map(Quoted),
         networks: non_empty(details.iter().flat_map(|details| &details.networks).map(Quoted)),
     };
     object! {
@@ -250,7 +250,7 @@ fn flat(one: &Deployment, id: &str, health: HealthLevel, product: EngineProduct)
         created: format_created(one),
         since: since.map(|since| since.split(" (").next().unwrap_or(since)),
         image: &one.image,
-        ports: humanize::ports(&one.ports),
+        ports: status_text::ports(&one.ports),
         endpoint: outside.map(|port| format!("http://localhost:{port}")),
         transport: transport.unwrap_or(guessed),
         health: health.as_str(),

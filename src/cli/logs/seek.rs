@@ -4,18 +4,16 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::config::flag_sources::FlagSources;
 use crate::config::units;
-use crate::engine::TrialPlan;
 use crate::event::{Identity, NO_TIME, Nanos};
+use crate::fleet::log_reader::trial_stages;
 use crate::input::backlog_limit::{
     BacklogLimit, FIRST_WINDOW, SinceLimit, TailLimit, Trial, TrialEvent, TrialStages,
 };
 use crate::input::{DynDecoder, Shutdown};
-use crate::plan::{CheckOptions, Plan};
 use crate::telemetry::{Progress, TimeExtent};
 
-use super::{LogsArgs, LogsEnvironment, OUTPUT};
+use super::{LogsArgs, LogsEnvironment};
 
 /// Matches the records that call lines are built from.
 const CALL_RECORDS: &str = "exists(tool.call) or exists(tool.error) or exists(tool.duration)";
@@ -101,14 +99,6 @@ fn tail_limit(args: &LogsArgs, env: LogsEnvironment, pipeline: &Value) -> Option
     let matches = if shown == 0 { 0 } else { shown.checked_add(1)? };
     let events = matches.checked_mul(events_per_match).filter(|events| *events <= MAX_EVENTS)?;
     Some(TailLimit { events, stages: trial_stages(pipeline, &stages, env.now)? })
-}
-
-/// Builds `stages` for the sources of `pipeline`. Errors were reported when that pipeline was built.
-fn trial_stages(pipeline: &Value, stages: &[Value], new_from: Nanos) -> Option<Box<dyn TrialStages>> {
-    let sinks = json!({ OUTPUT: { "console": { "format": "json" } } });
-    let trial = json!({ "name": "logs", "sources": pipeline["sources"], "stages": stages, "sinks": sinks });
-    let plan = Plan::from_flags("logs", &trial, FlagSources::default(), &CheckOptions::default()).plan?;
-    Some(Box::new(TrialPlan::new(plan, new_from)))
 }
 
 #[cfg(test)]

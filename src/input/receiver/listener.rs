@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use super::tls::{self, ServerTlsSettings};
+use crate::config::server_tls::ServerTlsSettings;
 use crate::config::units::{self, Size};
 use crate::config::{Diags, Settings};
 use crate::input::{RunMode, SourceError, SourceSender};
+use crate::net::server_tls;
 
 /// Valid settings, not yet listening.
 pub struct Listener {
@@ -43,7 +44,7 @@ impl Listener {
             return None;
         }
         let tls = match tls {
-            Some(_) => Some(tls::acceptor(&given.at(&["tls"]), diags)?),
+            Some(_) => Some(server_tls::acceptor(&given.at(&["tls"]), diags)?),
             None => None,
         };
         Some(Listener { name: listen.to_owned(), address: address?, tls, max_body })

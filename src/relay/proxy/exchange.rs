@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::lockout::{RequestKind, Requester};
 use super::{Proxy, headers};
 use crate::lexer::sse::{EventParser, EventPart};
+use crate::net::host::split_origin;
 use crate::relay::call_table::{Channel, ExchangeEnd, Scope, label, trace_id};
 use crate::relay::scanner::Scanner;
 
@@ -134,7 +135,7 @@ impl Exchange {
 
     /// Makes this stream the session of the requests that are posted to `url`.
     pub fn on_endpoint(&self, url: &[u8]) {
-        let endpoint = endpoint_hash(&url[headers::split_origin(url).map_or(0, |(_, length)| length)..]);
+        let endpoint = endpoint_hash(&url[split_origin(url).map_or(0, |(_, length)| length)..]);
         let mut state = lock(&self.state);
         (state.endpoint, state.channel.scope) = (Some(endpoint), Scope::Session(endpoint));
         *lock(&self.proxy.endpoints).entry(endpoint).or_default() += 1;

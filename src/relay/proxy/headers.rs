@@ -12,6 +12,7 @@ use hyper::{HeaderMap, StatusCode, Version};
 use ipnet::IpNet;
 
 use super::ProxyOptions;
+use crate::net::host::{header_value, is_loopback, parse_address, split_origin};
 
 /// Headers that describe one connection (RFC 9110, section 7.6.1).
 const HOP_BY_HOP: [&str; 6] =
@@ -74,11 +75,6 @@ impl HostRewrite {
         }
         Ok(())
     }
-}
-
-/// The host that the client has asked for.
-pub(super) fn requested_host(head: &Parts) -> Option<HeaderValue> {
-    head.uri.authority().map(header_value).or_else(|| head.headers.get(header::HOST).cloned())
 }
 
 /// The client's address. Each trusted proxy appends its own peer to `X-Forwarded-For`; earlier entries may be forged.
@@ -167,25 +163,6 @@ pub(super) fn own_origin(url: &[u8], options: &ProxyOptions) -> Option<usize> {
         || is_local && authority.port_u16() == Some(upstream.port());
     // Without its origin, `//host/path` would name another host.
     (is_own && url[length..].starts_with(b"/") && !url[length..].starts_with(b"//")).then_some(length)
-}
-
-/// Parses the start of an absolute URL. Returns its authority and the offset of its path.
-pub(super) fn split_origin(url: &[u8]) -> Option<(Authority, usize)> {
-    let rest = url.strip_prefix(b"http://").or_else(|| url.strip_prefix(b"https://"))?;
-    let end = rest.iter().position(|byte| b"/?#".contains(byte)).unwrap_or(rest.len());
-    Some((Authority::try_from(&rest[..end]).ok()?, url.len() - rest.len() + end))
-}
-
-pub(super) fn parse_address(host: &str) -> Option<IpAddr> {
-    host.trim_matches(['[', ']']).parse().ok()
-}
-
-pub(super) fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || parse_address(host).is_some_and(|address| address.is_loopback())
-}
-
-fn header_value(authority: &Authority) -> HeaderValue {
-    HeaderValue::from_str(authority.as_str()).expect("an authority has only visible characters")
 }
 
 #[cfg(test)]

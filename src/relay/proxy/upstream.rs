@@ -20,7 +20,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 
 use super::bodies::RequestBody;
 use super::connector::Connector;
-use super::headers::{is_loopback, parse_address};
+use crate::net::host::{is_loopback, parse_address};
 use crate::net::tls::ServerVerifier;
 use crate::relay::RelayError;
 

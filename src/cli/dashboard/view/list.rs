@@ -13,8 +13,8 @@ use super::pane::{
     widest,
 };
 use crate::cli::dashboard::controls::{ClickTarget, Controls, ListRow, SortOrder};
-use crate::cli::status::group;
 use crate::fleet::snapshot::{EntryState, FeedLine, Fleet, FleetEntry, ServerSummary};
+use crate::fleet::status_text::group;
 use crate::text::human::{self, UNKNOWN};
 use crate::wording::count;
 

@@ -8,10 +8,10 @@ use super::pane::{
 };
 use super::{Scene, chart, log};
 use crate::cli::dashboard::controls::Controls;
-use crate::cli::status::to_facts;
 use crate::event::{Nanos, SECOND};
 use crate::fleet::snapshot::calls::ToolRow;
 use crate::fleet::snapshot::{EntryState, Fleet, FleetEntry, ServerSummary};
+use crate::fleet::status_text::to_facts;
 use crate::masking::mask_text;
 use crate::text::human::{self, UNKNOWN, duration};
 use crate::wording::count;

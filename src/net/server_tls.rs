@@ -7,23 +7,12 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use schemars::JsonSchema;
-use serde::Deserialize;
 use tokio_rustls::TlsAcceptor;
 
 use crate::config::http_defaults::crypto_provider;
 use crate::config::renewal::Renewable;
+use crate::config::server_tls::ServerTlsSettings;
 use crate::config::{Diags, Settings};
-
-/// The server's certificate and key.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct ServerTlsSettings {
-    /// PEM file with the certificate chain.
-    pub certificate: String,
-    /// PEM file with the private key.
-    pub key: String,
-}
 
 /// Presents the newest certificate to each new connection.
 #[derive(Debug)]
@@ -36,7 +25,7 @@ impl ResolvesServerCert for NewestCertificate {
 }
 
 /// Builds an acceptor from [`ServerTlsSettings`]. Errors point to their location in the pipeline file.
-pub(super) fn acceptor(given: &Settings<'_>, diags: &mut Diags) -> Option<TlsAcceptor> {
+pub fn acceptor(given: &Settings<'_>, diags: &mut Diags) -> Option<TlsAcceptor> {
     let certificate = NewestCertificate(Renewable::build(given, diags, load)?);
     let mut config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions()

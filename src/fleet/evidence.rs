@@ -1,0 +1,87 @@
+//! Collects the input of the rules of `mcpp doctor`: the evidence in logs, and the running program.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use crate::config::{Diags, Settings};
+use crate::coverage::{EvidenceByContainer, EvidenceScanner, Installation};
+use crate::event::reducer::{AnyAggregate, OWN_STATE, Reducer};
+use crate::event::{Batch, Schema};
+use crate::output::{SendError, SummarySink};
+use crate::platform::address::Address;
+use crate::platform::deployment::proxied_by;
+use crate::platform::discovery::EngineChoice;
+use crate::platform::{Deployment, SharedBackend};
+
+/// Sink that collects evidence. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct EvidenceSink {
+    scanner: Arc<EvidenceScanner>,
+    found: Arc<Mutex<EvidenceByContainer>>,
+}
+
+impl EvidenceSink {
+    /// Takes the evidence, after the run.
+    pub(crate) fn take(&self) -> EvidenceByContainer {
+        std::mem::take(&mut *self.found.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl Reducer for EvidenceSink {
+    type Delta = EvidenceByContainer;
+
+    fn absorb(&self, scratch: &mut EvidenceByContainer, batch: &Batch) {
+        self.scanner.absorb(scratch, batch);
+    }
+
+    fn merge(&self, into: &mut EvidenceByContainer, from: &mut EvidenceByContainer) {
+        for (key, seen) in std::mem::take(from) {
+            into.entry(key).or_default().merge(&seen);
+        }
+    }
+}
+
+impl SummarySink for EvidenceSink {
+    fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
+
+    fn finish(&self, total: &AnyAggregate) -> Result<(), SendError> {
+        let total: &EvidenceByContainer = total.downcast_ref().expect(OWN_STATE);
+        self.found.lock().unwrap_or_else(PoisonError::into_inner).clone_from(total);
+        Ok(())
+    }
+}
+
+/// Describes the running program.
+pub(crate) fn installation(is_remote: bool) -> Installation {
+    let text = |path: &Path| path.to_string_lossy().into_owned();
+    let home = std::env::var_os("HOME").map_or_else(std::env::temp_dir, PathBuf::from);
+    let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("mcpp"));
+    let static_program = if crate::platform::own_program::is_static() {
+        program.clone()
+    } else {
+        home.join(".local/bin/mcpp-static")
+    };
+    Installation {
+        program: text(&program),
+        needs_build: !static_program.is_file(),
+        static_program: text(&static_program),
+        is_remote,
+        call_log: text(&home.join("mcpp-calls.log")),
+        cluster_flags: Vec::new(),
+    }
+}
+
+/// Describes the running program, as seen from a backend's containers.
+pub(crate) fn installation_for(engine: &EngineChoice, backend: &SharedBackend) -> Installation {
+    let is_remote = backend.engine().is_some_and(|client| !matches!(client.address(), Address::Unix(_)));
+    Installation { cluster_flags: engine.cluster.to_flags(), ..installation(is_remote) }
+}
+
+/// The container that relays the calls of `one`, preferably an active one.
+pub(crate) fn relay_of<'a>(one: &Deployment, containers: &'a [Deployment]) -> Option<&'a Deployment> {
+    let is_behind =
+        |proxy: &&Deployment| proxied_by(proxy, containers.iter()).iter().any(|target| target.id == one.id);
+    // ToolHive's proxy reports no calls.
+    let is_relay = |proxy: &&Deployment| proxy.replica.is_none() || proxy.runs_relay();
+    containers.iter().filter(is_relay).filter(is_behind).max_by_key(|proxy| proxy.state.is_active())
+}
