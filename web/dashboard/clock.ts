@@ -1,0 +1,21 @@
+// The time of mcpp's machine. The browser's clock may be wrong, so it only measures intervals.
+
+import { millis } from "../shared/data";
+import * as format from "../shared/format";
+import type { Time } from "./protocol";
+
+let offset = 0;
+
+export function setClock(time: Time): void {
+  offset = millis(time) - Date.now();
+}
+
+export const now = () => Date.now() + offset;
+export const iso = (ms: number) => new Date(ms).toISOString().replace(".000", "");
+
+/** Pads a time in UTC to nine digits, so that it sorts among the times of lines. */
+export const sortable = (time: string): Time =>
+  time.replace(/(?:\.(\d+))?Z$/, (_, digits = "") => `.${digits.padEnd(9, "0")}Z`);
+
+/** `03:05:12`, with the date unless it is today. */
+export const clockTime = (time: Time, seconds = true) => format.time(time, { from: now(), to: now() + 1 }, seconds);

@@ -1,0 +1,78 @@
+// The header's links, and its controls for range, team and host.
+
+import { byId, fill } from "../shared/dom";
+import * as format from "../shared/format";
+import { clockTime, iso, now } from "./clock";
+import { watchFleet } from "./fleet";
+import type { Period } from "./protocol";
+import { update } from "./refresh";
+import { go, goToPeriod, hrefWithFilters, periodOf, resolve, type View } from "./view";
+import { withAttributes } from "./widgets";
+
+const PRESETS = new Map([
+  ["15m", "Last 15 minutes"],
+  ["1h", "Last hour"],
+  ["6h", "Last 6 hours"],
+  ["24h", "Last 24 hours"],
+  ["7d", "Last 7 days"],
+  ["30d", "Last 30 days"],
+  ["365d", "Last year"],
+]);
+
+export const presetName = ({ since, until }: Period) => (until ? undefined : PRESETS.get(since));
+
+function showRange(view: View): void {
+  const period = periodOf(view);
+  const anchor = view.since || view.until ? undefined : (view.at ?? view.line);
+  const implied =
+    anchor &&
+    Object.assign(new Option(`Around ${clockTime(iso(resolve(anchor)), false)}`, "around"), { disabled: true });
+  const preset = byId<HTMLSelectElement>("preset");
+  const [fromInput, toInput] = [byId<HTMLInputElement>("from"), byId<HTMLInputElement>("to")];
+  update(
+    preset,
+    ...[...PRESETS].map(([value, name]) => new Option(name, value)),
+    new Option("From – to", "custom"),
+    implied,
+  );
+  preset.value = presetName(period) ? period.since : "custom";
+  if (implied) preset.value = implied.value;
+  preset.onchange = () => {
+    if (preset.value === "custom") byId("range").hidden = false;
+    else goToPeriod(preset.value);
+  };
+  fromInput.value = format.boundary(resolve(period.since));
+  toInput.value = period.until ? format.boundary(resolve(period.until)) : "";
+  fill("range-error");
+  byId("range").hidden = preset.value !== "custom";
+  byId("range").onsubmit = (event) => {
+    event.preventDefault();
+    const from = format.parseTime(fromInput.value, resolve(period.since), NaN);
+    const to = format.parseTime(toInput.value, period.until ? resolve(period.until) : now(), now());
+    if (from < to) goToPeriod(iso(from), toInput.value.trim() && iso(to));
+    else if (from >= to) fill("range-error", "The range must start before it ends.");
+    else fill("range-error", `Write times like ${format.dateTime(now(), false)}.`);
+  };
+}
+
+export function showFilters(view: View, signal: AbortSignal): void {
+  withAttributes(byId("to-overview"), { href: hrefWithFilters({}), "aria-current": view.view ? "false" : "page" });
+  withAttributes(byId("to-logs"), {
+    href: hrefWithFilters({ view: "logs" }),
+    "aria-current": view.view === "logs" ? "page" : "false",
+  });
+  showRange(view);
+  for (const by of ["team", "host"] as const) {
+    const select = byId<HTMLSelectElement>(by);
+    const chosen = view[by] ?? "";
+    select.onchange = () => go({ [by]: select.value, line: undefined });
+    select.classList.toggle("active", chosen !== "");
+    watchFleet(signal, ({ rows }) => {
+      const values = new Set(rows.map((row) => row[by]));
+      const names = [...new Set([...values, chosen])].filter(Boolean).sort();
+      update(select, new Option(`All ${by}s`, ""), ...names.map((name) => new Option(name, name)));
+      if (select.value !== chosen) select.value = chosen;
+      select.hidden = view.view === "server" || (!chosen && values.size < 2);
+    });
+  }
+}

@@ -1,0 +1,121 @@
+// Signs in, and shows the screen that the URL names. Leaving a screen aborts its requests and listeners.
+
+import { button, byId, el, fill } from "../shared/dom";
+import { setZone } from "../shared/zone";
+import { get, hasStatus, problemOf, send } from "./api";
+import { showFilters } from "./filters";
+import { knownFleet, watchFleet } from "./fleet";
+import { showLogs } from "./logs";
+import { showOverview } from "./overview";
+import { poll } from "./polling";
+import type { Session } from "./protocol";
+import { update } from "./refresh";
+import { clearReport } from "./report";
+import { showServer } from "./server";
+import { enableStream } from "./stream";
+import { currentView } from "./view";
+import { toast } from "./widgets";
+
+const SCREENS = { overview: showOverview, server: showServer, logs: showLogs };
+const tokenInput = byId<HTMLInputElement>("token");
+let session: Session | undefined;
+let visit = new AbortController();
+/** The screen, with its server if it is about one. */
+let place = "";
+
+function reveal(screen: string, server = ""): void {
+  const isSamePlace = place === `${screen} ${server}`;
+  place = `${screen} ${server}`;
+  document.body.dataset.screen = screen;
+  for (const part of document.querySelectorAll<HTMLElement>("[data-screens]")) {
+    part.hidden = !part.dataset.screens?.split(" ").includes(screen);
+  }
+  // Another range for the same server keeps the sections, and with them the scroll position.
+  if (!isSamePlace || screen === "logs")
+    for (const part of document.querySelectorAll("[data-clear]")) part.replaceChildren();
+  byId<HTMLDialogElement>("dialog").close();
+  if (isSamePlace) return;
+  clearReport();
+  scrollTo(0, 0);
+}
+
+function showLogin(): void {
+  session = undefined;
+  visit.abort();
+  enableStream(false);
+  reveal("login");
+  document.title = "Sign in · mcpp";
+  tokenInput.focus();
+}
+
+async function signIn(token: string): Promise<void> {
+  fill("login-error");
+  try {
+    await send("POST", "login", { token });
+    tokenInput.value = "";
+  } catch (error) {
+    const problem = problemOf(error);
+    fill("login-error", problem.error, problem.help && `; ${problem.help}`);
+  }
+}
+
+const signOut = () =>
+  send("POST", "logout").then(
+    () => location.reload(),
+    (error) => toast(problemOf(error).error),
+  );
+
+/** Removes the token from the URL and from its history entry. */
+function takeToken(): string | undefined {
+  const parts = location.hash.slice(1).split("&");
+  const isToken = (part: string) => part.startsWith("token=");
+  const part = parts.find(isToken);
+  if (!part) return undefined;
+  const hash = parts.filter((part) => !isToken(part)).join("&");
+  history.replaceState(null, "", Object.assign(new URL(location.href), { hash }));
+  // A token in Base64 may have a plus sign, which is no space.
+  return new URLSearchParams(part.replaceAll("+", "%2B")).get("token") ?? undefined;
+}
+
+async function showScreen(session: Session, signal: AbortSignal): Promise<void> {
+  // The ranges depend on mcpp's clock.
+  await knownFleet(signal);
+  if (signal.aborted) return;
+  const view = currentView();
+  const screen = view.view ?? "overview";
+  reveal(screen, screen === "server" ? view.server?.[0] : "");
+  showFilters(view, signal);
+  watchFleet(signal, ({ notes }) => update(byId("notes"), ...notes.map((note) => el("p", "notice", note))));
+  SCREENS[screen](view, session, signal);
+}
+
+async function route(token = takeToken()): Promise<void> {
+  visit.abort();
+  visit = new AbortController();
+  const { signal } = visit;
+  if (token) await signIn(token);
+  if (session) return showScreen(session, signal);
+  poll(byId("start-status"), signal, async () => {
+    session = await get<Session>("session", {}, signal).catch((error) => {
+      if (!signal.aborted) reveal("start");
+      if (token && hasStatus(error, 401) && !byId("login-error").textContent) {
+        fill("login-error", "the browser did not keep the session; allow cookies for this page");
+      }
+      throw error;
+    });
+    reveal("start");
+    fill("account", session.user ? `Signed in as ${session.user}` : button("Sign out", signOut));
+    enableStream(true);
+    showScreen(session, signal);
+    return undefined;
+  });
+}
+
+setZone(Intl.DateTimeFormat().resolvedOptions().timeZone);
+byId("login-form").onsubmit = (event) => {
+  event.preventDefault();
+  route(tokenInput.value.trim());
+};
+addEventListener("unauthorized", showLogin);
+addEventListener("hashchange", () => route());
+route();

@@ -1,0 +1,134 @@
+// The overview: the fleet's counts and rows as they are now, and the report for the range.
+
+import { badge, byId, type Child, el, keyed } from "../shared/dom";
+import * as format from "../shared/format";
+import { silenceButton } from "./actions";
+import { clockTime } from "./clock";
+import { type Fleet, isInScope, watchFleet } from "./fleet";
+import type { Key, Reason, Row, Session } from "./protocol";
+import { arrange, update } from "./refresh";
+import { showReport } from "./report";
+import { hrefWithFilters, type View } from "./view";
+import { link, prose, stateBadge, TONE_CLASSES, withAttributes } from "./widgets";
+
+const MAX_UNFOLDED = 6;
+let isUnfolded = false;
+
+const isQuiet = (row: Row) => row.reasons.length === 0 && (row.tone === "ok" || row.tone === "idle");
+export const alertBadge = ({ alert }: Reason) => alert && badge(alert === "firing" ? "bad" : "idle", `alert ${alert}`);
+export const silenceNote = (row: Row) => row.silenced_until && `silenced until ${clockTime(row.silenced_until, false)}`;
+
+function showSummary({ counts, is_loading }: Fleet, view: View): void {
+  const states: [count: number, name: string, className: string][] = [
+    [counts.lost_hosts, counts.lost_hosts === 1 ? "host lost" : "hosts lost", "bad"],
+    [counts.down, "down", "bad"],
+    [counts.warning, "warning", "warn"],
+    [counts.ok, "ok", "good"],
+    [counts.stopped, "stopped", "idle"],
+    [counts.forwarded, "forwarded", "idle"],
+  ];
+  const figures = states
+    .filter(([count]) => count > 0)
+    .map(([count, name, className]) => el("span", "count", el("b", className, format.count(count)), ` ${name} `));
+  const remarks = [
+    counts.alerts > 0 && el("li", "bad", `${format.plural(counts.alerts, "alert")} firing`),
+    counts.calls_unknown > 0 && el("li", "", `calls unknown on ${format.count(counts.calls_unknown)}`),
+    is_loading && el("li", "warn", "waiting for an engine"),
+    (view.team || view.host) && el("li", "", "counts are for all teams and hosts"),
+  ];
+  const headline = el(
+    "h1",
+    "",
+    ...figures,
+    figures.length === 0 && (is_loading ? "Looking for servers…" : "No servers"),
+  );
+  document.title = `${(figures[0] ?? headline).textContent} · mcpp`;
+  update(byId("summary"), headline, el("ul", "facts", ...remarks));
+}
+
+function finding(reason: Reason): HTMLElement {
+  const cause = reason.cause && Object.assign(el("code", "cause", reason.cause), { title: reason.cause });
+  return el("div", "", el("p", "", reason.text, " ", alertBadge(reason)), cause);
+}
+
+function cells(row: Row, session: Session): Child[] {
+  const server = [row.key];
+  const name = [row.name, row.key.includes("@") && !row.name.includes("@") && el("span", "", `@${row.host}`)];
+  const usage = isQuiet(row) ? [row.cpu && `CPU ${row.cpu}`, row.memory && `memory ${row.memory}`] : [];
+  const remark = [row.remark, silenceNote(row), ...usage].filter(Boolean).join(" · ");
+  const failures = !!row.failures && el("small", "bad", ` ${format.count(row.failures)} failed`);
+  const log = link(hrefWithFilters({ view: isQuiet(row) ? "logs" : "server", server }), "button", "Log");
+  return [
+    stateBadge(row),
+    link(hrefWithFilters({ view: "server", server }), "name", ...name),
+    el("span", "since faint", row.since ? clockTime(row.since, false) : format.UNKNOWN),
+    el("div", "findings", ...row.reasons.map(finding), remark && el("p", "faint", remark)),
+    el("span", "number traffic", format.count(row.calls), el("span", "unit", " calls in 15 min"), failures),
+    el(
+      "div",
+      "actions",
+      (!isQuiet(row) || !!row.silenced_until) && silenceButton(row, session),
+      row.is_server && withAttributes(log, { "aria-label": `Log of ${row.key}` }),
+    ),
+  ];
+}
+
+function showFold(quiet: Row[]): void {
+  const fold = withAttributes(byId("fold"), { "aria-expanded": String(isUnfolded) });
+  const names = isUnfolded
+    ? []
+    : quiet
+        .slice(0, 20)
+        .map((row) => el("span", `dot ${TONE_CLASSES[row.tone]}`, el("span", "", row.template ?? row.name)));
+  fold.hidden = quiet.length <= MAX_UNFOLDED;
+  update(
+    fold,
+    el("b", "", `${format.plural(quiet.length, "server")} without findings `),
+    withAttributes(el("span", "names", ...names), { "aria-hidden": "true" }),
+    el("span", "button", isUnfolded ? "Hide" : "Show"),
+  );
+}
+
+function emptyText({ is_loading, rows }: Fleet): string {
+  if (is_loading) return "Waiting for the container engine to answer…";
+  if (rows.length > 0) return "No server has this team and host. Choose others above.";
+  return "mcpp finds no MCP server. Start one and it appears here, or select other containers with `--label`.";
+}
+
+export function showOverview(view: View, session: Session, signal: AbortSignal): void {
+  let items = new Map<Key, { row: Row; day: string; element: HTMLElement }>();
+  const draw = (fleet: Fleet) => {
+    const rows = fleet.rows.filter((row) => isInScope(row, view));
+    const quiet = rows.filter(isQuiet);
+    // A row that recovers stays while it has the focus.
+    const isShown = (row: Row) =>
+      isUnfolded ||
+      quiet.length <= MAX_UNFOLDED ||
+      !isQuiet(row) ||
+      items.get(row.key)?.element.matches(":focus-within");
+    // At midnight, the times gain their dates.
+    const day = format.time(fleet.now).slice(0, 10);
+    const item = (row: Row) => {
+      const old = items.get(row.key);
+      const element = old?.element ?? keyed(row.key, el("li", "server-row"));
+      if (old?.row !== row || old.day !== day)
+        update(withAttributes(element, { "data-tone": row.tone }), ...cells(row, session));
+      return { row, day, element };
+    };
+    items = new Map(rows.filter(isShown).map((row) => [row.key, item(row)]));
+    arrange(
+      byId("rows"),
+      [...items.values()].map(({ element }) => element),
+    );
+    byId("fleet-columns").hidden = items.size === 0;
+    update(byId("fleet-empty"), ...(rows.length === 0 ? prose(emptyText(fleet)) : []));
+    showSummary(fleet, view);
+    showFold(quiet);
+    byId("fold").onclick = () => {
+      isUnfolded = !isUnfolded;
+      draw(fleet);
+    };
+  };
+  watchFleet(signal, draw);
+  showReport(view, session, signal);
+}
