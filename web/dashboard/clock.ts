@@ -19,3 +19,7 @@ export const sortable = (time: string): Time =>
 
 /** `03:05:12`, with the date unless it is today. */
 export const clockTime = (time: Time, seconds = true) => format.time(time, { from: now(), to: now() + 1 }, seconds);
+
+/** Shows the UTC times in a message of mcpp in the browser's zone. Log text keeps its times. */
+export const withLocalTimes = (text: string, seconds = false) =>
+  text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (time) => (Number.isNaN(millis(time)) ? time : clockTime(time, seconds)));

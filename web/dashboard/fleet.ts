@@ -32,6 +32,12 @@ export function serverOf({ server, container }: Line): Key {
   return (rows?.length === 1 && rows[0]?.key) || server;
 }
 
+/** The short name of a listed server, with its host if the key has one. */
+export function nameOf(key: Key): string {
+  const name = fleet?.rows.find((row) => row.key === key)?.name ?? key;
+  return name.includes("@") ? name : [name, ...key.split("@").slice(1)].join("@");
+}
+
 export const knownFleet = (signal: AbortSignal) => new Promise<Fleet>((resolve) => watchFleet(signal, resolve));
 
 /** An engine's problem or a general alert concerns every team, so a filter hides it only if it names another. */

@@ -3,7 +3,7 @@
 import { button, byId, el, fill, keyed } from "../shared/dom";
 import * as format from "../shared/format";
 import { get, hasStatus, problemOf } from "./api";
-import { isInScope, watchFleet } from "./fleet";
+import { isInScope, nameOf, watchFleet } from "./fleet";
 import { showLog } from "./log/panel";
 import { poll } from "./polling";
 import type { Problem, Search, Session } from "./protocol";
@@ -25,12 +25,16 @@ function showPicker(view: View, signal: AbortSignal): void {
   const boxes = () => [...choices.querySelectorAll("input")];
   fill(
     "picked",
-    el("span", "", chosen.length > 1 ? format.plural(chosen.length, "server") : (chosen[0] ?? "All servers")),
+    el(
+      "span",
+      "",
+      chosen.length > 1 ? format.plural(chosen.length, "server") : (chosen.map(nameOf)[0] ?? "All servers"),
+    ),
   );
   watchFleet(signal, ({ rows }) => {
     const listed = rows.filter((row) => row.is_server && isInScope(row, view)).map((row) => row.key);
     const choice = (key: string) =>
-      keyed(key, el("label", "", withAttributes(el("input"), { type: "checkbox", value: key }), key));
+      keyed(key, el("label", "", withAttributes(el("input"), { type: "checkbox", value: key }), nameOf(key)));
     const all = button("All servers", () => go({ server: [], line: undefined }));
     update(choices, all, ...[...new Set([...listed, ...chosen])].sort().map(choice));
     for (const box of boxes()) box.checked = chosen.includes(box.value);

@@ -3,8 +3,8 @@
 import { badge, byId, type Child, el, keyed } from "../shared/dom";
 import * as format from "../shared/format";
 import { silenceButton } from "./actions";
-import { clockTime } from "./clock";
-import { type Fleet, isInScope, watchFleet } from "./fleet";
+import { clockTime, withLocalTimes } from "./clock";
+import { type Fleet, isInScope, nameOf, watchFleet } from "./fleet";
 import type { Key, Reason, Row, Session } from "./protocol";
 import { arrange, update } from "./refresh";
 import { showReport } from "./report";
@@ -46,28 +46,39 @@ function showSummary({ counts, is_loading }: Fleet, view: View): void {
   update(byId("summary"), headline, el("ul", "facts", ...remarks));
 }
 
-function finding(reason: Reason): HTMLElement {
-  const cause = reason.cause && Object.assign(el("code", "cause", reason.cause), { title: reason.cause });
-  return el("div", "", el("p", "", reason.text, " ", alertBadge(reason)), cause);
+/** The worst reason. The server's screen has all of them. */
+function finding({ key, reasons }: Row): Child {
+  const [worst, ...others] = reasons;
+  if (!worst) return undefined;
+  const alert = reasons.find(({ alert }) => alert === "firing") ?? reasons.find(({ alert }) => alert);
+  const cause = worst.cause && Object.assign(el("code", "cause", worst.cause), { title: worst.cause });
+  const more = link(hrefWithFilters({ view: "server", server: [key] }), "others", `+${others.length} more`);
+  more.title = others.map(({ text }) => withLocalTimes(text)).join("\n");
+  const text = el("span", "", withLocalTimes(worst.text));
+  return el("div", "", el("p", "", text, " ", alert && alertBadge(alert), " ", others.length > 0 && more), cause);
 }
 
 function cells(row: Row, session: Session): Child[] {
   const server = [row.key];
-  const name = [row.name, row.key.includes("@") && !row.name.includes("@") && el("span", "", `@${row.host}`)];
+  const [name, host] = nameOf(row.key).split("@");
   const usage = isQuiet(row) ? [row.cpu && `CPU ${row.cpu}`, row.memory && `memory ${row.memory}`] : [];
   const remark = [row.remark, silenceNote(row), ...usage].filter(Boolean).join(" · ");
   const failures = !!row.failures && el("small", "bad", ` ${format.count(row.failures)} failed`);
   const log = link(hrefWithFilters({ view: isQuiet(row) ? "logs" : "server", server }), "button", "Log");
   return [
     stateBadge(row),
-    link(hrefWithFilters({ view: "server", server }), "name", ...name),
+    link(hrefWithFilters({ view: "server", server }), "name", name, host && el("span", "", `@${host}`)),
     el("span", "since faint", row.since ? clockTime(row.since, false) : format.UNKNOWN),
-    el("div", "findings", ...row.reasons.map(finding), remark && el("p", "faint", remark)),
+    el("div", "findings", finding(row), remark && el("p", "faint", withLocalTimes(remark))),
     el("span", "number traffic", format.count(row.calls), el("span", "unit", " calls in 15 min"), failures),
     el(
       "div",
       "actions",
-      (!isQuiet(row) || !!row.silenced_until) && silenceButton(row, session),
+      (row.tone === "down" ||
+        row.tone === "warning" ||
+        row.reasons.some(({ alert }) => alert) ||
+        !!row.silenced_until) &&
+        silenceButton(row, session),
       row.is_server && withAttributes(log, { "aria-label": `Log of ${row.key}` }),
     ),
   ];
@@ -77,9 +88,7 @@ function showFold(quiet: Row[]): void {
   const fold = withAttributes(byId("fold"), { "aria-expanded": String(isUnfolded) });
   const names = isUnfolded
     ? []
-    : quiet
-        .slice(0, 20)
-        .map((row) => el("span", `dot ${TONE_CLASSES[row.tone]}`, el("span", "", row.template ?? row.name)));
+    : quiet.slice(0, 20).map((row) => el("span", `dot ${TONE_CLASSES[row.tone]}`, el("span", "", row.name)));
   fold.hidden = quiet.length <= MAX_UNFOLDED;
   update(
     fold,

@@ -29,6 +29,7 @@ function controls(root: HTMLElement): Map<string, HTMLElement> {
 export function keepingState(root: HTMLElement, draw: () => void): void {
   const focused = document.activeElement;
   const before = [...controls(root)].map(([name, old]) => ({ name, old, left: old.scrollLeft, top: old.scrollTop }));
+  const position = scrollY;
   // A page that is shorter for a moment would scroll.
   root.style.minHeight = `${root.offsetHeight}px`;
   draw();
@@ -45,6 +46,8 @@ export function keepingState(root: HTMLElement, draw: () => void): void {
     if (old === focused) successor?.focus({ preventScroll: true });
   }
   root.style.minHeight = "";
+  // The browser's scroll anchoring follows the elements of a half-drawn page.
+  if (scrollY !== position) scrollTo(scrollX, position);
 }
 
 /** Replaces the children that differ. An equal child stays, with its listeners. */

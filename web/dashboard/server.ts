@@ -4,7 +4,7 @@ import { button, byId, type Child, el, empty, fill, heading } from "../shared/do
 import * as format from "../shared/format";
 import { containerButtons, silenceButton } from "./actions";
 import { get, hasStatus, serverPath } from "./api";
-import { clockTime } from "./clock";
+import { clockTime, withLocalTimes } from "./clock";
 import { watchFleet } from "./fleet";
 import { showLog } from "./log/panel";
 import { alertBadge, silenceNote } from "./overview";
@@ -30,7 +30,7 @@ import {
 const REFRESH_MS = 5000;
 
 function finding(reason: Reason): HTMLElement {
-  const text = el("p", "", el("b", "", reason.text), " ", alertBadge(reason));
+  const text = el("p", "", el("b", "", withLocalTimes(reason.text)), " ", alertBadge(reason));
   return el("div", "finding", stateBadge(reason), el("div", "", text, reason.cause && preformatted(reason.cause)));
 }
 
@@ -38,8 +38,8 @@ function showRow(row: Row, view: View, session: Session): void {
   const remarks = [
     row.since && `since ${clockTime(row.since)}`,
     row.team && `team ${row.team}`,
-    row.host,
-    row.remark,
+    row.host && `host ${row.host}`,
+    row.remark && withLocalTimes(row.remark),
     silenceNote(row),
   ];
   update(
@@ -98,7 +98,7 @@ function showDetails({ tools = [], open_calls = [], replicas = [], facts = [] }:
     el("li", "", key ? link(hrefWithFilters({ view: "server", server: [key] }), "", text) : text),
   );
   section("replicas", "Replicas", replicas, el("ul", "plain", ...members));
-  section("facts", "Details", facts, definitions(facts));
+  section("facts", "Details", facts, definitions(facts.map(([name, value]) => [name, withLocalTimes(value, true)])));
 }
 
 function showAdvice(key: Key, signal: AbortSignal): void {
@@ -113,7 +113,7 @@ function showAdvice(key: Key, signal: AbortSignal): void {
       el(
         "div",
         "fix",
-        el("p", "", el("b", "", where), ": ", ...prose(what)),
+        el("p", "", el("b", "", ...prose(where)), ": ", ...prose(what)),
         paste && preformatted(paste),
         paste && button("Copy", () => copy(paste)),
       ),
@@ -121,7 +121,7 @@ function showAdvice(key: Key, signal: AbortSignal): void {
     const fallback = el("p", "empty", ...prose("Call one of its tools, then run `mcpp doctor` on the server's host."));
     update(
       status,
-      definitions(missing.map(({ signal, why }) => [signal, why])),
+      definitions(missing.map(({ signal, why }) => [signal, el("span", "", ...prose(why))])),
       ...steps,
       steps.length === 0 && fallback,
     );

@@ -29,7 +29,7 @@ export function withAttributes<T extends HTMLElement>(element: T, attributes: Re
 
 export function problemBox(error: unknown, retry?: () => void): HTMLElement {
   const problem = problemOf(error);
-  const text = el("p", "", el("b", "bad", problem.error), problem.help && `; ${problem.help}`);
+  const text = el("p", "", el("b", "bad", problem.error), ...prose(problem.help ? `; ${problem.help}` : ""));
   return withAttributes(el("div", "problem", text, retry && button("Try again", retry)), { role: "alert" });
 }
 

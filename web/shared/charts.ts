@@ -231,6 +231,8 @@ function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[], labe
     ],
     hooks: { setCursor: [showValues], draw: [(plot) => drawMarks(plot, marks, labelled)] },
   };
+  // uPlot sets its size later, which would move the content below.
+  target.style.height = `${options.height}px`;
   // A bar of height 0 would leave a hairline.
   const columns = chart.series.map((series) => series.values.map((value) => (bars ? value || null : (value ?? null))));
   return new uPlot(options, [bins.starts.map((start) => start + bins.width / 2), ...columns], target);

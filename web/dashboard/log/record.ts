@@ -3,7 +3,7 @@
 import { button, el, paged } from "../../shared/dom";
 import * as format from "../../shared/format";
 import { get } from "../api";
-import { serverOf } from "../fleet";
+import { nameOf, serverOf } from "../fleet";
 import { sleep } from "../polling";
 import type { FullRecord, Line } from "../protocol";
 import { href } from "../view";
@@ -61,7 +61,7 @@ export class RecordPane {
     const head = el(
       "div",
       "heading",
-      link(href({ view: "server", server: [server] }), "name", server),
+      link(href({ view: "server", server: [server] }), "name", nameOf(server)),
       el("p", "", format.time(line.time)),
       button("Close", this.onClose),
     );

@@ -3,7 +3,7 @@
 import { badge, type Child, el } from "../../shared/dom";
 import * as format from "../../shared/format";
 import { clockTime } from "../clock";
-import { serverOf } from "../fleet";
+import { nameOf, serverOf } from "../fleet";
 import type { Line } from "../protocol";
 import { href, scopeOf, type View } from "../view";
 import { link, withAttributes } from "../widgets";
@@ -33,8 +33,7 @@ function lineCells(line: Line, view: View): Child[] {
   const text = (line.folded?.headline ?? line.text).slice(0, MAX_LENGTH).replace(/[\r\n]+/g, " ");
   return [
     el("span", "time", time.replace(/:\d\d:\d\d/, `$&${line.time.slice(19, 23)}`), " "),
-    !isOnlyServer &&
-      Object.assign(el("span", `origin hue-${hue(server)}`, server, " "), { title: line.container ?? server }),
+    !isOnlyServer && Object.assign(el("span", `origin hue-${hue(server)}`, nameOf(server), " "), { title: server }),
     el("span", "level", line.kind === "lifecycle" ? "EVENT" : line.level, " "),
     el("span", "message", line.folded && badge("", format.plural(line.folded.lines, "line")), text),
   ];
