@@ -17,6 +17,7 @@ export interface Subscriber {
 }
 
 const [FIRST_RETRY_MS, MAX_RETRY_MS] = [500, 4000];
+const CATCH_UP_MS = 2000;
 const TASK_MS = 15;
 let subscriber: Subscriber | undefined;
 let connection: AbortController | undefined;
@@ -58,7 +59,10 @@ function reconnect(delay = 0): void {
 /** A broken network ends no connection, so a silent one is replaced. */
 function resetTimeout(): void {
   clearTimeout(timer);
-  timer = window.setTimeout(reconnect, STALE_MS);
+  timer = window.setTimeout(() => {
+    // After the tab itself has stalled, the timer fires before the buffered events are read.
+    timer = window.setTimeout(reconnect, CATCH_UP_MS);
+  }, STALE_MS);
 }
 
 async function connect(): Promise<void> {

@@ -10,7 +10,7 @@ import { href } from "../view";
 import { copy, link, loading, NO_HISTORY, problemBox, prose, withAttributes } from "../widgets";
 import { cursorOf } from "./ring";
 
-const [TEXT_PART, FIELD_PART] = [20_000, 500];
+const [FIRST_TEXT_PART, TEXT_PART, FIELD_PART] = [8000, 20_000, 500];
 const FIRST_FIELDS = 100;
 /** An arrow key that is held down starts no read for the lines that it passes. */
 const DEBOUNCE_MS = 120;
@@ -86,7 +86,7 @@ export class RecordPane {
     try {
       await sleep(DEBOUNCE_MS);
       const record = await get<FullRecord>("record", { server: line.server, at }, signal);
-      if (record.text !== text) body.replaceChildren(inParts(record.text, TEXT_PART));
+      if (record.text !== text) body.replaceChildren(inParts(record.text, FIRST_TEXT_PART));
       text = record.text;
       const list = el("dl");
       const field = ([name, value]: [string, string]) =>
