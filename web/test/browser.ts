@@ -8,8 +8,8 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { gunzipSync } from "node:zlib";
-import axe from "axe-core";
-import { type BrowserContextOptions, chromium, type Page } from "playwright-core";
+import type { BrowserContextOptions, Page } from "playwright-core";
+import { across, assertAccessible, launch, parseDuration, text, texts, type } from "./chromium";
 
 interface LogRecord {
   timestamp?: string;
@@ -29,11 +29,7 @@ const iso = (time: string) => new Date(`${time.replace(" ", "T")}Z`).toISOString
 const lines = gunzipSync(readFileSync(EXAMPLE)).toString().trim().split("\n");
 const example: LogRecord[] = lines.map((line) => JSON.parse(line));
 const directory = mkdtempSync(join(tmpdir(), "mcpp-report-"));
-const browser = await chromium.launch({
-  executablePath: execFileSync("sh", ["-c", "command -v chromium"]).toString().trim(),
-  args: ["--host-resolver-rules=MAP * ~NOTFOUND"],
-  timeout: 0,
-});
+const browser = await launch();
 after(async () => {
   await browser.close();
   rmSync(directory, { recursive: true });
@@ -79,29 +75,10 @@ async function visit(url: string, options: BrowserContextOptions, body: (page: P
 }
 
 const phone = { viewport: { width: 400, height: 800 }, hasTouch: true };
-const texts = (page: Page, selector: string) => page.locator(selector).allTextContents();
-const text = async (page: Page, selector: string) => (await texts(page, selector)).join("\n");
 const shownRange = (page: Page) => Promise.all([page.inputValue("#from"), page.inputValue("#to")]);
-
-async function assertAccessible(page: Page) {
-  await page.evaluate(() => {
-    for (const details of document.querySelectorAll("details")) details.open = true;
-  });
-  await page.evaluate(axe.source);
-  const { violations } = await page.evaluate<axe.AxeResults>("axe.run()");
-  assert.deepEqual(
-    violations.map(({ id, nodes }) => [id, nodes[0]?.html, nodes[0]?.failureSummary]),
-    [],
-  );
-}
 
 function toolRows(page: Page): Promise<string[][]> {
   return page.$$eval("tbody tr", (rows) => rows.map((row) => [...row.children].map((cell) => cell.textContent ?? "")));
-}
-
-function parseDuration(cell = ""): number {
-  const [, value, unit = ""] = /([\d.]+) (µs|ms|s)$/.exec(cell) ?? [];
-  return Number(value) * ({ µs: 0.001, ms: 1, s: 1000 }[unit] ?? NaN);
 }
 
 /** Compares the totals, the tools and the errors with the example's records in the shown range. */
@@ -146,21 +123,6 @@ async function assertFigures(page: Page, server?: string) {
   assert.deepEqual(await groups.allTextContents(), limited ? [String(limited)] : []);
   const exits = records.filter((record) => record["event.kind"] === "container_exit");
   assert.equal(await page.locator("#events .badge", { hasText: "EXIT" }).count(), exits.length);
-}
-
-/** The window's coordinates at two fractions of a chart's width. */
-async function across(page: Page, chart: number, from: number, to: number) {
-  const area = page.locator(".u-over").nth(chart);
-  await area.evaluate((element) => element.scrollIntoView({ block: "center" }));
-  const box = await area.boundingBox();
-  assert.ok(box);
-  const at = (share: number) => ({ x: box.x + box.width * share, y: box.y + box.height / 2 });
-  return [at(from), at(to)] as const;
-}
-
-async function type(page: Page, field: string, value: string) {
-  await page.fill(field, value);
-  await page.keyboard.press("Enter");
 }
 
 for (const width of [1400, 400]) {
