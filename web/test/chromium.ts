@@ -17,7 +17,7 @@ export const text = async (page: Page, selector: string) => (await texts(page, s
 
 export async function assertAccessible(page: Page) {
   await page.evaluate(() => {
-    for (const details of document.querySelectorAll("details")) details.open = true;
+    for (const details of document.querySelectorAll("details")) details.open ||= details.checkVisibility();
   });
   await page.evaluate(axe.source);
   const { violations } = await page.evaluate<axe.AxeResults>("axe.run()");

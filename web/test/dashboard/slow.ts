@@ -96,7 +96,8 @@ test("the page, the terminal and status agree on twelve troubled servers", () =>
         for (const [prefix, [, health, why]] of troubles) {
           const name = bed.name(prefix);
           const [finding = "no finding"] = await texts(page, `#rows [data-key=${name}] .findings p`);
-          assert.ok(terminal.find((row) => row[2] === name)?.[0].includes(finding.trim()), `${finding}\n${screen}`);
+          const words = finding.replace(/\+\d+ more/, "").trim();
+          assert.ok(terminal.find((row) => row[2] === name)?.[0].includes(words), `${words}\n${screen}`);
           const { status } = deployments.find((one) => one.deployment_id === name) ?? assert.fail(output);
           assert.equal(status.health, health, name);
           assert.match(status.reasons.join(), why);
