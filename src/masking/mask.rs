@@ -3,17 +3,20 @@
 //! * Text is searched layer by layer: as stored (unless it is the inside of a JSON string), then after each round of
 //!   unescaping while escapes remain. Each byte of a layer maps back to its stored bytes.
 //! * An escape is overwritten whole or not at all.
+//! * A colour sequence counts as the escape of no text, because it may separate a name from its value.
 
 use std::ops::Range;
 
 use crate::event::escape::unescape_into;
 use crate::event::json;
+use crate::lexer::ansi;
 
 use super::secret_patterns::{SecretHint, SecretPatterns, in_json_number};
 use super::secret_values::Mask;
 
 /// Maximum number of escape layers to undo. Real logs have up to three: container engine, logger and payload.
-const MAX_LAYERS: usize = 4;
+/// Colours are one more.
+const MAX_LAYERS: usize = 5;
 
 /// Copies of shorter secrets are masked only if they are a whole value, because substrings would match other words.
 const COPY_MIN: usize = 6;
@@ -98,7 +101,10 @@ impl UnescapedLayers {
 }
 
 fn has_escapes(text: &[u8]) -> bool {
-    memchr::memchr_iter(b'\\', text).any(|at| escape_len(text, at) > 1)
+    memchr::memchr2_iter(b'\\', ansi::ESC, text).any(|at| match text[at] {
+        ansi::ESC => ansi::colour_len(&text[at..]).is_some(),
+        _ => escape_len(text, at) > 1,
+    })
 }
 
 /// Length of the escape at a backslash; 1 if it is not a valid escape.
@@ -127,6 +133,12 @@ fn unescape(text: &[u8], from: impl Fn(Range<usize>) -> (u32, u32), layer: &mut 
     layer.from.clear();
     let mut at = 0;
     while at < text.len() {
+        if text[at] == ansi::ESC
+            && let Some(len) = ansi::colour_len(&text[at..])
+        {
+            at += len;
+            continue;
+        }
         let len = if text[at] == b'\\' { escape_len(text, at) } else { 1 };
         if len == 1 {
             layer.bytes.push(text[at]);
