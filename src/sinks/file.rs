@@ -18,7 +18,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
@@ -32,7 +32,7 @@ use crate::output::line_format::LineFormat;
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, FrameResult, SendError, Sink, SinkKind};
 
 mod mode;
-mod rotated_files;
+pub(crate) mod rotated_files;
 use mode::{FileMode, open};
 use rotated_files::RotatedFiles;
 
@@ -43,6 +43,22 @@ const MAX_SAVED_SKIP_IDS: usize = 10_000;
 /// A skip set larger than [`MAX_SAVED_SKIP_IDS`] is dropped after this many bytes without a match: its input cannot be
 /// replayed.
 const SKIP_EXPIRY_BYTES: u64 = 256 << 20;
+
+/// The key that the setting `sequence` adds.
+pub(crate) const SEQUENCE_KEY: &str = "mcpp_seq";
+
+const ID_MEMBER_LEN: usize = r#""id":"""#.len() + 32;
+
+/// Parses the number that the setting `sequence` has added to a line.
+pub(crate) fn parse_sequence(line: &[u8]) -> Option<u64> {
+    let head = &line[..line.len().checked_sub(ID_MEMBER_LEN + ",}".len())?];
+    let (key, number) = head.split_at(memchr::memrchr(b':', head)?);
+    key.strip_suffix(b"\"")?.strip_suffix(SEQUENCE_KEY.as_bytes())?;
+    str::from_utf8(&number[1..]).ok()?.parse().ok()
+}
+
+/// Time between two checks of `max_age` and `max_total_size`.
+const RETENTION_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
@@ -58,7 +74,7 @@ pub const KIND: SinkKind = SinkKind {
 #[serde(deny_unknown_fields)]
 pub struct FileSettings {
     /// The file to write, without placeholders. No other sink may write it and no source may read it. Rotated files are
-    /// named `PATH.1`, `PATH.2`, …
+    /// named `PATH.1`, `PATH.2`, …; the limits of `rotate` apply to every file with such a name.
     pub path: String,
     /// Line format: `json` (one object per line),
     /// `beats` (JSON in Filebeat's layout), `raw` (the record as it was read), or a template such as
@@ -69,6 +85,9 @@ pub struct FileSettings {
     /// without them, duplicates are possible.
     #[serde(default = "crate::config::yes")]
     pub id: bool,
+    /// Write each record's number in its log before the id, as `mcpp_seq`. It orders lines that have the same time.
+    #[serde(default)]
+    pub sequence: bool,
     /// Append to an existing file. `false` truncates it at startup, unless an earlier run is resumed.
     #[serde(default = "crate::config::yes")]
     pub append: bool,
@@ -93,6 +112,11 @@ pub struct Rotate {
     pub gzip: bool,
     /// Number of rotated files to keep. If unset, all are kept.
     pub keep: Option<u32>,
+    /// Remove a rotated file this long after its last line was written, such as `7d`. Needs `interval`.
+    pub max_age: Option<Interval>,
+    /// Remove the oldest rotated files while all of them together, as stored, exceed this size, such as `10GiB`. The newest
+    /// stays.
+    pub max_total_size: Option<Size>,
 }
 
 fn json_format() -> String {
@@ -103,7 +127,15 @@ impl FileSettings {
     /// Default settings for a path.
     pub fn new(path: impl Into<String>) -> FileSettings {
         let rotate = Rotate::default();
-        FileSettings { path: path.into(), format: json_format(), id: true, append: true, mode: None, rotate }
+        FileSettings {
+            path: path.into(),
+            format: json_format(),
+            id: true,
+            sequence: false,
+            append: true,
+            mode: None,
+            rotate,
+        }
     }
 }
 
@@ -144,7 +176,42 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         );
         return None;
     }
+    if settings.sequence && (settings.format != "json" || !settings.id) {
+        let help = Some("remove the sink's `format` and `id`".into());
+        diags.error(
+            given.range_at(&["sequence"]),
+            "`sequence` needs JSON with event ids",
+            "this setting",
+            help,
+        );
+    }
+    check_retention(&settings.rotate, given, diags);
     Some(AnySink::Sink(Box::new(FileSink::new(settings, line?, given.dir))))
+}
+
+fn check_retention(rotate: &Rotate, given: &Settings<'_>, diags: &mut Diags) {
+    let limits = [
+        ("max_age", rotate.max_age.map(|age| age.0.is_zero())),
+        ("max_total_size", rotate.max_total_size.map(|size| size.0 == 0)),
+    ];
+    for (key, is_zero) in limits {
+        let (problem, help) = match is_zero {
+            Some(true) => ("would remove every rotated file at once", "omit it for no limit"),
+            Some(false) if key == "max_age" && rotate.interval.is_none() => {
+                ("applies only to rotated files", "add `interval: 1h`, so that a quiet log is rotated too")
+            }
+            Some(false) if rotate.size.is_none() && rotate.interval.is_none() => {
+                ("applies only to rotated files", "add `interval: 1h` or `size: 100MiB`")
+            }
+            _ => continue,
+        };
+        diags.error(
+            given.range_at(&["rotate", key]),
+            format!("this `{key}` {problem}"),
+            "this limit",
+            Some(help.into()),
+        );
+    }
 }
 
 /// Finds the first placeholder that other sinks would expand: `{deployment}`, `%Y`. Text substituted from variables is
@@ -188,6 +255,8 @@ struct OpenOutput {
     /// The saved state that this run started from.
     initial_state: Option<Value>,
     compressor: Option<JoinHandle<()>>,
+    /// The time of the next check of the retention limits.
+    retention_due: Instant,
     /// Written since the last sync.
     dirty: bool,
 }
@@ -265,6 +334,7 @@ impl FileSink {
             since_skip: 0,
             initial_state: initial_state.cloned(),
             compressor: None,
+            retention_due: Instant::now(),
             dirty: true,
         })
     }
@@ -346,6 +416,21 @@ impl FileSink {
         Ok(())
     }
 
+    /// Applies the retention limits. It rotates an idle file too, whose lines would otherwise never expire.
+    fn retain(&self, current: &mut OpenOutput) -> io::Result<()> {
+        current.retention_due = Instant::now() + RETENTION_INTERVAL;
+        let rotate = &self.settings.rotate;
+        let is_due = self.period(SystemTime::now()) != current.period
+            || rotated_files::is_older(&current.file.metadata()?, rotate.max_age);
+        if is_due && current.length > 0 && self.is_still_at_path(current) {
+            return self.rotate(current);
+        }
+        if current.compressor.as_ref().is_none_or(JoinHandle::is_finished) {
+            rotated_files::expire(&self.path, rotate.max_age, rotate.max_total_size);
+        }
+        Ok(())
+    }
+
     fn rotate(&self, current: &mut OpenOutput) -> io::Result<()> {
         if !current.regular {
             return Ok(());
@@ -371,11 +456,19 @@ impl FileSink {
         if let Some(dir) = old.parent().filter(|dir| !dir.as_os_str().is_empty()) {
             File::open(dir)?.sync_all()?;
         }
-        if self.settings.rotate.gzip {
-            let rotated = old.clone();
-            let compressor = std::thread::Builder::new().spawn(move || rotated_files::compress(&rotated));
-            // If no thread can be spawned, compress inline.
-            current.compressor = compressor.map_err(|_| rotated_files::compress(&old)).ok();
+        let (path, settings) = (self.path.clone(), self.settings.rotate.clone());
+        // The total size counts the new file once it is compressed.
+        let finish = move || {
+            if settings.gzip {
+                rotated_files::compress(&old);
+            }
+            rotated_files::expire(&path, settings.max_age, settings.max_total_size);
+        };
+        // If no thread can be spawned, compress inline.
+        let spawn = || std::thread::Builder::new().spawn(finish.clone()).ok();
+        current.compressor = self.settings.rotate.gzip.then(spawn).flatten();
+        if current.compressor.is_none() {
+            finish();
         }
         if let Some(keep) = self.settings.rotate.keep {
             RotatedFiles::list(&self.path)?.remove_below(current.generation.saturating_sub(u64::from(keep)));
@@ -431,6 +524,10 @@ impl Sink for FileSink {
     fn encode(&self, event: Event<'_>, chunk: &mut Chunk) {
         let id = self.by_id.then(|| event.id());
         self.line.write(&event, id, &mut chunk.bytes);
+        if self.settings.sequence {
+            let at = chunk.bytes.len() - ID_MEMBER_LEN - "}\n".len();
+            chunk.bytes.splice(at..at, format!("\"{SEQUENCE_KEY}\":{},", event.row().key.seq).bytes());
+        }
         chunk.end_frame(&event, id);
     }
 
@@ -470,6 +567,17 @@ impl Sink for FileSink {
                 }
             }
         })
+    }
+
+    fn next_tick(&self) -> Option<Instant> {
+        let rotate = &self.settings.rotate;
+        let has_limit = rotate.max_age.is_some() || rotate.max_total_size.is_some();
+        has_limit.then(|| Some(self.lock().as_ref()?.retention_due))?
+    }
+
+    fn tick(&self) -> BoxFuture<'_, Result<(), SendError>> {
+        let retained = self.lock().as_mut().map_or(Ok(()), |current| self.retain(current));
+        Box::pin(std::future::ready(retained.map_err(|cause| self.error(cause))))
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {

@@ -9,11 +9,12 @@ use std::path::{Path, PathBuf};
 use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
 
+use crate::config::units::{Interval, Size};
 use crate::telemetry::failpoint;
 
 /// The rotated files of one path, by number.
-pub(super) struct RotatedFiles {
-    pub(super) files: BTreeMap<u64, PathBuf>,
+pub(crate) struct RotatedFiles {
+    pub(crate) files: BTreeMap<u64, PathBuf>,
 }
 
 /// The path of a rotated file before compression.
@@ -30,7 +31,7 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 impl RotatedFiles {
     /// Lists the rotated files. If both a plain and a compressed copy exist, the compressed one is complete and is
     /// used.
-    pub(super) fn list(path: &Path) -> io::Result<RotatedFiles> {
+    pub(crate) fn list(path: &Path) -> io::Result<RotatedFiles> {
         let mut files = BTreeMap::new();
         let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let stem = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -84,6 +85,35 @@ impl RotatedFiles {
     }
 }
 
+/// Whether a file was last written more than `age` ago.
+pub(super) fn is_older(file: &fs::Metadata, age: Option<Interval>) -> bool {
+    let elapsed = file.modified().ok().and_then(|time| time.elapsed().ok());
+    elapsed.zip(age).is_some_and(|(elapsed, age)| elapsed > age.0)
+}
+
+/// Removes the rotated files of `path` that are too old, and the oldest ones beyond the total size.
+pub(super) fn expire(path: &Path, max_age: Option<Interval>, max_total: Option<Size>) {
+    if max_age.is_none() && max_total.is_none() {
+        return;
+    }
+    let rotated = match RotatedFiles::list(path) {
+        Ok(rotated) => rotated,
+        Err(cause) => return tracing::warn!(path = %path.display(), %cause, "cannot list the rotated files"),
+    };
+    let mut total = 0;
+    for (newer, path) in rotated.files.values().rev().enumerate() {
+        let Ok(file) = fs::metadata(path) else { continue };
+        total += file.len();
+        if is_older(&file, max_age) {
+            tracing::info!(path = %path.display(), "removing a rotated file beyond `max_age`");
+            remove(path);
+        } else if newer > 0 && max_total.is_some_and(|limit| total > limit.0) {
+            tracing::info!(path = %path.display(), "removing a rotated file beyond `max_total_size`");
+            remove(path);
+        }
+    }
+}
+
 fn remove(path: &Path) {
     if let Err(cause) = fs::remove_file(path) {
         tracing::warn!(path = %path.display(), %cause, "cannot remove a rotated file");
@@ -107,6 +137,8 @@ fn try_compress(path: &Path) -> io::Result<()> {
     let mut encoder = GzEncoder::new(BufWriter::new(compressed), flate2::Compression::default());
     io::copy(&mut plain, &mut encoder)?;
     let file = encoder.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?;
+    // `max_age` counts from the last line.
+    drop(file.set_modified(plain.metadata()?.modified()?));
     file.sync_all()?;
     failpoint::point("file-before-packed");
     fs::rename(&part, with_suffix(path, ".gz"))?;
@@ -133,13 +165,13 @@ fn collect_ids(mut lines: impl BufRead, ids: &mut HashSet<u128>) -> io::Result<(
         if lines.read_until(b'\n', &mut line)? == 0 {
             return Ok(());
         }
-        ids.extend(parse_id(&line));
+        ids.extend(line.strip_suffix(b"\n").and_then(parse_id));
     }
 }
 
 /// Parses the id at the end of a line: `,"id":"32 digits"}`.
-fn parse_id(line: &[u8]) -> Option<u128> {
-    let head = line.strip_suffix(b"\n")?.strip_suffix(b"\"}")?;
+pub(crate) fn parse_id(line: &[u8]) -> Option<u128> {
+    let head = line.strip_suffix(b"\"}")?;
     let (head, digits) = head.split_at_checked(head.len().checked_sub(32)?)?;
     head.strip_suffix(b"\"id\":\"")?;
     u128::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()

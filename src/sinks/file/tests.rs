@@ -261,3 +261,47 @@ fn append_false_truncates_unless_resuming() {
     third.open(None).unwrap();
     assert_eq!(written(directory.path()), events(0..0));
 }
+
+fn backdate(path: &Path, hours: u64) {
+    File::open(path).unwrap().set_modified(SystemTime::now() - Duration::from_hours(hours)).unwrap();
+}
+
+#[test]
+fn an_idle_sink_expires_its_files_by_the_age_of_their_last_line() {
+    let dir = tempfile::tempdir().unwrap();
+    let sink = sink(dir.path(), |settings| {
+        let max_age = Some(Interval(Duration::from_hours(24)));
+        settings.rotate = Rotate { size: Some(Size(1)), gzip: true, max_age, ..Rotate::default() };
+    });
+    sink.open(None).unwrap();
+    send(&sink, &chunk(&sink, 0, 3)).unwrap();
+    let left_after = |ages: &[(&str, u64)]| {
+        block_on(sink.close()).unwrap();
+        for (suffix, hours) in ages {
+            backdate(&dir.path().join(format!("out/log.ndjson{suffix}")), *hours);
+        }
+        assert!(sink.next_tick().is_some());
+        block_on(sink.tick()).unwrap();
+        block_on(sink.close()).unwrap();
+        written(dir.path())
+    };
+    assert_eq!(left_after(&[(".1.gz", 25), (".2.gz", 23)]), ["event 1", "event 2"]);
+    assert_eq!(left_after(&[(".2.gz", 26), ("", 25)]), [""; 0]);
+    send(&sink, &chunk(&sink, 3, 4)).unwrap();
+    assert_eq!(left_after(&[]), ["event 3"]);
+}
+
+#[test]
+fn the_total_size_keeps_the_newest_rotated_files_and_at_least_one() {
+    for (half_lines, kept) in [(4, &["event 3", "event 4", "event 5"][..]), (1, &["event 4", "event 5"])] {
+        let dir = tempfile::tempdir().unwrap();
+        let line = chunk(&sink(dir.path(), |_| {}), 0, 1).bytes.len() as u64;
+        let sink = sink(dir.path(), |settings| {
+            (settings.rotate.size, settings.rotate.max_total_size) =
+                (Some(Size(1)), Some(Size(half_lines * line / 2)));
+        });
+        sink.open(None).unwrap();
+        send(&sink, &chunk(&sink, 0, 6)).unwrap();
+        assert_eq!(written(dir.path()), kept);
+    }
+}
