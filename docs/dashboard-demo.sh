@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Starts the containers in dashboard.svg: shell loops that log like MCP servers. Needs the image of tests/services/up.
+# Starts the containers in dashboard.svg and images/web.png: shell loops that log like MCP servers. Needs the image of tests/services/up.
 #
 #   docs/dashboard-demo.sh        # the incidents begin after 20 minutes, when the script ends
 #   tmux new-session -d -s demo -x 156 -y 36 mcpp dashboard --label mcpp.demo

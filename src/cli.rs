@@ -47,6 +47,7 @@ mod terminal;
 pub mod test;
 mod timeline;
 pub mod tools;
+mod web;
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
@@ -195,6 +196,10 @@ impl CliCommand {
             | CliCommand::Promote(_)
             | CliCommand::AnalyzePerformance(_) => {
                 "warn,mcpp::sources=error,mcpp::input::lifecycle=error,mcpp::engine=error,mcpp::stages=error"
+            }
+            // Each read of history would repeat the warnings of its stages.
+            CliCommand::Dashboard(args) if args.web.is_set() => {
+                "warn,mcpp::sources::docker::unmatched=off,mcpp::stages=error"
             }
             // Log entries would overwrite the screen.
             CliCommand::Dashboard(_) => "off",

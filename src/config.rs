@@ -21,6 +21,7 @@ pub mod test_cases;
 pub mod units;
 pub mod validate;
 pub mod variables;
+pub mod web;
 
 pub use diagnostic::Diags;
 pub use settings::Settings;

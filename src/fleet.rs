@@ -1,6 +1,6 @@
 //! The running parts behind the commands: they watch container engines and read logs, and never print.
 //!
-//! `snapshot` supplies the dashboard:
+//! `snapshot` supplies both dashboards:
 //!
 //! * Each engine has a `watch`, a `HealthState`, and one redacting pipeline that counts calls and collects the feed of
 //!   errors. Another pipeline follows only the selected server, from before its trouble (`snapshot/log_excerpt.rs`).

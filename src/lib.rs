@@ -13,7 +13,8 @@
 //!
 //! **The watcher.** [`fleet`] watches the containers, and [`health`] judges them and their tool calls. [`alerts`]
 //! evaluates rules over both, and sends notifications. [`analyze`] answers questions about recorded logs. [`coverage`]
-//! explains why a log shows no calls, and [`relay`] logs them between a client and its server.
+//! explains why a log shows no calls, and [`relay`] logs them between a client and its server. [`web`] shows it all in a
+//! browser.
 //!
 //! **The deployer.** [`deploy`] starts, updates, backs up and restores the servers.
 //!
@@ -51,6 +52,7 @@ pub mod sources;
 pub mod stages;
 pub mod telemetry;
 pub mod text;
+pub mod web;
 pub mod wording;
 
 // The checks of the fuzz targets run with the unit tests, so they keep working without the fuzzer.

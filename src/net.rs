@@ -8,6 +8,7 @@ pub mod kafka;
 pub mod otlp;
 pub mod server_tls;
 pub mod tls;
+pub mod web_config;
 
 /// Builds a runtime that runs its tasks on the calling thread.
 pub fn local_runtime() -> std::io::Result<tokio::runtime::Runtime> {

@@ -13,6 +13,7 @@ mod pushdown;
 pub mod reference;
 mod routes;
 mod source_scope;
+pub mod web;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -45,6 +46,8 @@ pub struct Plan {
     pub run: RunSettings,
     /// The alert rules, which the command evaluates beside the engine.
     pub alerts: Option<alerting::PlannedAlerts>,
+    /// The dashboard in the browser, which the command serves beside the engine.
+    pub web: Option<web::PlannedWeb>,
 }
 
 /// A source of a plan.

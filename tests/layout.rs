@@ -17,7 +17,7 @@ const BASE: &[&[&str]] = &[
 /// The wings, each with its modules by layer. They import from the base, and only `cli` from all of them.
 const WINGS: [&[&[&str]]; 3] = [
     &[&["engine"], &["plan"], &["sources", "stages", "sinks"], &["expr", "input"], &["output"]],
-    &[&["analyze"], &["fleet"], &["alerts"], &["coverage", "health", "relay"]],
+    &[&["web"], &["analyze"], &["fleet"], &["alerts"], &["coverage", "health", "relay"]],
     &[&["deploy"]],
 ];
 
@@ -28,6 +28,7 @@ const TIES: &[(&str, &[&str])] = &[
     ("coverage", &["stages"]),
     ("fleet", &["deploy", "engine", "input", "output", "plan", "stages"]),
     ("plan", &["alerts"]),
+    ("web", &["engine", "expr", "output", "plan", "sinks", "stages"]),
 ];
 
 /// The grammar of log headers is recursive: a format may embed another one.

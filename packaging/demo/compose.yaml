@@ -1,6 +1,6 @@
-# A demo: a client calls the tools of an MCP server, and mcpp prints and counts the calls. Some of them fail.
+# A demo: a client calls the tools of an MCP server, and mcpp shows the calls in the browser. Some of them fail.
 #
-#   docker compose -f packaging/demo/compose.yaml up
+#   docker compose -f packaging/demo/compose.yaml up      # prints the link to the dashboard
 #   curl -s 127.0.0.1:9598/metrics | grep ^mcp_tool
 #   docker compose -f packaging/demo/compose.yaml down --volumes
 #
@@ -35,21 +35,22 @@ services:
   shop:
     build: .
     command: [python, server.py]
+    labels: { demo: "${COMPOSE_PROJECT_NAME}" }
     healthcheck:
       test: [CMD, python, -c, "import socket; socket.create_connection(('127.0.0.1', 8000))"]
       interval: 2s
       start_period: 2m
     attach: false
 
-  # Reads the proxy's log from the container engine.
+  # Reads the logs of the server and its proxy from the container engine.
   mcpp:
     <<: *mcpp
     # Root owns the socket, so the demo needs no group id. Socket access is equivalent to root anyway.
     user: "0"
     command: [run, /etc/mcpp/pipeline.yaml, --data-dir, /tmp/mcpp]
     tmpfs: [/tmp]
-    environment: { DEMO: "${COMPOSE_PROJECT_NAME}" }
+    environment: { DEMO: "${COMPOSE_PROJECT_NAME}", WEB_PORT: "${WEB_PORT:-8090}" }
     volumes:
       - ./pipeline.yaml:/etc/mcpp/pipeline.yaml:ro
       - /var/run/docker.sock:/var/run/docker.sock:ro
-    ports: ["127.0.0.1:${METRICS_PORT:-9598}:9598"]
+    ports: ["127.0.0.1:${WEB_PORT:-8090}:8090", "127.0.0.1:${METRICS_PORT:-9598}:9598"]

@@ -1,4 +1,4 @@
-# Print the demo's tool calls, and expose their metrics.
+# Show the demo's tool calls in the browser, and expose their metrics.
 sources:
   demo:
     docker: { labels: { demo: "${DEMO}" } }
@@ -8,8 +8,11 @@ stages:
   - extract: tools
 
 sinks:
-  screen:
-    console: { format: human }
   scrape:
     stages: [ { metrics: tools } ]
     prometheus: { listen: "0.0.0.0:9598" }
+
+web:
+  listen: 0.0.0.0:8090
+  insecure: true                      # Compose publishes the port only on loopback
+  url: "http://127.0.0.1:${WEB_PORT:-8090}"

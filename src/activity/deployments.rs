@@ -56,7 +56,8 @@ pub struct DeploymentActivity {
     /// Its relay's counts by the end of their window, for display.
     #[serde(skip)]
     relayed: BTreeMap<Nanos, RelayCounts>,
-    last_seen: Nanos,
+    /// When a line or a poll last showed it.
+    pub last_seen: Nanos,
 }
 
 /// All calls of one tool of a deployment.

@@ -7,11 +7,22 @@
 
 use std::collections::BTreeMap;
 
+use chrono::{DateTime, SecondsFormat};
 use serde::{Deserialize, Serialize};
+use url::Url;
 
 pub use crate::activity::counts::Labels;
+use crate::activity::counts::labelled_server;
 use crate::event::Nanos;
+use crate::lexer::percent::percent_encode;
+use crate::net::host::split_origin;
 use crate::text::human::clean;
+
+/// The annotation with the link to the dashboard.
+const LINK: &str = "mcpp_url";
+
+/// Longest link, in bytes.
+const MAX_LINK: usize = 300;
 
 /// Longest summary, in characters.
 const MAX_SUMMARY: usize = 200;
@@ -41,6 +52,26 @@ impl Alert {
     /// The text of an annotation, unless it is blank.
     pub fn annotation(&self, name: &str) -> Option<&str> {
         self.annotations.get(name).map(|text| text.trim()).filter(|text| !text.is_empty())
+    }
+
+    /// Adds the link to its server, at its start, in the dashboard at `page`.
+    pub fn link_to(&mut self, page: &Url) {
+        let mut link = page.to_string();
+        if let Some(name) = self.label("deployment").or(self.label("template")) {
+            let server = percent_encode(&labelled_server(name, &self.labels).to_string());
+            let at =
+                DateTime::from_timestamp_nanos(self.starts_at).to_rfc3339_opts(SecondsFormat::Secs, true);
+            link += &format!("#view=server&server={server}&at={at}");
+        }
+        self.annotations.insert(LINK.to_owned(), link);
+    }
+
+    /// The link to the dashboard, if no receiver could read it as markup. A rule may fill the annotation from a log.
+    pub fn link(&self) -> Option<&str> {
+        self.annotation(LINK).filter(|link| {
+            let is_plain = link.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>`\"@|".contains(&byte));
+            is_plain && link.len() <= MAX_LINK && split_origin(link.as_bytes()).is_some()
+        })
     }
 
     /// The name of the rule.

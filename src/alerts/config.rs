@@ -25,6 +25,7 @@ use crate::event::{DAY, MINUTE, Nanos, Schema, nanos};
 use crate::health::HealthSettings;
 use crate::health::thresholds::NotAnswering;
 use crate::metrics::{CustomMetric, is_metric_name};
+use crate::net::web_config::WebConfig;
 use crate::wording::count;
 
 const MAX_RULES: usize = 1_000;
@@ -48,6 +49,8 @@ pub struct AlertsConfig {
     pub(crate) actions: Option<Actions>,
     /// The container label that names a deployment's team.
     pub team_label: String,
+    /// The dashboard in the browser, to which notifications link.
+    pub web: Option<WebConfig>,
 }
 
 impl Default for AlertsConfig {
@@ -62,6 +65,7 @@ impl Default for AlertsConfig {
             defaults: Toggle::default(),
             actions: None,
             team_label: "team".to_owned(),
+            web: None,
         }
     }
 }
@@ -164,10 +168,10 @@ impl AlertsDocument {
             && !has_key_of(schemars::schema_for!(AlertsSettings))
     }
 
-    /// Removes the notification settings. `None` if the document consists of them.
-    pub fn without_receivers(mut self) -> Option<AlertsDocument> {
+    /// Removes these keys. `None` if the document consists of notification settings.
+    pub fn without(mut self, keys: &[&str]) -> Option<AlertsDocument> {
         if let NodeValue::Map(entries) = &mut self.node.value {
-            entries.retain(|(key, ..)| key != "notifications");
+            entries.retain(|(key, ..)| !keys.contains(&key.as_str()));
         }
         (!self.is_notify_settings()).then_some(self)
     }
@@ -309,6 +313,10 @@ impl AlertsReader<'_> {
         let mut given: AlertsSettings = document.settings(root).read(self.diags)?;
         if let Some(node) = root.get("notifications").filter(|_| given.notifications.is_some()) {
             config.notify.add(&document.settings(node), self.diags);
+        }
+        if let Some(node) = root.get("web") {
+            let settings = given.web.take().unwrap_or_default();
+            config.web = Some(WebConfig::build(settings, &document.settings(node), self.diags));
         }
         let second = Duration::from_secs(1);
         self.check_interval(root.get("evaluation_interval"), second, MINUTE);

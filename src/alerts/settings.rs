@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use super::notify::NotifySettings;
 use crate::config::Interval;
+use crate::config::web::WebSettings;
 use crate::health::thresholds::{
     Blind, CoverageLost, CrashLoop, Down, LogDisk, NotAnswering, Silent, Slower, ToolFailing,
 };
@@ -34,6 +35,8 @@ pub struct AlertsSettings {
     pub actions: Option<Actions>,
     /// Receivers and routes.
     pub notifications: Option<NotifySettings>,
+    /// The dashboard in the browser.
+    pub web: Option<WebSettings>,
 }
 
 /// A number of seconds, or a duration with a unit.

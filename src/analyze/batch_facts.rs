@@ -11,7 +11,7 @@ use crate::activity::counter::error_line_has_level;
 use crate::activity::event_values::event_time;
 use crate::activity::signal_evidence::SignalEvidence;
 use crate::activity::tool_events::{ToolEvent, for_each_tool_event};
-use crate::event::{Batch, Cell, Event, Field, Level, NO_TIME, Nanos, RowFlags, SharedOrigin, Value};
+use crate::event::{Batch, Cell, Event, Level, NO_TIME, Nanos, RowFlags, SharedOrigin};
 use crate::text::human::{clean, failure_reason, headline};
 
 /// Tool names are truncated to this length.
@@ -143,13 +143,7 @@ impl BatchFacts {
                 facts.span.add(time);
                 self.times.at(time).add(time);
             }
-            // Only a container's own lines have a stream.
-            if row.stream.as_str().is_none()
-                && (row.fields_len > 0 || row.flags.has(RowFlags::EMITTED))
-                && let Value::Text(kind) | Value::Escaped(kind) =
-                    batch.value_named(index, Field::EVENT_KIND, "event.kind")
-                && (kind == b"gap" || kind.starts_with(b"container_"))
-            {
+            if let Some(kind) = batch.lifecycle_kind(index) {
                 self.gaps += u64::from(kind == b"gap");
                 self.events.extend(
                     ContainerEvent::new(kind, &Event { batch, index }, time).map(|event| (origin, event)),

@@ -3,7 +3,7 @@
 //! * Log text enters the page only as JSON in which every `<` is escaped, so it cannot end its element.
 //! * The page's Content-Security-Policy allows its own script and styles, and no request.
 //!
-//! `web/check --write` builds `html/page.html` from `web/report/`, whose `data.ts` describes the same data.
+//! `web/check --write` builds `html/page.html` from `web/report/`. `web/shared/data.ts` describes the same data.
 
 use serde::Serialize;
 use serde_json::Number;
@@ -31,6 +31,12 @@ struct PageData<'a> {
 
 /// Renders the page. `title` names the inputs.
 pub fn render(report: &Report, title: &str) -> String {
+    let json = serde_json::to_string(&page_data(report, title)).expect("a report has only text keys");
+    PAGE.replacen(PLACEHOLDER, &json.replace('<', "\\u003c"), 1)
+}
+
+/// The data from which a page draws a report.
+pub fn page_data<'a>(report: &'a Report, title: &'a str) -> impl Serialize + 'a {
     // The page selects whole seconds. It adds up the cells that share a number.
     let step = report.step.max(SECOND);
     let number = |start: Nanos| start.div_euclid(step);
@@ -38,7 +44,7 @@ pub fn render(report: &Report, title: &str) -> String {
         let durations = bucket.durations.iter().flat_map(|&(ns, count)| [short_millis(ns), count.into()]);
         (number(bucket.start), bucket.calls, bucket.errors, durations.collect())
     };
-    let data = PageData {
+    PageData {
         title,
         report,
         step_ms: step / MILLISECOND,
@@ -46,9 +52,7 @@ pub fn render(report: &Report, title: &str) -> String {
         group_series: (report.error_groups.iter())
             .map(|group| group.series.iter().map(|&(start, count)| (number(start), count)).collect())
             .collect(),
-    };
-    let json = serde_json::to_string(&data).expect("a report has only text keys");
-    PAGE.replacen(PLACEHOLDER, &json.replace('<', "\\u003c"), 1)
+    }
 }
 
 /// A duration in milliseconds with three significant digits. Durations make up most of a large page.

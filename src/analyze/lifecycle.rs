@@ -137,7 +137,8 @@ impl<'a> Life<'a> {
         if is_balancer_name(self.deployment) != is_balancer_name(old.deployment) {
             return false;
         }
-        let has_new_image = old.image.zip(self.image).is_some_and(|(old, new)| old != new);
+        let has_new_image =
+            old.image.zip(self.image).is_some_and(|(old, new)| short_image(old) != short_image(new));
         let has_ended = match self.start {
             Some(_) => old.has_exited,
             // Without events, only an immediate handover tells a successor from a quiet replica.
@@ -148,6 +149,11 @@ impl<'a> Life<'a> {
         has_new_image
             || has_ended && is_lasting(old) && (self.start.is_some() || old.first < old.last - MIN_LIFE)
     }
+}
+
+/// An image's name without the defaults that Podman adds and Docker omits.
+fn short_image(name: &str) -> &str {
+    name.trim_start_matches("docker.io/").trim_start_matches("library/").trim_end_matches(":latest")
 }
 
 /// Pairs each container of one server with the one that it replaces: the last to end before it has settled.

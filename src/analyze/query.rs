@@ -160,6 +160,11 @@ impl Query {
         ((!report.has_errors()).then_some(query), report)
     }
 
+    /// The names of the printed columns.
+    pub fn columns(&self) -> &[String] {
+        &self.columns
+    }
+
     /// The names that the query reads from records.
     pub fn record_fields(&self) -> &[String] {
         &self.record_fields

@@ -321,7 +321,7 @@ pub struct Exit {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// Whether it counts towards a crash loop.
-    #[serde(skip)]
+    #[serde(rename = "crash")]
     pub is_crash: bool,
 }
 

@@ -53,6 +53,10 @@ impl AlertFiles {
             AlertsReader { files: &mut files, secrets: &mut secrets, diags: &mut diags, variables };
         let documents = read(&paths, &mut reader).map_err(|error| fail(&check::describe(&error)))?;
         let config = reader.build(documents, &schema);
+        if let Some((_, range)) = config.web.as_ref().and_then(|web| web.history.clone()) {
+            let help = Some("`mcpp init web` prints a pipeline with an archive".into());
+            reader.diags.warning(range, "only `mcpp run` has sinks to read", "has no effect here", help);
+        }
         Ok((config, Report::new(files, diags, secrets)))
     }
 
@@ -61,14 +65,15 @@ impl AlertFiles {
         report(self.check()?)
     }
 
-    /// Like [`AlertFiles::load`], but skips the receivers, whose secrets only a monitor needs.
-    pub(super) fn load_rules(&self) -> Result<AlertsConfig, CommandError> {
+    /// Like [`AlertFiles::load`], but skips the sections whose secrets a dashboard does not need.
+    pub(super) fn load_rules(&self, keeps_web: bool) -> Result<AlertsConfig, CommandError> {
+        let skipped: &[&str] = if keeps_web { &["notifications"] } else { &["notifications", "web"] };
         report(self.check_with(|paths, reader| {
             let mut documents = Vec::new();
             for path in paths {
                 let file = read_file(path)?;
                 let document = reader.parse(&file.name, &file.folder, &file.text);
-                documents.extend(document.and_then(AlertsDocument::without_receivers));
+                documents.extend(document.and_then(|document| document.without(skipped)));
             }
             Ok(documents)
         })?)

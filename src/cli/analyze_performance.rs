@@ -127,8 +127,9 @@ async fn analyze(args: &PerformanceArgs) -> CommandResult {
 
 /// Reads the samples of `chosen`, oldest first. Two pipelines may have recorded the same minute.
 fn read_trends(dir: &Path, chosen: &[Deployment], from: Nanos, to: Nanos) -> Vec<TrendSample> {
-    let all =
-        pipeline_dirs(dir).into_iter().flat_map(|(_, home)| store::read(&home, from / SECOND, to / SECOND));
+    let all = pipeline_dirs(dir)
+        .into_iter()
+        .flat_map(|(_, home)| Vec::from_iter(store::read(&home, from / SECOND, to / SECOND)));
     let own = all
         .filter_map(|(_, row)| row)
         .filter(|row| chosen.iter().any(|one| one.scoped_name() == row.deployment));

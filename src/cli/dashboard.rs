@@ -1,6 +1,6 @@
-//! `mcpp dashboard`: a full-screen view of all deployments, worst first.
+//! `mcpp dashboard`: a view of all deployments, worst first, in the terminal or the browser.
 //!
-//! [`EngineReaders`] collect in the background. Each tick takes a snapshot of their data with the health rules' findings
+//! A [`LiveFleet`] collects in the background. Each tick takes a snapshot of its data with the health rules' findings
 //! and the firing alerts. [`controls`] applies the user's input, and [`view`] draws. Input never waits for a container
 //! engine.
 
@@ -21,25 +21,17 @@ use super::deployments::engines::{EngineSetFlags, all_containers};
 use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
 use super::status::{parse_interval, parse_refresh};
 use super::terminal::{ColorFlag, has_colour};
+use super::web::WebFlags;
 use super::{CommandError, CommandResult, data_dirs, deployments, engine_flags, fail, usage};
-use crate::alerts::alert::Alert;
-use crate::alerts::notify::{Silence, SilenceStore, SilenceTarget};
-use crate::event::{BoxFuture, Nanos, nanos, unix_now};
-use crate::fleet::monitors;
+use crate::fleet::log_reader::backend_source;
+use crate::fleet::snapshot::live::{ChangeError, LiveFleet, TICK};
 use crate::fleet::snapshot::log_excerpt::ExcerptReader;
-use crate::fleet::snapshot::{EngineReaders, Fleet, FleetScope};
-use crate::fleet::watch::{ProbeSettings, WatchSettings};
+use crate::fleet::snapshot::scope::{EngineScope, FleetScope};
 use crate::health::HealthSettings;
-use crate::masking::mask_text;
+use crate::plan::web::SharedStages;
 use crate::platform::select::Selection;
-use controls::{ContainerRequest, Controls, Effect, Notice, Operation, SortOrder};
+use controls::{Controls, Effect, Notice, SortOrder};
 use screen::{Screen, ScreenEvent};
-
-/// Time between two updates of the screen.
-const TICK: Duration = Duration::from_millis(500);
-
-/// Long, because the engine walks a layer's files to measure it.
-const LAYER_SIZE_INTERVAL: Duration = Duration::from_secs(600);
 
 /// States the default itself, because one given to clap would override the files.
 const TEAM_LABEL_HELP: &str =
@@ -48,6 +40,7 @@ const TEAM_LABEL_HELP: &str =
 const EXAMPLES: &str = "\
 Examples:
   mcpp dashboard
+  mcpp dashboard --web
   mcpp dashboard github jira --history 24h
   mcpp dashboard --alerts alerts.yaml
   mcpp dashboard --label team=search --sort memory
@@ -63,6 +56,8 @@ pub struct DashboardArgs {
     targets: Vec<String>,
     #[command(flatten)]
     selection: SelectionFlags,
+    #[command(flatten)]
+    pub(super) web: WebFlags,
     /// Seconds between refreshes. Exits and log lines appear at once.
     #[arg(long, value_name = "N", default_value = "5", value_parser = parse_refresh)]
     refresh: Duration,
@@ -96,27 +91,20 @@ pub struct DashboardArgs {
     engine: EngineSetFlags,
 }
 
-impl DashboardArgs {
-    /// Whether an alert's own labels show that the targets and labels select its server.
-    fn selects(&self, alert: &Alert, team_label: &str) -> bool {
-        let is_target =
-            |name: &String| ["deployment", "template"].iter().any(|key| alert.label(key) == Some(name));
-        let team = alert.label("team").map(|team| format!("{team_label}={team}"));
-        (self.selection.all || self.targets.is_empty() || self.targets.iter().any(is_target))
-            && self.selection.project.is_empty()
-            && self.selection.label.iter().all(|label| Some(label) == team.as_ref())
-    }
-}
-
 /// Runs the command and returns the exit code.
 pub fn run(args: &DashboardArgs) -> CommandResult {
     let files = AlertFiles { config: args.config.clone(), alerts: args.alerts.clone(), alert_config: None };
-    let mut config = files.load_rules()?;
+    let mut config = files.load_rules(args.web.is_set())?;
     config.team_label = args.team_label.clone().unwrap_or(config.team_label);
+    if args.web.is_set() {
+        let web = args.web.to_config(config.web.take(), args.read_only)?;
+        let scope = engine_flags::runtime()?.block_on(to_scope(args, config.health_settings()))?;
+        return super::web::serve(web, scope);
+    }
     let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
     if is_dumb || !io::stdin().is_terminal() || !io::stdout().is_terminal() {
         return Err(usage(
-            "the dashboard needs a terminal; use `ssh -t` or `docker run -it`, or `mcpp status` for plain output",
+            "the dashboard needs a terminal; use `ssh -t` or `docker run -it`, --web for the browser, or `mcpp status` for plain output",
         ));
     }
     let runtime = engine_flags::runtime()?;
@@ -129,48 +117,49 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
     ended
 }
 
-/// Resolves the targets and starts collecting from every engine.
-async fn start_readers(
-    args: &DashboardArgs,
-    settings: &HealthSettings,
-) -> Result<Vec<EngineReaders>, CommandError> {
+/// Resolves the targets on every engine.
+async fn to_scope(args: &DashboardArgs, settings: HealthSettings) -> Result<FleetScope, CommandError> {
     let engines = args.engine.list().await?;
     let selection = Selection { allow_unmatched_globs: true, ..args.selection.to_selection(&args.targets) };
-    let selection = deployments::resolve(&selection, &all_containers(&engines))?;
-    let source = args.selection.to_source(&selection.to_targets());
-    let watch = WatchSettings {
-        limits: settings.limits,
-        probes: (!args.no_probe).then(ProbeSettings::default),
-        layer_sizes: Some(LAYER_SIZE_INTERVAL),
-        is_live: true,
-        ..WatchSettings::new(args.refresh, move |one| selection.matches(one))
-    };
-    let since = unix_now().saturating_sub(nanos(args.history)).max(0);
-    let scope = FleetScope { watch, source, since };
-    let started = engines.into_iter().map(|one| EngineReaders::start(one.name, one.choice, &scope, settings));
-    Ok(started.collect::<Result<_, _>>()?)
+    let resolved = deployments::resolve(&selection, &all_containers(&engines))?;
+    let source = args.selection.to_source(&resolved.to_targets());
+    let engines = engines.into_iter().map(|one| EngineScope {
+        sources: vec![(backend_source(&one.choice, None, source.clone()), resolved.clone())],
+        name: one.name,
+        choice: one.choice,
+    });
+    Ok(FleetScope {
+        engines: engines.collect(),
+        selections: vec![selection],
+        stages: SharedStages::default(),
+        settings,
+        refresh: args.refresh,
+        history: args.history,
+        probes: !args.no_probe,
+        data_dir: data_dirs::data_dir(args.data_dir.as_deref()),
+    })
+}
+
+fn to_notice(result: Result<String, ChangeError>) -> Option<Notice> {
+    Some(result.map_or_else(|error| Notice::error(error.to_string()), Notice::info))
 }
 
 /// A running dashboard.
 struct Dashboard<'a> {
     args: &'a DashboardArgs,
-    engines: Vec<EngineReaders>,
-    data_dir: Option<PathBuf>,
-    fleet: Fleet,
+    live: LiveFleet,
     controls: Controls,
     /// Reads the selected server's log while it is on the screen.
     excerpt: Option<ExcerptReader>,
     /// Restarts and stops in progress.
-    requests: JoinSet<Notice>,
+    requests: JoinSet<Result<String, ChangeError>>,
 }
 
 impl<'a> Dashboard<'a> {
     async fn start(args: &'a DashboardArgs, settings: HealthSettings) -> Result<Dashboard<'a>, CommandError> {
         Ok(Dashboard {
             args,
-            engines: start_readers(args, &settings).await?,
-            data_dir: data_dirs::data_dir(args.data_dir.as_deref()),
-            fleet: Fleet::new(settings),
+            live: LiveFleet::start(to_scope(args, settings).await?, |_| None)?,
             controls: Controls::new(args.read_only, args.sort),
             excerpt: None,
             requests: JoinSet::new(),
@@ -185,18 +174,25 @@ impl<'a> Dashboard<'a> {
         loop {
             tokio::select! {
                 _ = ticks.tick() => self.update(),
-                Some(Ok(notice)) = self.requests.join_next() => self.controls.notice = Some(notice),
+                Some(Ok(result)) = self.requests.join_next() => self.controls.notice = to_notice(result),
                 event = screen.next_event() => {
                     let effect = match event {
-                        ScreenEvent::Input(input) => self.controls.handle(input, &self.fleet),
+                        ScreenEvent::Input(input) => self.controls.handle(input, &self.live.fleet),
                         ScreenEvent::Ended(code) => Some(Effect::Quit(code)),
                     };
                     match effect {
                         Some(Effect::Quit(code)) => return Ok(code),
                         Some(Effect::Repaint) => screen.clear()?,
-                        Some(Effect::Refresh) => self.engines.iter().for_each(|engine| engine.watch.refresh()),
-                        Some(Effect::Container(request)) => self.send(request),
-                        Some(Effect::Silence(target, duration)) => self.set_silence(target, duration),
+                        Some(Effect::Refresh) => self.live.engines.iter().for_each(|engine| engine.watch.refresh()),
+                        Some(Effect::Container(request)) => {
+                            let text = format!("waiting for {} to {}", request.name, request.operation.verb());
+                            self.controls.notice = Some(Notice::info(text));
+                            self.requests.spawn(self.live.send(request));
+                        }
+                        Some(Effect::Silence(target, duration)) => {
+                            self.controls.notice = to_notice(self.live.set_silence(&target, duration, None));
+                            self.update();
+                        }
                         None => {}
                     }
                 }
@@ -206,80 +202,32 @@ impl<'a> Dashboard<'a> {
     }
 
     fn update(&mut self) {
-        let (now, dir) = (unix_now(), self.data_dir.as_deref());
-        let mut fleet = self.fleet.next(&mut self.engines, now);
-        let (alerts, notes) = dir.map(|dir| monitors::read(dir, now)).unwrap_or_default();
-        for one in alerts {
-            let is_selected = self.args.selects(&one.alert, &fleet.settings.team_label);
-            fleet.add_alert(one, is_selected);
-        }
-        // Changing a silence reports an unreadable store; the list is useful without it.
-        let silences = dir.and_then(|dir| SilenceStore::new(dir).active(now).ok()).unwrap_or_default();
-        fleet.finish(&self.fleet, &silences);
-        self.fleet = Fleet { notes, ..fleet };
-        self.controls.keep_selection(&self.fleet);
-        let entry = self.controls.entry(&self.fleet).filter(|_| self.controls.layout.shows_log);
+        self.live.update();
+        let now = self.live.fleet.now;
+        self.controls.keep_selection(&self.live.fleet);
+        let entry = self.controls.entry(&self.live.fleet).filter(|_| self.controls.layout.shows_log);
         let wanted = entry.and_then(|entry| Some((entry.engine, entry.excerpt_range(now)?)));
         self.excerpt = wanted.and_then(|(engine, range)| {
             let current = self.excerpt.take().filter(|reader| reader.serves(&range));
-            current.or_else(|| ExcerptReader::start(&self.engines[engine].choice, range))
+            current.or_else(|| ExcerptReader::start(&self.live.scope.engines[engine].choice, range))
         });
     }
 
     fn draw(&mut self, screen: &mut Screen) -> io::Result<()> {
-        let entry = self.controls.entry(&self.fleet);
+        let entry = self.controls.entry(&self.live.fleet);
         let id = entry.and_then(|entry| entry.id());
-        let tools = entry.zip(id).map(|(entry, id)| self.engines[entry.engine].report(id, self.fleet.now));
+        let tools =
+            entry.zip(id).map(|(entry, id)| self.live.engines[entry.engine].report(id, self.live.fleet.now));
         screen.draw(|buffer| {
             let log = self.excerpt.as_ref().zip(id).and_then(|(reader, id)| reader.lock_for(id));
             let scene = view::Scene {
-                fleet: &self.fleet,
+                fleet: &self.live.fleet,
                 tools: tools.unwrap_or_default(),
                 log: log.as_deref(),
                 refresh: self.args.refresh,
             };
             view::draw(&scene, &mut self.controls, buffer);
         })
-    }
-
-    fn send(&mut self, ContainerRequest { operation, engine, id, name }: ContainerRequest) {
-        let watch = &self.engines[engine].watch;
-        let Some(client) = watch.state().client() else { return };
-        self.controls.notice = Some(Notice::info(format!("waiting for {name} to {}", operation.verb())));
-        let (request, done): (BoxFuture<'static, _>, _) = match operation {
-            Operation::Stop => (watch.stop(client, id), "stopped"),
-            Operation::Restart => (Box::pin(async move { client.restart(&id, None).await }), "restarted"),
-        };
-        self.requests.spawn(async move {
-            match request.await {
-                Ok(()) => Notice::info(format!("{done} {name}")),
-                Err(error) => {
-                    let why = error.message().map_or_else(|| error.to_string(), str::to_owned);
-                    Notice::error(format!("cannot {} {name}: {}", operation.verb(), mask_text(&why)))
-                }
-            }
-        });
-    }
-
-    /// Adds a silence, or removes it if there is no duration.
-    fn set_silence(&mut self, target: SilenceTarget, duration: Option<Nanos>) {
-        let Some(store) = self.data_dir.as_deref().map(SilenceStore::new) else {
-            self.controls.notice =
-                Some(Notice::error("no data directory: HOME is not set; name one with --data-dir"));
-            return;
-        };
-        let now = unix_now();
-        let result = match duration {
-            Some(duration) => {
-                let silence =
-                    Silence { target: target.clone(), ends_at: now.saturating_add(duration), comment: None };
-                store.add(silence, now).map(|()| format!("silenced {target}"))
-            }
-            None => store.remove(&target, now).map(|_| format!("ended the silence of {target}")),
-        };
-        self.controls.notice =
-            Some(result.map_or_else(|error| Notice::error(error.to_string()), Notice::info));
-        self.update();
     }
 }
 

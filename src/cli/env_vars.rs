@@ -7,6 +7,7 @@
 //!   `MCPP_ALL` for `logs` must not stop every server.
 //! * So have the selection flags of `list`, `status` and `doctor`, and `--all` and `--project` of `dashboard` and `monitor`:
 //!   a variable for `logs` must not change which servers these report.
+//! * So have `--allow-host` and `--insecure` of `dashboard`: a variable for another command must not expose the page.
 //! * A variable is ignored if it conflicts with the command line, or needs a flag that is missing there.
 //! * Booleans accept the usual spellings: `1`, `true`, `yes`, `on`.
 //! * Multiple values are separated by newlines, because other separators may occur in paths and headers.
@@ -31,6 +32,7 @@ pub(super) fn bind(command: Command, prefix: &str) -> Command {
             let is_shared = matches!(arg.get_id().as_str(), "host" | "backend" | "data_dir");
             let long = if is_shared && makes_changes { arg.get_id().as_str() } else { long };
             let is_own = long == "format"
+                || is_watch && ["allow-host", "insecure"].contains(&long)
                 || makes_changes && !is_shared
                 || lists_fleet && ["all", "project"].contains(&long)
                 || lists_fleet && long == "label" && !is_watch

@@ -26,7 +26,7 @@ const INTRODUCTION: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
 
 /// The headings in their order: the commands that have one (all if none are named), its title, and its flags. A flag
 /// stands under the first heading that names it.
-const HEADINGS: [(&str, &str, &str); 14] = [
+const HEADINGS: [(&str, &str, &str); 15] = [
     (
         "logs analyze query",
         "Input",
@@ -42,6 +42,7 @@ const HEADINGS: [(&str, &str, &str); 14] = [
     ("deploy", "Server", "image name config config-file env override volumes transport url pull no-pull"),
     ("deploy", "Port and limits", "port host memory cpu optimize data-dir"),
     ("deploy", "Groups", "strategy instances canary ha-config watch reset drain force"),
+    ("dashboard", "Browser", "web allow allow-host insecure"),
     ("stop start restart", "Selection", "template"),
     ("", "Selection", "all label project"),
     (OBSERVERS, "Backend", "host backend namespace kube-context kubeconfig container max-streams"),

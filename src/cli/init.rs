@@ -20,6 +20,7 @@ macro_rules! embed {
 /// Names and texts. The first line of each is its summary.
 const PIPELINES: &[(&str, &str)] = embed![
     "host",
+    "web",
     "opensearch",
     "team-indices",
     "errors-and-archive",

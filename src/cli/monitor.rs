@@ -17,12 +17,13 @@ use super::engine_flags::BackendFlags;
 use super::run_report::report;
 use super::signals::{self, RunSignal};
 use super::timeline::TimelineFormat;
-use super::{CommandError, CommandResult, FAILED, fail, in_background, required_data_dir};
+use super::{CommandError, CommandResult, FAILED, fail, in_background, required_data_dir, web};
 use crate::engine::{self, EngineOptions};
 use crate::fleet::log_reader::backend_source;
 use crate::fleet::monitor::{self, MonitorOptions};
 
 use crate::plan::Plan;
+use crate::plan::web::{PlannedWeb, SharedStages};
 use crate::telemetry::{Progress, error_chain};
 
 const EXAMPLES: &str = "\
@@ -86,7 +87,15 @@ impl MonitorArgs {
         }
         // Existing logs provide the history at the first start.
         (settings["events"], settings["since"]) = (json!(true), json!("7d"));
-        let mut plan = counting_plan(&backend_source(&self.engine.to_choice()?, None, settings))?;
+        let source = backend_source(&self.engine.to_choice()?, None, settings);
+        let mut plan = counting_plan(&source)?;
+        let web = config.web.clone().filter(|_| !self.dry_run);
+        plan.web = web.map(|config| PlannedWeb {
+            config,
+            archive: None,
+            sources: vec![source],
+            stages: SharedStages::default(),
+        });
         plan.add_alerts(config, false);
         Ok(plan)
     }
@@ -103,12 +112,21 @@ impl MonitorArgs {
         let home = (!self.dry_run).then(|| engine::claim_pipeline_dir(dir, &plan.name)).transpose();
         let data_dir = home.map_err(|error| fail(&error_chain(&error)))?;
         let options = EngineOptions { data_dir, ..EngineOptions::default() };
+        let is_reload = progress.branches.get().is_some();
         options.progress.carry_over(progress);
         progress.clone_from(&options.progress);
         let own =
             MonitorOptions { data_dir: Some(dir), dry_run: self.dry_run, report: self.format.to_reporter() };
         let mut monitor =
             monitor::start(&plan, &options.progress, &own).map_err(|error| fail(&error.to_string()))?;
+        let _web = match web::start_beside(&plan, &options.progress, dir) {
+            // A mistake in `web:` must not end the alerts of a running monitor.
+            Err(error) if is_reload => {
+                error.recover("SIGHUP: continuing without the dashboard");
+                None
+            }
+            started => started?,
+        };
         let (stop, _) = watch::channel(false);
         let (stopped, (outcome_sender, outcome)) = (stop.clone(), mpsc::channel());
         in_background(move || {

@@ -15,6 +15,7 @@ use serde_json::Value;
 use super::document::{Node, NodeValue};
 use super::test_cases::TestCase;
 use super::validate::Validator;
+use super::web::WebSettings;
 use super::{Diags, Interval, Settings, Size, suggest};
 
 /// A kind of source, stage or sink, as needed for validation.
@@ -78,6 +79,9 @@ pub struct RunOptions {
     /// Alert rules to evaluate, as in `mcpp monitor`: `true` for the default rules, the paths of alerts files, or the
     /// contents of one. See [alerts.md](alerts.md).
     pub alerts: Option<AlertsSection>,
+    /// Serve the dashboard in the browser. See [web.md](web.md).
+    #[serde(skip_serializing)]
+    pub web: Option<WebSettings>,
     /// Tests of this pipeline, which `mcpp test` runs. See [testing.md](testing.md).
     pub tests: Option<Vec<TestCase>>,
 }
@@ -160,6 +164,8 @@ pub struct PipelineFile {
     pub sinks: Vec<Component>,
     /// The value of `alerts:`, unchecked; `None` if it is absent or `false`.
     pub alerts: Option<Node>,
+    /// The value of `web:`, if it has passed validation.
+    pub web: Option<Node>,
     /// Whether an invalid entry was skipped. Later components may then use fields that it would have set.
     pub incomplete: bool,
     locations: HashMap<String, Range<usize>>,
@@ -247,7 +253,10 @@ impl PipelineReader<'_> {
                     let before = diags.findings.len();
                     self.validator.validate(&with_root(&schema, &properties[&key]), &mut node, &range, diags);
                     if diags.findings.len() == before {
-                        run.insert(key, node.to_json());
+                        run.insert(key.clone(), node.to_json());
+                        if key == "web" {
+                            pipeline.web = Some(node);
+                        }
                     }
                 }
             }

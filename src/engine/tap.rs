@@ -3,14 +3,16 @@
 //! * Without viewers, a lane reads one flag per batch.
 //! * A lane never waits for a viewer's socket. Each viewer has a bounded queue; further events are only counted.
 
+use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use tokio::sync::Notify;
 
-use crate::event::{Batch, Event};
+use crate::event::{Batch, Event, Nanos};
 use crate::expr::{EvalScratch, Expr};
 use crate::plan::Plan;
+use crate::telemetry::TimeExtent;
 use crate::text::ndjson;
 use points::TapPoint;
 
@@ -32,6 +34,8 @@ pub struct Tap {
     points: Vec<TapPoint>,
     viewers: RwLock<Vec<Arc<Viewer>>>,
     is_watched: AtomicBool,
+    /// With the key of its point.
+    observer: Option<(String, BatchObserver)>,
 }
 
 #[derive(Debug)]
@@ -42,11 +46,36 @@ struct Viewer {
     changed: Notify,
 }
 
+/// The encoded events that a viewer has not taken yet.
 #[derive(Debug, Default)]
-struct ViewerQueue {
-    lines: Vec<u8>,
+pub struct ViewerQueue {
+    /// The events.
+    pub lines: Vec<u8>,
     /// Events after `lines` that did not fit.
-    dropped: u64,
+    pub dropped: u64,
+    /// Their earliest and latest time.
+    pub dropped_times: TimeExtent,
+}
+
+impl ViewerQueue {
+    /// Appends an event, or only counts it if the queue has `limit` bytes.
+    pub fn add(&mut self, limit: usize, time: Nanos, encode: impl FnOnce(&mut Vec<u8>)) {
+        if self.lines.len() < limit {
+            return encode(&mut self.lines);
+        }
+        self.dropped += 1;
+        self.dropped_times.add(time);
+    }
+}
+
+/// Receives batches in a lane, within the process. It must not block.
+#[derive(Clone)]
+pub struct BatchObserver(pub Arc<dyn Fn(&Batch) + Send + Sync>);
+
+impl fmt::Debug for BatchObserver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("BatchObserver")
+    }
 }
 
 impl Tap {
@@ -55,14 +84,23 @@ impl Tap {
         Tap { points: points::list(plan), ..Tap::default() }
     }
 
+    /// Passes every batch to `observer` after the shared stages.
+    pub fn with_observer(self, observer: Option<BatchObserver>) -> Tap {
+        let key = points::find(&self.points, None).ok().map(|point| point.key.clone());
+        Tap { observer: key.zip(observer), ..self }
+    }
+
     pub(super) fn is_watched(&self) -> bool {
-        self.is_watched.load(Ordering::Relaxed)
+        self.observer.is_some() || self.is_watched.load(Ordering::Relaxed)
     }
 
     /// Copies a tapped batch to the viewers at `key`: [`INPUT`], the key of a stage or the name of a sink.
     pub(super) fn offer(&self, key: &str, batch: &Batch) {
         if !batch.is_tapped {
             return;
+        }
+        if let Some((_, observer)) = self.observer.as_ref().filter(|(own, _)| own == key) {
+            observer.0(batch);
         }
         for viewer in self.viewers.read().unwrap_or_else(PoisonError::into_inner).iter() {
             if viewer.point.key == key && batch.partition.key.starts_with(&viewer.point.partitions) {
@@ -105,10 +143,8 @@ impl Viewer {
         }
         let mut queue = self.queue();
         for index in rows {
-            match queue.lines.len() < MAX_QUEUE_BYTES {
-                true => ndjson::encode(&Event { batch, index }, None, &mut queue.lines),
-                false => queue.dropped += 1,
-            }
+            let event = Event { batch, index };
+            queue.add(MAX_QUEUE_BYTES, event.row().written_time(), |out| ndjson::encode(&event, None, out));
         }
         self.changed.notify_one();
     }

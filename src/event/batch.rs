@@ -506,6 +506,22 @@ impl Batch {
         self.unassigned_value(row, field, name)
     }
 
+    /// The kind of a container's lifecycle event or gap, also if it is read from an export.
+    #[inline(always)]
+    pub fn lifecycle_kind(&self, index: usize) -> Option<&[u8]> {
+        let row = &self.rows[index];
+        // Only a container's own lines have a stream.
+        if row.stream.as_str().is_some() || row.fields_len == 0 && !row.flags.has(RowFlags::EMITTED) {
+            return None;
+        }
+        match self.value_named(index, Field::EVENT_KIND, "event.kind") {
+            Value::Text(kind) | Value::Escaped(kind) if kind == b"gap" || kind.starts_with(b"container_") => {
+                Some(kind)
+            }
+            _ => None,
+        }
+    }
+
     /// Whether a row has a field. The masked message does not count as `pattern`, since every row has one.
     pub fn has_value(&self, row: usize, field: Field, name: &str) -> bool {
         match field.is_pattern() {

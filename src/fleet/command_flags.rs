@@ -1,7 +1,10 @@
-//! Completes the commands that messages suggest, so that they reach the same engine and data directory.
+//! Completes the commands that messages suggest, so that they reach the same engine and data directory, and links
+//! each alert to the dashboard in the browser.
 
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
+
+use url::Url;
 
 use super::data_dirs::data_dir;
 use crate::alerts::alert::Alert;
@@ -15,11 +18,12 @@ const ENGINE_COMMANDS: [&str; 4] = ["mcpp logs", "mcpp tools", "mcpp doctor", "m
 pub(super) struct CommandFlags {
     engine: String,
     data_dir: String,
+    page: Option<Url>,
 }
 
 impl CommandFlags {
     /// Names the container engine only if there is exactly one, and its address has no credentials.
-    pub fn new(engines: &[&EngineChoice], data_dir: Option<&Path>) -> CommandFlags {
+    pub fn new(engines: &[&EngineChoice], data_dir: Option<&Path>, page: Option<Url>) -> CommandFlags {
         let engine = match engines {
             [EngineChoice { host: Some(host), .. }] if !host.contains('@') => {
                 format!(" --host {}", shell_word(host))
@@ -32,7 +36,7 @@ impl CommandFlags {
             [EngineChoice { product: Some(product), .. }] => format!(" --backend {product}").to_lowercase(),
             _ => String::new(),
         };
-        CommandFlags { engine, data_dir: data_dir.map(data_dir_flag).unwrap_or_default() }
+        CommandFlags { engine, data_dir: data_dir.map(data_dir_flag).unwrap_or_default(), page }
     }
 
     pub fn apply(&self, mut alert: Alert) -> Alert {
@@ -48,6 +52,9 @@ impl CommandFlags {
         if !self.data_dir.is_empty() {
             let command = SilenceTarget::for_alert(&alert.labels).to_command() + &self.data_dir;
             alert.annotations.entry("silence".to_owned()).or_insert(command);
+        }
+        if let Some(page) = &self.page {
+            alert.link_to(page);
         }
         alert
     }

@@ -1,6 +1,7 @@
 //! Reads logs for a command: an internal pipeline finds the tool calls, and feeds the command's own sinks.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::{Map, Value, json};
@@ -10,12 +11,14 @@ use crate::config::flag_sources::FlagSources;
 use crate::config::report::Report;
 use crate::engine::{self, EngineOptions, RunOutcome, StartError, TrialPlan};
 use crate::event::{BoxFuture, Nanos, time};
-use crate::input::backlog_limit::TrialStages;
+use crate::input::backlog_limit::{BacklogLimit, FIRST_WINDOW, SinceLimit, TrialStages};
 use crate::metrics::MetricsSnapshot;
 use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError, SummarySink};
-use crate::plan::{CheckOptions, Plan};
+use crate::plan::web::SharedStages;
+use crate::plan::{CheckOptions, Plan, PlannedStage};
 use crate::platform::discovery::{ClusterChoice, EngineChoice};
+use crate::stages::{self, Stage};
 
 /// Why logs were not read.
 #[derive(Debug, thiserror::Error)]
@@ -89,6 +92,10 @@ pub struct LogRequest {
     pipeline: Value,
     flags: FlagSources,
     sinks: Vec<(&'static str, AttachSink)>,
+    /// Base directory for relative paths.
+    dir: PathBuf,
+    /// The command's own stage, and the number of listed stages before it.
+    own_stage: Option<(usize, Box<dyn stages::Map>)>,
     reports_warnings: bool,
 }
 
@@ -100,13 +107,21 @@ impl LogRequest {
 
     /// Requests the records of several named sources, with the given settings of `parse`.
     pub fn from_sources(command: &'static str, sources: Value, parse: Value) -> LogRequest {
-        let stages = json!([{ "parse": parse }, { "extract": "tools" }]);
-        let pipeline = json!({ "name": command, "sources": sources, "stages": stages });
+        let mut stages = SharedStages::default();
+        stages.list[0]["parse"] = parse;
+        LogRequest::with_stages(command, sources, stages)
+    }
+
+    /// Requests the records of several named sources, as they leave the stages of a pipeline.
+    pub fn with_stages(command: &'static str, sources: Value, stages: SharedStages) -> LogRequest {
+        let pipeline = json!({ "name": command, "sources": sources, "stages": stages.list });
         LogRequest {
             command,
             pipeline,
             flags: FlagSources::default(),
             sinks: Vec::new(),
+            dir: stages.dir,
+            own_stage: None,
             reports_warnings: true,
         }
     }
@@ -122,6 +137,26 @@ impl LogRequest {
             stages.extend(more);
         }
         self
+    }
+
+    /// Appends the command's own stage, which may drop events but adds no fields.
+    pub fn select(self, stage: impl stages::Map + 'static) -> LogRequest {
+        LogRequest { own_stage: Some((self.stage_count(), Box::new(stage))), ..self }
+    }
+
+    fn stage_count(&self) -> usize {
+        self.pipeline["stages"].as_array().map_or(0, Vec::len)
+    }
+
+    /// The limit with which sources skip the part of a long log before `time`.
+    pub fn to_backlog_limit(&self, time: Nanos, shutdown: watch::Receiver<bool>) -> Option<BacklogLimit> {
+        let stages = trial_stages(&self.pipeline, &[json!({ "parse": "auto" })], Nanos::MAX)?;
+        Some(BacklogLimit {
+            since: Some(SinceLimit { time, stages }),
+            tail: None,
+            first_window: FIRST_WINDOW,
+            shutdown,
+        })
     }
 
     /// Reads on one lane, so that the records of each input arrive in their order.
@@ -213,10 +248,24 @@ impl LogRequest {
 
     /// Checks the pipeline. Returns its plan, with the command's own sinks, and the warnings.
     pub fn into_plan(self) -> Result<(Plan, Report), LogReadError> {
-        let checked = Plan::from_flags(self.command, &self.pipeline, self.flags, &CheckOptions::default());
+        let listed = self.stage_count();
+        let checked = Plan::from_flags_in(
+            &self.dir,
+            self.command,
+            &self.pipeline,
+            self.flags,
+            &CheckOptions::default(),
+        );
         let Some(mut plan) = checked.plan else {
             return Err(LogReadError::Invalid(Box::new(checked.report)));
         };
+        if let Some((before, stage)) = self.own_stage {
+            // The sources' stages lead the plan's list.
+            let at = plan.stages.len() - listed + before;
+            let schema = plan.stages[..at].last().map(|last| last.schema.clone()).unwrap_or_default();
+            let stage = Stage::Map(stage);
+            plan.stages.insert(at, PlannedStage { kind: "select", key: "main/select".into(), stage, schema });
+        }
         for (name, own) in self.sinks {
             let at = plan.branches.iter().position(|branch| branch.name == name);
             let mut branch = plan.branches.remove(at.expect("a valid plan has a branch per sink"));
@@ -252,6 +301,11 @@ pub struct LogReader {
 }
 
 impl LogReader {
+    /// Whether the pipeline has finished or failed.
+    pub fn has_ended(&self) -> bool {
+        !self.ended.is_empty() || *self.stop.borrow()
+    }
+
     /// Waits until the pipeline finishes or fails. Cancel safe.
     pub async fn wait(&mut self) -> Result<RunOutcome, LogReadError> {
         Ok((&mut self.ended).await.map_err(|_| LogReadError::Panicked)??)

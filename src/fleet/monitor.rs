@@ -139,7 +139,11 @@ pub fn start(
         effects,
         pipeline: ObservedPipeline { pipeline: plan.name.clone(), progress: progress.clone() },
         report: options.report.clone(),
-        flags: CommandFlags::new(&Vec::from_iter(engines.iter().map(|(engine, _)| engine)), options.data_dir),
+        flags: CommandFlags::new(
+            &Vec::from_iter(engines.iter().map(|(engine, _)| engine)),
+            options.data_dir,
+            alerts.config.web.as_ref().and_then(|web| web.url.clone()),
+        ),
         gaps: progress.read.gaps.get(),
         can_save: true,
         logged_problems: BTreeSet::new(),

@@ -2,17 +2,18 @@
 
 pub(crate) mod calls;
 pub(crate) mod feed;
+pub(crate) mod live;
 pub(crate) mod log_excerpt;
 pub(crate) mod log_line;
+pub(crate) mod scope;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::health_tracker::SharedCounts;
-use super::log_reader::LogReadError;
 use super::monitors::FiringAlert;
-use super::watch::{EngineState, EngineWatch, WatchSettings};
+use super::watch::EngineState;
 use crate::activity::counts::Service;
+use crate::activity::deployments::RecentCalls;
 use crate::alerts::alert::{Alert, Labels};
 use crate::alerts::notify::{Silence, SilenceTarget};
 use crate::event::{Level, MINUTE, Nanos, template_of};
@@ -23,52 +24,13 @@ use crate::health::{
 use crate::masking::mask_text;
 use crate::platform::Deployment;
 use crate::platform::deployment::has_several_namespaces;
-use crate::platform::discovery::EngineChoice;
-use calls::{CallChart, DISPLAY_WINDOW, SHOWN, ToolReport};
+use calls::{CallChart, DISPLAY_WINDOW, SHOWN};
 use feed::EngineFeed;
 use log_excerpt::ExcerptRange;
-use log_line::{LineKind, LogFollower, LogLine};
+use log_line::{LineKind, LogLine};
 
-/// The servers and the data that the snapshots cover.
-pub(crate) struct FleetScope {
-    pub(crate) watch: WatchSettings,
-    /// The settings of a `docker` source that select the same servers.
-    pub(crate) source: serde_json::Value,
-    /// The start of the logs.
-    pub(crate) since: Nanos,
-}
-
-/// The background readers of one container engine, and the memory of the health rules.
-pub(crate) struct EngineReaders {
-    /// Its name, if it is one of several.
-    name: Option<String>,
-    pub(crate) choice: EngineChoice,
-    pub(crate) watch: EngineWatch,
-    feed: LogFollower<EngineFeed>,
-    counts: SharedCounts,
-    health: HealthState,
-}
-
-impl EngineReaders {
-    /// Starts watching the engine and following its logs.
-    pub(crate) fn start(
-        name: Option<String>,
-        choice: EngineChoice,
-        scope: &FleetScope,
-        settings: &HealthSettings,
-    ) -> Result<EngineReaders, LogReadError> {
-        let counts = SharedCounts::new(settings, SHOWN.sums.max(settings.limits.tool_rule_window()), None);
-        let (store, sink) = (EngineFeed::default(), Some(counts.clone()));
-        let feed = LogFollower::start(store, sink, &choice, scope.source.clone(), scope.since)?;
-        let watch = EngineWatch::start(choice.clone(), scope.watch.clone());
-        Ok(EngineReaders { name, choice, watch, feed, counts, health: HealthState::default() })
-    }
-
-    /// Reports the calls of a container.
-    pub(crate) fn report(&self, id: &str, now: Nanos) -> ToolReport {
-        ToolReport::new(&self.feed.lock().lineage(id), &self.health.activity, now)
-    }
-}
+/// The host of the servers whose lines arrive through a source without containers.
+pub(crate) const FORWARDED: &str = "forwarded";
 
 /// The state of an entry, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,6 +69,14 @@ pub(crate) struct FleetEntry {
     pub(crate) silence: Option<Silence>,
     /// The figures of a server that has not been removed.
     pub(crate) server: Option<ServerSummary>,
+    /// The figures of a server whose container is unknown.
+    pub(crate) forwarded: Option<ForwardedSummary>,
+}
+
+/// The figures that forwarded lines show.
+pub(crate) struct ForwardedSummary {
+    pub(crate) calls: RecentCalls,
+    pub(crate) last_seen: Nanos,
 }
 
 /// The figures of one server.
@@ -166,6 +136,30 @@ impl FleetEntry {
     /// See [`DeploymentHealth::only_runs`].
     pub(crate) fn only_runs(&self) -> bool {
         self.server.as_ref().is_some_and(|server| server.status.only_runs())
+    }
+
+    /// The calls of the window on display.
+    pub(crate) fn calls(&self) -> Option<&RecentCalls> {
+        self.server
+            .as_ref()
+            .map(|server| &server.status.calls)
+            .or(self.forwarded.as_ref().map(|own| &own.calls))
+    }
+
+    /// Whether it is a server whose log shows no calls. Those of a proxy count for its server.
+    pub(crate) fn hides_calls(&self) -> bool {
+        self.calls().is_some_and(|calls| calls.calls().is_none())
+            && self.deployment().is_none_or(|one| one.proxy_for.is_none())
+    }
+
+    /// The id by which it is restarted or stopped, or the reason why it cannot be.
+    pub(crate) fn changeable_id(&self) -> Result<&str, &'static str> {
+        match self.deployment() {
+            None => Err("no container engine lists it"),
+            Some(one) if one.is_stand_in() => Err("it has a container per call"),
+            Some(one) if one.replica.is_some() => Err("mcpp only reads a cluster; use kubectl"),
+            Some(one) => Ok(&one.id),
+        }
     }
 
     /// The state, or that of the first alert if it is worse. It decides the entry's place in the list.
@@ -262,14 +256,24 @@ impl Fleet {
     }
 
     /// Starts the snapshot that follows this one. [`Fleet::finish`] completes it.
-    pub(crate) fn next(&self, engines: &mut [EngineReaders], now: Nanos) -> Fleet {
-        let mut next = Fleet { now, settings: self.settings.clone(), ..Fleet::default() };
-        for EngineReaders { name, watch, feed, counts, health, .. } in engines {
-            health.add_counts(counts.take(), now);
-            let poll = watch.to_poll();
-            next.add_engine(name.as_deref(), &watch.state(), poll, health, &mut feed.lock());
+    pub(crate) fn next(&self, now: Nanos) -> Fleet {
+        Fleet { now, settings: self.settings.clone(), ..Fleet::default() }
+    }
+
+    /// Adds the servers that only their forwarded lines show, as those of a further engine.
+    fn add_forwarded(&mut self, health: &mut HealthState) {
+        let (engine, now) = (self.hosts.len(), self.now);
+        self.hosts.push(FORWARDED.to_owned());
+        health.update(&[], now, &self.settings);
+        let facts = Facts { now, settings: &self.settings, state: health, engines: &[] };
+        for (id, own, health) in facts.logged_health().into_iter().filter(|(id, ..)| !id.name.is_empty()) {
+            let service = Service::new(id.clone(), own.service.template(), &own.service.team);
+            let calls = own.calls_after(now - DISPLAY_WINDOW);
+            self.entries.push(FleetEntry {
+                forwarded: Some(ForwardedSummary { calls, last_seen: own.last_seen }),
+                ..FleetEntry::for_server(engine, &id.name, &service, health.0)
+            });
         }
-        next
     }
 
     /// Applies an engine's poll to `health` and `feed`, and adds the engine's entries.
@@ -377,9 +381,9 @@ impl Fleet {
         };
         let concerned: Vec<bool> = (0..self.hosts.len()).map(is_concerned).collect();
         let rank = |entry: &FleetEntry| {
-            concerned
-                .get(entry.engine)
-                .filter(|is_concerned| **is_concerned && firing.fits_namespace(&entry.service.id))?;
+            concerned.get(entry.engine).filter(|is_concerned| {
+                (**is_concerned || entry.forwarded.is_some()) && firing.fits_namespace(&entry.service.id)
+            })?;
             let is_repeated = entry.findings.iter().any(|finding| firing.repeats(finding));
             let is_named = match firing.alert.label("deployment") {
                 Some(name) => entry.container.as_deref() == Some(name),
@@ -464,6 +468,21 @@ impl Fleet {
             Some(_) => entry.key().1,
             None => entry.name.clone(),
         }
+    }
+
+    /// Counts the servers that are down or hung, have a warning, are healthy, and are stopped.
+    pub(crate) fn count_servers(&self) -> [u64; 4] {
+        let mut counts = [0; 4];
+        for entry in self.entries.iter().filter(|entry| entry.container.is_some()) {
+            counts[match entry.state() {
+                EntryState::Found(Severity::Lost | Severity::Down | Severity::Hung) => 0,
+                EntryState::Found(Severity::Failing | Severity::Warning) => 1,
+                EntryState::Ok if entry.forwarded.is_some() => continue,
+                EntryState::Ok => 2,
+                EntryState::Found(Severity::Halted | Severity::Idle) => 3,
+            }] += 1;
+        }
+        counts
     }
 
     /// The servers that have not been removed.

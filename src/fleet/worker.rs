@@ -10,7 +10,7 @@ pub struct Worker(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
 
 impl Worker {
     /// Starts a thread and a runtime for the future that `work` creates.
-    pub(super) fn start(name: &str, work: impl AsyncFnOnce() + Send + 'static) -> io::Result<Worker> {
+    pub(crate) fn start(name: &str, work: impl AsyncFnOnce() + Send + 'static) -> io::Result<Worker> {
         let runtime = crate::net::local_runtime()?;
         let (stop, stopped) = oneshot::channel();
         let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {

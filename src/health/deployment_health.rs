@@ -8,7 +8,7 @@ use super::{
     tool_rules, unserved, workload_rules,
 };
 use crate::activity::counts::Service;
-use crate::activity::deployments::RecentCalls;
+use crate::activity::deployments::{DeploymentActivity, RecentCalls};
 use crate::event::ServerId;
 use crate::platform::Deployment;
 use crate::platform::deployment::HealthCheck;
@@ -68,35 +68,11 @@ impl<'a> Facts<'a> {
 
     /// The health of each container and pod. A finding about a tool applies to the deployments that contribute to it.
     fn container_health(&self) -> Vec<(Container<'a>, Health)> {
-        let mut tools: BTreeMap<Service, Vec<Finding>> = BTreeMap::new();
-        for finding in [
-            tool_rules::failing(self),
-            tool_rules::slower(self),
-            unserved::refusing(self),
-            conversation_rules::start_failing(self),
-        ]
-        .concat()
-        {
-            tools.entry(finding.service.clone()).or_default().push(finding);
-        }
+        let tools = self.call_findings();
         let assess = |container: Container<'a>| {
             let contributes = |finding: &&Finding| {
-                let Some(own) = container.activity.filter(|_| container.is_running()) else { return false };
-                if finding.rule == Rule::StartFailing {
-                    return Some(own.last_problem) >= finding.since;
-                }
-                let Some(tool) = finding.tool() else { return Some(own.last_refusal) >= finding.since };
-                let totals = own.totals.get(tool);
-                if finding.rule == Rule::Slower {
-                    return totals.map(|one| one.last_seen) >= finding.since;
-                }
-                let history =
-                    self.state.history.services.get(&finding.service).and_then(|all| all.tools.get(tool));
-                // A rejection or an open call is no part of an outage.
-                let is_unserved = history.is_none_or(|tool| !tool.has_outage_since(finding.since));
-                let is_open = own.log.in_flight.as_ref().is_some_and(|open| open.contains_key(tool));
-                totals.map(|one| one.last_failure) >= finding.since
-                    || is_unserved && (is_open || totals.map(|one| one.last_rejection) >= finding.since)
+                let own = container.activity.filter(|_| container.is_running());
+                own.is_some_and(|own| self.contributes(own, finding))
             };
             let mut findings = container.findings();
             findings.extend(container.group_finding());
@@ -109,7 +85,53 @@ impl<'a> Facts<'a> {
         self.containers().map(assess).collect()
     }
 
-    /// The same as values of their own, with the calls of the deployment's window.
+    /// The findings about calls, by service.
+    fn call_findings(&self) -> BTreeMap<Service, Vec<Finding>> {
+        let mut tools: BTreeMap<Service, Vec<Finding>> = BTreeMap::new();
+        for finding in [
+            tool_rules::failing(self),
+            tool_rules::slower(self),
+            unserved::refusing(self),
+            conversation_rules::start_failing(self),
+        ]
+        .concat()
+        {
+            tools.entry(finding.service.clone()).or_default().push(finding);
+        }
+        tools
+    }
+
+    /// Whether a deployment has a part in a finding about its service's calls.
+    fn contributes(&self, own: &DeploymentActivity, finding: &Finding) -> bool {
+        if finding.rule == Rule::StartFailing {
+            return Some(own.last_problem) >= finding.since;
+        }
+        let Some(tool) = finding.tool() else { return Some(own.last_refusal) >= finding.since };
+        let totals = own.totals.get(tool);
+        if finding.rule == Rule::Slower {
+            return totals.map(|one| one.last_seen) >= finding.since;
+        }
+        let history = self.state.history.services.get(&finding.service).and_then(|all| all.tools.get(tool));
+        // A rejection or an open call is no part of an outage.
+        let is_unserved = history.is_none_or(|tool| !tool.has_outage_since(finding.since));
+        let is_open = own.log.in_flight.as_ref().is_some_and(|open| open.contains_key(tool));
+        totals.map(|one| one.last_failure) >= finding.since
+            || is_unserved && (is_open || totals.map(|one| one.last_rejection) >= finding.since)
+    }
+
+    /// The health of each deployment by its log alone, for those that no poll shows.
+    pub fn logged_health(&self) -> Vec<(&'a ServerId, &'a DeploymentActivity, Health)> {
+        let tools = self.call_findings();
+        let assess = |(id, own): (&'a ServerId, &'a DeploymentActivity)| {
+            let mut findings = tools.get(&own.service).cloned().unwrap_or_default();
+            findings.retain(|finding| self.contributes(own, finding));
+            findings.sort_by_key(|finding| finding.severity);
+            (id, own, Health(findings))
+        };
+        self.state.activity.deployments.iter().map(assess).collect()
+    }
+
+    /// [`Facts::health`] as values of their own, with the calls of the deployment's window.
     pub fn deployments(&self) -> Vec<DeploymentHealth> {
         let start = self.now - self.settings.limits.tool_window;
         let all = self.container_health();

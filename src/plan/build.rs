@@ -2,8 +2,6 @@
 //!
 //! * Nothing is opened or connected; components read files named in their settings through [`Settings`].
 //! * Every step continues after errors, so that one run reports them all. A plan is returned only if there are none.
-//!
-//! [`Settings`]: crate::config::Settings
 
 use std::path::{Path, PathBuf};
 
@@ -17,7 +15,7 @@ use super::file_conflicts;
 use super::filebeat::{self, FilebeatReader};
 use super::files::{LoadError, PipelineText, read_files};
 use super::{Branch, Plan, PlannedSource, PlannedStage, RunSettings, StageInputs, stage_key};
-use super::{hinted_input, pushdown, routes, source_scope};
+use super::{hinted_input, pushdown, routes, source_scope, web};
 use crate::alerts::config::AlertsReader;
 use crate::config::document::{self, Node, NodeValue};
 use crate::config::expand::{Secrets, VariableLookup, expand};
@@ -27,10 +25,11 @@ use crate::config::report::Report;
 use crate::config::source_files::SourceFiles;
 use crate::config::test_cases::excluding_tests;
 use crate::config::validate::Validator;
-use crate::config::{Diags, units};
+use crate::config::{Diags, Settings, units};
 use crate::event::field::KNOWN;
 use crate::event::{Field, Presence, Schema};
 use crate::expr;
+use crate::net::web_config::WebConfig;
 use crate::output::delivery::{DeliverySettings, MIN_SPOOL_SIZE, SpoolChoice};
 use crate::output::{AnySink, renewed_sink};
 use crate::stages::{self, Stage, filebeat_hints, when};
@@ -142,10 +141,21 @@ impl Plan {
         flags: FlagSources,
         options: &CheckOptions<'_>,
     ) -> CheckedPipeline {
+        Plan::from_flags_in(Path::new(""), name, pipeline, flags, options)
+    }
+
+    /// The same with relative paths that start from `dir`.
+    pub fn from_flags_in(
+        dir: &Path,
+        name: &str,
+        pipeline: &Value,
+        flags: FlagSources,
+        options: &CheckOptions<'_>,
+    ) -> CheckedPipeline {
         let root = flags.to_tree(pipeline);
         let context =
             BuildContext { files: flags.into_files(), secrets: Secrets::default(), diags: Diags::default() };
-        context.build(Some(root), Path::new(""), name.to_owned(), options)
+        context.build(Some(root), dir, name.to_owned(), options)
     }
 
     /// Builds a plan from a document.
@@ -214,20 +224,28 @@ impl BuildContext {
         }
         let mut builder = PlanBuilder { diags: &mut diags, incomplete: shape.incomplete, inputs: Vec::new() };
         let mut plan = builder.assemble(&shape, stem);
+        let mut web = shape.web.as_ref().map(|node| {
+            let settings = shape.run.web.clone().unwrap_or_default();
+            WebConfig::build(settings, &Settings { node, dir: folder }, builder.diags)
+        });
         if let Some(node) = &shape.alerts {
             let schema = builder.inputs[0].schemas[plan.stages.len()].clone();
             let (files, secrets, variables) = (&mut files, &mut secrets, options.variables);
             let mut reader = AlertsReader { files, secrets, diags: builder.diags, variables };
-            if let Some(config) =
+            if let Some(mut config) =
                 alerting::read_section(node, shape.location_of("alerts"), folder, &plan, &schema, &mut reader)
             {
+                web = web.or(config.web);
+                config.web = web.clone();
                 plan.add_alerts(config, false);
                 // The inputs of the branch's two stages and of its sink.
                 builder.inputs.push(StageInputs { schemas: vec![schema; 3] });
             }
         }
+        plan.web = web.map(|config| web::build(config, &shape, folder, builder.diags));
         let mut explain = PlanExplanation::default();
-        let pushdown = match options.pushdown {
+        // The page shows every event and field.
+        let pushdown = match options.pushdown && plan.web.is_none() {
             true => {
                 pushdown::prune_fields(&mut plan);
                 pushdown::decide(&mut plan, &builder.inputs)
@@ -325,7 +343,7 @@ impl PlanBuilder<'_> {
         let run = self.run_settings(shape);
         aggregator_checks::check_addresses(&shape.sinks, &branches, run.api, self.diags);
         file_conflicts::check(&shape.sinks, &sources, &branches, self.diags);
-        Plan { name, sources, stages, branches, run, alerts: None }
+        Plan { name, sources, stages, branches, run, alerts: None, web: None }
     }
 
     /// Builds a sink with its own stages and pushes their schemas onto `inputs`.
@@ -442,7 +460,7 @@ impl PlanBuilder<'_> {
     fn build_component<T>(
         &mut self,
         entry: &Component,
-        build: impl FnOnce(&crate::config::Settings<'_>, &mut Diags) -> Option<T>,
+        build: impl FnOnce(&Settings<'_>, &mut Diags) -> Option<T>,
     ) -> Option<T> {
         let built = match entry.valid {
             true => build(&entry.settings(), self.diags),

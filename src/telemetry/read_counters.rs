@@ -40,9 +40,25 @@ pub struct ReadCounters {
     pub truncated_lines: Counter,
     /// The number and the log of the latest gap of each cause.
     latest_gaps: Mutex<BTreeMap<GapCause, (u64, String)>>,
+    /// The id of each of the latest containers whose log has failed, and the message.
+    failed_containers: Mutex<Vec<(String, String)>>,
 }
 
 impl ReadCounters {
+    /// Counts a container whose log cannot be read.
+    pub fn record_failed_container(&self, id: &str, name: &str, why: &str) {
+        const KEPT: usize = 100;
+        let mut all = self.failed_containers.lock().unwrap_or_else(PoisonError::into_inner);
+        self.failed.add(1);
+        all.insert(0, (id.to_owned(), format!("cannot read the log of {name}: {why}")));
+        all.truncate(KEPT);
+    }
+
+    /// The ids and messages of [`ReadCounters::record_failed_container`].
+    pub fn failed_containers(&self) -> Vec<(String, String)> {
+        self.failed_containers.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// Counts a gap in the named log.
     pub fn record_gap(&self, cause: GapCause, log: &str) {
         let mut latest = self.latest_gaps.lock().unwrap_or_else(PoisonError::into_inner);

@@ -216,6 +216,13 @@ fn killed_servers_crash_unless_a_stop_was_requested() {
     crate::harness::wait_until("the exits", || export.stdout_so_far().matches("code 137").count() == 6);
     let found = report_of(export.stop().text());
     assert_eq!(columns(&found["crash_loops"], &["deployment", "exits"]), json!([[crashing.name(), 3]]));
+    assert!(
+        found["exits"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|exit| exit["crash"] == (exit["deployment"] == crashing.name()))
+    );
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::harness::mock_cluster::MockCluster;
+use crate::harness::web::Dashboard;
 use crate::harness::{Process, export, mcpp, scrape, wait_until, write_file};
 
 const PROD: &str = "github-66d7b857f5-df4k9";
@@ -590,4 +591,18 @@ fn doctor_patches_the_workload_in_the_named_cluster() {
         steps.contains("its operator reverts a patch") && steps.contains("put back the secrets"),
         "{steps}"
     );
+}
+
+#[test]
+fn the_page_shows_a_workload_with_its_pods_and_its_own_lines() {
+    let cluster = with_calls();
+    let page = Dashboard::start(
+        cluster.mcpp("dashboard --backend kubernetes --web 0 --no-probe --allow restart --data-dir data"),
+    );
+    wait_until("the pods", || page.get("servers/prod%2Fgithub")["replicas"].to_string().contains(PROD));
+    let calls = |server: &str| {
+        page.texts(&format!("since=2026-12-29&until=2026-12-30&q=tool.call&server={server}")).len()
+    };
+    assert_eq!(["prod/github", "staging/github", "github"].map(calls), [2, 1, 3]);
+    assert!(page.post("servers/prod/github/restart")["error"].as_str().unwrap().ends_with("use kubectl"));
 }

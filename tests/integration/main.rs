@@ -102,4 +102,5 @@ mod tool_records;
 mod tools;
 mod tuning;
 mod watch;
+mod web;
 mod wrap;

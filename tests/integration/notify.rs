@@ -198,6 +198,47 @@ fn discord_teams_and_ntfy_get_text_within_their_limits() {
 }
 
 #[test]
+fn every_channel_links_to_the_incident_in_the_dashboard() {
+    let (dir, server) = (test_dir(), MockServer::start(|_| HttpReply::status(200)));
+    let webhook =
+        |format| json!({ "webhook": { "url": format!("{}/{format}", server.url()), "format": format } });
+    let mut receivers = Value::from_iter(
+        ["alertmanager", "slack", "discord", "teams", "ntfy"].map(|name| (name, webhook(name))),
+    );
+    receivers["pager"] =
+        json!({ "pagerduty": { "routing_key": PAGERDUTY_KEY, "url": format!("{}/pager", server.url()) } });
+    receivers["api"] = json!({ "alertmanager": { "url": server.url() } });
+    let mut broken = rule("git hub");
+    broken["labels"]["namespace"] = json!("prod");
+    let command = run(dir.path(), &[broken], &json!({ "receivers": receivers }));
+    let pipeline = serde_json::from_slice(&std::fs::read(dir.path().join("app.yaml")).unwrap()).unwrap();
+    let web = json!({ "web": { "listen": "127.0.0.1:0", "url": "https://ops.example.com/mcpp" } });
+    write_file(dir.path(), "app.yaml", merged(pipeline, web).to_string());
+    let _process = command.start();
+    let request =
+        |end: &str| wait_for(end, || server.requests().into_iter().find(|one| one.path.ends_with(end)));
+    let member = |end, pointer| {
+        serde_json::from_slice::<Value>(&request(end).body)
+            .unwrap()
+            .pointer(pointer)
+            .unwrap()
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
+    let start = member("alertmanager", "/alerts/0/startsAt");
+    let link =
+        format!("https://ops.example.com/mcpp/#view=server&server=prod%2Fgit%20hub&at={}Z", &start[..19]);
+    assert_eq!(member("alertmanager", "/alerts/0/generatorURL"), link);
+    assert_eq!(member("alerts", "/0/generatorURL"), link);
+    assert_eq!(member("pager", "/links/0/href"), link);
+    assert_eq!(member("teams", "/attachments/0/content/actions/0/url"), link);
+    assert_eq!(request("ntfy").header("click"), Some(&*link));
+    assert!(member("discord", "/content").ends_with(&format!("```\n{link}")));
+    assert!(member("slack", "/text").contains(&format!("\nOpen:    {}\n", link.replace('&', "&amp;"))));
+}
+
+#[test]
 fn failures_are_retried_without_delaying_others_or_revealing_secrets() {
     let failures = |secret: &str| {
         [

@@ -42,6 +42,7 @@ const COVERED: &[&str] = &[
     "team-metrics",
     "tool-metrics",
     "tool-windows",
+    "web",
     "webhook",
 ];
 
@@ -202,6 +203,16 @@ fn quickstart_docker_shows_deployments_and_their_tools() {
     let shown = stdout_text(&done);
     assert!(shown.contains("read_file") && shown.contains("p95"), "{shown}");
     assert!(shown.contains("disk is full") && shown.contains("demo"), "{shown}");
+}
+
+#[test]
+fn web_archives_lines_and_lifecycle_events() {
+    let (dir, engine) = (test_dir(), docker());
+    let (_container, label) = server(&engine);
+    let out = dir.path().to_str().unwrap();
+    run("web", dir.path(), &[("DOCKER_HOST", engine.host()), ("LABEL", &label), ("OUT", out)]);
+    let archive = std::fs::read_to_string(dir.path().join("logs.ndjson")).unwrap();
+    assert!(archive.contains("container_start") && archive.contains("tool_call"), "{archive}");
 }
 
 #[test]

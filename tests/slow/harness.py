@@ -84,6 +84,13 @@ def conda_program(name: str) -> str:
     return str(program)
 
 
+def dashboard_api(output: Path) -> Callable[[str], Any]:
+    """Waits for the dashboard's link in a process's output, and returns a function that requests a route."""
+    found = until("the link", lambda: re.findall(r"(\S+)#token=(\w+)\n", output.read_text()), describe=output.read_text)
+    url, token = found[0]
+    return lambda route: json.loads(run("curl", "--silent", "--oauth2-bearer", token, f"{url}api/{route}"))
+
+
 class Sink(ThreadingHTTPServer):
     """Collects the events of an `http` sink, or the notifications of a webhook."""
 

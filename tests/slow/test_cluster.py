@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from harness import MCPP, ClusterCase, report, run, until
+from harness import MCPP, ClusterCase, dashboard_api, report, run, until
 from workloads import (
     IDLE,
     Manifest,
@@ -88,6 +88,7 @@ class Commands(ClusterCase):
         self.check_relay_patch(editor)
         self.check_causes(viewer)
         self.check_monitor(viewer)
+        self.check_page(viewer)
 
     def check_equal_names(self, viewer: Path) -> None:
         def by_namespace(rows: list[Any], *keys: str) -> dict[str, list[object]]:
@@ -182,6 +183,17 @@ class Commands(ClusterCase):
             lambda: all(name in screen.read_text(errors="replace") for name in ("broken/image", "staging/github")),
         )
         dashboard.communicate(b"q")
+
+    def check_page(self, viewer: Path) -> None:
+        output = self.write("page", "")
+        with output.open("w") as file:
+            self.launch(MCPP, "dashboard", "--web", 0, "--kubeconfig", viewer, "--data-dir", self.dir / "web", stderr=file)
+        request = dashboard_api(output)
+        until("the calls", lambda: request("servers/prod%2Fgithub").get("row", {}).get("calls") == 10)
+        self.assertEqual(len(request("servers/prod%2Fgithub")["replicas"]), 2)
+        self.assertEqual(request("servers/broken%2Fimage")["row"]["state"], "DOWN")
+        self.assertEqual(len(request("lines?server=staging/github&q=tool.call")["lines"]), 2)
+        self.assertEqual(request("report?server=github")["data"]["report"]["tools"], self.read(viewer, "analyze", "github")["tools"])
 
 
 def writer(scoped_name: str, rounds: int, lines: int, end: str = "", **settings: Any) -> Manifest:

@@ -16,6 +16,7 @@ from harness import (
     ROOT,
     Case,
     conda_program,
+    dashboard_api,
     free_port,
     run,
     until,
@@ -61,9 +62,9 @@ class ShippedCompose(Case):
         accepted = run(*command, env={**self.env, "ELASTIC_URL": "http://search:9200"})
         self.assertIn("ELASTIC_URL: http://search:9200", accepted)
 
-    def test_demo_prints_and_counts_calls_and_failures(self) -> None:
+    def test_demo_shows_and_counts_calls_and_failures(self) -> None:
         port = free_port()
-        env = {**self.env, "METRICS_PORT": str(port)}
+        env = {**self.env, "METRICS_PORT": str(port), "WEB_PORT": str(free_port())}
         compose = self.compose(DEMO / "compose.yaml")
         images = {PACKAGING / "Dockerfile": self.build_mcpp_image(), DEMO / "Dockerfile": self.build_demo_image()}
         services = json.loads(run(*compose, "config", "--format", "json", env=env))["services"]
@@ -76,7 +77,7 @@ class ShippedCompose(Case):
         }
         compose += ["--file", str(self.write("local.json", json.dumps(local)))]
         published = [one["host_ip"] for service in services.values() for one in service.get("ports", [])]
-        self.assertEqual(published, ["127.0.0.1"])
+        self.assertEqual(published, ["127.0.0.1"] * 2)
 
         output = self.dir / "output"
         self.addCleanup(run, *compose, "down", "--volumes", "--timeout", 1, env=env)
@@ -85,14 +86,12 @@ class ShippedCompose(Case):
         self.addCleanup(up.wait)
         self.addCleanup(up.terminate)
 
-        def printed_failure() -> bool:
-            self.assertIsNone(up.poll(), output.read_text())
-            self.assertNotIn("exited with code", output.read_text())
-            return "card declined" in output.read_text()
-
-        until("a failed call in the output of `up`", printed_failure)
+        get = dashboard_api(output)
+        shop = f"{self.name}-shop-1"
+        until("a failed call on the page", lambda: "card declined" in str(get(f"servers/{shop}")), describe=output.read_text)
         for call in ("✓ search", "✓ get_price", "✓ charge_card", "✗ charge_card"):
-            self.assertIn(call, output.read_text())
+            self.assertIn(call, str(get(f"lines?server={shop}")))
+        self.assertNotIn("exited with code", output.read_text())
 
         def tools(metric: str) -> set[str]:
             with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as response:

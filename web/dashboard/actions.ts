@@ -52,7 +52,7 @@ export function silenceButton(row: Row, { allow }: Session): Child {
 
 export function containerButtons(row: Row, { allow }: Session): HTMLElement[] {
   if (!allow.includes("restart") || !row.can_restart) return [];
-  return ["Restart", "Stop"].map((verb) => {
+  return (row.is_running ? ["Restart", "Stop"] : ["Restart"]).map((verb) => {
     const change = () => send("POST", `${serverPath(row.key)}/${verb.toLowerCase()}`);
     return action(verb, row, () =>
       confirmChange(verb, row.key, "Its open calls fail, and its clients lose their sessions.", change),

@@ -5,8 +5,12 @@ import * as format from "../shared/format";
 import type { Time } from "./protocol";
 
 let offset = 0;
+/** mcpp's time zone, if the browser has another. */
+let otherZone = "";
 
-export function setClock(time: Time): void {
+export function setClock(time: Time, utcOffset: number): void {
+  const hours = utcOffset ? `${utcOffset > 0 ? "+" : ""}${utcOffset / 60}` : "";
+  otherZone = utcOffset === -new Date().getTimezoneOffset() ? "" : ` UTC${hours}`;
   offset = millis(time) - Date.now();
 }
 
@@ -23,3 +27,7 @@ export const clockTime = (time: Time, seconds = true) => format.time(time, { fro
 /** Shows the UTC times in a message of mcpp in the browser's zone. Log text keeps its times. */
 export const withLocalTimes = (text: string, seconds = false) =>
   text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (time) => (Number.isNaN(millis(time)) ? time : clockTime(time, seconds)));
+
+/** A finding has the words of `mcpp status`, whose times of day are in mcpp's zone. */
+export const findingText = (text: string) =>
+  withLocalTimes(text.replace(/\b(since|at) ([\d-]+T)?\d\d:\d\d(?!:?\d)/g, `$&${otherZone}`));

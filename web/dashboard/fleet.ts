@@ -15,7 +15,7 @@ export function applyFleetEvent(event: FleetEvent): void {
   const rows = new Map([...(fleet?.rows ?? []), ...event.rows].map((row) => [row.key, row]));
   order = event.order ?? order;
   fleet = { ...event, rows: order.flatMap((key) => rows.get(key) ?? []) };
-  setClock(event.now);
+  setClock(event.now, event.utc_offset);
   changes.dispatchEvent(new Event("change"));
 }
 

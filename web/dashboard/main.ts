@@ -4,7 +4,7 @@ import { button, byId, el, fill } from "../shared/dom";
 import { setZone } from "../shared/zone";
 import { get, hasStatus, problemOf, send } from "./api";
 import { showFilters } from "./filters";
-import { knownFleet, watchFleet } from "./fleet";
+import { isInScope, knownFleet, watchFleet } from "./fleet";
 import { showLogs } from "./logs";
 import { showOverview } from "./overview";
 import { poll } from "./polling";
@@ -85,7 +85,15 @@ async function showScreen(session: Session, signal: AbortSignal): Promise<void> 
   const screen = view.view ?? "overview";
   reveal(screen, screen === "server" ? view.server?.[0] : "");
   showFilters(view, signal);
-  watchFleet(signal, ({ notes }) => update(byId("notes"), ...notes.map((note) => el("p", "notice", note))));
+  watchFleet(signal, ({ notes, rows }) => {
+    // The overview has these as rows.
+    const lost = screen === "overview" ? [] : rows.filter((row) => row.state === "LOST" && isInScope(row, view));
+    const all = [
+      ...lost.map(({ name }) => `${name} is unreachable, so its servers and new lines are missing`),
+      ...notes,
+    ];
+    update(byId("notes"), ...all.map((note) => el("p", "notice", note)));
+  });
   SCREENS[screen](view, session, signal);
 }
 

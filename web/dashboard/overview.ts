@@ -3,7 +3,7 @@
 import { badge, byId, type Child, el, keyed } from "../shared/dom";
 import * as format from "../shared/format";
 import { silenceButton } from "./actions";
-import { clockTime, withLocalTimes } from "./clock";
+import { clockTime, findingText, withLocalTimes } from "./clock";
 import { type Fleet, isInScope, nameOf, watchFleet } from "./fleet";
 import type { Key, Reason, Row, Session } from "./protocol";
 import { arrange, update } from "./refresh";
@@ -53,8 +53,8 @@ function finding({ key, reasons }: Row): Child {
   const alert = reasons.find(({ alert }) => alert === "firing") ?? reasons.find(({ alert }) => alert);
   const cause = worst.cause && Object.assign(el("code", "cause", worst.cause), { title: worst.cause });
   const more = link(hrefWithFilters({ view: "server", server: [key] }), "others", `+${others.length} more`);
-  more.title = others.map(({ text }) => withLocalTimes(text)).join("\n");
-  const text = el("span", "", withLocalTimes(worst.text));
+  more.title = others.map(({ text }) => findingText(text)).join("\n");
+  const text = el("span", "", findingText(worst.text));
   return el("div", "", el("p", "", text, " ", alert && alertBadge(alert), " ", others.length > 0 && more), cause);
 }
 
@@ -70,7 +70,13 @@ function cells(row: Row, session: Session): Child[] {
     link(hrefWithFilters({ view: "server", server }), "name", name, host && el("span", "", `@${host}`)),
     el("span", "since faint", row.since ? clockTime(row.since, false) : format.UNKNOWN),
     el("div", "findings", finding(row), remark && el("p", "faint", withLocalTimes(remark))),
-    el("span", "number traffic", format.count(row.calls), el("span", "unit", " calls in 15 min"), failures),
+    el(
+      "span",
+      "number traffic",
+      format.count(row.calls),
+      el("span", "unit", row.calls === 1 ? " call in 15 min" : " calls in 15 min"),
+      failures,
+    ),
     el(
       "div",
       "actions",
@@ -89,18 +95,24 @@ function showFold(quiet: Row[]): void {
   const names = isUnfolded
     ? []
     : quiet.slice(0, 20).map((row) => el("span", `dot ${TONE_CLASSES[row.tone]}`, el("span", "", row.name)));
+  const unknown = quiet.filter((row) => row.state === format.UNKNOWN).length;
   fold.hidden = quiet.length <= MAX_UNFOLDED;
   update(
     fold,
-    el("b", "", `${format.plural(quiet.length, "server")} without findings `),
+    el(
+      "b",
+      "",
+      `${format.plural(quiet.length, "server")} without findings${unknown ? `; state unknown on ${unknown}` : ""} `,
+    ),
     withAttributes(el("span", "names", ...names), { "aria-hidden": "true" }),
     el("span", "button", isUnfolded ? "Hide" : "Show"),
   );
 }
 
-function emptyText({ is_loading, rows }: Fleet): string {
+function emptyText({ is_loading, rows }: Fleet, { has_engines }: Session): string {
   if (is_loading) return "Waiting for the container engine to answer…";
   if (rows.length > 0) return "No server has this team and host. Choose others above.";
+  if (!has_engines) return "No line has arrived since mcpp started. A server appears here with its first line.";
   return "mcpp finds no MCP server. Start one and it appears here, or select other containers with `--label`.";
 }
 
@@ -130,7 +142,7 @@ export function showOverview(view: View, session: Session, signal: AbortSignal):
       [...items.values()].map(({ element }) => element),
     );
     byId("fleet-columns").hidden = items.size === 0;
-    update(byId("fleet-empty"), ...(rows.length === 0 ? prose(emptyText(fleet)) : []));
+    update(byId("fleet-empty"), ...(rows.length === 0 ? prose(emptyText(fleet, session)) : []));
     showSummary(fleet, view);
     showFold(quiet);
     byId("fold").onclick = () => {

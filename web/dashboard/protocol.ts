@@ -18,6 +18,8 @@ export interface Problem {
 
 /** `GET session`. Without a session it is 401: `POST login` with `{token}` starts one, and `POST logout` ends it. */
 export interface Session {
+  /** False if all servers forward their lines. */
+  has_engines: boolean;
   /** The name that a sign-in proxy gives. */
   user?: string;
   /** `restart` includes stopping. */
@@ -80,6 +82,7 @@ export interface Row {
   /** The alerts that a silence of this row covers. */
   silence_target: string;
   can_restart: boolean;
+  is_running: boolean;
 }
 
 /** Sent on connect with all rows, then on every change, and at least every 5 seconds. The scope does not narrow it. */
@@ -95,6 +98,8 @@ export interface FleetEvent {
     "down" | "warning" | "ok" | "stopped" | "forwarded" | "lost_hosts" | "alerts" | "calls_unknown",
     number
   >;
+  /** In minutes, of the times of day in findings. */
+  utc_offset: number;
   /** Warnings: a stopped monitor, a failing sink. */
   notes: string[];
 }

@@ -36,6 +36,9 @@ export function showQuery(view: View, signal: AbortSignal): void {
         save(`mcpp-query.${type}`, file.text ?? "");
         status.replaceChildren(
           file.is_cut ? el("p", "notice", "The file lacks rows. Run mcpp query for all of them.") : "",
+          ...file.coverage.notes
+            .filter((note) => !coverage.notes.includes(note))
+            .map((note) => el("p", "notice", note)),
         );
       } catch (error) {
         status.replaceChildren(problemBox(error));

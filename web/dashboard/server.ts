@@ -4,7 +4,7 @@ import { button, byId, type Child, el, empty, fill, heading } from "../shared/do
 import * as format from "../shared/format";
 import { containerButtons, silenceButton } from "./actions";
 import { get, hasStatus, serverPath } from "./api";
-import { clockTime, withLocalTimes } from "./clock";
+import { clockTime, findingText, withLocalTimes } from "./clock";
 import { watchFleet } from "./fleet";
 import { showLog } from "./log/panel";
 import { alertBadge, silenceNote } from "./overview";
@@ -30,7 +30,7 @@ import {
 const REFRESH_MS = 5000;
 
 function finding(reason: Reason): HTMLElement {
-  const text = el("p", "", el("b", "", withLocalTimes(reason.text)), " ", alertBadge(reason));
+  const text = el("p", "", el("b", "", findingText(reason.text)), " ", alertBadge(reason));
   return el("div", "finding", stateBadge(reason), el("div", "", text, reason.cause && preformatted(reason.cause)));
 }
 
@@ -65,7 +65,12 @@ function showUnlisted(key: Key, session: Session): void {
   update(byId("server-title"), el("h1", "", key), stateBadge({ tone: "idle", state: "not listed" }));
   update(
     byId("findings"),
-    el("p", "empty", "No server has this name now; it may have been removed. ", ...prose(history[session.history])),
+    el(
+      "p",
+      "empty",
+      "No server has this name now; it may have been removed, or its host is unreachable. ",
+      ...prose(history[session.history]),
+    ),
   );
 }
 

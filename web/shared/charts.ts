@@ -1,7 +1,7 @@
 // The charts of calls, failures and latency. They share their bins, their cursor and the dragged range.
 
 import uPlot from "uplot";
-import { type CallCell, millis, type Range } from "./data";
+import { type CallCell, mayHaveFailed, millis, type Range } from "./data";
 import { button, byId, el, empty, fill, heading } from "./dom";
 import * as format from "./format";
 import { Bins, contains, errorRate, percentiles, type Selection, total } from "./selection";
@@ -207,7 +207,7 @@ function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[], labe
         gap: 7,
         space: 64,
         grid: { show: false },
-        splits: (_plot, _axis, from, to, spacing) => timeTicks({ from, to }, spacing),
+        splits: (_plot, _axis, from, to, spacing) => timeTicks({ from, to }, Math.max(spacing, format.SECOND)),
         values: (_plot, ticks, _axis, _space, spacing) => ticks.map((ms) => tick(ms, spacing)),
       },
       {
@@ -288,7 +288,7 @@ export function showCharts(selection: Selection, choose: (range?: Range) => void
         label: label(`${change.tool} ${change.kind}`),
       }),
     ),
-    ...exits.filter(({ code }) => code !== 0).map((exit): Mark => ({ at: millis(exit.timestamp), colour: "exit" })),
+    ...exits.filter(mayHaveFailed).map((exit): Mark => ({ at: millis(exit.timestamp), colour: "exit" })),
   ]
     .filter((mark) => contains(visible, mark.at))
     .sort((a, b) => a.at - b.at);

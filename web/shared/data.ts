@@ -32,7 +32,7 @@ export interface ContainerEvent {
   cause?: string;
 }
 
-export type Exit = ContainerEvent & { code?: number };
+export type Exit = ContainerEvent & { code?: number; crash: boolean };
 export type Change = ContainerEvent & { image?: string; image_before?: string };
 type Slower = Subject & { calls: number; p95_ms: number; p95_ms_before: number };
 
@@ -114,3 +114,6 @@ export function toAnalysis({ title, report, step_ms: step, tool_series, group_se
 export type Analysis = ReturnType<typeof toAnalysis>;
 export type Tool = Analysis["tools"][number];
 export type Group = Analysis["groups"][number];
+
+/** A requested stop often has the code 137 or 143. */
+export const mayHaveFailed = ({ crash, code }: Exit) => crash || code === undefined;

@@ -7,6 +7,7 @@ import {
   type Group,
   groupKey,
   inLoop,
+  mayHaveFailed,
   millis,
   type Range,
 } from "./data";
@@ -119,7 +120,7 @@ function eventRow(lead: Child, event: ContainerEvent, text: string, period?: Ran
 }
 
 function exitRow(exit: Exit, period?: Range): HTMLElement {
-  const lead = badge(exit.code === 0 ? "" : "warn", "EXIT");
+  const lead = badge(mayHaveFailed(exit) ? "warn" : "", "EXIT");
   return el("div", "row", ...eventRow(lead, exit, `code ${exit.code ?? format.UNKNOWN}`, period));
 }
 

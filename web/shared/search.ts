@@ -13,7 +13,7 @@ export function search(selection: Selection, text: string) {
     const all = fields.join("\n").toLowerCase();
     return words.every((word) => all.includes(word));
   };
-  const event = (kind: string, row: Omit<Exit & Change, "timestamp">) =>
+  const event = (kind: string, row: Omit<Exit & Change, "timestamp" | "crash">) =>
     matches(kind, row.server, row.deployment, row.cause, row.image, row.image_before);
   const groups = selection.groups.filter((row) => matches(format.subject(row), row.pattern, row.example, row.frame));
   const loops = selection.loops.filter((loop) => event("loop crashes", loop));

@@ -41,6 +41,11 @@ impl Notification {
         title
     }
 
+    /// The link to the first alert in the dashboard.
+    pub fn link(&self) -> Option<&str> {
+        self.alerts.first()?.alert.link()
+    }
+
     /// The whole message as plain text that is safe for a terminal.
     pub fn text(&self) -> String {
         self.text_within(MAX_TEXT)
@@ -100,6 +105,7 @@ pub fn details(alert: &Alert) -> String {
     let mut text = line("Update:", "update") + &description(alert) + &line("Before:", "before");
     let silence = SilenceTarget::for_alert(&alert.labels).to_command();
     let commands = [
+        ("Open:", alert.link()),
         ("See:", alert.annotation("see")),
         ("Runbook:", alert.annotation("runbook_url")),
         ("Silence:", alert.annotation("silence").or(Some(silence.as_str()))),
@@ -118,7 +124,7 @@ fn description(alert: &Alert) -> String {
     let mut lines = alert.annotation("description").unwrap_or_default().lines();
     for line in lines.by_ref().take(MAX_DESCRIPTION_LINES) {
         let line = one_line(line, MAX_LINE);
-        let own_starts = ["Update:", "Before:", "See:", "Runbook:", "Silence:", "🔴", "🟡", "✅"];
+        let own_starts = ["Update:", "Before:", "Open:", "See:", "Runbook:", "Silence:", "🔴", "🟡", "✅"];
         text +=
             if own_starts.iter().any(|start| line.trim_start().starts_with(start)) { "\n> " } else { "\n" };
         text += &line;

@@ -39,6 +39,9 @@ pub enum QueryFormat {
     Csv,
     /// A table with a bar for the last column of numbers.
     Bars,
+    /// The texts of a table, as one JSON array per row.
+    #[value(skip)]
+    Cells,
 }
 
 /// Prints the rows of one result.
@@ -81,6 +84,11 @@ impl RowPrinter {
         for row in rows.drain(..) {
             match self.format {
                 QueryFormat::Json => self.write_json(&row, &mut text),
+                QueryFormat::Cells => {
+                    let cells =
+                        serde_json::Value::from_iter(row.values().map(|value| readable(value, self.zone)));
+                    writeln!(text, "{cells}")?;
+                }
                 QueryFormat::Csv => {
                     self.write_csv_header(&mut text);
                     self.write_csv(row.values(), &mut text);
@@ -104,7 +112,7 @@ impl RowPrinter {
     pub fn finish(&mut self) -> io::Result<()> {
         let mut text = Vec::new();
         match self.format {
-            QueryFormat::Json => {}
+            QueryFormat::Json | QueryFormat::Cells => {}
             QueryFormat::Csv => self.write_csv_header(&mut text),
             QueryFormat::Table | QueryFormat::Bars => self.write_page(&mut text),
         }

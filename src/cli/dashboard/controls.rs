@@ -16,9 +16,9 @@ use crate::alerts::notify::SilenceTarget;
 use crate::cli::status::parse_interval;
 use crate::cli::{DONE, INTERRUPTED};
 use crate::event::{Nanos, nanos};
+use crate::fleet::snapshot::live::{ContainerRequest, Operation};
 use crate::fleet::snapshot::log_excerpt::LineKey;
 use crate::fleet::snapshot::{EntryKey, EntryState, Fleet, FleetEntry, ServerSummary};
-use crate::platform::Deployment;
 
 const NOTICE_TIME: Duration = Duration::from_secs(5);
 const MAX_INPUT_CHARS: usize = 100;
@@ -64,31 +64,6 @@ impl SortOrder {
             SortOrder::Failures => server.status.calls.failures().map(|count| count as f64),
         }
     }
-}
-
-/// A change of a container.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Operation {
-    Restart,
-    Stop,
-}
-
-impl Operation {
-    pub(super) fn verb(self) -> &'static str {
-        match self {
-            Operation::Restart => "restart",
-            Operation::Stop => "stop",
-        }
-    }
-}
-
-/// An operation and its container.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct ContainerRequest {
-    pub(super) operation: Operation,
-    pub(super) engine: usize,
-    pub(super) id: String,
-    pub(super) name: String,
 }
 
 /// Work that the input asks of the dashboard.
@@ -413,23 +388,12 @@ impl Controls {
     }
 
     fn ask(&mut self, operation: Operation, fleet: &Fleet) {
-        let Some((entry, id)) = self.entry(fleet).and_then(|entry| Some((entry, entry.id()?))) else {
+        let Some(entry) = self.entry(fleet).filter(|entry| entry.server.is_some()) else {
             return self.ask_for_selection();
         };
-        if entry.deployment().is_some_and(Deployment::is_stand_in) {
-            let text = format!("cannot {} {}: it has a container per call", operation.verb(), entry.name);
-            return self.notice = Some(Notice::error(text));
-        }
-        if entry.deployment().is_some_and(|one| one.replica.is_some()) {
-            let text =
-                format!("cannot {} {}: mcpp only reads a cluster; use kubectl", operation.verb(), entry.name);
-            return self.notice = Some(Notice::error(text));
-        }
-        let request = ContainerRequest {
-            operation,
-            engine: entry.engine,
-            id: id.to_owned(),
-            name: fleet.full_name(entry),
+        let request = match ContainerRequest::new(operation, entry, fleet) {
+            Ok(request) => request,
+            Err(error) => return self.notice = Some(Notice::error(error.to_string())),
         };
         let question = format!("Really {} {}?", operation.verb(), request.name);
         self.prompt = Some(Prompt::Confirm(question, Effect::Container(request)));

@@ -49,7 +49,7 @@ pub(super) fn run(args: &MetricsArgs, duration: Duration) -> CommandResult {
     let range = (last.saturating_sub(length).saturating_add(STEP).max(0), last);
     let mut all = Trends { range, recorded: BTreeSet::new(), rows: BTreeMap::new() };
     for (_, home) in pipeline_dirs(&dir) {
-        store::read(&home, range.0, range.1).into_iter().for_each(|(time, row)| all.add(time, row));
+        store::read(&home, range.0, range.1).for_each(|(time, row)| all.add(time, row));
     }
     all.retain_selected(&args.to_selection())?;
     all.report_gaps();

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use crate::cli::signals::RunSignal;
 use crate::cli::timeline::TimelineFormat;
-use crate::cli::{CommandError, DONE, FAILED, fail, print_notice, progress};
+use crate::cli::{CommandError, DONE, FAILED, fail, print_notice, progress, web};
 use crate::engine::{self, EngineOptions, RunOutcome, StartError};
 use crate::fleet::monitor::{self, MonitorOptions};
 use crate::fleet::trends::recorder::TrendRecorder;
@@ -21,6 +21,7 @@ use crate::metrics::self_metrics::ObservedPipeline;
 use crate::plan::Plan;
 use crate::telemetry::Progress;
 use crate::telemetry::error_chain;
+use crate::web::WebServer;
 
 use super::super::run_report::{DlqLocation, report_with};
 use super::RunArgs;
@@ -54,6 +55,8 @@ pub(super) struct ActivePipelines {
     status: Option<RunStatus>,
     recorders: Vec<Worker>,
     monitors: Vec<Worker>,
+    /// One per pipeline.
+    dashboards: Vec<Option<WebServer>>,
 }
 
 /// The combined outcome of a set of pipelines.
@@ -104,6 +107,11 @@ impl PipelineStarter<'_> {
         let homes: Vec<_> =
             plans.iter().map(home).collect::<Result<_, _>>().map_err(|error| fail(&error_chain(&error)))?;
         let monitors = self.start_monitors(&plans, &observed)?;
+        let serve = |(plan, one): (&Plan, &ObservedPipeline)| {
+            dir.filter(|_| !self.args.once)
+                .map_or(Ok(None), |dir| web::start_beside(plan, &one.progress, dir))
+        };
+        let dashboards: Vec<_> = plans.iter().zip(&observed).map(serve).collect::<Result<_, _>>()?;
         let all = observed.iter().map(|one| one.progress.clone()).collect();
         let (mut line, mut backlog_reporter) = (None, None);
         if self.args.once {
@@ -137,10 +145,11 @@ impl PipelineStarter<'_> {
                     "source {name} cannot be read again: in-flight events are lost if mcpp is killed"
                 ));
             }
+            let observer = dashboards[threads.len()].as_ref().and_then(|server| server.observer.clone());
             let options = EngineOptions {
                 backlog_limit: None,
                 end_time: None,
-                tap: Arc::new(engine::tap::Tap::new(&plan)),
+                tap: Arc::new(engine::tap::Tap::new(&plan).with_observer(observer)),
                 once: self.args.once,
                 dry_run: self.args.dry_run,
                 fail_fast: false,
@@ -173,7 +182,17 @@ impl PipelineStarter<'_> {
             threads.push((store, thread));
         }
         let remaining = threads.len();
-        Ok(ActivePipelines { stop, threads, remaining, line, backlog_reporter, status, recorders, monitors })
+        Ok(ActivePipelines {
+            stop,
+            threads,
+            remaining,
+            line,
+            backlog_reporter,
+            status,
+            recorders,
+            monitors,
+            dashboards,
+        })
     }
 
     /// Starts a monitor for each pipeline that has `alerts:`.
@@ -239,7 +258,7 @@ impl ActivePipelines {
     /// Joins the pipelines and reports their outcomes.
     fn finish(self) -> PipelineResults {
         let ended: Vec<_> = self.threads.into_iter().map(|(store, thread)| (store, thread.join())).collect();
-        drop((self.line, self.backlog_reporter, self.status, self.recorders, self.monitors));
+        drop((self.line, self.backlog_reporter, self.status, self.recorders, self.monitors, self.dashboards));
         let mut finished = PipelineResults { code: DONE, all_started: true, dead_letters: 0 };
         for (store, ended) in ended {
             let code = match ended {

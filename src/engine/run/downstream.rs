@@ -86,6 +86,7 @@ pub(super) fn split_downstream(
             branches: vec![Branch { spool, late_of: None, ..branch }],
             run: RunSettings { memory: MEMORY_BUDGET, lanes: Some(1), ..settings.clone() },
             alerts: None,
+            web: None,
         };
         // The upstream run reports progress, including the failed checkpoints of this run.
         let progress = Progress { checkpoints: options.progress.checkpoints.clone(), ..Progress::default() };

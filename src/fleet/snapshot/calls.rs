@@ -83,7 +83,8 @@ impl ToolReport {
     }
 }
 
-fn to_rows(own: &DeploymentActivity, now: Nanos) -> Vec<ToolRow> {
+/// The tools of a deployment, most failures first.
+pub(crate) fn to_rows(own: &DeploymentActivity, now: Nanos) -> Vec<ToolRow> {
     let mut tools: Vec<_> = own.tools_after(now - DISPLAY_WINDOW).collect();
     tools.sort_by_key(|(_, counts)| Reverse((counts.failures, counts.calls)));
     let (other_name, mut others) = ("(other)".to_owned(), None::<ToolCounts>);

@@ -7,6 +7,7 @@ use std::sync::MutexGuard;
 
 use super::log_line::{LineKind, LogFollower, LogLine, LogStore, text_of};
 use crate::event::{Batch, Event, Nanos};
+use crate::fleet::log_reader::{LogRequest, backend_source};
 use crate::platform::deployment::log_target;
 use crate::platform::discovery::EngineChoice;
 
@@ -106,8 +107,9 @@ pub(crate) struct ExcerptReader {
 impl ExcerptReader {
     pub(crate) fn start(engine: &EngineChoice, range: ExcerptRange) -> Option<ExcerptReader> {
         let store = LogExcerpt { id: range.id.clone(), ..LogExcerpt::new(range.trouble) };
-        let source = serde_json::json!({ "targets": [log_target(&range.id)] });
-        let follower = LogFollower::start(store, None, engine, source, range.since).ok()?;
+        let settings = serde_json::json!({ "targets": [log_target(&range.id)], "events": true });
+        let request = LogRequest::new("dashboard", backend_source(engine, Some(range.since), settings));
+        let follower = LogFollower::start(store, request, None, None).ok()?;
         Some(ExcerptReader { range, follower })
     }
 

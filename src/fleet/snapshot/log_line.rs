@@ -2,20 +2,18 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use serde_json::json;
-
 use crate::activity::log_counts::LogCounts;
 use crate::config::{Diags, Settings};
+use crate::engine::tap::BatchObserver;
 use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::{Batch, Event, Field, Level, NO_TIME, Nanos, Schema, Value};
 use crate::fleet::health_tracker::SharedCounts;
-use crate::fleet::log_reader::{LogReadError, LogReader, LogRequest, backend_source};
+use crate::fleet::log_reader::{LogReadError, LogReader, LogRequest};
 use crate::output::{SendError, SummarySink};
-use crate::platform::discovery::EngineChoice;
-use crate::text::human::Human;
+use crate::text::human::{Human, clean};
 
 /// Longer lines are truncated.
-const MAX_LINE_BYTES: usize = 2_000;
+pub(crate) const MAX_LINE_BYTES: usize = 2_000;
 
 /// The origin of a line's text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +49,7 @@ impl LogLine {
 pub(crate) fn kind_of(event: &Event<'_>) -> LineKind {
     match (field_text(event, Field::TOOL_ERROR), field_text(event, Field::EVENT_KIND)) {
         (Some(_), _) => LineKind::FailedCall,
+        _ if event.batch.lifecycle_kind(event.index).is_some() => LineKind::Lifecycle,
         (None, None | Some(b"tool_call")) => LineKind::Record,
         (None, Some(_)) => LineKind::Lifecycle,
     }
@@ -71,12 +70,14 @@ pub(crate) fn time_of(event: &Event<'_>) -> Nanos {
 
 /// An event's text as `mcpp logs` shows it, but without the container's name at the start of a lifecycle event.
 pub(crate) fn text_of(event: &Event<'_>) -> String {
-    let text = Human { terminal: true, ..Human::default() }.to_text(event);
-    let name = event.batch.origin(event.row()).origin.deployment.as_deref();
-    match name.filter(|_| kind_of(event) == LineKind::Lifecycle).and_then(|name| text.strip_prefix(name)) {
-        Some(rest) => rest.trim_start().to_owned(),
-        None => text,
+    if kind_of(event) != LineKind::Lifecycle {
+        return Human { terminal: true, ..Human::default() }.to_text(event);
     }
+    // The fields of an exported event repeat its message.
+    let mut scratch = Vec::new();
+    let text = clean(event.batch.text.plain(event.row().message, &mut scratch), true);
+    let name = event.batch.origin(event.row()).origin.deployment.as_deref();
+    name.and_then(|name| text.strip_prefix(name)).unwrap_or(&text).trim_start().to_owned()
 }
 
 /// Data that a followed log updates while the dashboard reads it.
@@ -94,28 +95,21 @@ pub(crate) trait LogStore: Send + 'static {
 /// Follows logs into a store until dropped.
 pub(crate) struct LogFollower<S> {
     store: Arc<Mutex<S>>,
-    _pipeline: LogReader,
+    pub(super) pipeline: LogReader,
 }
 
 impl<S: LogStore> LogFollower<S> {
-    /// Follows the logs that the settings `source` of a `docker` source select, with secrets masked. They also feed `counts`.
+    /// Follows the logs of a request, with secrets masked. They also feed `counts` and `observer`.
     pub(crate) fn start(
         store: S,
+        request: LogRequest,
         counts: Option<SharedCounts>,
-        engine: &EngineChoice,
-        mut source: serde_json::Value,
-        since: Nanos,
+        observer: Option<BatchObserver>,
     ) -> Result<Self, LogReadError> {
-        source["events"] = json!(true);
-        let source = backend_source(engine, Some(since), source);
         let store = Arc::new(Mutex::new(store));
-        Ok(LogFollower {
-            _pipeline: LogRequest::new("dashboard", source)
-                .redact()
-                .reduce(StoreSink { store: store.clone(), counts })
-                .follow()?,
-            store,
-        })
+        let pipeline =
+            request.redact().reduce(StoreSink { store: store.clone(), counts, observer }).follow()?;
+        Ok(LogFollower { pipeline, store })
     }
 
     /// Locks the store, which pauses the pipeline.
@@ -127,6 +121,7 @@ impl<S: LogStore> LogFollower<S> {
 struct StoreSink<S> {
     store: Arc<Mutex<S>>,
     counts: Option<SharedCounts>,
+    observer: Option<BatchObserver>,
 }
 
 impl<S: LogStore> Reducer for StoreSink<S> {
@@ -135,6 +130,7 @@ impl<S: LogStore> Reducer for StoreSink<S> {
     fn absorb(&self, (updates, counts): &mut Self::Delta, batch: &Batch) {
         updates.extend((!batch.rows.is_empty()).then(|| S::extract(batch)));
         self.counts.iter().for_each(|shared| shared.absorb(counts, batch));
+        self.observer.iter().for_each(|observer| observer.0(batch));
     }
 
     /// Adds to the shared store, because it is read while the pipeline runs.

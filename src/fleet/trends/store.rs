@@ -73,20 +73,16 @@ fn prune(dir: &Path, first: &Path, max_bytes: u64) -> io::Result<()> {
 }
 
 /// Reads a pipeline's samples in `from..=to`. A poll without containers yields `None`.
-pub fn read(home: &Path, from: i64, to: i64) -> Vec<(i64, Option<TrendSample>)> {
+pub fn read(home: &Path, from: i64, to: i64) -> impl Iterator<Item = (i64, Option<TrendSample>)> {
     let hours = (from.div_euclid(HOUR)..=to.div_euclid(HOUR)).map(|hour| file(home, hour * HOUR));
+    let parse = move |line: &[u8]| {
+        let saved = serde_json::from_slice::<Value>(line).ok()?;
+        let time = parse_time(saved["time"].as_str()?).filter(|time| (from..=to).contains(time))?;
+        Some((time, TrendSample::from_json(&saved)))
+    };
     // Hours without samples have no file.
     let texts = hours.filter_map(|path| fs::read(path).ok());
-    let mut found = Vec::new();
-    for text in texts {
-        for line in text.split(|b| *b == b'\n') {
-            let Ok(saved) = serde_json::from_slice::<Value>(line) else { continue };
-            let time = saved["time"].as_str().and_then(parse_time);
-            let Some(time) = time.filter(|time| (from..=to).contains(time)) else { continue };
-            found.push((time, TrendSample::from_json(&saved)));
-        }
-    }
-    found
+    texts.flat_map(move |text| Vec::from_iter(text.split(|byte| *byte == b'\n').filter_map(parse)))
 }
 
 #[cfg(test)]
@@ -116,8 +112,8 @@ mod tests {
             let time = start + minute * STEP;
             (time, calls.map(|calls| row(time, calls)))
         });
-        assert_eq!(read(home, start, start + HOUR), all);
-        assert_eq!(read(home, start + STEP, start + STEP), all[1..2]);
+        assert_eq!(Vec::from_iter(read(home, start, start + HOUR)), all);
+        assert_eq!(Vec::from_iter(read(home, start + STEP, start + STEP)), all[1..2]);
     }
 
     #[test]

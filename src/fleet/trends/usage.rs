@@ -15,7 +15,7 @@ pub fn of_template(data_dir: &Path, template: &str) -> RecordedUsage {
     // Two pipelines may sample one deployment.
     let (now, mut samples) = (sample::now(), BTreeMap::new());
     for (_, home) in pipeline_dirs(data_dir) {
-        for row in store::read(&home, now - PERIOD_SECONDS, now).into_iter().filter_map(|(_, row)| row) {
+        for row in store::read(&home, now - PERIOD_SECONDS, now).filter_map(|(_, row)| row) {
             if let Some(values) = row.get("memory_bytes").zip(row.get("cpu_percent"))
                 && row.template.as_deref() == Some(template)
             {

@@ -492,7 +492,7 @@ impl ApiReader {
 
     fn give_up(mut self, why: String) -> ReadOutcome {
         tracing::warn!(container = %self.name(), why, "cannot get this container's log from the container engine; skipping it");
-        self.shared.sender.progress().read.failed.add(1);
+        self.shared.sender.progress().read.record_failed_container(&self.id, self.name(), &why);
         self.sender.send_marker(&self.cursor.streams, FlushReason::EndOfInput);
         ReadOutcome::Unreadable(self.name().to_owned())
     }

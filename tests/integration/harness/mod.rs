@@ -24,6 +24,7 @@ pub mod search;
 pub mod services;
 pub mod site;
 pub mod tmux;
+pub mod web;
 pub mod writer;
 
 use std::io::{Read, Write};

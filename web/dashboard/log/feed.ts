@@ -167,7 +167,9 @@ export class Feed implements Subscriber {
     this.onChange();
     try {
       const page = await this.read(query, signal);
-      this.coverage = page.coverage;
+      // The holes of earlier pages stay in the list.
+      const earlier = (query.before || query.after) && this.coverage ? this.coverage.notes : [];
+      this.coverage = { ...page.coverage, notes: [...new Set([...earlier, ...page.coverage.notes])] };
       accept(page);
     } catch (error) {
       if (signal.aborted) return;
@@ -188,14 +190,14 @@ export class Feed implements Subscriber {
       : this.since;
   }
 
-  /** Reads the lines that were written while the stream was closed. */
+  /** Reads the latest lines, because one that arrived while the stream was closed may have any time. */
   private async fillHole(since: Time, until: Time): Promise<void> {
     const { lastSkipped } = this;
     const announce = (why: string, end = until) =>
       this.append([missing("gap", `Lines may be missing: ${why}`, since, end)]);
     if (!this.source.hasHistory) return announce("the page was not connected, and mcpp keeps no history");
     try {
-      const { lines, has_older, coverage } = await this.read({ since }, this.signal);
+      const { lines, has_older, coverage } = await this.read({}, this.signal);
       const oldest = lines[0]?.time ?? until;
       // The overlap may have lines that count as skipped.
       const arrived = this.countEarlier(
@@ -203,7 +205,7 @@ export class Feed implements Subscriber {
         until,
       );
       this.append(lines, arrived);
-      if (has_older) announce("too many arrived while the page was not connected", oldest);
+      if (has_older && oldest >= since) announce("too many arrived while the page was not connected", oldest);
       if (coverage.notes.length > 0) announce(coverage.notes.join("; "));
     } catch (error) {
       announce(problemOf(error).error);

@@ -49,6 +49,7 @@ function firstHour(samples: { message: string }[], count: number) {
       deployment,
       container: hash(deployment),
       ...(isCall && { tool_duration_ms: duration }),
+      mcpp_seq: ms,
       id: digest.slice(0, 32),
     };
     return { ms, text: `${JSON.stringify(record)}\n` };

@@ -64,6 +64,11 @@ test("a mistake in a query is marked, and stats are a table", () =>
 test("words find a call as its server has logged it", () =>
   open("view=logs&q=failed+after+66ms", (page) => shows(page, "#log-status", / 6 lines/)));
 
+test("a finding names mcpp's time zone if the browser has another", () =>
+  visit(browser, linkTo(dashboard), (page) => shows(page, "#rows", /6 of 6 .*since \d\d:\d\d UTC/), {
+    timezoneId: "Asia/Tokyo",
+  }));
+
 test("a traceback is folded, and has a context and a link", () =>
   open("view=logs&q=open_pool", async (page) => {
     await shows(page, "#log .message", new RegExp(`^\\d lines.*${CAUSE}$`));

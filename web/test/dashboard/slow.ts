@@ -1,6 +1,7 @@
 // The dashboard beside the other commands, in floods and outages, behind nginx, and in every layout.
 
 import assert from "node:assert/strict";
+import { resolve } from "node:path";
 import { after, test } from "node:test";
 import type { Page } from "playwright-core";
 import type { Report } from "../../shared/data";
@@ -246,7 +247,9 @@ for (const mode of ["dashboard", "pipeline"] as const) {
       await visit(browser, linkTo(dashboard, "view=logs"), async (page) => {
         await shows(page, "#log", /line \d/);
         await visit(browser, linkTo(dashboard), async (overview) => {
-          await outage(() => shows(overview, "#rows", /^LOST.*unreachable/));
+          await outage(() =>
+            shows(overview, "#rows", /^LOST.*unreachable/).then(() => shows(page, "#notes", /unreachable/)),
+          );
           await shows(overview, "#rows", /^(?!.*LOST).*steady/);
         });
         await assertNoUnannouncedLoss(bed, page, name);
@@ -330,9 +333,18 @@ test("the page works behind nginx under a path", () =>
     const dashboard = await bed.dashboard(`--alerts=${alerts}`);
     assert.equal(dashboard.url, url);
     const settings = `daemon off; master_process off; pid nginx.pid; events {}
-      http { access_log off; server { listen ${address};
+      http { access_log off; ${["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path tmp;`).join(" ")}
+        server { listen ${address};
         location /ops/mcpp/ { proxy_pass http://127.0.0.1:${await bed.webPort()}/; } } }`;
-    bed.spawn("nginx", "-e", "stderr", "-p", bed.directory, "-c", bed.write("nginx.conf", settings));
+    bed.spawn(
+      resolve("../target/test-services/nginx/usr/sbin/nginx"),
+      "-e",
+      "stderr",
+      "-p",
+      bed.directory,
+      "-c",
+      bed.write("nginx.conf", settings),
+    );
     await eventually(() => fetch(url));
     await visit(browser, linkTo(dashboard), (page) => useEveryPart(bed, page, name));
   }));

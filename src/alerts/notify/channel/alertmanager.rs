@@ -35,11 +35,15 @@ pub fn send(endpoint: &HttpEndpoint, notification: &Notification) -> Result<(), 
 
 fn postable(alert: &Alert, now: Nanos) -> Value {
     let ends_at = alert.ends_at.unwrap_or(now + LEASE);
-    json!({
+    let mut body = json!({
         "labels": alert.labels,
         "annotations": alert.annotations,
         // Alertmanager rejects a start after the end, which a clock that is set back can cause.
         "startsAt": to_rfc3339(alert.starts_at.min(ends_at)),
         "endsAt": to_rfc3339(ends_at),
-    })
+    });
+    if let Some(link) = alert.link() {
+        body["generatorURL"] = json!(link);
+    }
+    body
 }

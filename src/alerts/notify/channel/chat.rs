@@ -69,7 +69,10 @@ pub fn send(
             )
         }
         WebhookFormat::Discord => {
-            let content = format!("```\n{}\n```", text.replace("```", "'''"));
+            // A link inside the fence cannot be clicked.
+            let link = notification.link().map(|link| format!("\n{link}")).unwrap_or_default();
+            let text = notification.text_within(DISCORD_TEXT - link.len());
+            let content = format!("```\n{}\n```{link}", text.replace("```", "'''"));
             // In Slack's format, `<` starts a link or a mention.
             let (key, content) = match endpoint.emulates_slack() {
                 true => ("text", content.replace('<', "‹").replace('@', "＠")),
@@ -84,7 +87,8 @@ pub fn send(
             // An Azure Logic App has the same kind of URL as a workflow, and may read Alertmanager's members.
             let is_logic_app = endpoint.url.host_str().is_some_and(|host| host.ends_with(".logic.azure.com"));
             let mut body = if is_logic_app { webhook::body(notification) } else { json!({}) };
-            (body["type"], body["attachments"]) = (json!("message"), adaptive_card(&text));
+            (body["type"], body["attachments"]) =
+                (json!("message"), adaptive_card(&text, notification.link()));
             let mut response = endpoint.send(endpoint.json_request(&body))?;
             if let Some((_, rest)) = String::from_utf8_lossy(&response.body).split_once(TEAMS_FAILURE) {
                 response.status =
@@ -102,8 +106,9 @@ pub fn send(
             for (names, value) in [
                 (&["title", "x-title", "t"][..], "mcpp"),
                 (&["priority", "x-priority", "prio", "p"], priority),
+                (&["click", "x-click"], notification.link().unwrap_or_default()),
             ] {
-                if !endpoint.url.query_pairs().any(|(name, _)| names.contains(&&*name)) {
+                if !value.is_empty() && !endpoint.url.query_pairs().any(|(name, _)| names.contains(&&*name)) {
                     request = request.header(names[0], value);
                 }
             }
@@ -113,17 +118,20 @@ pub fn send(
 }
 
 /// The attachments that both workflows and connectors of Teams accept. Unlike a `TextBlock`, a `TextRun` has no Markdown.
-fn adaptive_card(text: &str) -> Value {
+fn adaptive_card(text: &str, link: Option<&str>) -> Value {
     let lines = text.lines().filter(|line| !line.is_empty()).enumerate().map(|(index, line)| {
         let run = json!({ "type": "TextRun", "text": line, "weight": if index == 0 { "Bolder" } else { "Default" } });
         json!({ "type": "RichTextBlock", "inlines": [run] })
     });
-    let card = json!({
+    let mut card = json!({
         "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
         "type": "AdaptiveCard",
         "version": "1.2",
         "msteams": { "width": "Full" },
         "body": lines.collect::<Value>(),
     });
+    if let Some(link) = link {
+        card["actions"] = json!([{ "type": "Action.OpenUrl", "title": "Open in mcpp", "url": link }]);
+    }
     json!([{ "contentType": "application/vnd.microsoft.card.adaptive", "content": card }])
 }

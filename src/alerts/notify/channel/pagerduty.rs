@@ -67,6 +67,9 @@ impl PagerDuty {
         }
         for (key, alerts) in incidents {
             let mut event = self.event("trigger", key);
+            if let Some(link) = alerts[0].alert.link() {
+                event["links"] = json!([{ "href": link, "text": "Open in mcpp" }]);
+            }
             event["payload"] = payload(&Notification {
                 receiver: notification.receiver.clone(),
                 group: Labels::new(),

@@ -39,7 +39,7 @@ fn alert_body(alert: &Alert) -> Value {
         "annotations": alert.annotations,
         "startsAt": to_rfc3339(alert.starts_at),
         "endsAt": alert.ends_at.map_or_else(|| NO_END.to_owned(), to_rfc3339),
-        "generatorURL": "",
+        "generatorURL": alert.link().unwrap_or_default(),
         "fingerprint": fingerprint(&alert.labels),
     })
 }

@@ -39,22 +39,8 @@ pub(super) fn draw(scene: &Scene<'_>, order: SortOrder, pane: &mut Pane<'_>) {
     pane.line(line);
 }
 
-/// Counts the servers that are down or hung, have a warning, are healthy, and are stopped.
-fn count_servers(fleet: &Fleet) -> [u64; 4] {
-    let mut counts = [0; 4];
-    for entry in fleet.entries.iter().filter(|entry| entry.container.is_some()) {
-        counts[match entry.state() {
-            EntryState::Found(Severity::Lost | Severity::Down | Severity::Hung) => 0,
-            EntryState::Found(Severity::Failing | Severity::Warning) => 1,
-            EntryState::Ok => 2,
-            EntryState::Found(Severity::Halted | Severity::Idle) => 3,
-        }] += 1;
-    }
-    counts
-}
-
 fn summary(fleet: &Fleet) -> Line<'static> {
-    let counts = count_servers(fleet);
+    let counts = fleet.count_servers();
     let mut line = Line::from(vec!["mcpp  ".cyan().bold(), count(counts.iter().sum(), "server").bold()]);
     let states = [
         (EntryState::Found(Severity::Down), "down"),
@@ -80,7 +66,7 @@ fn figures(fleet: &Fleet) -> Line<'static> {
         sum.map_or_else(|| UNKNOWN.to_owned(), human::bytes)
     };
     let active = fleet.servers().filter(|(_, server)| server.status.deployment.state.is_active());
-    let [down, warning, ok, _] = count_servers(fleet);
+    let [down, warning, ok, _] = fleet.count_servers();
     let figures = [
         ("Active ", active.count().to_string()),
         ("  Healthy ", ok.to_string()),

@@ -148,10 +148,7 @@ fn usage_text(server: &ServerSummary) -> Span<'static> {
 
 fn fold_line(fleet: &Fleet, is_unfolded: bool, width: usize) -> Line<'static> {
     let healthy = || fleet.servers().filter(|(entry, _)| entry.urgency() == EntryState::Ok);
-    let hides_calls = |server: &ServerSummary| {
-        server.status.calls.calls().is_none() && server.status.deployment.proxy_for.is_none()
-    };
-    let remark = match healthy().filter(|(_, server)| hides_calls(server)).count() {
+    let remark = match healthy().filter(|(entry, _)| entry.hides_calls()).count() {
         0 => String::new(),
         1 => "; 1 does not show tool calls".to_owned(),
         several => format!("; {several} of them do not show tool calls"),

@@ -13,6 +13,7 @@ use crate::engine::{self, EngineOptions};
 use crate::event::time::to_rfc3339;
 use crate::event::{BoxFuture, Event, EventKey, SECOND, Schema, unix_now};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink};
+use crate::plan::{CheckOptions, Plan};
 use crate::stages::extract::correlation::responses::MAX_RESPONSES;
 use crate::text::ndjson;
 

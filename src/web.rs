@@ -1,0 +1,122 @@
+//! The dashboard in the browser: one page, and the API that `web/dashboard/protocol.ts` describes.
+//!
+//! * It counts and judges nothing. Rows are the terminal's snapshot, and a range is a run of `analyze` or `query`.
+//! * `access` checks every request before `routes` sees it.
+//! * Secrets are masked before a search sees a line.
+//! * No parameter reaches a container engine or names a file. Keys are looked up in the snapshot.
+//! * It has its own thread, and no lane waits for a browser.
+//!
+//! `web/check --write` builds `web/page.html`.
+
+mod access;
+mod archive;
+mod changes;
+mod filter;
+mod history;
+mod host_pipeline;
+mod line;
+mod line_pages;
+mod params;
+mod problem;
+mod read_queue;
+mod reports;
+mod routes;
+mod rows;
+mod search;
+mod server_page;
+mod state;
+mod stream;
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::engine::tap::BatchObserver;
+use crate::fleet::log_reader::LogReadError;
+use crate::fleet::snapshot::scope::FleetScope;
+use crate::fleet::worker::Worker;
+use crate::net::http_server::HttpServer;
+use crate::net::web_config::WebConfig;
+use access::Access;
+pub(crate) use host_pipeline::HostPipeline;
+use routes::Routes;
+use state::WebState;
+
+/// Why the dashboard did not start.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WebError {
+    #[error("cannot serve the dashboard on {0}: {1}; choose another address with --web or web.listen")]
+    Listen(SocketAddr, io::Error),
+    #[error("cannot keep the dashboard's token: {0}; name a writable --data-dir, or set web.token")]
+    Token(io::Error),
+    #[error(transparent)]
+    Read(#[from] LogReadError),
+}
+
+/// Serves until dropped.
+pub(crate) struct WebServer {
+    /// The page's address. It includes the token, unless the user has set one.
+    pub(crate) link: String,
+    /// Needs the batches of the pipeline that has the `web:`.
+    pub(crate) observer: Option<BatchObserver>,
+    _worker: Worker,
+}
+
+impl WebServer {
+    /// Starts watching the servers of `scope`, and listens.
+    pub(crate) fn start(
+        config: WebConfig,
+        scope: FleetScope,
+        pipeline: Option<HostPipeline>,
+    ) -> Result<WebServer, WebError> {
+        let listen = config.listen;
+        let cannot_listen = move |cause| WebError::Listen(listen, cause);
+        let listener = TcpListener::bind(listen).map_err(cannot_listen)?;
+        listener.set_nonblocking(true).map_err(cannot_listen)?;
+        let mut link = page_address(&config, listener.local_addr().map_err(cannot_listen)?);
+        let token = match &config.token {
+            Some(token) => token.clone(),
+            None => {
+                let token = access::stored_token(scope.data_dir.as_deref()).map_err(WebError::Token)?;
+                link += &format!("#token={}", crate::lexer::percent::percent_encode(&token));
+                token
+            }
+        };
+        let (started, result) = mpsc::channel();
+        let serve = async move || {
+            let listener = tokio::net::TcpListener::from_std(listener).map_err(cannot_listen);
+            let (listener, state) =
+                match listener.and_then(|listener| Ok((listener, WebState::start(scope, pipeline)?))) {
+                    Ok(parts) => parts,
+                    Err(error) => return drop(started.send(Err(error))),
+                };
+            drop(
+                started
+                    .send(Ok(state.pipeline.as_ref().and_then(|pipeline| pipeline.observer(&state.viewers)))),
+            );
+            let server = HttpServer {
+                tls: config.tls.clone(),
+                handler: Arc::new(Routes { access: Access::new(config, &token), state: state.clone() }),
+                max_connections: 256,
+                header_timeout: Duration::from_secs(90),
+                drain_timeout: Duration::ZERO,
+            };
+            let (_never_sent, shutdown) = watch::channel(false);
+            tokio::join!(server.serve(listener, shutdown), state.keep_current(), state.keep_indexed());
+        };
+        let worker = Worker::start("web", serve).map_err(LogReadError::Spawn)?;
+        let observer = result.recv().map_err(|_| LogReadError::Panicked)??;
+        Ok(WebServer { link, observer, _worker: worker })
+    }
+}
+
+fn page_address(config: &WebConfig, mut bound: SocketAddr) -> String {
+    if bound.ip().is_unspecified() {
+        bound.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    let scheme = if config.tls.is_some() { "https" } else { "http" };
+    config.url.as_ref().map_or_else(|| format!("{scheme}://{bound}/"), ToString::to_string)
+}

@@ -1,0 +1,132 @@
+//! Selects the lines of a request: its servers, team and host, and its search. The live log and the history share it.
+
+use std::collections::{HashMap, HashSet};
+
+use super::params::Params;
+use super::problem::Problem;
+use super::rows::{KeyMatch, is_named, look_up};
+use super::search::Search;
+use crate::event::{Batch, Event, Field, Origin};
+use crate::expr::EvalScratch;
+use crate::fleet::snapshot::FleetEntry;
+use crate::fleet::snapshot::live::LiveFleet;
+use crate::fleet::snapshot::log_line::{field_text, text_of};
+
+const MAX_SERVERS: usize = 200;
+
+/// The selection of one request. It also fits containers that are removed, or start later.
+#[derive(Clone)]
+pub(super) struct LineFilter {
+    /// Whether each engine may have selected lines.
+    pub(super) engines: Vec<bool>,
+    /// The decision for listed containers and workloads, by id. Names decide about the others.
+    pub(super) listed: HashMap<String, bool>,
+    /// Whether servers are named, and each has a listed container.
+    pub(super) is_all_listed: bool,
+    /// Each with whether a template of that name is excluded.
+    names: Vec<(String, bool)>,
+    /// The label and its value.
+    team: Option<(String, String)>,
+    /// The templates, or else the names, of the team's and host's listed servers, if either is selected.
+    pub(super) services: Option<HashSet<String>>,
+    pub(super) search: Search,
+}
+
+impl LineFilter {
+    pub(super) fn new(live: &LiveFleet, params: &Params, search: Search) -> Result<LineFilter, Problem> {
+        if params.all("server").count() > MAX_SERVERS {
+            return Err(Problem::invalid(format!("more than {MAX_SERVERS} servers"))
+                .with_help("select a team, or all"));
+        }
+        let fleet = &live.fleet;
+        let (team, host) = (params.get("team"), params.get("host"));
+        let keys = Vec::from_iter(params.all("server").map(|key| look_up(live, key)));
+        let engines = Vec::from_iter(fleet.hosts.iter().enumerate().map(|(at, name)| {
+            let has_key =
+                keys.is_empty() || keys.iter().any(|key| key.engine.is_none_or(|engine| engine == at));
+            has_key && host.is_none_or(|host| host == name)
+        }));
+        let fits =
+            |entry: &FleetEntry| engines[entry.engine] && team.is_none_or(|team| entry.service.team == team);
+        let decide = |entry: &FleetEntry| {
+            let has_entry = |key: &KeyMatch<'_>| key.entries.iter().any(|own| std::ptr::eq(*own, entry));
+            let is_selected = keys.is_empty() || keys.iter().any(has_entry);
+            let is_namesake = keys.iter().any(|key| key.name == entry.key().1);
+            // The lines of any other container may carry a selected name, as those of a proxy do.
+            (is_selected || is_namesake || !fits(entry))
+                .then_some((entry.id()?.to_owned(), is_selected && fits(entry)))
+        };
+        let mut listed = HashMap::new();
+        for (id, is_selected) in fleet.entries.iter().filter_map(decide) {
+            // Two clusters may have a workload with the same id.
+            *listed.entry(id).or_default() |= is_selected;
+        }
+        let services =
+            fleet.entries.iter().filter(|entry| fits(entry)).map(|entry| entry.service.id.name.clone());
+        Ok(LineFilter {
+            listed,
+            is_all_listed: !keys.is_empty()
+                && keys.iter().all(|key| key.entries.iter().any(|entry| entry.id().is_some())),
+            names: keys.iter().map(|key| (key.name.clone(), key.is_deployment)).collect(),
+            team: team.map(|team| (fleet.settings.team_label.clone(), team.to_owned())),
+            services: team.or(host).map(|_| services.collect()),
+            engines,
+            search,
+        })
+    }
+
+    fn selects(&self, origin: &Origin, is_archived: bool) -> bool {
+        if let Some(decision) =
+            origin.workload_id().as_ref().or(origin.container.as_ref()).and_then(|id| self.listed.get(id))
+        {
+            return *decision;
+        }
+        let namespace = origin.pod().map_or("", |[namespace, ..]| namespace);
+        let template = origin.template.as_deref();
+        let has_name = |(name, is_deployment): &(String, bool)| {
+            is_named(name, namespace, origin.counted_as())
+                || !is_deployment && is_named(name, namespace, template)
+        };
+        // An archive has neither labels nor hosts.
+        let is_in_scope = match &self.services {
+            Some(services) if is_archived => {
+                template.or(origin.counted_as()).is_some_and(|name| services.contains(name))
+            }
+            _ => self.team.as_ref().is_none_or(|(label, team)| origin.label(label) == Some(team)),
+        };
+        is_in_scope && (self.names.is_empty() || self.names.iter().any(has_name))
+    }
+
+    /// Returns the test for the rows of a batch, whose secrets are masked.
+    pub(super) fn matcher<'a>(
+        &'a self,
+        batch: &'a Batch,
+        is_archived: bool,
+    ) -> impl FnMut(usize) -> bool + 'a {
+        let origins =
+            Vec::from_iter(batch.origins.iter().map(|shared| self.selects(&shared.origin, is_archived)));
+        let mut scratch = EvalScratch::default();
+        move |index| {
+            origins[usize::from(batch.rows[index].origin)]
+                && self
+                    .search
+                    .condition
+                    .as_ref()
+                    .is_none_or(|condition| condition.eval(batch, index, &mut scratch))
+                && (self.search.words.is_empty() || self.has_words(&Event { batch, index }))
+        }
+    }
+
+    /// Searches the level, the logger, the message and the text on display. The raw record of an archive also has ids and keys.
+    fn has_words(&self, event: &Event<'_>) -> bool {
+        let text = text_of(event);
+        let level = event.row().level.map_or("", |level| level.as_str());
+        let logger = String::from_utf8_lossy(field_text(event, Field::LOGGER).unwrap_or_default());
+        let mut scratch = Vec::new();
+        let message = String::from_utf8_lossy(event.batch.text.plain(event.row().message, &mut scratch));
+        self.search.words.iter().all(|word| {
+            [&*text, &message, &logger].iter().any(|part| word.is_match(part))
+                || word.as_str().eq_ignore_ascii_case(level)
+        })
+    }
+}

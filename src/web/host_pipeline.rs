@@ -1,0 +1,125 @@
+//! The pipeline that has the `web:`.
+//!
+//! The dashboard reads containers itself, because its rules need their earlier lines. It takes live lines from this
+//! pipeline in two cases: forwarded lines cannot be read twice, and with an archive the live log must not be ahead of it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::archive::Archive;
+use super::line::{Viewers, remove_ids};
+use crate::activity::log_counts::LogCounts;
+use crate::engine::tap::BatchObserver;
+use crate::event::reducer::Reducer as _;
+use crate::event::{Batch, EventId};
+use crate::fleet::health_tracker::SharedCounts;
+use crate::fleet::snapshot::live::new_counts;
+use crate::fleet::snapshot::scope::FleetScope;
+use crate::masking::mask_text;
+use crate::plan::Plan;
+use crate::plan::web::PlannedWeb;
+use crate::stages::redact;
+use crate::telemetry::Progress;
+use crate::text::human;
+
+/// How long a read waits for the archive to store the lines that the live log has passed.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A shorter backlog is read before a page could show it.
+const NOTABLE_BACKLOG: u64 = 16 << 20;
+
+/// The facts about a running pipeline that its dashboard needs.
+pub(crate) struct HostPipeline {
+    pub(super) progress: Arc<Progress>,
+    /// The index of each source's engine.
+    engines: HashMap<String, usize>,
+    forwarded_engine: usize,
+    /// The counts of the forwarded lines, if a source has no containers.
+    pub(super) forwarded: Option<SharedCounts>,
+    pub(super) archive: Option<Arc<Archive>>,
+}
+
+impl HostPipeline {
+    pub(crate) fn new(
+        plan: &Plan,
+        web: &PlannedWeb,
+        scope: &FleetScope,
+        progress: Arc<Progress>,
+    ) -> HostPipeline {
+        let engines = HashMap::from_iter(plan.sources.iter().filter_map(|planned| {
+            let (choice, _) = planned.containers()?;
+            Some((planned.name.clone(), scope.engines.iter().position(|engine| engine.choice == *choice)?))
+        }));
+        HostPipeline {
+            progress,
+            forwarded_engine: scope.forwarded_engine(),
+            forwarded: (engines.len() < plan.sources.len()).then(|| new_counts(&scope.settings)),
+            engines,
+            archive: web.archive.clone().map(|(sink, path)| Arc::new(Archive::new(sink, path))),
+        }
+    }
+
+    /// The receiver of the pipeline's batches, if the dashboard needs any.
+    pub(super) fn observer(&self, viewers: &Arc<Viewers>) -> Option<BatchObserver> {
+        let (engines, forwarded_engine) = (self.engines.clone(), self.forwarded_engine);
+        let counts = self.forwarded.clone();
+        let has_archive = self.archive.is_some();
+        let viewers = viewers.clone();
+        let redact = redact::with_defaults();
+        let observe = move |batch: &Batch| {
+            let engine = batch.partition.key.split('/').next().and_then(|source| engines.get(source));
+            if engine.is_some() && (!has_archive || viewers.is_empty()) {
+                return;
+            }
+            let mut batch = batch.clone();
+            redact.redactors().iter().for_each(|stage| stage.apply(&mut batch));
+            if let Some(counts) = counts.as_ref().filter(|_| engine.is_none()) {
+                remove_ids(&mut batch, |batch, row| Some(EventId::from_row(batch, row)));
+                let mut delta = LogCounts::default();
+                counts.absorb(&mut delta, &batch);
+                counts.merge(&mut LogCounts::default(), &mut delta);
+            }
+            viewers.offer(*engine.unwrap_or(&forwarded_engine), &batch);
+        };
+        (has_archive || self.forwarded.is_some()).then(|| BatchObserver(Arc::new(observe)))
+    }
+
+    /// The reasons why the pipeline's lines may be late.
+    pub(super) fn problems(&self) -> Vec<String> {
+        let progress = &self.progress;
+        let mut all = Vec::new();
+        for (name, reason) in progress.sources.failures() {
+            all.push(format!("the source {name} fails: {}", mask_text(&reason)));
+        }
+        for (name, health) in progress.sinks.get().into_iter().flatten() {
+            all.extend(
+                health
+                    .failing()
+                    .map(|failing| format!("the sink {name} fails: {}", mask_text(&failing.reason))),
+            );
+        }
+        let backlog = progress.read.backlog.get().saturating_sub(progress.bytes.get());
+        if self.archive.is_some() && backlog > NOTABLE_BACKLOG {
+            all.push(format!("{} of logs are not in the archive yet", human::bytes(backlog)));
+        }
+        all
+    }
+
+    /// Waits until the archive has the lines that are on their way to it. Returns whether it does.
+    pub(super) async fn wait_for_archive(&self, archive: &Archive) -> bool {
+        let mut branches = self.progress.branches.get().into_iter().flatten();
+        let Some((_, counters)) = branches.find(|(name, _)| *name == archive.sink) else { return true };
+        let start = counters.snapshot();
+        let deadline = Instant::now() + ARCHIVE_TIMEOUT;
+        while counters.delivered.get() < start.delivered + start.in_flight {
+            if Instant::now() > deadline {
+                return false;
+            }
+            tokio::time::sleep(ARCHIVE_TIMEOUT / 200).await;
+        }
+        true
+    }
+}
