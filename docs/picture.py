@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Renders excerpts of a command's terminal output as SVG: picture.py OUT.svg TITLE COUNT:TEXT... -- COMMAND...
 
-    docs/picture.py docs/quickstart.svg 'mcpp run pipelines/quickstart.yaml --once' \\
+    docs/picture.py docs/images/quickstart.svg 'mcpp run pipelines/quickstart.yaml --once' \\
         '4:✓ slow_query 202 ms' '11:→ slow_query' '2:✓ read_file 100' '2:✗ broken 45 ms' \\
         '5:✓ slow_query 1.2 s mcp.tool' '21:deployment  tool' -- \\
         target/debug/mcpp run pipelines/quickstart.yaml --once

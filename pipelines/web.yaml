@@ -2,7 +2,7 @@
 #
 #   mcpp run pipelines/web.yaml
 #
-# Open the link that it prints. docs/web.md explains access from other machines.
+# Open the link that it prints. docs/reference/web.md explains access from other machines.
 sources:
   deployments:
     docker: { all: true, events: true, since: 7d, labels: ["${LABEL:-}"] }  # narrow with LABEL=team=web
@@ -20,7 +20,7 @@ sinks:
       sequence: true                  # orders lines with the same time
       rotate: { interval: 1h, size: 256MiB, gzip: true, max_age: 7d, max_total_size: 10GiB }
 
-alerts: true                          # the default rules; docs/notifications.md adds receivers
+alerts: true                          # the default rules; docs/reference/notifications.md adds receivers
 
 web:
   listen: "127.0.0.1:${WEB_PORT:-8090}"

@@ -5,7 +5,7 @@
 //! * A missing field makes a comparison false, including `!=` and `not in`; `not` inverts that result.
 //! * The parser recovers from errors, so one run reports all of them.
 //!
-//! The grammar is in `docs/expressions.md`. [`parse`] parses, [`check`] type-checks, [`eval`] evaluates,
+//! The grammar is in `docs/reference/expressions.md`. [`parse`] parses, [`check`] type-checks, [`eval`] evaluates,
 //! [`required_literals`] derives the prefilter, and [`missing`] warns about missing fields.
 
 mod arithmetic;

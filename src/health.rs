@@ -2,7 +2,7 @@
 //!
 //! A [`HealthState`] remembers log counts and container polls. The rules turn them into [`Finding`]s, and
 //! [`Severity`] maps a finding to the words of `mcpp status`, the metrics, the dashboard and the alerts.
-//! `docs/health.md` states the rules.
+//! `docs/reference/health.md` states the rules.
 //!
 //! ```text
 //! logs ──▶ activity::ActivityCounter ──▶ LogCounts ──┐

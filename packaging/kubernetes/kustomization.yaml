@@ -1,4 +1,4 @@
-# Runs mcpp on every node. Set the image and LOGS_URL below; docs/kubernetes.md has the details.
+# Runs mcpp on every node. Set the image and LOGS_URL below; docs/reference/kubernetes.md has the details.
 #
 #   kubectl apply -k packaging/kubernetes
 apiVersion: kustomize.config.k8s.io/v1beta1

@@ -1,6 +1,6 @@
 //! The facts in a relay's lines besides the counts of tools: clients, other requests, failed starts and tool lists.
 //!
-//! Each part merges in any order, and every name that a client or a server can invent is bounded. `docs/wrap.md`
+//! Each part merges in any order, and every name that a client or a server can invent is bounded. `docs/reference/wrap.md`
 //! describes the lines.
 
 pub mod listings;

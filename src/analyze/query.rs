@@ -5,7 +5,7 @@
 //! * The lanes run the first segment and merge every batch into one total, so memory does not grow with their number.
 //! * Each later segment runs over batches made of the previous segment's rows.
 //!
-//! `syntax` splits the text into steps, and `compile` checks them. `docs/query.md` is the manual.
+//! `syntax` splits the text into steps, and `compile` checks them. `docs/reference/query.md` is the manual.
 
 mod compile;
 mod print;

@@ -200,7 +200,7 @@ pub fn aliases_of(field: Field) -> &'static [&'static str] {
     ALIASES.iter().find(|(target, _)| *target == field).map_or(&[], |(_, keys)| keys)
 }
 
-/// One line of the table in `docs/fields.md`.
+/// One line of the table in `docs/reference/fields.md`.
 #[derive(Debug)]
 pub struct KnownField {
     /// Name in expressions, settings and schemas.

@@ -43,7 +43,7 @@ impl PipelineText {
         let mut context = BuildContext::default();
         let mut root = context.parse(self);
         if root.take_if(|root| !filebeat::is_filebeat(root)).is_some() {
-            let help = "name a file with `filebeat.inputs`; for Vector and Fluent Bit, see docs/migrate.md";
+            let help = "name a file with `filebeat.inputs`; for Vector and Fluent Bit, see docs/reference/migrate.md";
             context.diags.error(0..0, "not a Filebeat configuration", "this file", Some(help.into()));
         }
         let pipeline = root.and_then(|root| context.translate(&root, self, variables));

@@ -6,7 +6,7 @@
 //! * Without access to all namespaces, the cluster is reduced to the context's and the platform's, with a warning.
 //! * Only pods are required. A missing permission for anything else costs its facts, and is reported once.
 //!
-//! `docs/kubernetes.md` lists the permissions.
+//! `docs/reference/kubernetes.md` lists the permissions.
 
 #[cfg_attr(not(feature = "kubernetes"), path = "kubernetes/absent.rs")]
 mod api;

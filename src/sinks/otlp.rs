@@ -1,6 +1,6 @@
 //! `otlp`: sends events as OpenTelemetry log records, or tool calls as spans, to a Collector or another OTLP receiver.
 //!
-//! * HTTP and gRPC carry the same request: resources, scopes and records, named as in `docs/fields.md`. [`trace_span`]
+//! * HTTP and gRPC carry the same request: resources, scopes and records, named as in `docs/reference/fields.md`. [`trace_span`]
 //!   maps calls to spans.
 //! * A record resent after a failure may arrive twice; `log.record.uid` identifies the duplicates.
 

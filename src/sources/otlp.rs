@@ -69,7 +69,7 @@ pub const KIND: SourceKind = SourceKind {
 /// `event.kind: tool_call`.
 ///
 /// If the pipeline also reads the server's container, the spans count for that container, in place of its log; see
-/// "Spans and container logs" in `docs/containers.md`.
+/// "Spans and container logs" in `docs/reference/containers.md`.
 ///
 /// A request succeeds once every event is delivered or spooled. If mcpp is then killed, it loses only the counts of
 /// waiting spans, and up to two seconds of counts in `metrics` and `aggregate`. Exporters repeat a request after 503

@@ -1,4 +1,4 @@
-//! Checks that `docs/fields.md` matches the table in `event/field.rs`.
+//! Checks that `docs/reference/fields.md` matches the table in `event/field.rs`.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -72,7 +72,7 @@ fn fields_page_is_up_to_date() {
         let names: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
         writeln!(page, "| `{}` | {} |", field.name(), names.join(" ")).unwrap();
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/fields.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/fields.md");
     if std::env::var_os("MCPP_BLESS").is_some() {
         std::fs::write(path, &page).unwrap();
     }

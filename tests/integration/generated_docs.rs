@@ -15,7 +15,7 @@ use mcpp::stages::extract::program_catalog;
 const SCHEMA: &str = "docs/pipeline.schema.json";
 const MARK: &str = "<!-- the rest is generated: MCPP_BLESS=1 tests/run generated_docs:: -->\n";
 
-const METRICS: &str = "docs/metrics.md";
+const METRICS: &str = "docs/reference/metrics.md";
 const METRICS_HEAD: &str = "\
 # Metrics
 
@@ -83,7 +83,7 @@ fn delivery_defaults() -> String {
 #[test]
 fn reference_matches_the_types() {
     for (name, generated) in reference::pages() {
-        let path = format!("docs/{name}");
+        let path = format!("docs/reference/{name}");
         let (page, more) = (fs::read_to_string(&path).unwrap(), (name == "sinks.md").then(delivery_defaults));
         let at = page.find(MARK).expect("the page contains the marker") + MARK.len();
         let wanted = format!("{}\n{generated}{}", &page[..at], more.unwrap_or_default());
@@ -158,7 +158,7 @@ fn metrics_page_matches_the_catalog() {
 
 #[test]
 fn table_of_programs_matches_the_catalog() {
-    const PROGRAMS: &str = "docs/tool-calls.md";
+    const PROGRAMS: &str = "docs/reference/tool-calls.md";
     let page = fs::read_to_string(PROGRAMS).unwrap();
     let at = page.find(MARK).expect("the page contains the marker") + MARK.len();
     let wanted = format!("{}\n{}", &page[..at], program_catalog::to_table());
@@ -187,7 +187,7 @@ fn every_schema_reference_resolves() {
 
 /// The parts of the reference that are not generated.
 fn written_pages() -> String {
-    let read = |name| fs::read_to_string(format!("docs/{name}")).unwrap();
+    let read = |name| fs::read_to_string(format!("docs/reference/{name}")).unwrap();
     reference::pages().map(|(name, _)| read(name).split(MARK).next().unwrap().to_owned()).concat()
 }
 

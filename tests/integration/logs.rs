@@ -350,9 +350,9 @@ fn oom_health_and_restart_events_have_a_kind() {
         found.dedup();
         let expected: Vec<String> = expected.iter().map(|kind| format!("container_{kind}")).collect();
         assert!(found.starts_with(&expected), "{name}: {found:?}");
-        let docs = include_str!("../../docs/containers.md");
+        let docs = include_str!("../../docs/reference/containers.md");
         let notices = kinds(name).iter().all(|(kind, _)| docs.contains(&format!("| `{kind}` |")));
-        assert!(notices, "docs/containers.md has a table of them: {found:?}");
+        assert!(notices, "docs/reference/containers.md has a table of them: {found:?}");
     }
     drop(first);
 }

@@ -73,8 +73,8 @@ fn workplace() -> tempfile::TempDir {
     fs::create_dir_all(&template).unwrap();
     fs::create_dir(dir.path().join("state")).unwrap();
     write_file(&template, "template.json", r#"{ "docker_image": "example.com/demo" }"#);
-    write_file(dir.path(), "ha-config.yaml", shown("docs/rollouts.md", "yaml"));
-    write_file(dir.path(), "alert-config.json", shown("docs/notifications.md", "json"));
+    write_file(dir.path(), "ha-config.yaml", shown("docs/reference/rollouts.md", "yaml"));
+    write_file(dir.path(), "alert-config.json", shown("docs/reference/notifications.md", "json"));
     for (name, fixture) in [
         ("alerts.yaml", "fixtures/alerts/alerts.yaml"),
         ("health-check.json", "fixtures/alerts/health-check.json"),
@@ -221,7 +221,7 @@ fn every_fault_has_its_test() {
 fn opensearch_tutorial_finds_the_error() {
     let (engine, search) = (crate::harness::services::docker(), crate::harness::search::opensearch());
     let (indices, name) = (search.indices("readme"), crate::harness::services::unique("readme"));
-    let text = page("docs/forwarding.md");
+    let text = page("docs/guides/3-forwarding.md");
     let block = blocks(&text, "console")[1];
     let (server, steps) = block.split_once('\n').unwrap();
     assert!(server.starts_with("docker run -d --name opensearch -p 9200:9200 "), "{server}");

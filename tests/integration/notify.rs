@@ -445,7 +445,7 @@ fn amtool_accepts_the_export_and_routes_alike() {
 
 #[test]
 fn the_examples_in_the_manual_are_valid() {
-    let blocks = include_str!("../../docs/notifications.md").split("```");
+    let blocks = include_str!("../../docs/reference/notifications.md").split("```");
     let examples: Vec<_> =
         blocks.filter_map(|block| block.strip_prefix("yaml").or(block.strip_prefix("json"))).collect();
     let (dir, variable) = (test_dir(), regex::Regex::new(r"\$\{(\w+)\}").unwrap());

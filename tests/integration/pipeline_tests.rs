@@ -24,7 +24,7 @@ fn assert_passes(pipeline: &str) {
 
 #[test]
 fn documented_example_passes_and_fails_as_shown() {
-    let page = include_str!("../../docs/testing.md");
+    let page = include_str!("../../docs/reference/testing.md");
     let block = |start: &str| page.split(start).nth(1).unwrap().split("```").next().unwrap();
     let example = block("```yaml\n");
     assert_passes(example);

@@ -585,7 +585,8 @@ fn init_prints_pipelines_that_need_no_checkout() {
     for line in list.text().lines() {
         let name = line.split(' ').next().unwrap();
         assert!(
-            line.ends_with('.') && include_str!("../../docs/testing.md").contains(&format!("`{name}`")),
+            line.ends_with('.')
+                && include_str!("../../docs/reference/testing.md").contains(&format!("`{name}`")),
             "{line}"
         );
         let printed = mcpp(["init", name]).output().assert_code(0);

@@ -78,7 +78,8 @@ fn figures_equal_an_independent_computation() {
 #[test]
 fn every_example_of_the_manual_runs_and_ignores_the_order_of_records() {
     let manual =
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/query.md")).unwrap();
+        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/query.md"))
+            .unwrap();
     let section = manual.split("\n## ").find(|section| section.starts_with("Examples")).unwrap();
     let examples = section.lines().filter_map(|line| line.strip_suffix("` |")?.split_once("| `"));
     let examples: Vec<String> = examples.map(|(_, query)| query.replace("\\|", "|")).collect();

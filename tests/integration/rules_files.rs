@@ -8,7 +8,7 @@ const LOG: &str = "Shop server ready\nHandled ship in 12ms: ok\nHandled ship in 
 
 /// The manual's example.
 fn example() -> String {
-    let page = std::fs::read_to_string("docs/tool-calls.md").unwrap();
+    let page = std::fs::read_to_string("docs/reference/tool-calls.md").unwrap();
     let start = page.find("programs:\n").unwrap();
     page[start..].split("```").next().unwrap().to_owned()
 }

@@ -58,7 +58,7 @@ class Row:
     # The same for the text of the error, which the dashboard and the alert add.
     error: str = ""
     vantages: tuple[str, ...] = VANTAGES
-    # The reason why mcpp cannot see the fault, by VANTAGE or SERVER/VANTAGE. docs/health.md lists these cells.
+    # The reason why mcpp cannot see the fault, by VANTAGE or SERVER/VANTAGE. docs/reference/health.md lists these cells.
     blind: dict[str, str] = field(default_factory=dict)
     # By default, the clients take turns.
     client: str = ""

@@ -1,4 +1,4 @@
-# docs/kubernetes.md describes the parts.
+# docs/reference/kubernetes.md describes the parts.
 image:
   repository: ""          # required: the image of packaging/Dockerfile, in your registry
   tag: ""                 # default: the chart's appVersion

@@ -64,7 +64,9 @@ impl QueryCompiler<'_> {
     }
 
     fn unsupported(&self, name: &str) -> QueryError {
-        self.error(format!("`{name}` is not supported; see docs/promql.md for the supported PromQL"))
+        self.error(format!(
+            "`{name}` is not supported; see docs/reference/promql.md for the supported PromQL"
+        ))
     }
 
     fn node(&mut self, expr: &Expr) -> Result<QueryNode, QueryError> {

@@ -158,7 +158,7 @@ fn locate(message: &str, text: &str, tokens: &[QueryToken<'_>], groups: Vec<Rang
         && let Some(token) = tokens.iter().find(|token| token.text == name.trim_matches('\''))
     {
         let help = near_miss(token.text, functions::names())
-            .map_or("see docs/promql.md".to_owned(), |near| format!("did you mean `{near}`?"));
+            .map_or("see docs/reference/promql.md".to_owned(), |near| format!("did you mean `{near}`?"));
         return token.error(format!("unknown function `{}`; {help}", token.text));
     }
     let is_same = |result: Option<String>| result.is_some_and(|error| error == message);

@@ -188,7 +188,7 @@ fn grouping_or_matching_by_a_missing_label_is_reported() {
 
 #[test]
 fn manual_lists_every_function() {
-    let manual = include_str!("../../../docs/promql.md");
+    let manual = include_str!("../../../docs/reference/promql.md");
     assert_eq!(functions::names().find(|name| !manual.contains(&format!("`{name}`"))), None);
 }
 

@@ -173,7 +173,7 @@ impl FieldSet {
         {
             setting.error(
                 &format!("mcpp does not provide `{shown}` here"),
-                "use a field listed in docs/migrate.md",
+                "use a field listed in docs/reference/migrate.md",
             );
         } else if self.is_open || self.is_known(name) {
             return Some(reference(&self.mcpp_name(name)));

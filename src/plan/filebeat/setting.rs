@@ -480,7 +480,7 @@ impl Setting {
                     _ => {
                         let remedy = REMEDIES.iter().find(|(name, _)| *name == key).map(|(_, help)| *help);
                         child.skip(remedy.unwrap_or(
-                            "mcpp has no such setting here; docs/migrate.md lists the supported ones",
+                            "mcpp has no such setting here; docs/reference/migrate.md lists the supported ones",
                         ));
                     }
                 }

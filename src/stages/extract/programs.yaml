@@ -1,4 +1,4 @@
-# The program catalog. docs/tool-calls.md describes the format; program_catalog.rs defines it.
+# The program catalog. docs/reference/tool-calls.md describes the format; program_catalog.rs defines it.
 #
 # Four keys exist only here:
 #   client     the rules apply only in a log that input/decode/client_log.rs recognises, and need no literal
