@@ -188,7 +188,12 @@ fn kinds_page(category: &str, kinds: &[ComponentKind]) -> String {
         out.push_str("## Shared settings\n\n");
     }
     for (text, kinds) in &users {
-        out.push_str(&text.replacen(':', &format!(" of {}:", kinds.join(", ")), 1));
+        let mut own = text.replacen(':', &format!(" of {}:", kinds.join(", ")), 1);
+        // A nested table that is also shared, such as `tls` in `oauth2`, appears once.
+        for other in users.keys() {
+            own = own.replace(other.as_str(), "");
+        }
+        out.push_str(&own);
     }
     out
 }
@@ -288,6 +293,8 @@ fn nested(name: &str, property: &Value, root: &Value) -> String {
             }
         }
     }
+    // A setting that takes a map or a list of such maps needs one table.
+    maps.dedup_by(|a, b| a.0 == b.0);
     for (map, how) in maps {
         let _ = writeln!(out, "In `{name}`{how}:\n");
         // A one-paragraph description would only repeat the setting's own.

@@ -64,6 +64,10 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// stored with the record's own fields in one string, `record_json` (`mcp.fields_json` in the `ecs` format). If that is
 /// rejected too, the event becomes a dead letter with the index's reason. While an index is closed, full or read-only,
 /// its documents are retried.
+///
+/// `template: true` replaces an existing template only if mcpp created it, and preserves later changes. With
+/// `format: beats`, it maps text as keywords, like Filebeat's; any other template then takes precedence, and a missing
+/// permission is only a warning.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ElasticsearchSettings {
@@ -92,9 +96,7 @@ pub struct ElasticsearchSettings {
     /// Ingest pipeline to apply to documents.
     #[serde(default)]
     pub pipeline: Option<String>,
-    /// Install an index template for `index` with the types of mcpp's fields. An existing template of the same name is
-    /// replaced only if mcpp created it; later changes to it are preserved. For `format: beats` it maps text as
-    /// keywords, as Filebeat's does; any other template takes precedence, and a missing permission is only a warning.
+    /// Install an index template for `index` with the types of mcpp's fields.
     #[serde(default)]
     pub template: bool,
     /// Discover the cluster's other nodes and send to them too.

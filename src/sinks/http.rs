@@ -74,8 +74,7 @@ pub struct HttpSettings {
     /// Request body format. Default: `ndjson`, or `event` if `body` is set.
     #[serde(default)]
     pub format: Option<BodyFormat>,
-    /// The JSON to send for each event: `body: { text: "{deployment}: {message}" }`. In its strings, fields in braces are
-    /// replaced by their values. `"{status:json}"` keeps a field's type, and `"{*:json}"` is the whole event; see
+    /// The JSON to send for each event: `body: { text: "{deployment}: {message}" }`. See
     /// [Request bodies](#request-bodies). Default: the event.
     #[serde(default)]
     pub body: Option<serde_json::Value>,

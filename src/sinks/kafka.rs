@@ -93,9 +93,8 @@ pub struct KafkaSettings {
     /// Compression codec.
     #[serde(default)]
     pub compression: KafkaCompression,
-    /// Maximum uncompressed record size; a larger event becomes a dead letter. Brokers limit whole batches after
-    /// compression (`message.max.bytes`, or a topic's `max.message.bytes`), by default to 1 MiB. A batch over that
-    /// limit is resent in smaller ones.
+    /// Maximum uncompressed record size; a larger event becomes a dead letter. A compressed batch over the brokers'
+    /// limit (`message.max.bytes` or a topic's `max.message.bytes`, usually 1 MiB) is resent in smaller ones.
     #[serde(default = "largest")]
     pub largest: Size,
     /// Send each request in a transaction with this id, which must be unique among running sinks. `read_committed`

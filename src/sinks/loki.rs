@@ -94,6 +94,9 @@ const HIGH_CARDINALITY_FIELDS: [Field; 6] =
 /// Loki before version 3, or with a schema before v13, accepts no structured metadata (`allow_structured_metadata`);
 /// later versions accept 128 pairs or 64 KB per entry. Excess fields are appended to the line as `name=value`, which
 /// `| logfmt` extracts under the same names. If the line is a JSON object, they are added as members, for `| json`.
+///
+/// In the names that `fields` adds, invalid characters become `_`, and a name that is taken gets the prefix `record_`.
+/// A name without ASCII letters or digits becomes its code points (`用户` is `u7528_u6237`).
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LokiSettings {
@@ -114,9 +117,7 @@ pub struct LokiSettings {
     #[serde(default)]
     pub metadata: Option<BTreeMap<String, String>>,
     /// Also add the record's own fields, such as `trace_id`, and fields set by stages to the structured metadata.
-    /// Invalid characters in names become `_`, a name without ASCII letters or digits becomes its code points (`用户` is
-    /// `u7528_u6237`), and a name that is taken gets the prefix `record_`. Default: `true`, unless `format` is `json` or
-    /// `raw`, which already contain them.
+    /// Default: `true`, unless `format` is `json` or `raw`, which already contain them.
     #[serde(default)]
     pub fields: Option<bool>,
     /// Line format: a template such as `"{message}"`, `json` (the event as `mcpp logs --format json` shows it) or `raw`
@@ -126,8 +127,8 @@ pub struct LokiSettings {
     /// Request encoding.
     #[serde(default)]
     pub encoding: PushEncoding,
-    /// Request compression. Without it, protobuf is compressed with Snappy, which sends half as much again. Servers
-    /// that only imitate Loki may accept `gzip` only with JSON.
+    /// Request compression. Without it, protobuf is compressed with Snappy, which sends 50 % more bytes. Servers that
+    /// only imitate Loki may accept `gzip` only with JSON.
     #[serde(default)]
     #[schemars(with = "GzipOrNone")]
     pub compression: Compression,

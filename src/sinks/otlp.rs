@@ -77,6 +77,12 @@ impl OtlpSignal {
 /// retryable, and any 5xx, are retried, honouring `Retry-After` or `RetryInfo`. A rejected request is halved until one
 /// record remains, which becomes a dead letter. A partial success does not identify the rejected records and must not
 /// be retried, so all records of that request become dead letters with that reason.
+///
+/// With `signal: traces`, each finished tool call becomes one span, `tools/call NAME`, with OpenTelemetry's MCP
+/// attributes; other events are dropped as `filtered`. A span ends at the time of the call's end line and starts one
+/// duration earlier. A call without a duration gets a zero-length span; one without a time gets none. Spans form traces
+/// by the line's `trace_id`, else by `session_id`, else one per call. In mcpp's own exports, every record with a
+/// duration becomes a span.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OtlpSettings {
@@ -84,12 +90,7 @@ pub struct OtlpSettings {
     /// `/v1/traces` is appended unless already present, even after a path as in `http://loki:3100/otlp`. If the
     /// receiver does not have the resulting path, the URL is used unchanged.
     pub url: String,
-    /// Signal to send. With `traces`, each finished tool call becomes one span, `tools/call NAME`, with the attributes
-    /// of OpenTelemetry's MCP conventions; all other events are dropped as `filtered`. A span ends at the time of the
-    /// line that logs the call's end and starts one duration earlier. A call without a duration gets a zero-length
-    /// span; one without a time gets no span. Spans are grouped into traces by the line's `trace_id`, else by
-    /// `session_id`, else one trace per call. Requires an earlier `extract` stage. In mcpp's own exports, every record
-    /// with a duration becomes a span.
+    /// Signal to send. `traces` requires an earlier `extract` stage.
     #[serde(default)]
     pub signal: OtlpSignal,
     /// Transport protocol.

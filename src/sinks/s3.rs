@@ -45,8 +45,8 @@ pub const KIND: SinkKind = SinkKind {
 /// Length limit of a field's value in a prefix. Stores on a file system allow 255 bytes between slashes.
 const MAX_VALUE_BYTES: usize = 128;
 
-/// Archives events as NDJSON objects in Amazon S3 or a compatible store. An object is closed at `delivery.bytes` before
-/// compression, or after `delivery.linger`. `auth` defaults to `aws`. See [Archiving in S3](#archiving-in-s3).
+/// Archives events as NDJSON objects in Amazon S3 or a compatible store. `auth` defaults to `aws`. See
+/// [Archiving in S3](#archiving-in-s3).
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 // serde cannot deny unknown fields through two flattened levels.
 #[schemars(deny_unknown_fields)]

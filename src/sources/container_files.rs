@@ -81,8 +81,8 @@ pub struct ContainerFilesSettings {
     /// Keep each line as it is, including a container engine's framing or a tool's prefix.
     #[serde(default)]
     pub verbatim: bool,
-    /// Skip the existing lines of a file that was last modified longer ago than this when it is first found, such as
-    /// `48h`. Lines added later are read.
+    /// Skip the existing lines of a newly found file whose last change is older than this, such as `48h`. Lines added
+    /// later are read.
     pub ignore_older: Option<Interval>,
     /// Maximum line length, from `128KiB` to `64MiB`. Longer lines are truncated, marked and counted.
     #[serde(default = "longest")]

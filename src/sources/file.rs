@@ -34,12 +34,13 @@ pub const KIND: SourceKind = SourceKind {
 /// Reads files: text, NDJSON, JSON arrays, Docker json-file and Kubernetes logs, also as `.gz` or `.zst`. The format is
 /// detected from the content. Prefixes added by tools (`docker logs -t`, `docker compose logs`,
 /// `kubectl logs --prefix --timestamps`, `stern`) are stripped and provide the deployment and time.
+///
+/// Rotated files (`a.log.1`, `a.log.2.gz`, `a.log-20250127`) are read before their current file. Files rotated before
+/// the first start are read only if a glob matches them (`a.log*`); later rotations are always read.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FileSettings {
-    /// Paths and globs (`logs/*.log`, `**/*.log.gz`); relative ones start from the pipeline file's directory. Rotated
-    /// files (`a.log.1`, `a.log.2.gz`, `a.log-20250127`) are read before their current file. Files rotated before the
-    /// first start are read only if a glob matches them (`a.log*`); later rotations are always read.
+    /// Paths and globs (`logs/*.log`, `**/*.log.gz`); relative ones start from the pipeline file's directory.
     pub paths: Vec<String>,
     /// Paths and globs of files to exclude. An entry without a slash matches a file name in any directory.
     #[serde(default)]
@@ -55,8 +56,8 @@ pub struct FileSettings {
     /// Keep each line as it is, including a container engine's framing or a tool's prefix.
     #[serde(default)]
     pub verbatim: bool,
-    /// Skip the existing lines of a file that was last modified longer ago than this when it is first found, such as
-    /// `48h`. Lines added later are read.
+    /// Skip the existing lines of a newly found file whose last change is older than this, such as `48h`. Lines added
+    /// later are read.
     pub ignore_older: Option<Interval>,
     /// Maximum line length, from `128KiB` to `64MiB`. Longer lines are truncated, marked and counted.
     #[serde(default = "longest")]

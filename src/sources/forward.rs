@@ -53,13 +53,14 @@ pub const KIND: SourceKind = SourceKind {
 /// A record of Docker's driver becomes the container's line, with its name, id and stream. Split lines are joined, and
 /// the members that the log options `labels` and `env` add become labels.
 ///
-/// A line that Fluent Bit or Fluentd relays in `log`, or in `message` beside `stream` or `tailed_path`, is that line, with
-/// its `stream` and `time`. The other members become record fields, and a field of the line with the same name gets the
-/// prefix `log_`. `kubernetes` also gives it the pod's workload, namespace, container, image and labels.
+/// From Fluent Bit and Fluentd, mcpp takes the line in `log` with its `stream` and `time`. The line may also be in
+/// `message`, if the record has `stream` or `tailed_path`. The other members become record fields, and a field of the
+/// line with the same name gets the prefix `log_`. `kubernetes` also gives it the pod's workload, namespace, container,
+/// image and labels.
 ///
-/// A record with only `message` becomes that line. Any other becomes a line of JSON, even with `log` if it has no `stream`
-/// but a level or message. Without a container, `deployment` is the tag. `labels.fluent.tag` has the tag, and
-/// `engine_time` the entry's time. Fluent Bit's metrics, traces and metadata are discarded.
+/// A record with only `message` becomes that line. Any other record becomes a line of JSON. So does one that has `log`
+/// and a level or message, but no `stream`. Without a container, `deployment` is the tag. `labels.fluent.tag` has the
+/// tag, and `engine_time` the entry's time. Fluent Bit's metrics, traces and metadata are discarded.
 ///
 /// A sender that asks for acks gets one when the events are delivered or spooled, so it loses nothing if mcpp is killed,
 /// and a repeated chunk has the same event ids. Lines are then joined only within a chunk. Without acks, a kill loses the
@@ -75,7 +76,8 @@ pub const KIND: SourceKind = SourceKind {
 pub struct ForwardSettings {
     /// Address and port to listen on, such as `127.0.0.1:24224` or `[::]:24224`.
     pub listen: String,
-    /// Key that clients must prove to know. Docker's driver cannot. Prefer `${file:/run/secrets/key}` to a literal value.
+    /// Key that authenticates clients. Docker's driver does not support it. Prefer `${file:/run/secrets/key}` to a
+    /// literal value.
     pub shared_key: Option<String>,
     /// Accept only TLS connections.
     pub tls: Option<ServerTlsSettings>,

@@ -55,12 +55,12 @@ pub const KIND: SourceKind = SourceKind {
 /// last five seconds; `OTEL_BSP_SCHEDULE_DELAY=500` shortens that time. The TypeScript SDK 2 needs the server option
 /// `openTelemetry: true`.
 ///
-/// Events need no `parse`, and one that they share with other sources skips them. `deployment` is the resource's
-/// `service.name`, `container` its `container.id`, and its other attributes are labels, such as `labels.host.name`.
-/// `logger` is the scope. Attributes, `trace_id` and `span_id` are the record's own fields. A span has `event.kind:
-/// span`, its name as the message, its end as the time, and the fields `parent_span_id`, `duration_ms`, `span.kind`,
-/// `span.remote_parent`, `span.status`, `span.status_message` and `span.events`; links are dropped. Log records from
-/// the sink `otlp` keep their ids and counts.
+/// These events need no `parse`, and a shared `parse` stage skips them. `deployment` is the resource's `service.name`,
+/// `container` its `container.id`, and its other attributes are labels, such as `labels.host.name`. `logger` is the
+/// scope. Attributes, `trace_id` and `span_id` are the record's own fields. A span has `event.kind: span`, its name as
+/// the message, its end as the time, and the fields `parent_span_id`, `duration_ms`, `span.kind`, `span.remote_parent`,
+/// `span.status`, `span.status_message` and `span.events`; links are dropped. Log records from the sink `otlp` keep
+/// their ids and counts.
 ///
 /// `extract: tools` counts each `tools/call` span that is neither a client's nor inside another one of its service.
 /// Log records with a span id count nothing. A repeated request has the same event ids and counts nothing either,
@@ -69,7 +69,7 @@ pub const KIND: SourceKind = SourceKind {
 /// `event.kind: tool_call`.
 ///
 /// If the pipeline also reads the server's container, the spans count for that container, in place of its log; see
-/// "Spans and container logs" in `docs/reference/containers.md`.
+/// [Containers](containers.md#spans-and-container-logs).
 ///
 /// A request succeeds once every event is delivered or spooled. If mcpp is then killed, it loses only the counts of
 /// waiting spans, and up to two seconds of counts in `metrics` and `aggregate`. Exporters repeat a request after 503

@@ -47,9 +47,8 @@ pub const KIND: SourceKind = SourceKind {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StdinSettings {
-    /// Name for the input. Piping in the same text again then yields the same event ids, so Elasticsearch and
-    /// OpenSearch do not store it twice. Different text gets different ids from the first differing line. Without a
-    /// name, each run has new ids.
+    /// Name for the input. Piping in the same text again then yields the same event ids, up to the first differing
+    /// line, so Elasticsearch and OpenSearch store it once. Without a name, each run has new ids.
     pub id: Option<String>,
     /// Deployment name for lines that do not carry one.
     pub deployment: Option<String>,

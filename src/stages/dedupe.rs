@@ -25,7 +25,7 @@ pub const KIND: StageKind = StageKind {
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DedupeSettings {
-    /// Field or fields to compare. Events that have none of them always pass.
+    /// Field or fields to compare. Events that have none of them always pass. Default: `[level, message]`.
     #[serde(default = "default_by")]
     by: FieldNames,
     /// How long to drop duplicates after an event has passed.

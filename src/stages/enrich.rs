@@ -35,6 +35,9 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Adds fields, for example `enrich: { host: true, fields: { environment: production } }`.
+///
+/// A `lookup` file is CSV with a header row (separated by commas, semicolons or tabs), a JSON array of objects, a JSON
+/// object of objects by key, or NDJSON. It must be under 4 GiB, and takes its size plus 12 bytes per row in memory.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EnrichSettings {
@@ -67,7 +70,7 @@ pub struct EnrichSettings {
     /// none.
     #[serde(default)]
     path: bool,
-    /// The offset of the event's first line in that file, as `log.offset`.
+    /// The offset of the event's first line in its file, as `log.offset`.
     #[serde(default)]
     offset: bool,
     /// The running mcpp, as `agent.type`, `agent.version`, `agent.name`, `agent.hostname`, `agent.id` (the same for one

@@ -28,7 +28,7 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Keeps the events that match a condition or a pattern. Write an expression (`filter: level >= WARN`) or:
+/// Keeps the events that match a condition or a pattern. Example: `filter: level >= WARN`.
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]
 pub enum FilterSettings {

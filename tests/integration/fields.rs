@@ -9,29 +9,32 @@ use serde_json::{Value as Json, json};
 const HEAD: &str = "\
 # Fields
 
-Every field that mcpp itself produces. This page is generated from the table in `src/event/field.rs`; `MCPP_BLESS=1 tests/run fields::`
-regenerates it.
+<!-- generated: MCPP_BLESS=1 tests/run fields:: -->
 
-A line's own fields keep their names, unless the name is one of these: `id` is the event id, so an `id` in the line becomes
-`record.id`, both in the output and in expressions. In expressions, `record.NAME` selects any of a line's own fields. The time, level, message and
-logger of a record become built-in fields, whatever their keys in the record: see [below](#names-in-records).
+An event has these built-in fields, plus those of its log line. Use them in [expressions](expressions.md) and settings:
 
-`labels.NAME` is a label of the container, wherever a setting takes a field: `labels.team`, `labels.com.docker.compose.service`. It
-does not require `enrich`, which adds `labels` to every event.
+```console
+mcpp logs --all --where 'level >= WARN or tool.duration > 500ms'
+```
 
-`pattern` is the message with its values masked, wherever a setting takes a field: `timeout after 30 s on db-2` becomes
-`timeout after <*> on <*>`. [query.md](query.md#patterns) has the rules. It is computed when read, and exported only after
-`set: { pattern: pattern }`. A line's own field `pattern` takes precedence; `exists(pattern)`, `drop`, `keep` and `rename` mean only that
-field. `pattern(message)` is always the masked message.
-
-*Field* is the name in expressions, settings and schemas. *NDJSON* is the key in exported lines; fields without one are not exported. An
-unknown value is an absent key, never null. `tool.duration` is in milliseconds there, in nanoseconds elsewhere. Times are RFC 3339 in UTC with nine digits.
+*NDJSON* is the key in exported lines; fields without one are not exported. An unknown value is an absent key, never null.
+`tool.duration` is in milliseconds there, in nanoseconds elsewhere. Times are RFC 3339 in UTC with nine digits.
 
 | field | type | NDJSON | Elasticsearch (ECS) | OpenTelemetry | made by | meaning |
 |---|---|---|---|---|---|---|
 ";
 
 const NAMES: &str = "
+## Other fields
+
+- A line's own fields keep their names, unless the name is built in: a logged `id` becomes `record.id`. In expressions,
+  `record.NAME` selects any of them.
+- `labels.NAME` is a label of the container, such as `labels.team`. It does not require `enrich`.
+- `pattern` is the message with its [values masked](query.md#patterns), such as `timeout after <*> on <*>`. It is exported only
+  after `set: { pattern: pattern }`.
+- A line's own field `pattern` takes precedence, and `exists`, `drop`, `keep` and `rename` see only that field.
+  `pattern(message)` is always the masked message.
+
 ## Names in records
 
 `parse` reads these members of a JSON record as built-in fields. The value is written under the name of the field, so a record's `target`
@@ -39,7 +42,8 @@ is `logger` in the output; conditions, templates and settings accept both names.
 read and the others stay fields of the record, under their own names. So does a value that cannot be parsed, such as an unknown level, or
 a time that is more than a day from the container engine's.
 
-`name` is read as the logger in records of Python, pino and bunyan; a text `log` is the message. `event`, `text` and `M` are the message only if the record also has a time or a level.
+`name` is read as the logger in records of Python, pino and bunyan; a text `log` is the message. `event`, `text` and `M` are the
+message only if the record also has a time or a level.
 The members of a `fields` object become top-level fields; a member whose name is already taken becomes `fields.NAME`.
 
 | field | names in records |

@@ -32,9 +32,8 @@ pub struct ConsoleSettings {
     /// Output order. `arrival`: as events arrive, in order within each partition. `time`: all partitions merged by
     /// time.
     pub order: OutputOrder,
-    /// With `order: time`: maximum age up to which a new event waits for earlier events from other partitions, such as
-    /// `300ms`. If unset, it waits until no earlier event can arrive, which takes a second or two if other partitions
-    /// are idle.
+    /// With `order: time`: maximum age up to which an event waits for earlier ones from other partitions, such as
+    /// `300ms`. If unset, it waits until none can arrive: a second or two if other partitions are idle.
     pub window: Option<Interval>,
     /// Show only the last N existing events, then all new ones.
     pub tail: Option<usize>,

@@ -37,8 +37,8 @@ pub struct PodMetadataSettings {
     /// Read only [MCP workloads](kubernetes.md#workloads).
     #[serde(default)]
     pub servers_only: bool,
-    /// Read no log before its pod is known, because a stage depends on its labels. Otherwise a log waits five seconds,
-    /// unless `labels` or `servers_only` need the pod.
+    /// Wait for the pod's metadata before reading its log. Otherwise mcpp waits five seconds, unless `labels` or
+    /// `servers_only` need the metadata.
     #[serde(default)]
     pub required: bool,
     /// Add the annotations whose names start with one of these texts, as labels `annotation.NAME`.

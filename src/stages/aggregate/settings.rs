@@ -29,13 +29,15 @@ const MAX_OVERLAP: i64 = 1_440;
 /// Put it in the `stages:` of a sink. Later stages and the sink receive the emitted events. Their `timestamp` is the
 /// start of the window, `window.end` is its end, `event.kind` is `window`, and `message` is a one-line summary.
 ///
-/// Windows use event time, not the wall clock, so re-reading logs gives the same numbers. They survive restarts, and
+/// Windows use event time, so re-reading logs gives the same numbers. They survive restarts, and
 /// each event is counted once. An event without a timestamp is counted with the previous event of the same container or
 /// file, or at its read time if no event has a timestamp. A window closes once everything before its end has been read.
+///
 /// An event is late if its container or file has already produced an event later than the end of its window plus
-/// `lateness`, regardless of read speed. A run with `--once` closes all windows or, with a data directory, those that
-/// have ended by the wall clock; events that a later run finds for them are late. Changing `window`, `every`,
-/// `session`, `by` or the functions discards the open windows.
+/// `lateness`, regardless of read speed. `late.to` does not forward an event that an overlapping window still counts. A
+/// run with `--once` closes all windows or, with a data directory, those that have ended by the wall clock; events that
+/// a later run finds for them are late. Changing `window`, `every`, `session`, `by` or the functions discards the open
+/// windows.
 ///
 /// A line dated over an hour ahead does not make other lines late: the next three records of the container or file must
 /// confirm the jump before earlier windows close. The line itself is counted in the window of its timestamp. A line
@@ -74,9 +76,9 @@ pub struct AggregateSettings {
     /// How far an event may lag behind others of its container or file and still be counted.
     #[serde(default = "lateness")]
     lateness: Interval,
-    /// How to handle events that arrive after their window closed: discard them (`drop`), emit an extra event with
-    /// `late: true` for each window that missed them (`keep`), or forward them unchanged to another sink
-    /// (`{ to: NAME }`). They are always counted in `mcpp_sink_late_events_total`.
+    /// How to handle late events: discard them (`drop`, the default), emit an extra event with `late: true` for each window that
+    /// missed them (`keep`), or forward them to another sink (`{ to: NAME }`). `mcpp_sink_late_events_total` always
+    /// counts them.
     #[serde(default)]
     late: LatePolicy,
     /// How long a container or file may be idle before windows close without waiting for it.
@@ -114,9 +116,8 @@ pub enum LateAction {
 #[derive(Deserialize, JsonSchema, Debug, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct LateTarget {
-    /// Name of another sink in the pipeline. It receives only the late events, unchanged and with their ids, through
-    /// its own `stages:`. An event that is late for some overlapping windows but counted in others is not forwarded. If
-    /// the sink is blocked and has no spool, reading pauses once 8 MiB are queued.
+    /// Name of another sink. It receives only the late events, unchanged, through its own `stages:`. If it is blocked
+    /// and has no spool, reading pauses once 8 MiB are queued.
     to: String,
 }
 

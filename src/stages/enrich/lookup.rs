@@ -14,9 +14,7 @@ use super::{cell, write_text};
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TableSettings {
-    /// Path relative to the pipeline file's directory. Formats: CSV with a header row (separated by commas, semicolons
-    /// or tabs), a JSON array of objects, a JSON object of objects by key, or one JSON object per line. The table
-    /// takes the size of the file plus 12 bytes per row in memory. The file must be smaller than 4 GiB.
+    /// Path relative to the pipeline file's directory.
     file: String,
     /// The field of the event to look up, for example `deployment`.
     key: String,

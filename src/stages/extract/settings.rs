@@ -8,9 +8,8 @@ use super::custom_rule::{RuleSettings, compile_rules};
 use crate::config::{Diags, Settings};
 use crate::stages::Stage;
 
-/// Finds tool calls, their errors and durations in MCP server logs: JSON-RPC, FastMCP and the SDKs of five languages,
-/// gateways, OpenTelemetry, structured records that name a tool, and `tool_call: NAME`. Write `extract: tools`, or add
-/// rules for custom log lines:
+/// Finds [tool calls](tool-calls.md), their errors and durations in MCP server logs. Write `extract: tools`, or add
+/// rules for custom log lines.
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]
 pub enum ExtractSettings {

@@ -17,22 +17,15 @@ use crate::expr::field_refs::{self, FieldNames, check_field};
 use crate::metrics::{MetricType, histogram, is_label_name, is_metric_name};
 use crate::stages::Stage;
 
-/// Counts events for metrics sinks. `metrics: tools` counts the tool calls, errors and durations that `extract: tools`
-/// has found:
-///
-/// - `mcp_tool_calls_total`, `mcp_tool_errors_total` and the histogram `mcp_tool_duration_seconds`, with the labels
-///   `deployment`, `template` and `tool`.
-/// - `mcpp_extract_coverage` with `deployment` and `signal` (`calls`, `errors`, `duration`): 1 if the deployment's
-///   output reports that signal. If it is 0, the true value is unknown: the series is absent, or too low if only some
-///   errors are logged.
-/// - `mcp_tool_calls_in_flight`, and `mcp_tool_oldest_call_start_time_seconds` for the oldest such call, if the output
-///   reports both starts and ends.
+/// Counts events for metrics sinks. `metrics: tools` produces the [tool metrics](metrics.md#tool-calls) from the calls
+/// that `extract: tools` has found. If `mcpp_extract_coverage` is 0 for a signal, its series is absent, or too low if
+/// only some errors are logged. The metrics of calls in flight need a log with both starts and ends.
 ///
 /// Put it in the `stages:` of the sink that exposes the metrics. Values survive restarts, and each event is counted
 /// once. An event sink receives one event per label set every minute, with the metrics as fields.
 ///
-/// For custom metrics, with or without those of tools, write for example
-/// `metrics: { own: [ { counter: log_events_total, labels: [deployment, level] } ], tools: false }`:
+/// For custom metrics, write for example
+/// `metrics: { own: [ { counter: log_events_total, labels: [deployment, level] } ], tools: false }`.
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]
 pub enum MetricsSettings {

@@ -13,6 +13,10 @@ use crate::config::units::Size;
 /// logger, message and fields. Write a format name (`parse: auto`) or a map, for example
 /// `parse: { regex: '(?P<client>\S+) (?P<status:int>\d+)', timezone: Europe/Berlin }`.
 ///
+/// In a `regex`, groups called `timestamp`, `level`, `message` and `logger` set those fields. A group's type follows
+/// its name: text (default), int, float, bool, duration, bytes, time or level. A duration needs a unit, either in the
+/// text (`(?P<took:duration>\d+ms)`) or in place of the type (`(?P<took:ms>\d+)`).
+///
 /// A second `parse` parses the same text again. Its results extend or override those of the first.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged)]
@@ -31,15 +35,12 @@ pub struct ParseOptions {
     /// The log format. `auto` detects it per line, so one container can mix formats. With any other name, only that
     /// format is tried and other lines stay text. Default: `auto`.
     pub format: Option<String>,
-    /// A regular expression with named groups, applied to every record: `(?P<client>\S+) (?P<status:int>\d+)`. Put a
-    /// group's type after its name: text (default), int, float, bool, duration, bytes, time or level. A duration needs
-    /// a unit, either in the text (`(?P<took:duration>\d+ms)`) or, for a bare number, instead of the type
-    /// (`(?P<took:ms>\d+)`). Groups called `timestamp`, `level`, `message` and `logger` set those fields. Records that
-    /// do not match stay text.
+    /// A regular expression with named groups, applied to every record: `(?P<client>\S+) (?P<status:int>\d+)`. Records
+    /// that do not match stay text.
     pub regex: Option<String>,
     /// A simpler alternative to `regex`: text with placeholders, such as `<timestamp> <level> [<logger>] <message>`.
-    /// `<name>` captures up to the next literal text, `<name:int>` adds a type and `<_>` skips text. A placeholder at
-    /// the end captures the rest of the record.
+    /// `<name>` captures up to the next literal text, `<name:int>` adds a type and `<_>` skips text. A final
+    /// placeholder captures the rest.
     pub pattern: Option<String>,
     /// Parse the text of this field instead of the record; see [Parsing one field](#parsing-one-field).
     pub field: Option<String>,
@@ -53,9 +54,8 @@ pub struct ParseOptions {
     pub date_order: Option<DateOrder>,
     /// Maximum size of a joined record. Default: `1MiB`. Longer records are split, marked and counted.
     pub max_record: Option<Size>,
-    /// How to join lines into records. A map gives one regular expression: for a record's first line (`start`), its
-    /// other lines (`continuation`), its last line (`end`), or the lines before its last (`unfinished`). Or it gives
-    /// the number of `lines` that every record has.
+    /// How to join lines into records. A map gives a fixed number of `lines`, or one regular expression: for the first
+    /// line (`start`), the following lines (`continuation`), the last line (`end`), or all but the last (`unfinished`).
     pub multiline: Option<Multiline>,
     /// With a map in `multiline`: a line that matches this regular expression is appended to the record and ends it.
     pub flush_pattern: Option<String>,
