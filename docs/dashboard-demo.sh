@@ -3,7 +3,7 @@
 #
 #   docs/dashboard-demo.sh        # the incidents begin after 20 minutes, when the script ends
 #   tmux new-session -d -s demo -x 156 -y 36 mcpp dashboard --label mcpp.demo
-#   Remove the stopped github-api container, press o, and select the new one.
+#   Remove the stopped github-api container, and select the new one.
 #   docs/picture.py docs/images/dashboard.svg 'mcpp dashboard' -- tmux capture-pane -t demo -peN
 #   docker rm --force $(docker ps --all --quiet --filter label=mcpp.demo)
 set -euo pipefail

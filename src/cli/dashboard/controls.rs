@@ -146,7 +146,10 @@ pub(super) struct Controls {
     pub(super) notice: Option<Notice>,
     pub(super) filter: String,
     pub(super) log_filter: String,
-    pub(super) is_unfolded: bool,
+    /// The user's choice.
+    pub(super) is_unfolded: Option<bool>,
+    /// Whether the list has room for all servers. It then has no fold, until the user asks for one.
+    pub(super) has_room: bool,
     pub(super) order: SortOrder,
     /// Index of the selected row.
     pub(super) cursor: usize,
@@ -197,9 +200,14 @@ impl Controls {
             rows.sort_by(|a, b| figure(b).unwrap_or(-1.0).total_cmp(&figure(a).unwrap_or(-1.0)));
             return rows;
         }
+        if self.has_room && self.is_unfolded.is_none() {
+            return fleet.entries.iter().map(Some).collect();
+        }
         let (others, healthy) =
             fleet.entries.split_at(fleet.entries.partition_point(|one| one.urgency() != EntryState::Ok));
-        let shown = healthy.iter().filter(|entry| self.is_unfolded || self.selected == Some(entry.key()));
+        let shown = healthy
+            .iter()
+            .filter(|entry| self.is_unfolded == Some(true) || self.selected == Some(entry.key()));
         others.iter().map(Some).chain((!healthy.is_empty()).then_some(None)).chain(shown.map(Some)).collect()
     }
 
@@ -365,8 +373,9 @@ impl Controls {
     }
 
     fn toggle_fold(&mut self, fleet: &Fleet) {
-        self.is_unfolded = !self.is_unfolded;
-        if !self.is_unfolded && self.entry(fleet).is_some_and(|entry| entry.urgency() == EntryState::Ok) {
+        let was_unfolded = self.is_unfolded.unwrap_or(self.has_room);
+        self.is_unfolded = Some(!was_unfolded);
+        if was_unfolded && self.entry(fleet).is_some_and(|entry| entry.urgency() == EntryState::Ok) {
             self.selected = None;
         }
     }

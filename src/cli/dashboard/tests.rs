@@ -151,8 +151,8 @@ fn calls_and_failures_are_each_unknown_unless_the_log_shows_them() {
     }
     engine.expect("sss", 80, r"ok +a .* 3 +– *\n.* both .* 2 +0 *\n.* failures .* – +1 ");
     engine.expect("ssss", 80, r"up +failures .*\n.* both .*\n ok +a ");
-    engine.expect("g", 160, r"(?s)Busiest servers.* a +3 +– .* both +2 +0 .* failures +– +1 ");
-    engine.expect("ojt", 80, "push +3 +– ");
+    engine.expect("go", 160, r"(?s)Busiest servers.* a +3 +– .* both +2 +0 .* failures +– +1 ");
+    engine.expect("ggt", 80, "push +3 +– ");
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn open_calls_and_old_errors_are_on_the_page_of_their_server() {
     engine.log("a", 40, [1, 1]);
     let open = [("push".to_owned(), OpenCalls::new(vec![NOW - 3 * MINUTE; 2]))];
     engine.health.activity.touch(&"a".into(), NOW).unwrap().log.in_flight = Some(open.into());
-    engine.expect("oj\n", 100, r"2 calls running, the oldest for 3 ?m.*\n.*\n push .* 403");
+    engine.expect("gg\n", 100, r"2 calls running, the oldest for 3 ?m.*\n.*\n push .* 403");
 }
 
 #[test]
@@ -237,11 +237,11 @@ fn a_flood_keeps_the_start_of_the_trouble_and_the_latest_lines() {
     let log = excerpt(20_000, 5_000, "line");
     assert_eq!(log.lines().len(), 3 * PART_LINES + 1);
     for (keys, expected) in [
-        ("oj\n", &["line 4999.", "▸line 5000.", "line 19999."][..]),
-        ("ojl", &["line 4990.", "▸line 5000."]),
-        ("ojlG", &["line 19999."]),
-        ("ojlgj", &["line 2 of", "line 3001."]),
-        ("ojl/omit", &["11000 lines omitted"]),
+        ("gg\n", &["line 4999.", "▸line 5000.", "line 19999."][..]),
+        ("ggl", &["line 4990.", "▸line 5000."]),
+        ("gglG", &["line 19999."]),
+        ("gglgj", &["line 2 of", "line 3001."]),
+        ("ggl/omit", &["11000 lines omitted"]),
     ] {
         let text = frame(&mut running("a"), &log, keys, (80, 24)).join("\n");
         assert!(expected.iter().all(|part| text.contains(part)), "{text}");
@@ -370,7 +370,7 @@ fn nothing_changes_without_a_typed_yes() {
         );
     }
     let mut controls = Controls::default();
-    press(&mut controls, &fleet, "ojS");
+    press(&mut controls, &fleet, "ggS");
     assert_eq!(controls.handle(Event::Paste("y".into()), &fleet), None);
 }
 
@@ -383,14 +383,14 @@ fn characters_take_the_cells_that_terminals_give_them() {
         (&*"漢".repeat(50), "漢 …"),
         (&*format!("a{}", "漢".repeat(50)), "漢 …"),
     ] {
-        let screen = frame(&mut running("a"), &excerpt(1, 0, text), "oj\n", (80, 24)).join("\n");
+        let screen = frame(&mut running("a"), &excerpt(1, 0, text), "gg\n", (80, 24)).join("\n");
         assert!(screen.contains(expected), "{screen}");
     }
 }
 
 #[test]
 fn a_long_name_leaves_room_for_the_answer() {
-    for (keys, expected) in [("ojS", "? [y/N]"), ("ojz30m", "for [1h]: 30m")] {
+    for (keys, expected) in [("ggS", "? [y/N]"), ("ggz30m", "for [1h]: 30m")] {
         let lines = frame(&mut running(&"n".repeat(90)), &LogExcerpt::default(), keys, (80, 24));
         assert!(lines[23].contains(expected), "{}", lines[23]);
     }
@@ -408,4 +408,16 @@ proptest::proptest! {
         let text = frame(&mut engine, &excerpt(30, 9, HOSTILE), &keys, (width, height)).concat();
         assert!(!text.contains(|c: char| c.is_control() || c == '\u{202e}'));
     }
+}
+
+#[test]
+fn healthy_servers_are_folded_only_if_they_do_not_fit() {
+    let mut engine = running("a");
+    engine.expect("g", 80, r"WHY *\n>up +a .*CPU");
+    engine.expect("gd", 80, "Container");
+    engine.expect("go", 80, r">up +1 server.*open");
+    for number in 0..30 {
+        engine.deploy(&format!("b{number}"), ContainerState::Running, 10);
+    }
+    engine.expect("g", 80, r">up +31 servers.*open");
 }

@@ -160,6 +160,13 @@ fn fold_line(fleet: &Fleet, is_unfolded: bool, width: usize) -> Line<'static> {
 }
 
 pub(super) fn draw(fleet: &Fleet, has_figures: bool, controls: &mut Controls, pane: &mut Pane<'_>) {
+    // The headings take one line.
+    let (room, any) = (
+        list_height(pane.height().saturating_sub(1)),
+        ListColumns::new(fleet, &[], has_figures, pane.width()),
+    );
+    controls.has_room = fleet.entries.iter().flat_map(|entry| any.lines(entry, fleet)).nth(room).is_none();
+    controls.keep_selection(fleet);
     let rows = controls.rows(fleet);
     let has_figures = has_figures || controls.order != SortOrder::Worst;
     let columns = ListColumns::new(fleet, &rows, has_figures, pane.width());
@@ -177,21 +184,26 @@ pub(super) fn draw(fleet: &Fleet, has_figures: bool, controls: &mut Controls, pa
     for (index, row) in rows.iter().enumerate() {
         match row {
             Some(entry) => lines.extend(columns.lines(entry, fleet).into_iter().map(|line| (index, line))),
-            None => lines.push((index, fold_line(fleet, controls.is_unfolded, pane.width()))),
+            None => lines.push((index, fold_line(fleet, controls.is_unfolded == Some(true), pane.width()))),
         }
     }
     draw_rows(lines, &rows, controls, pane);
     draw_feed(fleet, &rows, controls, pane);
 }
 
-/// Draws the lines around the selection in at most two thirds of the pane. Each line has the index of its row.
+/// The rows leave a third of the pane to the feed.
+fn list_height(pane: usize) -> usize {
+    (pane * 2 / 3).max(1)
+}
+
+/// Draws the lines around the selection. Each line has the index of its row.
 fn draw_rows(
     lines: Vec<(usize, Line<'_>)>,
     rows: &[ListRow<'_>],
     controls: &mut Controls,
     pane: &mut Pane<'_>,
 ) {
-    let height = (pane.height() * 2 / 3).max(1);
+    let height = list_height(pane.height());
     let first = lines.partition_point(|(row, _)| *row < controls.cursor);
     let end = lines.partition_point(|(row, _)| *row <= controls.cursor);
     let offset = controls
