@@ -30,6 +30,9 @@ pub const HEARTBEAT: &str = "heartbeat";
 /// Limit on the receivers of a file. Each has a thread.
 const MAX_RECEIVERS: usize = 100;
 
+const MAIL_SERVER_HELP: &str =
+    r#"add "email": {"smtp_server": …, "smtp_port": …, "from": …} to alert-config.json"#;
+
 const CHANNELS: [&str; 5] = ["slack", "email", "pagerduty", "webhook", "alertmanager"];
 
 /// Receivers, routes and the heartbeat, ready to use.
@@ -77,7 +80,16 @@ impl NotifyConfig {
         self.heartbeat_interval = given.heartbeat_interval.or(self.heartbeat_interval);
         self.add_short_urls(&given, settings, diags);
         if let Some(entry) = &given.email {
-            self.add_short_email(entry, &child(settings, "email"), diags);
+            let (email, has_others) = (
+                child(settings, "email"),
+                self.receivers.iter().any(|one| !matches!(*one.channel, Channel::PagerDuty(_))),
+            );
+            if has_others && self.mail_server.is_none() && !matches!(entry, EmailEntry::Server(_)) {
+                let message = "no mail is sent, because there is no mail server";
+                diags.warning(email.range(), message, "gets no alerts", Some(MAIL_SERVER_HELP.to_owned()));
+            } else {
+                self.add_short_email(entry, &email, diags);
+            }
         }
         for (name, receiver) in &given.receivers {
             self.add_receiver(name, receiver, &child(settings, "receivers"), diags);
@@ -286,12 +298,11 @@ impl NotifyConfig {
             return MailServer::build(server, settings, diags).map(Arc::new);
         }
         if self.mail_server.is_none() {
-            let help = r#"add "email": {"smtp_server": …, "smtp_port": …, "from": …} to alert-config.json"#;
             diags.error(
                 settings.range(),
                 "a mail address needs a mail server",
                 "cannot be reached",
-                Some(help.to_owned()),
+                Some(MAIL_SERVER_HELP.to_owned()),
             );
         }
         self.mail_server.clone()

@@ -149,3 +149,11 @@ routes:
         assert_eq!(sent.join(" "), expected);
     }
 }
+
+#[test]
+fn an_address_without_a_mail_server_leaves_the_webhook_working() {
+    let (config, findings) = load(&["{ email: a@h, webhook: 'https://h/a' }", "slack_webhook: https://h/b"]);
+    // After an error, the second file would not be loaded.
+    assert_eq!(config.receiver_names(), ["webhook", "slack"]);
+    assert!(findings.concat().starts_with("a@h | no mail is sent"), "{findings:?}");
+}
