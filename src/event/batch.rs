@@ -556,6 +556,12 @@ impl Batch {
                 self.assigned_value(row, field)
             }
             None if name == super::field::FILE => Value::Text(self.partition.name.as_bytes()),
+            None if field.is_export_key() && r.flags.has(RowFlags::EXTRACTED) => {
+                match super::field::exported_as(name).map(|field| self.assigned_value(row, field)) {
+                    Some(Value::Duration(nanos)) => Value::Float(nanos as f64 / 1e6),
+                    value => value.unwrap_or(Value::Missing),
+                }
+            }
             None if field.is_pattern() => {
                 Value::Text(self.patterns.get(&self.text, r.message, self.rows.len()).as_bytes())
             }

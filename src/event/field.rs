@@ -76,6 +76,17 @@ enum FieldLookup {
     Logger,
     /// The masked message.
     Pattern,
+    /// The tool field that an export has under this key.
+    ExportKey,
+}
+
+/// The fields of `extract` that an export has under another name.
+const EXPORTED_TOOL_FIELDS: [Field; 4] =
+    [Field::TOOL_NAME, Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION];
+
+/// The tool field that an export has under `key`.
+pub fn exported_as(key: &str) -> Option<Field> {
+    EXPORTED_TOOL_FIELDS.into_iter().find(|field| KNOWN[field.number()].json == key)
 }
 
 /// The name of the message with its values masked. It is not [`KNOWN`], so a record's own field of this name is an
@@ -287,6 +298,7 @@ impl FieldLookup {
             Some((Field::MESSAGE, _)) => FieldLookup::Message,
             Some(_) => FieldLookup::Logger,
             None if name == PATTERN => FieldLookup::Pattern,
+            None if exported_as(name).is_some() => FieldLookup::ExportKey,
             None => FieldLookup::Plain,
         }
     }
@@ -331,6 +343,11 @@ impl Field {
         self.lookup == FieldLookup::Label
     }
 
+    /// Whether [`exported_as`] knows its name.
+    pub fn is_export_key(self) -> bool {
+        self.lookup == FieldLookup::ExportKey
+    }
+
     /// Whether it is [`PATTERN`].
     pub fn is_pattern(self) -> bool {
         self.lookup == FieldLookup::Pattern
@@ -339,7 +356,7 @@ impl Field {
     /// The built-in field that `parse` maps this key to; see [`ALIASES`].
     pub fn alias_target(self) -> Option<Field> {
         match self.lookup {
-            FieldLookup::Plain | FieldLookup::Label | FieldLookup::Pattern => None,
+            FieldLookup::Plain | FieldLookup::Label | FieldLookup::Pattern | FieldLookup::ExportKey => None,
             FieldLookup::Timestamp => Some(Field::TIMESTAMP),
             FieldLookup::Level => Some(Field::LEVEL),
             FieldLookup::Message => Some(Field::MESSAGE),

@@ -358,3 +358,15 @@ fn doubtful_answers_come_with_a_hint() {
         mcpp(["query", query]).stdin("").output().assert_code(2).assert_stderr_contains(hint);
     }
 }
+
+#[test]
+fn an_export_has_the_tool_fields_under_its_own_keys_too() {
+    let log = mcpp(["logs", EXPORT, "--format", "json"]).output().assert_code(0);
+    let own = r#"where tool == "search" and tool_duration_ms > 300 | stats count(tool_call), count(tool_error) by tool"#;
+    let usual = r#"where tool.name == "search" and tool.duration > 300ms | stats count(tool.call), count(tool.error) by tool.name"#;
+    let [own, usual] = [own, usual].map(|query| run(query, "csv", log.text()));
+    assert_eq!(own.stderr, "");
+    assert_eq!(own.text().lines().nth(1).unwrap(), usual.text().lines().nth(1).unwrap());
+    run("stats count() by tool", "csv", "Tool 'a' completed in 1ms\n").assert_stderr_contains("`tool.name`");
+    run("stats count() by tool.nmae", "csv", log.text()).assert_stderr_contains("`tool.name`");
+}
