@@ -490,7 +490,11 @@ impl PipelineReader<'_> {
                 continue;
             }
             let message = format!("unknown {} kind `{key}`", ty.name());
-            diags.error(range, message, "unknown", suggest::help(&key, names.iter().copied()));
+            let help = match suggest::near_miss(&key, ["opensearch"]) {
+                Some(_) if ty == ComponentType::Sink => Some("write `elasticsearch`, which also serves OpenSearch; `mcpp init opensearch` prints an example".into()),
+                _ => suggest::help(&key, names.iter().copied()),
+            };
+            diags.error(range, message, "unknown", help);
         }
     }
 }
