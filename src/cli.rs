@@ -23,6 +23,7 @@ pub mod healthcheck;
 mod help;
 pub mod import;
 pub mod init;
+mod input_paths;
 pub mod inputs;
 pub mod lifecycle;
 pub mod list;

@@ -1,7 +1,6 @@
 //! The logs that `analyze` and `query` read: files, directories, standard input and deployments, to their current end.
 
 use std::io::IsTerminal;
-use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
@@ -10,6 +9,7 @@ use tokio::sync::watch;
 
 use super::deployments::engines::EngineSetFlags;
 use super::deployments::selection::SelectionFlags;
+use super::input_paths::{is_path, to_pattern};
 use super::logs::{LogsArgs, LogsEnvironment};
 use super::run_report::{explain_empty_period, explain_input, report};
 use super::{
@@ -72,29 +72,6 @@ pub struct InputFlags {
 
 fn parse_zone(text: &str) -> Result<DefaultZone, &'static str> {
     DefaultZone::parse(text).ok_or("unknown time zone; write local, +02:00 or a name such as Europe/Berlin")
-}
-
-/// Whether an input names files and not a deployment. An existing path takes precedence. In a cluster, one slash follows a
-/// namespace.
-fn is_path(input: &str, is_cluster: bool) -> bool {
-    let has_match = || glob::glob(input).is_ok_and(|mut paths| paths.next().is_some());
-    let is_log_name = || {
-        [".log", ".json", ".ndjson", ".jsonl", ".txt", ".csv", ".gz", ".zst", ".zip", ".tar", ".tgz"]
-            .iter()
-            .any(|end| input.ends_with(end))
-    };
-    Path::new(input).exists()
-        || input.matches('/').count() > usize::from(is_cluster)
-        || is_log_name()
-        || has_match()
-}
-
-/// The pattern of the `file` source for a file, a glob, or all files below a directory.
-fn to_pattern(input: &str) -> String {
-    match Path::new(input).is_dir() {
-        true => format!("{}/**/*", glob::Pattern::escape(input.trim_end_matches('/'))),
-        false => input.to_owned(),
-    }
 }
 
 impl InputFlags {

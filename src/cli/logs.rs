@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::deployments::engines::EngineSetFlags;
 use super::deployments::selection::SelectionFlags;
+use super::input_paths::{has_files, looks_like_path, to_pattern};
 use super::run_report::{explain_empty_period, explain_input, fields_of, report};
 use super::terminal::ColorFlag;
 use super::{
@@ -82,7 +83,7 @@ const LINES_AND_FAILURES: &str = "(not event.kind == \"tool_call\") or exists(to
 #[derive(Clone, Debug, Default, Args)]
 #[command(after_help = EXAMPLES, mut_arg("kube_context", |arg| arg.visible_alias(None)))]
 pub struct LogsArgs {
-    /// Deployment names, patterns, ids, templates, groups or s3://BUCKET/PREFIX. `-` reads standard input.
+    /// Deployment names, patterns, ids, templates, groups, files or s3://BUCKET/PREFIX. `-` reads standard input.
     #[arg(value_name = "TARGET")]
     pub targets: Vec<String>,
     /// Follow new records, including those of new deployments.
@@ -753,6 +754,11 @@ pub fn run(args: &LogsArgs) -> CommandResult {
         args.file.extend(args.desktop_logs.patterns.clone());
     }
     args.file.extend(args.targets.extract_if(.., |target| archives::is_archive(target)));
+    // A file that merely has a deployment's name may be this command's output.
+    let is_cluster = args.engine.kind.is_cluster();
+    let paths =
+        args.targets.extract_if(.., |target| looks_like_path(target, is_cluster) && has_files(target));
+    args.file.extend(paths.map(|path| to_pattern(&path)));
     if args.follow && args.file.iter().any(|path| archives::is_archive(path)) {
         return Err(usage("an archive in S3 cannot be followed; remove --follow"));
     }

@@ -505,15 +505,19 @@ fn unknown_names_get_suggestions() {
 }
 
 #[test]
-fn file_given_as_deployment_gets_a_hint() {
+fn a_file_is_read_unless_its_name_could_be_a_deployment() {
     let (engine, dir) = (three_containers(), crate::harness::test_dir());
-    crate::harness::write_file(dir.path(), "logs.json", "{}\n");
+    for name in ["logs.json", "output"] {
+        crate::harness::write_file(dir.path(), name, "hello\n");
+    }
+    for name in ["logs.json", "./output", "*.json"] {
+        assert!(
+            mcpp(["logs", name]).current_dir(dir.path()).output().assert_code(0).text().contains("hello")
+        );
+    }
     let logs =
         |name: &str| with(&engine, &["logs", name]).current_dir(dir.path()).output().assert_code(1).stderr;
-    assert_eq!(
-        logs("logs.json"),
-        "mcpp: no deployment 'logs.json'; to read the file, use --file logs.json\n"
-    );
+    assert_eq!(logs("output"), "mcpp: no deployment 'output'; to read the file, use --file output\n");
     assert_eq!(
         logs("quite-another"),
         "mcpp: no deployment 'quite-another'; `mcpp list` shows the available deployments\n"
