@@ -14,6 +14,7 @@ pub(crate) mod evidence;
 pub mod exporter;
 pub mod group_calls;
 pub mod health_tracker;
+pub mod host_metrics;
 pub mod log_reader;
 pub mod monitor;
 pub(crate) mod monitors;

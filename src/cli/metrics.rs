@@ -123,13 +123,15 @@ pub fn run(args: &MetricsArgs) -> CommandResult {
 async fn serve(args: &MetricsArgs, listen: SocketAddr) -> CommandResult {
     let since = args.start_time()?.unwrap_or(unix_now());
     let (engine, wanted) = (args.engine.to_choice()?, args.to_selection());
-    let (selection, existing) = deployments::select_by(&args.engine.connect().await?, &wanted).await?;
+    let backend = args.engine.connect().await?;
+    let (selection, existing) = deployments::select_by(&backend, &wanted).await?;
     let settings = args.selection.to_source(&selection.to_targets());
     let (source, probes) =
         (backend_source(&engine, Some(since), settings), args.probe.then(ProbeSettings::default));
     let exporter = Exporter {
         data_dir: args.data_dir.clone(),
         listen,
+        is_local: backend.has_unix_socket(),
         engine,
         selection,
         source,
@@ -163,6 +165,9 @@ async fn show(args: &MetricsArgs) -> CommandResult {
         MetricsOutput::Prometheus => {
             let mut all = container_metrics::snapshot(&statuses);
             all.merge(tools);
+            if backend.has_unix_socket() {
+                all.families.extend(crate::fleet::host_metrics::measure(&statuses));
+            }
             String::from_utf8_lossy(&ExpositionFormat::Text.encode(&all)).into_owned()
         }
         MetricsOutput::Json => view.to_json(),

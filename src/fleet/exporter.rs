@@ -40,6 +40,8 @@ pub struct Exporter {
     pub listen: SocketAddr,
     /// The container engine.
     pub engine: EngineChoice,
+    /// Whether the engine is on this machine, which then has metrics too.
+    pub is_local: bool,
     /// The containers to poll.
     pub selection: ResolvedSelection,
     /// The source that follows their logs.
@@ -57,7 +59,7 @@ pub struct Exporter {
 impl Exporter {
     /// Serves until the pipeline fails. `existing` are the selected containers at the start.
     pub async fn serve(self, existing: &[Deployment]) -> Result<RunOutcome, LogReadError> {
-        let Exporter { listen, engine, selection, source, since, probes, data_dir, notify } = self;
+        let Exporter { listen, engine, is_local, selection, source, since, probes, data_dir, notify } = self;
         let settings =
             WatchSettings { probes, ..WatchSettings::new(POLL_INTERVAL, move |one| selection.matches(one)) };
         let tracker = HealthTracker::read(&engine, existing, settings.limits, Some(since))
@@ -75,7 +77,7 @@ impl Exporter {
         let earlier = EarlierLogs::read(&engine, existing)?;
         tokio::select! {
             ended = reader.wait() => ended,
-            never = publish_polls(EngineWatch::start(engine, settings), tracker, earlier, &page) => match never {},
+            never = publish_polls(EngineWatch::start(engine, settings), tracker, earlier, is_local, &page) => match never {},
         }
     }
 }
@@ -84,6 +86,7 @@ async fn publish_polls(
     watch: EngineWatch,
     mut tracker: HealthTracker,
     mut earlier: EarlierLogs,
+    is_local: bool,
     page: &ExporterPage,
 ) -> Infallible {
     earlier.wait().await;
@@ -92,7 +95,12 @@ async fn publish_polls(
         after = watch.wait_for_poll(after).await;
         tracker.catch_up().await;
         let poll = watch.to_poll();
-        let metrics = container_metrics::snapshot(&tracker.assess(&poll));
+        let deployments = tracker.assess(&poll);
+        let mut metrics =
+            with_engine_up(poll.error.is_none().then(|| container_metrics::snapshot(&deployments)));
+        if is_local {
+            metrics.families.extend(super::host_metrics::measure(&deployments));
+        }
         if let Some(error) = poll.error.as_ref().filter(|_| !is_unreachable) {
             (page.notify)(&format!("{error}; waiting for it"));
         }
@@ -101,7 +109,7 @@ async fn publish_polls(
             if !is_unreachable {
                 shown.known = earlier.known_tools(&poll.statuses);
             }
-            shown.containers = Some(with_engine_up((!is_unreachable).then_some(metrics)));
+            shown.containers = Some(metrics);
         });
     }
 }

@@ -7,7 +7,7 @@
 //! [`StatusCollector`] instead queries everything once.
 
 mod event_log;
-mod log_disk;
+pub(super) mod log_disk;
 mod tracker;
 
 use std::collections::{BTreeMap, HashMap};

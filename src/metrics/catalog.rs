@@ -52,6 +52,27 @@ const METHOD: &[&str] = &["deployment", "template", "method"];
 const PIPELINE: &[&str] = &["pipeline"];
 const SINK: &[&str] = &["pipeline", "sink"];
 
+/// Metrics of the machine, from `mcpp metrics` with a local container engine.
+pub const HOST: &[MetricInfo] = &[
+    gauge("mcp_host_cpus", &[], "Number of CPUs."),
+    counter("mcp_host_cpu_seconds_total", &[], "Time that all CPUs together were busy.")
+        .alert("a rate above 90 % of mcp_host_cpus"),
+    gauge("mcp_host_memory_bytes", &[], "Total memory."),
+    gauge("mcp_host_memory_available_bytes", &[], "Memory that programs can get without swapping.")
+        .alert("below 10 % of mcp_host_memory_bytes"),
+    gauge(
+        "mcp_host_disk_bytes",
+        &["mountpoint"],
+        "Size of the root file system, and of those with container logs.",
+    ),
+    gauge(
+        "mcp_host_disk_free_bytes",
+        &["mountpoint"],
+        "Space on them that unprivileged users can still fill.",
+    )
+    .alert("below 10 % of mcp_host_disk_bytes"),
+];
+
 /// Container metrics of `mcpp metrics`, in output order.
 pub const CONTAINERS: &[MetricInfo] = &[
     gauge(
@@ -331,7 +352,7 @@ pub const INTERNAL: &[MetricInfo] = &[
 
 /// Returns a metric's entry. Call it in a `const { }` block, so that an unknown name is a compile error.
 pub const fn lookup(name: &str) -> &'static MetricInfo {
-    let (lists, mut list) = ([CONTAINERS, TOOLS, RELAYS, INTERNAL], 0);
+    let (lists, mut list) = ([CONTAINERS, HOST, TOOLS, RELAYS, INTERNAL], 0);
     while list < lists.len() {
         let mut at = 0;
         while at < lists[list].len() {

@@ -36,6 +36,11 @@ pub trait Backend: fmt::Debug + Send + Sync {
     /// The client, if the backend is a container engine.
     fn engine(&self) -> Option<&Client>;
 
+    /// Whether it is an engine at a Unix socket, and so probably shares this machine.
+    fn has_unix_socket(&self) -> bool {
+        self.engine().is_some_and(|client| matches!(client.address(), super::address::Address::Unix(_)))
+    }
+
     /// The same backend with other timeouts, as far as it makes a request per question.
     fn with_timeouts(self: Arc<Self>, timeouts: Timeouts) -> SharedBackend;
 

@@ -11,7 +11,7 @@ use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape::{get, port};
 use crate::harness::{mcp, mcpp, services, test_dir, wait_for, wait_until, write_file};
-use mcpp::metrics::catalog::{CONTAINERS, INTERNAL, MetricInfo, RELAYS, TOOLS};
+use mcpp::metrics::catalog::{CONTAINERS, HOST, INTERNAL, MetricInfo, RELAYS, TOOLS};
 use serde_json::{Value, json};
 
 const HEAD: &[u8] = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";
@@ -292,7 +292,7 @@ fn container_history_is_recorded_every_minute() {
     );
     let noted: Vec<&&str> = lines.iter().filter(|line| line.contains(&row)).collect();
     assert!(!noted.is_empty() && noted.iter().all(|line| line.ends_with(",5,0")), "{}", done.text());
-    assert!(lines[1].ends_with("Z,,,,,,,,,,,,,,,,,,"), "{}", lines[1]);
+    assert!(lines[1].contains(&row), "{}", lines[1]);
     let all: Value = serde_json::from_slice(&ask(&["--format", "json"]).assert_code(0).stdout).unwrap();
     let sample = &all["samples"][0];
     assert!(sample["memory_bytes"].as_u64().unwrap() > 0 && sample["cpu_percent"].is_number(), "{sample}");
@@ -305,7 +305,7 @@ fn container_history_is_recorded_every_minute() {
 
 /// Returns the metric names in a scrape and checks each metric against the catalogue.
 fn listed(text: &str) -> BTreeSet<&'static str> {
-    let all = || [CONTAINERS, TOOLS, RELAYS, INTERNAL].into_iter().flatten();
+    let all = || [CONTAINERS, HOST, TOOLS, RELAYS, INTERNAL].into_iter().flatten();
     let (mut names, mut last) = (BTreeSet::new(), None::<&MetricInfo>);
     for line in text.lines() {
         if let Some(rest) = line.strip_prefix("# HELP ") {
@@ -373,7 +373,7 @@ fn exposed_metrics_match_the_catalog() {
     }
     run.kill();
     exporter.stop().assert_code(0);
-    let all = [CONTAINERS, TOOLS, RELAYS, INTERNAL].into_iter().flatten().map(|metric| metric.name);
+    let all = [CONTAINERS, HOST, TOOLS, RELAYS, INTERNAL].into_iter().flatten().map(|metric| metric.name);
     assert_eq!(all.filter(|name| !shown.contains(name)).collect::<Vec<_>>(), Vec::<&str>::new());
 }
 

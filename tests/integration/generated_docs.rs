@@ -6,33 +6,45 @@ use std::fmt::Write;
 use std::fs;
 
 use mcpp::config::{Interval, Size};
-use mcpp::metrics::catalog::{CONTAINERS, INTERNAL, MetricInfo, RELAYS, TOOLS};
+use mcpp::metrics::catalog::{CONTAINERS, HOST, INTERNAL, MetricInfo, RELAYS, TOOLS};
 use mcpp::metrics::unit_of;
 use mcpp::output::AnySink;
 use mcpp::plan::{CheckOptions, Plan, reference};
 use mcpp::stages::extract::program_catalog;
 
 const SCHEMA: &str = "docs/pipeline.schema.json";
-const MARK: &str = "<!-- the rest is generated: MCPP_BLESS=1 tests/run generated_docs:: -->\n";
+const MARK: &str = "<!-- generated: MCPP_BLESS=1 tests/run generated_docs:: -->\n";
+/// Ends the generated part of a page that has more text below it.
+const END_MARK: &str = "\n<!-- end of generated text -->\n";
 
 const METRICS: &str = "docs/reference/metrics.md";
 const METRICS_HEAD: &str = "\
 # Metrics
 
-Every metric that mcpp exposes. This page is generated from `src/metrics/catalog.rs` by `MCPP_BLESS=1 tests/run generated_docs::`.
-Names are the same in Prometheus text, OpenMetrics, protobuf (with native histograms) and `prometheus_remote_write`.
+<!-- generated: MCPP_BLESS=1 tests/run generated_docs:: -->
 
-Labels without a value are omitted. A series with an unknown value is omitted too, never reported as 0. Define custom metrics with the
-[`metrics` stage](stages.md#stage-metrics). `deployment` and `template` come with `namespace` and `engine` where
-[servers may share a name](health.md#servers-with-one-name).
+mcpp exposes metrics about servers, their tool calls and itself. To serve the first two to [Prometheus](../guides/5-prometheus.md):
+
+```console
+mcpp metrics --serve 127.0.0.1:9598
+```
+
+Names are the same in every Prometheus format. Empty labels and unknown values are omitted. If
+[servers may share a name](health.md#servers-with-one-name), series also have the labels `namespace` and `engine`. The
+[`metrics` stage](stages.md#stage-metrics) defines custom metrics.
 ";
 
 /// Sections of the metrics page: title, where the metrics are exposed, and their entries.
-const METRICS_SECTIONS: [(&str, &str, &[MetricInfo]); 4] = [
+const METRICS_SECTIONS: [(&str, &str, &[MetricInfo]); 5] = [
     (
         "Containers",
         "Exposed by `mcpp metrics`, and by `mcpp metrics --serve ADDRESS` at `/metrics`. JSON and CSV name them without `mcp_deployment_` and `_total`.",
         CONTAINERS,
+    ),
+    (
+        "The host",
+        "Exposed with the containers' metrics in the Prometheus format, on Linux and if the engine is at a Unix socket. They describe the machine on which mcpp runs. Alert on them in Prometheus; mcpp's own rules have [`log_disk`](alerts.md).",
+        HOST,
     ),
     (
         "Tool calls",
@@ -41,7 +53,7 @@ const METRICS_SECTIONS: [(&str, &str, &[MetricInfo]); 4] = [
     ),
     (
         "Clients and other requests",
-        "Exposed with the tool calls, for servers behind [a relay](wrap.md). After 64 clients of a server, further ones count as `__other__`, like a method that MCP does not define.",
+        "Exposed with the tool calls, for servers behind [a relay](wrap.md). Clients beyond a server's first 64, and methods that MCP does not define, count as `__other__`.",
         RELAYS,
     ),
     ("mcpp itself", "Exposed by `mcpp run` at `/metrics` on the `api:` address, in this order.", INTERNAL),
@@ -49,6 +61,11 @@ const METRICS_SECTIONS: [(&str, &str, &[MetricInfo]); 4] = [
 
 fn bless() -> bool {
     std::env::var_os("MCPP_BLESS").is_some()
+}
+
+/// The text below the generated part of a page, with its marker.
+fn written_end(page: &str) -> &str {
+    page.find(END_MARK).map_or("", |at| &page[at..])
 }
 
 /// The defaults of `delivery`, as each kind of network sink reports them.
@@ -86,7 +103,8 @@ fn reference_matches_the_types() {
         let path = format!("docs/reference/{name}");
         let (page, more) = (fs::read_to_string(&path).unwrap(), (name == "sinks.md").then(delivery_defaults));
         let at = page.find(MARK).expect("the page contains the marker") + MARK.len();
-        let wanted = format!("{}\n{generated}{}", &page[..at], more.unwrap_or_default());
+        let rest = written_end(&page);
+        let wanted = format!("{}\n{generated}{}{rest}", &page[..at], more.unwrap_or_default());
         if bless() {
             fs::write(&path, wanted).unwrap();
         } else {
@@ -161,7 +179,7 @@ fn table_of_programs_matches_the_catalog() {
     const PROGRAMS: &str = "docs/reference/tool-calls.md";
     let page = fs::read_to_string(PROGRAMS).unwrap();
     let at = page.find(MARK).expect("the page contains the marker") + MARK.len();
-    let wanted = format!("{}\n{}", &page[..at], program_catalog::to_table());
+    let wanted = format!("{}\n{}{}", &page[..at], program_catalog::to_table(), written_end(&page));
     if bless() {
         fs::write(PROGRAMS, wanted).unwrap();
         return;
@@ -188,7 +206,8 @@ fn every_schema_reference_resolves() {
 /// The parts of the reference that are not generated.
 fn written_pages() -> String {
     let read = |name| fs::read_to_string(format!("docs/reference/{name}")).unwrap();
-    reference::pages().map(|(name, _)| read(name).split(MARK).next().unwrap().to_owned()).concat()
+    let written = |page: String| page.split(MARK).next().unwrap().to_owned() + written_end(&page);
+    reference::pages().map(|(name, _)| written(read(name))).concat()
 }
 
 /// Examples in the manual that start with `sources:` or a comment are complete pipelines.

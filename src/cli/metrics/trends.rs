@@ -1,6 +1,6 @@
 //! `mcpp metrics --duration`: shows the per-minute container samples recorded by pipelines.
 //!
-//! * A minute without samples has a line with only its time; such gaps are listed on stderr.
+//! * After the first recorded minute, one without samples has a line with only its time. All gaps are listed on stderr.
 //! * Removed deployments are included, since the container engine is not queried.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -147,7 +147,7 @@ impl Trends {
 
     fn to_csv(&self) -> String {
         let mut text = csv_header();
-        for time in self.minutes() {
+        for time in self.minutes().skip_while(|time| !self.recorded.contains(time)) {
             if !self.recorded.contains(&time) {
                 text += &to_csv(time, None);
             }

@@ -24,13 +24,18 @@ pub(super) fn measure(state: &mut EngineState) {
     }
 }
 
-/// Returns the mount point of a path and its usage in percent, as `df` computes it.
-fn usage(path: &Path) -> Option<(String, f64)> {
+/// Returns the mount point of a path, and the figures of its file system.
+pub(in crate::fleet) fn file_system(path: &Path) -> Option<(String, rustix::fs::StatVfs)> {
     let mut accessible =
         path.ancestors().filter_map(|dir| Some((dir, fs::metadata(dir).ok()?.dev()))).peekable();
     let (_, device) = *accessible.peek()?;
     let (mount, _) = accessible.take_while(|(_, other)| *other == device).last()?;
-    let blocks = rustix::fs::statvfs(mount).ok()?;
+    Some((mount.display().to_string(), rustix::fs::statvfs(mount).ok()?))
+}
+
+/// Returns the mount point of a path and its usage in percent, as `df` computes it.
+fn usage(path: &Path) -> Option<(String, f64)> {
+    let (mount, blocks) = file_system(path)?;
     let used = blocks.f_blocks.saturating_sub(blocks.f_bfree) as f64;
-    (used > 0.0).then(|| (mount.display().to_string(), 100.0 * used / (used + blocks.f_bavail as f64)))
+    (used > 0.0).then(|| (mount, 100.0 * used / (used + blocks.f_bavail as f64)))
 }

@@ -20,7 +20,6 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use super::event_log::EventLog;
 use super::{WatchContext, WatchedContainer, log_disk};
 use crate::event::{DAY, Nanos, unix_now};
-use crate::platform::address::Address;
 use crate::platform::client::Shell;
 use crate::platform::deployment::ContainerState;
 use crate::platform::events::{ContainerAction, ContainerEvent};
@@ -269,8 +268,7 @@ impl ContainerTracker {
                 known.events = self.events.get(id).cloned().unwrap_or_default();
             }
             state.removed = self.events.removed(&ids, self.engine.now());
-            if self.engine.backend.engine().is_some_and(|client| matches!(client.address(), Address::Unix(_)))
-            {
+            if self.engine.backend.has_unix_socket() {
                 log_disk::measure(state);
             }
             (state.began, state.listed_at) = (Some((began, began_at)), Some(unix_now()));
