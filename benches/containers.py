@@ -10,9 +10,9 @@ import tempfile
 import time
 from collections.abc import Callable
 
+from measure import MCPP
+
 HERE = os.path.dirname(os.path.abspath(__file__))
-TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(HERE, "..", "target"))
-MCPP = os.path.join(TARGET, "release", "mcpp")
 IMAGE = "mcpp-test/busybox"
 
 UNITS = {"B": 1, "KB": 10**3, "MB": 10**6, "GB": 10**9}

@@ -8,5 +8,5 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-cargo build --quiet --release --locked --bin mcpp
-exec python3 benches/containers.py "$@"
+[ -n "${MCPP:-}" ] || cargo build --quiet --release --locked --bin mcpp
+exec python3 -B benches/containers.py "$@"

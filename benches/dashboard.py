@@ -9,7 +9,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", Path(__file__).resolve().parent.parent / "target"))
+from measure import MCPP
+
 LABEL = f"mcpp.bench={os.getpid()}"
 TMUX = ["tmux", "-u", "-f/dev/null", f"-Lmcpp-bench-{os.getpid()}"]
 SERVER = """httpd -p 8000 -h /tmp; while :; do echo "Tool 'search' completed in $((RANDOM % 500))ms"; sleep 5; done"""
@@ -68,7 +69,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="benches/dashboard.sh")
     parser.add_argument("--containers", type=int, default=50, help="containers to watch, 50 by default")
     parser.add_argument("--seconds", type=float, default=120, help="duration of each measurement, 120 by default")
-    parser.add_argument("--mcpp", default=str(TARGET / "release" / "mcpp"), help="the binary to measure")
+    parser.add_argument("--mcpp", default=MCPP, help="the binary to measure")
     parser.add_argument("--strict", action="store_true", help=f"fail above {LIMIT_PERCENT} %% of a core in total")
     args = parser.parse_args()
     if not engine_processes():

@@ -7,5 +7,5 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-cargo build --quiet --release --locked --bin mcpp
-exec python3 benches/dashboard.py "$@"
+[ -n "${MCPP:-}" ] || cargo build --quiet --release --locked --bin mcpp
+exec python3 -B benches/dashboard.py "$@"

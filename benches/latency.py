@@ -12,8 +12,9 @@ import threading
 import time
 from collections.abc import Callable
 
+from measure import MCPP
+
 HERE = os.path.dirname(os.path.abspath(__file__))
-TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(HERE, "..", "target"))
 CONTAINER = "5e" * 32
 
 # Latency goals for p50 and p99, in milliseconds.
@@ -63,7 +64,7 @@ def main() -> None:
         os.makedirs(os.path.dirname(path))
         open(path, "w").close()
         environment = {**os.environ, "INPUT": path, "URL": f"http://127.0.0.1:{server.server_port}/"}
-        command = [os.path.join(TARGET, "release", "mcpp"), "run", os.path.join(HERE, "latency.yaml"), "--data-dir", folder]
+        command = [MCPP, "run", os.path.join(HERE, "latency.yaml"), "--data-dir", folder]
         process = subprocess.Popen(command, env=environment)
         try:
             # The first line's arrival shows that mcpp is following.

@@ -6,5 +6,5 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-cargo build --quiet --release --locked --bin mcpp
-exec python3 benches/latency.py "$@"
+[ -n "${MCPP:-}" ] || cargo build --quiet --release --locked --bin mcpp
+exec python3 -B benches/latency.py "$@"

@@ -6,4 +6,4 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 [ -n "${MCPP:-}" ] || cargo build --quiet --release --locked --bin mcpp
-exec python3 benches/relay.py "$@"
+exec python3 -B benches/relay.py "$@"

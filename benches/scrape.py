@@ -10,8 +10,9 @@ import tempfile
 import time
 import urllib.request
 
+from measure import MCPP
+
 HERE = os.path.dirname(os.path.abspath(__file__))
-TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(HERE, "..", "target"))
 # Milliseconds.
 GOAL = 50
 
@@ -55,7 +56,7 @@ def measure(metric: str, users: int, series: int, runs: int) -> tuple[list[float
             file.writelines(f'{{"message":"m","user":"user-{user % users}","took":{user % 7 / 10}}}\n' for user in range(users * 3))
         with open(pipeline, "w") as file:
             file.write(PIPELINE.format(log=log, metric=metric, port=port))
-        command = [os.path.join(TARGET, "release", "mcpp"), "run", pipeline, "--data-dir", os.path.join(folder, "data")]
+        command = [MCPP, "run", pipeline, "--data-dir", os.path.join(folder, "data")]
         process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
         try:
             for _ in range(300):
