@@ -3,6 +3,7 @@
 //! * An `sh` block has to succeed on any machine.
 //! * A `console` block needs a container engine, a server or data. Its commands run without those, so they may fail or
 //!   wait, but mcpp has to accept their flags and files. The tests of each feature have the real parts.
+//! * `tests/slow/test_guides.py` follows the guides.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,10 +15,14 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// Every page, with its path from the root.
 fn pages() -> Vec<(PathBuf, String)> {
-    let docs = fs::read_dir(Path::new(ROOT).join("docs")).unwrap();
-    let docs = docs.map(|entry| Path::new("docs").join(entry.unwrap().file_name()));
-    let all = docs.filter(|path| path.extension().is_some_and(|end| end == "md")).chain(["README.md".into()]);
+    let docs = glob::glob(&format!("{}/docs/**/*.md", glob::Pattern::escape(ROOT))).unwrap();
+    let all =
+        docs.map(|path| path.unwrap().strip_prefix(ROOT).unwrap().to_owned()).chain(["README.md".into()]);
     all.map(|path| (path.clone(), page(path))).collect()
+}
+
+fn pages_but_guides() -> impl Iterator<Item = (PathBuf, String)> {
+    pages().into_iter().filter(|(path, _)| !path.starts_with("docs/guides"))
 }
 
 fn page(path: impl AsRef<Path>) -> String {
@@ -115,7 +120,7 @@ fn the_readme_quotes_real_output() {
 #[test]
 fn every_sh_block_succeeds() {
     let mut count = 0;
-    for (path, text) in pages() {
+    for (path, text) in pages_but_guides() {
         // The README's last block runs these tests.
         for block in
             blocks(&text, "sh").into_iter().filter(|block| *block != "tests/services/up && tests/run\n")
@@ -142,7 +147,7 @@ PATH=/missing
 #[test]
 fn mcpp_accepts_the_commands_of_every_console_block() {
     let (mut count, mut wrong) = (0, Vec::new());
-    for (path, text) in pages() {
+    for (path, text) in pages_but_guides() {
         for block in blocks(&text, "console").into_iter().filter(|block| block.contains("mcpp ")) {
             let has_prompts = block.starts_with("$ ");
             let lines = block
@@ -175,10 +180,14 @@ fn anchor(heading: &str) -> String {
 
 #[test]
 fn links_resolve_and_reach_every_page() {
-    let (readme, mut broken) = (page("README.md"), Vec::new());
+    let (index, mut broken) = (page("docs/README.md"), Vec::new());
     for (path, text) in pages().into_iter().chain([("CONTRIBUTING.md".into(), page("CONTRIBUTING.md"))]) {
         assert!(
-            path.ends_with("README.md") || readme.contains(&format!("({})", path.display())),
+            path.ends_with("README.md")
+                || path
+                    .strip_prefix("docs")
+                    .ok()
+                    .is_none_or(|own| index.contains(&format!("({})", own.display()))),
             "{}",
             path.display()
         );
@@ -201,10 +210,10 @@ fn links_resolve_and_reach_every_page() {
     assert_eq!(broken, [""; 0]);
 }
 
-/// Every test that docs/reliability.md mentions exists.
+/// Every test that tests/README.md mentions exists.
 #[test]
 fn every_fault_has_its_test() {
-    let page = fs::read_to_string(Path::new(ROOT).join("docs/reliability.md")).unwrap();
+    let page = fs::read_to_string(Path::new(ROOT).join("tests/README.md")).unwrap();
     let mut found = 0;
     for command in page.split('`').filter_map(|part| part.strip_prefix("tests/run ")) {
         let (file, name) = command.split_once("::").unwrap();
@@ -215,35 +224,17 @@ fn every_fault_has_its_test() {
     assert!(found >= 20);
 }
 
-/// Follows the tutorial that shows a container's error in OpenSearch. Uses the test server, because the image may be
-/// unavailable.
 #[test]
-fn opensearch_tutorial_finds_the_error() {
-    let (engine, search) = (crate::harness::services::docker(), crate::harness::search::opensearch());
-    let (indices, name) = (search.indices("readme"), crate::harness::services::unique("readme"));
-    let text = page("docs/guides/3-forwarding.md");
-    let block = blocks(&text, "console")[1];
-    let (server, steps) = block.split_once('\n').unwrap();
-    assert!(server.starts_with("docker run -d --name opensearch -p 9200:9200 "), "{server}");
-    let steps = steps
-        .replace("localhost:9200", search.url().trim_start_matches("http://"))
-        .replace("mcp-platform", &indices.name)
-        .replace("--name demo", &format!("--name {name} --label tutorial={name} --network none"))
-        .replace(" busybox ", &format!(" {} ", crate::harness::services::BUSYBOX));
-    // The errors of other tests' containers would fill the first page of hits.
-    let label = format!("tutorial={name}");
-    let surroundings = [
-        ("DOCKER_HOST", engine.host()),
-        ("ELASTICSEARCH", search.url()),
-        ("INDEX", &indices.name),
-        ("LABEL", &label),
-    ];
-    let exports: String =
-        surroundings.iter().map(|(key, value)| format!("export {key}='{value}'\n")).collect();
-    let directory = tempfile::tempdir().unwrap();
-    let (good, stdout, stderr) = run(&format!("{exports}{steps}"), directory.path());
-    engine.try_cli(["rm", "--force", &name]);
-    assert!(good, "{stdout}{stderr}");
-    let (_, found) = stdout.rsplit_once("\"hits\"").unwrap();
-    assert!(found.contains("disk is full") && !found.contains("ready"), "{stdout}");
+fn table_cells_are_short_and_pages_for_users_name_no_test_command() {
+    let mut faults = Vec::new();
+    for (path, text) in pages().into_iter().filter(|(path, _)| path.starts_with("docs")) {
+        for line in text.lines().filter(|line| !line.starts_with("<!--")) {
+            let is_long = line.starts_with("| ")
+                && line.split(" | ").any(|cell| cell.trim_matches('|').split_whitespace().count() > 40);
+            if is_long || line.contains("tests/run") && !path.ends_with("architecture.md") {
+                faults.push(format!("{}: {line}", path.display()));
+            }
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
