@@ -35,7 +35,7 @@ SKIPPED = re.compile(r"\bsudo |docker (load|push) |grafana/grafana|rm -f grafana
 REPEATED = re.compile(r"curl (?!.*-X)|mcpp (tools|logs|status|query|analyze|alerts|check|spool|dlq list)|kubectl .*(exec|logs)")
 VARIABLE = {
     r"\d{4}-\d\d-\d\d|\d\d:\d\d(:\d\d(\.\d+)?)?": "TIME",
-    r"\b[0-9a-f]{8,}\b": "ID",
+    r"(?<!\.)\b[0-9a-f]{8,}\b": "ID",
     r"\b\d[\d.]* ?(µs|ms|s|min)\b": "DURATION",
     r"\b\d[\d.]* ?([KMG]i)?B\b": "SIZE",
     # Counts depend on the machine's speed. Single digits, such as 0 failures or 2 replicas, must match.
@@ -175,7 +175,7 @@ class Guides(ClusterCase):
     def test_kubernetes(self) -> None:
         self.stand_ins["registry.example.com/shop"] = self.shop
         self.stand_ins["registry.example.com/mcpp"] = self.image("mcpp").replace(":1", ', tag: "1"')
-        (self.home / "packaging").symlink_to(ROOT / "packaging")
+        self.stand_ins["/usr/share/doc/mcpp"] = str(ROOT)
         self.in_cluster(lambda: self.follow("6-kubernetes.md"))
 
     def test_updates(self) -> None:
