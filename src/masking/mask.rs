@@ -100,9 +100,14 @@ impl UnescapedLayers {
     }
 }
 
+/// Length of the colour sequence that starts `text`. grep and gcc follow each with `ESC [ K`.
+fn colour_len(text: &[u8]) -> Option<usize> {
+    ansi::colour_len(text).or(text.starts_with(b"\x1b[K").then_some(3))
+}
+
 fn has_escapes(text: &[u8]) -> bool {
     memchr::memchr2_iter(b'\\', ansi::ESC, text).any(|at| match text[at] {
-        ansi::ESC => ansi::colour_len(&text[at..]).is_some(),
+        ansi::ESC => colour_len(&text[at..]).is_some(),
         _ => escape_len(text, at) > 1,
     })
 }
@@ -134,7 +139,7 @@ fn unescape(text: &[u8], from: impl Fn(Range<usize>) -> (u32, u32), layer: &mut 
     let mut at = 0;
     while at < text.len() {
         if text[at] == ansi::ESC
-            && let Some(len) = ansi::colour_len(&text[at..])
+            && let Some(len) = colour_len(&text[at..])
         {
             at += len;
             continue;

@@ -45,7 +45,7 @@ const SECRETS: &[&str] = &[
     "jwt «eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiIxMjM0In0.SflKxwRJSMeKKF2QT4fwpM» ok",
     "slack «xoxb-123456789012-abcdefABCDEF» hook https://«hooks.slack.com/services/T000/B000/XXXX1234»",
     "password=«hunter2»",
-    r#"{"msg":"\u001b[36mpassword\u001b[0m=«hunter26»"}"#,
+    r#"{"msg":"\u001b[36mpassword\u001b[0m\u001b[K=«hunter26»"}"#,
     "password=«p@ss,w!rd» next",
     "user=x password=«hunter2», host=y",
     "DB_PASSWORD: «hunter2»",
