@@ -523,8 +523,17 @@ impl Sink for FileSink {
 
     fn encode(&self, event: Event<'_>, chunk: &mut Chunk) {
         let id = self.by_id.then(|| event.id());
+        let start = chunk.bytes.len();
         self.line.write(&event, id, &mut chunk.bytes);
         if self.settings.sequence {
+            // A line from another archive has the key already.
+            let mut own = event.batch.record_fields(event.row()).iter();
+            if own.any(|field| event.batch.text.stored(field.key) == SEQUENCE_KEY.as_bytes())
+                && let Some(at) =
+                    memchr::memmem::rfind(&chunk.bytes[start..], format!(",\"{SEQUENCE_KEY}\":").as_bytes())
+            {
+                chunk.bytes.splice(start + at + 2..start + at + 2, *b"record.");
+            }
             let at = chunk.bytes.len() - ID_MEMBER_LEN - "}\n".len();
             chunk.bytes.splice(at..at, format!("\"{SEQUENCE_KEY}\":{},", event.row().key.seq).bytes());
         }

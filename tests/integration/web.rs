@@ -213,3 +213,17 @@ fn a_log_that_cannot_be_read_is_named_in_the_searches_that_select_it() {
         wait_until("the note", || names("a") && !names("b"));
     }
 }
+
+#[test]
+fn a_line_of_another_archive_keeps_its_number() {
+    let dir = test_dir();
+    let pipeline = "{ sources: { in: { stdin: {} } }, stages: [parse: auto], sinks: { out: { file: { path: out, sequence: true } } } }";
+    write_file(dir.path(), "p.yaml", pipeline);
+    mcpp(["run", "p.yaml", "--once"])
+        .current_dir(dir.path())
+        .stdin(r#"{"message":"m","mcpp_seq":7}"#)
+        .output()
+        .assert_code(0);
+    let line: Value = serde_json::from_slice(&std::fs::read(dir.path().join("out")).unwrap()).unwrap();
+    assert_eq!([&line["record.mcpp_seq"], &line["mcpp_seq"]], [7, 1]);
+}
