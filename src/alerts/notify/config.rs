@@ -84,8 +84,9 @@ impl NotifyConfig {
                 child(settings, "email"),
                 self.receivers.iter().any(|one| !matches!(*one.channel, Channel::PagerDuty(_))),
             );
+            let has_others = has_others || given.receivers.values().any(|one| one.pagerduty.is_none());
             if has_others && self.mail_server.is_none() && !matches!(entry, EmailEntry::Server(_)) {
-                let message = "no mail is sent, because there is no mail server";
+                let message = "no mail is sent, because no earlier file has a mail server";
                 diags.warning(email.range(), message, "gets no alerts", Some(MAIL_SERVER_HELP.to_owned()));
             } else {
                 self.add_short_email(entry, &email, diags);

@@ -156,4 +156,6 @@ fn an_address_without_a_mail_server_leaves_the_webhook_working() {
     // After an error, the second file would not be loaded.
     assert_eq!(config.receiver_names(), ["webhook", "slack"]);
     assert!(findings.concat().starts_with("a@h | no mail is sent"), "{findings:?}");
+    let (_, findings) = load(&["{ email: a@h, receivers: { r: { webhook: { url: 'https://h/a' } } } }"]);
+    assert!(findings.concat().starts_with("a@h | no mail is sent"), "{findings:?}");
 }
