@@ -363,6 +363,10 @@ fn read_ha_config(path: &Path) -> Result<HaConfig, CommandError> {
 
 /// Plans the deployment, and prints or applies the plan.
 pub fn run(args: &DeployArgs) -> CommandResult {
+    // Docker's `--pull` takes these values, which would be a template's name here.
+    if args.pull && matches!(args.template.as_deref(), Some("never" | "missing")) {
+        return Err(usage("--pull takes no value; write --no-pull for never, and omit it for missing"));
+    }
     let mut request = args.to_request()?;
     let group = args.to_group_request(&request.template_name)?;
     if let Some(target) = args.render {

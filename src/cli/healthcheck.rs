@@ -45,6 +45,8 @@ pub fn run(args: &HealthcheckArgs) -> CommandResult {
     match result {
         Ok((status, _)) if status.is_success() => Ok(DONE),
         Ok((status, body)) => Err(fail(&format!("{url} returned {status}: {}", body.trim()))),
-        Err(error) => Err(fail(&format!("{url}: {}", error_chain(&error)))),
+        Err(error) => {
+            Err(fail(&format!("{url}: {}; start `mcpp run` with --api at this address", error_chain(&error))))
+        }
     }
 }

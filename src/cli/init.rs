@@ -63,7 +63,10 @@ pub struct InitArgs {
 pub fn run(args: &InitArgs) -> CommandResult {
     let Some(name) = args.name.as_deref() else { return Ok(print(&list())) };
     let Some((_, text)) = PIPELINES.iter().find(|(known, _)| *known == name) else {
-        let help = suggest::help(name, PIPELINES.iter().map(|(known, _)| *known)).unwrap_or_default();
+        let all = PIPELINES.iter().map(|(known, _)| *known);
+        let help = suggest::help(name, all.clone().filter(|known| known.contains(name)))
+            .or_else(|| suggest::help(name, all))
+            .unwrap_or_default();
         return Err(usage(&format!("unknown pipeline `{name}`; {help}")));
     };
     Ok(print(&text.replace(&format!("pipelines/{name}.yaml"), "mcpp.yaml")))

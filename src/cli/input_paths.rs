@@ -9,12 +9,12 @@ pub(super) fn is_path(input: &str, is_cluster: bool) -> bool {
 }
 
 /// Whether a path exists, or a glob has a match.
-pub(super) fn has_files(input: &str) -> bool {
+fn has_files(input: &str) -> bool {
     Path::new(input).exists() || glob::glob(input).is_ok_and(|mut paths| paths.next().is_some())
 }
 
 /// Whether an input has a directory, or the extension of a log.
-pub(super) fn looks_like_path(input: &str, is_cluster: bool) -> bool {
+fn looks_like_path(input: &str, is_cluster: bool) -> bool {
     const EXTENSIONS: [&str; 11] =
         [".log", ".json", ".ndjson", ".jsonl", ".txt", ".csv", ".gz", ".zst", ".zip", ".tar", ".tgz"];
     input.matches('/').count() > usize::from(is_cluster) || EXTENSIONS.iter().any(|end| input.ends_with(end))
@@ -26,4 +26,13 @@ pub(super) fn to_pattern(input: &str) -> String {
         true => format!("{}/**/*", glob::Pattern::escape(input.trim_end_matches('/'))),
         false => input.to_owned(),
     }
+}
+
+/// Whether a target of `logs` names files. A plain word stays a deployment, and so does the file that receives the output.
+pub(super) fn is_log_path(target: &str, is_cluster: bool) -> bool {
+    let unrotated = target.trim_end_matches(|c: char| c.is_ascii_digit() || ".-*".contains(c));
+    let files = rustix::fs::stat(target).ok().zip(rustix::fs::fstat(std::io::stdout()).ok());
+    let is_output =
+        files.is_some_and(|(file, output)| (file.st_dev, file.st_ino) == (output.st_dev, output.st_ino));
+    target.starts_with("./") || looks_like_path(unrotated, is_cluster) && has_files(target) && !is_output
 }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::deployments::engines::EngineSetFlags;
 use super::deployments::selection::SelectionFlags;
-use super::input_paths::{has_files, looks_like_path, to_pattern};
+use super::input_paths::{is_log_path, to_pattern};
 use super::run_report::{explain_empty_period, explain_input, fields_of, report};
 use super::terminal::ColorFlag;
 use super::{
@@ -60,11 +60,11 @@ const EXAMPLES: &str = "\
 Examples:
   mcpp logs --all --follow --filter 'ERROR|WARN'
   mcpp logs filesystem github --since 1h --tools
+  mcpp logs github --where 'exists(tool.error)' --format json
   mcpp logs --all --since 10m --fail-on 'level >= ERROR'
   docker logs -t NAME 2>&1 | mcpp logs -
-  mcpp logs --file server.log --filter 'ERROR|WARN'
   mcpp logs --file 'logs/*.log' old.log.gz --since 24h --format json > export.json
-  mcpp logs --file server.log --where 'tool.duration > 500ms' --tools
+  mcpp logs server.log --where 'tool.duration > 500ms' --tools
   mcpp logs --all --follow --redact --to https://logs.example.com/mcp-platform
   mcpp logs --backend kubernetes --namespace mcp-servers --all --follow --level warn";
 
@@ -754,10 +754,8 @@ pub fn run(args: &LogsArgs) -> CommandResult {
         args.file.extend(args.desktop_logs.patterns.clone());
     }
     args.file.extend(args.targets.extract_if(.., |target| archives::is_archive(target)));
-    // A file that merely has a deployment's name may be this command's output.
     let is_cluster = args.engine.kind.is_cluster();
-    let paths =
-        args.targets.extract_if(.., |target| looks_like_path(target, is_cluster) && has_files(target));
+    let paths = args.targets.extract_if(.., |target| is_log_path(target, is_cluster));
     args.file.extend(paths.map(|path| to_pattern(&path)));
     if args.follow && args.file.iter().any(|path| archives::is_archive(path)) {
         return Err(usage("an archive in S3 cannot be followed; remove --follow"));

@@ -38,7 +38,7 @@ pub struct RunArgs {
     /// Pipeline files. Default: ./mcpp.yaml, else /etc/mcpp/*.yaml.
     #[arg(value_name = "FILE")]
     pub files: Vec<PathBuf>,
-    /// Read the existing input, then exit.
+    /// Read the existing input, then exit; resumes only with --data-dir.
     #[arg(long)]
     pub once: bool,
     /// Print the events instead of sending them, and save no state.

@@ -823,3 +823,12 @@ fn run_and_check_warn_about_missing_containers() {
         .assert_code(0)
         .assert_stderr_contains("/nonexistent/engine.sock");
 }
+
+#[test]
+fn guesses_from_other_tools_get_the_right_spelling() {
+    mcpp(["init", "http"]).output().assert_code(2).assert_stderr_contains("one of: http-forward\n");
+    mcpp(["deploy", "--image", "a", "--pull", "never"])
+        .output()
+        .assert_code(2)
+        .assert_stderr_contains("--no-pull");
+}

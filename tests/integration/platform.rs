@@ -507,10 +507,10 @@ fn unknown_names_get_suggestions() {
 #[test]
 fn a_file_is_read_unless_its_name_could_be_a_deployment() {
     let (engine, dir) = (three_containers(), crate::harness::test_dir());
-    for name in ["logs.json", "output"] {
+    for name in ["logs.json", "output", "a.log.1"] {
         crate::harness::write_file(dir.path(), name, "hello\n");
     }
-    for name in ["logs.json", "./output", "*.json"] {
+    for name in ["logs.json", "./output", "*.json", "a.log.1", "a.log*"] {
         assert!(
             mcpp(["logs", name]).current_dir(dir.path()).output().assert_code(0).text().contains("hello")
         );

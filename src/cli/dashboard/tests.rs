@@ -370,7 +370,7 @@ fn nothing_changes_without_a_typed_yes() {
         );
     }
     let mut controls = Controls::default();
-    press(&mut controls, &fleet, "ggS");
+    press(&mut controls, &fleet, "ojS");
     assert_eq!(controls.handle(Event::Paste("y".into()), &fleet), None);
 }
 
