@@ -43,7 +43,7 @@ const METRICS_SECTIONS: [(&str, &str, &[MetricInfo]); 5] = [
     ),
     (
         "The host",
-        "Exposed with the containers' metrics in the Prometheus format, on Linux and if the engine is at a Unix socket. They describe the machine on which mcpp runs. Alert on them in Prometheus; mcpp's own rules have [`log_disk`](alerts.md).",
+        "Exposed with the containers' metrics in the Prometheus format, on Linux and if the engine is at a Unix socket. They describe the machine on which mcpp runs. Alert on them in Prometheus; mcpp's own rules have [`log_disk`](health.md#rules).",
         HOST,
     ),
     (

@@ -82,6 +82,7 @@ class Guides(ClusterCase):
         self.env.update(
             PATH=f"{self.dir}/bin:{os.environ['PATH']}",
             TZ="UTC",
+            MCPP_DATA_DIR=str(self.dir / "state"),
             LABEL=f"slow-test={self.name}",
             WEB_PORT=self.private["8090"],
         )
