@@ -7,13 +7,12 @@
 
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, SecondsFormat};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
 pub use crate::activity::counts::Labels;
 use crate::activity::counts::labelled_server;
-use crate::event::Nanos;
+use crate::event::{Nanos, time};
 use crate::lexer::percent::percent_encode;
 use crate::net::host::split_origin;
 use crate::text::human::clean;
@@ -59,8 +58,8 @@ impl Alert {
         let mut link = page.to_string();
         if let Some(name) = self.label("deployment").or(self.label("template")) {
             let server = percent_encode(&labelled_server(name, &self.labels).to_string());
-            let at =
-                DateTime::from_timestamp_nanos(self.starts_at).to_rfc3339_opts(SecondsFormat::Secs, true);
+            // A busy server fills several screens within a second.
+            let at = time::to_rfc3339(self.starts_at);
             link += &format!("#view=server&server={server}&at={at}");
         }
         self.annotations.insert(LINK.to_owned(), link);

@@ -227,8 +227,7 @@ fn every_channel_links_to_the_incident_in_the_dashboard() {
             .to_owned()
     };
     let start = member("alertmanager", "/alerts/0/startsAt");
-    let link =
-        format!("https://ops.example.com/mcpp/#view=server&server=prod%2Fgit%20hub&at={}Z", &start[..19]);
+    let link = format!("https://ops.example.com/mcpp/#view=server&server=prod%2Fgit%20hub&at={start}");
     assert_eq!(member("alertmanager", "/alerts/0/generatorURL"), link);
     assert_eq!(member("alerts", "/0/generatorURL"), link);
     assert_eq!(member("pager", "/links/0/href"), link);

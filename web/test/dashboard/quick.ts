@@ -184,14 +184,15 @@ test("a notification's link shows the cause", (context) =>
       notifications: { webhook: `http://127.0.0.1:${await listen(receiver)}/`, group_wait: "1s" },
       web: { listen: address, url: `http://${address}` },
     };
-    const name = await bed.container("git", `${repeat(300, "INFO earlier $i")}; ${IDLE}`);
+    const name = await bed.container("git", `echo INFO ready; ${IDLE}`);
     const alerts = bed.write("alerts.yaml", JSON.stringify(settings));
     const monitor = await bed.serve("monitor", `--alerts=${alerts}`, `--label=${bed.label}`);
     await visit(browser, linkTo(monitor), async (page) => {
       await shows(page, "#rows", /git/);
-      // The cause is at neither end of the log.
+      // The cause is at neither end of the log, nor of its second.
+      const others = repeat(300, "INFO request $i");
       const failures = repeat(6, "Tool 'push' failed after 66ms: API 403");
-      await bed.print(name, `${TRACEBACK}; ${failures}; ${repeat(300, "INFO later $i")}`);
+      await bed.print(name, `${others}; ${TRACEBACK}; ${failures}; ${others}`);
       const { message, alerts } = await eventually(() => received[0] ?? assert.fail("no notification"));
       const link = /^Open: +(\S+)/m.exec(message)?.[1] ?? assert.fail(message);
       assert.equal(alerts[0]?.generatorURL, link);
