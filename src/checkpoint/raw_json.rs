@@ -6,7 +6,9 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::RawValue;
+
+use crate::event::stage_state::state_text;
 
 /// A `T` as JSON text, which takes a tenth of the memory of a [`Value`]. Clones share the text.
 #[derive(Clone, Debug)]
@@ -15,7 +17,7 @@ pub struct RawJson<T = Value>(Arc<RawValue>, PhantomData<T>);
 impl<T: Serialize> RawJson<T> {
     /// Serialises a value.
     pub fn new(value: &T) -> Self {
-        RawJson(to_raw_value(value).expect("saved state is JSON").into(), PhantomData)
+        RawJson(state_text(value).into(), PhantomData)
     }
 
     /// Returns `earlier` if it is equal, so that an unchanged value is not kept twice.
@@ -30,6 +32,13 @@ impl RawJson<Box<RawValue>> {
     /// Takes JSON text as it is. [`RawJson::new`] would write it once more, into a growing buffer.
     pub fn from_raw(text: Box<RawValue>) -> Self {
         RawJson(text.into(), PhantomData)
+    }
+}
+
+impl RawJson<Vec<(String, Value)>> {
+    /// Joins named values that are text already.
+    pub fn from_entries(entries: &[(&str, Box<RawValue>)]) -> Self {
+        RawJson(state_text(&entries).into(), PhantomData)
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Instant;
 use crate::checkpoint::snapshot::new_epoch;
 use crate::checkpoint::{AckTracker, FlushRecord, RawJson, ResumePoint};
 use crate::event::reducer::AnyAggregate;
-use crate::event::stage_state::DynStageState;
+use crate::event::stage_state::{DynStageState, state_text};
 use crate::event::{EventKey, Identity, NO_TIME, Nanos, PartitionId};
 use crate::input::sender::Position;
 use crate::input::{DynDecoder, PartitionStart, SourceBatch};
@@ -351,15 +351,15 @@ impl PartitionState {
     fn build_resume_point(&mut self, shared: &EngineState) -> ResumePoint {
         let latest = self.latest.max(self.restored_latest);
         let mut states = vec![
-            ("decoder".to_owned(), self.stages.decoder.save()),
-            ("latest".to_owned(), latest.into()),
-            ("reading".to_owned(), self.watermark.save()),
+            ("decoder", self.stages.decoder.save_text()),
+            ("latest", state_text(&latest)),
+            ("reading", state_text(&self.watermark.save())),
         ];
         let paths = std::iter::once(&shared.stages).chain(shared.branches.iter().map(|b| &b.stages));
         for (stages, path_states) in paths.zip(&self.stages.states) {
             for (planned, state) in stages.iter().zip(path_states) {
                 if let Some(state) = state {
-                    states.push((planned.key.clone(), state.save()));
+                    states.push((&planned.key, state.save_text()));
                 }
             }
         }
@@ -369,7 +369,7 @@ impl PartitionState {
             pending_keys.iter().filter_map(|owed| first_awaited(owed)).min().unwrap_or(u64::MAX);
         let position =
             RawJson::new(&self.position.to_json()).shared_with(self.fallbacks.back().map(|(_, last)| last));
-        let states = RawJson::new(&states).shared_with(self.saved_states.as_ref());
+        let states = RawJson::from_entries(&states).shared_with(self.saved_states.as_ref());
         self.saved_states = Some(states.clone());
         // Share the text instead of keeping the position twice.
         self.position = position.clone().into();

@@ -3,6 +3,7 @@
 use std::any::Any;
 
 use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
 
 use super::batch::EventKey;
 
@@ -46,6 +47,11 @@ pub trait StageState: Clone + Send + 'static {
     /// Serialises the state for the checkpoint, including its own format version.
     fn save(&self) -> Value;
 
+    /// [`save`](Self::save) as text, for every resume point. A large state writes it without building a [`Value`].
+    fn save_text(&self) -> Box<RawValue> {
+        state_text(&self.save())
+    }
+
     /// Restores the state from the checkpoint. On error the stage starts with empty state, and a warning is logged.
     fn restore(saved: &Value) -> Result<Self, String>;
 }
@@ -60,6 +66,10 @@ pub trait DynStageState: Send {
     fn pending_keys(&self) -> Vec<EventKey>;
     /// See [`StageState::save`].
     fn save(&self) -> Value;
+    /// See [`StageState::save_text`].
+    fn save_text(&self) -> Box<RawValue> {
+        state_text(&self.save())
+    }
 }
 
 impl<M: StageState> DynStageState for M {
@@ -75,6 +85,14 @@ impl<M: StageState> DynStageState for M {
     fn save(&self) -> Value {
         StageState::save(self)
     }
+    fn save_text(&self) -> Box<RawValue> {
+        StageState::save_text(self)
+    }
+}
+
+/// Serialises saved state.
+pub fn state_text(state: &impl serde::Serialize) -> Box<RawValue> {
+    to_raw_value(state).expect("saved state is JSON")
 }
 
 /// Downcasts to the state type that the decoder or stage created.

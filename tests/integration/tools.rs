@@ -218,7 +218,7 @@ fn feed_to(extract: &dyn DynScan, input: &[u8], how: Feed<'_>, visit: &mut dyn F
         let mut batch = Batch::new(partition.clone(), Text::new(Buffer { bytes, lease: None }));
         batch.rows = rows;
         for (stage, memory) in stages.iter().zip(&mut memory) {
-            let saved = memory.save();
+            let saved = serde_json::from_str(memory.save_text().get()).unwrap();
             *memory = stage.restore(&saved).expect("what was saved can be restored");
             stage.apply(memory.as_mut(), &mut batch, 0);
         }

@@ -6,9 +6,12 @@
 use std::sync::{Arc, LazyLock};
 
 use rustc_hash::FxHashMap;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use crate::event::stage_state::state_text;
 use crate::event::{EventKey, NO_FORMAT, NO_TIME, Nanos, Origin, SharedOrigin, Signals, StageState};
+use crate::text::json_yaml::object;
 
 use super::correlation::lapse::Unclaimed;
 use super::correlation::{ContainerCalls, START_TIMEOUT_RECORDS};
@@ -274,6 +277,43 @@ fn restored_ranks(numbers: Signals<u8>) -> Signals<u8> {
     numbers.map(CallFormat::rank_of_number)
 }
 
+impl ExtractState {
+    fn saved(&self) -> impl serde::Serialize {
+        let containers = self.containers.iter().map(|c| {
+            object! {
+                key: &*c.key,
+                origin: &c.origin.origin,
+                used: c.last_used,
+                authority: saved_ranks(c.best_rank),
+                nameless: saved_ranks(c.nameless),
+                tools: FxHashMap::from_iter(c.tools.iter().map(|(name, ranks)| (name, saved_ranks(*ranks)))),
+                call_lines: c.has_call_lines,
+                last_failure: &c.last_failure,
+                unclaimed: &c.unclaimed,
+                responses: &c.responses,
+                changes: 0,
+                told: c.formats_seen,
+                sentences: &c.sentences,
+                ended: c.end_formats,
+                timed: c.duration_formats,
+                worded: c.explicit_starts,
+                unnamed: c.waited_for_name,
+                open: &c.open,
+                done: &c.done,
+            }
+        });
+        object! {
+            version: VERSION,
+            names: Vec::from_iter(self.names.list.iter().map(|name| &**name)),
+            containers: Vec::from_iter(containers),
+            exported: self.exported,
+            exported_calls: &self.exported_calls,
+            rewritten: self.rewritten,
+            spans: &self.spans,
+        }
+    }
+}
+
 impl StageState for ExtractState {
     fn pending_keys(&self) -> Vec<EventKey> {
         let mut keys: Vec<EventKey> = self.spans.waiting().map(|call| call.place.key).collect();
@@ -294,27 +334,11 @@ impl StageState for ExtractState {
     }
 
     fn save(&self) -> Value {
-        let containers: Vec<Value> = self
-            .containers
-            .iter()
-            .map(|c| {
-                let tools: FxHashMap<_, _> = c.tools.iter().map(|(name, ranks)| (name, saved_ranks(*ranks))).collect();
-                json!({
-                    "key": &*c.key,
-                    "origin": c.origin.origin,
-                    "used": c.last_used, "authority": saved_ranks(c.best_rank), "nameless": saved_ranks(c.nameless),
-                    "tools": tools, "call_lines": c.has_call_lines,
-                    "last_failure": c.last_failure, "unclaimed": c.unclaimed, "responses": c.responses,
-                    "changes": 0, "told": c.formats_seen, "sentences": c.sentences,
-                    "ended": c.end_formats, "timed": c.duration_formats, "worded": c.explicit_starts, "unnamed": c.waited_for_name, "open": c.open, "done": c.done,
-                })
-            })
-            .collect();
-        let names: Vec<&str> = self.names.list.iter().map(|name| &**name).collect();
-        json!({
-            "exported_calls": self.exported_calls, "version": VERSION, "names": names, "containers": containers,
-            "exported": self.exported, "rewritten": self.rewritten, "spans": self.spans,
-        })
+        json!(self.saved())
+    }
+
+    fn save_text(&self) -> Box<RawValue> {
+        state_text(&self.saved())
     }
 
     fn restore(saved: &Value) -> Result<Self, String> {

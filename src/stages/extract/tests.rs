@@ -103,7 +103,7 @@ fn run_until(stage: &Extract, lines: &Lines, cuts: &[usize], end: FlushReason) -
         let mut batch = lines.batch(from, to);
         stage.apply(&mut state, &mut batch, 0);
         out.extend(summarize(&batch));
-        let saved = state.save();
+        let saved = serde_json::from_str(state.save_text().get()).unwrap();
         state = ExtractState::restore(&saved).expect("what was saved is restored");
         from = to;
     }
