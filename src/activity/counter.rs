@@ -16,6 +16,7 @@ use super::log_counts::LogCounts;
 use super::periods::{COARSE_STEP, WEEK, window_end};
 use super::tool_events::for_each_tool_event;
 use crate::event::reducer::Reducer;
+use crate::event::time::MAX_MTIME_LAG;
 use crate::event::tool_calls::LOCKED_OUT;
 use crate::event::{
     Batch, DAY, ErrorClass, Event, Field, HOUR, Level, NO_TIME, Nanos, OutputStream, Row, RowFlags, SECOND,
@@ -114,12 +115,13 @@ impl ActivityCounter {
     /// Assigns rows to windows. A row without a time has that of the preceding row in a recording, else the read time.
     fn timed_rows(&self, batch: &Batch, untimed: &mut u64) -> Vec<TimedRow> {
         let (mut rows, mut previous) = (Vec::with_capacity(batch.rows.len()), batch.previous_time);
+        let latest = batch.processed_at.clamp(batch.read_at, batch.read_at.saturating_add(MAX_MTIME_LAG));
         for index in batch.alive().filter(|index| batch.rows[*index].engine_time < self.end) {
             let own = event_time(&batch.rows[index]);
             let (time, step) = match self.horizon {
                 None => (own.unwrap_or(previous), self.step),
                 Some(horizon) => {
-                    let time = own.unwrap_or(batch.read_at).min(batch.read_at);
+                    let time = own.unwrap_or(batch.read_at).min(latest);
                     match batch.read_at.saturating_sub(time) {
                         age if age > WEEK + DAY => continue,
                         age if age > 2 * DAY + OLD_STEP => (time, OLD_STEP),
@@ -326,5 +328,25 @@ impl Reducer for ActivityCounter {
     fn merge(&self, into: &mut LogCounts, from: &mut LogCounts) {
         let limit = if self.is_recording() { MAX_RECORDED_ENTRIES } else { MAX_LIVE_ENTRIES };
         into.merge(std::mem::take(from), limit);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stages::testing;
+
+    #[test]
+    fn a_record_just_after_the_modification_time_keeps_its_time_but_none_is_in_the_future() {
+        let time_of = |own: Nanos, now: Nanos| {
+            let mut batch = testing::batch(&["line"]);
+            (batch.read_at, batch.processed_at) = (WEEK, WEEK + now);
+            (batch.rows[0].timestamp, batch.rows[0].engine_time) = (WEEK + own, NO_TIME);
+            ActivityCounter::new(SECOND, Some(HOUR), "team").timed_rows(&batch, &mut 0)[0].time - WEEK
+        };
+        assert_eq!(time_of(SECOND / 250, SECOND), SECOND / 250);
+        assert_eq!(time_of(SECOND, DAY), SECOND);
+        assert_eq!(time_of(HOUR, SECOND), SECOND);
+        assert_eq!(time_of(HOUR, DAY), MAX_MTIME_LAG);
     }
 }

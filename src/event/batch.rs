@@ -161,10 +161,10 @@ pub struct Batch {
     pub seeds: Vec<u128>,
     /// Offset of the buffer's first byte in the uncompressed text of its source.
     pub offset: u64,
-    /// Wall time when the source read it.
+    /// Wall time when the source read it. For a file it is the modification time, which may precede its last records.
     pub read_at: Nanos,
     /// Wall time when a lane first processed it. A replay repeats it if a sink needs stable times. `read_at` cannot
-    /// serve: for a file it is the modification time, which may be old and changes as the file grows.
+    /// serve: a modification time may be old and changes as the file grows.
     pub processed_at: Nanos,
     /// The partition's latest event time before this batch; [`NO_TIME`] if no event had one.
     pub previous_time: Nanos,

@@ -17,6 +17,9 @@ pub const HOUR: Nanos = 60 * MINUTE;
 /// A day of 24 hours.
 pub const DAY: Nanos = 24 * HOUR;
 
+/// How long before a write the file's modification time may be. Some file systems store only even seconds.
+pub const MAX_MTIME_LAG: Nanos = 2 * SECOND;
+
 /// Converts a duration, limited to 100 years so that its sum with a time cannot overflow.
 pub fn nanos(duration: Duration) -> Nanos {
     duration.as_nanos().min(36_500 * DAY as u128) as Nanos

@@ -12,6 +12,7 @@ use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
 use super::known_paths::KnownPaths;
 use super::text_file::TextFile;
 use super::{rotated_files, unwritten_zeros};
+use crate::event::time::MAX_MTIME_LAG;
 use crate::event::{Nanos, SECOND};
 use crate::input::dir_stamp::DirStamp;
 
@@ -42,7 +43,7 @@ type FoundFile = (PathBuf, FileId);
 /// Maximum number of rescans while a rotation is moving files.
 const MAX_RESCANS: usize = 20;
 
-/// How far a modification time may lag behind the clock.
+/// The longest tick of the kernel's clock for modification times.
 const MTIME_SLACK: Nanos = SECOND / 100;
 
 /// Start offset in a file.
@@ -376,14 +377,14 @@ fn best_match(position: &FilePosition, files: &[FoundFile]) -> Result<Option<(Fi
 
 /// Whether a file was modified around or after the time the position was read.
 fn is_written_since(position: &FilePosition, path: &Path) -> bool {
-    modified(path) >= position.at.saturating_sub(2 * SECOND)
+    modified(path) >= position.at.saturating_sub(MAX_MTIME_LAG)
 }
 
 /// Whether a file was modified after the position was read. Allows for a clock tick, and for file systems that store
 /// whole seconds.
 fn is_written_after(position: &FilePosition, path: &Path) -> bool {
     let written = modified(path);
-    let slack = if written % SECOND == 0 { 2 * SECOND } else { MTIME_SLACK };
+    let slack = if written % SECOND == 0 { MAX_MTIME_LAG } else { MTIME_SLACK };
     written >= position.at.saturating_sub(slack)
 }
 
