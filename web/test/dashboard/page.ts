@@ -27,6 +27,9 @@ export async function visit<T>(
     const result = await body(page);
     assert.deepEqual(faults, []);
     return result;
+  } catch (error) {
+    for (const page of context.pages()) console.error(page.url(), await page.innerText("body").catch(String));
+    throw error;
   } finally {
     await context.close();
   }
