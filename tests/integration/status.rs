@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::services::{self, Engine};
-use crate::harness::{mcpp, test_dir, wait_for, wait_until, write_file};
+use crate::harness::{mcpp, scrape, test_dir, wait_for, wait_until, write_file};
 use serde_json::{Value, json};
 
 /// `mcpp ARGS… --format json` on an engine.
@@ -345,4 +345,50 @@ fn a_hanging_inspection_costs_no_other_server_its_calls() {
         "{all}"
     );
     wait_until("the other log", || following.stdout_so_far().contains("no token"));
+}
+
+#[test]
+fn a_failing_inspection_is_reported_and_repeated_while_other_logs_are_read() {
+    for command in ["server", "mcpp wrap -- server"] {
+        let dir = test_dir();
+        let listed = ["good", "damaged"].map(|name| {
+            let line = json!({ "log": format!("from {name}\n"), "stream": "stderr", "time": "2026-01-01T00:00:00Z" });
+            write_file(dir.path(), name, format!("{line}\n"));
+            json!({ "Id": name, "Names": [name], "State": "running", "Command": command, "Labels": { "template": name } })
+        });
+        let root = dir.path().to_owned();
+        let engine = MockEngine::with_containers(json!(listed), move |path| {
+            if path.starts_with("/events") && !path.contains("until") {
+                return Some(Reply::Hang(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec()));
+            }
+            Some(match path.strip_prefix("/containers/")?.split_once("/json")?.0 {
+                "damaged" if !root.join("repaired").exists() => {
+                    Reply::Json(500, json!({ "message": "no layer" }))
+                }
+                name => Reply::Json(
+                    200,
+                    json!({
+                        "Id": name, "Name": name, "State": { "Status": "running" },
+                        "Config": { "Labels": { "template": name } }, "LogPath": root.join(name),
+                    }),
+                ),
+            })
+        });
+        let pipeline = json!({
+            "sources": { "in": { "docker": { "all": true, "host": engine.host() } } },
+            "sinks": { "out": { "console": {} } },
+        });
+        write_file(dir.path(), "p.yaml", pipeline.to_string());
+        let port = scrape::port();
+        let listen = format!("--api=127.0.0.1:{port}");
+        let run = mcpp(["run", "p.yaml", "--data-dir=data", &listen]).current_dir(dir.path()).start();
+        wait_until("the other log", || run.stdout_so_far().contains("from good"));
+        wait_until("the failure", || {
+            scrape::get_with_status(port, "/readyz", 503).is_some_and(|body| body.contains("no layer"))
+        });
+        write_file(dir.path(), "repaired", "");
+        wait_until("its log", || run.stdout_so_far().contains("from damaged"));
+        wait_until("readiness", || scrape::get(port, "/readyz").is_some());
+        assert_eq!(run.stderr_so_far().matches("cannot inspect damaged").count(), 1, "{command}");
+    }
 }

@@ -3,7 +3,7 @@
 //! * It subscribes to events before listing containers, so that no change is missed.
 //! * After a reconnect it lists the containers again and every reader checks for new data.
 //! * It retries an unreachable engine, except with `once`, where that is an error.
-//! * A container whose inspection hangs delays no other. It is inspected again in the background.
+//! * A container whose inspection hangs or fails delays no other. It is inspected again in the background.
 //! * A new container's log file is opened as soon as it appears, even before the container is inspected.
 //! * A container that ran but was removed before its log could be opened is reported as a gap.
 //! * A removed container is forgotten once its reader has ended: its partitions are retired, and leave the checkpoint when
@@ -57,6 +57,8 @@ use crate::telemetry::health::SourceHealth;
 use crate::telemetry::read_counters::GapCause;
 
 const MAX_CONCURRENT_INSPECTS: usize = 16;
+
+const INSPECT_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long other containers wait for an inspection. The engine does not answer for a container whose lock is stuck.
 const INSPECT_PATIENCE: Duration = Duration::from_secs(2);
@@ -116,6 +118,7 @@ pub(super) async fn run(
         gap_receiver,
         inspections: JoinSet::new(),
         late: HashSet::new(),
+        rejected: BTreeMap::new(),
         unselected: HashSet::new(),
         early_files: EarlyFiles::new(!mode.once && source.read != ReadMethod::Api),
         log_dir: None,
@@ -248,6 +251,12 @@ struct RemovedContainer {
     time: Option<Nanos>,
 }
 
+/// An inspection that got a server error, as that of a container with a damaged layer does.
+struct RejectedInspection {
+    message: String,
+    is_retrying: bool,
+}
+
 struct Supervisor {
     source: Docker,
     selection: ResolvedSelection,
@@ -269,6 +278,8 @@ struct Supervisor {
     inspections: JoinSet<(String, Result<Deployment, ClientError>)>,
     /// Containers of the first list whose inspection has not ended.
     late: HashSet<String>,
+    /// By container. The source counts as failing while there is one.
+    rejected: BTreeMap<String, RejectedInspection>,
     /// Containers that do not match the selection.
     unselected: HashSet<String>,
     /// The log files of new containers.
@@ -315,7 +326,7 @@ impl Supervisor {
         let mut backoff = Backoff::default();
         let mut first = true;
         loop {
-            let ended = self.watch(&mut first, &mut backoff).await;
+            let ended = self.watch(&mut first, &mut backoff, health).await;
             let why = match ended {
                 Ok(()) => "it has closed the connection".to_owned(),
                 Err(error) => error.to_string(),
@@ -340,10 +351,16 @@ impl Supervisor {
     }
 
     /// Lists containers, then handles events until the connection is lost.
-    async fn watch(&mut self, first: &mut bool, backoff: &mut Backoff) -> Result<(), ClientError> {
+    async fn watch(
+        &mut self,
+        first: &mut bool,
+        backoff: &mut Backoff,
+        health: &SourceHealth,
+    ) -> Result<(), ClientError> {
         let mut events = self.shared.client().events(self.last_event_time, None).await?;
         self.inspections.abort_all();
         self.unselected.clear();
+        self.rejected.clear();
         self.log_dir = self.find_log_dir().await;
         self.sync_containers(*first).await?;
         backoff.reset();
@@ -353,8 +370,12 @@ impl Supervisor {
         }
         let mut drain_check = tokio::time::interval(DRAIN_CHECK_INTERVAL);
         drain_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut retry = tokio::time::interval(INSPECT_RETRY_INTERVAL);
+        retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
+            health.set_failure(self.rejected.values().next().map(|one| one.message.clone()));
             tokio::select! {
+                _ = retry.tick(), if !self.rejected.is_empty() => self.retry_rejected(),
                 _ = drain_check.tick(), if !self.draining.is_empty() => self.retire_drained(),
                 event = events.try_next() => match event? {
                     Some(event) => self.on_event(event),
@@ -443,7 +464,9 @@ impl Supervisor {
     async fn sync_containers(&mut self, at_start: bool) -> Result<(), ClientError> {
         let client = self.shared.client();
         let mut all = client.containers(false).await?;
-        inspect_relays(&client, &mut all).await?;
+        for (one, error) in inspect_relays(&client, &mut all).await {
+            self.on_inspect_failed(&one.id, &one.name, error)?;
+        }
         self.proxies.on_listed(&all, unix_now());
         for id in self.proxies.relink() {
             self.update_origins(&id);
@@ -508,7 +531,10 @@ impl Supervisor {
                         self.on_vanished(&one.id);
                         self.remove(&one.id);
                     }
-                    Ok((_, Err(error))) if error.is_transient() => return Err(error),
+                    Ok((one, Err(error))) if error.is_transient() => {
+                        self.on_inspect_failed(&one.id, &one.name, error)?;
+                        self.late.extend(at_start.then_some(one.id));
+                    }
                     Ok((_, Err(error))) => tracing::warn!(%error, "cannot inspect a container"),
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                     Err(_) => {}
@@ -799,7 +825,38 @@ impl Supervisor {
         });
     }
 
+    /// Schedules a retry after a transient error. Returns one that concerns the connection, or ends a single read.
+    fn on_inspect_failed(&mut self, id: &str, name: &str, error: ClientError) -> Result<(), ClientError> {
+        if self.mode.once || !matches!(error, ClientError::Rejected { .. }) {
+            return Err(error);
+        }
+        self.rejected.entry(id.to_owned()).or_insert_with(|| {
+            let message = format!(
+                "cannot inspect {name}, so its log waits; recreate the container if this lasts: {error}"
+            );
+            tracing::warn!("{message}");
+            RejectedInspection { message, is_retrying: false }
+        });
+        Ok(())
+    }
+
+    fn retry_rejected(&mut self) {
+        let mut rejected = std::mem::take(&mut self.rejected);
+        for (id, one) in rejected.iter_mut().filter(|(_, one)| !one.is_retrying) {
+            one.is_retrying = true;
+            self.spawn_inspect(id);
+        }
+        self.rejected = rejected;
+    }
+
     fn on_inspected(&mut self, id: &str, result: Result<Deployment, ClientError>) -> Result<(), ClientError> {
+        if let Some(earlier) = self.rejected.remove(id)
+            && self.proxies.exists(id)
+            && result.as_ref().is_err_and(ClientError::is_transient)
+        {
+            self.rejected.insert(id.to_owned(), RejectedInspection { is_retrying: false, ..earlier });
+            return Ok(());
+        }
         // Its removal event has overtaken the response.
         if !self.proxies.exists(id) {
             return Ok(());
@@ -820,7 +877,11 @@ impl Supervisor {
             }
             // The event stream shows whether the engine itself is unreachable.
             Err(ClientError::Timeout { .. }) => self.spawn_inspect(id),
-            Err(error) if error.is_transient() => return Err(error),
+            Err(error) if error.is_transient() => match self.known.get(id) {
+                Some(known) => self.on_inspect_failed(id, &known.deployment.name.clone(), error)?,
+                // The list after a reconnect shows whether it is selected.
+                None => return Err(error),
+            },
             // It was already removed.
             Err(ClientError::NotFound { .. }) => self.on_vanished(id),
             Err(error) => tracing::warn!(%error, "cannot inspect a container"),
@@ -1026,21 +1087,20 @@ impl Supervisor {
 }
 
 /// Inspects the listed containers that may be proxies, because the list lacks their variables and exact times.
-async fn inspect_relays(client: &Client, all: &mut [Deployment]) -> Result<(), ClientError> {
+///
+/// Returns the transient errors. The inspection of selected containers reports the others, and completes a late one.
+async fn inspect_relays(client: &Client, all: &mut [Deployment]) -> Vec<(Deployment, ClientError)> {
     let mut relays: Vec<&mut Deployment> =
         all.iter_mut().filter(|one| one.proxy_for.is_some() || one.runs_relay()).collect();
+    let mut failed = Vec::new();
     for group in relays.chunks_mut(MAX_CONCURRENT_INSPECTS) {
-        let results =
-            join_all(group.iter_mut().map(|one| timeout(INSPECT_PATIENCE, client.inspect_into(one, false))))
-                .await;
-        // The inspection of selected containers reports the other errors, and completes a late one.
-        if let Some(error) =
-            results.into_iter().flatten().filter_map(Result::err).find(ClientError::is_transient)
-        {
-            return Err(error);
-        }
+        let inspections = group.iter_mut().map(|one| async move {
+            let error = timeout(INSPECT_PATIENCE, client.inspect_into(one, false)).await.ok()?.err()?;
+            error.is_transient().then(|| (one.clone(), error))
+        });
+        failed.extend(join_all(inspections).await.into_iter().flatten());
     }
-    Ok(())
+    failed
 }
 
 /// The latest possible record time for an exit event. Podman reports whole seconds.
