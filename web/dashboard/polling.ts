@@ -2,7 +2,7 @@
 
 import { problemBox } from "./widgets";
 
-const RETRY_MS = 10_000;
+export const RETRY_MS = 10_000;
 
 export const sleep = (ms: number) => new Promise<void>((resolve) => setTimeout(resolve, ms));
 

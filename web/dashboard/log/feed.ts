@@ -7,6 +7,7 @@ import { millis } from "../../shared/data";
 import * as format from "../../shared/format";
 import { get, problemOf, type Query } from "../api";
 import { iso, sortable } from "../clock";
+import { RETRY_MS } from "../polling";
 import type { Coverage, Line, Lines, Period, Skipped, Time } from "../protocol";
 import { type Subscriber, subscribe } from "../stream";
 import { resolve } from "../view";
@@ -173,7 +174,9 @@ export class Feed implements Subscriber {
       accept(page);
     } catch (error) {
       if (signal.aborted) return;
-      this.failure = { error, retry: () => this.loadPage(query, accept) };
+      const retry = () => this.loadPage(query, accept);
+      this.failure = { error, retry };
+      setTimeout(() => signal.aborted || retry(), RETRY_MS);
     }
     this.isLoading = false;
     this.onChange();

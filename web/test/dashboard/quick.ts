@@ -64,6 +64,16 @@ test("a mistake in a query is marked, and stats are a table", () =>
 test("words find a call as its server has logged it", () =>
   open("view=logs&q=failed+after+66ms", (page) => shows(page, "#log-status", / 6 lines/)));
 
+test("a failed read of the log is repeated", () =>
+  open("", async (page) => {
+    await loaded(page, "#report");
+    await page.route("**/api/lines?*", (route) => route.abort());
+    await page.click("#to-logs");
+    await shows(page, "#log-notes", /cannot reach mcpp/);
+    await page.unrouteAll();
+    await shows(page, "#log", /migration/);
+  }));
+
 test("a finding names mcpp's time zone if the browser has another", () =>
   visit(browser, linkTo(dashboard), (page) => shows(page, "#rows", /6 of 6 .*since \d\d:\d\d UTC/), {
     timezoneId: "Asia/Tokyo",
