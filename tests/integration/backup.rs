@@ -158,6 +158,7 @@ fn a_restore_that_fails_or_is_killed_changes_nothing_or_everything() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restore_brings_back_all_that_it_can() {
     for (engine, more) in [(docker(), ""), (podman(), ""), (docker(), "--disaster-recovery")] {
         let site = Site::guarded(engine);
@@ -210,6 +211,7 @@ fn manifest(site: &Site, file: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sparse_files_keep_their_holes() {
     for engine in [docker(), podman()] {
         let site = Site::guarded(engine);

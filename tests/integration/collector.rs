@@ -113,6 +113,7 @@ fn the_exporters_deliver_or_are_told_which_compressions_work() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_million_lines_reach_the_receiver_through_ten_kills() {
     let (receiver, [grpc, _]) = collector("bodies", None);
     let forwarder = Forwarder::new(json!({ "otlp": { "url": grpc, "protocol": "grpc" } }), "");

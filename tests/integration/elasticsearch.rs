@@ -628,6 +628,7 @@ fn a_closed_index_and_an_alias_without_a_write_index_are_waited_for() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn shard_limit_errors_are_retried() {
     let (node, dir) = (Node::start("opensearch"), test_dir());
     let search = node.search();

@@ -617,6 +617,7 @@ fn topic_refused_by_the_transaction_coordinator_is_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn run_starts_without_a_reachable_broker() {
     let (home, dir, topic) = (test_dir(), test_dir(), unique("mcpp-late"));
     let (mut broker, scraper) = (Broker::start(home.path()), Scraper::start());

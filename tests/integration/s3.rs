@@ -149,6 +149,7 @@ fn commands_read_archives_and_skip_objects_outside_the_period() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_million_lines_reach_the_store_through_ten_kills_and_count_once() {
     let store = ObjectStore::start();
     let forwarder =

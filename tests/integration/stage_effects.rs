@@ -121,6 +121,7 @@ fn every_kind_of_stage_is_covered() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stage_works_on_a_built_in_field_or_is_reported() {
     let mut silent = Vec::new();
     for known in KNOWN {

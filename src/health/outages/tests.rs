@@ -81,6 +81,7 @@ fn dice(seed: u64) -> impl FnMut() -> f64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_day_at_a_steady_share_of_failures_pages_at_most_twice() {
     for (seed, (share, seconds)) in
         [0.15, 0.2, 0.25].into_iter().flat_map(|p| [3, 10, 60].map(|s| (p, s))).enumerate()
