@@ -176,7 +176,7 @@ export class Feed implements Subscriber {
       if (signal.aborted) return;
       const retry = () => this.loadPage(query, accept);
       this.failure = { error, retry };
-      setTimeout(() => signal.aborted || retry(), RETRY_MS);
+      setTimeout(() => !signal.aborted && this.failure?.retry === retry && retry(), RETRY_MS);
     }
     this.isLoading = false;
     this.onChange();
