@@ -6,6 +6,7 @@ use std::process::Command;
 use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::services::{self, Engine};
 use crate::harness::{mcpp, scrape, test_dir, wait_for, wait_until, write_file};
+use mcpp::event::time::{HOUR, to_rfc3339, unix_now};
 use serde_json::{Value, json};
 
 /// `mcpp ARGS… --format json` on an engine.
@@ -391,4 +392,56 @@ fn a_failing_inspection_is_reported_and_repeated_while_other_logs_are_read() {
         wait_until("readiness", || scrape::get(port, "/readyz").is_some());
         assert_eq!(run.stderr_so_far().matches("cannot inspect damaged").count(), 1, "{command}");
     }
+}
+
+#[test]
+fn a_late_inspection_keeps_the_selection_and_the_start_time() {
+    let dir = test_dir();
+    let listed = ["late", "unselected"].map(
+        |name| json!({ "Id": name, "Names": [name], "State": "running", "Command": "mcpp wrap -- server" }),
+    );
+    let (first_request, inspections) = (std::sync::OnceLock::new(), std::sync::atomic::AtomicU32::new(0));
+    let engine = MockEngine::with_containers(json!(listed), move |path| {
+        if path.starts_with("/events") && !path.contains("until") {
+            return Some(Reply::Hang(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec()));
+        }
+        let error = |status| Reply::Json(status, json!({ "message": "no layer" }));
+        let request = path.strip_prefix("/containers/")?.split_once('/')?;
+        let written = first_request.get_or_init(unix_now);
+        Some(match request {
+            ("late", "json") => match inspections.fetch_add(1, std::sync::atomic::Ordering::Relaxed) {
+                0 | 1 => error(500),
+                2 => error(409),
+                _ => Reply::Json(
+                    200,
+                    json!({ "Name": "renamed", "State": { "Status": "running" }, "Config": { "Tty": true } }),
+                ),
+            },
+            ("late", query) => {
+                let since = query.split(['?', '&']).find_map(|part| part.strip_prefix("since="));
+                let since = since.map_or(0.0, |seconds| seconds.parse::<f64>().unwrap() * 1e9) as i64;
+                let lines = [(written - HOUR, "before the start"), (*written, "during the wait")];
+                let lines = lines.iter().filter(|(time, _)| *time >= since);
+                let log =
+                    String::from_iter(lines.map(|(time, text)| format!("{} {text}\n", to_rfc3339(*time))));
+                Reply::Bytes(
+                    format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{log}", log.len()).into_bytes(),
+                )
+            }
+            _ => error(500),
+        })
+    });
+    let pipeline = json!({
+        "sources": { "in": { "docker": { "targets": ["late"], "host": engine.host() } } },
+        "start": "now",
+        "sinks": { "out": { "console": {} } },
+    });
+    write_file(dir.path(), "p.yaml", pipeline.to_string());
+    let port = scrape::port();
+    let run = mcpp(["run", "p.yaml", "--data-dir=data", &format!("--api=127.0.0.1:{port}")])
+        .current_dir(dir.path())
+        .start();
+    wait_until("its log", || run.stdout_so_far().contains("during the wait"));
+    assert!(!run.stdout_so_far().contains("before the start"));
+    wait_until("readiness", || scrape::get(port, "/readyz").is_some());
 }

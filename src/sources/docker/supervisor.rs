@@ -117,6 +117,7 @@ pub(super) async fn run(
     let mut supervisor = Supervisor {
         gap_receiver,
         inspections: JoinSet::new(),
+        started_at: unix_now(),
         late: HashSet::new(),
         rejected: BTreeMap::new(),
         unselected: HashSet::new(),
@@ -276,9 +277,11 @@ struct Supervisor {
     unreadable: Vec<String>,
     /// In-flight inspect requests for new containers.
     inspections: JoinSet<(String, Result<Deployment, ClientError>)>,
+    /// The time that `start: now` means, however late a reader starts.
+    started_at: Nanos,
     /// Containers of the first list whose inspection has not ended.
     late: HashSet<String>,
-    /// By container. The source counts as failing while there is one.
+    /// By container. The source counts as failing while one of them is selected.
     rejected: BTreeMap<String, RejectedInspection>,
     /// Containers that do not match the selection.
     unselected: HashSet<String>,
@@ -373,7 +376,8 @@ impl Supervisor {
         let mut retry = tokio::time::interval(INSPECT_RETRY_INTERVAL);
         retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            health.set_failure(self.rejected.values().next().map(|one| one.message.clone()));
+            let selected = self.rejected.iter().find(|(id, _)| self.known.contains_key(*id));
+            health.set_failure(selected.map(|(_, one)| one.message.clone()));
             tokio::select! {
                 _ = retry.tick(), if !self.rejected.is_empty() => self.retry_rejected(),
                 _ = drain_check.tick(), if !self.draining.is_empty() => self.retire_drained(),
@@ -656,7 +660,7 @@ impl Supervisor {
             Ok(ReaderKind::Api) => {
                 let (sender, receiver) = watch::channel(ContainerLifecycle::default());
                 known.lifecycle = Some(sender);
-                let begin = (self.mode.from_now && at_start).then(unix_now);
+                let begin = (self.mode.from_now && at_start).then_some(self.started_at);
                 let reader = ApiReader::new(self.shared.clone(), &known.deployment, receiver, begin);
                 self.readers.spawn(reader.read());
             }
@@ -831,9 +835,8 @@ impl Supervisor {
             return Err(error);
         }
         self.rejected.entry(id.to_owned()).or_insert_with(|| {
-            let message = format!(
-                "cannot inspect {name}, so its log waits; recreate the container if this lasts: {error}"
-            );
+            let message =
+                format!("cannot inspect {name}; retrying, see the container engine's own log: {error}");
             tracing::warn!("{message}");
             RejectedInspection { message, is_retrying: false }
         });
@@ -850,9 +853,12 @@ impl Supervisor {
     }
 
     fn on_inspected(&mut self, id: &str, result: Result<Deployment, ClientError>) -> Result<(), ClientError> {
+        // It may have been renamed during the wait.
+        let was_selected =
+            self.known.contains_key(id) && (self.late.contains(id) || self.rejected.contains_key(id));
         if let Some(earlier) = self.rejected.remove(id)
             && self.proxies.exists(id)
-            && result.as_ref().is_err_and(ClientError::is_transient)
+            && result.as_ref().is_err_and(|error| !matches!(error, ClientError::NotFound { .. }))
         {
             self.rejected.insert(id.to_owned(), RejectedInspection { is_retrying: false, ..earlier });
             return Ok(());
@@ -866,7 +872,7 @@ impl Supervisor {
             self.relink();
         }
         match result {
-            Ok(container) if self.is_selected(&container) => {
+            Ok(container) if was_selected || self.is_selected(&container) => {
                 let at_start = self.late.remove(id);
                 self.add(container, at_start);
             }
