@@ -224,9 +224,19 @@ impl AlertsReader<'_> {
         let mut config = AlertsConfig::default();
         documents.sort_by_cached_key(|document| !document.is_notify_settings());
         let (mut rules, mut group_step, mut has_step) = (Vec::new(), config.step, false);
+        let mut notifications = Vec::new();
         for document in &mut documents {
+            if document.is_notify_settings() {
+                if self.validate(document, schemars::schema_for!(NotifySettings)).is_some() {
+                    notifications.push(document.settings(&document.node));
+                }
+                continue;
+            }
             let Some(given) = self.apply(document, &mut config) else { continue };
             let root = document.settings(&document.node);
+            if let Some(node) = document.node.get("notifications").filter(|_| given.notifications.is_some()) {
+                notifications.push(document.settings(node));
+            }
             has_step |= given.evaluation_interval.is_some();
             rules.extend(given.alerts.into_iter().flatten().zip(items(root, "alerts")));
             for (group, settings) in given.groups.into_iter().flatten().zip(items(root, "groups")) {
@@ -240,6 +250,7 @@ impl AlertsReader<'_> {
         if !has_step {
             config.step = group_step.max(Duration::from_secs(1));
         }
+        config.notify = NotifyConfig::build(&notifications, self.diags);
         config.notify.patience =
             config.defaults.get().and_then(|all| all.mcpp_blind.get()).unwrap_or_default().sink_for.0;
         if let Some((_, settings)) = rules.get(MAX_RULES) {
@@ -295,7 +306,7 @@ impl AlertsReader<'_> {
         config
     }
 
-    /// Validates a document and applies all but its rules, which depend on the other documents.
+    /// Validates a document and applies all but its rules and notifications, which depend on the other documents.
     fn apply(&mut self, document: &mut AlertsDocument, config: &mut AlertsConfig) -> Option<AlertsSettings> {
         if document.node.get("sources").is_some() {
             let range = document.settings(&document.node).key_at(&["sources"]);
@@ -303,17 +314,9 @@ impl AlertsReader<'_> {
             self.diags.error(range, "this is a pipeline file, not an alerts file", "a pipeline's key", help);
             return None;
         }
-        if document.is_notify_settings() {
-            self.validate(document, schemars::schema_for!(NotifySettings))?;
-            config.notify.add(&document.settings(&document.node), self.diags);
-            return None;
-        }
         self.validate(document, schemars::schema_for!(AlertsSettings))?;
         let root = &document.node;
         let mut given: AlertsSettings = document.settings(root).read(self.diags)?;
-        if let Some(node) = root.get("notifications").filter(|_| given.notifications.is_some()) {
-            config.notify.add(&document.settings(node), self.diags);
-        }
         if let Some(node) = root.get("web") {
             let settings = given.web.take().unwrap_or_default();
             config.web = Some(WebConfig::build(settings, &document.settings(node), self.diags));

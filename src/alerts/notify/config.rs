@@ -62,9 +62,36 @@ pub struct AlertReceiver {
 }
 
 impl NotifyConfig {
-    /// Checks and adds one file's [`NotifySettings`], which may use the mail server and receivers of earlier files.
-    pub fn add(&mut self, settings: &Settings<'_>, diags: &mut Diags) {
-        let Some(given) = settings.read::<NotifySettings>(diags) else { return };
+    /// Checks and combines the [`NotifySettings`] of files. Each may use the receivers of earlier files, and the mail
+    /// server of any file.
+    pub fn build(files: &[Settings<'_>], diags: &mut Diags) -> NotifyConfig {
+        let files: Vec<(NotifySettings, _)> =
+            files.iter().filter_map(|settings| Some((settings.read(diags)?, settings))).collect();
+        // `add` reports the server's mistakes.
+        let mail_server = files.iter().find_map(|(given, settings)| {
+            let Some(EmailEntry::Server(server)) = &given.email else { return None };
+            MailServer::build(server, &child(settings, "email"), &mut Diags::default()).map(Arc::new)
+        });
+        let has_other_channel = files.iter().any(|(given, _)| {
+            given.slack_webhook.is_some()
+                || given.webhook.is_some()
+                || given.receivers.values().any(|receiver| receiver.pagerduty.is_none())
+        });
+        let mut config = NotifyConfig { mail_server, ..NotifyConfig::default() };
+        for (given, settings) in &files {
+            config.add(given, settings, has_other_channel, diags);
+        }
+        config
+    }
+
+    /// Adds one file. With `has_other_channel`, an address without a mail server is only a warning.
+    fn add(
+        &mut self,
+        given: &NotifySettings,
+        settings: &Settings<'_>,
+        has_other_channel: bool,
+        diags: &mut Diags,
+    ) {
         if given.receivers.len() > MAX_RECEIVERS {
             let help = Some("forward the alerts to an Alertmanager instead".to_owned());
             return diags.error(
@@ -78,15 +105,11 @@ impl NotifyConfig {
         check_grouping(&given.grouping, settings, diags);
         self.grouping = given.grouping.or(&self.grouping);
         self.heartbeat_interval = given.heartbeat_interval.or(self.heartbeat_interval);
-        self.add_short_urls(&given, settings, diags);
+        self.add_short_urls(given, settings, diags);
         if let Some(entry) = &given.email {
-            let (email, has_others) = (
-                child(settings, "email"),
-                self.receivers.iter().any(|one| !matches!(*one.channel, Channel::PagerDuty(_))),
-            );
-            let has_others = has_others || given.receivers.values().any(|one| one.pagerduty.is_none());
-            if has_others && self.mail_server.is_none() && !matches!(entry, EmailEntry::Server(_)) {
-                let message = "no mail is sent, because no earlier file has a mail server";
+            let email = child(settings, "email");
+            if has_other_channel && self.mail_server.is_none() && !matches!(entry, EmailEntry::Server(_)) {
+                let message = "no mail is sent, because there is no mail server";
                 diags.warning(email.range(), message, "gets no alerts", Some(MAIL_SERVER_HELP.to_owned()));
             } else {
                 self.add_short_email(entry, &email, diags);
@@ -95,16 +118,14 @@ impl NotifyConfig {
         for (name, receiver) in &given.receivers {
             self.add_receiver(name, receiver, &child(settings, "receivers"), diags);
         }
-        self.add_routes(&given, settings, diags);
+        self.add_routes(given, settings, diags);
         self.files.push(settings.into());
     }
 
     /// A copy whose channels follow their certificate and secret files.
     pub(super) fn to_renewable(&self) -> Renewable<NotifyConfig> {
         Renewable::new(self.clone(), self.files.clone(), |files, diags| {
-            let mut config = NotifyConfig::default();
-            files.iter().for_each(|settings| config.add(settings, diags));
-            Some(config)
+            Some(NotifyConfig::build(files, diags))
         })
     }
 

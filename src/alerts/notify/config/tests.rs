@@ -13,8 +13,7 @@ use super::*;
 
 /// Loads files in order. Each finding is `underlined text | message | help`.
 fn load(texts: &[&str]) -> (NotifyConfig, Vec<String>) {
-    let (mut config, mut files, mut diags) =
-        (NotifyConfig::default(), SourceFiles::default(), Diags::default());
+    let (mut nodes, mut files, mut diags) = (Vec::new(), SourceFiles::default(), Diags::default());
     let (schema, dir) = (schemars::schema_for!(NotifySettings).to_value(), Path::new("."));
     for text in texts {
         let base = files.add("file", dir, text.to_string());
@@ -26,9 +25,11 @@ fn load(texts: &[&str]) -> (NotifyConfig, Vec<String>) {
             &mut diags,
         );
         if !diags.has_errors() {
-            config.add(&Settings { node: &node, dir }, &mut diags);
+            nodes.push(node);
         }
     }
+    let settings: Vec<_> = nodes.iter().map(|node| Settings { node, dir }).collect();
+    let config = NotifyConfig::build(&settings, &mut diags);
     let findings = diags.findings.into_iter();
     (
         config,
@@ -153,9 +154,21 @@ routes:
 #[test]
 fn an_address_without_a_mail_server_leaves_the_webhook_working() {
     let (config, findings) = load(&["{ email: a@h, webhook: 'https://h/a' }", "slack_webhook: https://h/b"]);
-    // After an error, the second file would not be loaded.
     assert_eq!(config.receiver_names(), ["webhook", "slack"]);
     assert!(findings.concat().starts_with("a@h | no mail is sent"), "{findings:?}");
     let (_, findings) = load(&["{ email: a@h, receivers: { r: { webhook: { url: 'https://h/a' } } } }"]);
+    assert!(findings.concat().starts_with("a@h | no mail is sent"), "{findings:?}");
+}
+
+#[test]
+fn the_order_of_files_does_not_decide_whether_an_address_gets_mail() {
+    let server = "email: { smtp_server: h, from: a@h }";
+    for (address, name) in [("email: b@h", "email"), ("receivers: { team: { email: b@h } }", "team")] {
+        for texts in [[address, server], [server, address]] {
+            let (config, findings) = load(&texts);
+            assert_eq!((config.receiver_names(), findings), (vec![name], Vec::new()), "{texts:?}");
+        }
+    }
+    let (_, findings) = load(&["email: a@h", "webhook: https://h/a"]);
     assert!(findings.concat().starts_with("a@h | no mail is sent"), "{findings:?}");
 }
