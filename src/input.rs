@@ -9,6 +9,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
+use crate::config::canonical_path::Inode;
 use crate::config::{Diags, Settings};
 use crate::event::stage_state::{self, DynStageState, FlushReason, StageState};
 use crate::event::{Batch, BoxFuture, Field, Nanos, Presence, Schema};
@@ -126,6 +127,9 @@ pub trait Source: Any + Send {
     fn matching_pattern(&self, _path: &Path) -> Option<&str> {
         None
     }
+
+    /// Leaves out a file that receives the pipeline's events, because reading it would never end.
+    fn skip_output(&mut self, _file: Inode) {}
 
     /// A warning, if its paths match files but its other settings reject them all.
     fn selection_warning(&self) -> Option<String> {

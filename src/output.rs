@@ -15,6 +15,7 @@ use std::time::Instant;
 
 use serde_json::Value;
 
+use crate::config::canonical_path::Inode;
 use crate::config::{Diags, Settings};
 use crate::event::BoxFuture;
 use crate::event::reducer::{AnyAggregate, DynReducer};
@@ -344,6 +345,11 @@ pub trait Sink: Send + Sync {
     /// are written.
     fn sync(&self) -> Result<(), SendError> {
         Ok(())
+    }
+
+    /// The file that receives the sink's events through a redirected standard stream.
+    fn redirected_file(&self) -> Option<Inode> {
+        None
     }
 
     /// The files that the sink writes, if their names are known.

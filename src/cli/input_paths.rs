@@ -2,6 +2,9 @@
 
 use std::path::Path;
 
+use crate::config::canonical_path::Inode;
+use crate::sinks::console::ConsoleStream;
+
 /// Whether an input names files and not a deployment. An existing path takes precedence. In a cluster, one slash follows a
 /// namespace.
 pub(super) fn is_path(input: &str, is_cluster: bool) -> bool {
@@ -31,8 +34,7 @@ pub(super) fn to_pattern(input: &str) -> String {
 /// Whether a target of `logs` names files. A plain word stays a deployment, and so does the file that receives the output.
 pub(super) fn is_log_path(target: &str, is_cluster: bool) -> bool {
     let unrotated = target.trim_end_matches(|c: char| c.is_ascii_digit() || ".-*".contains(c));
-    let files = rustix::fs::stat(target).ok().zip(rustix::fs::fstat(std::io::stdout()).ok());
-    let is_output =
-        files.is_some_and(|(file, output)| (file.st_dev, file.st_ino) == (output.st_dev, output.st_ino));
+    let output = ConsoleStream::Stdout.redirected_file();
+    let is_output = output.is_some() && Inode::from_path(Path::new(target)) == output;
     target.starts_with("./") || looks_like_path(unrotated, is_cluster) && has_files(target) && !is_output
 }

@@ -1,6 +1,27 @@
-//! Canonicalises paths that may not exist yet, so that two paths to one file compare equal.
+//! Makes two paths to one file compare equal: by its inode, or by a canonical path if it may not exist yet.
 
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
+
+/// Identifies an existing file, whichever path or link leads to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Inode {
+    device: u64,
+    number: u64,
+}
+
+impl Inode {
+    /// The file that has this metadata.
+    pub fn from_metadata(metadata: &Metadata) -> Inode {
+        Inode { device: metadata.dev(), number: metadata.ino() }
+    }
+
+    /// The file at `path`, following symlinks.
+    pub fn from_path(path: &Path) -> Option<Inode> {
+        path.metadata().ok().as_ref().map(Inode::from_metadata)
+    }
+}
 
 /// The absolute path without `..`, with symlinks resolved in its existing prefix.
 pub fn resolve_path(path: &Path) -> PathBuf {

@@ -1,14 +1,13 @@
 //! Settings shared by sources: glob patterns and the line length limit.
 
 use std::collections::{BTreeSet, HashSet};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
 
 use super::decode::{DEFAULT_LINE_LIMIT, MAX_LINE_LIMIT, MIN_LINE_LIMIT};
 use super::dir_stamp::DirStamp;
-use crate::config::canonical_path::resolve_path;
+use crate::config::canonical_path::{Inode, resolve_path};
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 
@@ -116,7 +115,9 @@ pub(crate) struct PathPatterns {
     exclude: Vec<Pattern>,
     /// Exclude patterns without a slash, which match file names in any directory.
     exclude_names: Vec<Pattern>,
-    /// Unreadable directories and dangling symlinks that were already logged.
+    /// Files that receive the pipeline's events.
+    outputs: Vec<Inode>,
+    /// Unreadable directories, dangling symlinks and outputs that were already logged.
     warned: HashSet<PathBuf>,
 }
 
@@ -176,6 +177,7 @@ impl PathPatterns {
             written,
             exclude,
             exclude_names: names,
+            outputs: Vec::new(),
             warned: HashSet::new(),
         })
     }
@@ -211,6 +213,13 @@ impl PathPatterns {
             }
         }
         found.retain(|path| !self.is_excluded(path));
+        found.retain(|path| {
+            let is_output = self.is_output(path);
+            if is_output && self.warned.insert(path.clone()) {
+                tracing::warn!("{} is not read, because it receives the output", path.display());
+            }
+            !is_output
+        });
         found.sort();
         found.dedup();
         found
@@ -224,7 +233,9 @@ impl PathPatterns {
     /// Whether `path` is included and not excluded.
     pub(crate) fn matches_path(&self, path: &Path) -> bool {
         let matches = |glob: &Pattern| glob.matches_path_with(path, OPTIONS);
-        (self.literals.contains(path) || self.globs.iter().any(matches)) && !self.is_excluded(path)
+        (self.literals.contains(path) || self.globs.iter().any(matches))
+            && !self.is_excluded(path)
+            && !self.is_output(path)
     }
 
     /// The include pattern, as written, that matches `path` directly or through links. The file need not exist.
@@ -235,15 +246,23 @@ impl PathPatterns {
             let pattern = Pattern::new(&wanted.to_string_lossy());
             wanted == real || pattern.is_ok_and(|pattern| pattern.matches_path_with(&real, OPTIONS))
         };
-        let identity = |path: &Path| path.metadata().map(|metadata| (metadata.dev(), metadata.ino())).ok();
-        let own = identity(path);
+        let own = Inode::from_path(path);
         let is_found = |text: &str| {
-            let same = |found: PathBuf| identity(&found) == own && !self.is_excluded(&found);
+            let same = |found: PathBuf| Inode::from_path(&found) == own && !self.is_excluded(&found);
             own.is_some() && matching_files(text).any(same)
         };
         let excluded = self.is_excluded(path) || self.exclude.iter().any(|pattern| fits(pattern.as_str()));
         let at = self.include.iter().position(|text| !excluded && fits(text) || is_found(text))?;
         Some(&self.written[at])
+    }
+
+    /// Leaves out this file under any name.
+    pub(crate) fn skip_output(&mut self, file: Inode) {
+        self.outputs.push(file);
+    }
+
+    fn is_output(&self, path: &Path) -> bool {
+        self.outputs.iter().any(|file| Inode::from_path(path) == Some(*file))
     }
 
     fn is_excluded(&self, path: &Path) -> bool {

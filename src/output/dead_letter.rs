@@ -14,7 +14,7 @@
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -23,6 +23,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::checkpoint::data_dir::create_private_dir;
+use crate::config::canonical_path::Inode;
 use crate::config::variables;
 use crate::event::escape::escape_into;
 use crate::event::time::TimeWriter;
@@ -193,9 +194,8 @@ impl OpenLetterFile {
 
     /// Whether `path` still refers to the open file.
     fn is_at(&self, path: &Path) -> bool {
-        let file_id = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
         match (self.file.metadata(), fs::metadata(path)) {
-            (Ok(opened), Ok(at_path)) => file_id(opened) == file_id(at_path),
+            (Ok(opened), Ok(at_path)) => Inode::from_metadata(&opened) == Inode::from_metadata(&at_path),
             _ => false,
         }
     }

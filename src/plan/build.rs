@@ -315,7 +315,7 @@ struct PlanBuilder<'a> {
 
 impl PlanBuilder<'_> {
     fn assemble(&mut self, shape: &PipelineFile, stem: String) -> Plan {
-        let (sources, mut main) = self.sources(&shape.sources);
+        let (mut sources, mut main) = self.sources(&shape.sources);
         self.add_stages(&mut main, "main", &shape.stages, Placement::Shared);
         let (stages, schema) = self.finish(main);
         let late_of = aggregator_checks::resolve_late_routes(&shape.sinks, self.diags);
@@ -343,6 +343,7 @@ impl PlanBuilder<'_> {
         let run = self.run_settings(shape);
         aggregator_checks::check_addresses(&shape.sinks, &branches, run.api, self.diags);
         file_conflicts::check(&shape.sinks, &sources, &branches, self.diags);
+        file_conflicts::skip_redirected_files(&mut sources, &branches);
         Plan { name, sources, stages, branches, run, alerts: None, web: None }
     }
 

@@ -37,6 +37,17 @@ pub(super) fn check(
     }
 }
 
+/// Keeps the sources from reading the files that the sinks' standard streams are redirected to.
+pub(super) fn skip_redirected_files(sources: &mut [PlannedSource], branches: &[Branch]) {
+    for branch in branches {
+        if let AnySink::Sink(sink) = &branch.sink
+            && let Some(file) = sink.redirected_file()
+        {
+            sources.iter_mut().for_each(|planned| planned.source.skip_output(file));
+        }
+    }
+}
+
 /// Returns the regular files that a sink writes.
 fn output_files(sink: &dyn Sink) -> Vec<PathBuf> {
     let mut files = sink.output_paths();

@@ -5,10 +5,12 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{OFlags, fcntl_setfl};
+
+use crate::config::canonical_path::Inode;
 
 /// The size at which the file is rotated: about 25,000 calls.
 pub const ROTATION_SIZE: u64 = 10 << 20;
@@ -46,8 +48,7 @@ impl LogFile {
             // On a file system without locks, appending is still atomic.
             drop(self.file.lock());
             let open = self.file.metadata()?;
-            let is_current = fs::metadata(&self.path)
-                .is_ok_and(|named| (named.dev(), named.ino()) == (open.dev(), open.ino()));
+            let is_current = Inode::from_path(&self.path) == Some(Inode::from_metadata(&open));
             // Renaming a link such as /dev/stderr would not rotate its target.
             let is_full = || open.len() >= self.rotation_size && !self.path.is_symlink();
             if is_current && (!is_full() || self.rotate().is_err()) {

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use regex::Regex;
 use serde_json::Value;
 
+use crate::config::canonical_path::Inode;
 use crate::config::diagnostic::regex_error;
 use crate::config::{Diags, Settings};
 use crate::event::time::to_rfc3339;
@@ -114,6 +115,7 @@ pub struct Console {
     destination: String,
     /// Output file, used instead of a standard stream.
     path: Option<PathBuf>,
+    redirected_file: Option<Inode>,
     state: Mutex<ConsoleState>,
 }
 
@@ -144,6 +146,7 @@ impl Console {
             Some(path) => console.destination = path.display().to_string(),
             None => console.lock().reader = stream.reader(),
         }
+        console.redirected_file = stream.redirected_file().filter(|_| path.is_none());
         console.path = path;
         console
     }
@@ -184,6 +187,7 @@ impl Console {
             screen,
             destination: settings.stream.name().to_owned(),
             path: None,
+            redirected_file: None,
             state: Mutex::new(ConsoleState {
                 out,
                 reader: StreamReader::File,
@@ -409,6 +413,10 @@ impl Sink for Console {
             self.lock().out = Box::new(file);
         }
         Ok(())
+    }
+
+    fn redirected_file(&self) -> Option<Inode> {
+        self.redirected_file
     }
 
     fn output_paths(&self) -> Vec<PathBuf> {

@@ -14,7 +14,6 @@ use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::ops::Range;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
@@ -22,6 +21,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
+use crate::config::canonical_path::Inode;
 use crate::config::units::{Interval, Size};
 use crate::config::variables::TemplateText;
 use crate::config::{Diags, Settings};
@@ -400,9 +400,11 @@ impl FileSink {
 
     /// Whether the path still refers to the open file.
     fn is_still_at_path(&self, current: &OpenOutput) -> bool {
-        let identity = |found: io::Result<fs::Metadata>| found.map(|found| (found.dev(), found.ino()));
         !current.regular
-            || matches!((identity(fs::metadata(&self.path)), identity(current.file.metadata())), (Ok(a), Ok(b)) if a == b)
+            || current
+                .file
+                .metadata()
+                .is_ok_and(|open| Inode::from_path(&self.path) == Some(Inode::from_metadata(&open)))
     }
 
     /// Opens a new file after the current one was moved or deleted externally.

@@ -20,6 +20,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
+use crate::config::canonical_path::Inode;
 use crate::config::units::{Interval, Size};
 use crate::config::{Diags, Settings};
 use crate::event::pod::NAMESPACE_LABEL;
@@ -185,6 +186,10 @@ impl Source for ContainerFiles {
 
     fn resumes(&self) -> bool {
         true
+    }
+
+    fn skip_output(&mut self, file: Inode) {
+        self.paths.skip_output(file);
     }
 
     fn matching_pattern(&self, path: &Path) -> Option<&str> {

@@ -13,6 +13,7 @@ use serde_json::Value;
 use tokio::runtime::Handle;
 
 use super::container_files::docker_origin;
+use crate::config::canonical_path::Inode;
 use crate::config::units::{Interval, Size};
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Origin, Schema, SharedOrigin};
@@ -99,6 +100,10 @@ impl Source for FileSource {
 
     fn resumes(&self) -> bool {
         true
+    }
+
+    fn skip_output(&mut self, file: Inode) {
+        self.files.paths.skip_output(file);
     }
 
     fn matching_pattern(&self, path: &Path) -> Option<&str> {

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::process::Stdio;
 
 use crate::harness::services::{self, BUSYBOX, Container, Engine};
-use crate::harness::{Mcpp, mcpp, wait_until};
+use crate::harness::{Mcpp, mcpp, test_dir, wait_until, write_file};
 use serde_json::Value;
 
 /// Label that identifies the containers of one test.
@@ -607,5 +607,22 @@ fn context_of_an_exported_event_is_from_its_container() {
             let shown = command.args(["--events", flag, "1", "--format", "json"]).output().assert_code(0);
             assert_eq!(shown.messages().join(" "), expected, "{flag}");
         }
+    }
+}
+
+#[test]
+fn the_file_that_receives_the_output_is_not_read() {
+    let pipeline =
+        "sources: { a: { file: { paths: [in/*] } } }\nsinks: { out: { console: { format: raw } } }";
+    for command in ["logs in/ --format raw", "run p.yaml --once --data-dir data"] {
+        let dir = test_dir();
+        std::fs::create_dir(dir.path().join("in")).unwrap();
+        write_file(dir.path(), "p.yaml", pipeline);
+        write_file(dir.path(), "in/a.log", "new\n");
+        let output = write_file(dir.path(), "in/out", "earlier\n");
+        let line = format!("$MCPP {command} >>in/out");
+        let terminal = crate::harness::spawn_in_pty(&line, dir.path()).wait().assert_code(0);
+        assert_eq!(terminal.text().matches("in/out is not read").count(), 1, "{}", terminal.text());
+        assert_eq!(std::fs::read_to_string(output).unwrap(), "earlier\nnew\n", "{command}");
     }
 }

@@ -1,11 +1,12 @@
 //! Console settings: output format, destination and order.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, IsTerminal as _, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
 use std::sync::MutexGuard;
 
+use crate::config::canonical_path::Inode;
 use crate::config::units::Interval;
 use crate::telemetry::follow_status::{Terminal, lock_terminal_for_output};
 
@@ -106,14 +107,23 @@ impl ConsoleStream {
         if self.is_terminal() {
             return StreamReader::Terminal;
         }
+        match self.metadata() {
+            Some(metadata) if metadata.file_type().is_fifo() => StreamReader::Pipe,
+            _ => StreamReader::File,
+        }
+    }
+
+    /// The regular file that the stream is redirected to.
+    pub fn redirected_file(self) -> Option<Inode> {
+        self.metadata().filter(Metadata::is_file).as_ref().map(Inode::from_metadata)
+    }
+
+    fn metadata(self) -> Option<Metadata> {
         let fd = match self {
             ConsoleStream::Stdout => io::stdout().as_fd().try_clone_to_owned(),
             ConsoleStream::Stderr => io::stderr().as_fd().try_clone_to_owned(),
         };
-        match fd.and_then(|fd| File::from(fd).metadata()) {
-            Ok(metadata) if metadata.file_type().is_fifo() => StreamReader::Pipe,
-            _ => StreamReader::File,
-        }
+        File::from(fd.ok()?).metadata().ok()
     }
 
     /// Current terminal width in columns.
