@@ -56,6 +56,7 @@ export interface Report {
   crash_loops: { server: string; deployment: string; exits: number; first: string; last: string; cause?: string }[];
   changes: Change[];
   start_problems?: { server: string; cause: string; count: number; last: string; over: boolean }[];
+  requests?: { server: string; method: string; requests: number; errors: number }[];
   clients?: { server: string; client?: string; sessions: number; calls: number; errors: number }[];
   tool_changes?: ToolChange[];
   onset?: Subject & { timestamp: string; redeploy?: string };

@@ -17,12 +17,27 @@ export function callCoverage({ report, servers }: Analysis): HTMLElement {
   return el("p", "coverage", names, el("code", "", "mcpp doctor"), " shows how to add them.");
 }
 
+/** Draws the first problems, and counts the others. */
+function firstProblems<T>(rows: T[], noun: string, draw: (row: T) => HTMLElement): Child[] {
+  const others = rows.length - NAMED_PROBLEMS;
+  const rest = others > 0 && el("p", "warning", `And ${format.plural(others, `more ${noun}`)}.`);
+  return [...rows.slice(0, NAMED_PROBLEMS).map(draw), rest];
+}
+
 export function warnings({ report, period }: Analysis): Child[] {
+  const failing = (report.requests ?? []).filter(({ errors }) => errors > 0);
   return [
-    ...(report.start_problems ?? []).slice(0, NAMED_PROBLEMS).map(({ server, cause, count, last, over }) => {
+    ...firstProblems(report.start_problems ?? [], "start problem", ({ server, cause, count, last, over }) => {
       const when = `${format.plural(count, "time")}, last at ${format.time(last, period)}${over ? "; it has worked since" : ""}`;
       return el("p", over ? "story" : "warning", `${server}: ${cause} (${when})`);
     }),
+    ...firstProblems(failing, "failing method", ({ server, method, requests, errors }) =>
+      el(
+        "p",
+        "warning",
+        `${server}: ${format.count(errors)} of ${format.plural(requests, `${method} request`)} failed`,
+      ),
+    ),
     report.partial && el("p", "warning", "Partial: an input was not read to its end, so records are missing."),
     report.not_understood &&
       el("p", "warning", `Format not understood, so failures may be missing: ${report.not_understood.join(", ")}`),

@@ -77,7 +77,8 @@ export function showComparison({ groups, slower, gone, range, report, period }: 
       return el("div", "row", ...columns(badge("warn", "SLOW"), format.subject(tool), text, calls));
     }),
     ...list(gone, FIRST_DIFFERENCES, difference("good", "GONE", " before")),
-    fresh.length + slower.length + gone.length === 0 && empty("No error is new or gone, and no tool is slower."),
+    fresh.length + slower.length + gone.length === 0 &&
+      empty("No error is new or gone, and no tool with enough timed calls is slower."),
   );
 }
 

@@ -469,3 +469,29 @@ test("ticks stay on round times across a clock change", async () => {
     await visit(inBerlin(from, to), {}, async (page) => assert.match(await chartLabels(page), ticks));
   }
 });
+
+test("the headline names failures that have no error line", async () => {
+  const exit = {
+    deployment: "db",
+    message: "exited",
+    "event.kind": "container_exit",
+    exit_code: 139,
+    stop_requested: false,
+  };
+  const request = {
+    logger: "mcpp.wrap",
+    message: "request failed",
+    "mcpp.call": "a-1",
+    "mcp.method.name": "resources/read",
+    "error.type": "protocol",
+  };
+  const time = "2026-03-10T02:00:00Z";
+  for (const [record, expected] of [
+    [{ timestamp: time, level: "WARN", ...exit }, /The logs have 1 crash/],
+    [{ time, level: "warn", ...request }, /1 request failed.*1 of 1 resources\/read request failed/s],
+  ] as const) {
+    const path = join(directory, "warning.log");
+    writeFileSync(path, `${JSON.stringify(record)}\n`);
+    await visit(analyze("warning", path), {}, async (page) => assert.match(await text(page, "#headline"), expected));
+  }
+});

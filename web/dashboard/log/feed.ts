@@ -29,6 +29,11 @@ export interface Source {
   incident?: Marker;
 }
 
+interface Failure {
+  error: unknown;
+  retry: () => void;
+}
+
 let markers = 0;
 
 /** The marker is at the end of its period, next to the lines that follow. */
@@ -43,7 +48,6 @@ export class Feed implements Subscriber {
   readonly isLive: boolean;
   isFollowing: boolean;
   isLoading = true;
-  failure?: { error: unknown; retry: () => void };
   coverage?: Coverage;
   /** Distinct lines, whether or not the ring still has them. */
   received = 0;
@@ -60,6 +64,8 @@ export class Feed implements Subscriber {
   private readonly since: Time;
   private firstHeartbeat?: Time;
   private lastHeartbeat?: Time;
+  private streamFailure?: Failure;
+  private readFailure?: Failure;
   private lastSkipped: Time = "";
   private pageRequest = new AbortController();
 
@@ -71,6 +77,10 @@ export class Feed implements Subscriber {
     this.isFollowing = this.isLive && !(source.around && source.hasHistory);
     this.since = sortable(iso(resolve(source.period.since)));
     signal.addEventListener("abort", () => this.pageRequest.abort());
+  }
+
+  get failure(): Failure | undefined {
+    return this.streamFailure ?? this.readFailure;
   }
 
   start(): void {
@@ -104,7 +114,7 @@ export class Feed implements Subscriber {
 
   onRejected(error: unknown): void {
     this.isLoading = false;
-    this.failure = { error, retry: () => location.reload() };
+    this.streamFailure = { error, retry: () => location.reload() };
     this.onChange();
   }
 
@@ -164,7 +174,7 @@ export class Feed implements Subscriber {
     this.pageRequest.abort();
     this.pageRequest = new AbortController();
     const { signal } = this.pageRequest;
-    [this.isLoading, this.failure] = [true, undefined];
+    [this.isLoading, this.readFailure] = [true, undefined];
     this.onChange();
     try {
       const page = await this.read(query, signal);
@@ -175,8 +185,8 @@ export class Feed implements Subscriber {
     } catch (error) {
       if (signal.aborted) return;
       const retry = () => this.loadPage(query, accept);
-      this.failure = { error, retry };
-      setTimeout(() => !signal.aborted && this.failure?.retry === retry && retry(), RETRY_MS);
+      this.readFailure = { error, retry };
+      setTimeout(() => !signal.aborted && retry(), RETRY_MS);
     }
     this.isLoading = false;
     this.onChange();

@@ -5,7 +5,7 @@ import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 import { after, test } from "node:test";
 import { gzipSync } from "node:zlib";
-import type { Page } from "playwright-core";
+import type { Page, Route } from "playwright-core";
 import { launch, text, texts, type } from "../chromium";
 import { CAUSE, FAILING, smallFleet, TRACEBACK } from "./fleet";
 import { linkTo, loaded, shows, visit } from "./page";
@@ -74,6 +74,23 @@ test("a failed read of the log is repeated", () =>
     await shows(page, "#log", /migration/);
   }));
 
+test("a repeated read does not hide that the stream was rejected", () =>
+  open("", async (page) => {
+    await loaded(page, "#report");
+    const held: Route[] = [];
+    await page.route("**/api/lines?*", (route) => held.push(route), { times: 1 });
+    await page.click("#to-logs");
+    await eventually(async () => assert.equal(held.length, 1));
+    await page.route("**/api/stream*", (route) => route.fulfill({ status: 409, json: { error: "no stream" } }), {
+      times: 1,
+    });
+    await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")));
+    await shows(page, "#log-notes", /no stream/);
+    await held[0]?.abort();
+    await shows(page, "#log", /migration/);
+    await shows(page, "#log-notes", /no stream/);
+  }));
+
 test("a finding names mcpp's time zone if the browser has another", () =>
   visit(browser, linkTo(dashboard), (page) => shows(page, "#rows", /6 of 6 .*since \d\d:\d\d UTC/), {
     timezoneId: "Asia/Tokyo",
@@ -113,7 +130,8 @@ test("unknown calls are a dash, with advice", () =>
     await page.click(`#rows [data-key=${quiet}] .name`);
     await shows(page, "#advice .fix pre", new RegExp(`"wrap", "--as", "${quiet}"`));
     await loaded(page, "#report");
-    assert.ok(!(await texts(page, ".total b")).includes("0"));
+    const totals = await texts(page, ".total b");
+    assert.ok(totals.includes("–") && !totals.includes("0"), totals.join());
   }));
 
 test("the keyboard leads from the overview to a record and a search", () =>
