@@ -87,6 +87,7 @@ fn pages_of_the_archive_have_each_live_line_once_whatever_their_times() {
     let compared = page.get(&format!("report?{RANGE}&compare=true"));
     assert!(compared["coverage"]["notes"].to_string().contains("earlier period"));
 
+    assert_eq!(page.get(&format!("report?{RANGE}"))["data"]["report"]["partial"], false);
     let damaged = dir.path().join("out[1]/logs.2.gz");
     std::fs::write(&damaged, &std::fs::read(&damaged).unwrap()[..500]).unwrap();
     assert_eq!(page.get(&format!("report?{RANGE}"))["data"]["report"]["partial"], true);
@@ -211,6 +212,7 @@ fn a_log_that_cannot_be_read_is_named_in_the_searches_that_select_it() {
                 .contains(&format!("cannot read the log of {name}-a"))
         };
         wait_until("the note", || names("a") && !names("b"));
+        wait_until("the other log", || page.texts("team=b").iter().any(|text| text == "hello"));
     }
 }
 

@@ -139,12 +139,13 @@ async function assertFiguresOfAnalyze(bed: Testbed, page: Page): Promise<number>
 /** Prints numbered lines until the file `/end` exists. */
 const STEADY = `until [ -e /end ]; do echo "INFO line $((n += 1))"; sleep 0.2; done; echo INFO last line; ${IDLE}`;
 
-/** Ends `STEADY`. Each of its lines must be in the list once, or within the period of a marker. */
-async function assertNoUnannouncedLoss(bed: Testbed, page: Page, name: string): Promise<void> {
+/** Ends `STEADY`. Each of its lines must be in the list once, or, if `mayLose`, within the period of a marker. */
+async function assertNoUnannouncedLoss(bed: Testbed, page: Page, name: string, mayLose = true): Promise<void> {
   await bed.print(name, "touch /end");
   await shows(page, "#log", /last line/);
   const log = await bed.run("docker", "logs", "--timestamps", name);
   const written = [...log.matchAll(/^(\S+) INFO (.*)/gm)];
+  assert.ok(written.length > 1, log);
   // The list has elements only for the rows in the viewport.
   await page.setViewportSize({ width: 1400, height: 900 + 30 * written.length });
   await eventually(async () => {
@@ -154,7 +155,7 @@ async function assertNoUnannouncedLoss(bed: Testbed, page: Page, name: string): 
     for (const [, time = "", message] of written) {
       const count = shown.filter((text) => text === message).length;
       const isAnnounced = periods.some(({ since = "", until = "" }) => since <= time && time <= until);
-      assert.ok(count === 1 || (count === 0 && isAnnounced), `${message} is shown ${count} times`);
+      assert.ok(count === 1 || (count === 0 && mayLose && isAnnounced), `${message} is shown ${count} times`);
     }
   });
 }
@@ -236,7 +237,7 @@ for (const mode of ["dashboard", "pipeline"] as const) {
         assert.equal(await page.isVisible("#offline"), false);
         await stop(second.child, "SIGKILL");
         await bed[mode]();
-        await assertNoUnannouncedLoss(bed, page, name);
+        await assertNoUnannouncedLoss(bed, page, name, mode !== "dashboard");
       });
     }));
 
