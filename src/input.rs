@@ -24,6 +24,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod path_patterns;
 pub(crate) mod receiver;
 pub mod sender;
+pub(crate) mod start_times;
 
 pub use sender::{InlineLane, PartitionSender, PartitionStart, Shutdown, SourceBatch, SourceSender};
 

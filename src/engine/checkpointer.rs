@@ -26,7 +26,7 @@ use crate::checkpoint::data_dir::{DataDir, DataDirError};
 use crate::checkpoint::snapshot::new_epoch;
 use crate::checkpoint::snapshot::{Checkpoint, SavedBranch, SavedPartition};
 use crate::checkpoint::{AckTracker, FlushRecord, RawJson, ResumePoint};
-use crate::event::{Nanos, unix_now};
+use crate::event::Nanos;
 use serde_json::Value;
 
 use crate::output::{AnySink, SendError};
@@ -162,11 +162,18 @@ impl Checkpointer {
         }
     }
 
-    /// Records that a source has started, and returns when it last did.
-    pub(super) fn record_start(&self, source: &str) -> Option<Nanos> {
+    /// Saves the start time of a source or a partition, and returns the previous one.
+    pub(super) fn save_start_time(&self, key: String, time: Nanos) -> Option<Nanos> {
         let mut state = self.lock();
         state.changed = true;
-        state.checkpoint.started.insert(source.to_owned(), unix_now())
+        state.checkpoint.started.insert(key, time)
+    }
+
+    /// Removes and returns the start times whose keys have this prefix, by the rest of the key.
+    pub(super) fn take_start_times(&self, prefix: &str) -> HashMap<String, Nanos> {
+        let mut state = self.lock();
+        let taken = state.checkpoint.started.extract_if(|key, _| key.starts_with(prefix));
+        taken.map(|(key, time)| (key[prefix.len()..].to_owned(), time)).collect()
     }
 
     /// Whether a new partition's start position is not saved yet.

@@ -1,5 +1,6 @@
 //! Handles newly opened partitions: saves their start positions and notifies merging sinks.
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -60,8 +61,12 @@ impl PartitionObserver for StartupBarrier {
     fn retired_until(&self, source: &str) -> Option<Nanos> {
         self.shared.checkpointer.as_ref()?.retired_until(source)
     }
-    fn record_start(&self, source: &str) -> Option<Nanos> {
-        self.shared.checkpointer.as_ref().filter(|_| self.shared.saves_positions)?.record_start(source)
+    fn take_start_times(&self, prefix: &str) -> HashMap<String, Nanos> {
+        let checkpointer = self.shared.checkpointer.as_ref().filter(|_| self.shared.saves_positions);
+        checkpointer.map(|checkpointer| checkpointer.take_start_times(prefix)).unwrap_or_default()
+    }
+    fn save_start_time(&self, key: String, time: Nanos) -> Option<Nanos> {
+        self.shared.checkpointer.as_ref().filter(|_| self.shared.saves_positions)?.save_start_time(key, time)
     }
     fn is_merged(&self) -> bool {
         self.shared.sinks.iter().any(|sink| sink.wants_watermarks)

@@ -20,7 +20,7 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::checkpoint::AckNotifier;
 use crate::checkpoint::snapshot::SavedPartition;
-use crate::event::{Buffer, FlushReason, NO_TIME, Nanos, PartitionId, SharedOrigin};
+use crate::event::{Buffer, FlushReason, NO_TIME, Nanos, PartitionId, SharedOrigin, unix_now};
 use crate::telemetry::Progress;
 
 use super::DynDecoder;
@@ -127,8 +127,12 @@ pub trait PartitionObserver: Send + Sync {
     fn retired_until(&self, _source: &str) -> Option<Nanos> {
         None
     }
-    /// Saves that a source has started, and returns when it last did.
-    fn record_start(&self, _source: &str) -> Option<Nanos> {
+    /// Removes and returns the start times of the partitions whose keys have this prefix, by the rest of the key.
+    fn take_start_times(&self, _prefix: &str) -> HashMap<String, Nanos> {
+        HashMap::new()
+    }
+    /// Saves the start time of a source or a partition, and returns the previous one.
+    fn save_start_time(&self, _key: String, _time: Nanos) -> Option<Nanos> {
         None
     }
     /// Whether a sink merges the partitions in time order, and holds batches until it has one of each.
@@ -338,7 +342,17 @@ impl SourceSender {
 
     /// Saves that the source has started, and returns when it last did.
     pub fn record_start(&self) -> Option<Nanos> {
-        self.shared.observer.record_start(self.source_name())
+        self.shared.observer.save_start_time(self.source_name().to_owned(), unix_now())
+    }
+
+    /// Removes the partitions' start times from the checkpoint, and returns them.
+    pub fn take_start_times(&self) -> HashMap<String, Nanos> {
+        self.shared.observer.take_start_times(&self.prefix)
+    }
+
+    /// Saves the time from which a partition is read.
+    pub fn save_start_time(&self, key: &str, time: Nanos) {
+        self.shared.observer.save_start_time(format!("{}{key}", self.prefix), time);
     }
 
     fn source_name(&self) -> &str {

@@ -503,3 +503,31 @@ fn readyz_fails_until_the_container_engine_is_reachable() {
     wait_until("readiness", || scrape::get(port, "/readyz").is_some());
     process.stop().assert_code(0);
 }
+
+#[test]
+fn start_now_loses_no_line_of_quiet_and_new_containers_between_runs() {
+    let (engine, mark) = (docker(), unique("mark"));
+    let start = |script| engine.shell(unique("src"), script).label("src.test", &mark).start();
+    let quiet = start("echo old; exec sleep 3600");
+    wait_until("its line", || quiet.text::<&str>([]).contains("old"));
+    let dirs = ["api", "file"].map(|read| (read, test_dir()));
+    let run_both = |expected: &[&str]| {
+        for (read, dir) in &dirs {
+            let pipeline = pipeline(dir.path(), &format!("labels: {{ src.test: {mark} }}, read: {read}"));
+            crate::harness::append(&pipeline, "start: now\n");
+            run(&engine, dir.path(), &pipeline).args(["--once"]).output().assert_code(0);
+            let events = stored(dir.path());
+            let mut lines = Vec::from_iter(events.iter().map(export::message));
+            lines.sort_unstable();
+            assert_eq!(lines, expected, "{read}");
+        }
+    };
+    run_both(&[]);
+    run_both(&[]);
+    quiet.exec(["sh", "-c", "echo meanwhile >/proc/1/fd/1"]);
+    let new = start("echo new");
+    new.wait();
+    wait_until("its line", || quiet.text::<&str>([]).contains("meanwhile"));
+    run_both(&["meanwhile", "new"]);
+    run_both(&["meanwhile", "new"]);
+}

@@ -606,3 +606,34 @@ fn the_page_shows_a_workload_with_its_pods_and_its_own_lines() {
     assert_eq!(["prod/github", "staging/github", "github"].map(calls), [2, 1, 3]);
     assert!(page.post("servers/prod/github/restart")["error"].as_str().unwrap().ends_with("use kubectl"));
 }
+
+#[test]
+fn start_now_keeps_its_time_for_a_quiet_pod_and_reads_a_new_one_whole() {
+    let cluster = with_calls();
+    let pipeline = json!({
+        "sources": { "pods": { "kubernetes": { "labels": { "app": "now" } } } },
+        "start": "now",
+        "sinks": { "out": { "console": { "format": "raw" } } },
+    });
+    write_file(cluster.dir.path(), "pods.yaml", pipeline.to_string());
+    let add_pod = |name: &str, start: &str| {
+        let mut new = pod(&cluster, name, json!({ "app": "now" }), &["server"]);
+        new["status"]["containerStatuses"][0]["state"]["running"]["startedAt"] = json!(start);
+        cluster.objects().logs.insert(format!("{name}/server"), format!("{start} {name}\n"));
+        cluster.objects().announce(new);
+    };
+    let assert_reads = |expected: &[&str]| {
+        let output = cluster.mcpp("run pods.yaml --once --data-dir data").output().assert_code(0);
+        let mut lines = Vec::from_iter(output.text().lines());
+        lines.sort_unstable();
+        assert_eq!(lines, expected);
+    };
+    add_pod("quiet", "2020-01-01T00:00:00Z");
+    assert_reads(&[]);
+    assert_reads(&[]);
+    let now = mcpp::event::time::to_rfc3339(mcpp::event::unix_now());
+    add_pod("new", &now);
+    cluster.objects().logs.get_mut("quiet/server").unwrap().push_str(&format!("{now} meanwhile\n"));
+    assert_reads(&["meanwhile", "new"]);
+    assert_reads(&[]);
+}

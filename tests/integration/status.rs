@@ -350,7 +350,22 @@ fn a_hanging_inspection_costs_no_other_server_its_calls() {
 
 #[test]
 fn a_failing_inspection_is_reported_and_repeated_while_other_logs_are_read() {
-    for command in ["server", "mcpp wrap -- server"] {
+    check_failing_inspections(&[
+        ("server", Some(500)),
+        ("mcpp wrap -- server", Some(500)),
+        ("server", Some(409)),
+    ]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_inspection_that_times_out_is_reported_and_repeated() {
+    check_failing_inspections(&[("server", None)]);
+}
+
+/// Each case has the containers' command, and the status of the response if there is one.
+fn check_failing_inspections(cases: &[(&str, Option<u16>)]) {
+    for &(command, status) in cases {
         let dir = test_dir();
         let listed = ["good", "damaged"].map(|name| {
             let line = json!({ "log": format!("from {name}\n"), "stream": "stderr", "time": "2026-01-01T00:00:00Z" });
@@ -363,9 +378,10 @@ fn a_failing_inspection_is_reported_and_repeated_while_other_logs_are_read() {
                 return Some(Reply::Hang(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec()));
             }
             Some(match path.strip_prefix("/containers/")?.split_once("/json")?.0 {
-                "damaged" if !root.join("repaired").exists() => {
-                    Reply::Json(500, json!({ "message": "no layer" }))
-                }
+                "damaged" if !root.join("repaired").exists() => status
+                    .map_or(Reply::Hang(Vec::new()), |status| {
+                        Reply::Json(status, json!({ "message": "no layer" }))
+                    }),
                 name => Reply::Json(
                     200,
                     json!({
@@ -385,7 +401,8 @@ fn a_failing_inspection_is_reported_and_repeated_while_other_logs_are_read() {
         let run = mcpp(["run", "p.yaml", "--data-dir=data", &listen]).current_dir(dir.path()).start();
         wait_until("the other log", || run.stdout_so_far().contains("from good"));
         wait_until("the failure", || {
-            scrape::get_with_status(port, "/readyz", 503).is_some_and(|body| body.contains("no layer"))
+            scrape::get_with_status(port, "/readyz", 503)
+                .is_some_and(|body| body.contains(status.map_or("damaged", |_| "no layer")))
         });
         write_file(dir.path(), "repaired", "");
         wait_until("its log", || run.stdout_so_far().contains("from damaged"));
@@ -444,4 +461,45 @@ fn a_late_inspection_keeps_the_selection_and_the_start_time() {
     wait_until("its log", || run.stdout_so_far().contains("during the wait"));
     assert!(!run.stdout_so_far().contains("before the start"));
     wait_until("readiness", || scrape::get(port, "/readyz").is_some());
+}
+
+#[test]
+fn a_file_that_is_found_late_is_read_from_the_first_start_even_after_a_restart() {
+    for restarts in [false, true] {
+        let dir = test_dir();
+        let line = |time, text: &str| {
+            format!(
+                "{}\n",
+                json!({ "log": format!("{text}\n"), "stream": "stderr", "time": to_rfc3339(time) })
+            )
+        };
+        let log = write_file(dir.path(), "log", line(unix_now() - HOUR, "before the start"));
+        let inspected = json!({ "Name": "late", "State": { "Status": "running" }, "LogPath": log });
+        let repaired = dir.path().join("repaired");
+        let listed = json!([{ "Id": "late", "Names": ["late"], "State": "running" }]);
+        let engine = MockEngine::with_containers(listed, move |path| {
+            if path.starts_with("/events") && !path.contains("until") {
+                return Some(Reply::Hang(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec()));
+            }
+            let status = if repaired.exists() { 200 } else { 500 };
+            path.starts_with("/containers/late/json").then(|| Reply::Json(status, inspected.clone()))
+        });
+        let pipeline = json!({
+            "sources": { "in": { "docker": { "targets": ["late"], "host": engine.host() } } },
+            "start": "now",
+            "sinks": { "out": { "console": {} } },
+        });
+        write_file(dir.path(), "p.yaml", pipeline.to_string());
+        let start = || mcpp(["run", "p.yaml", "--data-dir=data"]).current_dir(dir.path()).start();
+        let mut run = start();
+        wait_until("the failure", || run.stderr_so_far().contains("cannot inspect late"));
+        crate::harness::append(&log, line(unix_now(), "during the wait"));
+        if restarts {
+            run.stop().assert_code(0);
+            run = start();
+        }
+        write_file(dir.path(), "repaired", "");
+        wait_until("its log", || run.stdout_so_far().contains("during the wait"));
+        assert!(!run.stdout_so_far().contains("before the start"));
+    }
 }

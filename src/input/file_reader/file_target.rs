@@ -43,6 +43,8 @@ pub(crate) struct ContainerLog {
     pub(crate) seed: u128,
     /// Drop records before this time.
     pub(crate) since: Option<Nanos>,
+    /// Whether `start: now` must not skip to the end, because `since` selects the records.
+    pub(crate) starts_by_time: bool,
     /// An already open handle, in case the file is removed before the reader opens it.
     pub(crate) preopened: Option<Arc<File>>,
     /// Starts and exits of the writer, if reported.

@@ -42,6 +42,7 @@ struct LogFileEntry {
     origin: Origin,
     /// An open handle, if the file may be deleted before the reader opens it.
     held: Option<Arc<File>>,
+    start_time: Option<Nanos>,
     rotates_at: Option<u64>,
     run_boundaries: Arc<RunBoundaries>,
     /// The file reader has picked up this entry.
@@ -60,13 +61,20 @@ impl LogFiles {
         self.inner.paths.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// Adds a container's log, with its handle if already open.
-    pub(super) fn add(&self, path: &Path, container: &Deployment, held: Option<File>) {
+    /// Adds a container's log, with its handle if already open. Records before `start_time` are skipped.
+    pub(super) fn add(
+        &self,
+        path: &Path,
+        container: &Deployment,
+        held: Option<File>,
+        start_time: Option<Nanos>,
+    ) {
         let entry = LogFileEntry {
             id: container.id.clone(),
             name: container.name.clone(),
             origin: container.to_origin(),
             held: held.map(Arc::new),
+            start_time,
             rotates_at: container.details.as_ref().and_then(|details| details.log_rotates_at),
             run_boundaries: Arc::default(),
             described: false,
@@ -169,7 +177,8 @@ impl PathsProvider for LogFiles {
             tracks_streams: true,
             container: Some(Box::new(ContainerLog {
                 seed: container_seed(&entry.id),
-                since: self.inner.since,
+                since: self.inner.since.max(entry.start_time),
+                starts_by_time: entry.start_time.is_some(),
                 preopened: entry.held.take(),
                 runs: Some(entry.run_boundaries.clone()),
                 rotates_at: entry.rotates_at,

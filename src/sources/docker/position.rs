@@ -9,6 +9,7 @@
 
 use serde_json::{Value, json};
 
+use crate::event::{NO_TIME, Nanos};
 use crate::input::decode::StreamPositions;
 
 /// The fields common to both readers' saved positions.
@@ -23,6 +24,11 @@ pub(super) struct SavedPosition {
 }
 
 impl SavedPosition {
+    /// The time of the last record, if one was read.
+    pub(super) fn latest(self) -> Option<Nanos> {
+        Some(self.streams?.latest).filter(|time| *time != NO_TIME)
+    }
+
     /// Parses a saved position.
     pub(super) fn parse(saved: &Value) -> SavedPosition {
         let streams = serde_json::from_value(saved["streams"].clone()).ok();

@@ -42,6 +42,7 @@ use crate::input::file_reader::{self, FilePosition, GapReport, RunBoundaries, Ru
 use crate::input::lifecycle::{
     LifecycleSender, lifecycle_container, lifecycle_key, lifecycle_name, report_gap, saved_event_time,
 };
+use crate::input::start_times::StartTimes;
 use crate::input::{DynDecoder, PartitionStart, RunMode, Shutdown, SourceError, SourceSender};
 use crate::net::backoff::Backoff;
 use crate::platform::deployment::ContainerState;
@@ -73,7 +74,7 @@ pub(super) async fn run(
     mode: RunMode,
     mut shutdown: Shutdown,
 ) -> Result<(), SourceError> {
-    let sender = Arc::new(sender);
+    let (sender, started_at) = (Arc::new(sender), unix_now());
     let mut backoff = Backoff::default();
     let mut lost = false;
     let health = sender.progress().sources.add("docker");
@@ -117,7 +118,8 @@ pub(super) async fn run(
     let mut supervisor = Supervisor {
         gap_receiver,
         inspections: JoinSet::new(),
-        started_at: unix_now(),
+        started_at,
+        start_times: None,
         late: HashSet::new(),
         rejected: BTreeMap::new(),
         unselected: HashSet::new(),
@@ -279,6 +281,8 @@ struct Supervisor {
     inspections: JoinSet<(String, Result<Deployment, ClientError>)>,
     /// The time that `start: now` means, however late a reader starts.
     started_at: Nanos,
+    /// For `start: now`, by container id. Set after the first listing.
+    start_times: Option<HashMap<String, Nanos>>,
     /// Containers of the first list whose inspection has not ended.
     late: HashSet<String>,
     /// By container. The source counts as failing while one of them is selected.
@@ -475,6 +479,9 @@ impl Supervisor {
         for id in self.proxies.relink() {
             self.update_origins(&id);
         }
+        if self.mode.from_now && self.start_times.is_none() {
+            self.start_times = Some(self.assign_start_times(&all));
+        }
         if at_start && let Some(unmatched) = self.source.selection.unmatched(&all) {
             // A separate tracing target, so that commands that resolve targets themselves can filter it out.
             tracing::warn!(target: "mcpp::sources::docker::unmatched", "{unmatched}");
@@ -535,11 +542,14 @@ impl Supervisor {
                         self.on_vanished(&one.id);
                         self.remove(&one.id);
                     }
-                    Ok((one, Err(error))) if error.is_transient() => {
+                    Ok((one, Err(error))) if error.is_transient() || !self.mode.once => {
                         self.on_inspect_failed(&one.id, &one.name, error)?;
                         self.late.extend(at_start.then_some(one.id));
                     }
-                    Ok((_, Err(error))) => tracing::warn!(%error, "cannot inspect a container"),
+                    Ok((one, Err(error))) => {
+                        tracing::warn!(container = one.name, %error, "cannot inspect a container");
+                        self.shared.sender.progress().read.failed.add(1);
+                    }
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                     Err(_) => {}
                 }
@@ -562,6 +572,15 @@ impl Supervisor {
             self.retire_drained();
         }
         Ok(())
+    }
+
+    fn assign_start_times(&self, all: &[Deployment]) -> HashMap<String, Nanos> {
+        let sender = &self.shared.sender;
+        let latest = |key: &String| SavedPosition::parse(&sender.peek(key)?).latest();
+        let times =
+            StartTimes::take(sender, self.started_at, sender.unclaimed().iter().filter_map(latest).max());
+        let unread = all.iter().filter(|one| self.is_selected(one) && latest(&one.id).is_none());
+        unread.map(|one| (one.id.clone(), times.assign(sender, &one.id, one.created))).collect()
     }
 
     fn is_selected(&self, container: &Deployment) -> bool {
@@ -642,13 +661,18 @@ impl Supervisor {
 
     fn attach(&mut self, id: &str, at_start: bool) {
         let kind = self.choose_reader(id, at_start);
+        let start_time = self.start_times.as_mut().and_then(|times| times.remove(id));
         let Some(known) = self.known.get_mut(id) else { return };
         match kind {
             Ok(ReaderKind::File(path, held)) => {
-                self.files.add(&path, &known.deployment, held);
+                let saved = self.shared.sender.peek(id).map(|saved| SavedPosition::parse(&saved));
+                // A starting file reader skips to the end, which costs less than a filter.
+                let skips_to_end = self.file_reader.is_none() && start_time == Some(self.started_at);
+                let has_offset = saved.map_or(skips_to_end, |saved| saved.by_file);
+                self.files.add(&path, &known.deployment, held, start_time.filter(|_| !has_offset));
                 let boundary =
                     known.deployment.details.as_ref().and_then(|details| details.last_run_boundary());
-                if let Some(boundary) = boundary.filter(|_| self.shared.sender.peek(id).is_none()) {
+                if let Some(boundary) = boundary.filter(|_| saved.is_none()) {
                     // Only without a saved position, which could be on either side of the boundary.
                     self.files.add_run_boundary(id, RunBoundary::End(boundary));
                 }
@@ -660,8 +684,7 @@ impl Supervisor {
             Ok(ReaderKind::Api) => {
                 let (sender, receiver) = watch::channel(ContainerLifecycle::default());
                 known.lifecycle = Some(sender);
-                let begin = (self.mode.from_now && at_start).then_some(self.started_at);
-                let reader = ApiReader::new(self.shared.clone(), &known.deployment, receiver, begin);
+                let reader = ApiReader::new(self.shared.clone(), &known.deployment, receiver, start_time);
                 self.readers.spawn(reader.read());
             }
             Err(why) => {
@@ -829,18 +852,22 @@ impl Supervisor {
         });
     }
 
-    /// Schedules a retry after a transient error. Returns one that concerns the connection, or ends a single read.
+    /// Schedules a retry. Returns an error that concerns the connection, or ends a single read.
     fn on_inspect_failed(&mut self, id: &str, name: &str, error: ClientError) -> Result<(), ClientError> {
-        if self.mode.once || !matches!(error, ClientError::Rejected { .. }) {
+        if self.mode.once || error.is_transient() && !matches!(error, ClientError::Rejected { .. }) {
             return Err(error);
         }
+        self.schedule_retry(id, name, &error);
+        Ok(())
+    }
+
+    fn schedule_retry(&mut self, id: &str, name: &str, error: &ClientError) {
         self.rejected.entry(id.to_owned()).or_insert_with(|| {
             let message =
                 format!("cannot inspect {name}; retrying, see the container engine's own log: {error}");
             tracing::warn!("{message}");
             RejectedInspection { message, is_retrying: false }
         });
-        Ok(())
     }
 
     fn retry_rejected(&mut self) {
@@ -881,16 +908,17 @@ impl Supervisor {
                 self.known.remove(id);
                 self.unselected.insert(container.id);
             }
-            // The event stream shows whether the engine itself is unreachable.
-            Err(ClientError::Timeout { .. }) => self.spawn_inspect(id),
-            Err(error) if error.is_transient() => match self.known.get(id) {
-                Some(known) => self.on_inspect_failed(id, &known.deployment.name.clone(), error)?,
-                // The list after a reconnect shows whether it is selected.
-                None => return Err(error),
-            },
             // It was already removed.
             Err(ClientError::NotFound { .. }) => self.on_vanished(id),
-            Err(error) => tracing::warn!(%error, "cannot inspect a container"),
+            Err(error) => match (self.known.get(id).map(|known| known.deployment.name.clone()), &error) {
+                // The event stream shows whether the engine itself is unreachable.
+                (Some(name), ClientError::Timeout { .. }) => self.schedule_retry(id, &name, &error),
+                (None, ClientError::Timeout { .. }) => self.spawn_inspect(id),
+                (Some(name), _) => self.on_inspect_failed(id, &name, error)?,
+                // The list after a reconnect shows whether it is selected.
+                (None, _) if error.is_transient() => return Err(error),
+                (None, _) => tracing::warn!(container = id, %error, "cannot inspect a container"),
+            },
         }
         Ok(())
     }

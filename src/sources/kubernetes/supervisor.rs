@@ -17,6 +17,7 @@ use super::reader::{ReaderContext, ReaderEnd, RunName, RunPosition, RunReader};
 use super::{KIND, Kubernetes};
 use crate::event::{Nanos, ObservedElsewhere, Origin, SECOND, SharedOrigin, nanos, unix_now};
 use crate::input::lifecycle::{LifecycleSender, lifecycle_container, saved_event_time};
+use crate::input::start_times::StartTimes;
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
 use crate::net::backoff::Backoff;
 use crate::platform::Deployment;
@@ -76,6 +77,8 @@ struct Supervisor {
     has_outage: bool,
     /// The time of the latest line that an earlier process has delivered.
     read_until: Option<Nanos>,
+    /// Set for `start: now`.
+    start_times: Option<StartTimes>,
 }
 
 /// Reads until the end (`once`) or the shutdown.
@@ -107,6 +110,7 @@ pub(super) async fn run(
             .map(|name| name.to_string_lossy().into_owned()),
         has_outage: false,
         read_until: None,
+        start_times: None,
         shared: Arc::new(ReaderContext {
             lifecycle: source.events.then(|| LifecycleSender::new(sender.clone())),
             max_line_bytes: source.max_line_bytes,
@@ -188,6 +192,8 @@ impl Supervisor {
         let saved = |key: &String| RunPosition::deserialize(sender.peek(key)?).ok();
         let saved = Vec::from_iter(sender.unclaimed().iter().filter_map(saved));
         self.read_until = saved.iter().filter_map(|position| position.cursor.latest).max();
+        self.start_times =
+            self.shared.mode.from_now.then(|| StartTimes::take(&sender, unix_now(), self.read_until));
         for RunPosition { run, .. } in &saved {
             let pod = self.pods.entry(run.uid.clone()).or_default();
             let next = pod.next_runs.entry(run.container.clone()).or_default();
@@ -343,8 +349,13 @@ impl Supervisor {
         }
         let saved =
             self.shared.sender.peek(&key).and_then(|position| RunPosition::deserialize(position).ok());
-        let skips_backlog = is_old && self.shared.mode.from_now && saved.is_none();
-        let since = self.source.since.max(skips_backlog.then(unix_now));
+        let is_unread = saved.as_ref().is_none_or(|saved| saved.cursor.latest.is_none());
+        let start_time =
+            self.start_times.as_ref().filter(|_| is_old && is_unread).map(|times| match self.version {
+                0 => times.assign(&self.shared.sender, &key, run.started),
+                _ => unix_now(),
+            });
+        let since = self.source.since.max(start_time);
         let has_ended_earlier =
             run.exit.and_then(|(time, _)| time).is_some_and(|end| Some(end + SECOND) < since);
         // Between two restarts, a status may show a run again that it has already dropped.

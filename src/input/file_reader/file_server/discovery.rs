@@ -401,8 +401,10 @@ impl FileServer {
                 metadata.and_then(|metadata| i64::try_from(FileId::from_metadata(metadata).created).ok());
             self.discovery.last_run.zip(created).is_some_and(|(last, created)| created > last)
         };
-        let from_now =
-            self.discovery.from_now && !self.discovery.started && (target.tracks_streams || !is_new());
+        let container = target.container.as_ref().filter(|_| target.tracks_streams);
+        let from_now = self.discovery.from_now
+            && !self.discovery.started
+            && !container.map_or_else(is_new, |log| log.starts_by_time);
         let mut tail = Tail::new(target, cx, from_now);
         let had_files = tail.has_files();
         tail.claim_files(cx);

@@ -1,0 +1,67 @@
+//! Decides from which time `start: now` reads each container that a source finds at its start.
+//!
+//! The times are checkpointed, because a container's position has no time until its first record is delivered.
+
+use std::collections::HashMap;
+
+use super::SourceSender;
+use crate::event::{Nanos, SECOND};
+
+/// The state of a source's previous run, from which the start times follow.
+pub(crate) struct StartTimes {
+    now: Nanos,
+    previous_start: Option<Nanos>,
+    read_until: Option<Nanos>,
+    /// By partition key.
+    saved: HashMap<String, Nanos>,
+}
+
+impl StartTimes {
+    /// Takes the times out of the checkpoint; only those that are assigned again return to it. `read_until` is the time
+    /// of the latest record in any saved position.
+    pub(crate) fn take(sender: &SourceSender, now: Nanos, read_until: Option<Nanos>) -> StartTimes {
+        StartTimes {
+            now,
+            previous_start: sender.record_start(),
+            read_until,
+            saved: sender.take_start_times(),
+        }
+    }
+
+    /// Chooses and saves the start time of an unopened partition whose position is missing or has no time.
+    pub(crate) fn assign(&self, sender: &SourceSender, key: &str, created: Option<Nanos>) -> Nanos {
+        let time = self.choose(key, sender.has_saved(key), created);
+        sender.save_start_time(key, time);
+        time
+    }
+
+    fn choose(&self, key: &str, was_followed: bool, created: Option<Nanos>) -> Nanos {
+        let last_active = self.previous_start.max(self.read_until);
+        // Creation times are rounded down to seconds. An older container is new only to the selection.
+        let is_new = |time: &Nanos| created.is_some_and(|created| created.saturating_add(SECOND) > *time);
+        let unsaved = if was_followed { self.previous_start } else { last_active.filter(is_new) };
+        self.saved.get(key).copied().or(unsaved).map_or(self.now, |time| time.min(self.now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_newly_selected_container_starts_at_the_restart() {
+        let at = |seconds| Some(seconds * SECOND);
+        let saved = HashMap::from([("quiet".to_owned(), 10 * SECOND)]);
+        let times = StartTimes { now: 90 * SECOND, previous_start: at(20), read_until: at(50), saved };
+        for (key, was_followed, created, expected) in [
+            ("quiet", true, at(1), 10),
+            ("quiet", false, at(1), 10),
+            ("joined", true, at(30), 20),
+            ("redeployed", false, at(50), 50),
+            ("selected", false, at(30), 90),
+            ("undated", false, None, 90),
+        ] {
+            assert_eq!(times.choose(key, was_followed, created), expected * SECOND, "{key}");
+        }
+    }
+}
