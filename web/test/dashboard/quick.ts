@@ -78,7 +78,7 @@ test("a repeated read does not hide that the stream was rejected", () =>
   open("", async (page) => {
     await loaded(page, "#report");
     const held: Route[] = [];
-    await page.route("**/api/lines?*", (route) => held.push(route), { times: 1 });
+    await page.route("**/api/lines?*", (route) => held.push(route) > 1 && route.continue());
     await page.click("#to-logs");
     await eventually(async () => assert.equal(held.length, 1));
     await page.route("**/api/stream*", (route) => route.fulfill({ status: 409, json: { error: "no stream" } }), {
