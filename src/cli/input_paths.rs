@@ -31,10 +31,15 @@ pub(super) fn to_pattern(input: &str) -> String {
     }
 }
 
-/// Whether a target of `logs` names files. A plain word stays a deployment, and so does the file that receives the output.
-pub(super) fn is_log_path(target: &str, is_cluster: bool) -> bool {
-    let unrotated = target.trim_end_matches(|c: char| c.is_ascii_digit() || ".-*".contains(c));
+/// Takes the files out of the targets of `logs`, and returns their patterns. A plain word stays a deployment, and so does
+/// the file that receives the output, unless other files are named.
+pub(super) fn take_log_paths(targets: &mut Vec<String>, is_cluster: bool) -> Vec<String> {
+    let is_file = |target: &str| {
+        let unrotated = target.trim_end_matches(|c: char| c.is_ascii_digit() || ".-*".contains(c));
+        target.starts_with("./") || looks_like_path(unrotated, is_cluster) && has_files(target)
+    };
     let output = ConsoleStream::Stdout.redirected_file();
-    let is_output = output.is_some() && Inode::from_path(Path::new(target)) == output;
-    target.starts_with("./") || looks_like_path(unrotated, is_cluster) && has_files(target) && !is_output
+    let is_output = |target: &str| output.is_some() && Inode::from_path(Path::new(target)) == output;
+    let has_input = targets.iter().any(|target| is_file(target) && !is_output(target));
+    targets.extract_if(.., |target| has_input && is_file(target)).map(|path| to_pattern(&path)).collect()
 }

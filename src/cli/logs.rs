@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::deployments::engines::EngineSetFlags;
 use super::deployments::selection::SelectionFlags;
-use super::input_paths::{is_log_path, to_pattern};
+use super::input_paths::take_log_paths;
 use super::run_report::{explain_empty_period, explain_input, fields_of, report};
 use super::terminal::ColorFlag;
 use super::{
@@ -755,8 +755,7 @@ pub fn run(args: &LogsArgs) -> CommandResult {
     }
     args.file.extend(args.targets.extract_if(.., |target| archives::is_archive(target)));
     let is_cluster = args.engine.kind.is_cluster();
-    let paths = args.targets.extract_if(.., |target| is_log_path(target, is_cluster));
-    args.file.extend(paths.map(|path| to_pattern(&path)));
+    args.file.extend(take_log_paths(&mut args.targets, is_cluster));
     if args.follow && args.file.iter().any(|path| archives::is_archive(path)) {
         return Err(usage("an archive in S3 cannot be followed; remove --follow"));
     }

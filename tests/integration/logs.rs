@@ -614,7 +614,9 @@ fn context_of_an_exported_event_is_from_its_container() {
 fn the_file_that_receives_the_output_is_not_read() {
     let pipeline =
         "sources: { a: { file: { paths: [in/*] } } }\nsinks: { out: { console: { format: raw } } }";
-    for command in ["logs in/ --format raw", "run p.yaml --once --data-dir data"] {
+    for command in
+        ["logs in/ --format raw", "logs in/a.log in/out --format raw", "run p.yaml --once --data-dir data"]
+    {
         let dir = test_dir();
         std::fs::create_dir(dir.path().join("in")).unwrap();
         write_file(dir.path(), "p.yaml", pipeline);
