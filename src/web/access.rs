@@ -196,6 +196,6 @@ impl Access {
 
 fn unauthorized(error: &str) -> Problem {
     Problem::new(StatusCode::UNAUTHORIZED, error).with_help(format!(
-        "open the link that mcpp prints at its start; the token is web.token, or in {TOKEN_FILE} in the data directory"
+        "add #token=TOKEN to the page's address; the token is web.token, or in {TOKEN_FILE} in the data directory"
     ))
 }
