@@ -28,18 +28,29 @@ impl StartTimes {
         }
     }
 
-    /// Chooses and saves the start time of an unopened partition whose position is missing or has no time.
-    pub(crate) fn assign(&self, sender: &SourceSender, key: &str, created: Option<Nanos>) -> Nanos {
-        let time = self.choose(key, sender.has_saved(key), created);
+    /// Chooses and saves the start time of an unopened partition. `reached` is the time of its position, if the reader can
+    /// resume from one; such a partition only keeps an earlier run's start time until it has passed it.
+    pub(crate) fn assign(
+        &self,
+        sender: &SourceSender,
+        key: &str,
+        reached: Option<Nanos>,
+        created: Option<Nanos>,
+    ) -> Option<Nanos> {
+        let time = match reached {
+            Some(reached) => *self.saved.get(key).filter(|time| **time > reached)?,
+            None => self.choose(key, sender.has_saved(key), created),
+        };
         sender.save_start_time(key, time);
-        time
+        Some(time)
     }
 
     fn choose(&self, key: &str, was_followed: bool, created: Option<Nanos>) -> Nanos {
         let last_active = self.previous_start.max(self.read_until);
         // Creation times are rounded down to seconds. An older container is new only to the selection.
         let is_new = |time: &Nanos| created.is_some_and(|created| created.saturating_add(SECOND) > *time);
-        let unsaved = if was_followed { self.previous_start } else { last_active.filter(is_new) };
+        let unsaved =
+            if was_followed { self.previous_start.or(self.read_until) } else { last_active.filter(is_new) };
         self.saved.get(key).copied().or(unsaved).map_or(self.now, |time| time.min(self.now))
     }
 }

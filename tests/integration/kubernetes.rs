@@ -627,10 +627,12 @@ fn start_now_keeps_its_time_for_a_quiet_pod_and_reads_a_new_one_whole() {
         let mut lines = Vec::from_iter(output.text().lines());
         lines.sort_unstable();
         assert_eq!(lines, expected);
+        assert!(!output.stderr.contains("rotated"), "{}", output.stderr);
     };
     add_pod("quiet", "2020-01-01T00:00:00Z");
     assert_reads(&[]);
-    assert_reads(&[]);
+    // Long enough for a rotation to be possible.
+    std::thread::sleep(std::time::Duration::from_secs(6));
     let now = mcpp::event::time::to_rfc3339(mcpp::event::unix_now());
     add_pod("new", &now);
     cluster.objects().logs.get_mut("quiet/server").unwrap().push_str(&format!("{now} meanwhile\n"));

@@ -94,6 +94,7 @@ mod shaping;
 mod sidecar;
 mod sign_in;
 mod stage_effects;
+mod start_now;
 mod status;
 mod tap;
 mod terminal;

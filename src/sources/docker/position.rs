@@ -24,9 +24,9 @@ pub(super) struct SavedPosition {
 }
 
 impl SavedPosition {
-    /// The time of the last record, if one was read.
-    pub(super) fn latest(self) -> Option<Nanos> {
-        Some(self.streams?.latest).filter(|time| *time != NO_TIME)
+    /// The time of the last record, or [`NO_TIME`] for a file offset without one. `None` if it allows no resumption.
+    pub(super) fn reached(self) -> Option<Nanos> {
+        Some(self.streams.unwrap_or_default().latest).filter(|time| self.by_file || *time != NO_TIME)
     }
 
     /// Parses a saved position.

@@ -64,6 +64,9 @@ const INSPECT_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// How long other containers wait for an inspection. The engine does not answer for a container whose lock is stuck.
 const INSPECT_PATIENCE: Duration = Duration::from_secs(2);
 
+/// Within this time of the start, `start: now` means the end of a file, which costs less than a filter.
+const PROMPT_START: Nanos = 2 * SECOND;
+
 /// How often the readers of removed containers are checked for their end.
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -576,11 +579,14 @@ impl Supervisor {
 
     fn assign_start_times(&self, all: &[Deployment]) -> HashMap<String, Nanos> {
         let sender = &self.shared.sender;
-        let latest = |key: &String| SavedPosition::parse(&sender.peek(key)?).latest();
-        let times =
-            StartTimes::take(sender, self.started_at, sender.unclaimed().iter().filter_map(latest).max());
-        let unread = all.iter().filter(|one| self.is_selected(one) && latest(&one.id).is_none());
-        unread.map(|one| (one.id.clone(), times.assign(sender, &one.id, one.created))).collect()
+        let reached = |key: &String| SavedPosition::parse(&sender.peek(key)?).reached();
+        let read_until = sender.unclaimed().iter().filter_map(reached).max().filter(|time| *time != NO_TIME);
+        let times = StartTimes::take(sender, self.started_at, read_until);
+        let assign = |one: &Deployment| times.assign(sender, &one.id, reached(&one.id), one.created);
+        all.iter()
+            .filter(|one| self.is_selected(one))
+            .filter_map(|one| Some((one.id.clone(), assign(one)?)))
+            .collect()
     }
 
     fn is_selected(&self, container: &Deployment) -> bool {
@@ -665,11 +671,12 @@ impl Supervisor {
         let Some(known) = self.known.get_mut(id) else { return };
         match kind {
             Ok(ReaderKind::File(path, held)) => {
-                let saved = self.shared.sender.peek(id).map(|saved| SavedPosition::parse(&saved));
-                // A starting file reader skips to the end, which costs less than a filter.
-                let skips_to_end = self.file_reader.is_none() && start_time == Some(self.started_at);
-                let has_offset = saved.map_or(skips_to_end, |saved| saved.by_file);
-                self.files.add(&path, &known.deployment, held, start_time.filter(|_| !has_offset));
+                let saved = self.shared.sender.peek(id);
+                let skips_to_end = saved.is_none()
+                    && self.file_reader.is_none()
+                    && start_time == Some(self.started_at)
+                    && unix_now() - self.started_at < PROMPT_START;
+                self.files.add(&path, &known.deployment, held, start_time.filter(|_| !skips_to_end));
                 let boundary =
                     known.deployment.details.as_ref().and_then(|details| details.last_run_boundary());
                 if let Some(boundary) = boundary.filter(|_| saved.is_none()) {
@@ -862,6 +869,12 @@ impl Supervisor {
     }
 
     fn schedule_retry(&mut self, id: &str, name: &str, error: &ClientError) {
+        // It has appeared during this run, so the next one must read all of it.
+        if self.start_times.as_ref().is_some_and(|times| !times.contains_key(id))
+            && self.known.get(id).is_some_and(|known| !known.attached)
+        {
+            self.shared.sender.save_start_time(id, 0);
+        }
         self.rejected.entry(id.to_owned()).or_insert_with(|| {
             let message =
                 format!("cannot inspect {name}; retrying, see the container engine's own log: {error}");

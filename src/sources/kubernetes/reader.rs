@@ -450,7 +450,9 @@ impl RunReader {
         has_ended: bool,
         is_confirming: bool,
     ) -> Result<ResponseEnd, Stopped> {
-        let since = self.cursor.since().or(self.since);
+        // A line from before `start: now` proves that no later one was rotated away. The decoder drops it.
+        let needs_older_line = self.shared.mode.from_now && self.empty_until.is_some();
+        let since = self.cursor.since().or(self.since.filter(|_| !needs_older_line));
         let query = LogQuery { is_previous: slot == RunSlot::Previous, follows, since, only_last: false };
         let response = self.request(query).await?;
         self.wait(sleep(STATUS_DELAY)).await?;

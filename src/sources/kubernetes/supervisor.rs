@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::reader::{ReaderContext, ReaderEnd, RunName, RunPosition, RunReader};
 use super::{KIND, Kubernetes};
-use crate::event::{Nanos, ObservedElsewhere, Origin, SECOND, SharedOrigin, nanos, unix_now};
+use crate::event::{NO_TIME, Nanos, ObservedElsewhere, Origin, SECOND, SharedOrigin, nanos, unix_now};
 use crate::input::lifecycle::{LifecycleSender, lifecycle_container, saved_event_time};
 use crate::input::start_times::StartTimes;
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
@@ -88,7 +88,7 @@ pub(super) async fn run(
     mode: RunMode,
     mut shutdown: Shutdown,
 ) -> Result<(), SourceError> {
-    let (sender, stop) = (Arc::new(sender), shutdown.clone());
+    let (sender, stop, started_at) = (Arc::new(sender), shutdown.clone(), unix_now());
     let health = sender.progress().sources.add(KIND.name);
     let cluster = tokio::select! {
         connected = connect(&source, &sender, &health, mode) => connected?,
@@ -102,7 +102,7 @@ pub(super) async fn run(
         pods: HashMap::new(),
         readers: JoinSet::new(),
         version: 0,
-        events_since: source.since.max(saved_event_time(&sender)).max(mode.from_now.then(unix_now)),
+        events_since: source.since.max(saved_event_time(&sender)).max(mode.from_now.then_some(started_at)),
         past_events: Vec::new(),
         own_pod: hostname::get()
             .ok()
@@ -131,7 +131,7 @@ pub(super) async fn run(
         source,
     };
     let mut changes = supervisor.shared.cluster.subscribe();
-    supervisor.start(&changes.borrow_and_update());
+    supervisor.start(&changes.borrow_and_update(), started_at);
     if mode.once {
         return supervisor.read_once().await;
     }
@@ -187,13 +187,13 @@ async fn connect(
 
 impl Supervisor {
     /// Opens the runs that exist, and ends the saved ones that are gone.
-    fn start(&mut self, state: &ClusterState) {
+    fn start(&mut self, state: &ClusterState, started_at: Nanos) {
         let sender = self.shared.sender.clone();
         let saved = |key: &String| RunPosition::deserialize(sender.peek(key)?).ok();
         let saved = Vec::from_iter(sender.unclaimed().iter().filter_map(saved));
         self.read_until = saved.iter().filter_map(|position| position.cursor.latest).max();
         self.start_times =
-            self.shared.mode.from_now.then(|| StartTimes::take(&sender, unix_now(), self.read_until));
+            self.shared.mode.from_now.then(|| StartTimes::take(&sender, started_at, self.read_until));
         for RunPosition { run, .. } in &saved {
             let pod = self.pods.entry(run.uid.clone()).or_default();
             let next = pod.next_runs.entry(run.container.clone()).or_default();
@@ -349,12 +349,11 @@ impl Supervisor {
         }
         let saved =
             self.shared.sender.peek(&key).and_then(|position| RunPosition::deserialize(position).ok());
-        let is_unread = saved.as_ref().is_none_or(|saved| saved.cursor.latest.is_none());
-        let start_time =
-            self.start_times.as_ref().filter(|_| is_old && is_unread).map(|times| match self.version {
-                0 => times.assign(&self.shared.sender, &key, run.started),
-                _ => unix_now(),
-            });
+        let reached = saved.as_ref().map(|saved| saved.cursor.latest.unwrap_or(NO_TIME));
+        let start_time = self.start_times.as_ref().filter(|_| is_old).and_then(|times| match self.version {
+            0 => times.assign(&self.shared.sender, &key, reached, run.started),
+            _ => saved.is_none().then(unix_now),
+        });
         let since = self.source.since.max(start_time);
         let has_ended_earlier =
             run.exit.and_then(|(time, _)| time).is_some_and(|end| Some(end + SECOND) < since);

@@ -107,7 +107,10 @@ fn answer(objects: &Mutex<Objects>, request: &RecordedRequest) -> HttpReply {
         [.., pod, "log"] => {
             let slot = parameter("previous").map_or("", |_| "/previous");
             let log = own.logs.get(&format!("{pod}/{}{slot}", parameter("container").unwrap()));
-            return HttpReply::Full(200, Vec::new(), log.cloned().unwrap_or_default().into_bytes());
+            let since = parameter("sinceTime").unwrap_or_default().replace("%3A", ":");
+            let lines = log.into_iter().flat_map(|log| log.split_inclusive('\n'));
+            let text = String::from_iter(lines.filter(|line| *line >= since.get(..19).unwrap_or_default()));
+            return HttpReply::Full(200, Vec::new(), text.into_bytes());
         }
         _ if path.contains("metrics.k8s.io") => return status(404, "not found"),
         [.., "pods"] => "Pod",
