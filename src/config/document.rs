@@ -413,7 +413,8 @@ impl TreeBuilder<'_> {
             ("a quote is not closed", "close it")
         } else if info.contains("unexpected character") {
             ("a value cannot begin with this character", "quote it")
-        } else if in_flow && rest.trim_start().is_empty() {
+        } else if let Some(open) = self.open.last().filter(|_| in_flow && rest.trim_start().is_empty()) {
+            at = open.start;
             ("a `[` or `{` is not closed", "close it")
         } else if normalize::is_flow_indentation(info) {
             ("a `[` or `{` is not closed", "close it before this line, or indent this line further")
@@ -434,7 +435,11 @@ impl TreeBuilder<'_> {
         } else {
             ("invalid YAML", "check the indentation and the quotes")
         };
-        let width = rest.chars().next().filter(|c| *c != '\n').map_or(0, char::len_utf8);
+        let width = self.text[at - self.offsets.base..]
+            .chars()
+            .next()
+            .filter(|c| *c != '\n')
+            .map_or(0, char::len_utf8);
         // Show the YAML crate's message only if there is no more specific one.
         let label = if message == "invalid YAML" { info } else { "here" };
         self.diags.error(at..at + width, message, label, Some(help.into()));
