@@ -71,6 +71,7 @@ pub struct Checkpoint {
     pub made: HashMap<String, SavedQueue>,
     /// The last start of each source that skips its backlog. A file created since then is not backlog.
     /// Under a partition's key: the time from which a container is read, until its position has passed it.
+    /// Under the hash of a selection: that time for the containers without one.
     #[serde(default, skip_serializing_if = "HashMap::is_empty")]
     pub started: HashMap<String, crate::event::Nanos>,
     /// The latest time that each source has read up to in partitions that it has since retired.

@@ -350,9 +350,9 @@ impl SourceSender {
         self.shared.observer.take_start_times(&self.prefix)
     }
 
-    /// Saves the time from which a partition is read.
-    pub fn save_start_time(&self, key: &str, time: Nanos) {
-        self.shared.observer.save_start_time(format!("{}{key}", self.prefix), time);
+    /// Saves the time from which a partition is read, and returns the previous one.
+    pub fn save_start_time(&self, key: &str, time: Nanos) -> Option<Nanos> {
+        self.shared.observer.save_start_time(format!("{}{key}", self.prefix), time)
     }
 
     fn source_name(&self) -> &str {

@@ -3,13 +3,36 @@
 //! The times are checkpointed, because a container's position has no time until its first record is delivered.
 
 use std::collections::HashMap;
+use std::fmt::Debug;
+
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::SourceSender;
 use crate::event::{Nanos, SECOND};
 
+/// The start of a source with one selection. While that is unchanged, no container is newly selected, so a restart skips
+/// nothing, even in a container that the previous run never saw.
+pub(crate) struct SelectionStart {
+    key: String,
+    now: Nanos,
+    /// The start of the last run that listed this selection, or else of the first that tried.
+    since: Nanos,
+}
+
+impl SelectionStart {
+    /// Saves the start unless the selection has one. Call it before waiting for the engine.
+    pub(crate) fn record(sender: &SourceSender, selection: &impl Debug, now: Nanos) -> SelectionStart {
+        // If an upgrade changes this text, the containers' creation times decide, as for a changed selection.
+        let key = format!("selection-{:016x}", xxh3_64(format!("{selection:?}").as_bytes()));
+        let since = sender.save_start_time(&key, now).map_or(now, |earlier| earlier.min(now));
+        sender.save_start_time(&key, since);
+        SelectionStart { key, now, since }
+    }
+}
+
 /// The state of a source's previous run, from which the start times follow.
 pub(crate) struct StartTimes {
-    now: Nanos,
+    selected_since: Nanos,
     previous_start: Option<Nanos>,
     read_until: Option<Nanos>,
     /// By partition key.
@@ -19,13 +42,14 @@ pub(crate) struct StartTimes {
 impl StartTimes {
     /// Takes the times out of the checkpoint; only those that are assigned again return to it. `read_until` is the time
     /// of the latest record in any saved position.
-    pub(crate) fn take(sender: &SourceSender, now: Nanos, read_until: Option<Nanos>) -> StartTimes {
-        StartTimes {
-            now,
-            previous_start: sender.record_start(),
-            read_until,
-            saved: sender.take_start_times(),
-        }
+    pub(crate) fn take(
+        sender: &SourceSender,
+        start: SelectionStart,
+        read_until: Option<Nanos>,
+    ) -> StartTimes {
+        let saved = sender.take_start_times();
+        sender.save_start_time(&start.key, start.now);
+        StartTimes { selected_since: start.since, previous_start: sender.record_start(), read_until, saved }
     }
 
     /// Chooses and saves the start time of an unopened partition. `reached` is the time of its position, if the reader can
@@ -51,7 +75,7 @@ impl StartTimes {
         let is_new = |time: &Nanos| created.is_some_and(|created| created.saturating_add(SECOND) > *time);
         let unsaved =
             if was_followed { self.previous_start.or(self.read_until) } else { last_active.filter(is_new) };
-        self.saved.get(key).copied().or(unsaved).map_or(self.now, |time| time.min(self.now))
+        self.saved.get(key).copied().or(unsaved).unwrap_or(Nanos::MAX).min(self.selected_since)
     }
 }
 
@@ -63,7 +87,8 @@ mod tests {
     fn only_a_newly_selected_container_starts_at_the_restart() {
         let at = |seconds| Some(seconds * SECOND);
         let saved = HashMap::from([("quiet".to_owned(), 10 * SECOND)]);
-        let times = StartTimes { now: 90 * SECOND, previous_start: at(20), read_until: at(50), saved };
+        let times =
+            StartTimes { selected_since: 90 * SECOND, previous_start: at(20), read_until: at(50), saved };
         for (key, was_followed, created, expected) in [
             ("quiet", true, at(1), 10),
             ("quiet", false, at(1), 10),

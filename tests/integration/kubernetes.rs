@@ -637,5 +637,10 @@ fn start_now_keeps_its_time_for_a_quiet_pod_and_reads_a_new_one_whole() {
     add_pod("new", &now);
     cluster.objects().logs.get_mut("quiet/server").unwrap().push_str(&format!("{now} meanwhile\n"));
     assert_reads(&["meanwhile", "new"]);
+    // A stalled watch has hidden a pod that is older than the last line read.
+    add_pod("unseen", "2020-01-01T00:00:00Z");
+    let now = mcpp::event::time::to_rfc3339(mcpp::event::unix_now());
+    cluster.objects().logs.get_mut("unseen/server").unwrap().push_str(&format!("{now} missed\n"));
+    assert_reads(&["missed"]);
     assert_reads(&[]);
 }

@@ -114,12 +114,38 @@ fn a_restart_within_the_backlog_skips_its_rest() {
 }
 
 #[test]
-fn a_new_container_that_was_never_inspected_is_read_whole_after_a_restart() {
+fn a_new_container_that_was_never_inspected_is_read_after_a_restart() {
     let host = Host::new();
     let _first = host.start_engine(false);
     host.run_until("cannot inspect late").stop().assert_code(0);
     let _second = host.start_engine(true);
     host.repair();
-    let run = host.run();
-    wait_until("its first line", || run.stdout_so_far().contains("before the start"));
+    host.log(0, "during the wait");
+    assert_reads_only_the_new_line(&host.run());
+}
+
+#[test]
+fn restarts_during_the_wait_for_the_engine_lose_no_line() {
+    let host = Host::new();
+    host.repair();
+    host.run_until("waiting for it").stop().assert_code(0);
+    host.log(0, "during the wait");
+    host.run_until("waiting for it").stop().assert_code(0);
+    let _engine = host.start_engine(true);
+    assert_reads_only_the_new_line(&host.run());
+}
+
+#[test]
+fn a_changed_selection_skips_the_past_of_its_new_containers() {
+    let host = Host::new();
+    let _engine = host.start_engine(true);
+    let pipeline = std::fs::read_to_string(host.0.path().join("p.yaml")).unwrap();
+    write_file(host.0.path(), "p.yaml", pipeline.replace(r#"["late"]"#, r#"["other"]"#));
+    host.run_until("no container matches").stop().assert_code(0);
+    host.log(0, "before the start");
+    write_file(host.0.path(), "p.yaml", pipeline);
+    let run = host.run_until("cannot inspect late");
+    host.log(0, "during the wait");
+    host.repair();
+    assert_reads_only_the_new_line(&run);
 }

@@ -42,7 +42,7 @@ use crate::input::file_reader::{self, FilePosition, GapReport, RunBoundaries, Ru
 use crate::input::lifecycle::{
     LifecycleSender, lifecycle_container, lifecycle_key, lifecycle_name, report_gap, saved_event_time,
 };
-use crate::input::start_times::StartTimes;
+use crate::input::start_times::{SelectionStart, StartTimes};
 use crate::input::{DynDecoder, PartitionStart, RunMode, Shutdown, SourceError, SourceSender};
 use crate::net::backoff::Backoff;
 use crate::platform::deployment::ContainerState;
@@ -78,6 +78,8 @@ pub(super) async fn run(
     mut shutdown: Shutdown,
 ) -> Result<(), SourceError> {
     let (sender, started_at) = (Arc::new(sender), unix_now());
+    let selection = (&source.engine, &source.selection);
+    let selection_start = mode.from_now.then(|| SelectionStart::record(&sender, &selection, started_at));
     let mut backoff = Backoff::default();
     let mut lost = false;
     let health = sender.progress().sources.add("docker");
@@ -122,7 +124,8 @@ pub(super) async fn run(
         gap_receiver,
         inspections: JoinSet::new(),
         started_at,
-        start_times: None,
+        selection_start,
+        start_times: HashMap::new(),
         late: HashSet::new(),
         rejected: BTreeMap::new(),
         unselected: HashSet::new(),
@@ -284,8 +287,10 @@ struct Supervisor {
     inspections: JoinSet<(String, Result<Deployment, ClientError>)>,
     /// The time that `start: now` means, however late a reader starts.
     started_at: Nanos,
+    /// With `start: now`, until the first listing.
+    selection_start: Option<SelectionStart>,
     /// For `start: now`, by container id. Set after the first listing.
-    start_times: Option<HashMap<String, Nanos>>,
+    start_times: HashMap<String, Nanos>,
     /// Containers of the first list whose inspection has not ended.
     late: HashSet<String>,
     /// By container. The source counts as failing while one of them is selected.
@@ -482,8 +487,8 @@ impl Supervisor {
         for id in self.proxies.relink() {
             self.update_origins(&id);
         }
-        if self.mode.from_now && self.start_times.is_none() {
-            self.start_times = Some(self.assign_start_times(&all));
+        if let Some(start) = self.selection_start.take() {
+            self.start_times = self.assign_start_times(start, &all);
         }
         if at_start && let Some(unmatched) = self.source.selection.unmatched(&all) {
             // A separate tracing target, so that commands that resolve targets themselves can filter it out.
@@ -577,11 +582,11 @@ impl Supervisor {
         Ok(())
     }
 
-    fn assign_start_times(&self, all: &[Deployment]) -> HashMap<String, Nanos> {
+    fn assign_start_times(&self, start: SelectionStart, all: &[Deployment]) -> HashMap<String, Nanos> {
         let sender = &self.shared.sender;
         let reached = |key: &String| SavedPosition::parse(&sender.peek(key)?).reached();
         let read_until = sender.unclaimed().iter().filter_map(reached).max().filter(|time| *time != NO_TIME);
-        let times = StartTimes::take(sender, self.started_at, read_until);
+        let times = StartTimes::take(sender, start, read_until);
         let assign = |one: &Deployment| times.assign(sender, &one.id, reached(&one.id), one.created);
         all.iter()
             .filter(|one| self.is_selected(one))
@@ -667,7 +672,7 @@ impl Supervisor {
 
     fn attach(&mut self, id: &str, at_start: bool) {
         let kind = self.choose_reader(id, at_start);
-        let start_time = self.start_times.as_mut().and_then(|times| times.remove(id));
+        let start_time = self.start_times.remove(id);
         let Some(known) = self.known.get_mut(id) else { return };
         match kind {
             Ok(ReaderKind::File(path, held)) => {
@@ -869,12 +874,6 @@ impl Supervisor {
     }
 
     fn schedule_retry(&mut self, id: &str, name: &str, error: &ClientError) {
-        // It has appeared during this run, so the next one must read all of it.
-        if self.start_times.as_ref().is_some_and(|times| !times.contains_key(id))
-            && self.known.get(id).is_some_and(|known| !known.attached)
-        {
-            self.shared.sender.save_start_time(id, 0);
-        }
         self.rejected.entry(id.to_owned()).or_insert_with(|| {
             let message =
                 format!("cannot inspect {name}; retrying, see the container engine's own log: {error}");

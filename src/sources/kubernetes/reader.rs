@@ -636,7 +636,7 @@ impl RunReader {
     }
 
     fn report_rotation(&mut self, after: Option<Nanos>, before: Option<Nanos>) -> Result<(), Stopped> {
-        let [after, before] = [("after", after), ("and before", before)]
+        let [after, before] = [("after", after.max(self.since)), ("and before", before)]
             .map(|(word, time)| time.map(|time| format!(" {word} {}", to_rfc3339(time))).unwrap_or_default());
         let text = format!("any lines{after}{before} were rotated away before they could be read");
         self.shared.report_gap(GapCause::Rotation, &self.name, &self.origin, &text);

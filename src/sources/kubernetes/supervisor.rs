@@ -17,7 +17,7 @@ use super::reader::{ReaderContext, ReaderEnd, RunName, RunPosition, RunReader};
 use super::{KIND, Kubernetes};
 use crate::event::{NO_TIME, Nanos, ObservedElsewhere, Origin, SECOND, SharedOrigin, nanos, unix_now};
 use crate::input::lifecycle::{LifecycleSender, lifecycle_container, saved_event_time};
-use crate::input::start_times::StartTimes;
+use crate::input::start_times::{SelectionStart, StartTimes};
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
 use crate::net::backoff::Backoff;
 use crate::platform::Deployment;
@@ -89,6 +89,8 @@ pub(super) async fn run(
     mut shutdown: Shutdown,
 ) -> Result<(), SourceError> {
     let (sender, stop, started_at) = (Arc::new(sender), shutdown.clone(), unix_now());
+    let selection = (&source.engine, &source.selection, source.logs);
+    let selection_start = mode.from_now.then(|| SelectionStart::record(&sender, &selection, started_at));
     let health = sender.progress().sources.add(KIND.name);
     let cluster = tokio::select! {
         connected = connect(&source, &sender, &health, mode) => connected?,
@@ -131,7 +133,7 @@ pub(super) async fn run(
         source,
     };
     let mut changes = supervisor.shared.cluster.subscribe();
-    supervisor.start(&changes.borrow_and_update(), started_at);
+    supervisor.start(&changes.borrow_and_update(), selection_start);
     if mode.once {
         return supervisor.read_once().await;
     }
@@ -187,13 +189,12 @@ async fn connect(
 
 impl Supervisor {
     /// Opens the runs that exist, and ends the saved ones that are gone.
-    fn start(&mut self, state: &ClusterState, started_at: Nanos) {
+    fn start(&mut self, state: &ClusterState, selection_start: Option<SelectionStart>) {
         let sender = self.shared.sender.clone();
         let saved = |key: &String| RunPosition::deserialize(sender.peek(key)?).ok();
         let saved = Vec::from_iter(sender.unclaimed().iter().filter_map(saved));
         self.read_until = saved.iter().filter_map(|position| position.cursor.latest).max();
-        self.start_times =
-            self.shared.mode.from_now.then(|| StartTimes::take(&sender, started_at, self.read_until));
+        self.start_times = selection_start.map(|start| StartTimes::take(&sender, start, self.read_until));
         for RunPosition { run, .. } in &saved {
             let pod = self.pods.entry(run.uid.clone()).or_default();
             let next = pod.next_runs.entry(run.container.clone()).or_default();
@@ -361,6 +362,7 @@ impl Supervisor {
         let is_retired = run.slot == RunSlot::Previous && run.number < next;
         let is_awaited = !is_old
             || saved.is_some()
+            || expected.is_some_and(|next| run.number >= next)
             || self.version == 0 && self.read_until.is_some_and(|time| run.started > Some(time));
         if !saved.map_or(has_ended_earlier || is_retired, |saved| saved.is_done) {
             self.spawn(
