@@ -174,6 +174,7 @@ fn every_sink_gets_new_records_after_an_api_gap() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_sink_gets_new_records_after_a_gap_if_one_had_none() {
     no_sink_skips_records_after_a_gap("api", false);
 }

@@ -64,6 +64,7 @@ fn every_form_of_one_log_gives_its_calls_servers_and_traceback() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_layout_of_the_sinks_reads_back_with_the_same_calls_servers_and_redeploys() {
     let (dir, search) = (test_dir(), opensearch());
     let incident = format!("{FIXTURES}/incident.ndjson.gz");

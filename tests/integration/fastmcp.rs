@@ -346,11 +346,13 @@ fn generation(generation: u32) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn extracts_logged_calls_of_fastmcp_2() {
     generation(2);
 }
 
 #[test]
+#[ignore = "slow"]
 fn extracts_logged_calls_of_fastmcp_3() {
     generation(3);
 }

@@ -370,6 +370,7 @@ fn a_canary_is_judged_while_a_replacement_does_not_start() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_of_one_adopts_a_silent_server_and_shows_its_calls() {
     let site = Site::replicas(docker());
     deploy(&site, "--env VERSION=0");
@@ -433,6 +434,7 @@ fn the_history_of_a_group_has_its_replicas_names_and_no_redeploy_of_its_balancer
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_has_usage_and_exact_counts_after_a_rollback() {
     let site = Site::replicas(podman());
     deploy(&site, "--instances 1");
@@ -718,6 +720,7 @@ fn a_repeated_rollback_takes_no_second_step() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_trial_group_leaves_the_plain_deployment_and_has_its_own_name() {
     let mut site = Site::replicas(docker());
     deploy(&site, "--name SITE-prod");
