@@ -32,7 +32,7 @@ pub(super) fn to_pattern(input: &str) -> String {
 }
 
 /// Takes the files out of the targets of `logs`, and returns their patterns. A plain word stays a deployment, and so does
-/// the file that receives the output, unless other files are named.
+/// the file that receives the output, unless it begins with `./` or other files are named.
 pub(super) fn take_log_paths(targets: &mut Vec<String>, is_cluster: bool) -> Vec<String> {
     let is_file = |target: &str| {
         let unrotated = target.trim_end_matches(|c: char| c.is_ascii_digit() || ".-*".contains(c));
@@ -40,6 +40,7 @@ pub(super) fn take_log_paths(targets: &mut Vec<String>, is_cluster: bool) -> Vec
     };
     let output = ConsoleStream::Stdout.redirected_file();
     let is_output = |target: &str| output.is_some() && Inode::from_path(Path::new(target)) == output;
-    let has_input = targets.iter().any(|target| is_file(target) && !is_output(target));
+    let has_input =
+        targets.iter().any(|target| target.starts_with("./") || is_file(target) && !is_output(target));
     targets.extract_if(.., |target| has_input && is_file(target)).map(|path| to_pattern(&path)).collect()
 }

@@ -627,4 +627,7 @@ fn the_file_that_receives_the_output_is_not_read() {
         assert_eq!(terminal.text().matches("in/out is not read").count(), 1, "{}", terminal.text());
         assert_eq!(std::fs::read_to_string(output).unwrap(), "earlier\nnew\n", "{command}");
     }
+    let dir = test_dir();
+    let terminal = crate::harness::spawn_in_pty("$MCPP logs ./out.log >out.log", dir.path()).wait();
+    assert!(terminal.text().contains("out.log is not read"), "{}", terminal.text());
 }
