@@ -367,6 +367,7 @@ impl CheckpointState {
         let mut has_removed = false;
         for (key, read_until) in &retired {
             self.open.remove(key);
+            self.changed |= self.checkpoint.started.remove(key).is_some();
             if self.checkpoint.partitions.remove(key).is_none() {
                 continue;
             }

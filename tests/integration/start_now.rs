@@ -11,16 +11,20 @@ struct Host(TestDir);
 impl Host {
     fn new() -> Host {
         let host = Host(test_dir());
-        let socket = format!("unix://{}/socket", host.0.path().display());
-        let pipeline = json!({
-            "sources": { "in": { "docker": { "targets": ["late"], "host": socket } } },
-            "start": "now",
-            "sinks": { "out": { "console": {} } },
-        });
-        write_file(host.0.path(), "p.yaml", pipeline.to_string());
+        host.select(&["late"]);
         write_file(host.0.path(), "log", "");
         host.log(HOUR, "before the start");
         host
+    }
+
+    fn select(&self, targets: &[&str]) {
+        let socket = format!("unix://{}/socket", self.0.path().display());
+        let pipeline = json!({
+            "sources": { "in": { "docker": { "targets": targets, "host": socket } } },
+            "start": "now",
+            "sinks": { "out": { "console": {} } },
+        });
+        write_file(self.0.path(), "p.yaml", pipeline.to_string());
     }
 
     fn log(&self, age: i64, text: &str) {
@@ -31,13 +35,18 @@ impl Host {
 
     /// Starts an engine that fails inspections until `repair`. An unlisted container appears with an event.
     fn start_engine(&self, is_listed: bool) -> MockEngine {
+        self.start_engine_with(is_listed, (!is_listed).then_some("start"))
+    }
+
+    fn start_engine_with(&self, is_listed: bool, action: Option<&str>) -> MockEngine {
         let dir = self.0.path();
         let inspected = json!({ "Id": "late", "Name": "late", "State": { "Status": "running" }, "LogPath": dir.join("log") });
-        let event = json!({ "Type": "container", "Action": "start", "Actor": { "ID": "late", "Attributes": { "name": "late" } } });
-        let (listed, events) = match is_listed {
-            true => (json!([{ "Id": "late", "Names": ["late"], "State": "running" }]), String::new()),
-            false => (json!([]), format!("{:x}\r\n{event}\n\r\n", event.to_string().len() + 1)),
-        };
+        let event = json!({ "Type": "container", "Action": action, "Actor": { "ID": "late", "Attributes": { "name": "late" } } });
+        let events =
+            action.map(|_| format!("{:x}\r\n{event}\n\r\n", event.to_string().len() + 1)).unwrap_or_default();
+        let listed = json!(
+            is_listed.then(|| json!({ "Id": "late", "Names": ["late"], "State": "running" })).as_slice()
+        );
         let repaired = dir.join("repaired");
         let engine = MockEngine::with_containers(listed, move |path| {
             if path.starts_with("/events") && !path.contains("until") {
@@ -114,14 +123,15 @@ fn a_restart_within_the_backlog_skips_its_rest() {
 }
 
 #[test]
-fn a_new_container_that_was_never_inspected_is_read_after_a_restart() {
+fn a_new_container_that_was_never_inspected_is_read_whole_after_the_selection_changes() {
     let host = Host::new();
     let _first = host.start_engine(false);
     host.run_until("cannot inspect late").stop().assert_code(0);
     let _second = host.start_engine(true);
     host.repair();
-    host.log(0, "during the wait");
-    assert_reads_only_the_new_line(&host.run());
+    host.select(&["late", "other"]);
+    let run = host.run();
+    wait_until("its first line", || run.stdout_so_far().contains("before the start"));
 }
 
 #[test]
@@ -139,13 +149,27 @@ fn restarts_during_the_wait_for_the_engine_lose_no_line() {
 fn a_changed_selection_skips_the_past_of_its_new_containers() {
     let host = Host::new();
     let _engine = host.start_engine(true);
-    let pipeline = std::fs::read_to_string(host.0.path().join("p.yaml")).unwrap();
-    write_file(host.0.path(), "p.yaml", pipeline.replace(r#"["late"]"#, r#"["other"]"#));
+    host.select(&["other"]);
     host.run_until("no container matches").stop().assert_code(0);
     host.log(0, "before the start");
-    write_file(host.0.path(), "p.yaml", pipeline);
+    host.select(&["late"]);
     let run = host.run_until("cannot inspect late");
     host.log(0, "during the wait");
     host.repair();
     assert_reads_only_the_new_line(&run);
+}
+
+#[test]
+fn the_start_time_of_a_removed_container_leaves_the_checkpoint() {
+    let host = Host::new();
+    let has_time = || {
+        let checkpoint = std::fs::read_to_string(host.0.path().join("data/p/p.checkpoint")).unwrap();
+        checkpoint.contains("in/late")
+    };
+    let _first = host.start_engine(true);
+    host.run_until("cannot inspect late").stop().assert_code(0);
+    assert!(has_time());
+    let _second = host.start_engine_with(true, Some("destroy"));
+    let _run = host.run();
+    wait_until("its removal", || !has_time());
 }

@@ -874,6 +874,13 @@ impl Supervisor {
     }
 
     fn schedule_retry(&mut self, id: &str, name: &str, error: &ClientError) {
+        // It has appeared during this run, so the next one must read all of it, even with another selection.
+        if self.mode.from_now
+            && !self.start_times.contains_key(id)
+            && self.known.get(id).is_some_and(|known| !known.attached)
+        {
+            self.shared.sender.save_start_time(id, 0);
+        }
         self.rejected.entry(id.to_owned()).or_insert_with(|| {
             let message =
                 format!("cannot inspect {name}; retrying, see the container engine's own log: {error}");

@@ -362,7 +362,7 @@ impl Supervisor {
         let is_retired = run.slot == RunSlot::Previous && run.number < next;
         let is_awaited = !is_old
             || saved.is_some()
-            || expected.is_some_and(|next| run.number >= next)
+            || start_time.is_some_and(|time| run.started > Some(time))
             || self.version == 0 && self.read_until.is_some_and(|time| run.started > Some(time));
         if !saved.map_or(has_ended_earlier || is_retired, |saved| saved.is_done) {
             self.spawn(
