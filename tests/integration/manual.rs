@@ -154,6 +154,7 @@ fn mcpp_accepts_the_commands_of_every_console_block() {
                 .lines()
                 .filter_map(|line| if has_prompts { line.strip_prefix("$ ") } else { Some(line) });
             let (dir, script) = (workplace(), lines.collect::<Vec<_>>().join("\n"));
+            let script = script.replace("/var/lib/mcpp", "data");
             let (_, _, stderr) = run(&format!("{ISOLATED}{script}\nwait"), dir.path());
             for line in fs::read_to_string(dir.path().join("codes")).unwrap_or_default().lines() {
                 count += 1;

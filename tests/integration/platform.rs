@@ -749,9 +749,10 @@ fn omitted_text_of_a_removed_container_is_reported() {
             engine.host(),
             out.display()
         );
-        let life = mcpp(["run", &crate::harness::write_file(dir.path(), "p.yaml", pipeline)])
-            .current_dir(dir.path())
-            .start();
+        let life =
+            mcpp(["run", &crate::harness::write_file(dir.path(), "p.yaml", pipeline), "--data-dir=data"])
+                .current_dir(dir.path())
+                .start();
         wait_until("the loss", || {
             std::fs::read_to_string(&out)
                 .is_ok_and(|text| text.contains("mcp-a was removed before its log could be read"))
