@@ -607,8 +607,7 @@ fn the_page_shows_a_workload_with_its_pods_and_its_own_lines() {
     assert!(page.post("servers/prod/github/restart")["error"].as_str().unwrap().ends_with("use kubectl"));
 }
 
-#[test]
-fn start_now_keeps_its_time_for_a_quiet_pod_and_reads_a_new_one_whole() {
+fn with_start_now() -> MockCluster {
     let cluster = with_calls();
     let pipeline = json!({
         "sources": { "pods": { "kubernetes": { "labels": { "app": "now" } } } },
@@ -616,12 +615,20 @@ fn start_now_keeps_its_time_for_a_quiet_pod_and_reads_a_new_one_whole() {
         "sinks": { "out": { "console": { "format": "raw" } } },
     });
     write_file(cluster.dir.path(), "pods.yaml", pipeline.to_string());
-    let add_pod = |name: &str, start: &str| {
-        let mut new = pod(&cluster, name, json!({ "app": "now" }), &["server"]);
-        new["status"]["containerStatuses"][0]["state"]["running"]["startedAt"] = json!(start);
-        cluster.objects().logs.insert(format!("{name}/server"), format!("{start} {name}\n"));
-        cluster.objects().announce(new);
-    };
+    cluster
+}
+
+/// Adds a pod that logs its name at its start.
+fn add_pod(cluster: &MockCluster, name: &str, start: &str) {
+    let mut new = pod(cluster, name, json!({ "app": "now" }), &["server"]);
+    new["status"]["containerStatuses"][0]["state"]["running"]["startedAt"] = json!(start);
+    cluster.objects().logs.insert(format!("{name}/server"), format!("{start} {name}\n"));
+    cluster.objects().announce(new);
+}
+
+#[test]
+fn start_now_keeps_its_time_for_a_quiet_pod_and_reads_a_new_one_whole() {
+    let cluster = with_start_now();
     let assert_reads = |expected: &[&str]| {
         let output = cluster.mcpp("run pods.yaml --once --data-dir data").output().assert_code(0);
         let mut lines = Vec::from_iter(output.text().lines());
@@ -629,18 +636,38 @@ fn start_now_keeps_its_time_for_a_quiet_pod_and_reads_a_new_one_whole() {
         assert_eq!(lines, expected);
         assert!(!output.stderr.contains("rotated"), "{}", output.stderr);
     };
-    add_pod("quiet", "2020-01-01T00:00:00Z");
+    add_pod(&cluster, "quiet", "2020-01-01T00:00:00Z");
     assert_reads(&[]);
     // Long enough for a rotation to be possible.
     std::thread::sleep(std::time::Duration::from_secs(6));
     let now = mcpp::event::time::to_rfc3339(mcpp::event::unix_now());
-    add_pod("new", &now);
+    add_pod(&cluster, "new", &now);
     cluster.objects().logs.get_mut("quiet/server").unwrap().push_str(&format!("{now} meanwhile\n"));
     assert_reads(&["meanwhile", "new"]);
     // A stalled watch has hidden a pod that is older than the last line read.
-    add_pod("unseen", "2020-01-01T00:00:00Z");
+    add_pod(&cluster, "unseen", "2020-01-01T00:00:00Z");
     let now = mcpp::event::time::to_rfc3339(mcpp::event::unix_now());
     cluster.objects().logs.get_mut("unseen/server").unwrap().push_str(&format!("{now} missed\n"));
     assert_reads(&["missed"]);
     assert_reads(&[]);
+}
+
+#[test]
+fn start_now_reports_rotations_from_its_time_on() {
+    let cluster = with_start_now();
+    let now = || mcpp::event::time::to_rfc3339(mcpp::event::unix_now());
+    let warnings = || cluster.mcpp("run pods.yaml --once --data-dir data").output().assert_code(0).stderr;
+    let rotate =
+        |name: &str| cluster.objects().logs.insert(format!("{name}/server"), format!("{} kept\n", now()));
+    add_pod(&cluster, "quiet", "2020-01-01T00:00:00Z");
+    assert!(!warnings().contains("rotated"));
+    add_pod(&cluster, "unseen", &now());
+    // Long enough for a rotation to be possible.
+    std::thread::sleep(std::time::Duration::from_secs(6));
+    for name in ["unseen", "quiet"] {
+        rotate(name);
+        let text = warnings();
+        assert!(text.contains(&format!("{name}/server: any lines after")), "{text}");
+        assert!(!text.contains("after 2020"), "{text}");
+    }
 }
