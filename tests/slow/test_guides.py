@@ -29,8 +29,8 @@ from harness import (
 GUIDES = ROOT / "docs/guides"
 BLOCK = re.compile(r"(?:as\s`(\S+)`:\n\n)?^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 STEP = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
-# These would change the machine, or need a registry or Grafana.
-SKIPPED = re.compile(r"\bsudo |docker (load|push) |grafana/grafana|rm -f grafana")
+# These would change the machine, compile mcpp, or need a registry or Grafana.
+SKIPPED = re.compile(r"\bsudo |cargo install |packaging/Dockerfile|docker push |grafana/grafana|rm -f grafana")
 # These only read, so they are repeated until the quoted state is reached.
 REPEATED = re.compile(r"curl (?!.*-X)|mcpp (tools|logs|status|query|analyze|alerts|check|spool|dlq list)|kubectl .*(exec|logs)")
 VARIABLE = {
@@ -176,7 +176,7 @@ class Guides(ClusterCase):
     def test_kubernetes(self) -> None:
         self.stand_ins["registry.example.com/shop"] = self.shop
         self.stand_ins["registry.example.com/mcpp"] = self.image("mcpp").replace(":1", ', tag: "1"')
-        self.stand_ins["/usr/share/doc/mcpp"] = str(ROOT)
+        self.stand_ins["~/src/mcpp"] = str(ROOT)
         self.in_cluster(lambda: self.follow("6-kubernetes.md"))
 
     def test_updates(self) -> None:
