@@ -2,6 +2,7 @@
 
 * A block after "as `NAME`:" is a file, a `console` block has commands, and a `text` block is later output of a background job.
 * The quoted lines must appear in order. `…` is any text; VARIABLE lists what else may differ.
+* A count of a tool's documents must equal its calls in the latest benchmark.
 * A command must succeed, so a page shows a failure with `echo $?`.
 """
 
@@ -33,6 +34,8 @@ STEP = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
 SKIPPED = re.compile(r"\bsudo |cargo install |packaging/Dockerfile|docker push |grafana/grafana|rm -f grafana")
 # These only read, so they are repeated until the quoted state is reached.
 REPEATED = re.compile(r"curl (?!.*-X)|mcpp (tools|logs|status|query|analyze|alerts|check|spool|dlq list)|kubectl .*(exec|logs)")
+BENCHMARK_ROW = re.compile(r"^│ (\w+) +│ ([\d,]+) ", re.MULTILINE)
+COUNTED_TOOL = re.compile(r"_count\?q=tool:(\w+)")
 VARIABLE = {
     r"\d{4}-\d\d-\d\d|\d\d:\d\d(:\d\d(\.\d+)?)?": "TIME",
     r"(?<!\.)\b[0-9a-f]{8,}\b": "ID",
@@ -87,6 +90,7 @@ class Guides(ClusterCase):
             WEB_PORT=self.private["8090"],
         )
         self.jobs: list[Path] = []
+        self.calls: dict[str, str] = {}
         if "CLUSTER_TEST" not in os.environ:
             self.addCleanup(self.remove_images)
             self.create_network()
@@ -117,9 +121,11 @@ class Guides(ClusterCase):
 
     def step(self, command: str, quoted: str) -> None:
         output = self.dir / f"output-{len(self.jobs)}"
+        counted = COUNTED_TOOL.search(command)
+        exact = f'"count":{self.calls[counted[1]]},' if counted else ""
 
         def passes() -> bool:
-            return self.execute(command, output) and appears(quoted, self.read(output))
+            return self.execute(command, output) and appears(quoted, self.read(output)) and exact in self.read(output)
 
         if SKIPPED.search(command):
             report(f"not run: {command}")
@@ -128,9 +134,11 @@ class Guides(ClusterCase):
             self.jobs.append(output)
             self.await_jobs(quoted)
         elif REPEATED.match(command):
-            until(f"{command}\n{quoted}but got\n", passes, describe=lambda: self.read(output))
+            until(f"{command}\n{quoted}{exact}but got\n", passes, describe=lambda: self.read(output))
         else:
             self.assertTrue(passes(), f"{command}\n{quoted}but got\n{self.read(output)}")
+            if command.startswith("mcpp benchmark"):
+                self.calls = {tool: calls.replace(",", "") for tool, calls in BENCHMARK_ROW.findall(self.read(output))}
 
     def follow(self, page: str) -> None:
         self.shell = self.launch("bash", stdin=subprocess.PIPE, bufsize=0, cwd=self.home, start_new_session=True)
