@@ -16,9 +16,9 @@ use crate::event::{Field, Schema};
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(untagged)]
 pub enum FieldNames {
-    /// One name.
+    /// Name one field.
     One(String),
-    /// Several names.
+    /// Name several fields.
     Many(Vec<String>),
 }
 

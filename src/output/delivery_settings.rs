@@ -8,7 +8,7 @@ use crate::net::backoff::full_jitter;
 /// Minimum spool size: a batch must fit in one segment, the unit of dropping, which is a sixteenth of the spool.
 pub const MIN_SPOOL_SIZE: u64 = 4 << 20;
 
-/// Batching and retry settings of a network sink. The [defaults](#delivery-defaults) depend on the kind
+/// Sets how a network sink batches and retries. The [defaults](#delivery-defaults) depend on the kind
 /// of sink. Failed requests are retried until they succeed; permanently rejected events become dead letters.
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
@@ -61,16 +61,16 @@ pub enum WhenFull {
     DropOldest,
 }
 
-/// Buffer events on disk while a network destination cannot accept them, and deliver them later, even after a restart.
-/// On by default if there are two or more sinks, or if one sink writes to several tenants, addresses, indices or
-/// topics, so that none blocks another. For `s3` it is on unless `--once` is given. Requires a data directory.
+/// Buffers events on disk while a network destination cannot accept them, and delivers them later, even after a restart.
+/// It is on by default if there are two or more sinks, or if one sink writes to several tenants, addresses, indices or
+/// topics, so that none blocks another. For `s3` it is on unless `--once` is given. It requires a data directory.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 #[serde(untagged)]
 pub enum SpoolChoice {
-    /// `true`: use the default settings. `false`: disable the spool, after delivering any events left by an earlier
-    /// run.
+    /// `true` enables the spool with the default settings. `false` disables it, after delivering any events left by an
+    /// earlier run.
     Given(bool),
-    /// Enable the spool with these settings.
+    /// Enable the spool with custom settings.
     Settings(SpoolSettings),
 }
 

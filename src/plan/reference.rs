@@ -9,6 +9,9 @@ use super::build::kinds;
 use crate::config::pipeline_file::{ComponentKind, RunOptions};
 use crate::expr::functions::FUNCTIONS;
 
+/// Ends the sentence that introduces the table of a map.
+const HAS_SETTINGS: &str = "has these settings:";
+
 /// Returns the JSON Schema of a pipeline file, for completion and validation in editors.
 pub fn json_schema() -> Value {
     let kinds = kinds();
@@ -143,7 +146,7 @@ fn prefix_refs(value: &mut Value, prefix: &str) {
 pub fn pages() -> [(&'static str, String); 5] {
     let (kinds, mut run, mut functions) = (kinds(), String::new(), String::new());
     run.push_str(
-        "## Settings of the run\n\nAt the top of the file, beside `sources`, `stages` and `sinks`.\n\n",
+        "## Settings of the run\n\nThese settings belong at the top of the file, beside `sources`, `stages` and `sinks`.\n\n",
     );
     let options = schemars::schema_for!(RunOptions).to_value();
     write_settings(&mut run, &options, &options, &[]);
@@ -152,7 +155,7 @@ pub fn pages() -> [(&'static str, String); 5] {
     sinks.push_str("## Beside a sink's kind\n\n`stages:` lists stages that apply only to this sink.\n\n");
     for key in &kinds.sink_options {
         let schema = (key.schema)().to_value();
-        let text = schema["description"].as_str().map_or_else(|| capitalize(key.summary), one_line);
+        let text = schema["description"].as_str().map_or_else(|| to_sentence(key.summary), one_line);
         let _ = writeln!(sinks, "### `{}`\n\n{text}\n", key.name);
         write_settings(&mut sinks, &schema, &schema, &[]);
     }
@@ -188,7 +191,7 @@ fn kinds_page(category: &str, kinds: &[ComponentKind]) -> String {
         out.push_str("## Shared settings\n\n");
     }
     for (text, kinds) in &users {
-        let mut own = text.replacen(':', &format!(" of {}:", kinds.join(", ")), 1);
+        let mut own = text.replacen(HAS_SETTINGS, &format!("of {} {HAS_SETTINGS}", join_with_and(kinds)), 1);
         // A nested table that is also shared, such as `tls` in `oauth2`, appears once.
         for other in users.keys() {
             own = own.replace(other.as_str(), "");
@@ -217,27 +220,18 @@ fn write_kind(out: &mut String, category: &str, kind: &ComponentKind, shared: &[
             let _ = writeln!(out, "{}\n", text.trim());
         }
         None => {
-            let _ = writeln!(out, "{}.\n", capitalize(kind.summary));
+            let _ = writeln!(out, "{}\n", to_sentence(kind.summary));
         }
     }
     write_settings(out, &schema, &schema, shared);
 }
 
-/// Writes the table of a map's settings, or one section per alternative. It links to the `shared` nested tables.
+/// Writes the table of a map's settings, or that of its alternatives. It links to the `shared` nested tables.
 fn write_settings(out: &mut String, schema: &Value, root: &Value, shared: &[&String]) {
     let schema = resolve(schema, root);
     let alternatives = alternatives(schema);
     if !alternatives.is_empty() {
-        for alternative in alternatives {
-            let own = resolve(alternative, root);
-            let text = alternative["description"].as_str().or(own["description"].as_str()).unwrap_or("");
-            if own.get("properties").is_some() {
-                let _ = writeln!(out, "As a map. {}\n", one_line(text));
-                write_settings(out, own, root, shared);
-            } else {
-                let _ = writeln!(out, "As {}. {}\n", describe(own, root), one_line(text));
-            }
-        }
+        write_forms(out, &alternatives, root, shared);
         return;
     }
     let Some(properties) = schema["properties"].as_object().filter(|properties| !properties.is_empty())
@@ -274,6 +268,22 @@ fn write_settings(out: &mut String, schema: &Value, root: &Value, shared: &[&Str
     out.extend(tables.filter(|text| !shared.contains(&text)));
 }
 
+/// Writes a table of the forms that a value can take, and then the settings of its map form.
+fn write_forms(out: &mut String, forms: &[&Value], root: &Value, shared: &[&String]) {
+    out.push_str("The value takes one of these forms:\n\n| form | meaning |\n| --- | --- |\n");
+    for form in forms {
+        let own = resolve(form, root);
+        let text = form["description"].as_str().or(own["description"].as_str()).unwrap_or("");
+        let _ = writeln!(out, "| {} | {} |", cell(&describe(own, root)), cell(text));
+    }
+    out.push('\n');
+
+    for map in forms.iter().filter(|form| resolve(form, root).get("properties").is_some()) {
+        let _ = writeln!(out, "The map {HAS_SETTINGS}\n");
+        write_settings(out, map, root, shared);
+    }
+}
+
 /// The tables of a setting's nested maps.
 fn nested(name: &str, property: &Value, root: &Value) -> String {
     let mut out = String::new();
@@ -287,21 +297,21 @@ fn nested(name: &str, property: &Value, root: &Value) -> String {
         let candidate = resolve(candidate, root);
         let items = resolve(&candidate["items"], root);
         let values = resolve(&candidate["additionalProperties"], root);
-        for (map, how) in [(candidate, ""), (items, " (each list item)"), (values, " (each map value)")] {
+        for (map, subject) in [(candidate, "The map"), (items, "Each item of"), (values, "Each value of")] {
             if map["properties"].as_object().is_some_and(|properties| !properties.is_empty()) {
-                maps.push((map, how));
+                maps.push((map, subject));
             }
         }
     }
     // A setting that takes a map or a list of such maps needs one table.
     maps.dedup_by(|a, b| a.0 == b.0);
-    for (map, how) in maps {
-        let _ = writeln!(out, "In `{name}`{how}:\n");
+    for (map, subject) in maps {
+        let _ = writeln!(out, "{subject} `{name}` {HAS_SETTINGS}\n");
+        write_settings(&mut out, map, root, &[]);
         // A one-paragraph description would only repeat the setting's own.
         if let Some(text) = map["description"].as_str().filter(|text| text.contains("\n\n")) {
             let _ = writeln!(out, "{}\n", text.trim());
         }
-        write_settings(&mut out, map, root, &[]);
     }
     out
 }
@@ -354,7 +364,11 @@ fn describe(schema: &Value, root: &Value) -> String {
             "string" => "text".to_owned(),
             "integer" => "whole number".to_owned(),
             "boolean" => "`true`, `false`".to_owned(),
-            "array" => format!("list of {}", describe(&schema["items"], root)),
+            "array" => match describe(&schema["items"], root).as_str() {
+                "any" => "list".to_owned(),
+                item @ ("map" | "number" | "whole number") => format!("list of {item}s"),
+                items => format!("list of {items}"),
+            },
             "object" => "map".to_owned(),
             other => other.to_owned(),
         })
@@ -369,9 +383,16 @@ fn unquoted(value: &Value) -> String {
     }
 }
 
-fn capitalize(text: &str) -> String {
+fn to_sentence(text: &str) -> String {
     let mut letters = text.chars();
-    letters.next().map_or(String::new(), |first| first.to_uppercase().chain(letters).collect())
+    letters.next().map_or(String::new(), |first| first.to_uppercase().chain(letters).chain(['.']).collect())
+}
+
+fn join_with_and(words: &[String]) -> String {
+    match words {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => words.concat(),
+    }
 }
 
 fn one_line(text: &str) -> String {

@@ -20,7 +20,7 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// The fields to remove, for example `drop: [request_id, user.email]`. A dotted name also matches a nested field.
+/// Removes fields, for example `drop: [request_id, user.email]`. A dotted name also matches a nested field.
 /// `user.*` stands for the record's top-level keys that begin with `user.`, and for its object `user`.
 /// `message` cannot be removed, and some sinks always write a time. A key that `parse` has read as the time or level is
 /// already absent from the output; to remove its value, name `timestamp` or `level`.

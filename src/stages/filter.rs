@@ -34,9 +34,9 @@ pub const KIND: StageKind = StageKind {
 pub enum FilterSettings {
     /// Keep events for which the expression is true.
     Expression(String),
-    /// Patterns and an expression. An event is kept if it passes all of them.
+    /// Keep events that pass all the given patterns and the expression.
     Patterns(FilterPatterns),
-    /// `false` drops every event, which is useful inside `when`.
+    /// `true` keeps every event. `false` drops every event, which is useful inside `when`.
     Constant(bool),
 }
 

@@ -21,8 +21,8 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// The only fields to keep, for example `keep: [level, deployment, tool.name]`. `timestamp`, `message` and `stream` are
-/// always kept; `drop` removes the first and the last. `user.*` has the same meaning as in `drop`.
+/// Keeps only the named fields, for example `keep: [level, deployment, tool.name]`. `timestamp`, `message` and `stream`
+/// are always kept; `drop` removes the first and the last. `user.*` has the same meaning as in `drop`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct KeepSettings(FieldNames);
 

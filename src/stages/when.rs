@@ -29,14 +29,14 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Selects events by a condition; see [Conditional stages and routes](stages.md#conditional-stages-and-routes).
-/// As a stage, it has
-/// `stages` or `else` beside it, for example `when: level < INFO, stages: [ { sample: { rate: 0.1 } } ]`.
+/// As a stage, it has `stages` or `else` beside it, for example
+/// `when: level < INFO, stages: [ { sample: { rate: 0.1 } } ]`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(untagged)]
 pub enum WhenSettings {
     /// Select the events for which the expression is true.
     Expression(String),
-    /// Select all events or none.
+    /// `true` selects all events, and `false` selects none.
     Constant(bool),
 }
 

@@ -38,25 +38,29 @@ Names are the same in every Prometheus format. Empty labels and unknown values a
 const METRICS_SECTIONS: [(&str, &str, &[MetricInfo]); 5] = [
     (
         "Containers",
-        "Exposed by `mcpp metrics`, and by `mcpp metrics --serve ADDRESS` at `/metrics`. JSON and CSV name them without `mcp_deployment_` and `_total`.",
+        "These are exposed by `mcpp metrics`, and by `mcpp metrics --serve ADDRESS` at `/metrics`. JSON and CSV name them without `mcp_deployment_` and `_total`.",
         CONTAINERS,
     ),
     (
         "The host",
-        "Exposed with the containers' metrics in the Prometheus format, on Linux and if the engine is at a Unix socket. They describe the machine on which mcpp runs. Alert on them in Prometheus; mcpp's own rules have [`log_disk`](health.md#rules).",
+        "These are exposed with the containers' metrics in the Prometheus format, on Linux and if the engine is at a Unix socket. They describe the machine on which mcpp runs. Alert on them in Prometheus; mcpp's own rules have [`log_disk`](health.md#rules).",
         HOST,
     ),
     (
         "Tool calls",
-        "Exposed by `mcpp metrics` and by the `prometheus` sink of pipelines with a `metrics: tools` stage. The last two also cover custom metrics.",
+        "These are exposed by `mcpp metrics` and by the `prometheus` sink of pipelines with a `metrics: tools` stage. The last two also cover custom metrics.",
         TOOLS,
     ),
     (
         "Clients and other requests",
-        "Exposed with the tool calls, for servers behind [a relay](wrap.md). Clients beyond a server's first 64, and methods that MCP does not define, count as `__other__`.",
+        "These are exposed with the tool calls, for servers behind [a relay](wrap.md). Clients beyond a server's first 64, and methods that MCP does not define, count as `__other__`.",
         RELAYS,
     ),
-    ("mcpp itself", "Exposed by `mcpp run` at `/metrics` on the `api:` address, in this order.", INTERNAL),
+    (
+        "mcpp itself",
+        "These are exposed by `mcpp run` at `/metrics` on the `api:` address, in this order.",
+        INTERNAL,
+    ),
 ];
 
 fn bless() -> bool {
@@ -111,6 +115,36 @@ fn reference_matches_the_types() {
             assert!(page == wanted, "{path} is out of date: MCPP_BLESS=1 tests/run generated_docs::");
         }
     }
+}
+
+/// Whether a paragraph lacks its final punctuation, or opens with a phrase such as "As a map" that no clause follows.
+fn is_fragment(paragraph: &str) -> bool {
+    let without_code = paragraph.split('`').step_by(2).collect::<String>().replace('\n', " ");
+    let first_sentence = without_code.split(". ").next().unwrap();
+    let opens_with_phrase = ["As ", "At ", "In ", "With "].iter().any(|word| paragraph.starts_with(word));
+    let clause = first_sentence.split_once(',').map_or("", |(_, clause)| clause);
+    let clause_words = clause.split(' ').filter(|word| word.contains(char::is_alphabetic)).count();
+
+    !paragraph.ends_with(['.', ':']) || opens_with_phrase && clause_words < 3
+}
+
+#[test]
+fn generated_paragraphs_are_sentences() {
+    for fragment in [
+        "As `true`, `false`. Select all events or none.",
+        "In `tls` of `http`, `otlp`, `forward`:",
+        "At the top of the file, beside `sources`, `stages` and `sinks`.",
+        "`true` sends the sink the events that match no sink's `when`",
+    ] {
+        assert!(is_fragment(fragment), "{fragment}");
+    }
+
+    let pages = reference::pages().map(|(_, text)| text).join("\n");
+    let blocks = pages.split("```").step_by(2).flat_map(|text| text.split("\n\n")).map(str::trim);
+    let paragraphs: Vec<_> =
+        blocks.filter(|block| !block.is_empty() && !block.starts_with(['#', '|'])).collect();
+    let fragments: Vec<_> = paragraphs.iter().filter(|paragraph| is_fragment(paragraph)).collect();
+    assert!(paragraphs.len() > 100 && fragments.is_empty(), "{fragments:#?}");
 }
 
 #[test]

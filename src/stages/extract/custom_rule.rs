@@ -20,7 +20,7 @@ use crate::config::{Diags, Settings};
 use crate::event::{ErrorClass, Value};
 use crate::expr::prefilter::{RequiredLiterals, pattern_literals};
 
-/// Recognises tool calls in custom log lines by a `phrase` or a `regex`, and by `fields`. Placeholders such as `{tool}`
+/// A rule finds tool calls in custom log lines by a `phrase` or a `regex`, and by `fields`. Placeholders such as `{tool}`
 /// and named groups such as `(?<tool>\w+)` capture the details:
 ///
 /// - `tool`: the tool's name.

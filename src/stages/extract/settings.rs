@@ -13,9 +13,9 @@ use crate::stages::Stage;
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]
 pub enum ExtractSettings {
-    /// All built-in formats.
+    /// Recognise all built-in formats.
     What(ExtractTarget),
-    /// Built-in formats and custom rules.
+    /// Apply custom rules, with or without the built-in formats.
     Rules(ExtractRules),
 }
 

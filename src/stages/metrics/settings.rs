@@ -29,9 +29,9 @@ use crate::stages::Stage;
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]
 pub enum MetricsSettings {
-    /// The tool metrics.
+    /// Count the tool metrics.
     What(BuiltinMetrics),
-    /// Custom metrics as well.
+    /// Configure the tool metrics, or add custom ones.
     Own(OwnSettings),
 }
 

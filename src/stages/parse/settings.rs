@@ -21,10 +21,10 @@ use crate::config::units::Size;
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub enum ParseSettings {
-    /// The log format: `auto` (detect per line), `json`, `logfmt`, `text` (extract nothing), or a format name such as
+    /// Name the log format: `auto` (detect per line), `json`, `logfmt`, `text` (extract nothing), or another such as
     /// `syslog`, `python` or `klog`.
     Name(String),
-    /// A log format with options.
+    /// Parse a format, a pattern or a regular expression, with options.
     Map(ParseOptions),
 }
 
