@@ -135,8 +135,8 @@ pub struct DeployArgs {
 #[derive(Clone, Debug, Args)]
 
 struct GroupFlags {
-    /// Run replicas behind a balancer. `rolling` replaces them without losing a call. `recreate` stops the old ones
-    /// first, for a server that locks its data.
+    /// Run replicas behind a balancer. `rolling` starts the new ones first, and cuts the sessions that outlast --drain.
+    /// `recreate` stops the old ones first, for a server that locks its data.
     #[arg(long, value_parser = parse_strategy)]
     strategy: Option<String>,
     /// Run this many replicas. Default: the group's, else 1.
