@@ -162,6 +162,11 @@ impl Checkpointer {
         }
     }
 
+    /// The saved start time of a source or a partition.
+    pub(super) fn start_time(&self, key: &str) -> Option<Nanos> {
+        self.lock().checkpoint.started.get(key).copied()
+    }
+
     /// Saves the start time of a source or a partition, and returns the previous one.
     pub(super) fn save_start_time(&self, key: String, time: Nanos) -> Option<Nanos> {
         let mut state = self.lock();

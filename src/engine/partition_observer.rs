@@ -65,6 +65,9 @@ impl PartitionObserver for StartupBarrier {
         let checkpointer = self.shared.checkpointer.as_ref().filter(|_| self.shared.saves_positions);
         checkpointer.map(|checkpointer| checkpointer.take_start_times(prefix)).unwrap_or_default()
     }
+    fn start_time(&self, key: &str) -> Option<Nanos> {
+        self.shared.checkpointer.as_ref().filter(|_| self.shared.saves_positions)?.start_time(key)
+    }
     fn save_start_time(&self, key: String, time: Nanos) -> Option<Nanos> {
         self.shared.checkpointer.as_ref().filter(|_| self.shared.saves_positions)?.save_start_time(key, time)
     }

@@ -131,6 +131,10 @@ pub trait PartitionObserver: Send + Sync {
     fn take_start_times(&self, _prefix: &str) -> HashMap<String, Nanos> {
         HashMap::new()
     }
+    /// The saved start time of a source or a partition.
+    fn start_time(&self, _key: &str) -> Option<Nanos> {
+        None
+    }
     /// Saves the start time of a source or a partition, and returns the previous one.
     fn save_start_time(&self, _key: String, _time: Nanos) -> Option<Nanos> {
         None
@@ -350,9 +354,14 @@ impl SourceSender {
         self.shared.observer.take_start_times(&self.prefix)
     }
 
-    /// Saves the time from which a partition is read, and returns the previous one.
-    pub fn save_start_time(&self, key: &str, time: Nanos) -> Option<Nanos> {
-        self.shared.observer.save_start_time(format!("{}{key}", self.prefix), time)
+    /// The saved time from which a partition is read.
+    pub fn start_time(&self, key: &str) -> Option<Nanos> {
+        self.shared.observer.start_time(&format!("{}{key}", self.prefix))
+    }
+
+    /// Saves the time from which a partition is read.
+    pub fn save_start_time(&self, key: &str, time: Nanos) {
+        self.shared.observer.save_start_time(format!("{}{key}", self.prefix), time);
     }
 
     fn source_name(&self) -> &str {

@@ -2,10 +2,11 @@
 //!
 //! The times are checkpointed, because a container's position has no time until its first record is delivered.
 
-use std::collections::HashMap;
-use std::fmt::Debug;
+mod selection_key;
 
-use xxhash_rust::xxh3::xxh3_64;
+use std::collections::HashMap;
+
+pub(crate) use selection_key::SelectionKey;
 
 use super::SourceSender;
 use crate::event::{Nanos, SECOND};
@@ -21,12 +22,11 @@ pub(crate) struct SelectionStart {
 
 impl SelectionStart {
     /// Saves the start unless the selection has one. Call it before waiting for the engine.
-    pub(crate) fn record(sender: &SourceSender, selection: &impl Debug, now: Nanos) -> SelectionStart {
-        // If an upgrade changes this text, the containers' creation times decide, as for a changed selection.
-        let key = format!("selection-{:016x}", xxh3_64(format!("{selection:?}").as_bytes()));
-        let since = sender.save_start_time(&key, now).map_or(now, |earlier| earlier.min(now));
-        sender.save_start_time(&key, since);
-        SelectionStart { key, now, since }
+    pub(crate) fn record(sender: &SourceSender, key: SelectionKey, now: Nanos) -> SelectionStart {
+        let saved = sender.start_time(&key.current).or_else(|| sender.start_time(&key.legacy));
+        let since = saved.map_or(now, |earlier| earlier.min(now));
+        sender.save_start_time(&key.current, since);
+        SelectionStart { key: key.current, now, since }
     }
 }
 

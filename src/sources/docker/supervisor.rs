@@ -42,7 +42,7 @@ use crate::input::file_reader::{self, FilePosition, GapReport, RunBoundaries, Ru
 use crate::input::lifecycle::{
     LifecycleSender, lifecycle_container, lifecycle_key, lifecycle_name, report_gap, saved_event_time,
 };
-use crate::input::start_times::{SelectionStart, StartTimes};
+use crate::input::start_times::{SelectionKey, SelectionStart, StartTimes};
 use crate::input::{DynDecoder, PartitionStart, RunMode, Shutdown, SourceError, SourceSender};
 use crate::net::backoff::Backoff;
 use crate::platform::deployment::ContainerState;
@@ -78,8 +78,8 @@ pub(super) async fn run(
     mut shutdown: Shutdown,
 ) -> Result<(), SourceError> {
     let (sender, started_at) = (Arc::new(sender), unix_now());
-    let selection = (&source.engine, &source.selection);
-    let selection_start = mode.from_now.then(|| SelectionStart::record(&sender, &selection, started_at));
+    let key = SelectionKey::new(&source.engine, &source.selection, None);
+    let selection_start = mode.from_now.then(|| SelectionStart::record(&sender, key, started_at));
     let mut backoff = Backoff::default();
     let mut lost = false;
     let health = sender.progress().sources.add("docker");

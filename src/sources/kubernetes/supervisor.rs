@@ -17,7 +17,7 @@ use super::reader::{ReaderContext, ReaderEnd, RunName, RunPosition, RunReader};
 use super::{KIND, Kubernetes};
 use crate::event::{NO_TIME, Nanos, ObservedElsewhere, Origin, SECOND, SharedOrigin, nanos, unix_now};
 use crate::input::lifecycle::{LifecycleSender, lifecycle_container, saved_event_time};
-use crate::input::start_times::{SelectionStart, StartTimes};
+use crate::input::start_times::{SelectionKey, SelectionStart, StartTimes};
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
 use crate::net::backoff::Backoff;
 use crate::platform::Deployment;
@@ -89,8 +89,8 @@ pub(super) async fn run(
     mut shutdown: Shutdown,
 ) -> Result<(), SourceError> {
     let (sender, stop, started_at) = (Arc::new(sender), shutdown.clone(), unix_now());
-    let selection = (&source.engine, &source.selection, source.logs);
-    let selection_start = mode.from_now.then(|| SelectionStart::record(&sender, &selection, started_at));
+    let key = SelectionKey::new(&source.engine, &source.selection, Some(source.logs));
+    let selection_start = mode.from_now.then(|| SelectionStart::record(&sender, key, started_at));
     let health = sender.progress().sources.add(KIND.name);
     let cluster = tokio::select! {
         connected = connect(&source, &sender, &health, mode) => connected?,

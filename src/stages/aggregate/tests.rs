@@ -371,3 +371,18 @@ proptest! {
         prop_assert_eq!((counted + late, late as u64), (all, aggregator.problems(&total).late));
     }
 }
+
+/// Checkpoints contain these texts, so a renamed variant or a new field would discard the open windows.
+#[test]
+fn names_in_saved_fingerprints_are_stable() {
+    use AccumulatorKind::{Count, Different, First, Greatest, Last, Least, Often, Percentiles, Sum};
+
+    let windows = [WindowKind::Grid { length: 2, every: 1 }, WindowKind::Session { pause: 3 }];
+    assert_eq!(format!("{windows:?}"), "[Grid { length: 2, every: 1 }, Session { pause: 3 }]");
+
+    let accumulators = [Count, Sum, Least, Greatest, First, Last, Different, Often, Percentiles];
+    assert_eq!(
+        format!("{accumulators:?}"),
+        "[Count, Sum, Least, Greatest, First, Last, Different, Often, Percentiles]"
+    );
+}

@@ -1,9 +1,10 @@
 use serde_json::json;
 
+use super::definition::{MetricDefinition, MetricSource};
 use super::*;
 use crate::event::reducer::AnyAggregate;
 use crate::event::{Cell as Value, HOUR, Origin, Row, SharedOrigin};
-use crate::metrics::ExpositionFormat;
+use crate::metrics::{ExpositionFormat, MetricType};
 use crate::stages::Stage;
 use crate::stages::aggregator::DynAggregator;
 use crate::stages::testing::{apply, batch, json_batch, open_schema, stage_in};
@@ -519,4 +520,24 @@ fn series_last_as_long_as_their_container() {
     let found = samples_of(&exposition(&*aggregator, &total), "mcp_tool_calls_total");
     assert_eq!(found, [r#"mcp_tool_calls_total{deployment="c0",tool="x"} 1"#]);
     assert!(aggregator.save(&total).get().len() < 1_000);
+}
+
+/// Checkpoints contain this text, so a renamed variant would discard the saved totals.
+#[test]
+fn saved_fingerprints_are_stable() {
+    let metrics = vec![
+        MetricDefinition::new("a", "", MetricType::Counter, MetricSource::Events, &[]),
+        MetricDefinition::new("b", "", MetricType::Gauge, MetricSource::Having(Field::DEPLOYMENT), &[]),
+        MetricDefinition::new(
+            "c",
+            "",
+            MetricType::Histogram,
+            MetricSource::Numbers(Field::named("n")),
+            &[0.5, 1.0],
+        ),
+    ];
+    assert_eq!(
+        LabelSet::new(vec![("server".into(), Field::DEPLOYMENT)], metrics).fingerprint(),
+        "a Counter Events [], b Gauge Having(deployment) [], c Histogram Numbers(n) [0.5, 1.0] by deployment"
+    );
 }
