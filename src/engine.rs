@@ -132,7 +132,8 @@ impl RunOutcome {
 }
 
 /// Hint for thread creation errors.
-const THREADS: &str = "raise the limit on processes (`ulimit -u`, a container's `pids_limit`) or on memory";
+pub(crate) const THREADS: &str =
+    "raise the limit on processes (`ulimit -u`, a container's `pids_limit`) or on memory";
 
 /// Why a run could not start or continue.
 #[derive(Debug, thiserror::Error)]

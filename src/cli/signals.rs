@@ -64,7 +64,7 @@ pub(super) fn forward(sender: Sender<RunSignal>, forced_exit_code: u8) -> Result
                 }
             });
         })
-        .map_err(cannot_listen)?;
+        .map_err(cannot_spawn)?;
     is_ready.recv().unwrap_or(Ok(())).map_err(cannot_listen)
 }
 
@@ -100,7 +100,7 @@ pub(super) fn listen(stop: watch::Sender<bool>, forced_exit_code: u8) -> Result<
                 }
             });
         })
-        .map_err(cannot_listen)?;
+        .map_err(cannot_spawn)?;
     is_ready.recv().unwrap_or(Ok(())).map_err(cannot_listen)?;
     Ok(caught)
 }
@@ -119,6 +119,10 @@ pub(super) fn stop_at_hangup(stop: watch::Sender<bool>) -> Result<(), CommandErr
         stop.send_replace(true);
     });
     Ok(())
+}
+
+fn cannot_spawn(cause: std::io::Error) -> CommandError {
+    fail(&format!("cannot start a thread for signals: {cause}; {}", crate::engine::THREADS))
 }
 
 fn cannot_listen(cause: std::io::Error) -> CommandError {
