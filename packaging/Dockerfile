@@ -4,10 +4,11 @@
 #
 # See packaging/compose.yaml for how it is run.
 FROM rust:1.95-bookworm AS build
-RUN apt-get update && apt-get install -y --no-install-recommends cmake g++ pkg-config libssl-dev
+RUN apt-get update && apt-get install -y --no-install-recommends pkg-config libssl-dev
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked && strip target/release/mcpp
+# The system's OpenSSL gets its security updates with the base image.
+RUN OPENSSL_NO_VENDOR=1 cargo build --release --locked && strip target/release/mcpp
 
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libssl3 \

@@ -26,7 +26,7 @@ jobs:
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Install the build tools
         if: runner.os == 'Linux'
-        run: sudo apt-get update && sudo apt-get install -y cmake g++ libssl-dev pkg-config python3-venv tzdata
+        run: sudo apt-get update && sudo apt-get install -y build-essential libssl-dev pkg-config python3-venv tzdata
       - run: packaging/release
       - name: Install the wheel and run the quickstart
         run: |

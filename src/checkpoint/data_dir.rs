@@ -283,7 +283,7 @@ fn is_needed(saved: &Checkpoint, entry: &JournalEntry) -> bool {
 
 fn append(file: &mut File, lines: &[u8]) -> io::Result<()> {
     let length = file.metadata()?.len();
-    let (first, rest) = lines.split_at(if cfg!(feature = "faults") { lines.len() / 2 } else { lines.len() });
+    let (first, rest) = lines.split_at(if failpoint::ENABLED { lines.len() / 2 } else { lines.len() });
     let written = file.write_all(first).and_then(|()| {
         failpoint::point("cut-half-written");
         file.write_all(rest)?;

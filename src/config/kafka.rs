@@ -1,8 +1,10 @@
 //! Kafka connection settings shared by the source and the sink, and their librdkafka options.
 
 use std::collections::BTreeMap;
-use std::fmt;
+use std::{env, fmt};
 
+use pem::{EncodeConfig, LineEnding, Pem};
+use rustls::RootCertStore;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -130,6 +132,11 @@ impl ClusterSettings {
                 set("enable.ssl.certificate.verification", "false");
             }
         }
+        if self.trusts_system_roots(protocol)
+            && let Some(roots) = system_roots()
+        {
+            set("ssl.ca.pem", &roots);
+        }
         if let Some(sasl) = &self.sasl {
             let mechanism = match sasl.mechanism {
                 Mechanism::Plain => "PLAIN",
@@ -143,6 +150,16 @@ impl ClusterSettings {
         options
     }
 
+    /// Whether the connection uses TLS, and neither the settings nor the raw options name a CA.
+    fn trusts_system_roots(&self, protocol: &str) -> bool {
+        let protocol = self.librdkafka.get("security.protocol").and_then(Value::as_str).unwrap_or(protocol);
+        let has_ca = matches!(&self.tls, Some(TlsChoice::Settings(tls)) if tls.ca.is_some());
+        let has_raw_ca =
+            ["ssl.ca.location", "ssl.ca.pem"].iter().any(|key| self.librdkafka.contains_key(*key));
+
+        protocol.to_ascii_lowercase().ends_with("ssl") && !has_ca && !has_raw_ca
+    }
+
     /// The raw librdkafka options. Apply them last, so that they take precedence.
     pub fn overrides(&self) -> Vec<(String, String)> {
         let text = |value: &Value| match value {
@@ -151,6 +168,25 @@ impl ClusterSettings {
         };
         self.librdkafka.iter().map(|(key, value)| (key.clone(), text(value))).collect()
     }
+}
+
+/// The certificates that the system's OpenSSL trusts, as PEM. An OpenSSL inside the binary would look for them in the
+/// directory that was chosen at its build.
+fn system_roots() -> Option<String> {
+    let mut roots = rustls_native_certs::load_native_certs().certs;
+    // For OpenSSL, `SSL_CERT_FILE` leaves the system's directory in effect, and `SSL_CERT_DIR` its file.
+    if env::var_os("SSL_CERT_FILE").is_some() != env::var_os("SSL_CERT_DIR").is_some() {
+        for dir in openssl_probe::candidate_cert_dirs() {
+            roots.extend(rustls_native_certs::load_certs_from_paths(None, Some(dir)).certs);
+        }
+    }
+
+    // One invalid certificate would make librdkafka refuse them all.
+    roots.retain(|root| RootCertStore::empty().add(root.clone()).is_ok());
+    let blocks = Vec::from_iter(roots.iter().map(|root| Pem::new("CERTIFICATE", root.as_ref())));
+    let format = EncodeConfig::new().set_line_ending(LineEnding::LF);
+
+    (!blocks.is_empty()).then(|| pem::encode_many_config(&blocks, format))
 }
 
 #[cfg(test)]
@@ -184,6 +220,22 @@ mod tests {
             assert_eq!(options.contains_key("enable.ssl.certificate.verification"), own);
             let mechanism = options.get("sasl.mechanisms").map(String::as_str);
             assert_eq!(mechanism, sasl.is_some().then_some("SCRAM-SHA-512"));
+        }
+    }
+
+    #[test]
+    fn a_named_ca_excludes_the_system_roots() {
+        for (settings, protocol, expected) in [
+            (r#""tls": true"#, "ssl", true),
+            (r#""tls": {"cert": "c.pem"}"#, "sasl_ssl", true),
+            (r#""librdkafka": {"security.protocol": "SASL_SSL"}"#, "plaintext", true),
+            (r#""tls": false"#, "plaintext", false),
+            (r#""tls": {"ca": "ca.pem"}"#, "ssl", false),
+            (r#""tls": true, "librdkafka": {"ssl.ca.location": "ca.pem"}"#, "ssl", false),
+        ] {
+            let cluster: ClusterSettings =
+                serde_json::from_str(&format!(r#"{{"brokers": [], {settings}}}"#)).unwrap();
+            assert_eq!(cluster.trusts_system_roots(protocol), expected, "{settings}");
         }
     }
 

@@ -486,7 +486,7 @@ fn append_or_roll_back(current: &mut OpenOutput, bytes: &[u8]) -> io::Result<()>
     }
     failpoint::point("file-before-write");
     let mut file = &*current.file;
-    let (first, rest) = bytes.split_at(if cfg!(feature = "faults") { bytes.len() / 2 } else { bytes.len() });
+    let (first, rest) = bytes.split_at(if failpoint::ENABLED { bytes.len() / 2 } else { bytes.len() });
     let written = file.write_all(first).and_then(|()| {
         failpoint::point("file-half-written");
         file.write_all(rest)

@@ -1,18 +1,23 @@
 //! Failpoints: named points at which a test can abort the process, like `kill -9`.
 //!
-//! They are no-ops without the `faults` feature. `MCPP_FAULT=NAME:N` aborts the N-th time that failpoint NAME is
-//! reached. With `MCPP_FAULT_HANGUP` set, the process gets SIGHUP instead.
+//! `MCPP_FAULT=NAME:N` aborts the N-th time that failpoint NAME is reached. With `MCPP_FAULT_HANGUP` set, the process
+//! gets SIGHUP instead.
 
-/// Marks a failpoint; a no-op in this build.
-#[cfg(not(feature = "faults"))]
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Whether this build has failpoints. A debug build has them, so that tests can use the binary of `cargo run`.
+pub const ENABLED: bool = cfg!(any(debug_assertions, feature = "faults"));
+
+/// Marks a failpoint; a no-op unless [`ENABLED`].
 #[inline(always)]
-pub fn point(_name: &str) {}
-
-/// Marks a failpoint and aborts if `MCPP_FAULT` selects this hit.
-#[cfg(feature = "faults")]
 pub fn point(name: &str) {
-    use std::sync::OnceLock;
-    use std::sync::atomic::{AtomicU64, Ordering};
+    if ENABLED {
+        abort_if_selected(name);
+    }
+}
+
+fn abort_if_selected(name: &str) {
     static WANTED: OnceLock<Option<(String, AtomicU64)>> = OnceLock::new();
     let wanted = WANTED.get_or_init(|| {
         let value = std::env::var("MCPP_FAULT").ok()?;

@@ -269,8 +269,7 @@ impl Spool {
         let (Some(segment), Some(file)) = (self.segments.back_mut(), self.writer.as_mut()) else {
             return Ok(AppendResult::Full);
         };
-        let (first, rest) =
-            bytes.split_at(if cfg!(feature = "faults") { bytes.len() / 2 } else { bytes.len() });
+        let (first, rest) = bytes.split_at(if failpoint::ENABLED { bytes.len() / 2 } else { bytes.len() });
         let written = file.write_all(first).and_then(|()| {
             failpoint::point("spool-half-written");
             file.write_all(rest)
