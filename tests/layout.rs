@@ -319,3 +319,26 @@ fn no_file_has_local_paths_or_unfinished_work() {
     assert!(read > 50);
     assert_eq!(wrong, Vec::<String>::new());
 }
+
+/// `tests/run` selects tests by these reasons, which it reads from unindented attributes.
+#[test]
+fn ignored_tests_name_what_they_need() {
+    let root = glob::Pattern::escape(env!("CARGO_MANIFEST_DIR"));
+    let services = include_str!("services/up");
+    let is_known = |part: &str| part == "root" || services.contains(&format!("\nup_{part}() {{"));
+
+    let mut count = 0;
+    for path in ["src", "tests"].iter().flat_map(|dir| glob::glob(&format!("{root}/{dir}/**/*.rs")).unwrap())
+    {
+        let path = path.unwrap();
+        let code = fs::read_to_string(&path).unwrap();
+        for line in code.lines().filter(|line| line.trim_start().starts_with("#[ignore")) {
+            let reason = line.trim_start_matches("#[ignore = \"").trim_end_matches("\"]");
+            let needs = reason.trim_start_matches("slow; ").strip_prefix("needs ");
+            let is_valid = reason == "slow" || needs.is_some_and(|parts| parts.split(", ").all(is_known));
+            assert!(is_valid, "{}: {line}", path.display());
+            count += 1;
+        }
+    }
+    assert!(count > 300, "{count}");
+}

@@ -158,6 +158,7 @@ fn ten_thousand_alerts_are_one_message() {
 }
 
 #[test]
+#[ignore = "needs prometheus"]
 fn prometheus_accepts_the_export_and_fires_its_default_rule() {
     let dir = test_dir();
     write_file(dir.path(), "alerts.yaml", format!("{DOCUMENTED}\nactions: {{ on_warning: alert }}"));

@@ -56,6 +56,7 @@ fn event(second: u32, container: &str, kind: &str, message: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs python"]
 fn every_figure_equals_that_of_python() {
     let dir = test_dir();
     let plain = write_file(dir.path(), "export.ndjson", incident());
@@ -199,6 +200,7 @@ fn cause_of_an_exit_survives_frequent_errors() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn killed_servers_crash_unless_a_stop_was_requested() {
     let engine = crate::harness::services::docker();
     let name = crate::harness::services::unique;

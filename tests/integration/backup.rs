@@ -26,6 +26,7 @@ fn backed_up(engine: Engine) -> Site {
 }
 
 #[test]
+#[ignore = "needs docker, podman"]
 fn files_return_with_their_owners_modes_and_links_in_another_home() {
     for engine in [docker(), podman()] {
         let site = backed_up(engine);
@@ -46,6 +47,7 @@ fn files_return_with_their_owners_modes_and_links_in_another_home() {
 }
 
 #[test]
+#[ignore = "needs docker, podman"]
 fn only_force_replaces_and_the_old_data_is_kept() {
     for engine in [docker(), podman()] {
         let site = backed_up(engine);
@@ -82,6 +84,7 @@ fn only_force_replaces_and_the_old_data_is_kept() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn a_restore_that_fails_or_is_killed_changes_nothing_or_everything() {
     require_failpoints();
     let site = backed_up(docker());
@@ -158,7 +161,7 @@ fn a_restore_that_fails_or_is_killed_changes_nothing_or_everything() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, podman"]
 fn a_restore_brings_back_all_that_it_can() {
     for (engine, more) in [(docker(), ""), (podman(), ""), (docker(), "--disaster-recovery")] {
         let site = Site::guarded(engine);
@@ -211,7 +214,7 @@ fn manifest(site: &Site, file: &str) -> Value {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, podman"]
 fn sparse_files_keep_their_holes() {
     for engine in [docker(), podman()] {
         let site = Site::guarded(engine);
@@ -241,7 +244,7 @@ fn sparse_files_keep_their_holes() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, podman, python"]
 fn a_database_under_constant_writes_is_copied_intact() {
     const WRITER: &str = "import sqlite3
 db = sqlite3.connect('/data/notes.db', isolation_level=None)
@@ -274,6 +277,7 @@ print(*db.execute('pragma integrity_check').fetchone(), *db.execute('select coun
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn data_that_changes_despite_a_pause_fails_the_backup_or_is_marked() {
     let site = backed_up(docker());
     let verify = || site.mcpp("backup --verify b.tar.gz").env("DOCKER_HOST", "unix:///missing").output();
@@ -302,6 +306,7 @@ fn data_that_changes_despite_a_pause_fails_the_backup_or_is_marked() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn a_paused_backup_keeps_others_waiting_and_ends_at_a_hangup() {
     let site = backed_up(docker());
     // Reading this takes hours.
@@ -328,6 +333,7 @@ fn a_paused_backup_keeps_others_waiting_and_ends_at_a_hangup() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn disaster_recovery_takes_data_from_the_newest_backup_that_has_it() {
     let site = Site::guarded(docker());
     site.mcpp("deploy SITE --name SITE").output().assert_code(0);
@@ -355,6 +361,7 @@ fn disaster_recovery_takes_data_from_the_newest_backup_that_has_it() {
 }
 
 #[test]
+#[ignore = "needs docker, podman"]
 fn volumes_files_and_the_settings_of_other_tools_return() {
     for engine in [docker(), podman()] {
         let site = Site::guarded(engine);
@@ -403,6 +410,7 @@ fn volumes_files_and_the_settings_of_other_tools_return() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn a_name_that_the_archive_would_change_fails_the_backup() {
     let site = Site::guarded(docker());
     site.mcpp("deploy SITE").output().assert_code(0);
@@ -416,6 +424,7 @@ fn a_name_that_the_archive_would_change_fails_the_backup() {
 }
 
 #[test]
+#[ignore = "needs docker, root"]
 fn a_full_disk_or_ctrl_c_leaves_the_previous_backup() {
     let site = backed_up(docker());
     let disk = site.dir.path().join("disk");
@@ -475,6 +484,7 @@ fn as_backup_of_everything(site: &Site, from: &str, to: &str, created: &str) {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn disaster_recovery_takes_the_newest_intact_backup_and_continues_after_a_failure() {
     let site = Site::guarded(docker());
     site.mcpp("restore --disaster-recovery")
@@ -519,6 +529,7 @@ fn disaster_recovery_takes_the_newest_intact_backup_and_continues_after_a_failur
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn a_backup_of_version_1_restores_its_templates_and_data() {
     let site = Site::guarded(docker());
     std::fs::remove_dir_all(site.dir.path().join("templates")).unwrap();

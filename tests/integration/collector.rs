@@ -7,6 +7,7 @@ use crate::harness::peers::{collector, pem, program};
 use crate::harness::{export, mcpp, scrape, test_dir, wait_for, write_file};
 
 #[test]
+#[ignore = "needs peers"]
 fn the_receiver_gets_each_record_once_with_every_wire_setting() {
     let line = r#"{"time":"2026-01-27T16:47:00Z","level":"info","msg":"tool call","tool":"search","duration_ms":250}"#;
     for tls in [
@@ -53,6 +54,7 @@ fn the_receiver_gets_each_record_once_with_every_wire_setting() {
 }
 
 #[test]
+#[ignore = "needs peers"]
 fn the_exporters_deliver_or_are_told_which_compressions_work() {
     for has_tls in [false, true] {
         let (dir, address) = (test_dir(), format!("127.0.0.1:{}", scrape::port()));
@@ -113,7 +115,7 @@ fn the_exporters_deliver_or_are_told_which_compressions_work() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs peers"]
 fn a_million_lines_reach_the_receiver_through_ten_kills() {
     let (receiver, [grpc, _]) = collector("bodies", None);
     let forwarder = Forwarder::new(json!({ "otlp": { "url": grpc, "protocol": "grpc" } }), "");

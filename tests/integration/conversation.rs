@@ -288,6 +288,7 @@ fn a_list_of_many_lines_is_compared_whole() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn status_shows_clients_and_a_failed_handshake() {
     let (engine, name) = (docker(), unique("shop"));
     let refusal = [request(9, "tools/list", json!({})), failure(9, -32603, "the registry is closed")];
@@ -326,6 +327,7 @@ fn with_server(dir: &Path, args: &[&str], description: &str) -> ProcessOutput {
 }
 
 #[test]
+#[ignore = "needs python"]
 fn tools_of_a_command_are_saved_and_compared() {
     let dir = test_dir();
     with_server(dir.path(), &["tools", "--save", "tools.json"], "Tells who.").assert_code(0);
@@ -345,6 +347,7 @@ fn tools_of_a_command_are_saved_and_compared() {
 }
 
 #[test]
+#[ignore = "needs python"]
 fn benchmark_takes_a_command() {
     let args = ["benchmark", "--duration", "1s", "--concurrency", "2", "--format", "json"];
     let report = with_server(test_dir().path(), &args, "Tells who.").assert_code(0).json_document();

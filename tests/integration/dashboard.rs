@@ -26,7 +26,7 @@ fn dashboard(dir: &Path, group: &str, flags: &str) -> Tmux {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, tmux"]
 fn the_few_troubled_servers_lead_sixty_healthy_ones() {
     let (dir, group, engine) = (test_dir(), unique("g"), docker());
     let server = |name: &str, script| server(&engine, &group, name, script);
@@ -125,6 +125,7 @@ fn open_each_page(tmux: &Tmux, git: &Container) {
 }
 
 #[test]
+#[ignore = "needs docker, podman, tmux"]
 fn actions_reach_only_the_selected_server_of_two_engines() {
     let (dir, group) = (test_dir(), unique("g"));
     let containers = [docker(), podman()].map(|engine| server(&engine, &group, "git", FAILING).start());
@@ -158,6 +159,7 @@ fn actions_reach_only_the_selected_server_of_two_engines() {
 }
 
 #[test]
+#[ignore = "needs docker, tmux"]
 fn the_alerts_of_a_monitor_are_shown_while_it_runs() {
     let (dir, group, engine) = (test_dir(), unique("g"), docker());
     let _quiet = server(&engine, &group, "quiet", HEALTHY).start();
@@ -177,6 +179,7 @@ fn the_alerts_of_a_monitor_are_shown_while_it_runs() {
 }
 
 #[test]
+#[ignore = "needs docker, tmux"]
 fn secrets_are_masked_on_every_page() {
     let (dir, group, engine) = (test_dir(), unique("g"), docker());
     let script = r#"echo 'ERROR login failed: password=hunter2hunter2'
@@ -213,6 +216,7 @@ fn read_only_engine() -> MockEngine {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn a_refused_restart_is_reported_without_colours() {
     let (dir, engine) = (test_dir(), read_only_engine());
     let tmux =
@@ -224,6 +228,7 @@ fn a_refused_restart_is_reported_without_colours() {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn every_exit_restores_the_terminal() {
     let engine = read_only_engine();
     let command = format!("sh -c 'echo $$ >pid; exec $MCPP dashboard --data-dir . --host {}'", engine.host());
@@ -263,6 +268,7 @@ fn a_bad_alerts_file_is_refused_as_by_the_monitor() {
 }
 
 #[test]
+#[ignore = "needs docker, tmux"]
 fn the_alerts_file_gives_thresholds_and_teams_without_its_secrets() {
     let (dir, group, engine) = (test_dir(), unique("g"), docker());
     let text =

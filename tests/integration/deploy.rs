@@ -30,6 +30,7 @@ pub fn facts(container: &Value) -> Value {
 }
 
 #[test]
+#[ignore = "needs docker, podman"]
 fn the_documents_lines_run_with_fastmcp_on_both_engines() {
     for engine in [docker(), podman()] {
         let site = Site::fastmcp(engine);
@@ -79,6 +80,7 @@ fn the_documents_lines_run_with_fastmcp_on_both_engines() {
 }
 
 #[test]
+#[ignore = "needs docker, podman"]
 fn a_deployment_that_fails_says_why_and_leaves_nothing() {
     let busy = TcpListener::bind("127.0.0.1:0").unwrap();
     let busy = busy.local_addr().unwrap().port();
@@ -107,6 +109,7 @@ fn a_deployment_that_fails_says_why_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "needs docker, podman"]
 fn a_new_network_avoids_the_subnet_of_another_engine() {
     let sites = [podman(), docker()].map(Site::guarded);
     let subnets = sites.each_ref().map(|site| {
@@ -118,6 +121,7 @@ fn a_new_network_avoids_the_subnet_of_another_engine() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn a_command_runs_with_its_mount_and_its_secret_is_hidden() {
     let site = Site::guarded(docker());
     write_file(site.dir.path(), "serve.sh", "echo \"got ${2:-${1#*=}}\"; exit 3");
@@ -137,6 +141,7 @@ fn a_command_runs_with_its_mount_and_its_secret_is_hidden() {
 }
 
 #[test]
+#[ignore = "needs docker, python"]
 fn a_server_that_starts_during_a_probe_is_shown_at_its_published_port() {
     let site = Site::replicas(docker());
     let deployed = site.mcpp("deploy SITE --env FAULT=late --timeout 4m").output().assert_code(0);
@@ -144,6 +149,7 @@ fn a_server_that_starts_during_a_probe_is_shown_at_its_published_port() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn ctrl_c_undoes_a_deployment() {
     let site = Site::guarded(docker());
     let process = site.mcpp("deploy SITE --env FAULT=silent --timeout 10m").start();
@@ -154,6 +160,7 @@ fn ctrl_c_undoes_a_deployment() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn undoing_keeps_the_directories_that_another_deployment_has_mounted() {
     let site = Site::guarded(docker());
     let stuck = site.mcpp("deploy SITE --name SITE-a --env FAULT=silent --timeout 1h").start();
@@ -164,6 +171,7 @@ fn undoing_keeps_the_directories_that_another_deployment_has_mounted() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn the_next_command_undoes_a_killed_deployment() {
     require_failpoints();
     let site = Site::guarded(docker());
@@ -188,6 +196,7 @@ fn the_next_command_undoes_a_killed_deployment() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn optimize_fills_the_limits_that_are_not_given() {
     let site = Site::guarded(docker());
     let now = chrono::Utc::now().timestamp() / 60 * 60;
@@ -221,6 +230,7 @@ fn optimize_fills_the_limits_that_are_not_given() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn stop_asks_before_it_stops_several() {
     let site = Site::guarded(docker());
     site.mcpp("deploy SITE --name SITE-a").output().assert_code(0);
@@ -247,6 +257,7 @@ fn stop_asks_before_it_stops_several() {
 }
 
 #[test]
+#[ignore = "needs docker, podman"]
 fn start_and_restart_wait_for_the_server() {
     for engine in [docker(), podman()] {
         let site = Site::guarded(engine);
@@ -274,6 +285,7 @@ fn start_and_restart_wait_for_the_server() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn only_a_repeated_deploy_removes_the_server_of_a_killed_one_and_its_volume_stays() {
     require_failpoints();
     let site = Site::guarded(docker());
@@ -309,6 +321,7 @@ impl Drop for Registry {
 }
 
 #[test]
+#[ignore = "needs docker, registry"]
 fn images_are_pulled_with_stored_credentials_and_restored_by_digest() {
     let site = Site::guarded(docker());
     let (dir, address) = (site.dir.path(), TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap());

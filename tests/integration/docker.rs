@@ -48,16 +48,19 @@ fn follows_container_lifecycle(read: &str) {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn api_reader_follows_container_lifecycle() {
     follows_container_lifecycle("api");
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn file_reader_follows_container_lifecycle() {
     follows_container_lifecycle("file");
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn file_and_api_events_match_including_long_lines_and_ttys() {
     let (engine, mark) = (docker(), unique("mark"));
     let long = "printf '%40000s\\n' x; printf '%16384s' y; printf '\\001\\000\\000\\000\\377\\377\\377\\377\\n'; \
@@ -164,32 +167,37 @@ fn no_sink_skips_records_after_a_gap(read: &str, first: bool) {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn every_sink_gets_new_records_after_a_file_gap() {
     no_sink_skips_records_after_a_gap("file", true);
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn every_sink_gets_new_records_after_an_api_gap() {
     no_sink_skips_records_after_a_gap("api", true);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker"]
 fn every_sink_gets_new_records_after_a_gap_if_one_had_none() {
     no_sink_skips_records_after_a_gap("api", false);
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn file_reader_reports_text_rotated_away_during_downtime() {
     rotated_away_while_down("file");
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn api_reader_reports_text_rotated_away_during_downtime() {
     rotated_away_while_down("api");
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn short_lived_containers_are_fully_read() {
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let pipeline = pipeline(dir.path(), &format!("labels: {{ src.test: {mark} }}, events: true"));
@@ -220,6 +228,7 @@ fn short_lived_containers_are_fully_read() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn unreadable_log_driver_is_reported_and_skipped() {
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let one = |script: &str| engine.shell(unique("src"), script).label("src.test", &mark);
@@ -239,6 +248,7 @@ fn unreadable_log_driver_is_reported_and_skipped() {
 }
 
 #[test]
+#[ignore = "needs docker, root"]
 fn an_engine_that_is_down_at_the_start_and_restarts_midway_loses_nothing() {
     require_failpoints();
     let mut own = PrivateDaemon::new();
@@ -309,11 +319,13 @@ fn restarts_with_its_containers(read: &str) {
 }
 
 #[test]
+#[ignore = "needs docker, root"]
 fn api_reader_loses_nothing_when_engine_and_containers_restart() {
     restarts_with_its_containers("api");
 }
 
 #[test]
+#[ignore = "needs docker, root"]
 fn file_reader_loses_nothing_when_engine_and_containers_restart() {
     restarts_with_its_containers("file");
 }
@@ -364,12 +376,14 @@ fn removed_while_down(read: &str) {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn container_removed_during_downtime_is_reported_once() {
     removed_while_down("file");
     removed_while_down("api");
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn api_reader_reads_or_reports_short_lived_containers() {
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let settings = format!("labels: {{ src.test: {mark} }}, read: api, events: true");
@@ -396,6 +410,7 @@ fn api_reader_reads_or_reports_short_lived_containers() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn file_reader_resumes_from_api_position() {
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let steady = || engine.shell(unique("src"), STEADY).label("src.test", &mark).start();
@@ -428,6 +443,7 @@ fn file_reader_resumes_from_api_position() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn records_of_two_runs_are_not_joined() {
     for read in ["file", "api"] {
         let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
@@ -457,6 +473,7 @@ fn records_of_two_runs_are_not_joined() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn renamed_container_continues_under_its_new_name() {
     for read in ["file", "api"] {
         let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
@@ -487,6 +504,7 @@ fn renamed_container_continues_under_its_new_name() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn readyz_fails_until_the_container_engine_is_reachable() {
     use crate::harness::{mcpp, scrape, write_file};
     let (dir, port) = (test_dir(), scrape::port());
@@ -506,6 +524,7 @@ fn readyz_fails_until_the_container_engine_is_reachable() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn start_now_loses_no_line_of_quiet_and_new_containers_between_runs() {
     let (engine, mark) = (docker(), unique("mark"));
     let start = |script| engine.shell(unique("src"), script).label("src.test", &mark).start();

@@ -42,17 +42,19 @@ fn floods(read: &str) {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn file_reader_reads_a_flood_in_bounded_memory() {
     floods("file");
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn api_reader_reads_a_flood_in_bounded_memory() {
     floods("api");
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker"]
 fn flood_lost_to_rotation_is_reported() {
     for read in ["file", "api"] {
         let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
@@ -86,6 +88,7 @@ fn flood_lost_to_rotation_is_reported() {
 
 /// Each burst is shorter than a log file and is awaited, so a follower never falls behind by more than one rotation.
 #[test]
+#[ignore = "needs docker"]
 fn api_reader_follows_a_log_that_keeps_few_small_files() {
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let pipeline = pipeline(dir.path(), &format!("labels: {{ src.test: {mark} }}, read: api, events: true"));
@@ -118,6 +121,7 @@ fn api_reader_follows_a_log_that_keeps_few_small_files() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn partial_lines_escape_codes_and_fake_frames_are_harmless() {
     for read in ["file", "api"] {
         let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
@@ -157,6 +161,7 @@ const BOTH_STREAMS: &str = "i=0; while [ $i -lt 60 ]; do echo \"<<out-$i>>\"; ec
     sleep 0.05; done; printf '%40000s\\n' x; echo the end; sleep 600";
 
 #[test]
+#[ignore = "needs podman"]
 fn podman_is_read_by_file_and_api_within_its_limits() {
     for read in ["file", "api", "auto"] {
         let (engine, dir, mark) = (podman(), test_dir(), unique("mark"));
@@ -201,6 +206,7 @@ fn podman_is_read_by_file_and_api_within_its_limits() {
 }
 
 #[test]
+#[ignore = "needs docker, podman"]
 fn partial_tty_line_is_read_once_complete_even_after_a_kill() {
     let script = "echo first; printf 'half a '; sleep 4; echo line; echo the end; sleep 600";
     let time = regex::Regex::new(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\S* ").unwrap();

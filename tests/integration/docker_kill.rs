@@ -31,7 +31,7 @@ fn failpoints() -> Vec<String> {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker"]
 fn kill_at_every_failpoint_causes_no_loss_or_duplicates() {
     require_failpoints();
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
@@ -80,6 +80,7 @@ fn kill_at_every_failpoint_causes_no_loss_or_duplicates() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn readers_resume_from_each_other_after_random_kills() {
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let steady = || engine.shell(unique("src"), STEADY).label("src.test", &mark).start();

@@ -5,6 +5,7 @@ use serde_json::Value;
 use crate::harness::{mcpp, services, test_dir, wait_for, write_file};
 
 #[test]
+#[ignore = "needs docker, podman"]
 fn advice_repeats_the_command_of_a_real_container_without_secrets() {
     for engine in [services::docker(), services::podman()] {
         let container = engine
@@ -63,6 +64,7 @@ http.server.ThreadingHTTPServer(("0.0.0.0", 8000), Handler).serve_forever()
 "#;
 
 #[test]
+#[ignore = "needs docker, python"]
 fn a_client_that_uses_a_name_gets_through_the_advised_proxy() {
     let engine = services::docker();
     for (upstream, expected) in

@@ -53,6 +53,7 @@ fn numbers(documents: &[Value]) -> BTreeSet<usize> {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn every_event_is_stored_once_in_the_index_of_its_day() {
     for search in both() {
         let (indices, dir) = (search.indices("days"), test_dir());
@@ -92,6 +93,7 @@ fn codes() -> String {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn only_documents_that_violate_the_mapping_become_dead_letters() {
     for search in both() {
         let (indices, dir) = (search.indices("strict"), test_dir());
@@ -126,6 +128,7 @@ fn only_documents_that_violate_the_mapping_become_dead_letters() {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn a_record_that_does_not_fit_the_mapping_is_stored_with_its_fields_as_text() {
     for search in both() {
         let (indices, dir) = (search.indices("conflict"), test_dir());
@@ -235,7 +238,7 @@ fn recorded() -> Vec<String> {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs search"]
 fn every_record_is_stored_whatever_its_fields_are() {
     let (recorded, hostile) = (recorded(), hostile());
     let stores_all = &|search: &Search, format: &str, template: bool| {
@@ -281,6 +284,7 @@ fn every_record_is_stored_whatever_its_fields_are() {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn document_that_loses_a_mapping_race_is_retried() {
     let search = elasticsearch();
     let (indices, dir) = (search.indices("race"), test_dir());
@@ -300,6 +304,7 @@ fn document_that_loses_a_mapping_race_is_retried() {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn kill_after_send_causes_no_loss_and_no_duplicates() {
     require_failpoints();
     let search = opensearch();
@@ -327,7 +332,7 @@ fn kill_after_send_causes_no_loss_and_no_duplicates() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs search"]
 fn paused_server_blocks_no_other_sink_and_loses_nothing() {
     let mut node = Node::start("elasticsearch");
     let (search, dir) = (node.search(), test_dir());
@@ -355,7 +360,7 @@ fn paused_server_blocks_no_other_sink_and_loses_nothing() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs search"]
 fn one_minute_opensearch_outage_loses_nothing() {
     let mut node = Node::start("opensearch");
     let (search, dir, scraper) = (node.search(), test_dir(), Scraper::start());
@@ -409,6 +414,7 @@ fn mixed_type_records() -> String {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn ecs_format_with_template_accepts_every_record() {
     let search = opensearch();
     let (indices, dir) = (search.indices("mcpp-ecs"), test_dir());
@@ -434,6 +440,7 @@ fn ecs_format_with_template_accepts_every_record() {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn elasticsearch_template_sets_types_and_leaves_user_templates_unchanged() {
     let search = elasticsearch();
     let (indices, dir) = (search.indices("mcpp-flat"), test_dir());
@@ -464,6 +471,7 @@ fn elasticsearch_template_sets_types_and_leaves_user_templates_unchanged() {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn version_1_template_is_upgraded() {
     for search in both() {
         let (indices, dir) = (search.indices("mcpp-old"), test_dir());
@@ -552,6 +560,7 @@ fn template_omits_settings_that_the_server_rejects() {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn requests_fail_over_to_another_node() {
     let search = opensearch();
     let (indices, dir) = (search.indices("nodes"), test_dir());
@@ -566,6 +575,7 @@ fn requests_fail_over_to_another_node() {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn index_blocked_by_a_full_disk_fails_until_unblocked() {
     for search in both() {
         let (indices, dir) = (search.indices("closed"), test_dir());
@@ -596,6 +606,7 @@ fn index_blocked_by_a_full_disk_fails_until_unblocked() {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn a_closed_index_and_an_alias_without_a_write_index_are_waited_for() {
     for search in both() {
         let (indices, dir) = (search.indices("waits"), test_dir());
@@ -628,7 +639,7 @@ fn a_closed_index_and_an_alias_without_a_write_index_are_waited_for() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs search"]
 fn shard_limit_errors_are_retried() {
     let (node, dir) = (Node::start("opensearch"), test_dir());
     let search = node.search();
@@ -757,6 +768,7 @@ fn unrelated_server_is_not_mistaken_for_elasticsearch() {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn fields_with_ecs_names_are_stored_under_them() {
     let servers = both();
     for (search, format) in servers.iter().flat_map(|search| [(search, "flat"), (search, "ecs")]) {

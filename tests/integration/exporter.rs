@@ -99,6 +99,7 @@ fn assert_promtool_accepts(text: &str) {
 }
 
 #[test]
+#[ignore = "needs prometheus"]
 fn every_format_has_known_values_and_omits_unknown_ones() {
     let engine = engine(Arc::default(), false);
     let ask = |args: &[&str]| mcpp(["metrics", "--host", &engine.host()]).args(args).output().assert_code(0);
@@ -160,6 +161,7 @@ fn every_format_has_known_values_and_omits_unknown_ones() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn unreadable_log_leaves_tool_calls_unknown_without_failing() {
     let docker = services::docker();
     let mute = docker.deployment("eng-mute", services::BUSYBOX).command(["sleep", "600"]);
@@ -181,6 +183,7 @@ fn unreadable_log_leaves_tool_calls_unknown_without_failing() {
 }
 
 #[test]
+#[ignore = "needs prometheus"]
 fn exporter_survives_container_engine_outage() {
     let away = Arc::new(AtomicBool::new(false));
     let engine = engine(away.clone(), true);
@@ -207,6 +210,7 @@ fn exporter_survives_container_engine_outage() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn real_containers_are_measured_and_new_ones_are_counted_from_their_beginning() {
     let docker = services::docker();
     let port = port();
@@ -234,6 +238,7 @@ fn real_containers_are_measured_and_new_ones_are_counted_from_their_beginning() 
 }
 
 #[test]
+#[ignore = "needs prometheus"]
 fn running_pipeline_supplies_counts_missing_from_logs() {
     let engine = engine(Arc::default(), true);
     let (dir, port) = (test_dir(), port());
@@ -264,6 +269,7 @@ fn running_pipeline_supplies_counts_missing_from_logs() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn container_history_is_recorded_every_minute() {
     let docker = services::docker();
     let calls = "for i in 1 2 3 4 5; do echo \"Tool 'read_file' completed in 1.5ms\"; done; sleep 600";
@@ -417,6 +423,7 @@ fn exporter_reports_a_server_until_it_answers_again() {
 }
 
 #[test]
+#[ignore = "needs docker, prometheus"]
 fn exporter_starts_from_earlier_logs_and_loses_coverage_with_the_container() {
     let (docker, name, port) = (services::docker(), services::unique("billing"), port());
     let tools = json!([{ "name": "refund" }, { "name": "quote" }]);

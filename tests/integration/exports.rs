@@ -26,6 +26,7 @@ fn columns(list: &Value, keys: &[&str]) -> Value {
 }
 
 #[test]
+#[ignore = "needs python"]
 fn every_form_of_one_log_gives_its_calls_servers_and_traceback() {
     let (dir, temporary) = (test_dir(), test_dir());
     let truth =
@@ -64,7 +65,7 @@ fn every_form_of_one_log_gives_its_calls_servers_and_traceback() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs search, peers"]
 fn every_layout_of_the_sinks_reads_back_with_the_same_calls_servers_and_redeploys() {
     let (dir, search) = (test_dir(), opensearch());
     let incident = format!("{FIXTURES}/incident.ndjson.gz");

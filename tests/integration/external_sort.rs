@@ -168,6 +168,7 @@ fn tail_is_exact_with_a_slow_container_engine() {
 const SPILL_PADDING: usize = 4000;
 
 #[test]
+#[ignore = "needs root"]
 fn full_temporary_directory_is_a_clear_error() {
     let dir = crate::harness::test_dir();
     write_files(dir.path(), SPILL_PADDING);

@@ -98,6 +98,7 @@ fn block(search: &Search, index: &str, is_blocked: bool) {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn read_only_index_blocks_no_other() {
     for search in both() {
         let (indices, dir) = (search.indices("readonly"), test_dir());

@@ -346,18 +346,19 @@ fn generation(generation: u32) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker"]
 fn extracts_logged_calls_of_fastmcp_2() {
     generation(2);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker"]
 fn extracts_logged_calls_of_fastmcp_3() {
     generation(3);
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn extracts_logged_calls_of_fastmcp_4() {
     generation(4);
 }

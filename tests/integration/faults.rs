@@ -141,6 +141,7 @@ impl Drop for Disk {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn full_data_disk_applies_backpressure_and_loses_nothing() {
     let (dir, server) = (test_dir(), Server::new(503));
     let disk = Disk::new(dir.path().join("data"), "1m");
@@ -167,6 +168,7 @@ fn full_data_disk_applies_backpressure_and_loses_nothing() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn spool_on_a_full_disk_drains_when_the_destination_recovers() {
     let (dir, server) = (test_dir(), Server::new(503));
     let disk = Disk::new(dir.path().join("data"), "24m");
@@ -204,6 +206,7 @@ fn spool_on_a_full_disk_drains_when_the_destination_recovers() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn full_disk_does_not_block_a_healthy_destination() {
     let (dir, server) = (test_dir(), Server::new(503));
     let disk = Disk::new(dir.path().join("data"), "1m");
@@ -344,6 +347,7 @@ fn dead_letters_are_replayed_once_the_destination_accepts_them() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn rejected_event_waits_until_its_dead_letter_can_be_written() {
     let (dir, server) = (test_dir(), Server::new(400));
     let disk = Disk::new(dir.path().join("data"), "1m");

@@ -228,6 +228,7 @@ fn a_variable_can_hold_a_list_but_not_name_a_written_field() {
 }
 
 #[test]
+#[ignore = "needs beats"]
 fn included_inputs_reach_logstash_with_their_own_fields() {
     let server = Lumberjack::start(&[]);
     let config = "filebeat.config.inputs.path: ${path.config}/inputs.d/*.yml\nname: shop\noutput.logstash.hosts: ['${LOGSTASH}']";
@@ -254,6 +255,7 @@ fn included_inputs_reach_logstash_with_their_own_fields() {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn the_first_matching_rule_selects_the_index() {
     let search = opensearch();
     let indices = search.indices("filebeat");
@@ -283,6 +285,7 @@ output.elasticsearch:
 
 #[cfg(feature = "kafka")]
 #[test]
+#[ignore = "needs kafka"]
 fn events_pass_through_kafka_into_a_file() {
     use crate::harness::kafka;
 
@@ -307,8 +310,9 @@ fn events_pass_through_kafka_into_a_file() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn http_endpoint_decodes_requests() {
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = crate::harness::scrape::port();
     let dir = setup(
         &format!(
             "filebeat.inputs: [{{ type: http_endpoint, listen_port: {port}, url: /in }}]\noutput.console:"
@@ -341,6 +345,7 @@ fn search_proxy() -> MockServer {
 }
 
 #[test]
+#[ignore = "needs docker, search, root"]
 fn the_platforms_file_forwards_a_container_to_opensearch() {
     let script = r#"echo '{"level":"INFO","message":"called","tool":"echo"}'; echo hidden >&2; echo plain"#;
     let container = docker().shell(unique("filebeat"), script).label("com.example.team", "ops").start();
@@ -607,6 +612,7 @@ fn a_module_without_paths_has_its_default_ones_or_is_refused() {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn the_default_index_maps_text_as_keywords() {
     for search in both() {
         let name = unique("Shop-Api");
@@ -691,6 +697,7 @@ output.elasticsearch:
 
 #[cfg(feature = "kafka")]
 #[test]
+#[ignore = "needs kafka"]
 fn the_first_matching_rule_selects_the_topic() {
     use crate::harness::kafka;
 

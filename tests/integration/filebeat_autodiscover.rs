@@ -62,6 +62,7 @@ impl Stack {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn hints_configure_each_container() {
     let mut stack = Stack::new();
     let on = ("enabled", "true");
@@ -101,6 +102,7 @@ fn hints_configure_each_container() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn templates_select_containers_and_take_their_values() {
     let mut stack = Stack::new();
     stack.start("java", LINES, &[("com.example.team", "ops"), ("enabled", "false")]).wait();
@@ -133,6 +135,7 @@ fn templates_select_containers_and_take_their_values() {
 }
 
 #[test]
+#[ignore = "needs docker, search"]
 fn a_new_container_reaches_elasticsearch_once_across_a_kill() {
     let (mut stack, search) = (Stack::new(), elasticsearch());
     let indices = search.indices("discover");

@@ -196,19 +196,19 @@ fn assert_same_sequence(ours: &[u32], theirs: &[u32], what: &str) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker"]
 fn docker_via_files() {
     run(&services::docker(), "file");
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker"]
 fn docker_via_api() {
     run(&services::docker(), "api");
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs podman"]
 fn podman_via_files() {
     run(&services::podman(), "file");
 }

@@ -148,7 +148,7 @@ fn monitor(site: &Site) -> Process {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, podman, python"]
 fn a_rolling_update_loses_no_call_on_both_engines() {
     for engine in [docker(), podman()] {
         let site = Site::replicas(engine);
@@ -166,6 +166,7 @@ fn a_rolling_update_loses_no_call_on_both_engines() {
 }
 
 #[test]
+#[ignore = "needs docker, python"]
 fn the_documents_lines_run_in_their_order() {
     let site = Site::replicas(docker());
     write_file(site.dir.path(), "ha-config.yaml", HA_CONFIG);
@@ -200,7 +201,7 @@ fn the_documents_lines_run_in_their_order() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python"]
 fn a_monitor_takes_out_a_canary_whose_one_tool_fails() {
     let site = Site::replicas(docker());
     try_deploy(&site, "--canary 10%").assert_code(1).assert_stderr_contains("needs one live version");
@@ -227,7 +228,7 @@ fn a_monitor_takes_out_a_canary_whose_one_tool_fails() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python"]
 fn a_bad_version_gets_no_traffic_and_leaves_nothing() {
     let site = Site::replicas(docker());
     try_deploy(&site, "--instances 2 --env FAULT=exit").assert_code(1);
@@ -256,6 +257,7 @@ fn a_bad_version_gets_no_traffic_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "needs docker, python"]
 fn old_replicas_drain_by_session() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 1");
@@ -273,7 +275,7 @@ fn old_replicas_drain_by_session() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python"]
 fn a_second_deploy_is_refused_and_a_killed_one_is_finished() {
     require_failpoints();
     let site = Site::replicas(docker());
@@ -299,7 +301,7 @@ fn a_second_deploy_is_refused_and_a_killed_one_is_finished() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python"]
 fn a_monitor_repairs_a_group_until_it_is_stopped() {
     let site = Site::replicas(docker());
     let config = HA_CONFIG.replace("30s", "1s").replace("round_robin", "least_connections");
@@ -338,7 +340,7 @@ fn a_monitor_repairs_a_group_until_it_is_stopped() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python"]
 fn a_rollback_does_not_wait_for_a_monitors_repair() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 1");
@@ -353,7 +355,7 @@ fn a_rollback_does_not_wait_for_a_monitors_repair() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python"]
 fn a_canary_is_judged_while_a_replacement_does_not_start() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 2 --env FAULT=later");
@@ -370,7 +372,7 @@ fn a_canary_is_judged_while_a_replacement_does_not_start() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python, root"]
 fn a_group_of_one_adopts_a_silent_server_and_shows_its_calls() {
     let site = Site::replicas(docker());
     deploy(&site, "--env VERSION=0");
@@ -420,6 +422,7 @@ fn a_group_of_one_adopts_a_silent_server_and_shows_its_calls() {
 }
 
 #[test]
+#[ignore = "needs podman, python"]
 fn the_history_of_a_group_has_its_replicas_names_and_no_redeploy_of_its_balancer() {
     // Docker keeps only its last 256 events, which other tests may displace.
     let site = Site::replicas(podman());
@@ -434,7 +437,7 @@ fn the_history_of_a_group_has_its_replicas_names_and_no_redeploy_of_its_balancer
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs podman, python"]
 fn a_group_has_usage_and_exact_counts_after_a_rollback() {
     let site = Site::replicas(podman());
     deploy(&site, "--instances 1");
@@ -453,7 +456,7 @@ fn a_group_has_usage_and_exact_counts_after_a_rollback() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python"]
 fn a_group_returns_from_a_backup_with_its_roles_and_its_previous_version() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 1");
@@ -478,7 +481,7 @@ fn a_group_returns_from_a_backup_with_its_roles_and_its_previous_version() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python"]
 fn a_group_moves_to_another_port_and_survives_the_removal_of_its_balancer() {
     let mut site = Site::replicas(docker());
     deploy(&site, "--instances 1");
@@ -551,6 +554,7 @@ fn rendered_files_have_no_secret_and_say_what_they_lack() {
 }
 
 #[test]
+#[ignore = "needs docker, python"]
 fn a_balancer_fails_a_call_that_its_client_cancels_or_leaves() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 1");
@@ -580,6 +584,7 @@ fn a_balancer_fails_a_call_that_its_client_cancels_or_leaves() {
 }
 
 #[test]
+#[ignore = "needs docker, python"]
 fn a_balancer_tells_wrong_arguments_and_reports_a_client_that_is_kept_out() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 1");
@@ -627,7 +632,7 @@ fn a_balancer_tells_wrong_arguments_and_reports_a_client_that_is_kept_out() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, podman, python"]
 fn an_update_keeps_the_settings_that_it_does_not_name() {
     for engine in [docker(), podman()] {
         let site = Site::replicas(engine);
@@ -663,7 +668,7 @@ fn an_update_keeps_the_settings_that_it_does_not_name() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python"]
 fn a_version_that_fails_after_it_was_ready_is_taken_back() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 1");
@@ -686,7 +691,7 @@ fn a_version_that_fails_after_it_was_ready_is_taken_back() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python"]
 fn recreate_updates_a_server_that_locks_its_data() {
     let site = Site::replicas(docker());
     deploy(&site, "--env LOCK=/data/lock");
@@ -702,7 +707,7 @@ fn recreate_updates_a_server_that_locks_its_data() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python"]
 fn a_repeated_rollback_takes_no_second_step() {
     require_failpoints();
     let site = Site::replicas(docker());
@@ -720,7 +725,7 @@ fn a_repeated_rollback_takes_no_second_step() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python"]
 fn a_trial_group_leaves_the_plain_deployment_and_has_its_own_name() {
     let mut site = Site::replicas(docker());
     deploy(&site, "--name SITE-prod");
@@ -755,7 +760,7 @@ fn a_trial_group_leaves_the_plain_deployment_and_has_its_own_name() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python, root"]
 fn a_group_serves_without_dns_but_forgets_the_address_of_a_dead_replica() {
     let site = Site::replicas(docker());
     deploy(&site, "--instances 2");

@@ -105,6 +105,7 @@ const SERVERS: [Troubled; 10] = [
 ];
 
 #[test]
+#[ignore = "needs docker, tmux, root"]
 fn every_view_tells_the_same_story_about_ten_troubled_servers() {
     // Other tests would displace the events of a shared engine.
     let mut daemon = PrivateDaemon::new();

@@ -54,6 +54,7 @@ fn short_help_fits_a_screen_and_the_help_command_has_the_rest() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn commands_with_several_targets_share_the_selection_flags() {
     let root = mcpp::cli::command();
     for name in [

@@ -18,6 +18,7 @@ fn mock() -> MockEngine {
 }
 
 #[test]
+#[ignore = "needs docker, podman"]
 fn logs_of_two_engines_merge_in_time_order() {
     let (dir, name) = (test_dir(), unique("h"));
     let _containers = [(podman(), "echo first"), (docker(), "echo second")].map(|(engine, script)| {

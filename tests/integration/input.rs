@@ -457,7 +457,7 @@ fn more_files_than_descriptors_are_followed_and_positions_are_saved() {
         command.stderr(Stdio::piped()).spawn().unwrap()
     };
     let stop = |process: std::process::Child| {
-        Command::new("kill").arg(process.id().to_string()).status().unwrap();
+        crate::harness::send_signal(process.id(), "TERM");
         let output = process.wait_with_output().unwrap();
         let reported = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(output.status.success() && !reported.contains("Too many open files"), "{reported}");
@@ -718,7 +718,7 @@ fn permission_errors_fail_the_command_only_if_no_file_is_readable() {
     std::fs::set_permissions(&closed, std::fs::Permissions::from_mode(0o0)).unwrap();
     let open = write_file(dir.path(), "open.log", "two\n");
     let program = dir.path().join("mcpp");
-    std::fs::copy(env!("CARGO_BIN_EXE_mcpp"), &program).unwrap();
+    crate::harness::install_program(env!("CARGO_BIN_EXE_mcpp"), &program);
     let run = |files: &[&str]| {
         let mut command = Command::new(&program);
         if std::fs::File::open(&closed).is_ok() {

@@ -96,12 +96,13 @@ fn seed(default: u64) -> u64 {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, python"]
 fn nothing_is_lost_on_docker() {
     run_sequence(docker(), seed(1), 16);
 }
 
 #[test]
+#[ignore = "needs podman, python"]
 fn nothing_is_lost_on_podman() {
     run_sequence(podman(), seed(2), 6);
 }

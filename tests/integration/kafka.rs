@@ -103,6 +103,7 @@ fn exported(dir: &Path) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn kafkas_own_consumer_reads_the_documented_record_format() {
     let (broker, dir, topic) = (kafka::shared(), test_dir(), unique("mcpp-plain"));
     write_file(dir.path(), "app.log", lines("line", 0..3));
@@ -129,6 +130,7 @@ fn kafkas_own_consumer_reads_the_documented_record_format() {
 
 /// Covers templated topic names, transactions and compression.
 #[test]
+#[ignore = "needs kafka"]
 fn topic_templates_and_transactions_work() {
     let (broker, dir, topic) = (kafka::shared(), test_dir(), unique("mcpp-ways"));
     write_file(dir.path(), "app.log", "INFO one\nERROR two\nINFO three\n");
@@ -156,6 +158,7 @@ fn topic_templates_and_transactions_work() {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn an_event_too_large_is_a_dead_letter_and_the_others_are_stored() {
     let (broker, dir, topic) = (kafka::shared(), test_dir(), unique("mcpp-large"));
     let large = "x".repeat(200_000);
@@ -175,6 +178,7 @@ fn an_event_too_large_is_a_dead_letter_and_the_others_are_stored() {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn oversized_batch_is_resent_in_smaller_ones() {
     let (broker, dir) = (kafka::shared(), test_dir());
     // All lines but one fit individually.
@@ -211,6 +215,7 @@ fn oversized_batch_is_resent_in_smaller_ones() {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn failed_transaction_does_not_wait_for_its_unsent_records() {
     let (broker, dir, topic) = (kafka::shared(), test_dir(), unique("mcpp-unsent"));
     create_with(&broker, &topic, 3, &[("max.message.bytes", "20000")]);
@@ -259,6 +264,7 @@ fn partitions(broker: &str, topic: &str, records: usize) -> BTreeMap<String, i32
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn murmur2_partitioner_matches_the_java_producer() {
     let (broker, dir) = (kafka::shared(), test_dir());
     let keys: Vec<String> = (0..40).map(|n| format!("käy-{n}")).collect();
@@ -310,6 +316,7 @@ const FAILPOINTS: &[(&str, u32)] = &[
 ];
 
 #[test]
+#[ignore = "needs kafka"]
 fn killed_sink_loses_nothing_and_the_source_drops_duplicates() {
     let (broker, dir, topic) = (kafka::shared(), test_dir(), unique("mcpp-killed"));
     let pipeline = to_kafka(dir.path(), &broker, &topic, "");
@@ -354,6 +361,7 @@ fn killed_sink_loses_nothing_and_the_source_drops_duplicates() {
 
 /// Kills and restarts a consumer at failpoints in the source and the engine.
 #[test]
+#[ignore = "needs kafka"]
 fn killed_source_resumes_at_its_position() {
     let (broker, dir, topic) = (kafka::shared(), test_dir(), unique("mcpp-reader"));
     kafka::create(&broker, &topic, 2);
@@ -405,7 +413,7 @@ fn exported_now(dir: &Path) -> BTreeSet<String> {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs kafka"]
 fn broker_kill_and_restart_loses_nothing() {
     let (home, dir, topic) = (test_dir(), test_dir(), unique("mcpp-bounced"));
     let (mut broker, scraper) = (Broker::start(home.path()), Scraper::start());
@@ -438,6 +446,7 @@ fn broker_kill_and_restart_loses_nothing() {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn records_stored_but_unacknowledged_before_a_broker_crash_are_not_duplicated() {
     let (home, dir, topic) = (test_dir(), test_dir(), unique("mcpp-unsaid"));
     let (mut broker, way) = Broker::start_with_proxy(home.path());
@@ -550,6 +559,7 @@ fn unauthorized_topic_pauses_delivery_and_is_reported() {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn missing_topic_blocks_no_other_and_is_delivered_in_order_once_it_exists() {
     for more in ["", ", transactional_id: ID"] {
         let (broker, dir, prefix) = (kafka::shared(), test_dir(), unique("mcpp-groups"));
@@ -617,7 +627,7 @@ fn topic_refused_by_the_transaction_coordinator_is_named() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs kafka"]
 fn run_starts_without_a_reachable_broker() {
     let (home, dir, topic) = (test_dir(), test_dir(), unique("mcpp-late"));
     let (mut broker, scraper) = (Broker::start(home.path()), Scraper::start());
@@ -652,6 +662,7 @@ impl GroupMember {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn members_join_and_leave_and_nothing_is_missing() {
     let (broker, topic, group) = (kafka::shared(), unique("mcpp-members"), unique("group"));
     kafka::create(&broker, &topic, 6);
@@ -705,6 +716,7 @@ fn members_join_and_leave_and_nothing_is_missing() {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn revoked_partitions_are_not_read_twice() {
     let (broker, topic, group) = (kafka::shared(), unique("mcpp-back"), unique("group"));
     kafka::create(&broker, &topic, 4);
@@ -748,6 +760,7 @@ fn group_offset(client: &BaseConsumer, topic: &str) -> Offset {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn a_group_offset_past_the_end_restarts_at_the_first_record() {
     let (broker, dir, topic, group) = (kafka::shared(), test_dir(), unique("mcpp-reset"), unique("group"));
     kafka::create(&broker, &topic, 1);
@@ -796,6 +809,7 @@ fn edit(path: &str, from: &str, to: &str) {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn a_topic_recreated_during_a_run_is_read_from_its_start_with_new_ids() {
     let (broker, dir, topic, group) = (kafka::shared(), test_dir(), unique("mcpp-again"), unique("group"));
     kafka::create(&broker, &topic, 1);
@@ -815,6 +829,7 @@ fn a_topic_recreated_during_a_run_is_read_from_its_start_with_new_ids() {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn a_topic_recreated_between_runs_has_new_ids_for_every_member() {
     let (broker, topic, group) = (kafka::shared(), unique("mcpp-between"), unique("group"));
     let (first, second) = (test_dir(), test_dir());
@@ -834,6 +849,7 @@ fn a_topic_recreated_between_runs_has_new_ids_for_every_member() {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn start_now_reads_a_later_topic_from_its_start() {
     let (broker, dir, topic, group) = (kafka::shared(), test_dir(), unique("mcpp-now"), unique("group"));
     let later = format!("{topic}-later");

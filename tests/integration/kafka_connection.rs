@@ -30,6 +30,7 @@ fn sink(name: &str, connection: &str, topic: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn events_pass_with_tls_a_client_certificate_and_every_sasl_mechanism() {
     let (dir, topic, certificates) = (test_dir(), unique("mcpp-secure"), secure_dir());
     kafka::create(&kafka::shared(), &topic, 1);
@@ -66,6 +67,42 @@ fn events_pass_with_tls_a_client_certificate_and_every_sasl_mechanism() {
 }
 
 #[test]
+#[ignore = "needs kafka, root"]
+fn without_a_ca_the_roots_of_the_system_or_the_environment_are_trusted() {
+    let dir = test_dir();
+    let topic = unique("mcpp-roots");
+    kafka::create(&kafka::shared(), &topic, 1);
+    let settings = connection(&listener("SASL_SSL"), &["tls: true", &sasl("plain", "mcpp-secret")]);
+    let pipeline =
+        format!("sources:\n{}sinks: {{ out: {{ console: {{}} }} }}\n", source("in", &settings, &topic));
+    write_file(dir.path(), "read.yaml", pipeline);
+    for name in ["ca", "other-ca"] {
+        let certificate = std::fs::read(format!("{}/{name}.pem", secure_dir())).unwrap();
+        write_file(dir.path(), &format!("{name}/ca-certificates.crt"), certificate);
+    }
+
+    for (system, variables, is_trusted) in [
+        ("ca", "", true),
+        ("other-ca", "", false),
+        ("ca", "SSL_CERT_FILE=other-ca/ca-certificates.crt", true),
+        ("other-ca", "SSL_CERT_FILE=ca/ca-certificates.crt", true),
+        ("other-ca", "SSL_CERT_DIR=ca", true),
+        ("ca", "SSL_CERT_FILE=other-ca/ca-certificates.crt SSL_CERT_DIR=other-ca", false),
+    ] {
+        let script = format!(
+            r#"mount --bind {system} /etc/ssl/certs; env -i {variables} "$0" check --connect read.yaml 2>&1"#
+        );
+        let mut check = std::process::Command::new("unshare");
+        check.args(["--mount", "sh", "-ec", &script, env!("CARGO_BIN_EXE_mcpp")]).current_dir(dir.path());
+        let text = String::from_utf8(check.output().unwrap().stdout).unwrap();
+
+        let expected = if is_trusted { "(kafka): Kafka cluster" } else { "certificate is not trusted" };
+        assert!(text.contains(expected), "{system} {variables}: {text}");
+    }
+}
+
+#[test]
+#[ignore = "needs kafka"]
 fn check_connect_names_the_wrong_setting_of_a_source_and_a_sink() {
     let (plaintext, sasl_plaintext, sasl_ssl) =
         (kafka::shared(), listener("SASL_PLAINTEXT"), listener("SASL_SSL"));
@@ -119,6 +156,7 @@ fn wait_until_unready(port: u16, reason: &str) {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn a_running_source_names_the_wrong_setting_in_the_log_and_in_readyz() {
     let dir = test_dir();
     let (process, port) = follow(dir.path(), &connection(&listener("SASL_SSL"), &[&tls("ca")]));
@@ -143,6 +181,7 @@ fn readyz_follows_the_outages_of_a_source_without_records() {
 }
 
 #[test]
+#[ignore = "needs kafka"]
 fn a_source_and_a_sink_use_renewed_credentials() {
     let (dir, from, to) = (test_dir(), unique("mcpp-renewed"), unique("mcpp-renewed"));
     [&from, &to].into_iter().for_each(|topic| kafka::create(&kafka::shared(), topic, 1));

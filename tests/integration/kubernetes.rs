@@ -594,6 +594,7 @@ fn doctor_patches_the_workload_in_the_named_cluster() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_page_shows_a_workload_with_its_pods_and_its_own_lines() {
     let cluster = with_calls();
     let page = Dashboard::start(

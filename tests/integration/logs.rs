@@ -48,6 +48,7 @@ fn wait_for_text(container: &Container, text: &str) {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn deployments_are_merged_in_time_order_and_tail_matches_the_container_engine() {
     let engine = services::docker();
     let run = services::unique("run");
@@ -109,6 +110,7 @@ fn deployments_are_merged_in_time_order_and_tail_matches_the_container_engine() 
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn lines_of_a_sparse_stream_keep_the_container_engine_order() {
     let engine = services::docker();
     let script = "i=1; while [ $i -le 15 ]; do echo out $i; [ $i = 3 ] && echo ERROR boom >&2; sleep 0.1; i=$((i+1)); done";
@@ -131,6 +133,7 @@ fn lines_of_a_sparse_stream_keep_the_container_engine_order() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn followed_records_arrive_promptly_and_in_order() {
     let engine = services::docker();
     let run = services::unique("run");
@@ -171,6 +174,7 @@ fn followed_records_arrive_promptly_and_in_order() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn follow_misses_nothing_while_containers_restart_vanish_and_appear() {
     let engine = services::docker();
     let run = services::unique("run");
@@ -220,6 +224,7 @@ fn follow_misses_nothing_while_containers_restart_vanish_and_appear() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn unknown_target_gets_a_suggestion() {
     let engine = services::docker();
     let template = services::unique("filesystem");
@@ -246,6 +251,7 @@ fn unknown_target_gets_a_suggestion() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn unreadable_log_driver_is_a_warning_unless_nothing_is_readable() {
     let engine = services::docker();
     let run = services::unique("run");
@@ -272,6 +278,7 @@ fn unreadable_log_driver_is_a_warning_unless_nothing_is_readable() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn lifecycle_events_are_shown_on_request() {
     let engine = services::docker();
     let run = services::unique("run");
@@ -306,6 +313,7 @@ fn lifecycle_events_are_shown_on_request() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn oom_health_and_restart_events_have_a_kind() {
     let engine = services::docker();
     let run = services::unique("run");
@@ -358,6 +366,7 @@ fn oom_health_and_restart_events_have_a_kind() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn ctrl_c_exits_with_130_and_a_closed_pipe_with_0() {
     let engine = services::docker();
     let run = services::unique("run");
@@ -384,6 +393,7 @@ fn ctrl_c_exits_with_130_and_a_closed_pipe_with_0() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn closed_pipe_ends_follow_even_when_idle() {
     let engine = services::docker();
     let run = services::unique("run");
@@ -406,6 +416,7 @@ fn closed_pipe_ends_follow_even_when_idle() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn idle_stream_shows_its_status_on_a_terminal() {
     let engine = services::docker();
     let run = services::unique("run");
@@ -422,6 +433,7 @@ fn idle_stream_shows_its_status_on_a_terminal() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn exact_container_name_takes_precedence_over_a_template_name() {
     let engine = services::docker();
     let name = services::unique("server");
@@ -441,6 +453,7 @@ fn exact_container_name_takes_precedence_over_a_template_name() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn follow_reports_renames_and_restarts() {
     let engine = services::docker();
     let run = services::unique("run");
@@ -467,6 +480,7 @@ fn follow_reports_renames_and_restarts() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn follow_reports_waiting_for_a_removed_container() {
     let engine = services::docker();
     let gone = engine.shell(services::unique("gone"), "echo ready; exec sleep 1000").start();
@@ -491,6 +505,7 @@ fn follow_reports_waiting_for_a_removed_container() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn own_container_is_neither_suggested_nor_read() {
     let engine = services::docker();
     let run = services::unique("run");
@@ -527,6 +542,7 @@ fn error_filter_shows_failed_calls_of_any_level() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn context_of_an_exit_is_the_end_of_that_containers_log() {
     let engine = services::docker();
     let run = services::unique("run");
@@ -552,6 +568,7 @@ fn context_of_an_exit_is_the_end_of_that_containers_log() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn export_has_the_image_and_the_exit_code() {
     let (engine, dir) = (services::docker(), crate::harness::test_dir());
     let script = "until [ -e /go ]; do sleep 0.05; done; exit 3";

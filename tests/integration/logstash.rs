@@ -23,6 +23,7 @@ fn forward(dir: &TestDir, settings: &str) -> Mcpp {
 }
 
 #[test]
+#[ignore = "needs beats"]
 fn windows_arrive_in_order_with_and_without_compression() {
     for level in [0, 3] {
         let (server, (dir, lines)) = (Lumberjack::start(&["-delay", "20ms"]), log_of(4500));
@@ -34,6 +35,7 @@ fn windows_arrive_in_order_with_and_without_compression() {
 }
 
 #[test]
+#[ignore = "needs beats"]
 fn mutual_tls_delivers_and_an_unknown_authority_is_refused() {
     let (server, (dir, lines)) = (Lumberjack::start(&["-tls", TLS]), log_of(3));
     let client = format!("cert: '{TLS}/client.pem', key: '{TLS}/client-key.pem'");
@@ -46,6 +48,7 @@ fn mutual_tls_delivers_and_an_unknown_authority_is_refused() {
 }
 
 #[test]
+#[ignore = "needs beats"]
 fn unacknowledged_events_are_resent_after_a_kill_with_the_same_ids() {
     let (blocked, healthy) = (Lumberjack::start(&["-delay", "1h"]), Lumberjack::start(&[]));
     let (dir, lines) = log_of(3);
@@ -59,6 +62,7 @@ fn unacknowledged_events_are_resent_after_a_kill_with_the_same_ids() {
 }
 
 #[test]
+#[ignore = "needs beats"]
 fn the_rest_of_a_partly_acknowledged_window_goes_to_the_next_host() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (healthy, (dir, lines)) = (Lumberjack::start(&[]), log_of(5));
@@ -74,6 +78,7 @@ fn the_rest_of_a_partly_acknowledged_window_goes_to_the_next_host() {
 }
 
 #[test]
+#[ignore = "needs beats"]
 fn balancing_uses_every_host() {
     let (a, b, (dir, lines)) = (Lumberjack::start(&[]), Lumberjack::start(&[]), log_of(2500));
     forward(&dir, &format!("hosts: ['{}', '{}'], balance: true", a.address, b.address))

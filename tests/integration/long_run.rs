@@ -75,16 +75,19 @@ fn forgets_removed_containers(read: &str) {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn api_reader_forgets_removed_containers_and_repeats_none_of_their_events() {
     forgets_removed_containers("api");
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn file_reader_forgets_removed_containers_and_repeats_none_of_their_events() {
     forgets_removed_containers("file");
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn removed_container_is_kept_until_every_sink_has_its_events() {
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let dir = dir.path();

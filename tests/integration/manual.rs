@@ -35,7 +35,10 @@ fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     fenced.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
 }
 
-/// Runs a block verbatim. `target/debug/mcpp` and `mcpp` resolve to the already built binary under test.
+/// Replaces cargo with the binary under test. `.ci/run` runs the README's real commands.
+const CARGO: &str = r#"cargo() { case "$*" in "run -- "*) mcpp "${@:3}" ;; test) ;; *) false ;; esac; }"#;
+
+/// Runs a block verbatim, without the user's settings and engines. `mcpp` is the binary under test.
 fn run(block: &str, dir: &Path) -> (bool, String, String) {
     let binary = env!("CARGO_BIN_EXE_mcpp");
     for (link, to) in [("fixtures", "fixtures"), ("pipelines", "pipelines")] {
@@ -48,15 +51,13 @@ fn run(block: &str, dir: &Path) -> (bool, String, String) {
     fs::create_dir_all(&debug).unwrap();
     if !debug.join("mcpp").exists() {
         std::os::unix::fs::symlink(binary, debug.join("mcpp")).unwrap();
-        fs::write(debug.join("cargo"), "#!/bin/sh\n[ \"$*\" = \"build --locked --no-default-features\" ]\n")
-            .unwrap();
-        let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-        fs::set_permissions(debug.join("cargo"), mode).unwrap();
     }
     let path = format!("{}:{}", debug.display(), std::env::var("PATH").unwrap_or_default());
     let output = Command::new("bash")
-        .args(["-euo", "pipefail", "-c", block])
+        .args(["-euo", "pipefail", "-c", &format!("{CARGO}\n{block}")])
         .current_dir(dir)
+        .env_clear()
+        .env("DOCKER_HOST", "unix:///missing")
         .env("PATH", path)
         .env("TZ", "UTC")
         .env("HOME", dir)
@@ -95,8 +96,16 @@ fn workplace() -> tempfile::TempDir {
 fn the_readme_is_short_and_its_first_block_shows_the_servers_and_their_tools() {
     let readme = page("README.md");
     assert!(readme.lines().count() <= 150);
+
+    let first_screen = Vec::from_iter(readme.lines().take(30)).join("\n");
+    for part in ["![", "\ncargo run ", "\ncargo test ", "\ncargo install ", "\nmcpp logs "] {
+        assert!(first_screen.contains(part), "{part} is not in\n{first_screen}");
+    }
+
     let (good, stdout, stderr) = run(blocks(&readme, "sh")[0], workplace().path());
     assert!(good, "{stderr}");
+    let table = &stdout[stdout.rfind("deployment  tool").unwrap()..];
+    assert!(table.lines().count() < 24 && table.lines().all(|line| line.chars().count() <= 80), "{table}");
     for word in ["read_file", "slow_query", "calls", "errors", "p50", "p95", "quota exceeded"] {
         assert!(stdout.contains(word), "{word} is not in\n{stdout}");
     }
@@ -122,8 +131,9 @@ fn every_sh_block_succeeds() {
     let mut count = 0;
     for (path, text) in pages_but_guides() {
         // The README's last block runs these tests.
-        for block in
-            blocks(&text, "sh").into_iter().filter(|block| *block != "tests/services/up && tests/run\n")
+        for block in blocks(&text, "sh")
+            .into_iter()
+            .filter(|block| *block != "tests/services/up && tests/run --services\n")
         {
             let (good, _, stderr) = run(block, workplace().path());
             assert!(good, "{}: {block}\n{stderr}", path.display());
@@ -137,7 +147,6 @@ fn every_sh_block_succeeds() {
 const ISOLATED: &str = r#"
 set +eu +o pipefail
 export SLACK_URL=https://a/b PAGERDUTY_KEY=k SMTP_PASSWORD=p HEARTBEAT_URL=https://a/c API_TOKEN=t TOKEN=t
-export DOCKER_HOST=unix:///missing
 binary=$(command -v mcpp) unshare=$(command -v unshare) timeout=$(command -v timeout) tools=$PATH
 mcpp() { PATH=$tools "$unshare" --net "$timeout" --kill-after 30 2 "$binary" "$@"; echo "$? mcpp $*" >>codes; }
 command_not_found_handle() { :; }
@@ -145,6 +154,7 @@ PATH=/missing
 "#;
 
 #[test]
+#[ignore = "needs root"]
 fn mcpp_accepts_the_commands_of_every_console_block() {
     let (mut count, mut wrong) = (0, Vec::new());
     for (path, text) in pages_but_guides() {

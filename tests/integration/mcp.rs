@@ -219,6 +219,7 @@ fn fastmcp(generation: u32, set: impl Fn(ContainerBuilder) -> ContainerBuilder) 
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn lists_tools_of_real_servers() {
     let docker = services::docker();
     let servers = [

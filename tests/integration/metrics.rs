@@ -257,6 +257,7 @@ fn curl(port: u16, args: &[&str]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs prometheus"]
 fn scrapers_get_the_requested_format_and_promtool_accepts_it() {
     let dir = test_dir();
     let mut servers = Servers::new(dir.path());
@@ -371,11 +372,13 @@ sinks:
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn api_reader_marks_call_lost_when_its_container_exits() {
     a_call_hangs_until_its_container_ends("api");
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn file_reader_marks_call_lost_when_its_container_exits() {
     a_call_hangs_until_its_container_ends("file");
 }

@@ -83,6 +83,7 @@ fn wait_for_entry(monitor: &Process, event: &str, parts: &[&str]) -> Value {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn one_call_containers_count_page_and_show_as_their_template() {
     let fleet = Fleet::new(docker(), "defaults: { down: { for: 0s }, log_disk: false, mcpp_blind: false }");
     let (template, host) = (&fleet.template, fleet.engine.host());
@@ -127,6 +128,7 @@ fn one_call_containers_count_page_and_show_as_their_template() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn quiet_container_keeps_its_series_until_it_is_removed() {
     let (fleet, port) = (Fleet::new(docker(), ""), port());
     let [stopped, removed] =
@@ -175,16 +177,19 @@ fn restarts_a_crash_but_not_a_stop(engine: Engine) {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn docker_restarts_a_crash_up_to_the_limit_but_not_a_stop() {
     restarts_a_crash_but_not_a_stop(docker());
 }
 
 #[test]
+#[ignore = "needs podman"]
 fn podman_restarts_a_crash_up_to_the_limit_but_not_a_stop() {
     restarts_a_crash_but_not_a_stop(podman());
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn hung_and_unhealthy_servers_are_restarted_except_in_a_dry_run() {
     let fleet = Fleet::new(docker(), RESTARTING);
     // Both work from their second run on.
@@ -213,6 +218,7 @@ fn hung_and_unhealthy_servers_are_restarted_except_in_a_dry_run() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn the_documented_rules_fire_and_a_reload_resolves_removed_ones() {
     let at_once = DOCUMENTED.replace("for: 5m", "for: 1s").replace("for: 10m", "for: 1s");
     let fleet = Fleet::new(docker(), &at_once.replace("> 1\n", "> 0.01\n"));
@@ -237,6 +243,7 @@ fn the_documented_rules_fire_and_a_reload_resolves_removed_ones() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn a_recorded_incident_has_the_same_timeline_live_and_in_the_backtest() {
     let rules = "
 defaults: { tool_failing: { within: 6s }, log_disk: false, mcpp_blind: false }
@@ -272,6 +279,7 @@ alerts:
 }
 
 #[test]
+#[ignore = "needs docker, root"]
 fn an_engine_restart_is_reported_with_the_servers_that_it_leaves_down() {
     let mut daemon = PrivateDaemon::new();
     daemon.start(false);
@@ -297,6 +305,7 @@ fn an_engine_restart_is_reported_with_the_servers_that_it_leaves_down() {
 }
 
 #[test]
+#[ignore = "needs podman"]
 fn the_suggested_commands_work_as_printed() {
     let fleet = Fleet::new(podman(), "defaults: { log_disk: false, mcpp_blind: false }");
     let _server =
@@ -313,6 +322,7 @@ fn the_suggested_commands_work_as_printed() {
 }
 
 #[test]
+#[ignore = "needs docker, root"]
 fn log_rules_fire_while_the_data_disk_is_full() {
     let fleet = Fleet::new(docker(), "");
     let data = fleet.dir.path().join("data");
@@ -336,6 +346,7 @@ fn log_rules_fire_while_the_data_disk_is_full() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn a_logs_rule_groups_by_the_team_of_the_deployment() {
     let rules = "team_label: owner\nalerts: [{ name: errors, logs: level >= ERROR, by: [team] }]";
     let fleet = Fleet::new(docker(), rules);
@@ -347,6 +358,7 @@ fn a_logs_rule_groups_by_the_team_of_the_deployment() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn a_restart_whose_start_has_failed_is_repeated() {
     let fleet = Fleet::new(docker(), &RESTARTING.replace("max_restarts: 2", "max_restarts: 99"));
     let gateway = fleet.engine.shell(unique("gateway"), "exec sleep 900").start();
@@ -362,6 +374,7 @@ fn a_restart_whose_start_has_failed_is_repeated() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn plain_status_shows_the_page_about_a_server_that_answers_only_500() {
     let fleet = Fleet::new(docker(), "defaults: { not_answering: { probes: 1, for: 0s, start_period: 0s } }");
     let [broken, locked] = ["500 Internal Server Error", "401 Unauthorized"].map(|status| {
@@ -383,6 +396,7 @@ fn plain_status_shows_the_page_about_a_server_that_answers_only_500() {
 }
 
 #[test]
+#[ignore = "needs docker, podman"]
 fn a_pipeline_of_two_engines_keeps_namesakes_apart() {
     let (dir, name) = (test_dir(), unique("twin"));
     let failing = "for i in 1 2 3 4 5 6; do echo \"Tool 'push' failed after 2ms: no token\"; done; sleep 900";

@@ -83,6 +83,7 @@ fn reports(text: &str, icon: char, container: &Container) -> bool {
 }
 
 #[test]
+#[ignore = "needs docker, receivers"]
 fn the_platforms_files_notify_all_four_channels() {
     let (site, second_slack) = (Site::new(&json!({})), Inbox::slack());
     let mut health_check: Value =
@@ -110,6 +111,7 @@ fn the_platforms_files_notify_all_four_channels() {
 }
 
 #[test]
+#[ignore = "needs docker, receivers"]
 fn sixty_kills_lose_no_announcement_and_no_resolution() {
     /// Each point but the last leaves a message unsent, so the next run reaches its own point.
     const POINTS: [&str; 5] =

@@ -9,17 +9,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::harness::{Process, wait_for, wait_until};
+use crate::harness::{Process, scrape, wait_for, wait_until};
 
 fn mcpp() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mcpp"));
     command.env_remove("MCPP_LOG").stdin(Stdio::null());
     command
-}
-
-/// An unused port.
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 fn get(port: u16, path: &str) -> Option<(u16, String)> {
@@ -64,7 +59,7 @@ fn value(metrics: &str, line: &str) -> Option<f64> {
 #[test]
 fn endpoint_responds_and_counters_balance_at_every_scrape() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_port();
+    let port = scrape::port();
     let mut log = fs::File::create(dir.path().join("in.log")).unwrap();
     let child = start(dir.path(), &pipeline(port, "level >= WARN"));
     wait_for("the endpoint", || get(port, "/healthz").filter(|(status, _)| *status == 200));
@@ -109,7 +104,7 @@ fn endpoint_responds_and_counters_balance_at_every_scrape() {
 #[test]
 fn sighup_loads_a_valid_file_and_ignores_an_invalid_one() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_port();
+    let port = scrape::port();
     let path = dir.path().join("in.log");
     fs::write(&path, "2026-01-27T16:00:00Z INFO one\n2026-01-27T16:00:00Z ERROR two\n").unwrap();
     let out = dir.path().join("out.ndjson");
@@ -145,7 +140,7 @@ fn sighup_loads_a_valid_file_and_ignores_an_invalid_one() {
 #[test]
 fn sighup_rolls_back_if_the_new_file_cannot_start() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_port();
+    let port = scrape::port();
     let (path, out) = (dir.path().join("in.log"), dir.path().join("out.ndjson"));
     fs::write(&path, "2026-01-27T16:00:00Z ERROR line-0\n").unwrap();
     let lines = || fs::read_to_string(&out).unwrap_or_default().lines().count();
@@ -181,7 +176,7 @@ fn last_sighup_wins_and_none_applies_after_a_stop() {
         format!(
             "sources: {{ in: {{ file: {{ paths: [in.log] }} }} }}\nshutdown: 2s\nsinks:\n  out: {{ file: {{ path: {name}.ndjson }} }}\n\
              \x20 away: {{ http: {{ url: 'http://127.0.0.1:{}' }}, spool: false }}\n",
-            free_port()
+            scrape::port()
         )
     };
     let there = |name: &str| fs::read_to_string(dir.path().join(name)).is_ok_and(|text| !text.is_empty());
@@ -226,7 +221,7 @@ fn undelivered_events_reach_the_corrected_url_after_sighup() {
                  sinks: {{ out: {{ http: {{ url: 'http://127.0.0.1:{port}' }}, spool: {spool} }} }}\n"
             )
         };
-        let child = start(dir.path(), &text(free_port()));
+        let child = start(dir.path(), &text(scrape::port()));
         wait_until("the failure", || child.stderr_so_far().contains("out fails"));
         fs::write(dir.path().join("p.yaml"), text(web.port())).unwrap();
         child.signal("HUP");
@@ -239,7 +234,7 @@ fn undelivered_events_reach_the_corrected_url_after_sighup() {
 #[test]
 fn windows_of_unreplayable_events_survive_sighup() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_port();
+    let port = scrape::port();
     let text = |more: &str| {
         format!(
             "sources: {{ in: {{ http: {{ listen: '127.0.0.1:{port}' }} }} }}\nstages: [ {{ parse: auto }} ]\nsinks:\n  rows:\n    \
@@ -279,7 +274,7 @@ fn windows_of_unreplayable_events_survive_sighup() {
 #[test]
 fn source_rejections_are_counted() {
     let dir = tempfile::tempdir().unwrap();
-    let (port, takes) = (free_port(), free_port());
+    let (port, takes) = (scrape::port(), scrape::port());
     let text = format!(
         "api: {{ listen: \"127.0.0.1:{port}\" }}\n\
          sources: {{ in: {{ http: {{ listen: \"127.0.0.1:{takes}\", token: s3cret-s3cret }} }} }}\n\
@@ -299,7 +294,7 @@ fn source_rejections_are_counted() {
 fn second_process_reports_the_data_directory_lock_holder() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("in.log"), "").unwrap();
-    let (one, two) = (free_port(), free_port());
+    let (one, two) = (scrape::port(), scrape::port());
     let child = start(dir.path(), &pipeline(one, "level >= WARN"));
     wait_for("the endpoint", || get(one, "/healthz"));
     wait_for("the lock", || dir.path().join("data/p/p.lock").exists().then_some(()));
@@ -374,7 +369,7 @@ fn dead_letters_are_listed_filtered_and_purged() {
 
 #[test]
 fn source_counters_survive_a_reload() {
-    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let (dir, port) = (tempfile::tempdir().unwrap(), scrape::port());
     let scrape = |line: &str| value(&get(port, "/metrics")?.1, line);
     let path = dir.path().join("in.log");
     fs::write(&path, "ERROR one\n").unwrap();

@@ -41,6 +41,7 @@ fn build_image(engine: &Engine, dir: &Path) -> String {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn image_reads_containers_unprivileged_and_is_healthy() {
     let (engine, dir) = (docker(), test_dir());
     let socket =
@@ -100,8 +101,8 @@ fn image_reads_containers_unprivileged_and_is_healthy() {
     engine.cli(["rmi", &image]);
 }
 
-/// The path of a static binary, linked as in `build-static`. The script itself would compile the library again, because
-/// the tests' dependencies enable further features of shared crates.
+/// The path of a static binary, linked as in `build-static`. The script itself would wait for cargo's lock, which clippy
+/// holds in `.ci/run`.
 static STATIC_MCPP: LazyLock<String> = LazyLock::new(|| {
     const FLAG: &str = "target-feature=+crt-static";
     assert!([FLAG, "packaging/nss.c"].iter().all(|part| shipped("build-static").contains(part)));
@@ -150,6 +151,7 @@ fn wrapped(engine: &Engine, script: &str) -> ContainerBuilder {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn static_wrap_reports_calls_and_passes_the_exit_code() {
     let (engine, dir) = (docker(), test_dir());
     let server =
@@ -167,6 +169,7 @@ fn static_wrap_reports_calls_and_passes_the_exit_code() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn check_warns_about_an_output_on_a_read_only_file_system() {
     let (engine, dir) = (docker(), test_dir());
     let sinks = "{ good: { file: { path: /out/new/a } }, bad: { file: { path: /var/log/mcpp/b } } }";
@@ -186,6 +189,7 @@ fn check_warns_about_an_output_on_a_read_only_file_system() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn doctor_of_a_static_binary_mounts_that_binary() {
     let engine = docker();
     let server = engine.shell(unique("silent"), "exec cat").option("--interactive").start();
@@ -200,6 +204,7 @@ fn doctor_of_a_static_binary_mounts_that_binary() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn static_wrap_reaps_orphans_and_ends_on_stop() {
     let engine = docker();
     let script =
@@ -255,6 +260,7 @@ impl Drop for StaticImage {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn static_proxy_finds_its_server_by_name_and_counts_for_it() {
     let (engine, dir) = (docker(), test_dir());
     let image = StaticImage::build(engine.clone());

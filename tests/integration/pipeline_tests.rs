@@ -157,6 +157,7 @@ fn failure_does_not_show_a_secret_file() {
 }
 
 #[test]
+#[ignore = "needs python"]
 fn junit_is_well_formed_for_any_text() {
     let tests = r#"- { name: good, input: a, expect: { out: [a] } }
 - { name: "<\"&\x01\e\uffff", input: "]]></failure>\0\uffff", expect: { out: [] } }

@@ -194,6 +194,7 @@ fn server(engine: &Engine) -> (Container, String) {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn quickstart_docker_shows_deployments_and_their_tools() {
     let engine = docker();
     let (_server, mark) = server(&engine);
@@ -206,6 +207,7 @@ fn quickstart_docker_shows_deployments_and_their_tools() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn web_archives_lines_and_lifecycle_events() {
     let (dir, engine) = (test_dir(), docker());
     let (_container, label) = server(&engine);
@@ -216,6 +218,7 @@ fn web_archives_lines_and_lifecycle_events() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn tail_all_errors_docker_shows_each_error_once_with_context() {
     let (engine, dir) = (docker(), test_dir());
     let (_server, mark) = server(&engine);
@@ -232,6 +235,7 @@ fn tail_all_errors_docker_shows_each_error_once_with_context() {
 }
 
 #[test]
+#[ignore = "needs docker, search"]
 fn elasticsearch_stores_every_record_in_its_daily_index() {
     let engine = docker();
     let (server, mark) = server(&engine);
@@ -260,11 +264,12 @@ fn elasticsearch_stores_every_record_in_its_daily_index() {
 }
 
 #[test]
+#[ignore = "needs docker, search"]
 fn sidecar_keeps_all_in_elasticsearch_and_errors_in_a_file() {
     let (engine, search, dir) = (docker(), opensearch(), test_dir());
     let (_server, mark) = server(&engine);
     let (indices, errors) = (search.indices("sidecar"), dir.path().join("errors.ndjson"));
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = scrape::port();
     let command = mcpp(["run"]).args([file("sidecar")]).args(["--once", "--data-dir"]).args([dir.path()]);
     let command = command.env("DOCKER_HOST", engine.host()).env("LABEL", &mark);
     let command = command.env("ELASTIC_URL", search.url()).env("INDEX", &indices.name);
@@ -277,6 +282,7 @@ fn sidecar_keeps_all_in_elasticsearch_and_errors_in_a_file() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn http_forward_sends_every_record_with_its_deployment() {
     let (engine, web) = (docker(), MockServer::start(|_| HttpReply::status(200)));
     let (server, mark) = server(&engine);
@@ -294,6 +300,7 @@ fn http_forward_sends_every_record_with_its_deployment() {
 }
 
 #[test]
+#[ignore = "needs docker, beats"]
 fn logstash_gets_every_record() {
     let (engine, logstash) = (docker(), Lumberjack::start(&[]));
     let ((_server, mark), dir) = (server(&engine), test_dir());
@@ -303,6 +310,7 @@ fn logstash_gets_every_record() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn loki_gets_every_record_with_its_labels() {
     let (engine, web) = (docker(), MockServer::start(|_| HttpReply::status(204)));
     let (server, mark) = server(&engine);
@@ -322,6 +330,7 @@ fn loki_gets_every_record_with_its_labels() {
 }
 
 #[test]
+#[ignore = "needs docker, peers"]
 fn s3_archives_every_record() {
     let (engine, store) = (docker(), crate::harness::peers::ObjectStore::start());
     let (_server, mark) = server(&engine);
@@ -337,6 +346,7 @@ fn s3_archives_every_record() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn otlp_sends_every_record_with_its_resource() {
     use opentelemetry_proto::tonic::common::v1::any_value::Value as Any;
     let engine = docker();
@@ -391,6 +401,7 @@ fn container_files_writes_all_and_noteworthy_events() {
 
 /// Two aggregators in one consumer group read the events of two agents once, with all extracted fields.
 #[test]
+#[ignore = "needs kafka"]
 fn kafka_agent_and_kafka_aggregator_are_a_chain() {
     let (agents, aggregators) = ([test_dir(), test_dir()], [test_dir(), test_dir()]);
     let broker = crate::harness::services::address("MCPP_TEST_KAFKA");
@@ -432,6 +443,7 @@ fn kafka_agent_and_kafka_aggregator_are_a_chain() {
 
 /// No agent sees enough failures for an alert. `tests/slow/test_fleet.py` adds kills and rebalances.
 #[test]
+#[ignore = "needs kafka"]
 fn aggregators_count_and_alert_per_workload() {
     let (dir, pager, port) = (test_dir(), MockServer::start(|_| HttpReply::status(200)), scrape::port());
     let (broker, topic) = (crate::harness::services::address("MCPP_TEST_KAFKA"), unique("mcpp-fleet"));
@@ -544,6 +556,7 @@ fn tool_windows_emits_one_event_per_minute_and_tool() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn tool_metrics_exposes_calls_to_scrapers() {
     let (engine, dir) = (docker(), test_dir());
     let (server, mark) = server(&engine);
@@ -598,6 +611,7 @@ fn init_prints_pipelines_that_need_no_checkout() {
 }
 
 #[test]
+#[ignore = "needs docker, search"]
 fn opensearch_pipelines_fill_their_indices() {
     let (engine, search) = (docker(), opensearch());
     let (_server, mark) = server(&engine);
@@ -635,6 +649,7 @@ fn opensearch_pipelines_fill_their_indices() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn audit_records_the_call_and_webhook_posts_the_errors() {
     let (engine, dir, web) = (docker(), test_dir(), MockServer::start(|_| HttpReply::status(200)));
     let (server, mark) = server(&engine);

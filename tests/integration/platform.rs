@@ -164,6 +164,7 @@ fn podman_is_asked_for_its_version_only_if_its_api_is_unknown() {
 }
 
 #[test]
+#[ignore = "needs podman"]
 fn podman_names_the_same_versions_in_its_headers_and_its_description() {
     let address = Address::parse(crate::harness::services::podman().host(), None).unwrap();
     let client = block_on(Client::connect(&address, Timeouts::default())).unwrap();
@@ -180,7 +181,7 @@ fn socket_permission_error_suggests_a_fix() {
     std::fs::set_permissions(engine.socket(), std::fs::Permissions::from_mode(0o000)).unwrap();
     // Root can open any socket, so run as another user, from a path that user can access.
     let program = engine.dir().join("mcpp");
-    std::fs::copy(env!("CARGO_BIN_EXE_mcpp"), &program).unwrap();
+    crate::harness::install_program(env!("CARGO_BIN_EXE_mcpp"), &program);
     let is_root = std::os::unix::fs::MetadataExt::uid(&std::fs::metadata("/proc/self").unwrap()) == 0;
     let mut command = Command::new(if is_root { "setpriv".as_ref() } else { program.as_os_str() });
     if is_root {

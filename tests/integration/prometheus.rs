@@ -27,6 +27,7 @@ fn calls(numbers: std::ops::Range<u64>) -> String {
 }
 
 #[test]
+#[ignore = "needs prometheus"]
 fn metrics_match_the_log_across_kills() {
     let dir = test_dir();
     let root = dir.path().display();
@@ -109,6 +110,7 @@ sinks:
 }
 
 #[test]
+#[ignore = "needs prometheus"]
 fn a_clean_stop_ends_the_series_and_the_next_run_continues_them() {
     let dir = test_dir();
     let prometheus = Prometheus::start(dir.path(), &[]);
@@ -187,6 +189,7 @@ fn queries() -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs docker, prometheus"]
 fn every_dashboard_query_returns_data() {
     let dir = test_dir();
     let root = dir.path().display();

@@ -254,6 +254,7 @@ fn agree(ours: &Answer, theirs: &Answer) -> bool {
 }
 
 #[test]
+#[ignore = "needs prometheus"]
 fn generated_conditions_agree_with_prometheus() {
     let dir = test_dir();
     let (store, prometheus) = load(dir.path());
@@ -294,6 +295,7 @@ fn generated_conditions_agree_with_prometheus() {
 }
 
 #[test]
+#[ignore = "needs prometheus"]
 fn templates_agree_with_prometheus() {
     let text = r#"{{ humanize $value }} {{ $value | humanize1024 }} {{ humanizeDuration .Value }} {{ humanize "1500" }}
         {{ humanizePercentage $value }} {{ humanizeTimestamp $value }} {{ printf "%.2f %8.3g %q" 2.345 12345.6 $labels.none }}

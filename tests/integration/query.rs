@@ -265,6 +265,7 @@ fn rows_are_printed_while_reading_and_a_closed_pipe_ends_the_run() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn a_deployment_is_read_by_its_name() {
     let engine = services::docker();
     let script = "echo 'ERROR no file /a/1'; echo 'ERROR no file /b/2'; echo 'INFO done'";

@@ -16,6 +16,7 @@ fn link(dir: &Path, name: &str, fixture: &str) {
 }
 
 #[test]
+#[ignore = "needs peers"]
 fn a_sink_uses_a_renewed_authority_and_client_certificate() {
     let tls =
         json!({ "cert_file": pem("server"), "key_file": pem("server-key"), "client_ca_file": pem("ca") });
@@ -89,6 +90,7 @@ fn waiting_events_metrics_and_alerts_use_a_renewed_token() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_listener_uses_a_renewed_certificate_and_token() {
     let (dir, address) = (test_dir(), format!("127.0.0.1:{}", scrape::port()));
     let source = json!({ "listen": address, "token": "${file:token}", "tls": { "certificate": "cert", "key": "key" } });

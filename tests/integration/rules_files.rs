@@ -42,6 +42,7 @@ fn flag_variable_and_default_places_name_the_file() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn rules_apply_to_containers_and_pipelines() {
     let (dir, docker) = (test_dir(), services::docker());
     let rules = write_file(dir.path(), "rules.yaml", example());

@@ -129,13 +129,13 @@ fn status_line_does_not_corrupt_terminal_output() {
     let pid = wait_for("its lock", || std::fs::read_to_string(dir.path().join("data/p/p.lock")).ok());
     let pid: String =
         pid.chars().skip_while(|c| !c.is_ascii_digit()).take_while(char::is_ascii_digit).collect();
-    let signal = |name: &str| assert!(Command::new("kill").args([name, &pid]).status().unwrap().success());
-    signal("-HUP");
+    let signal = |name: &str| crate::harness::send_signal(pid.parse().unwrap(), name);
+    signal("HUP");
     wait_until("the reload", || count("draining the running pipelines") == 1);
     wait_until("the status line of the new run", || {
         life.stdout_so_far().rsplit("draining the running pipelines").next().unwrap().contains("waiting")
     });
-    signal("-TERM");
+    signal("TERM");
     let done = life.wait().assert_code(0);
     let text = done.text();
     for line in ["record 1", "record 2", "record 3", "mcpp: SIGHUP"] {

@@ -115,6 +115,7 @@ fn script(name: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs docker, python"]
 fn log_analyzer_reports_one_or_all_deployments() {
     let directory = test_dir();
     let machine = machine(directory.path());
@@ -128,6 +129,7 @@ fn log_analyzer_reports_one_or_all_deployments() {
 }
 
 #[test]
+#[ignore = "needs docker, python"]
 fn the_metrics_script_collects_status_and_tools() {
     let directory = test_dir();
     let machine = machine(directory.path());
@@ -180,6 +182,7 @@ fn the_metrics_script_collects_status_and_tools() {
 }
 
 #[test]
+#[ignore = "needs docker, python"]
 fn alert_script_reports_failed_and_degraded_deployments() {
     let directory = test_dir();
     let machine = machine(directory.path());
@@ -220,6 +223,7 @@ fn alert_script_reports_failed_and_degraded_deployments() {
 }
 
 #[test]
+#[ignore = "needs docker, python"]
 fn the_benchmark_finds_the_tools_of_a_deployment() {
     let directory = test_dir();
     let machine = machine(directory.path());
@@ -237,6 +241,7 @@ fn the_benchmark_finds_the_tools_of_a_deployment() {
 }
 
 #[test]
+#[ignore = "needs python"]
 fn output_and_exit_code_pass_through() {
     let directory = test_dir();
     let machine = machine(directory.path());
@@ -254,6 +259,7 @@ fn output_and_exit_code_pass_through() {
 }
 
 #[test]
+#[ignore = "needs docker, python"]
 fn scripts_find_calls_in_other_notations() {
     let directory = test_dir();
     let machine = machine(directory.path());
@@ -274,6 +280,7 @@ fn scripts_find_calls_in_other_notations() {
 }
 
 #[test]
+#[ignore = "needs docker, python"]
 fn the_platforms_flags_are_translated() {
     let directory = test_dir();
     let machine = machine(directory.path());
@@ -301,6 +308,7 @@ fn the_platforms_flags_are_translated() {
 }
 
 #[test]
+#[ignore = "needs python"]
 fn the_platforms_own_program_is_skipped() {
     use std::os::unix::fs::PermissionsExt;
     let directory = test_dir();

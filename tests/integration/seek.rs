@@ -91,6 +91,7 @@ fn start_container(engine: &Engine) -> Container {
 }
 
 #[test]
+#[ignore = "needs docker, podman"]
 fn containers_equal_a_full_read_and_can_be_followed() {
     for engine in [services::docker(), services::podman()] {
         let container = start_container(&engine);

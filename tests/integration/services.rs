@@ -16,16 +16,19 @@ fn assert_logs_are_stored(engine: &Engine) {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn docker_runs_a_container_and_keeps_its_output() {
     assert_logs_are_stored(&services::docker());
 }
 
 #[test]
+#[ignore = "needs podman"]
 fn podman_runs_a_container_and_keeps_its_output() {
     assert_logs_are_stored(&services::podman());
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn python_has_three_fastmcp_versions() {
     let docker = services::docker();
     let container = docker.container(services::unique("mcpp-test-versions"), services::FASTMCP);
@@ -39,6 +42,7 @@ fn python_has_three_fastmcp_versions() {
 }
 
 #[test]
+#[ignore = "needs search"]
 fn both_search_servers_report_their_versions() {
     for (server, version) in
         [(crate::harness::search::opensearch(), "2.19."), (crate::harness::search::elasticsearch(), "7.10.")]

@@ -91,6 +91,7 @@ pub fn sum(metrics: &str, name: &str, part: &str) -> f64 {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn one_shot_commands_count_each_call_once_for_the_server() {
     let shop = Shop::new(docker());
     let (name, server) = (shop.name.as_str(), shop.server().start());
@@ -139,6 +140,7 @@ fn one_shot_commands_count_each_call_once_for_the_server() {
 }
 
 #[test]
+#[ignore = "needs docker, podman"]
 fn name_is_a_compose_service_or_a_remote_server() {
     for engine in [docker(), podman()] {
         let shop = Shop::new(engine);
@@ -163,6 +165,7 @@ fn name_is_a_compose_service_or_a_remote_server() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn pipeline_follows_the_recreation_of_proxy_and_server() {
     for read in ["file", "api"] {
         let (shop, dir, port) = (Shop::new(docker()), test_dir(), port());
@@ -238,6 +241,7 @@ fn pipeline_follows_the_recreation_of_proxy_and_server() {
 }
 
 #[test]
+#[ignore = "needs docker, tmux"]
 fn status_dashboard_and_monitor_show_the_failures_for_the_server() {
     let (shop, dir) = (Shop::new(docker()), test_dir());
     let (server, template) = (shop.server().start(), shop.template());
@@ -269,6 +273,7 @@ fn status_dashboard_and_monitor_show_the_failures_for_the_server() {
 }
 
 #[test]
+#[ignore = "needs docker, curl"]
 fn call_spans_count_for_their_container_in_place_of_its_log_but_not_of_a_relay() {
     for (source, key) in
         [("docker", "host.name"), ("docker", "service.name"), ("container_files", "container.id")]
@@ -334,6 +339,7 @@ fn call_spans_count_for_their_container_in_place_of_its_log_but_not_of_a_relay()
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn a_server_is_down_while_its_unlabelled_proxy_does_not_run() {
     let shop = Shop::new(docker());
     let _server = shop.server().start();

@@ -69,16 +69,19 @@ fn states(engine: &Engine) {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn reports_docker_container_status() {
     states(&services::docker());
 }
 
 #[test]
+#[ignore = "needs podman"]
 fn reports_podman_container_status() {
     states(&services::podman());
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn figures_agree_with_dockers_own_client() {
     let docker = services::docker();
     let container =
@@ -106,6 +109,7 @@ fn figures_agree_with_dockers_own_client() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn restarts_are_counted_from_engine_history() {
     let docker = services::docker();
     let container = docker.deployment("eng-restarts", services::BUSYBOX).command(["sleep", "600"]).start();
@@ -123,6 +127,7 @@ fn restarts_are_counted_from_engine_history() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn health_checks_affect_health() {
     let docker = services::docker();
     let checked = |name: &str, check: &str| {
@@ -140,6 +145,7 @@ fn health_checks_affect_health() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn hung_call_shows_as_running_until_it_ends() {
     let docker = services::docker();
     let line = |members: &str| {
@@ -160,6 +166,7 @@ fn hung_call_shows_as_running_until_it_ends() {
 
 /// Repeats nine successful and two failed calls; another container logs a single failure.
 #[test]
+#[ignore = "needs docker"]
 fn failing_tool_calls_affect_health() {
     let docker = services::docker();
     let calls = "for i in 1 2 3 4 5 6 7 8 9; do echo \"Tool 'read_file' completed in 1.5ms\"; done; \
@@ -241,6 +248,7 @@ assert json.loads(piped.stdout)['tool'] == 'read_file', piped
 "#;
 
 #[test]
+#[ignore = "needs docker, python"]
 fn scripts_that_call_the_python_package_work() {
     let docker = services::docker();
     let container = docker.deployment("eng-script", services::BUSYBOX);
@@ -267,6 +275,7 @@ fn scripts_that_call_the_python_package_work() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn stopped_service_is_down_and_finished_job_is_not() {
     let docker = services::docker();
     let script = "trap 'exit 0' TERM; echo ready; sleep 600 & wait";
@@ -286,6 +295,7 @@ fn stopped_service_is_down_and_finished_job_is_not() {
 }
 
 #[test]
+#[ignore = "needs podman"]
 fn unreadable_podman_log_is_reported_once() {
     let podman = services::podman();
     let mute = podman.deployment("eng-no-log", services::BUSYBOX).option("--log-driver=none");
@@ -299,6 +309,7 @@ fn unreadable_podman_log_is_reported_once() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn invisible_tool_calls_get_a_hint_and_idle_servers_do_not() {
     let docker = services::docker();
     let [idle, silent] = ["tool_call: lookup", "listening"].map(|line| {
@@ -311,6 +322,7 @@ fn invisible_tool_calls_get_a_hint_and_idle_servers_do_not() {
 }
 
 #[test]
+#[ignore = "needs podman"]
 fn past_podman_events_explain_a_stop() {
     let podman = services::podman();
     let container = podman.deployment("eng-killed", services::BUSYBOX).command(["sleep", "600"]).start();

@@ -63,6 +63,7 @@ fn requests(server: &MockServer, method: &str) -> usize {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn only_read_only_or_named_tools_are_called_and_every_call_is_counted() {
     let server = orders();
     let run = |flags: &[&str]| benchmark(&server, flags).args(["--duration", "1s"]).args(PATIENT);
@@ -88,6 +89,7 @@ fn only_read_only_or_named_tools_are_called_and_every_call_is_counted() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn benchmark_ends_when_its_server_dies() {
     let server = orders();
     let process = benchmark(&server, &["--duration", "1h", "--tool", "list_orders"]).start();
@@ -100,6 +102,7 @@ fn benchmark_ends_when_its_server_dies() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn server_that_takes_over_the_address_is_not_called() {
     // The mock outlives the container, and every call makes mcpp open a new session.
     let (server, one) = mocked(json!([{ "name": "delete" }]), |_| HttpReply::status(500));
@@ -110,6 +113,7 @@ fn server_that_takes_over_the_address_is_not_called() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn nothing_is_called_without_a_safe_or_known_tool() {
     let schema = json!({ "required": ["path"], "properties": { "path": {} } });
     let read = json!({ "name": "read", "annotations": { "readOnlyHint": true }, "inputSchema": schema });
@@ -134,6 +138,7 @@ fn nothing_is_called_without_a_safe_or_known_tool() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn ctrl_c_reports_the_failures_so_far_and_closes_every_session() {
     let tools = ["refused", "cut", "hangs"];
     let (server, one) = mocked(json!(tools.map(|name| json!({ "name": name }))), |request| {
@@ -162,6 +167,7 @@ fn ctrl_c_reports_the_failures_so_far_and_closes_every_session() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn stateless_server_gets_its_headers_with_every_call() {
     let server = MockServer::start(|http| {
         let request = mcp::request(http);
@@ -203,6 +209,7 @@ fn follow_advice(found: &Value) {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn throttled_container_gets_a_command_that_raises_its_limit() {
     let one = services::docker()
         .shell(services::unique("busy"), "while :; do :; done")
@@ -216,6 +223,7 @@ fn throttled_container_gets_a_command_that_raises_its_limit() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn memory_near_its_limit_and_an_oom_kill_are_recognised() {
     let shell =
         |name, script| services::docker().shell(services::unique(name), script).option("--memory=64m");
@@ -233,6 +241,7 @@ fn memory_near_its_limit_and_an_oom_kill_are_recognised() {
 }
 
 #[test]
+#[ignore = "needs docker"]
 fn slowdown_after_a_redeployment_is_found_through_the_template() {
     let template = services::unique("shop");
     let deploy = |millis: u32| {

@@ -49,6 +49,7 @@ fn engine(
 }
 
 #[tokio::test]
+#[ignore = "needs docker, podman"]
 async fn the_first_poll_without_a_removed_container_has_its_exit() {
     for engine in [docker(), podman()] {
         let name = unique("watch");

@@ -9,12 +9,13 @@ use crate::harness::web::{Dashboard, run_in_browser};
 use crate::harness::{append, mcpp, scrape, test_dir, wait_until, write_file};
 
 #[test]
+#[ignore = "needs docker, podman, browser"]
 fn the_page_works_in_a_browser() {
     run_in_browser("--dashboard");
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow; needs docker, podman, browser, root"]
 fn the_page_withstands_floods_restarts_and_proxies() {
     run_in_browser("--dashboard-slow");
 }
@@ -46,6 +47,7 @@ fn live_lines(events: impl Iterator<Item = Value>) -> impl Iterator<Item = Value
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn pages_of_the_archive_have_each_live_line_once_whatever_their_times() {
     const LINES: usize = 1_100;
     const RANGE: &str = "since=2026-01-01&until=2026-02-01";
@@ -94,6 +96,7 @@ fn pages_of_the_archive_have_each_live_line_once_whatever_their_times() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_forwarded_server_has_calls_and_findings_but_no_state_or_history() {
     let dir = test_dir();
     let tls = |name| format!("{}/fixtures/tls/{name}", env!("CARGO_MANIFEST_DIR"));
@@ -120,6 +123,7 @@ fn a_forwarded_server_has_calls_and_findings_but_no_state_or_history() {
 }
 
 #[test]
+#[ignore = "needs docker, curl"]
 fn the_pipelines_own_masks_apply_to_every_answer_before_the_search() {
     let (engine, name) = (docker(), unique("masked"));
     let script = "while :; do echo 'ERROR CUST-4711 has password=hunter22'; sleep 1; done";
@@ -155,6 +159,7 @@ fn the_pipelines_own_masks_apply_to_every_answer_before_the_search() {
 }
 
 #[test]
+#[ignore = "needs docker, podman, curl"]
 fn namesakes_on_two_engines_keep_their_lines_and_changes_apart() {
     let (dir, name) = (test_dir(), unique("twin"));
     let engines = [("one", docker()), ("two", podman())];
@@ -196,6 +201,7 @@ fn plain_http_beyond_loopback_needs_consent() {
 }
 
 #[test]
+#[ignore = "needs docker, curl"]
 fn a_log_that_cannot_be_read_is_named_in_the_searches_that_select_it() {
     let (engine, name) = (docker(), unique("mute"));
     let _servers = [("a", "none"), ("b", "json-file")].map(|(team, driver)| {

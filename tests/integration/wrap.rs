@@ -116,6 +116,7 @@ fn signals_reach_the_server_and_a_kill_ends_it() {
 }
 
 #[test]
+#[ignore = "needs python"]
 fn ctrl_c_in_a_terminal_reaches_the_server_once() {
     let dir = test_dir();
     // USR1 follows any forwarded INT, and ends the count.

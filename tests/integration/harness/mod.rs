@@ -42,8 +42,8 @@ pub const WAIT_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Fails the test if the binary was built without failpoints.
 pub fn require_failpoints() {
-    if !cfg!(feature = "faults") {
-        panic!("built without failpoints: run `cargo test --features faults`");
+    if !mcpp::telemetry::failpoint::ENABLED {
+        panic!("a release build has no failpoints: add `--features faults`");
     }
 }
 
@@ -180,6 +180,12 @@ fn capture(mut from: impl Read, captured: &Mutex<Vec<u8>>) {
     }
 }
 
+/// Sends a signal by name, such as `TERM`. The shell does it, because the program `kill` may be missing.
+pub fn send_signal(pid: u32, name: &str) {
+    let sent = Command::new("sh").arg("-c").arg(format!("kill -{name} {pid}")).status().unwrap();
+    assert!(sent.success());
+}
+
 /// A running process; killed when dropped.
 pub struct Process {
     child: Child,
@@ -229,9 +235,7 @@ impl Process {
 
     /// Sends a signal by name, such as `TERM`.
     pub fn signal(&self, name: &str) {
-        let pid = self.pid();
-        let sent = Command::new("sh").arg("-c").arg(format!("kill -{name} {pid}")).status().unwrap();
-        assert!(sent.success());
+        send_signal(self.pid(), name);
     }
 
     /// Sends a signal unless the process has exited.
@@ -433,6 +437,13 @@ pub fn write_file(dir: &Path, name: &str, bytes: impl AsRef<[u8]>) -> String {
     path.to_str().unwrap().to_owned()
 }
 
+/// Copies a file and makes it executable. Another process writes it: a descriptor of this one could be inherited by a child
+/// that another test is starting, and running the copy would fail with "Text file busy".
+pub fn install_program(from: impl AsRef<Path>, to: &Path) {
+    let installed = Command::new("install").args(["-m", "755"]).args([from.as_ref(), to]).status();
+    assert!(installed.unwrap().success());
+}
+
 /// Appends to a file.
 pub fn append(path: impl AsRef<Path>, bytes: impl AsRef<[u8]>) {
     let mut file = std::fs::File::options().append(true).create(true).open(path).unwrap();
@@ -441,7 +452,7 @@ pub fn append(path: impl AsRef<Path>, bytes: impl AsRef<[u8]>) {
 
 /// The names of all failpoints, collected from the source code so that none is missed.
 pub fn failpoints() -> std::collections::BTreeSet<String> {
-    let files = glob::glob(concat!(env!("CARGO_MANIFEST_DIR"), "/src/**/*.rs")).unwrap();
+    let files = glob::glob("src/**/*.rs").unwrap();
     let code: String = files.map(|path| std::fs::read_to_string(path.unwrap()).unwrap()).collect();
     code.split("failpoint::point(\"").skip(1).map(|rest| rest.split('"').next().unwrap().to_owned()).collect()
 }

@@ -134,7 +134,7 @@ fn is_time(value: &Value) -> bool {
 /// Starts a server in `dir` and waits until it is ready.
 fn start_server(program: &str, args: &[&str], dir: &TestDir, is_ready: impl Fn() -> bool) -> Process {
     let mut command = Command::new(program);
-    command.args(args).env_clear().current_dir(dir.path());
+    command.args(args).env_clear().env("PATH", std::env::var_os("PATH").unwrap()).current_dir(dir.path());
     let mut process = Mcpp { command, stdin: None }.start();
     wait_until(program, || is_ready() || !process.is_running());
     assert!(process.is_running(), "{program} failed; run tests/services/up\n{}", process.wait().stderr);

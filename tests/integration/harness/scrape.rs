@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -17,13 +17,15 @@ pub struct Scraper {
 
 /// A free port below the ephemeral range (32768), so that no outgoing connection takes it while the process restarts.
 ///
-/// Tests run in separate processes. A UDP socket with the same number reserves the port until this one exits.
+/// Tests may run in separate processes. A UDP socket with the same number reserves the port until this one exits.
 pub fn port() -> u16 {
     let mut ports = (0..12_000).map(|next| 20_000 + ((std::process::id() * 16 + next) % 12_000) as u16);
     let reserve = |port: &u16| {
-        // Reserve first: probing another test's port could keep its server from binding.
-        UdpSocket::bind(("127.0.0.1", *port)).map(std::mem::forget).is_ok()
-            && TcpListener::bind(("127.0.0.1", *port)).is_ok()
+        let address = SocketAddr::from(([127, 0, 0, 1], *port));
+        // The probe does not listen: a child that another test is starting holds it until its `exec`.
+        let probe = tokio::net::TcpSocket::new_v4().unwrap();
+        probe.set_reuseaddr(true).unwrap();
+        UdpSocket::bind(address).map(std::mem::forget).is_ok() && probe.bind(address).is_ok()
     };
     ports.find(reserve).expect("a free port")
 }
