@@ -174,8 +174,8 @@ impl ClusterSettings {
 /// directory that was chosen at its build.
 fn system_roots() -> Option<String> {
     let mut roots = rustls_native_certs::load_native_certs().certs;
-    // For OpenSSL, `SSL_CERT_FILE` leaves the system's directory in effect, and `SSL_CERT_DIR` its file.
-    if env::var_os("SSL_CERT_FILE").is_some() != env::var_os("SSL_CERT_DIR").is_some() {
+    let variables = ["SSL_CERT_FILE", "SSL_CERT_DIR"].map(|name| env::var_os(name).is_some());
+    if adds_system_store(variables, option_env!("OPENSSL_STATIC").is_some()) {
         for dir in openssl_probe::candidate_cert_dirs() {
             roots.extend(rustls_native_certs::load_certs_from_paths(None, Some(dir)).certs);
         }
@@ -187,6 +187,16 @@ fn system_roots() -> Option<String> {
     let format = EncodeConfig::new().set_line_ending(LineEnding::LF);
 
     (!blocks.is_empty()).then(|| pem::encode_many_config(&blocks, format))
+}
+
+/// Whether the system's store counts beside the certificates that `SSL_CERT_FILE` and `SSL_CERT_DIR` name. For OpenSSL,
+/// each variable leaves the other's default in effect. The packages' static librdkafka trusts the store in any case.
+fn adds_system_store([has_file, has_dir]: [bool; 2], is_static: bool) -> bool {
+    match (has_file, has_dir) {
+        (false, false) => false,
+        (true, true) => is_static,
+        _ => true,
+    }
 }
 
 #[cfg(test)]
@@ -237,6 +247,13 @@ mod tests {
                 serde_json::from_str(&format!(r#"{{"brokers": [], {settings}}}"#)).unwrap();
             assert_eq!(cluster.trusts_system_roots(protocol), expected, "{settings}");
         }
+    }
+
+    #[test]
+    fn both_variables_replace_the_system_store_except_in_packages() {
+        assert!(!adds_system_store([true, true], false));
+        assert!(adds_system_store([true, true], true));
+        assert!(adds_system_store([true, false], false));
     }
 
     #[test]
