@@ -10,7 +10,7 @@ use crate::harness::services::{Container, docker, podman, unique};
 use crate::harness::{export, test_dir, wait_until};
 
 /// Memory limit for reading a flood, in KiB.
-const FLOOD_MEMORY: u64 = 200 * 1024;
+const FLOOD_MEMORY: u64 = 175 * 1024;
 
 /// Prints numbered 1000-byte lines at full speed for a few seconds.
 const FLOOD: &str = "pad=$(printf '%0980d' 0); timeout 2 seq 100000000 | sed \"s/.*/<<flood-&>> $pad/\"; \

@@ -282,7 +282,7 @@ fn memory_stays_within_budget_during_a_long_stall() {
     wait_until("many attempts", || server.web.requests().len() >= 20);
     let peak = life.peak_rss_kib().unwrap();
     println!("peak {} MiB", peak >> 10);
-    assert!(peak < 64 << 10, "{} MiB while nothing can be delivered", peak >> 10);
+    assert!(peak < 40 << 10, "{} MiB while nothing can be delivered", peak >> 10);
     server.set_status(200);
     let logs = [log];
     wait_until("the last lines", || last_marks(&logs).iter().all(|mark| server.has(mark)));
@@ -310,7 +310,7 @@ fn short_lines_of_many_files_stay_within_budget_once_encoded() {
     wait_until("many attempts", || server.web.requests().len() >= 30);
     let peak = life.peak_rss_kib().unwrap();
     println!("peak {} MiB", peak >> 10);
-    assert!(peak < 80 << 10, "{} MiB while nothing can be delivered", peak >> 10);
+    assert!(peak < 56 << 10, "{} MiB while nothing can be delivered", peak >> 10);
 }
 
 #[test]

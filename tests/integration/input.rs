@@ -83,7 +83,7 @@ fn line_of_100_mb_is_truncated_flagged_and_counted_in_bounded_memory() {
     let process = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
     wait_until("the line behind it", || String::from_utf8_lossy(&export::bytes(&out)).contains("\"after\""));
     let peak = process.peak_rss_kib().unwrap();
-    assert!(peak < 100 * 1024, "{peak} KiB");
+    assert!(peak < 75 * 1024, "{peak} KiB");
     process.stop().assert_code(0);
     let events = export::read(&out);
     assert_messages(&[events[0].clone(), events[2].clone()], &["before", "after"]);
@@ -97,7 +97,7 @@ fn line_of_100_mb_is_truncated_flagged_and_counted_in_bounded_memory() {
         process.write_stdin(&block);
     }
     let peak = process.peak_rss_kib().unwrap();
-    assert!(peak < 100 * 1024, "{peak} KiB");
+    assert!(peak < 75 * 1024, "{peak} KiB");
     process.write_stdin(b"\nafter\n");
     process.close_stdin();
     let events = process.wait().assert_code(0).json();
@@ -679,7 +679,7 @@ fn a_busy_file_makes_progress_beside_1000_quiet_ones_with_unfinished_lines() {
     });
     let peak = process.peak_rss_kib().unwrap();
     process.stop().assert_code(0);
-    assert!(peak < 200 * 1024, "{peak} KiB");
+    assert!(peak < 175 * 1024, "{peak} KiB");
     let events = export::read(&out);
     export::assert_unique_ids(&events);
     export::assert_all_numbers(&events, "busy", next);
@@ -702,7 +702,7 @@ fn hundred_incomplete_lines_of_900_kib_make_progress() {
     wait_until("all lines", || export::bytes(&out).iter().filter(|b| **b == b'\n').count() == 100);
     let peak = process.peak_rss_kib().unwrap();
     process.stop().assert_code(0);
-    assert!(peak < 200 * 1024, "{peak} KiB");
+    assert!(peak < 175 * 1024, "{peak} KiB");
     for event in export::read(&out) {
         let message = export::message(&event);
         assert!(message.ends_with("xend") && message.starts_with("<<h-"), "{}", message.len());

@@ -261,11 +261,17 @@ impl Process {
         status.contains("(zombie)") || caught.is_none_or(|mask| mask >> (signal - 1) & 1 == 1)
     }
 
-    /// Peak resident memory so far, in KiB; `None` after exit.
+    /// Peak resident memory so far, in KiB; `None` after exit. It excludes the program's own pages, which depend on the
+    /// build and on the page cache.
     pub fn peak_rss_kib(&self) -> Option<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).ok()?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-        line.trim().strip_suffix("kB")?.trim().parse().ok()
+        let kib = |name: &str| {
+            let line = status.lines().find_map(|line| line.strip_prefix(name))?;
+            line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()
+        };
+
+        // On a tmpfs, the program's pages count as shared memory.
+        Some(kib("VmHWM:")?.saturating_sub(kib("RssFile:")? + kib("RssShmem:")?))
     }
 
     /// Waits for the process to exit.
