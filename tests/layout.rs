@@ -4,6 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use regex::Regex;
 
 /// The top-level modules of the base, by layer. A module imports only from later layers.
 const BASE: &[&[&str]] = &[
@@ -103,18 +106,15 @@ type ModulePath = Vec<String>;
 
 /// Every `a::b::c` in the code, with `a::{b, c}` expanded.
 fn paths(code: &str) -> Vec<ModulePath> {
-    let spaced: String = code
-        .replace("::", "§")
-        .chars()
-        .map(|c| if c.is_alphanumeric() || c == '_' { c.to_string() } else { format!(" {c} ") })
-        .collect();
+    static TOKEN: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\w+|::|\S").unwrap());
+
     let (mut found, mut groups, mut path) = (Vec::new(), Vec::<ModulePath>::new(), ModulePath::new());
     let mut previous = "";
-    for token in spaced.split_whitespace() {
+    for token in TOKEN.find_iter(code).map(|token| token.as_str()) {
         match (previous, token) {
-            (_, "§") => {}
-            ("§", "{") => groups.push(std::mem::take(&mut path)),
-            ("§", _) => path.push(token.to_owned()),
+            (_, "::") => {}
+            ("::", "{") => groups.push(std::mem::take(&mut path)),
+            ("::", _) => path.push(token.to_owned()),
             _ => {
                 found.extend(Some(path).filter(|path| path.len() > 1));
                 if token == "}" {
@@ -167,7 +167,7 @@ fn imports() -> BTreeMap<ModulePath, BTreeSet<ModulePath>> {
 }
 
 /// The imports between sibling modules, each including its submodules. A module and its own parts may use each other.
-fn sibling_imports() -> BTreeSet<(String, String)> {
+static SIBLING_IMPORTS: LazyLock<BTreeSet<(String, String)>> = LazyLock::new(|| {
     let mut edges = BTreeSet::new();
     for (from, targets) in imports() {
         for to in targets {
@@ -177,7 +177,7 @@ fn sibling_imports() -> BTreeSet<(String, String)> {
         }
     }
     edges
-}
+});
 
 #[test]
 fn modules_import_only_from_the_base_and_lower_layers_of_their_wing() {
@@ -187,7 +187,7 @@ fn modules_import_only_from_the_base_and_lower_layers_of_their_wing() {
         let in_wing = WINGS.iter().enumerate().find_map(|(at, wing)| Some((Some(at), layer(wing)?)));
         in_wing.or(layer(BASE).map(|layer| (None, layer))).unwrap_or_else(|| panic!("{name} has no layer"))
     };
-    let mut edges = sibling_imports();
+    let mut edges = SIBLING_IMPORTS.clone();
     assert!(edges.contains(&("stages".into(), "event".into())), "the scan finds nothing");
     edges.retain(|(from, _)| !from.contains("::") && from != "cli");
     edges.retain(|(from, to)| match (place(from), place(to)) {
@@ -201,11 +201,12 @@ fn modules_import_only_from_the_base_and_lower_layers_of_their_wing() {
 
 #[test]
 fn only_the_log_grammar_has_import_cycles() {
-    let edges = sibling_imports();
+    let edges = &*SIBLING_IMPORTS;
     let reaches = |start: &String, goal: &String| {
         let (mut seen, mut queue) = (BTreeSet::new(), vec![start]);
         while let Some(at) = queue.pop() {
-            queue.extend(edges.iter().filter(|(from, to)| from == at && seen.insert(to)).map(|(_, to)| to));
+            let outgoing = edges.range((at.clone(), String::new())..).take_while(|(from, _)| from == at);
+            queue.extend(outgoing.map(|(_, to)| to).filter(|to| seen.insert(*to)));
         }
         seen.contains(goal)
     };
