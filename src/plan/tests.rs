@@ -88,7 +88,10 @@ fn duplicate_pipeline_names_are_rejected() {
     }
     let all = Plan::load(&paths, &CheckOptions::default()).unwrap();
     assert!(all[0].plan.is_some() && all[1].plan.is_none());
-    assert!(all[1].report.to_text(ReportStyle::default()).contains("is called `same` too"));
+
+    // The message has a path, whose length decides where it is wrapped.
+    let text = all[1].report.to_text(ReportStyle::default());
+    assert!(text.replace([' ', '\n', '│'], "").contains("iscalled`same`too"), "{text}");
 }
 
 #[test]

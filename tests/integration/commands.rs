@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::harness::mock_server::{HttpReply, MockServer};
-use crate::harness::{ProcessOutput, export, mcpp, wait_until, write_file};
+use crate::harness::{ProcessOutput, export, isolated, mcpp, wait_until, write_file};
 
 /// Writes the logs of two deployments: one in JSON, the other in Python's format with tool lines.
 fn logs(dir: &Path) -> [String; 2] {
@@ -582,7 +582,7 @@ fn fail_on_checks_all_records_although_the_reader_exits() {
         write_file(dir.path(), "a.log", "INFO a line of some length\n".repeat(1_000_000) + "ERROR last\n");
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let mut logs = std::process::Command::new(env!("CARGO_BIN_EXE_mcpp"));
+    let mut logs = isolated(env!("CARGO_BIN_EXE_mcpp"));
     logs.args(["logs", "--file", &path, "--format", "raw", "--level", "info", "--fail-on", "level >= ERROR"]);
     assert_eq!(logs.stdout(writer).status().unwrap().code(), Some(4));
 }
@@ -767,9 +767,11 @@ fn run_and_check_warn_about_missing_files() {
     let at = |path: &str| dir.path().join(path).display().to_string();
     let check = |paths: &str| mcpp(["check", &file(paths)]).output().assert_code(0);
     check("[logs/*.log, logs/server.log]").assert_no_stderr();
-    check("[logs/*.log, logs/x*.log]")
-        .assert_stderr_contains(&format!("no file matches {}", at("logs/x*.log")))
-        .assert_stderr_contains("1 warning");
+    let warned = check("[logs/*.log, logs/x*.log]").assert_stderr_contains("1 warning").stderr;
+    // A long path is wrapped.
+    let unwrapped = |text: &str| text.replace([' ', '\n', '│'], "");
+    let expected = format!("no file matches {}", at("logs/x*.log"));
+    assert!(unwrapped(&warned).contains(&unwrapped(&expected)), "{warned}");
     check("[logs/sever.log]").assert_stderr_contains("did you mean `server.log`?");
     check("[logs]").assert_stderr_contains("for the files in that directory");
     check("['lgos/a/*.log']").assert_stderr_contains("lgos does not exist");

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use mcpp::config::report::ReportStyle;
 use mcpp::plan::{CheckOptions, PipelineText, Plan};
 
+use crate::harness::isolated;
+
 fn fixtures() -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> = std::fs::read_dir("fixtures/bad")
         .expect("the fixtures are part of the project")
@@ -80,8 +82,7 @@ fn no_report_shows_a_secret() {
 #[test]
 fn cli_exits_78_with_the_same_report() {
     let path = "fixtures/bad/ten-mistakes.yaml";
-    let output =
-        std::process::Command::new(env!("CARGO_BIN_EXE_mcpp")).args(["check", path]).output().unwrap();
+    let output = isolated(env!("CARGO_BIN_EXE_mcpp")).args(["check", path]).output().unwrap();
     assert_eq!(output.status.code(), Some(78));
     assert_eq!(String::from_utf8_lossy(&output.stderr), report(Path::new(path)));
     assert!(output.stdout.is_empty());

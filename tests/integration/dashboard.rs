@@ -2,14 +2,13 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::json;
 
 use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::services::{Container, ContainerBuilder, Engine, docker, podman, unique};
 use crate::harness::tmux::Tmux;
-use crate::harness::{mcpp, test_dir, wait_until, write_file};
+use crate::harness::{isolated, mcpp, test_dir, wait_until, write_file};
 
 const IDLE: &str = "exec sleep 3600";
 const HEALTHY: &str = "echo \"Tool 'read' completed in 12ms\"; exec sleep 3600";
@@ -257,7 +256,7 @@ fn a_bad_alerts_file_is_refused_as_by_the_monitor() {
     write_file(dir.path(), "bad.yaml", "defaults: { crash_loop: { restart: 2 } }\n");
     for file in ["bad.yaml", "missing.yaml"] {
         let [dashboard, monitor] = ["dashboard", "monitor"].map(|command| {
-            let mut process = Command::new(env!("CARGO_BIN_EXE_mcpp"));
+            let mut process = isolated(env!("CARGO_BIN_EXE_mcpp"));
             process.args([command, "--alerts", file, "--data-dir", "data"]).current_dir(dir.path());
             let output = process.output().unwrap();
             (output.status.code(), String::from_utf8(output.stderr).unwrap())

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::harness::mock_server::{HttpReply, MockServer};
-use crate::harness::{Mcpp, append, export, mcpp, test_dir, wait_until, write_file};
+use crate::harness::{Mcpp, append, export, isolated, mcpp, test_dir, wait_until, write_file};
 
 fn run(dir: &Path, files: &[&str]) -> Mcpp {
     mcpp(["run"]).args(files).args(["--data-dir", "data"]).current_dir(dir)
@@ -147,7 +147,7 @@ fn first_start_reports_the_backlog_size() {
     write_file(dir.path(), "p.yaml", text);
     for first in [true, false] {
         let err = dir.path().join(format!("first-{first}"));
-        let mut life = std::process::Command::new(env!("CARGO_BIN_EXE_mcpp"))
+        let mut life = isolated(env!("CARGO_BIN_EXE_mcpp"))
             .args(["run", "p.yaml", "--data-dir", "data"])
             .current_dir(dir.path())
             .stderr(fs::File::create(&err).unwrap())

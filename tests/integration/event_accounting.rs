@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::harness::isolated;
 use crate::harness::mock_pipeline::{
     self, Script, SinkMode, Step, batches, branch_counters, messages, recording_branch,
 };
@@ -277,8 +278,8 @@ fn hanging_or_panicking_source_ends_the_run_and_its_events_are_acked() {
 fn run_with_thread_limit(stacks: u64, pipeline: &str, data: &std::path::Path) -> std::process::Output {
     const STACK: u64 = 512 << 20;
     let limit = (stacks * STACK + (700 << 20)) / 1024;
-    let mut command = std::process::Command::new("sh");
-    command.env_clear().env("RUST_MIN_STACK", STACK.to_string());
+    let mut command = isolated("sh");
+    command.env("RUST_MIN_STACK", STACK.to_string());
     let line = format!("ulimit -v {limit} && exec \"$0\" run \"$1\" --once --data-dir \"$2\"");
     command.args(["-c", &line, env!("CARGO_BIN_EXE_mcpp"), pipeline]).arg(data);
     let mut child =

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::harness::mock_engine::{MockEngine, Reply};
-use crate::harness::{mcpp, wait_until};
+use crate::harness::{isolated, mcpp, wait_until};
 use serde_json::{Value, json};
 
 /// Number of containers; more than are read concurrently.
@@ -95,10 +95,10 @@ fn write_files(dir: &Path, padding: usize) {
 
 /// `mcpp logs --all`, run after a shell setup command.
 fn logs_in_shell(shell: &str, engine: &MockEngine, tmp: &Path, args: &[&str]) -> Command {
-    let mut command = Command::new("sh");
+    let mut command = isolated("sh");
     command.args(["-c", &format!("{shell}; exec \"$@\""), "sh", env!("CARGO_BIN_EXE_mcpp"), "logs", "--all"]);
     command.args(["--format", "raw", "--timestamps", "--host", &engine.host()]).args(args);
-    command.env("TMPDIR", tmp).env("TZ", "UTC").env("HOME", "/nonexistent");
+    command.env("TMPDIR", tmp);
     command
 }
 

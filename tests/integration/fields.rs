@@ -6,6 +6,8 @@ use std::fmt::Write;
 use mcpp::event::field::{ALIASES, KNOWN};
 use serde_json::{Value as Json, json};
 
+use crate::harness::isolated;
+
 const HEAD: &str = "\
 # Fields
 
@@ -186,7 +188,7 @@ fn record_members_are_output_regardless_of_name() {
             "sources: {{ in: {{ {source} }} }}\nstages: [ {{ parse: auto }} ]\nsinks: {{ out: {{ console: {{ format: json }} }} }}\n"
         );
         std::fs::write(dir.path().join("p.yaml"), pipeline).unwrap();
-        let run = std::process::Command::new(env!("CARGO_BIN_EXE_mcpp"))
+        let run = isolated(env!("CARGO_BIN_EXE_mcpp"))
             .args(["run", "p.yaml", "--once"])
             .current_dir(dir.path())
             .output()

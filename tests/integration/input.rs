@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::harness::{append, export, mcpp, test_dir, wait_until, write_file};
+use crate::harness::{append, export, isolated, mcpp, test_dir, wait_until, write_file};
 use base64::Engine as _;
 use serde_json::{Value, json};
 
@@ -430,7 +430,7 @@ fn more_files_than_the_descriptor_limit_are_all_read() {
             format!("2026-01-27T16:47:00Z INFO line {number}\n"),
         );
     }
-    let output = Command::new("sh")
+    let output = isolated("sh")
         .args(["-c", "ulimit -Sn 64 && exec \"$0\" logs --file \"$1\" --format json"])
         .arg(env!("CARGO_BIN_EXE_mcpp"))
         .arg(dir.path().join("*.log"))
@@ -451,7 +451,7 @@ fn more_files_than_descriptors_are_followed_and_positions_are_saved() {
     let out = dir.path().join("out.ndjson");
     let count = |text: &str| String::from_utf8_lossy(&export::bytes(&out)).matches(text).count();
     let few = |data: &str| {
-        let mut command = Command::new("sh");
+        let mut command = isolated("sh");
         command.args(["-c", "ulimit -n 128 && exec \"$@\"", "sh", env!("CARGO_BIN_EXE_mcpp"), "run"]);
         command.args([&pipeline, "--data-dir"]).arg(dir.path().join(data)).stdin(Stdio::null());
         command.stderr(Stdio::piped()).spawn().unwrap()
@@ -570,7 +570,7 @@ fn closed_pipe_exits_successfully() {
     let dir = test_dir();
     let path = write_file(dir.path(), "a.log", "2026-01-27T16:47:00Z INFO line\n".repeat(200_000));
     for format in ["plain", "json", "raw"] {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_mcpp"))
+        let mut child = isolated(env!("CARGO_BIN_EXE_mcpp"))
             .args(["logs", "--file", &path, "--format", format])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -717,13 +717,14 @@ fn permission_errors_fail_the_command_only_if_no_file_is_readable() {
     let closed = write_file(dir.path(), "closed.log", "ERROR one\n");
     std::fs::set_permissions(&closed, std::fs::Permissions::from_mode(0o0)).unwrap();
     let open = write_file(dir.path(), "open.log", "two\n");
+    std::fs::set_permissions(&open, everybody).unwrap();
     let program = dir.path().join("mcpp");
     crate::harness::install_program(env!("CARGO_BIN_EXE_mcpp"), &program);
     let run = |files: &[&str]| {
-        let mut command = Command::new(&program);
+        let mut command = isolated(&program);
         if std::fs::File::open(&closed).is_ok() {
             // Root bypasses file permissions.
-            command = Command::new("setpriv");
+            command = isolated("setpriv");
             command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]).arg(&program);
         }
         command.args(["logs", "--format", "raw"]).current_dir("/").stdin(Stdio::null());

@@ -205,8 +205,8 @@ fn equal_names_in_two_namespaces_stay_apart() {
     assert_eq!(text("logs staging/github --format raw --container sidecar"), format!("{FAILURE}\n"));
 
     // An export has all that a later reader needs.
-    let file = write_file(cluster.dir.path(), "export.json", text("logs github --format json"));
-    for input in ["github", &file] {
+    write_file(cluster.dir.path(), "export.json", text("logs github --format json"));
+    for input in ["github", "export.json"] {
         let report: Value = serde_json::from_str(&text(&format!("analyze {input} --format json"))).unwrap();
         let rows = report["deployments"]
             .as_array()

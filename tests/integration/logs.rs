@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::process::Stdio;
 
 use crate::harness::services::{self, BUSYBOX, Container, Engine};
-use crate::harness::{Mcpp, mcpp, test_dir, wait_until, write_file};
+use crate::harness::{Mcpp, isolated, mcpp, test_dir, wait_until, write_file};
 use serde_json::Value;
 
 /// Label that identifies the containers of one test.
@@ -146,7 +146,7 @@ fn followed_records_arrive_promptly_and_in_order() {
     for reader in ["file", "api"] {
         let selected = format!("{RUN}={run}");
         // Longer than the delays of a busy machine, shorter than the multiline flush timeout.
-        let mut child = std::process::Command::new(env!("CARGO_BIN_EXE_mcpp"))
+        let mut child = isolated(env!("CARGO_BIN_EXE_mcpp"))
             .args(["logs", "--host", engine.host(), "--label", &selected, "--follow", "--since", "1s"])
             .args(["--read", reader, "--reorder", "900ms", "--format", "json"])
             .stdout(Stdio::piped())
@@ -381,7 +381,7 @@ fn ctrl_c_exits_with_130_and_a_closed_pipe_with_0() {
     process.signal("INT");
     process.wait().assert_code(130);
 
-    let mut child = std::process::Command::new(env!("CARGO_BIN_EXE_mcpp"))
+    let mut child = isolated(env!("CARGO_BIN_EXE_mcpp"))
         .args(["logs", "--host", engine.host(), "--all", "--label", &selected, "--follow"])
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -398,7 +398,7 @@ fn closed_pipe_ends_follow_even_when_idle() {
     let engine = services::docker();
     let run = services::unique("run");
     let quiet = start(&engine, &run, "quiet", "echo ready; exec sleep 1000");
-    let mut child = std::process::Command::new(env!("CARGO_BIN_EXE_mcpp"))
+    let mut child = isolated(env!("CARGO_BIN_EXE_mcpp"))
         .args(["logs", "--host", engine.host(), quiet.name(), "--follow"])
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -485,7 +485,7 @@ fn follow_reports_waiting_for_a_removed_container() {
     let engine = services::docker();
     let gone = engine.shell(services::unique("gone"), "echo ready; exec sleep 1000").start();
     let name = gone.name().to_owned();
-    let mut child = std::process::Command::new(env!("CARGO_BIN_EXE_mcpp"))
+    let mut child = isolated(env!("CARGO_BIN_EXE_mcpp"))
         .args(["logs", "--host", engine.host(), &name, "--follow"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -639,12 +639,12 @@ fn the_file_that_receives_the_output_is_not_read() {
         write_file(dir.path(), "p.yaml", pipeline);
         write_file(dir.path(), "in/a.log", "new\n");
         let output = write_file(dir.path(), "in/out", "earlier\n");
-        let line = format!("$MCPP {command} >>in/out");
+        let line = format!("\"$MCPP\" {command} >>in/out");
         let terminal = crate::harness::spawn_in_pty(&line, dir.path()).wait().assert_code(0);
         assert_eq!(terminal.text().matches("in/out is not read").count(), 1, "{}", terminal.text());
         assert_eq!(std::fs::read_to_string(output).unwrap(), "earlier\nnew\n", "{command}");
     }
     let dir = test_dir();
-    let terminal = crate::harness::spawn_in_pty("$MCPP logs ./out.log >out.log", dir.path()).wait();
+    let terminal = crate::harness::spawn_in_pty("\"$MCPP\" logs ./out.log >out.log", dir.path()).wait();
     assert!(terminal.text().contains("out.log is not read"), "{}", terminal.text());
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::receivers::{Alertmanager, Inbox, PAGERDUTY_KEY, SLACK_TOKEN, SMTP_PASSWORD, SmtpServer};
-use crate::harness::{Mcpp, ProcessOutput, mcpp, test_dir, wait_for, wait_until, write_file};
+use crate::harness::{Mcpp, ProcessOutput, isolated, mcpp, test_dir, wait_for, wait_until, write_file};
 
 /// A rule that always fires for a template.
 fn rule(template: &str) -> Value {
@@ -398,7 +398,10 @@ fn a_running_monitor_follows_the_silences() {
     let message = slack.message(1);
     assert!(text(&message).starts_with("🔴 github is broken"), "{message}");
     let suggested = text(&message).lines().find_map(|line| line.strip_prefix("Silence: mcpp "));
-    assert!(mcpp(suggested.unwrap().split(' ')).output().assert_no_stderr().text().contains("(1 firing)"));
+    let line = format!("exec \"$0\" {}", suggested.unwrap());
+    let output = isolated("sh").args(["-c", &line, env!("CARGO_BIN_EXE_mcpp")]).output().unwrap();
+    assert!(output.stderr.is_empty(), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("(1 firing)"), "{output:?}");
 
     silence("gihtub").assert_code(0).assert_stderr_contains("did you mean `github`?");
     silence("files --remove").assert_code(1);

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::harness::{Process, scrape, wait_for, wait_until};
+use crate::harness::{Process, isolated, scrape, wait_for, wait_until};
 
 fn mcpp() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mcpp"));
-    command.env_remove("MCPP_LOG").stdin(Stdio::null());
+    let mut command = isolated(env!("CARGO_BIN_EXE_mcpp"));
+    command.stdin(Stdio::null());
     command
 }
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::{Value, json};
 
 use crate::harness::mock_engine::MockEngine;
-use crate::harness::{ProcessOutput, mcpp, services, test_dir, wait_until, write_file};
+use crate::harness::{ProcessOutput, isolated, mcpp, services, test_dir, wait_until, write_file};
 
 const EXPORT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/incident.ndjson.gz");
 
@@ -251,8 +251,8 @@ fn ctrl_c_prints_the_partial_result() {
 
 #[test]
 fn rows_are_printed_while_reading_and_a_closed_pipe_ends_the_run() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mcpp"));
-    command.args(["query", "fields n", "--format", "json"]).env_clear();
+    let mut command = isolated(env!("CARGO_BIN_EXE_mcpp"));
+    command.args(["query", "fields n", "--format", "json"]);
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let (mut input, mut first) = (child.stdin.take().unwrap(), String::new());

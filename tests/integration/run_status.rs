@@ -2,15 +2,15 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use crate::harness::mock_server::{HttpReply, MockServer};
-use crate::harness::{append, mcpp, spawn_in_pty, test_dir, wait_for, wait_until, write_file};
+use crate::harness::{append, isolated, mcpp, spawn_in_pty, test_dir, wait_for, wait_until, write_file};
 
 /// Runs a shell command in which `mcpp` resolves to the binary under test.
 fn in_a_shell(line: &str, directory: &Path) -> std::process::Output {
     let line = format!("mcpp() {{ \"$MCPP\" \"$@\"; }}\n{line}");
-    let mut shell = Command::new("bash");
+    let mut shell = isolated("bash");
     shell.env("MCPP", env!("CARGO_BIN_EXE_mcpp")).current_dir(directory).args(["-c", &line]).output().unwrap()
 }
 
@@ -62,9 +62,9 @@ struct Running(Child);
 impl Running {
     fn start(directory: &Path, more: &[&str]) -> Running {
         let file = |name: &str| File::create(directory.join(name)).unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_mcpp"));
+        let mut command = isolated(env!("CARGO_BIN_EXE_mcpp"));
         command.args(["run", "p.yaml", "--data-dir", "data"]).args(more).current_dir(directory);
-        command.env_remove("MCPP_LOG").stdin(Stdio::null()).stdout(file("stdout")).stderr(file("stderr"));
+        command.stdin(Stdio::null()).stdout(file("stdout")).stderr(file("stderr"));
         Running(command.spawn().unwrap())
     }
 }

@@ -4,10 +4,10 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use crate::harness::services::unique;
-use crate::harness::{Mcpp, Process, TestDir, append, mcpp, test_dir, wait_until, write_file};
+use crate::harness::{Mcpp, Process, TestDir, append, isolated, mcpp, test_dir, wait_until, write_file};
 
 /// Its filter is pushed down, by level and by text.
 const PIPELINE: &str = "
@@ -49,8 +49,8 @@ impl Setup {
     /// Attaches a viewer whose output is not read yet.
     fn watch(&self, args: &[&str]) -> Viewer {
         let stderr = self.dir.path().join(unique("stderr"));
-        let mut command = Command::new(env!("CARGO_BIN_EXE_mcpp"));
-        command.env_clear().args(["tap", "app", "--data-dir"]).arg(&self.data).args(args);
+        let mut command = isolated(env!("CARGO_BIN_EXE_mcpp"));
+        command.args(["tap", "app", "--data-dir"]).arg(&self.data).args(args);
         command.stdout(Stdio::piped()).stderr(File::create(&stderr).unwrap());
         let viewer = Viewer { child: command.spawn().unwrap(), stderr };
         wait_until("the viewer", || viewer.notices().contains('\n'));

@@ -64,7 +64,7 @@ fn tables_fit_80_columns() {
     let (dir, engine) = (test_dir(), engine("knowledge-graph"));
     for command in ["status", "status --detailed", "list", "list-deployments", "metrics --data-dir ."] {
         let line = format!(
-            "stty cols 80 rows 24; NO_COLOR=1 \"$MCPP\" {command} --host {} 2>/dev/null",
+            "stty cols 80 rows 24; NO_COLOR=1 \"$MCPP\" {command} --host '{}' 2>/dev/null",
             engine.host()
         );
         let done = spawn_in_pty(&line, dir.path()).wait().assert_code(0);
@@ -77,7 +77,7 @@ fn tables_fit_80_columns() {
 fn q_ends_watch_and_restores_the_terminal() {
     let (dir, engine) = (test_dir(), engine("graph"));
     let line = format!(
-        "before=$(stty -g); \"$MCPP\" status --watch --host {} && [ $before = $(stty -g) ]",
+        "before=$(stty -g); \"$MCPP\" status --watch --host '{}' && [ $before = $(stty -g) ]",
         engine.host()
     );
     let mut process = spawn_in_pty(&line, dir.path());
@@ -104,7 +104,7 @@ fn shell_completion_offers_deployments() {
         ("$(echo expanded)", "tools ''", LONG_NAME),
     ] {
         let engine = engine(template);
-        let line = format!("MCPP_HOST={} bash complete {words}", engine.host());
+        let line = format!("MCPP_HOST='{}' bash complete {words}", engine.host());
         assert_eq!(spawn_in_pty(&line, dir.path()).wait().assert_code(0).text().trim(), expected, "{words}");
     }
 }

@@ -4,12 +4,12 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::{Value, json};
 
 use crate::harness::calls::{call, counted_calls, result};
-use crate::harness::{Mcpp, mcpp, spawn_in_pty, test_dir, wait_until, write_file};
+use crate::harness::{Mcpp, isolated, mcpp, spawn_in_pty, test_dir, wait_until, write_file};
 
 fn wrap_shell(script: &str) -> Mcpp {
     // Under `nohup` the server would inherit an ignored HUP, which a shell cannot trap.
@@ -66,7 +66,7 @@ fn response_that_overtakes_the_start_line_counts_once() {
 #[test]
 fn server_gets_its_arguments_environment_and_limits_unchanged() {
     let script = r#"printf '%s|' "$@" "$SHOP" "$(ulimit -Sn)""#;
-    let mut command = Command::new("sh");
+    let mut command = isolated("sh");
     command.args([
         "-c",
         r#"ulimit -Sn 200; exec "$@""#,
@@ -239,7 +239,7 @@ fn large_result_passes_in_bounded_memory() {
 #[test]
 fn unread_stderr_stops_no_call_and_dropped_lines_are_counted() {
     const CALLS: u64 = 30_000;
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mcpp"));
+    let mut command = isolated(env!("CARGO_BIN_EXE_mcpp"));
     command.args(["wrap", "--", "sh", "-c", "cat; echo server >&2"]);
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

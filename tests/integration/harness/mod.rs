@@ -75,10 +75,11 @@ pub struct Mcpp {
     stdin: Option<Vec<u8>>,
 }
 
-/// `mcpp ARGS…` in a clean environment: UTC, no colours, no user settings.
-pub fn mcpp<S: AsRef<std::ffi::OsStr>>(args: impl IntoIterator<Item = S>) -> Mcpp {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mcpp"));
-    command.args(args).env_clear();
+/// A command in a clean environment: UTC, no colours, and none of the user's settings, data or engines. Use it for mcpp
+/// and for every program that starts it.
+pub fn isolated(program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command.env_clear();
     if let Some(path) = std::env::var_os("PATH") {
         command.env("PATH", path);
     }
@@ -87,6 +88,13 @@ pub fn mcpp<S: AsRef<std::ffi::OsStr>>(args: impl IntoIterator<Item = S>) -> Mcp
         .env("TZ", "UTC")
         .env("HOME", "/nonexistent")
         .env("DOCKER_HOST", "unix:///nonexistent/engine.sock");
+    command
+}
+
+/// `mcpp ARGS…` in an [`isolated`] environment.
+pub fn mcpp<S: AsRef<std::ffi::OsStr>>(args: impl IntoIterator<Item = S>) -> Mcpp {
+    let mut command = isolated(env!("CARGO_BIN_EXE_mcpp"));
+    command.args(args);
     Mcpp { command, stdin: None }
 }
 
@@ -378,11 +386,11 @@ impl ProcessOutput {
 
 /// Runs a shell command on a pseudo-terminal, with `$MCPP` set to the binary. Standard output captures the terminal.
 pub fn spawn_in_pty(line: &str, dir: &Path) -> Process {
-    let mut command = Command::new("script");
+    let mut command = isolated("script");
     command.args(["-qefc", line, "/dev/null"]).current_dir(dir);
     command
         .env("MCPP", env!("CARGO_BIN_EXE_mcpp"))
-        .env("TZ", "UTC")
+        .env("LANG", "C.UTF-8")
         .env("SHELL", "/bin/sh")
         .env("TERM", "xterm");
     Mcpp { command, stdin: None }.start_open(true)
