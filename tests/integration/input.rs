@@ -718,15 +718,8 @@ fn permission_errors_fail_the_command_only_if_no_file_is_readable() {
     std::fs::set_permissions(&closed, std::fs::Permissions::from_mode(0o0)).unwrap();
     let open = write_file(dir.path(), "open.log", "two\n");
     std::fs::set_permissions(&open, everybody).unwrap();
-    let program = dir.path().join("mcpp");
-    crate::harness::install_program(env!("CARGO_BIN_EXE_mcpp"), &program);
     let run = |files: &[&str]| {
-        let mut command = isolated(&program);
-        if std::fs::File::open(&closed).is_ok() {
-            // Root bypasses file permissions.
-            command = isolated("setpriv");
-            command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]).arg(&program);
-        }
+        let mut command = crate::harness::unprivileged(dir.path());
         command.args(["logs", "--format", "raw"]).current_dir("/").stdin(Stdio::null());
         let output = command.args(files.iter().flat_map(|file| ["--file", file])).output().unwrap();
         let [out, reported] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());

@@ -179,15 +179,8 @@ fn socket_permission_error_suggests_a_fix() {
     let engine = MockEngine::with_containers(json!([]), |_| None);
     std::fs::set_permissions(engine.dir(), std::fs::Permissions::from_mode(0o755)).unwrap();
     std::fs::set_permissions(engine.socket(), std::fs::Permissions::from_mode(0o000)).unwrap();
-    // Root can open any socket, so run as another user, from a path that user can access.
-    let program = engine.dir().join("mcpp");
-    crate::harness::install_program(env!("CARGO_BIN_EXE_mcpp"), &program);
-    let is_root = std::os::unix::fs::MetadataExt::uid(&std::fs::metadata("/proc/self").unwrap()) == 0;
-    let mut command = Command::new(if is_root { "setpriv".as_ref() } else { program.as_os_str() });
-    if is_root {
-        command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]).arg(&program);
-    }
-    let done = command.env_clear().args(["list", "--host", &engine.host()]).output().unwrap();
+    let done =
+        crate::harness::unprivileged(engine.dir()).args(["list", "--host", &engine.host()]).output().unwrap();
     let output = String::from_utf8_lossy(&done.stderr);
     assert_eq!(done.status.code(), Some(1), "{output}");
     assert!(output.contains("engine.sock: permission denied"), "{output}");

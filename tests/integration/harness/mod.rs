@@ -155,8 +155,13 @@ impl Mcpp {
     /// Starts the process, leaving standard input open for [`Process::write_stdin`].
     pub fn start_open(mut self, piped: bool) -> Process {
         let stdin = if piped { Stdio::piped() } else { Stdio::null() };
-        let mut child =
-            self.command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let spawned = self.command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let mut child = spawned.unwrap_or_else(|error| {
+            panic!(
+                "cannot start {:?}: {error}; README.md lists the packages that tests need",
+                self.command.get_program()
+            )
+        });
         let (stdout, stderr) = (child.stdout.take().unwrap(), child.stderr.take().unwrap());
         let captured = Arc::new(Mutex::new(Vec::new()));
         let errors = Arc::new(Mutex::new(Vec::new()));
@@ -451,11 +456,22 @@ pub fn write_file(dir: &Path, name: &str, bytes: impl AsRef<[u8]>) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-/// Copies a file and makes it executable. Another process writes it: a descriptor of this one could be inherited by a child
-/// that another test is starting, and running the copy would fail with "Text file busy".
-pub fn install_program(from: impl AsRef<Path>, to: &Path) {
-    let installed = Command::new("install").args(["-m", "755"]).args([from.as_ref(), to]).status();
+/// An [`isolated`] mcpp to which file permissions apply. For root, that is a copy in `dir` which runs as another user.
+pub fn unprivileged(dir: &Path) -> Command {
+    if !rustix::process::geteuid().is_root() {
+        return isolated(env!("CARGO_BIN_EXE_mcpp"));
+    }
+
+    // Another process writes the copy: a descriptor of this one could be inherited by a child that another test is
+    // starting, and running the copy would fail with "Text file busy".
+    let program = dir.join("mcpp");
+    let installed =
+        Command::new("install").args(["-m", "755", env!("CARGO_BIN_EXE_mcpp")]).arg(&program).status();
     assert!(installed.unwrap().success());
+
+    let mut command = isolated("setpriv");
+    command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]).arg(program);
+    command
 }
 
 /// Appends to a file.
