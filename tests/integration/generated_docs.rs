@@ -12,6 +12,8 @@ use mcpp::output::AnySink;
 use mcpp::plan::{CheckOptions, Plan, reference};
 use mcpp::stages::extract::program_catalog;
 
+use crate::harness;
+
 const SCHEMA: &str = "docs/pipeline.schema.json";
 const MARK: &str = "<!-- generated: MCPP_BLESS=1 tests/run generated_docs:: -->\n";
 /// Ends the generated part of a page that has more text below it.
@@ -86,7 +88,11 @@ fn delivery_defaults() -> String {
         ("`logstash`; with `balance`, `in_flight` is the number of hosts", "logstash: { hosts: ['a:5044'] }"),
         ("`loki`", "loki: { url: 'http://a' }"),
         ("`otlp`", "otlp: { url: 'http://a' }"),
-        ("`s3`", "s3: { bucket: logs }"),
+        // With its own endpoint and keys, it ignores the user's AWS settings.
+        (
+            "`s3`",
+            "s3: { bucket: logs, endpoint: 'http://a', auth: { aws: { access_key_id: a, secret_access_key: b } } }",
+        ),
     ] {
         let text = format!("sources: {{ a: {{ stdin: {{}} }} }}\nsinks: {{ b: {{ {sink} }} }}\n");
         let checked = Plan::from_text("example.yaml", &text, &CheckOptions::default());
@@ -255,8 +261,10 @@ fn manual_examples_are_valid() {
             continue;
         }
         count += 1;
-        let checked = Plan::from_text("example.yaml", text, &CheckOptions::default());
-        assert!(checked.plan.is_some(), "{}", checked.report.to_text(Default::default()));
+        let dir = harness::test_dir();
+        harness::mcpp(["check", &harness::write_file(dir.path(), "example.yaml", text)])
+            .output()
+            .assert_code(0);
     }
     assert!(count > 0);
 }

@@ -242,8 +242,8 @@ mod tests {
     #[test]
     fn a_key_is_encoded_below_the_bucket() {
         for (path_style, start) in [(true, "http://store.test/logs"), (false, "http://logs.store.test")] {
-            let settings =
-                json!({ "bucket": "logs", "endpoint": "http://store.test/", "path_style": path_style });
+            let auth = json!({ "aws": { "access_key_id": "a", "secret_access_key": "b" } });
+            let settings = json!({ "bucket": "logs", "endpoint": "http://store.test/", "path_style": path_style, "auth": auth });
             let node = FlagSources::default().to_tree(&settings);
             let given = Settings { node: &node, dir: "".as_ref() };
             let bucket = Bucket::new(given.decode().unwrap(), &given, &mut Diags::default()).unwrap();
