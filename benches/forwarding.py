@@ -101,7 +101,7 @@ def report(work: str, logs: Logs, runs: int, beside: list[str]) -> None:
 def contenders(
     work: str, logs: Logs, beside: list[str], stack: contextlib.ExitStack
 ) -> Iterator[tuple[str, Callable[[], Result]]]:
-    builds = {"mcpp": MCPP} | {os.path.basename(path): path for path in beside if os.sep in path}
+    builds = {"mcpp": MCPP} | {path: path for path in beside if os.sep in path}
     if work == "filebeat":
         for name, build in builds.items():
             yield name, partial(to_server, build, partial(filebeat_file, logs), logs)
