@@ -130,6 +130,7 @@ impl Chunk {
     }
 
     /// Ends the frame whose header (`header_len` bytes) and body were just appended to `bytes`.
+    #[inline]
     pub fn end_frame_with(&mut self, event: &Event<'_>, id: Option<EventId>, header_len: usize, group: u32) {
         let row = event.row();
         let (own, engine) = (row.timestamp, row.engine_time);
@@ -162,6 +163,7 @@ impl Chunk {
     }
 
     /// The header of a frame.
+    #[inline]
     pub fn header(&self, frame: usize) -> &[u8] {
         let start = self.start(frame);
         &self.bytes[start..start + self.frames[frame].header_len as usize]

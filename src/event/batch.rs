@@ -629,6 +629,7 @@ impl Batch {
         self.origin_value(r, field)
     }
 
+    #[inline]
     fn origin_value(&self, row: &Row, field: Field) -> Value<'_> {
         let origin = &self.origin(row).origin;
         match field {

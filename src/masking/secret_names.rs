@@ -113,6 +113,7 @@ pub fn is_secret(name: &[u8]) -> bool {
 
 /// Whether the last three letters are those of a secret name or of one of [`TAILS`]. This rules out most names at once.
 fn may_end_like_secret(name: &[u8]) -> bool {
+    #[inline]
     fn ending(name: &[u8]) -> u32 {
         let letters =
             name.iter().rev().filter(|b| b.is_ascii_alphanumeric()).skip_while(|b| b.is_ascii_digit());

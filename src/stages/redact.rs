@@ -213,6 +213,7 @@ impl Redactor<'_> {
     }
 
     /// Whether searching the raw record has searched this text too.
+    #[inline]
     fn covered(&self, raw: Span, span: Span) -> bool {
         !self.rules.has_patterns() && raw.contains(span)
     }

@@ -283,6 +283,7 @@ fn column_key(field: Field) -> Cow<'static, str> {
 }
 
 /// Appends `,"NAME":`.
+#[inline]
 pub fn write_key(name: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(b",\"");
     escape_into(name.as_bytes(), out);
@@ -499,6 +500,7 @@ pub fn hex(id: EventId, out: &mut Vec<u8>) {
 }
 
 /// An id as hex digits.
+#[inline]
 pub fn hex_digits(id: EventId) -> [u8; 32] {
     let mut digits = [0; 32];
     for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(id.0.to_be_bytes()) {
