@@ -24,7 +24,7 @@
 //! * A group that has not failed is sent during the backoff.
 //! * The oldest spooled event of another group is sent once every group in memory has failed. No backlog moves before
 //!   it succeeds, so an outage stays in the main queue.
-//! * A new request takes the place of one that has failed twice, unless delivery is ordered.
+//! * New requests take the place of one that has failed twice until one succeeds, unless delivery is ordered.
 //! * A later event, the *canary*, is sent right after a failure, if no concurrent request can show the difference: once
 //!   after server errors have narrowed a request to one event, and in ordered delivery after each failure, by default
 //!   from 15 seconds on.
@@ -361,7 +361,8 @@ impl<'a> Dispatcher<'a> {
         }
         let flush = demand != Demand::Linger || self.is_failing();
         // The result of a new request shows whether the failing one or the destination is at fault.
-        let yields = !self.is_ordered()
+        let yields = self.is_failing()
+            && !self.is_ordered()
             && self.retries.front().is_some_and(|first| first.attempts >= ATTEMPTS_BEFORE_YIELD);
         let retry = self.retries.pop_front_if(|_| !yields);
         let request = retry.or_else(|| self.batcher.next(now, flush)).or_else(|| self.retries.pop_front())?;

@@ -211,3 +211,33 @@ fn simulate(schedule: &Schedule) {
 fn nothing_is_lost_or_starved_and_only_poison_events_become_dead_letters() {
     (0..300).for_each(|seed| simulate(&Schedule::new(seed)));
 }
+
+#[test]
+fn a_backlog_does_not_starve_the_requests_that_failed_in_an_outage() {
+    let sink = ScriptedSink::new(|_, _| unreachable!("nothing is sent"));
+    let options = DeliveryOptions { in_flight: 4, events: 1, ..DeliveryOptions::default() };
+    let backlog: Vec<String> = (0..1000).map(|n| format!("a:{n}")).collect();
+
+    for failures in 1..20 {
+        let mut now = Instant::now();
+        let mut dispatcher = Dispatcher::new(&sink, &options, now);
+        let batch = InFlightBatch::untracked(chunk(&backlog, Grouping::None));
+        dispatcher.add(vec![FrameRange { batch, from: 0, to: 1000 }], now);
+
+        let mut failed = BTreeSet::new();
+        for step in 0..2 * failures + 1 {
+            now += options.max_backoff;
+            let attempt = dispatcher.next(Demand::Flush, now).unwrap();
+            let body = bodies(&attempt.request.parts).remove(0);
+            if step < failures {
+                failed.insert(body);
+                dispatcher.record(attempt, Err(throttled()), now);
+            } else {
+                failed.remove(&body);
+                dispatcher.record(attempt, Ok(SinkResponse::AllStored), now);
+            }
+        }
+
+        assert!(failed.is_empty(), "{failed:?} wait after {failures} failures");
+    }
+}
