@@ -61,3 +61,6 @@ extern crate self as mcpp;
 #[cfg(test)]
 #[path = "../fuzz/src/lib.rs"]
 pub mod fuzz;
+#[cfg(test)]
+#[path = "../tests/machine/needs.rs"]
+mod machine;

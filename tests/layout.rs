@@ -55,18 +55,24 @@ const IMPURE_NAMES: &[&str] = &[
     "unix_now",
 ];
 
+/// The project's own hidden files.
+const HIDDEN: [&str; 7] =
+    [".cargo", ".ci", ".config", ".dockerignore", ".gitattributes", ".github", ".gitignore"];
+
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Every file under a directory, sorted, without build output.
+/// Every file under a directory, sorted, without build output and the hidden files of the user's tools.
 fn files(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let entries = fs::read_dir(directory).unwrap_or_else(|e| panic!("{}: {e}", directory.display()));
     for entry in entries {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        if matches!(name.as_str(), ".git" | "target" | "bench-data" | "node_modules") {
+        let is_hidden = name.starts_with('.') && !HIDDEN.contains(&name.as_str());
+        let is_output = matches!(name.as_str(), "target" | "bench-data" | "node_modules");
+        if is_hidden || is_output || path.join("CACHEDIR.TAG").exists() || !path.exists() {
             continue;
         }
         if path.is_dir() {
@@ -77,6 +83,18 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     }
     found.sort();
     found
+}
+
+/// The files and directories that git does not track, such as a user's build log; none outside a clone.
+fn untracked() -> Vec<PathBuf> {
+    if !root().join(".git").exists() {
+        return Vec::new();
+    }
+
+    let mut git = std::process::Command::new("git");
+    let listed = git.args(["ls-files", "-z", "--others", "--directory"]).current_dir(root()).output();
+    let names = listed.map(|output| output.stdout).unwrap_or_default();
+    String::from_utf8_lossy(&names).split_terminator('\0').map(|name| root().join(name)).collect()
 }
 
 /// The Rust files of `src/` with their relative paths, except test files.
@@ -307,8 +325,10 @@ fn no_file_has_local_paths_or_unfinished_work() {
     let recorded = root().join("fixtures");
     let mut wrong = Vec::new();
     let mut read = 0;
+    let untracked = untracked();
     for path in files(&root()) {
-        if path.starts_with(&recorded) || path.ends_with("Cargo.lock") {
+        let is_untracked = untracked.iter().any(|other| path.starts_with(other));
+        if path.starts_with(&recorded) || path.ends_with("Cargo.lock") || is_untracked {
             continue;
         }
         let Ok(text) = fs::read_to_string(&path) else { continue };

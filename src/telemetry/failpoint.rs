@@ -31,7 +31,9 @@ fn abort_if_selected(name: &str) {
         if std::env::var_os("MCPP_FAULT_HANGUP").is_some() {
             return drop(signal_hook::low_level::raise(signal_hook::consts::SIGHUP));
         }
-        // As with a kill, no destructor runs and nothing is flushed.
+        // As with a kill, no destructor runs, nothing is flushed and no core is dumped.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable);
         std::process::abort();
     }
 }

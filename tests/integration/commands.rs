@@ -297,12 +297,12 @@ fn the_human_form_has_time_name_level_and_message() {
     let dir = crate::harness::test_dir();
     let [weather, files] = logs(dir.path());
     let run = |flags: &[&str]| mcpp(["logs"]).args(flags).args(["--file", &weather, &files]);
-    let shown = run(&[]).env("TZ", "Europe/Berlin").output().assert_code(0).assert_no_stderr();
+    let shown = run(&[]).env("TZ", "CET-1").output().assert_code(0).assert_no_stderr();
     let text = shown.text();
     assert!(text.contains("17:47:02.000 weather WARN  slow upstream"), "{text}");
     assert!(text.contains("✗ list_files 66 ms quota exceeded"), "{text}");
     assert!(!text.contains('\u{1b}'), "{text}");
-    let utc = run(&["--utc"]).env("TZ", "Europe/Berlin").output().assert_code(0);
+    let utc = run(&["--utc"]).env("TZ", "CET-1").output().assert_code(0);
     assert!(utc.text().contains("16:47:02.000 weather WARN  slow upstream"), "{}", utc.text());
     let colored = run(&["--color", "always"]).output().assert_code(0);
     assert!(colored.text().contains('\u{1b}'));

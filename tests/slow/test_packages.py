@@ -67,6 +67,8 @@ class Packages(Case):
         """Runs the main job on a log, `wrap`, and an upgrade over the data directories of the releases."""
         self.assertRegex(sh("mcpp --version"), r"^mcpp \d+\.\d+\.\d+")
         self.assertEqual(sh("mcpp logs - --filter 'ERROR|WARN' --format raw", LOG), LOG.splitlines(keepends=True)[1])
+        # A build with failpoints would abort.
+        self.assertEqual(sh("MCPP_FAULT=before-send:1 mcpp logs - --format raw", LOG), LOG)
         sh("cat >/tmp/server", SERVER)
         self.assertIn('"result"', sh("mcpp wrap --log /tmp/calls -- sh /tmp/server", CALL))
         self.assertIn('"tool":"ship"', sh("mcpp logs --file /tmp/calls --format json"))

@@ -114,7 +114,11 @@ impl DirWatcher {
         });
         let notify = match notify {
             Some(Err(cause)) => {
-                tracing::warn!(%cause, "file notifications are unavailable; polling files every second");
+                tracing::warn!(
+                    %cause,
+                    "file notifications are unavailable; polling files every second; \
+                     check the sysctl fs.inotify.max_user_instances and `ulimit -n`"
+                );
                 None
             }
             other => other.and_then(Result::ok),
