@@ -475,42 +475,44 @@ fn records_stored_but_unacknowledged_before_a_broker_crash_are_not_duplicated() 
 
 #[test]
 fn rolling_broker_failures_are_retried() {
-    let (dir, topic) = (test_dir(), "mocked");
-    let (cluster, scraper) = (MockCluster::new(3).unwrap(), Scraper::start());
-    cluster.create_topic(topic, 3, 3).unwrap();
-    let brokers = cluster.bootstrap_servers();
-    let first = brokers.split(',').next().unwrap().to_owned();
-    write_file(dir.path(), "app.log", lines("line", 0..300));
-    let pipeline = to_kafka(dir.path(), &first, topic, ", key: '{message}'");
-    cluster.request_errors(
-        RDKafkaApiKey::Produce,
-        &[
-            RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION,
-            RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS,
-            RDKafkaRespErr::RD_KAFKA_RESP_ERR_REQUEST_TIMED_OUT,
-            RDKafkaRespErr::RD_KAFKA_RESP_ERR__TRANSPORT,
-        ],
-    );
-    let life = run_scraped(dir.path(), &pipeline, &scraper).start();
-    let mut written = 300;
-    for turn in 0..6 {
-        let partition = turn % 3;
-        cluster.partition_leader(topic, partition, Some((turn + 1) % 3 + 1)).unwrap();
-        cluster.broker_down(turn % 3 + 1).unwrap();
-        append(dir.path().join("app.log"), lines("line", written..written + 50));
-        written += 50;
-        std::thread::sleep(Duration::from_millis(300));
-        cluster.broker_up(turn % 3 + 1).unwrap();
-    }
-    let all = wanted("line", 0..written);
-    let stored =
-        kafka::read_until(&brokers, topic, |found| all.iter().all(|message| found.contains(message)));
-    life.stop().assert_code(0);
-    // Unlike a broker, the mock stores a repeated request again unless it is part of a transaction.
-    let by_id =
-        BTreeMap::from_iter(stored.iter().map(|record| record.header("mcpp-id")).zip(messages(&stored)));
-    assert_exactly_once(&Vec::from_iter(by_id.into_values()), &all);
-    scraper.assert_balanced();
+    kafka::in_own_process(|| {
+        let (dir, topic) = (test_dir(), "mocked");
+        let (cluster, scraper) = (MockCluster::new(3).unwrap(), Scraper::start());
+        cluster.create_topic(topic, 3, 3).unwrap();
+        let brokers = cluster.bootstrap_servers();
+        let first = brokers.split(',').next().unwrap().to_owned();
+        write_file(dir.path(), "app.log", lines("line", 0..300));
+        let pipeline = to_kafka(dir.path(), &first, topic, ", key: '{message}'");
+        cluster.request_errors(
+            RDKafkaApiKey::Produce,
+            &[
+                RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION,
+                RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS,
+                RDKafkaRespErr::RD_KAFKA_RESP_ERR_REQUEST_TIMED_OUT,
+                RDKafkaRespErr::RD_KAFKA_RESP_ERR__TRANSPORT,
+            ],
+        );
+        let life = run_scraped(dir.path(), &pipeline, &scraper).start();
+        let mut written = 300;
+        for turn in 0..6 {
+            let partition = turn % 3;
+            cluster.partition_leader(topic, partition, Some((turn + 1) % 3 + 1)).unwrap();
+            cluster.broker_down(turn % 3 + 1).unwrap();
+            append(dir.path().join("app.log"), lines("line", written..written + 50));
+            written += 50;
+            std::thread::sleep(Duration::from_millis(300));
+            cluster.broker_up(turn % 3 + 1).unwrap();
+        }
+        let all = wanted("line", 0..written);
+        let stored =
+            kafka::read_until(&brokers, topic, |found| all.iter().all(|message| found.contains(message)));
+        life.stop().assert_code(0);
+        // Unlike a broker, the mock stores a repeated request again unless it is part of a transaction.
+        let by_id =
+            BTreeMap::from_iter(stored.iter().map(|record| record.header("mcpp-id")).zip(messages(&stored)));
+        assert_exactly_once(&Vec::from_iter(by_id.into_values()), &all);
+        scraper.assert_balanced();
+    });
 }
 
 #[test]
@@ -871,16 +873,18 @@ fn start_now_reads_a_later_topic_from_its_start() {
 
 #[test]
 fn once_ends_when_the_brokers_send_nothing() {
-    let (cluster, dir, topic) = (MockCluster::new(1).unwrap(), test_dir(), "stalled");
-    cluster.create_topic(topic, 1, 1).unwrap();
-    let brokers = cluster.bootstrap_servers();
-    kafka::Writer::new(&brokers, topic).write("line", 0..5);
-    let pipeline = from_kafka(dir.path(), &brokers, topic, "group");
-    edit(&pipeline, "session.", "socket.timeout.ms: 1500, session.");
-    let fail = || run(dir.path(), &pipeline).args(["--once"]).output().assert_code(1);
-    let error = RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION;
-    cluster.request_errors(RDKafkaApiKey::Fetch, &[error; 10_000]);
-    fail().assert_stderr_contains("the remaining records did not arrive");
-    cluster.broker_down(1).unwrap();
-    fail().assert_stderr_contains("check `brokers`");
+    kafka::in_own_process(|| {
+        let (cluster, dir, topic) = (MockCluster::new(1).unwrap(), test_dir(), "stalled");
+        cluster.create_topic(topic, 1, 1).unwrap();
+        let brokers = cluster.bootstrap_servers();
+        kafka::Writer::new(&brokers, topic).write("line", 0..5);
+        let pipeline = from_kafka(dir.path(), &brokers, topic, "group");
+        edit(&pipeline, "session.", "socket.timeout.ms: 1500, session.");
+        let fail = || run(dir.path(), &pipeline).args(["--once"]).output().assert_code(1);
+        let error = RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION;
+        cluster.request_errors(RDKafkaApiKey::Fetch, &[error; 10_000]);
+        fail().assert_stderr_contains("the remaining records did not arrive");
+        cluster.broker_down(1).unwrap();
+        fail().assert_stderr_contains("check `brokers`");
+    });
 }

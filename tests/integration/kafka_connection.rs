@@ -167,17 +167,19 @@ fn a_running_source_names_the_wrong_setting_in_the_log_and_in_readyz() {
 /// The shared broker must stay up, so a mock goes down.
 #[test]
 fn readyz_follows_the_outages_of_a_source_without_records() {
-    let (cluster, dir) = (MockCluster::new(1).unwrap(), test_dir());
-    cluster.create_topic("t", 1, 1).unwrap();
-    cluster.broker_down(1).unwrap();
-    let (process, port) = follow(dir.path(), &connection(&cluster.bootstrap_servers(), &[]));
-    for _ in 0..2 {
-        wait_until_unready(port, "cannot reach");
-        cluster.broker_up(1).unwrap();
-        wait_until("readiness", || scrape::get(port, "/readyz").is_some());
+    kafka::in_own_process(|| {
+        let (cluster, dir) = (MockCluster::new(1).unwrap(), test_dir());
+        cluster.create_topic("t", 1, 1).unwrap();
         cluster.broker_down(1).unwrap();
-    }
-    process.kill();
+        let (process, port) = follow(dir.path(), &connection(&cluster.bootstrap_servers(), &[]));
+        for _ in 0..2 {
+            wait_until_unready(port, "cannot reach");
+            cluster.broker_up(1).unwrap();
+            wait_until("readiness", || scrape::get(port, "/readyz").is_some());
+            cluster.broker_down(1).unwrap();
+        }
+        process.kill();
+    });
 }
 
 #[test]

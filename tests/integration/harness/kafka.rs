@@ -193,6 +193,21 @@ impl Writer {
     }
 }
 
+/// Runs the body of a test that takes a mock broker down, in a process of its own. librdkafka aborts if it cannot bind
+/// the broker's port again, as when a child that another test is starting has inherited the socket.
+pub fn in_own_process(body: impl FnOnce()) {
+    const MARKER: &str = "IS_ONLY_TEST";
+    if std::env::var_os(MARKER).is_some() {
+        return body();
+    }
+
+    let thread = std::thread::current();
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    let output = command.args(["--exact", thread.name().unwrap()]).env(MARKER, "1").output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && text.contains(" 1 passed"), "{text}");
+}
+
 /// A broker private to one test; killed on drop.
 pub struct Broker {
     child: Child,
