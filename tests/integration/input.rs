@@ -21,10 +21,11 @@ fn assert_messages(events: &[Value], expected: &[&str]) {
     assert_eq!(found, expected);
 }
 
-/// A pipeline that follows `input` into `out.ndjson`.
+/// A pipeline that follows `input` into `out.ndjson`. Its lanes are fixed, so its memory does not depend on the cores.
 fn follow_pipeline(dir: &Path, source: &Value) -> String {
     let pipeline = json!({
         "name": "input",
+        "lanes": 2,
         "sources": { "in": source },
         "stages": [ { "parse": "auto" } ],
         "sinks": { "out": { "file": { "path": dir.join("out.ndjson") } } },

@@ -1,5 +1,5 @@
 //! What `cargo test` needs from its machine. The unit tests include this file, because cargo runs them first and stops
-//! if one fails. `tests/bare` withholds everything else, so no other test can come to need more.
+//! if one fails. `tests/bare` withholds everything beyond Debian's essential programs.
 
 use std::process::{Command, Stdio};
 
