@@ -191,6 +191,7 @@ impl Text {
     }
 
     /// The bytes of a span as stored: escaped ones stay escaped.
+    #[inline]
     pub fn stored(&self, span: Span) -> &[u8] {
         let all: &[u8] = if span.is_side() { &self.side } else { &self.buf.bytes };
         &all[span.start()..span.start() + span.len()]
