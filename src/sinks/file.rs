@@ -7,6 +7,7 @@
 //!   saved with the length, in case of another kill.
 //! * A full disk leaves no partial line.
 //! * Rotated files are `PATH.N`, or `PATH.N.gz` once compressed; `N` only grows. The current file is always `PATH`.
+//! * The sink shortens or removes only what it has written; [`rotated_files`] has the proof for the rotated files.
 //!
 //! Without ids (`id: false`, `format: raw`, a template), a kill duplicates the events written after the last save.
 
@@ -14,8 +15,9 @@ use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -31,10 +33,11 @@ use crate::telemetry::failpoint;
 use crate::output::line_format::LineFormat;
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, FrameResult, SendError, Sink, SinkKind};
 
+mod manifest;
 mod mode;
 pub(crate) mod rotated_files;
 use mode::{FileMode, open};
-use rotated_files::RotatedFiles;
+use rotated_files::{EarlierRuns, RotatedFiles};
 
 /// Maximum ids to skip that are saved individually. With more, the startup state is saved again, so the next run
 /// rescans the file from there.
@@ -74,7 +77,7 @@ pub const KIND: SinkKind = SinkKind {
 #[serde(deny_unknown_fields)]
 pub struct FileSettings {
     /// The file to write, without placeholders. No other sink may write it and no source may read it. Rotated files are
-    /// named `PATH.1`, `PATH.2`, …; the limits of `rotate` apply to every file with such a name.
+    /// named `PATH.1`, `PATH.2`, …; the limits of `rotate` apply only to those that mcpp has rotated.
     pub path: String,
     /// Line format: `json` (one object per line),
     /// `beats` (JSON in Filebeat's layout), `raw` (the record as it was read), or a template such as
@@ -117,6 +120,12 @@ pub struct Rotate {
     /// Remove the oldest rotated files while all of them together, as stored, exceed this size, such as `10GiB`. The newest
     /// stays.
     pub max_total_size: Option<Size>,
+}
+
+impl Rotate {
+    fn is_enabled(&self) -> bool {
+        self.size.is_some() || self.interval.is_some()
+    }
 }
 
 fn json_format() -> String {
@@ -200,7 +209,7 @@ fn check_retention(rotate: &Rotate, given: &Settings<'_>, diags: &mut Diags) {
             Some(false) if key == "max_age" && rotate.interval.is_none() => {
                 ("applies only to rotated files", "add `interval: 1h`, so that a quiet log is rotated too")
             }
-            Some(false) if rotate.size.is_none() && rotate.interval.is_none() => {
+            Some(false) if !rotate.is_enabled() => {
                 ("applies only to rotated files", "add `interval: 1h` or `size: 100MiB`")
             }
             _ => continue,
@@ -254,6 +263,8 @@ struct OpenOutput {
     since_skip: u64,
     /// The saved state that this run started from.
     initial_state: Option<Value>,
+    /// The compressor holds the lock while it runs.
+    rotated: Arc<Mutex<RotatedFiles>>,
     compressor: Option<JoinHandle<()>>,
     /// The time of the next check of the retention limits.
     retention_due: Instant,
@@ -289,39 +300,45 @@ impl FileSink {
         let initial_state = saved;
         let saved = initial_state
             .and_then(|saved| Some((saved.get("generation")?.as_u64()?, saved.get("length")?.as_u64()?)));
-        let generations = RotatedFiles::list(&self.path)?;
+        let earlier =
+            EarlierRuns { generation: saved.map(|(generation, _)| generation), has_ids: self.by_id };
+        let mut rotated = RotatedFiles::open(&self.path, earlier)?;
         let (file, regular) = open(&self.path, self.mode)?;
         if regular && saved.is_none() && !self.settings.append {
             file.set_len(0)?;
         }
-        let newest = generations.newest();
+        let newest = rotated.newest();
         let generation = (newest + 1).max(saved.map_or(0, |(generation, _)| generation));
         let mut length = if regular { file.metadata()?.len() } else { 0 };
         let mut skip = HashSet::new();
         if regular {
             let lines_end = rotated_files::end_of_lines(&file, length)?;
-            match saved {
+            let inode = file.metadata()?.ino();
+            let saved_inode = initial_state.and_then(|saved| saved.get("inode")?.as_u64());
+            let is_resumed = saved.is_some_and(|(old, _)| {
+                old < generation || saved_inode.is_none_or(|saved_inode| saved_inode == inode)
+            });
+            if lines_end < length && is_resumed {
                 // Bytes after the last newline are a write torn by a kill; the event will be replayed.
-                Some(_) if lines_end < length => {
-                    file.set_len(lines_end)?;
-                    length = lines_end;
-                }
-                None if lines_end < length => {
-                    (&*file).write_all(b"\n")?;
-                    length += 1;
-                }
-                _ => {}
+                file.set_len(lines_end)?;
+                length = lines_end;
+            } else if lines_end < length {
+                (&*file).write_all(b"\n")?;
+                length += 1;
             }
             if let Some((old, from)) = saved.filter(|_| self.by_id) {
-                generations.read_ids(old, from, &mut skip)?;
+                rotated.read_ids(old, from, &mut skip)?;
                 let from = if generation == old && from <= length { from } else { 0 };
                 rotated_files::read_ids(&self.path, from, &mut skip)?;
                 let saved_ids = initial_state.and_then(|begun| begun.get("again")?.as_array());
                 let ids = saved_ids.into_iter().flatten().filter_map(Value::as_str);
                 skip.extend(ids.filter_map(|id| u128::from_str_radix(id, 16).ok()));
             }
+            if self.settings.rotate.is_enabled() {
+                rotated.claim()?;
+            }
             if self.settings.rotate.gzip {
-                generations.compress_all();
+                rotated.compress_all();
             }
         }
         Ok(OpenOutput {
@@ -333,6 +350,7 @@ impl FileSink {
             skip,
             since_skip: 0,
             initial_state: initial_state.cloned(),
+            rotated: Arc::new(Mutex::new(rotated)),
             compressor: None,
             retention_due: Instant::now(),
             dirty: true,
@@ -428,7 +446,7 @@ impl FileSink {
             return self.rotate(current);
         }
         if current.compressor.as_ref().is_none_or(JoinHandle::is_finished) {
-            rotated_files::expire(&self.path, rotate.max_age, rotate.max_total_size);
+            lock_rotated(&current.rotated).expire(rotate);
         }
         Ok(())
     }
@@ -442,29 +460,25 @@ impl FileSink {
             drop(compressor.join());
         }
         current.file.sync_data()?;
-        let old = rotated_files::path_of(&self.path, current.generation);
-        failpoint::point("file-before-rotation");
-        match fs::rename(&self.path, &old) {
-            Ok(()) => {}
-            // Removed externally, or renamed by an earlier attempt that could not open the new file.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-        }
+        let number = lock_rotated(&current.rotated).rotate(current.generation)?;
         failpoint::point("file-renamed");
         let (file, regular) = open(&self.path, self.mode)?;
         (current.file, current.regular) = (file, regular);
-        current.generation += 1;
+        current.generation = number + 1;
         current.length = 0;
-        if let Some(dir) = old.parent().filter(|dir| !dir.as_os_str().is_empty()) {
+        if let Some(dir) = self.path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
             File::open(dir)?.sync_all()?;
         }
-        let (path, settings) = (self.path.clone(), self.settings.rotate.clone());
+
+        let rotated = current.rotated.clone();
+        let settings = self.settings.rotate.clone();
         // The total size counts the new file once it is compressed.
         let finish = move || {
+            let mut rotated = lock_rotated(&rotated);
             if settings.gzip {
-                rotated_files::compress(&old);
+                rotated.compress(number);
             }
-            rotated_files::expire(&path, settings.max_age, settings.max_total_size);
+            rotated.expire(&settings);
         };
         // If no thread can be spawned, compress inline.
         let spawn = || std::thread::Builder::new().spawn(finish.clone()).ok();
@@ -472,11 +486,12 @@ impl FileSink {
         if current.compressor.is_none() {
             finish();
         }
-        if let Some(keep) = self.settings.rotate.keep {
-            RotatedFiles::list(&self.path)?.remove_below(current.generation.saturating_sub(u64::from(keep)));
-        }
         Ok(())
     }
+}
+
+fn lock_rotated(rotated: &Mutex<RotatedFiles>) -> MutexGuard<'_, RotatedFiles> {
+    rotated.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Appends all of the bytes, or none of them.
@@ -550,7 +565,7 @@ impl Sink for FileSink {
 
     fn output_paths(&self) -> Vec<PathBuf> {
         let mut all = vec![self.path.clone()];
-        if self.settings.rotate.size.is_some() || self.settings.rotate.interval.is_some() {
+        if self.settings.rotate.is_enabled() {
             all.push(rotated_files::path_of(&self.path, 1));
         }
         all
@@ -604,7 +619,8 @@ impl Sink for FileSink {
     fn save(&self) -> Option<Value> {
         let state = self.lock();
         let current = state.as_ref().filter(|current| current.regular)?;
-        let mut state = json!({ "generation": current.generation, "length": current.length });
+        let inode = current.file.metadata().ok().map(|file| file.ino());
+        let mut state = json!({ "generation": current.generation, "length": current.length, "inode": inode });
         match current.skip.len() {
             0 => {}
             1..=MAX_SAVED_SKIP_IDS => {

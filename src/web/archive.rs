@@ -17,7 +17,7 @@ use super::problem::Problem;
 use super::read_queue::Stop;
 use crate::event::{DAY, Nanos, nanos};
 use crate::lexer::timestamp::parse_rfc3339;
-use crate::sinks::file::rotated_files::RotatedFiles;
+use crate::sinks::file::rotated_files;
 use crate::stages::fields::export_keys::TIME_LEN;
 use crate::telemetry::TimeExtent;
 
@@ -48,7 +48,7 @@ impl Archive {
     fn list(&self) -> Result<BTreeMap<u64, PathBuf>, Problem> {
         let cannot_list =
             |cause| Problem::unavailable(format!("cannot list the archive {}: {cause}", self.path.display()));
-        Ok(RotatedFiles::list(&self.path).map_err(cannot_list)?.files)
+        rotated_files::list(&self.path).map_err(cannot_list)
     }
 
     fn extents(&self) -> MutexGuard<'_, HashMap<(u64, Nanos), TimeExtent>> {

@@ -28,6 +28,12 @@ fn file(home: &Path, time: i64) -> PathBuf {
     home.join("trends").join(format!("{}.ndjson", &format_time(time)[..13]))
 }
 
+/// Whether [`file`] gives such a name.
+fn is_own(path: &Path) -> bool {
+    let hour = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".ndjson"));
+    hour.is_some_and(|hour| hour.len() == 13 && parse_time(&format!("{hour}:00:00Z")).is_some())
+}
+
 /// Appends the samples of one poll and deletes files older than `retention`.
 pub fn append(home: &Path, time: i64, rows: &[TrendSample], retention: Duration) -> io::Result<()> {
     let path = file(home, time);
@@ -58,7 +64,9 @@ fn prune(dir: &Path, first: &Path, max_bytes: u64) -> io::Result<()> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        files.push((entry.path(), entry.metadata()?.len()));
+        if is_own(&entry.path()) {
+            files.push((entry.path(), entry.metadata()?.len()));
+        }
     }
     files.sort();
     let mut total: u64 = files.iter().map(|(_, size)| size).sum();
@@ -132,7 +140,8 @@ mod tests {
         }
         assert_eq!(left(), ["2026-01-27T10.ndjson", "2026-01-27T11.ndjson", "2026-01-27T12.ndjson"]);
         let size = fs::metadata(file(home, start + 4 * HOUR)).unwrap().len();
+        fs::write(home.join("trends/2026-01-01T00.ndjson.bak"), "a copy").unwrap();
         prune(&home.join("trends"), Path::new(""), 2 * size).unwrap();
-        assert_eq!(left(), ["2026-01-27T11.ndjson", "2026-01-27T12.ndjson"]);
+        assert_eq!(left(), ["2026-01-01T00.ndjson.bak", "2026-01-27T11.ndjson", "2026-01-27T12.ndjson"]);
     }
 }

@@ -1,4 +1,9 @@
 //! The files that a file sink has rotated: `PATH.1`, `PATH.2.gz`, …
+//!
+//! * A file is the sink's own only if the [`Manifest`] has its number and the fingerprint of its text. No other file is
+//!   compressed, replaced, removed or counted against a limit.
+//! * A rotation skips the numbers that other files have.
+//! * An archive without a manifest is adopted once, as far as its files can be told from others.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File};
@@ -8,81 +13,290 @@ use std::path::{Path, PathBuf};
 
 use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
+use xxhash_rust::xxh3::xxh3_64;
 
-use crate::config::units::{Interval, Size};
+use super::Rotate;
+use super::manifest::{Manifest, hidden_sibling};
+use crate::config::units::Interval;
 use crate::telemetry::failpoint;
 
-/// The rotated files of one path, by number.
-pub(crate) struct RotatedFiles {
-    pub(crate) files: BTreeMap<u64, PathBuf>,
+/// The bytes at the start of a file's text that identify it. Unlike an inode, they survive compression and a restore.
+const FINGERPRINT_BYTES: u64 = 4096;
+
+/// A number from here on looks like a date, unless it continues a sequence.
+const MIN_DATE_NUMBER: u64 = 100_000;
+
+/// How much of a file's first line is searched for an event id.
+const MAX_LINE_BYTES: u64 = 64 << 20;
+
+/// The rotated files of one path.
+#[derive(Debug)]
+pub(super) struct RotatedFiles {
+    path: PathBuf,
+    manifest: Manifest,
+}
+
+/// The evidence for files that were rotated without a manifest.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EarlierRuns {
+    /// The number that the checkpoint has for the current file.
+    pub(super) generation: Option<u64>,
+    /// Whether the sink's lines end with an event id.
+    pub(super) has_ids: bool,
 }
 
 /// The path of a rotated file before compression.
 pub(super) fn path_of(path: &Path, number: u64) -> PathBuf {
-    with_suffix(path, &format!(".{number}"))
+    path.with_added_extension(number.to_string())
 }
 
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    PathBuf::from(name)
+/// The compressed and the plain path of a rotated file.
+fn forms_of(path: &Path, number: u64) -> [PathBuf; 2] {
+    let plain = path_of(path, number);
+    [plain.with_added_extension("gz"), plain]
+}
+
+fn is_compressed(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "gz")
+}
+
+/// Lists the rotated files for a reader, by number: those of the manifest, or without one all that have such a name.
+pub(crate) fn list(path: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
+    let mut files = list_by_name(path)?;
+    if let Some(manifest) = Manifest::read(path)? {
+        files.retain(|number, _| manifest.fingerprint(*number).is_some());
+    }
+    Ok(files)
+}
+
+/// Lists the files that are named like rotated ones. A compressed copy takes precedence, because it is complete.
+fn list_by_name(path: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let stem = path.file_name().unwrap_or_default().to_string_lossy();
+
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        let Some(suffix) = name.to_str().and_then(|name| name.strip_prefix(&*stem)?.strip_prefix('.')) else {
+            continue;
+        };
+        let digits = suffix.strip_suffix(".gz").unwrap_or(suffix);
+        let Some(number) = digits.parse().ok().filter(|number: &u64| number.to_string() == digits) else {
+            continue;
+        };
+        if digits != suffix || !files.contains_key(&number) {
+            files.insert(number, entry.path());
+        }
+    }
+    Ok(files)
 }
 
 impl RotatedFiles {
-    /// Lists the rotated files. If both a plain and a compressed copy exist, the compressed one is complete and is
-    /// used.
-    pub(crate) fn list(path: &Path) -> io::Result<RotatedFiles> {
-        let mut files = BTreeMap::new();
-        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let stem = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        for entry in fs::read_dir(dir)? {
-            let entry = entry?;
-            let name = entry.file_name();
-            let Some(number) = name.to_str().and_then(|name| name.strip_prefix(&stem)?.strip_prefix('.'))
-            else {
-                continue;
-            };
-            let compressed = number.ends_with(".gz");
-            let Ok(number) = number.trim_end_matches(".gz").parse() else { continue };
-            if compressed || !files.contains_key(&number) {
-                files.insert(number, entry.path());
-            }
+    /// Reads the manifest of `path`, or adopts the files of earlier runs. It writes nothing.
+    pub(super) fn open(path: &Path, earlier: EarlierRuns) -> io::Result<RotatedFiles> {
+        let manifest = match Manifest::read(path)? {
+            Some(manifest) => manifest,
+            None => Manifest::new(path, adopt(path, earlier)?),
+        };
+        Ok(RotatedFiles { path: path.to_owned(), manifest })
+    }
+
+    /// Saves the manifest, so that later files are not adopted, and names the files that no limit applies to.
+    pub(super) fn claim(&mut self) -> io::Result<()> {
+        self.manifest.save();
+
+        let mut others = list_by_name(&self.path)?;
+        others.retain(|number, _| self.manifest.fingerprint(*number).is_none());
+        if let Some(example) = others.values().next() {
+            tracing::warn!(
+                files = others.len(),
+                "{} is named like a rotated file, but mcpp has no record of it, so `rotate` does not apply; \
+                 remove it yourself when it is not needed",
+                example.display()
+            );
         }
-        Ok(RotatedFiles { files })
+        Ok(())
     }
 
     /// The highest number, or 0 if there are no files.
     pub(super) fn newest(&self) -> u64 {
-        self.files.last_key_value().map_or(0, |(number, _)| *number)
+        self.manifest.numbers().next_back().unwrap_or(0)
+    }
+
+    /// The forms in which the rotated file exists, the compressed one first.
+    fn own_forms(&self, number: u64) -> impl Iterator<Item = PathBuf> {
+        let recorded = self.manifest.fingerprint(number);
+        let is_own = move |path: &PathBuf| fingerprint(path).is_ok_and(|found| Some(found) == recorded);
+        forms_of(&self.path, number).into_iter().filter(is_own)
+    }
+
+    /// Renames the current file to the first free number from `first` on, and returns that number.
+    pub(super) fn rotate(&mut self, first: u64) -> io::Result<u64> {
+        let mut number = first;
+        while forms_of(&self.path, number).iter().any(|path| path.symlink_metadata().is_ok()) {
+            number += 1;
+        }
+
+        let renamed = text_fingerprint(File::open(&self.path)).and_then(|fingerprint| {
+            self.manifest.add(number, fingerprint);
+            failpoint::point("file-before-rotation");
+            fs::rename(&self.path, path_of(&self.path, number))
+        });
+        match renamed {
+            // A missing file was removed externally, or renamed by an earlier attempt that could not open the new one.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(number),
+        }
     }
 
     /// Reads the ids in file number `first` after offset `from`, and in all later files.
     pub(super) fn read_ids(&self, first: u64, from: u64, ids: &mut HashSet<u128>) -> io::Result<()> {
-        for (number, path) in self.files.range(first..) {
-            read_ids(path, if *number == first { from } else { 0 }, ids)?;
+        for number in self.manifest.numbers().filter(|number| *number >= first) {
+            if let Some(path) = self.own_forms(number).next() {
+                read_ids(&path, if number == first { from } else { 0 }, ids)?;
+            }
         }
         Ok(())
     }
 
     /// Finishes any compression that a kill interrupted.
     pub(super) fn compress_all(&self) {
-        for path in self.files.values() {
-            if path.extension().is_none_or(|extension| extension != "gz") {
-                compress(path);
-            } else if let Some(plain) = path.to_str().and_then(|path| path.strip_suffix(".gz"))
-                && Path::new(plain).exists()
-            {
-                remove(Path::new(plain));
-            }
+        for number in self.manifest.numbers().filter(|number| path_of(&self.path, *number).exists()) {
+            self.compress(number);
         }
     }
 
-    /// Removes the files numbered below `number`.
-    pub(super) fn remove_below(&self, number: u64) {
-        for path in self.files.range(..number).map(|(_, path)| path) {
-            remove(path);
+    /// Compresses a rotated file. The original is removed only once the compressed copy is complete and synced.
+    pub(super) fn compress(&self, number: u64) {
+        let [compressed, plain] = forms_of(&self.path, number);
+        let own: Vec<PathBuf> = self.own_forms(number).collect();
+        let result = if !own.contains(&plain) {
+            Ok(())
+        } else if own.contains(&compressed) {
+            fs::remove_file(&plain)
+        } else if compressed.symlink_metadata().is_ok() {
+            Err(io::Error::other(format!("{} is another file", compressed.display())))
+        } else {
+            compress(&plain, &hidden_sibling(&self.path, "gz.part"), &compressed)
+        };
+
+        if let Err(cause) = result {
+            tracing::warn!(path = %plain.display(), %cause, "cannot compress a rotated file; keeping it uncompressed");
         }
     }
+
+    /// Removes the oldest files beyond the limits, and forgets those that do not exist.
+    pub(super) fn expire(&mut self, limits: &Rotate) {
+        if limits.keep.is_none() && limits.max_age.is_none() && limits.max_total_size.is_none() {
+            return;
+        }
+
+        let mut kept = 0;
+        let mut total = 0;
+        let mut ended = HashSet::new();
+        for number in self.manifest.numbers().rev() {
+            let forms = forms_of(&self.path, number).map(fs::metadata);
+            let Some(file) = forms.iter().flatten().next() else {
+                let is_missing = |form: &io::Result<_>| {
+                    form.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+                };
+                ended.extend(forms.iter().all(is_missing).then_some(number));
+                continue;
+            };
+            total += file.len();
+
+            let limit = if limits.keep.is_some_and(|keep| kept >= keep) {
+                "keep"
+            } else if is_older(file, limits.max_age) {
+                "max_age"
+            } else if kept > 0 && limits.max_total_size.is_some_and(|limit| total > limit.0) {
+                "max_total_size"
+            } else {
+                kept += 1;
+                continue;
+            };
+            match self.remove(number, limit) {
+                Ok(()) => _ = ended.insert(number),
+                Err(cause) => {
+                    let path = path_of(&self.path, number);
+                    tracing::warn!(path = %path.display(), %cause, "cannot remove a rotated file");
+                }
+            }
+        }
+
+        self.manifest.remove(&ended);
+    }
+
+    /// Removes the forms of a rotated file that still have its text.
+    fn remove(&self, number: u64, limit: &str) -> io::Result<()> {
+        for path in forms_of(&self.path, number).into_iter().filter(|path| path.is_file()) {
+            match fingerprint(&path) {
+                Ok(found) if Some(found) == self.manifest.fingerprint(number) => {
+                    tracing::info!(path = %path.display(), "removing a rotated file beyond `{limit}`");
+                    fs::remove_file(&path)?;
+                }
+                // The next check tries again.
+                Err(error) if error.raw_os_error().is_some() => return Err(error),
+                _ => tracing::warn!(path = %path.display(), "keeping a file that mcpp has not written"),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The fingerprints of the files that a sink has rotated without a manifest, by number.
+///
+/// Such a sink leaves a current file or a checkpoint. Its files have consecutive numbers below the checkpoint's, and its
+/// lines have ids. One of the last two must be known to apply.
+fn adopt(path: &Path, earlier: EarlierRuns) -> io::Result<BTreeMap<u64, u64>> {
+    let files = list_by_name(path)?;
+    let mut own = BTreeMap::new();
+    if earlier.generation.is_none() && !path.exists() {
+        return Ok(own);
+    }
+
+    for (&number, file) in &files {
+        let is_dated_copy = number >= MIN_DATE_NUMBER && !files.contains_key(&(number - 1));
+        let is_counted = earlier.generation.is_some_and(|generation| number < generation);
+        // The checkpoint of a killed run lacks its last rotations.
+        let is_own = if earlier.has_ids { starts_with_event(file) } else { is_counted };
+        let is_reached = is_counted
+            || earlier.generation.is_none_or(|generation| number == generation)
+            || own.contains_key(&number.saturating_sub(1));
+        if number > 0 && is_own && is_reached && !is_dated_copy {
+            own.extend(fingerprint(file).ok().map(|fingerprint| (number, fingerprint)));
+        }
+    }
+    Ok(own)
+}
+
+/// Opens the text of a rotated file. Opening anything but a regular file could block.
+fn open_text(path: &Path) -> io::Result<Box<dyn Read>> {
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
+
+    let file = File::open(path)?;
+    Ok(if is_compressed(path) { Box::new(MultiGzDecoder::new(file)) } else { Box::new(file) })
+}
+
+fn fingerprint(path: &Path) -> io::Result<u64> {
+    text_fingerprint(open_text(path))
+}
+
+fn text_fingerprint(text: io::Result<impl Read>) -> io::Result<u64> {
+    let mut start = Vec::new();
+    text?.take(FINGERPRINT_BYTES).read_to_end(&mut start)?;
+    Ok(xxh3_64(&start))
+}
+
+/// Whether the file's first line ends with an event id.
+fn starts_with_event(path: &Path) -> bool {
+    let mut line = Vec::new();
+    let read = open_text(path)
+        .and_then(|text| BufReader::new(text.take(MAX_LINE_BYTES)).read_until(b'\n', &mut line));
+    read.is_ok() && line.strip_suffix(b"\n").and_then(parse_id).is_some()
 }
 
 /// Whether a file was last written more than `age` ago.
@@ -91,47 +305,10 @@ pub(super) fn is_older(file: &fs::Metadata, age: Option<Interval>) -> bool {
     elapsed.zip(age).is_some_and(|(elapsed, age)| elapsed > age.0)
 }
 
-/// Removes the rotated files of `path` that are too old, and the oldest ones beyond the total size.
-pub(super) fn expire(path: &Path, max_age: Option<Interval>, max_total: Option<Size>) {
-    if max_age.is_none() && max_total.is_none() {
-        return;
-    }
-    let rotated = match RotatedFiles::list(path) {
-        Ok(rotated) => rotated,
-        Err(cause) => return tracing::warn!(path = %path.display(), %cause, "cannot list the rotated files"),
-    };
-    let mut total = 0;
-    for (newer, path) in rotated.files.values().rev().enumerate() {
-        let Ok(file) = fs::metadata(path) else { continue };
-        total += file.len();
-        if is_older(&file, max_age) {
-            tracing::info!(path = %path.display(), "removing a rotated file beyond `max_age`");
-            remove(path);
-        } else if newer > 0 && max_total.is_some_and(|limit| total > limit.0) {
-            tracing::info!(path = %path.display(), "removing a rotated file beyond `max_total_size`");
-            remove(path);
-        }
-    }
-}
-
-fn remove(path: &Path) {
-    if let Err(cause) = fs::remove_file(path) {
-        tracing::warn!(path = %path.display(), %cause, "cannot remove a rotated file");
-    }
-}
-
-/// Compresses a rotated file. The original is removed only once the compressed copy is complete and synced.
-pub(super) fn compress(path: &Path) {
-    if let Err(cause) = try_compress(path) {
-        tracing::warn!(path = %path.display(), %cause, "cannot compress a rotated file; keeping it uncompressed");
-    }
-}
-
-fn try_compress(path: &Path) -> io::Result<()> {
-    let part = with_suffix(path, ".part");
+fn compress(path: &Path, part: &Path, target: &Path) -> io::Result<()> {
     let mut plain = File::open(path)?;
     let permissions = plain.metadata()?.permissions();
-    let compressed = File::options().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
+    let compressed = File::options().write(true).create(true).truncate(true).mode(0o600).open(part)?;
     // Copy the original's permissions. This fails on file systems that have none.
     drop(compressed.set_permissions(permissions));
     let mut encoder = GzEncoder::new(BufWriter::new(compressed), flate2::Compression::default());
@@ -141,7 +318,7 @@ fn try_compress(path: &Path) -> io::Result<()> {
     drop(file.set_modified(plain.metadata()?.modified()?));
     file.sync_all()?;
     failpoint::point("file-before-packed");
-    fs::rename(&part, with_suffix(path, ".gz"))?;
+    fs::rename(part, target)?;
     failpoint::point("file-packed");
     fs::remove_file(path)
 }
@@ -149,7 +326,7 @@ fn try_compress(path: &Path) -> io::Result<()> {
 /// Reads the ids of the lines after the uncompressed offset `from`.
 pub(super) fn read_ids(path: &Path, from: u64, ids: &mut HashSet<u128>) -> io::Result<()> {
     let mut file = File::open(path)?;
-    if path.extension().is_some_and(|extension| extension == "gz") {
+    if is_compressed(path) {
         let mut text = BufReader::new(MultiGzDecoder::new(file));
         io::copy(&mut (&mut text).take(from), &mut io::sink())?;
         return collect_ids(text, ids);

@@ -1,4 +1,7 @@
+use std::collections::BTreeMap;
 use std::io::Read as _;
+
+use proptest::prelude::*;
 
 use super::*;
 use crate::output::test_batch::TestBatch;
@@ -48,7 +51,7 @@ fn send(sink: &FileSink, chunk: &Chunk) -> Result<ChunkResult, SendError> {
 fn written(dir: &Path) -> Vec<String> {
     let path = dir.join("out/log.ndjson");
     let mut text = String::new();
-    for file in RotatedFiles::list(&path).unwrap().files.values() {
+    for file in rotated_files::list(&path).unwrap().values() {
         if file.extension().unwrap() == "gz" {
             flate2::read::MultiGzDecoder::new(File::open(file).unwrap()).read_to_string(&mut text).unwrap();
         } else {
@@ -120,7 +123,7 @@ fn ids_are_found_across_rotations_since_the_save() {
             send(&first, &chunk(&first, seq, seq + 1)).unwrap();
         }
         block_on(first.close()).unwrap();
-        assert!(RotatedFiles::list(&directory.path().join("out/log.ndjson")).unwrap().newest() > 2);
+        assert!(rotated_files::list(&directory.path().join("out/log.ndjson")).unwrap().len() > 2);
         let second = sink(directory.path(), small);
         second.open(saved.as_ref()).unwrap();
         send(&second, &chunk(&second, 1, 12)).unwrap();
@@ -176,7 +179,7 @@ fn rotation_enforces_size_and_retention() {
     sink.open(None).unwrap();
     send(&sink, &chunk(&sink, 0, 40)).unwrap();
     let path = directory.path().join("out/log.ndjson");
-    let files = RotatedFiles::list(&path).unwrap().files;
+    let files = rotated_files::list(&path).unwrap();
     assert_eq!(files.len(), 2);
     for file in files.values().chain([&path]) {
         let length = fs::metadata(file).unwrap().len();
@@ -217,7 +220,7 @@ fn a_new_interval_begins_a_new_file() {
     second.open(first.save().as_ref()).unwrap();
     send(&second, &chunk(&second, 1, 2)).unwrap();
     send(&second, &chunk(&second, 2, 3)).unwrap();
-    assert_eq!(RotatedFiles::list(&path).unwrap().newest(), 1);
+    assert_eq!(Vec::from_iter(rotated_files::list(&path).unwrap().into_keys()), [1]);
     assert_eq!(written(directory.path()), events(0..3));
 }
 
@@ -303,5 +306,120 @@ fn the_total_size_keeps_the_newest_rotated_files_and_at_least_one() {
         sink.open(None).unwrap();
         send(&sink, &chunk(&sink, 0, 6)).unwrap();
         assert_eq!(written(dir.path()), kept);
+    }
+}
+
+#[test]
+fn the_last_line_of_another_file_is_not_taken_for_a_torn_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = sink(dir.path(), |settings| settings.path = "out/before.ndjson".to_owned());
+    first.open(None).unwrap();
+    fs::write(dir.path().join("out/log.ndjson"), "{\"message\":\"theirs\"}").unwrap();
+
+    let second = sink(dir.path(), |_| {});
+    second.open(first.save().as_ref()).unwrap();
+    send(&second, &chunk(&second, 0, 1)).unwrap();
+
+    assert_eq!(written(dir.path()), ["theirs", "event 0"]);
+}
+
+/// The names in the output directory, without the hidden ones.
+fn names(dir: &Path) -> Vec<String> {
+    let entries = fs::read_dir(dir.join("out")).unwrap();
+    let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    names.retain(|name| !name.starts_with('.'));
+    names.sort();
+    names
+}
+
+#[test]
+fn an_archive_without_a_manifest_keeps_expiring() {
+    for (format, has_checkpoint) in [("json", true), ("json", false), ("raw", true)] {
+        let dir = tempfile::tempdir().unwrap();
+        let out = dir.path().join("out");
+        let with_limit = |keep| {
+            sink(dir.path(), |settings| {
+                settings.format = format.to_owned();
+                settings.rotate = Rotate { size: Some(Size(1)), gzip: true, keep, ..Rotate::default() };
+            })
+        };
+        let first = with_limit(None);
+        first.open(None).unwrap();
+        send(&first, &chunk(&first, 0, 5)).unwrap();
+        block_on(first.close()).unwrap();
+        fs::remove_file(out.join(".log.ndjson.rotated")).unwrap();
+        fs::copy(out.join("log.ndjson"), out.join("log.ndjson.20260115")).unwrap();
+        fs::write(out.join("log.ndjson.9"), "theirs\n").unwrap();
+
+        let second = with_limit(Some(1));
+        second.open(first.save().as_ref().filter(|_| has_checkpoint)).unwrap();
+        send(&second, &chunk(&second, 5, 6)).unwrap();
+        block_on(second.close()).unwrap();
+
+        let left = ["log.ndjson", "log.ndjson.20260115", "log.ndjson.5.gz", "log.ndjson.9"];
+        assert_eq!(names(dir.path()), left, "{format}, checkpoint: {has_checkpoint}");
+    }
+}
+
+/// What happens before one run of a sink.
+#[derive(Clone, Debug)]
+struct Neighbours {
+    /// The suffixes of new files, and whether each is a copy of the current file.
+    files: Vec<(String, bool)>,
+    has_checkpoint: bool,
+}
+
+fn neighbours() -> impl Strategy<Value = Neighbours> {
+    let suffix = r"\.(\+|0)?([0-9]|1[0-9]|2026011[0-9]|18446744073709551615)(\.gz|\.part|\.gz\.gz|\.bak)?";
+    (prop::collection::vec((suffix, any::<bool>()), 0..6), any::<bool>())
+        .prop_map(|(files, has_checkpoint)| Neighbours { files, has_checkpoint })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    #[test]
+    fn files_with_similar_names_stay_unchanged_and_count_against_no_limit(
+        runs in prop::collection::vec(neighbours(), 1..4),
+        gzip: bool,
+        keep in 1..5_u32,
+    ) {
+        let dir = tempfile::tempdir().unwrap();
+        let current = dir.path().join("out/log.ndjson");
+        fs::create_dir(dir.path().join("out")).unwrap();
+        let max_age = Some(Interval(Duration::from_hours(24)));
+        let mut theirs = BTreeMap::new();
+        let mut saved = None;
+        let mut count = 0;
+
+        for run in runs {
+            for (suffix, is_copy) in run.files {
+                let path = dir.path().join(format!("out/log.ndjson{suffix}"));
+                let copy = fs::read(&current).ok().filter(|_| is_copy);
+                let text = copy.unwrap_or_else(|| format!("their {suffix}\n").into_bytes());
+                if let Ok(mut file) = File::create_new(&path) {
+                    file.write_all(&text).unwrap();
+                    backdate(&path, 48);
+                    theirs.insert(path, text);
+                }
+            }
+
+            let sink = sink(dir.path(), |settings| {
+                settings.rotate = Rotate { size: Some(Size(1)), gzip, keep: Some(keep), max_age, ..Rotate::default() };
+            });
+            sink.open(saved.as_ref().filter(|_| run.has_checkpoint)).unwrap();
+            send(&sink, &chunk(&sink, count, count + 3)).unwrap();
+            block_on(sink.close()).unwrap();
+            saved = sink.save();
+            count += 3;
+        }
+
+        for (path, text) in &theirs {
+            prop_assert_eq!(&fs::read(path).unwrap_or_default(), text, "{}", path.display());
+            fs::remove_file(path).unwrap();
+        }
+        let kept = events(count.saturating_sub(u64::from(keep) + 1)..count);
+        prop_assert_eq!(names(dir.path()).len(), kept.len());
+        prop_assert_eq!(written(dir.path()), kept);
     }
 }
