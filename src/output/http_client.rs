@@ -118,7 +118,9 @@ impl HttpClient {
         let before = diags.findings.len();
         let auth = connection.auth.as_ref().map(AuthChoice::to_settings);
         let credentials = auth.as_ref().and_then(|auth| auth.to_header(settings, diags));
-        let tls = tls::client_config(&connection.tls, version, settings, diags);
+        let mut tls = connection.tls.clone();
+        tls.trusts_aws_bundle |= auth.as_ref().is_some_and(|auth| auth.aws.is_some());
+        let tls = tls::client_config(&tls, version, settings, diags);
         let proxy = match &connection.proxy {
             Some(url) => endpoint::read_proxy(url, settings, diags).map(Some),
             None => Some(None),
@@ -215,6 +217,12 @@ impl HttpClient {
         }
     }
 
+    /// The AWS service for which requests to this address are signed, if they are.
+    pub fn aws_service<'a>(&'a self, url: &'a Url) -> Option<&'a str> {
+        let Some(SignIn::Aws(signer)) = &self.sign_in else { return None };
+        signer.service(url)
+    }
+
     /// Makes the next request get new credentials, if they are of a kind that expires.
     pub fn discard_credentials(&self) {
         match &self.sign_in {
@@ -280,11 +288,13 @@ impl HttpClient {
         let Some(sign_in) = &self.sign_in else { return self.execute(request, target, limit).await };
         let mut request = request.build().map_err(|error| response::transport_error(error, target))?;
         let authorized = match sign_in {
-            SignIn::Aws(signer) => signer.sign(&mut request).await,
+            // Whatever the cause, no event is at fault.
+            SignIn::Aws(signer) => {
+                signer.sign(&mut request).await.map_err(|reason| RequestError::Denied { reason })
+            }
             SignIn::OAuth2(client) => client.authorize(&mut request).await,
         };
-        // Whatever the cause, no event is at fault.
-        authorized.map_err(|reason| RequestError::Denied { reason })?;
+        authorized?;
         let mut secrets = ResponseSecrets::clone(&self.secrets);
         for value in [AUTHORIZATION.as_str(), aws::SECURITY_TOKEN]
             .into_iter()

@@ -60,6 +60,10 @@ const MIN_BATCH_BYTES: usize = 16 << 10;
 /// How long a request waits for one of several topics to be created. librdkafka's 30 s would stall the other topics.
 const TOPIC_CREATION_WAIT_MS: &str = "5000";
 
+/// A record whose time is further ahead gets the present as its timestamp, because Kafka 4 rejects one that is over an
+/// hour ahead of the broker. Its value keeps the event's own time.
+const MAX_TIME_AHEAD: crate::event::Nanos = 30 * crate::event::MINUTE;
+
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "kafka",
@@ -535,7 +539,9 @@ fn record<'p>(frame: &RequestFrame<'p>, is_overtaken: bool) -> Option<FutureReco
         record = record.key(head.key);
     }
     if frame.frame.time != NO_TIME && frame.frame.time > 0 {
-        record = record.timestamp(frame.frame.time / 1_000_000);
+        let now = crate::event::unix_now();
+        let time = if frame.frame.time - now > MAX_TIME_AHEAD { now } else { frame.frame.time };
+        record = record.timestamp(time / 1_000_000);
     }
     Some(record)
 }

@@ -20,7 +20,7 @@ use crate::event::{BoxFuture, Event, Schema};
 use crate::net::otlp::to_hex;
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::aws::CONTENT_SHA256;
-use crate::output::http_client::{Compression, RequestBody, SHORT_RESPONSE_LIMIT};
+use crate::output::http_client::{Compression, RequestBody};
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::{AnySink, Chunk, SendError, SinkKind};
 use crate::text::dated_name::DatedName;
@@ -144,7 +144,7 @@ impl S3 {
         if let Some(ObjectChecksum::Sha256) = self.checksum {
             put = put.header("x-amz-checksum-sha256", STANDARD.encode(hash));
         }
-        let reply = self.bucket.send(put, SHORT_RESPONSE_LIMIT).await?;
+        let Some(reply) = self.bucket.put(put).await? else { return Ok(SinkResponse::AllStored) };
         // A store's web console answers any request with 200.
         if !reply.headers.contains_key(reqwest::header::ETAG) {
             return Err(self.bucket.not_a_store());

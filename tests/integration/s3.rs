@@ -186,3 +186,21 @@ fn a_single_run_fails_if_it_stops_with_spooled_events() {
     wait_until("retries", || web.requests().len() > 4);
     assert!(!process.stop().status.success());
 }
+
+#[test]
+fn an_object_that_a_conditional_write_finds_is_stored() {
+    let count = std::sync::atomic::AtomicU32::new(0);
+    // The response to the first write is lost.
+    let web = MockServer::start(move |_| match count.fetch_add(1, std::sync::atomic::Ordering::SeqCst) {
+        0 => HttpReply::Raw(Vec::new()),
+        _ => HttpReply::Full(412, Vec::new(), b"<Error><Code>PreconditionFailed</Code></Error>".to_vec()),
+    });
+    let headers = json!({ "If-None-Match": "*" });
+    let sink =
+        json!({ "bucket": "logs", "endpoint": web.url(), "auth": { "bearer": "token" }, "headers": headers });
+
+    Forwarder::new(json!({ "s3": sink }), &numbered_lines(0..3)).once().output().assert_code(0);
+
+    let paths: Vec<String> = web.requests().into_iter().map(|request| request.path).collect();
+    assert_eq!(paths, [paths[0].as_str(); 2]);
+}

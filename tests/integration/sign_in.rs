@@ -254,3 +254,19 @@ fn expired_credentials_make_no_dead_letters_whatever_the_status() {
         assert_eq!(web.requests().len(), 2, "{body}");
     }
 }
+
+#[test]
+fn a_token_endpoint_is_not_asked_again_before_its_retry_after() {
+    let count = AtomicU32::new(0);
+    let web = MockServer::start(move |_| match count.fetch_add(1, Ordering::Relaxed) {
+        0 => HttpReply::Full(429, vec![("Retry-After", "2".to_owned())], Vec::new()),
+        _ => HttpReply::json(200, &json!({ "access_token": "token" })),
+    });
+    let auth = oauth2(&web.url(), "secret", "basic");
+    let sink = json!({ "http": { "url": web.url(), "auth": auth }, "delivery": { "retry_most": "10ms", "events": 1 } });
+
+    Forwarder::new(sink, &numbered_lines(0..8)).once().output().assert_code(0);
+
+    let requests = web.requests();
+    assert!(requests[1].at - requests[0].at >= std::time::Duration::from_secs(2));
+}

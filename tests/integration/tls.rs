@@ -58,6 +58,23 @@ fn a_sink_accepts_only_the_certificate_given_as_ca() {
 }
 
 #[test]
+fn aws_ca_bundle_applies_to_sinks_that_sign_for_aws() {
+    let web = server(KEY);
+    let aws = json!({ "aws": { "service": "es", "region": "eu-west-1", "access_key_id": "id", "secret_access_key": "s" } });
+    let check = |auth: &serde_json::Value, bundle: &str| {
+        let sink = json!({ "http": { "url": format!("https://localhost:{}", web.port()), "auth": auth } });
+        let pipeline = json!({ "sources": { "in": { "stdin": {} } }, "sinks": { "out": sink } });
+        let command = mcpp(["check", "--connect", "-"]).env("AWS_CA_BUNDLE", &format!("{DIR}/{bundle}"));
+        command.stdin(pipeline.to_string()).output()
+    };
+
+    check(&aws, OWN).assert_code(0);
+    check(&aws, STRANGER).assert_code(1);
+    check(&aws, "missing.pem").assert_code(78).assert_stderr_contains("AWS_CA_BUNDLE names");
+    check(&json!({ "bearer": "token" }), OWN).assert_code(1);
+}
+
+#[test]
 fn a_server_without_the_certificates_key_is_refused() {
     let web = server("../server-key.pem");
     check_sink(web.port(), OWN).assert_code(1);

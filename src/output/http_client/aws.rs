@@ -101,8 +101,9 @@ impl AwsSigner {
                 diags.error(given.range(), message, "needed here", None);
             }
         }
-        let connection =
+        let mut connection =
             ConnectionSettings { proxy: destination.proxy.clone(), ..ConnectionSettings::default() };
+        connection.tls.trusts_aws_bundle = true;
         let context = context::with_network(HttpClient::from_settings(&connection, given, diags)?);
         let context =
             context.map_err(|error| diags.error(given.range(), error_chain(&error), "here", None)).ok()?;
@@ -117,12 +118,17 @@ impl AwsSigner {
         })
     }
 
+    /// The service for which requests to this address are signed.
+    pub fn service<'a>(&'a self, url: &'a reqwest::Url) -> Option<&'a str> {
+        let (named, _) = scope_of_host(url.host_str().unwrap_or_default()).unzip();
+        self.settings.service.as_deref().or(named).or(self.usual_service)
+    }
+
     /// Adds the signature to a complete request.
     pub async fn sign(&self, request: &mut reqwest::Request) -> Result<(), String> {
         let url = request.url().clone();
-        let (named_service, named_region) = scope_of_host(url.host_str().unwrap_or_default()).unzip();
-        let service = self.settings.service.as_deref().or(named_service).or(self.usual_service);
-        let service = service.ok_or("the address shows no AWS service; set `auth.aws.service`")?;
+        let (_, named_region) = scope_of_host(url.host_str().unwrap_or_default()).unzip();
+        let service = self.service(&url).ok_or("the address shows no AWS service; set `auth.aws.service`")?;
         let region = self.settings.region.as_deref().or(named_region).or(self.usual_region.as_deref());
         let region = region.ok_or("the address shows no AWS region; set `auth.aws.region` or AWS_REGION")?;
         let credential = self.credential.get(self.fetch(region)).await?;

@@ -1,6 +1,7 @@
 //! Gets bearer tokens with the client credentials grant (RFC 6749, 4.4).
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use reqwest::{Method, Url};
@@ -13,6 +14,7 @@ use super::{HttpClient, SHORT_RESPONSE_LIMIT, SIGN_IN_TIMEOUT, add_credentials};
 use crate::config::{Diags, Settings};
 use crate::event::{SECOND, unix_now};
 use crate::lexer::percent::percent_encode;
+use crate::output::network_sink::RequestError;
 
 /// A client of one token endpoint.
 pub(super) struct OAuth2 {
@@ -20,6 +22,8 @@ pub(super) struct OAuth2 {
     url: Url,
     form: String,
     pub header: Expiring<HeaderValue>,
+    /// The end of the endpoint's `Retry-After`, and the error that it came with.
+    throttled: Mutex<Option<(Instant, String)>>,
 }
 
 impl OAuth2 {
@@ -50,18 +54,41 @@ impl OAuth2 {
         }
         client.use_endpoint(&endpoint);
         client.mask_secret(secret);
-        Some(OAuth2 { client, url: endpoint.url, form: form.finish(), header: Expiring::default() })
+        Some(OAuth2 {
+            client,
+            url: endpoint.url,
+            form: form.finish(),
+            header: Expiring::default(),
+            throttled: Mutex::default(),
+        })
     }
 
-    /// Adds a valid token to a request.
-    pub async fn authorize(&self, request: &mut reqwest::Request) -> Result<(), String> {
+    /// Adds a valid token to a request. Whatever the cause of a failure, no event is at fault.
+    pub async fn authorize(&self, request: &mut reqwest::Request) -> Result<(), RequestError> {
         let fetch =
             async { self.fetch().await.map_err(|reason| format!("cannot get an OAuth token: {reason}")) };
-        request.headers_mut().insert(AUTHORIZATION, self.header.get(fetch).await?);
+        let token = self.header.get(fetch).await.map_err(|reason| match self.current_throttling() {
+            Some((until, _)) => RequestError::Retryable { reason, after: Some(until - Instant::now()) },
+            None => RequestError::Denied { reason },
+        })?;
+
+        request.headers_mut().insert(AUTHORIZATION, token);
         Ok(())
     }
 
+    fn lock_throttled(&self) -> MutexGuard<'_, Option<(Instant, String)>> {
+        self.throttled.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn current_throttling(&self) -> Option<(Instant, String)> {
+        self.lock_throttled().clone().filter(|(until, _)| *until > Instant::now())
+    }
+
     async fn fetch(&self) -> Result<Issued<HeaderValue>, String> {
+        if let Some((_, reason)) = self.current_throttling() {
+            return Err(reason);
+        }
+
         let (target, asked_at) = (self.client.display_url(&self.url), unix_now());
         let request = self
             .client
@@ -75,12 +102,17 @@ impl OAuth2 {
             .execute(request, &target, SHORT_RESPONSE_LIMIT)
             .await
             .map_err(|error| error.to_string())?;
-        let remedy = if reply.status.is_client_error() {
+        let remedy = if reply.status.is_client_error() && reply.status != 429 {
             "; check `client_id`, `client_secret`, `client_auth` and `scopes`"
         } else {
             ""
         };
-        reply.check(&target).map_err(|error| format!("{error}{remedy}"))?;
+        if let Err(error) = reply.check(&target) {
+            let reason = format!("{error}{remedy}");
+            *self.lock_throttled() =
+                reply.retry_after().map(|delay| (Instant::now() + delay, reason.clone()));
+            return Err(reason);
+        }
         // The body is never quoted, because it may hold a token.
         let answer: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
         let token = answer["access_token"].as_str().filter(|token| !token.is_empty());

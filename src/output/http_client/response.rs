@@ -64,6 +64,9 @@ pub(super) fn check(response: &HttpResponse, target: &str) -> Result<(), Request
     Err(match status.as_u16() {
         // Throttling, unrelated to the events.
         408 | 425 | 429 | 503 => RequestError::Retryable { reason, after: after.or(Some(Duration::ZERO)) },
+        400 if is_aws_throttling(response) => {
+            RequestError::Retryable { reason, after: after.or(Some(Duration::ZERO)) }
+        }
         500.. if after.is_some() => RequestError::Retryable { reason, after },
         // A gateway got no valid response from upstream.
         502 | 504 => RequestError::Retryable { reason, after },
@@ -86,10 +89,33 @@ pub(super) fn refuses_credentials(response: &HttpResponse) -> bool {
     }
     // Only fixed places count, because a rejection may quote an event.
     let title = response.body.strip_prefix(b"<html>\r\n<head><title>400 ").unwrap_or_default();
-    let document: serde_json::Value = serde_json::from_slice(&response.body).unwrap_or_default();
-    let header = response.headers.get("x-amzn-errortype").and_then(|value| value.to_str().ok());
-    let kind = header.or(document["__type"].as_str()).unwrap_or_default();
+    let kind = aws_error_type(response);
     NGINX.iter().any(|text| title.starts_with(text.as_bytes())) || AWS.iter().any(|name| kind.contains(name))
+}
+
+/// Whether the error is one of those that AWS's SDKs retry as throttling.
+fn is_aws_throttling(response: &HttpResponse) -> bool {
+    const PARTS: [&str; 6] = [
+        "Throttl",
+        "TooManyRequests",
+        "LimitExceeded",
+        "ThroughputExceeded",
+        "SlowDown",
+        "PriorRequestNotComplete",
+    ];
+    let kind = aws_error_type(response);
+    PARTS.iter().any(|part| kind.contains(part))
+}
+
+/// The name that an AWS service gives its error, in a header or in a JSON or XML document; empty for other servers.
+fn aws_error_type(response: &HttpResponse) -> String {
+    let header = response.headers.get("x-amzn-errortype").and_then(|value| value.to_str().ok());
+    let document: serde_json::Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    let xml = str::from_utf8(&response.body)
+        .ok()
+        .filter(|text| text.starts_with("<?xml") || text.starts_with("<Error"));
+    let code = xml.and_then(|xml| xml.split_once("<Code>")?.1.split('<').next());
+    header.or(document["__type"].as_str()).or(code).unwrap_or_default().to_owned()
 }
 
 /// Strips the query from an absolute or relative redirect location.

@@ -38,11 +38,21 @@ pub struct TlsSettings {
     pub verify: bool,
     /// The name to expect in the destination's certificate, if it differs from the host in the address.
     pub server_name: Option<String>,
+    /// The server is one of AWS, so `AWS_CA_BUNDLE` adds to the system trust store.
+    #[serde(skip)]
+    pub trusts_aws_bundle: bool,
 }
 
 impl Default for TlsSettings {
     fn default() -> Self {
-        TlsSettings { ca: None, cert: None, key: None, verify: true, server_name: None }
+        TlsSettings {
+            ca: None,
+            cert: None,
+            key: None,
+            verify: true,
+            server_name: None,
+            trusts_aws_bundle: false,
+        }
     }
 }
 

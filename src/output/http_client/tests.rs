@@ -47,6 +47,19 @@ fn status_maps_to_the_right_error() {
 }
 
 #[test]
+fn aws_throttling_with_status_400_is_retried_but_a_quoted_event_is_not() {
+    for (headers, body, is_retried) in [
+        (&[("x-amzn-errortype", "ThrottlingException:http://internal")][..], "", true),
+        (&[], r#"{"__type":"com.amazon#ProvisionedThroughputExceededException"}"#, true),
+        (&[], "<ErrorResponse><Error><Code>Throttling</Code></Error></ErrorResponse>", true),
+        (&[], r#"{"error":"cannot parse: ThrottlingException <Code>SlowDown</Code>"}"#, false),
+    ] {
+        let result = reply(400, headers, body).check("http://a");
+        assert_eq!(matches!(result, Err(RequestError::Retryable { .. })), is_retried, "{body}");
+    }
+}
+
+#[test]
 fn retry_after_accepts_seconds_or_a_date() {
     let now = UNIX_EPOCH + Duration::from_secs(1_445_412_470);
     let after = |text: &str| response::retry_after(&reply(429, &[("retry-after", text)], "").headers, now);

@@ -18,6 +18,9 @@ pub(crate) const SETTING_NAMES: TlsSettingNames = TlsSettingNames {
     plaintext: "use `http://` or another port",
 };
 
+/// The variable with which AWS's tools get further CA certificates.
+const AWS_CA_BUNDLE: &str = "AWS_CA_BUNDLE";
+
 /// Builds the client configuration, or reports the error at its location under `tls`.
 pub(crate) fn client_config(
     tls: &TlsSettings,
@@ -49,6 +52,15 @@ fn configure(
             verifier.trust(certificates).map_err(|why| ("ca", format!("{path}: {why}")))?;
         }
         None => _ = verifier.trust_system(),
+    }
+    if tls.ca.is_none()
+        && tls.trusts_aws_bundle
+        && let Some(path) = std::env::var_os(AWS_CA_BUNDLE).filter(|path| !path.is_empty())
+    {
+        let unusable = |why: String| ("ca", format!("{AWS_CA_BUNDLE} names {}: {why}", path.display()));
+        let pem = std::fs::read(&path).map_err(|cause| unusable(cause.to_string()))?;
+        let certificates = parse_certificates(&pem).map_err(unusable)?;
+        verifier.trust(certificates).map_err(|why| unusable(why.to_string()))?;
     }
     if let Some(name) = &tls.server_name {
         let invalid = |_| ("server_name", format!("'{name}' is not a valid server name"));

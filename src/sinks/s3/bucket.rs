@@ -154,6 +154,20 @@ impl Bucket {
         self.check(self.client.send(request, &self.display_url, limit).await?)
     }
 
+    /// Sends the `PUT` of an object. Returns `None` if it has `If-None-Match: *` and the object exists, which means that
+    /// an earlier attempt has stored it: the name contains the hash of the content.
+    pub async fn put(&self, request: RequestBuilder) -> Result<Option<HttpResponse>, RequestError> {
+        let built = request.try_clone().and_then(|copy| copy.build().ok());
+        let is_conditional =
+            built.is_some_and(|built| built.headers().contains_key(reqwest::header::IF_NONE_MATCH));
+
+        let reply = self.client.send(request, &self.display_url, SHORT_RESPONSE_LIMIT).await?;
+        if is_conditional && reply.status == 412 {
+            return Ok(None);
+        }
+        self.check(reply).map(Some)
+    }
+
     fn check(&self, reply: HttpResponse) -> Result<HttpResponse, RequestError> {
         let Err(general) = reply.check(&self.display_url) else { return Ok(reply) };
         let ErrorDocument { code, message, region } = ErrorDocument::read(&reply);
@@ -175,9 +189,8 @@ impl Bucket {
             }
             ("EntityTooLarge", _) | (_, RequestError::TooLarge { .. }) => RequestError::TooLarge { reason },
             (_, RequestError::Retryable { after, .. }) => RequestError::Retryable { reason, after },
-            ("RequestTimeout", _) | (_, RequestError::ServerError { .. }) => {
-                RequestError::Retryable { reason, after: None }
-            }
+            ("RequestTimeout" | "ConditionalRequestConflict" | "OperationAborted", _)
+            | (_, RequestError::ServerError { .. }) => RequestError::Retryable { reason, after: None },
             _ => {
                 self.client.discard_credentials();
                 RequestError::Denied { reason }

@@ -122,7 +122,7 @@ impl<'a> Record<'a> {
             envelope.push(b'}');
         }
         let envelope = String::from_utf8(envelope).ok().filter(|json| json.len() <= MAX_ENVELOPE_BYTES)?;
-        let is_partial = self.text(b"logtag") == Some(b"P");
+        let is_partial = self.text(b"logtag").or_else(|| self.text(b"_p")) == Some(b"P");
         Some(RelayedLine { text, stream, time, is_partial, envelope })
     }
 }

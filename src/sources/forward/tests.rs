@@ -102,6 +102,19 @@ fn split_lines_of_docker_are_joined_per_stream_and_truncated() {
 }
 
 #[test]
+fn the_parts_of_a_line_that_fluent_bit_relays_are_joined() {
+    for key in ["logtag", "_p"] {
+        let part = |log: &str, tag: &str| single(&json!({ "log": log, "stream": "stdout", key: tag }));
+        let joined = events(&[part("in ", "P"), part("parts", "F")]).unwrap();
+        assert_eq!(
+            joined.iter().map(|event| event["message"].clone()).collect::<Value>(),
+            json!(["in parts"]),
+            "{key}"
+        );
+    }
+}
+
+#[test]
 fn unusual_entries_are_kept_and_broken_messages_refused() {
     let odd = encode(&[Array(3), Bytes(b"app"), Nil, Map(1), Int(7), Extension(1, b"a")]);
     let event = &events(&[odd]).unwrap()[0];
