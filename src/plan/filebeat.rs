@@ -186,9 +186,15 @@ fn pipeline(root: &Setting, included: &[Setting], modules: &[Setting]) -> Node {
         sources.push((&inputs[provider.inputs.start].name, provider.translate(&inputs, root, &mut shared)));
     }
     processors::translate(root.items_at("processors"), &mut shared);
-    let sinks = enabled_output(root)
-        .map(|(kind, section)| map(outputs::translate(root, kind, section, &inputs, &mut shared)));
-    root.get("setup").inspect(|setup| setup.ignore());
+    let output = enabled_output(root);
+    let sinks =
+        output.map(|(kind, section)| map(outputs::translate(root, kind, section, &inputs, &mut shared)));
+    match root.get("setup") {
+        Some(setup) if output.is_some_and(|(kind, _)| kind == "elasticsearch") => outputs::check_setup(setup),
+        // Filebeat sets up nothing for other outputs.
+        Some(setup) => setup.ignore(),
+        None => {}
+    }
     root.locate(map([
         ("start", start(&inputs)),
         ("sources", Some(map(sources))),

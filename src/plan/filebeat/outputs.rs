@@ -11,7 +11,7 @@ use super::connection;
 use super::fields::reference;
 use super::inputs::{FilebeatInput, INPUT_FIELD};
 use super::routes::{self, MAX_ROUTES, Route};
-use super::setting::Setting;
+use super::setting::{NO_LIFECYCLE, Setting};
 use super::stage_list::StageList;
 use super::tree::{flag, int, map, quote, text};
 
@@ -215,6 +215,45 @@ fn with_template(mut route: Route, root: &Setting) -> Route {
         });
     route.settings.push(("template", is_covered.then(|| flag(true))));
     route
+}
+
+/// Reports each setting of `setup` that would change the cluster, since mcpp installs only its own index template.
+pub(super) fn check_setup(setup: &Setting) {
+    let leaves = setup.leaves();
+    let is_off = |section: &str| {
+        let switch = leaves.iter().find(|(name, _)| name.strip_suffix(".enabled") == Some(section));
+        let value = switch.and_then(|(_, switch)| switch.if_scalar()).map(str::to_lowercase);
+        value.is_some_and(|value| ["false", "no", "off", "n", "0"].contains(&value.as_str()))
+    };
+
+    let mut reported = Vec::new();
+    for (name, setting) in &leaves {
+        let section = name.split('.').next().unwrap_or_default();
+        let is_harmless = match name.as_str() {
+            "template.enabled" | "template.name" | "template.pattern" | "template.overwrite" => true,
+            // Filebeat's default file has the servers' default.
+            "template.settings.index.number_of_shards" if setting.if_scalar() == Some("1") => true,
+            _ => {
+                section == "kibana"
+                    || is_off(section)
+                    || name.starts_with("template.json.") && is_off("template.json")
+            }
+        };
+        let help = match section {
+            "ilm" | "dsl" => NO_LIFECYCLE,
+            "template" => "put it into an index template of your own, which takes precedence over mcpp's",
+            _ => "run `filebeat setup` once for it",
+        };
+
+        setting.mark_read();
+        if !is_harmless && !setting.is_null() && !reported.contains(&section) {
+            setting.skip(help);
+            reported.push(section);
+        }
+    }
+    if reported.is_empty() {
+        setup.ignore();
+    }
 }
 
 /// Completes a host with Filebeat's default scheme, port and path. `value` is `host` with its variables resolved.

@@ -12,9 +12,13 @@ use crate::config::{Diags, suggest};
 use super::tree;
 use super::variables::{ReferenceScope, VariableText};
 
+/// Help for the settings of index lifecycle management.
+pub(super) const NO_LIFECYCLE: &str = "mcpp installs no lifecycle policy, so its indices never expire; name your policy in an index template for them";
+
 /// Help for settings that are not carried over, by their key.
 const REMEDIES: &[(&str, &str)] = &[
     ("http", "`mcpp run --api ADDRESS` serves health and metrics"),
+    ("ilm", NO_LIFECYCLE),
     ("ignore_inactive", "set `tail_files: true` or `ignore_older`"),
 ];
 
@@ -22,10 +26,10 @@ const REMEDIES: &[(&str, &str)] = &[
 #[rustfmt::skip]
 const IGNORED: &[&str] = &[
     "backoff", "backoff_", "broker_timeout", "bulk_flush_frequency", "channel_buffer_size", "check_interval", "clean_",
-    "cleanup_timeout", "close", "close_", "file_identity", "fingerprint", "force_close_files", "harvester_", "idle_", "ilm",
+    "cleanup_timeout", "close", "close_", "file_identity", "fingerprint", "force_close_files", "harvester_", "idle_",
     "init", "keep_alive", "logging", "max_backoff", "max_procs", "max_retries", "metadata", "monitoring",
     "overwrite_pipelines", "path", "pipelining", "preset", "publish_async", "queue", "queue_size", "recursive_glob", "registry",
-    "registry_", "scan_frequency", "seccomp", "shutdown_timeout", "slow_start", "spool_size", "take_over", "template",
+    "registry_", "scan_frequency", "seccomp", "shutdown_timeout", "slow_start", "spool_size", "take_over",
     "timeout", "ttl", "xpack",
 ];
 
@@ -316,6 +320,11 @@ impl Setting {
     /// Like [`Setting::resolved`], but `None` if a variable is not set.
     pub fn if_resolved(&self) -> Option<&str> {
         self.scalar().filter(|text| text.unset.is_none()).map(|text| text.resolved.as_str())
+    }
+
+    /// Like [`Setting::if_resolved`], but a list or a map is no error.
+    pub fn if_scalar(&self) -> Option<&str> {
+        matches!(self.value, SettingValue::Scalar(..)).then(|| self.if_resolved())?
     }
 
     /// A boolean in any spelling of YAML 1.1.

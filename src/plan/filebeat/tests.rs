@@ -153,6 +153,29 @@ fn problems_are_reported_with_their_line() {
 }
 
 #[test]
+fn only_harmless_setup_needs_no_action() {
+    for (setup, expected) in [
+        (
+            "kibana.host: x, template.settings.index.number_of_shards: 1",
+            "ignored, and no action is needed: setup",
+        ),
+        (
+            "ilm: { enabled: false, policy_name: p }, dashboards.enabled: no",
+            "ignored, and no action is needed: setup",
+        ),
+        (
+            "ilm: { enabled: auto, policy_name: p }",
+            "`setup.ilm.enabled` is not carried over mcpp installs no lifecycle",
+        ),
+        ("template.settings.index.codec: x", "`setup.template.settings.index.codec` is not carried over"),
+        ("unknown: [1]", "`setup.unknown` is not carried over"),
+    ] {
+        let found = findings(&format!("{STDIN}output.elasticsearch.hosts: h\nsetup: {{ {setup} }}\n"));
+        assert!(matches!(&found[..], [one] if one.contains(expected)), "{setup}: {found:?}");
+    }
+}
+
+#[test]
 fn settings_that_need_no_action_share_one_line() {
     let input = "{ type: stdin, scan_frequency: 1s, close_inactive: 1m, backoff: 1s }";
     let text = format!(
