@@ -9,6 +9,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -27,9 +28,9 @@ use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFra
 use crate::output::{AnySink, Chunk, ChunkResult, FrameResult, Rejection, SendError, SinkKind};
 use crate::text::event_fields::check_time_is_kept;
 
-mod beats_template;
 mod bulk;
 mod cluster;
+mod data_streams;
 mod document;
 mod ecs_names;
 mod index_name;
@@ -37,9 +38,11 @@ mod reduced_document;
 mod template;
 
 use cluster::Cluster;
+use data_streams::DataStreams;
 use document::{DocumentFormat, EcsName};
 use index_name::IndexName;
 use reduced_document::ReductionLevel;
+use template::IndexTemplate;
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
@@ -65,9 +68,9 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// rejected too, the event becomes a dead letter with the index's reason. While an index is closed, full or read-only,
 /// its documents are retried.
 ///
-/// `template: true` replaces an existing template only if mcpp created it, and preserves later changes. With
-/// `format: beats`, it maps text as keywords, like Filebeat's; any other template then takes precedence, and a missing
-/// permission is only a warning.
+/// `template: true` installs a template for the sink's own index names, which
+/// [displaces no other writer's](../operations.md#what-mcpp-deletes-or-changes). With `format: beats`, it maps text as
+/// keywords, like Filebeat's; any other template then takes precedence, and a missing permission is only a warning.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ElasticsearchSettings {
@@ -80,7 +83,7 @@ pub struct ElasticsearchSettings {
     /// `mcp-{deployment}`.
     #[serde(default = "index_name")]
     pub index: String,
-    /// Treat `index` as the name of a data stream.
+    /// Treat `index` as the name of a data stream. Its events wait until a template makes it one.
     #[serde(default)]
     pub data_stream: bool,
     /// `create` stores an event once; `index` replaces a document with the same id.
@@ -136,11 +139,13 @@ pub enum Operation {
 pub struct Elasticsearch {
     index: IndexName,
     operation: Operation,
-    with_id: bool,
+    /// Cleared if the server refuses ids.
+    with_id: AtomicBool,
     format: DocumentFormat,
     /// Set by the check, which knows the fields of the stages.
     ecs_names: OnceLock<Vec<EcsName>>,
-    data_stream: bool,
+    /// Set with `data_stream: true`.
+    data_streams: Option<DataStreams>,
     compression: Compression,
     /// `_bulk` with its query.
     path: String,
@@ -219,10 +224,10 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     Some(AnySink::Network(Box::new(Elasticsearch {
         index,
         operation: settings.operation,
-        with_id: settings.id,
+        with_id: AtomicBool::new(settings.id),
         format: settings.format,
         ecs_names: OnceLock::new(),
-        data_stream: settings.data_stream,
+        data_streams: settings.data_stream.then(DataStreams::default),
         compression: settings.compression,
         path,
         cluster: Cluster::new(client, endpoints, settings.sniff),
@@ -233,23 +238,69 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
 
 impl Elasticsearch {
     async fn send_once(&self, request: &Request) -> Result<SinkResponse, RequestError> {
-        let prepare = || async {
-            if self.format == DocumentFormat::Beats {
-                return beats_template::install(&self.cluster, &self.index.template.pattern()).await;
-            }
-            let (product, _) = self.cluster.product().await?;
-            let (pattern, data_stream) = (self.index.template.pattern(), self.data_stream);
-            template::install(&self.cluster, &product, &pattern, self.format, data_stream).await
+        let install = || async {
+            let data_stream = self.data_streams.is_some();
+            IndexTemplate::new(&self.cluster, &self.index.template, self.format, data_stream).install().await
         };
-        self.ready.get_or_try_init(prepare).await?;
+        self.ready.get_or_try_init(install).await?;
         self.cluster.sniff_if_due().await;
-        let bulk = self.bulk(request.body(), request.len(), request.size()).await?;
+
+        let refused = match &self.data_streams {
+            Some(streams) => streams.prepare(&self.cluster, request).await?,
+            None => BTreeMap::new(),
+        };
+        let bulk = match refused.is_empty() {
+            true => self.bulk(request.body(), request.len(), request.size()).await?,
+            false => self.bulk_except(request, &refused).await?,
+        };
         let ChunkResult::Each(mut results) = bulk.results else { return Ok(SinkResponse::AllStored) };
+        if results.iter().any(bulk::refuses_id) && self.with_id.swap(false, Ordering::Relaxed) {
+            tracing::warn!(
+                "{} refuses document ids, so resent events are stored twice; set `id: false`",
+                bulk.node
+            );
+        }
+
         let mut retry_after = bulk.retry_after;
         for level in ReductionLevel::ALL {
             retry_after = retry_after.max(self.resend_rejected(request, level, &mut results).await?);
         }
         bulk::combine_results(results, retry_after, self.has_groups(), &bulk.node)
+    }
+
+    fn with_id(&self) -> bool {
+        self.with_id.load(Ordering::Relaxed)
+    }
+
+    /// Sends the documents of a request, except for those of the `refused` indices, which are to be retried.
+    async fn bulk_except(
+        &self,
+        request: &Request,
+        refused: &BTreeMap<&[u8], String>,
+    ) -> Result<BulkResult, RequestError> {
+        let allowed = || request.iter_frames().filter(|piece| !refused.contains_key(piece.header));
+        let count = allowed().count();
+        if count == 0 && !self.has_groups() {
+            return Err(RequestError::Denied { reason: refused.values().cloned().collect() });
+        }
+
+        let mut bulk = BulkResult { results: ChunkResult::AllStored, retry_after: None, node: String::new() };
+        if count > 0 {
+            let documents = allowed().map(|piece| (piece, Cow::Borrowed(piece.body)));
+            let body = bulk::body(documents, (count, request.size()), self.operation, self.with_id());
+            let body = self.compression.compress(body).map_err(|reason| RequestError::Denied { reason })?;
+            bulk = self.bulk(&body, count, request.size()).await?;
+        }
+
+        let mut sent = match bulk.results {
+            ChunkResult::AllStored => Vec::new().into_iter(),
+            ChunkResult::Each(results) => results.into_iter(),
+        };
+        let results = request.iter_frames().map(|piece| match refused.get(piece.header) {
+            Some(reason) => FrameResult::Retry(Rejection { status: Some(404), reason: reason.clone() }),
+            None => sent.next().unwrap_or(FrameResult::Stored),
+        });
+        Ok(BulkResult { results: ChunkResult::Each(results.collect()), ..bulk })
     }
 
     /// Sends a bulk body of `documents` documents and `size` uncompressed bytes.
@@ -270,7 +321,7 @@ impl Elasticsearch {
         let (reply, to) = self.cluster.request(Method::POST, &self.path, build, max_bytes).await?;
         reply.check(&to)?;
         let retry_after = reply.retry_after();
-        match bulk::parse_response(&reply.body, documents, self.with_id, &to) {
+        match bulk::parse_response(&reply.body, documents, self.with_id(), &to) {
             Ok(results) => Ok(BulkResult { results, retry_after, node: to }),
             Err(RequestError::Retryable { reason, .. }) => {
                 Err(RequestError::Retryable { reason, after: retry_after })
@@ -303,7 +354,7 @@ impl Elasticsearch {
             return Ok(None);
         }
         let amount = (documents.len(), documents.iter().map(|(_, document)| document.len()).sum());
-        let body = bulk::body(documents.into_iter(), amount, self.operation, self.with_id);
+        let body = bulk::body(documents.into_iter(), amount, self.operation, self.with_id());
         let size = body.len();
         let Ok(body) = self.compression.compress(body) else { return Ok(None) };
         let all = |result: FrameResult| vec![result; rejected.len()];
@@ -446,7 +497,7 @@ impl NetworkSink for Elasticsearch {
     fn build_body(&self, request: &Request) -> Result<RequestBody, String> {
         let documents = request.iter_frames().map(|piece| (piece, Cow::Borrowed(piece.body)));
         let amount = (request.len(), request.size());
-        self.compression.compress(bulk::body(documents, amount, self.operation, self.with_id))
+        self.compression.compress(bulk::body(documents, amount, self.operation, self.with_id()))
     }
 
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>> {

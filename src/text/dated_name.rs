@@ -120,6 +120,57 @@ impl DatedName {
         pattern
     }
 
+    /// Wildcard patterns that match the names of the 20th and 21st century, and as few others as such patterns can.
+    ///
+    /// They spell out the first digits of the date. For this century, they also spell out a day, month, hour or week that
+    /// ends the name: `logs-20*.*.01`, …
+    pub fn narrow_patterns(&self) -> Vec<String> {
+        let format = self.to_format();
+        let Some((before, date)) = format.split_once('%') else { return vec![to_wildcards(&format)] };
+        let (first, rest) = date.split_at(1);
+        let starts = match first {
+            "Y" | "G" => vec!["20".to_owned(), "19".to_owned()],
+            _ => (0..10).map(|digit| digit.to_string()).collect(),
+        };
+
+        let last = [("%d", 1..=31), ("%m", 1..=12), ("%H", 0..=23), ("%V", 1..=53)]
+            .into_iter()
+            .find_map(|(specifier, values)| Some((rest.strip_suffix(specifier)?, values)));
+        let mut patterns = Vec::new();
+        for start in starts {
+            match last.clone().filter(|_| start == "20") {
+                Some((middle, values)) => {
+                    patterns.extend(
+                        values.map(|value| to_wildcards(&format!("{before}{start}*{middle}{value:02}"))),
+                    );
+                }
+                None => patterns.push(to_wildcards(&format!("{before}{start}*{rest}"))),
+            }
+        }
+        patterns
+    }
+
+    /// The name for a time, unless it depends on fields.
+    pub fn name_at(&self, time: Nanos) -> Option<String> {
+        let time = DateTime::from_timestamp_nanos(time);
+        let parts = self.parts.iter().map(|part| match part {
+            DatedNamePart::Text(text) => Some(text.clone()),
+            DatedNamePart::Date(format) => Some(time.format(format).to_string()),
+            DatedNamePart::Field(..) => None,
+        });
+        parts.collect()
+    }
+
+    /// The template with a strftime specifier for each number, and wildcards for fields and literal percent signs.
+    fn to_format(&self) -> String {
+        let parts = self.parts.iter().map(|part| match part {
+            DatedNamePart::Text(text) => text.replace('%', "*"),
+            DatedNamePart::Date(format) => format.replace("%F", "%Y-%m-%d"),
+            DatedNamePart::Field(..) => "*".to_owned(),
+        });
+        parts.collect()
+    }
+
     /// Appends the name for an event of that time. `sanitize` appends a field's value.
     pub fn write(
         &self,
@@ -164,6 +215,23 @@ impl DatedName {
             }
         }
     }
+}
+
+/// Replaces each run of strftime specifiers and wildcards by one wildcard.
+fn to_wildcards(format: &str) -> String {
+    let mut pattern = String::new();
+    let mut letters = format.chars();
+    while let Some(letter) = letters.next() {
+        if letter == '%' {
+            letters.next();
+        }
+        match letter {
+            '%' | '*' if pattern.ends_with('*') => {}
+            '%' => pattern.push('*'),
+            _ => pattern.push(letter),
+        }
+    }
+    pattern
 }
 
 /// Parses `{name}`.

@@ -515,7 +515,7 @@ fn version_1_template_is_upgraded() {
             assert_eq!(documents[0]["_source"]["record"], json!({ "host": "h", "event": { "id": 1 } }));
         }
         let found = search.request("GET", &name, None).1["index_templates"][0]["index_template"].take();
-        assert_eq!(found["_meta"]["mcpp"], 2, "{found}");
+        assert_eq!(found["_meta"]["mcpp"], 3, "{found}");
         assert_eq!(found["template"]["settings"]["index"]["number_of_replicas"], "0");
         let (_, mapping) = search.request("GET", &format!("{}-2026.01.28/_mapping", indices.name), None);
         let properties = &mapping[format!("{}-2026.01.28", indices.name)]["mappings"]["properties"];

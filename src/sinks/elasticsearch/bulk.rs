@@ -16,7 +16,14 @@ use crate::output::{ChunkResult, FrameResult, Rejection};
 use crate::text::ndjson;
 
 /// The `filter_path` parameter. It shrinks the response from hundreds of bytes per document to a few.
-pub(super) const FILTER_PATH: &str = "errors,items.*.status,items.*.error";
+pub(super) const FILTER_PATH: &str = "errors,items.*.status,items.*.error,items.*.failure_store";
+
+/// The reason for a document that Elasticsearch 9 reports as created, although no search finds it.
+const IN_FAILURE_STORE: &str =
+    "the data stream put the document into its failure store; search `NAME::failures` for the cause";
+
+/// The start of the reason for which a time series collection of Amazon OpenSearch Serverless rejects a document with an id.
+pub(super) const ID_REFUSED: &str = "illegal_argument_exception: Document ID is not supported";
 
 /// Approximate size of an action line.
 const ACTION_BYTES: usize = 100;
@@ -93,6 +100,8 @@ struct BulkItem<'a> {
     status: u16,
     #[serde(default, borrow)]
     error: Option<BulkFailure<'a>>,
+    #[serde(default, borrow)]
+    failure_store: Cow<'a, str>,
 }
 
 #[derive(Deserialize)]
@@ -147,13 +156,16 @@ pub(super) fn parse_response(
     if summary.items != sent {
         return Err(invalid(format!("{} results for {sent} documents", summary.items)));
     }
-    if !summary.errors {
+    if !summary.errors && memchr::memmem::find(body, b"\"used\"").is_none() {
         return Ok(ChunkResult::AllStored);
     }
     let details: BulkDetails<'_> =
         serde_json::from_slice(body).map_err(|error| invalid(error.to_string()))?;
     let item_result = |BulkAction { create: item }: BulkAction<'_>| {
         let status = item.status;
+        if item.failure_store == "used" {
+            return FrameResult::Rejected(Rejection::from_reason(IN_FAILURE_STORE));
+        }
         if matches!(status, 200..=299) || status == 409 && with_id {
             return FrameResult::Stored;
         }
@@ -166,6 +178,11 @@ pub(super) fn parse_response(
         }
     };
     Ok(ChunkResult::Each(details.items.into_iter().map(item_result).collect()))
+}
+
+/// Whether the document was rejected for having an id.
+pub(super) fn refuses_id(result: &FrameResult) -> bool {
+    matches!(result, FrameResult::Rejected(rejection) if rejection.reason.starts_with(ID_REFUSED))
 }
 
 /// Whether the index or cluster is in a state that rejects every document.

@@ -183,6 +183,9 @@ impl Cluster {
     /// Fetches the server's product and version.
     pub(super) async fn product(&self) -> Result<(ServerProduct, String), RequestError> {
         let (reply, to) = self.request(Method::GET, "", |request| request, MAX_INFO_BYTES).await?;
+        if reply.status == 404 && self.is_serverless() {
+            return self.probe_serverless().await;
+        }
         reply.check(&to)?;
         let info: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
         let number = info["version"]["number"].as_str().unwrap_or_default();
@@ -199,6 +202,21 @@ impl Cluster {
             });
         }
         Ok((ServerProduct { is_opensearch, major, minor, name }, to))
+    }
+
+    /// Whether the nodes are a collection of Amazon OpenSearch Serverless.
+    fn is_serverless(&self) -> bool {
+        self.lock().all.iter().any(|node| self.client.aws_service(&node.url) == Some("aoss"))
+    }
+
+    /// Tests the access to a serverless collection, which reports no version.
+    async fn probe_serverless(&self) -> Result<(ServerProduct, String), RequestError> {
+        let (reply, to) =
+            self.request(Method::GET, "_cat/indices", |request| request, MAX_INFO_BYTES).await?;
+        reply.check(&to)?;
+
+        let name = "Amazon OpenSearch Serverless".to_owned();
+        Ok((ServerProduct { is_opensearch: true, major: 2, minor: 17, name }, to))
     }
 
     /// Discovers other nodes when due. A failure is only logged.

@@ -137,4 +137,28 @@ mod tests {
             assert_eq!(IndexName::parse(text).unwrap().template.pattern(), pattern);
         }
     }
+
+    #[test]
+    fn narrow_patterns_match_every_generated_name_and_no_similar_one() {
+        for (text, similar) in [
+            ("logs-%Y.%m.%d", &["logs-web-default", "logs-web-2026.01.15", "logs-2026.01.15-000001"][..]),
+            ("logs-%F-%H", &["logs-2026-01-15-web", "logs-8.1-2026-01-15-01"]),
+            ("logs-%{+xxxx.ww}", &["logs-web.01", "logs-2026.01.old"]),
+            ("logs-%y%j", &["logs-web"]),
+            ("logs-%Y%m%d-web", &["logs-20260115-db"]),
+            ("logs-{deployment}-%Y.%m", &["logs-web-default"]),
+            ("logs", &["logs-web"]),
+        ] {
+            let patterns = IndexName::parse(text).unwrap().template.narrow_patterns();
+            let patterns: Vec<_> =
+                patterns.iter().map(|pattern| glob::Pattern::new(pattern).unwrap()).collect();
+            let matches = |name: &str| patterns.iter().any(|pattern| pattern.matches(name));
+
+            for hours in (0..100 * 365 * 24).step_by(997) {
+                let own = name(text, "wiki", hours * crate::event::HOUR + 1);
+                assert!(matches(&own), "{text}: {own}");
+            }
+            assert_eq!(similar.iter().find(|name| matches(name)), None, "{text}");
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! Reduces rejected documents to a form that their index accepts.
 //!
-//! * A document that may have lost a dynamic mapping race is retried once unchanged.
+//! * A document that may have lost a dynamic mapping race, or whose id was refused, is retried unchanged.
 //! * Built-in fields stay in place. Fields whose names or types mcpp does not control (record fields, stage fields,
 //!   labels) move into one JSON string, which cannot cause a mapping conflict and which the template does not index.
 //! * An index that accepts no new fields gets only the time and the message, with everything else appended to the
@@ -15,6 +15,7 @@ use serde_json::value::RawValue;
 
 use crate::text::ndjson::write_key;
 
+use super::bulk::ID_REFUSED;
 use super::document::{DocumentFormat, EcsField, FIELDS_JSON, RECORD_JSON, begin_object, end_object, schema};
 use crate::event::field::KNOWN;
 use crate::event::{Field, FieldType};
@@ -55,7 +56,9 @@ impl ReductionLevel {
     /// Whether this level may fix a rejection with this reason.
     pub(super) fn may_help(self, reason: &str) -> bool {
         match self {
-            ReductionLevel::Whole => MAPPING_RACE_ERRORS.iter().any(|race| reason.contains(race)),
+            ReductionLevel::Whole => {
+                reason.starts_with(ID_REFUSED) || MAPPING_RACE_ERRORS.iter().any(|race| reason.contains(race))
+            }
             ReductionLevel::BuiltinFields => true,
             // "Limit of total fields [1000] has been exceeded": the JSON string would be a new field too.
             ReductionLevel::Message => reason.contains("Limit of total fields"),

@@ -1,356 +1,332 @@
-//! The index template installed by `template: true`.
+//! Installs the index template of `template: true`.
 //!
-//! * The message is full text, names are keywords and the duration is a number. Date detection is off.
-//! * A template of the same name without mcpp's marker belongs to the user and is not changed.
-//! * An older mcpp template gains its missing fields. The rest is preserved, because the user may have edited it.
+//! * Its patterns are as narrow as wildcards allow, and its [`placement`] displaces no other writer's template.
+//! * mcpp changes only a template with its name and its marker. It preserves the user's changes, and narrows the
+//!   patterns of earlier versions.
+//! * The template of the `beats` format is always a legacy one, so that Filebeat's own takes precedence. Accounts for
+//!   Filebeat often may only write, so a refusal does not stop delivery.
 //! * If the server rejects a setting or type, the template is installed without it.
 
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::cluster::{Cluster, ServerProduct};
-use super::document::{DocumentFormat, FIELDS_JSON, RECORD, RECORD_JSON};
-use crate::event::field::KNOWN;
-use crate::event::{Field, FieldType};
+use super::cluster::Cluster;
+use super::document::DocumentFormat;
+use crate::event::unix_now;
 use crate::output::http_client::SHORT_RESPONSE_LIMIT;
 use crate::output::network_sink::RequestError;
+use crate::text::dated_name::DatedName;
 
-/// Template version; an installed template with a lower version is upgraded.
-const VERSION: u64 = 2;
+mod definition;
+mod placement;
 
-/// Members of an installed template that can be written back; servers add others, such as dates.
-const WRITABLE: [&str; 8] = [
-    "index_patterns",
-    "template",
-    "composed_of",
-    "priority",
-    "version",
-    "_meta",
-    "data_stream",
-    "allow_auto_create",
-];
+use placement::{EXACT_PRIORITY, IndexNames, InstalledTemplate, Placement, covers_all};
 
-/// Field types for objects with arbitrary keys, in OpenSearch and in Elasticsearch.
-const FLATTENED: [&str; 2] = ["flat_object", "flattened"];
+/// The order of a legacy template. It is below the default, and marks the template as mcpp's together with its name.
+const LEGACY_ORDER: i64 = -1;
 
-/// Installs the template for an index pattern, unless it is already up to date.
-pub(super) async fn install(
-    cluster: &Cluster,
-    product: &ServerProduct,
-    pattern: &str,
+/// Size limit for a template, and for the list of their patterns.
+const MAX_RESPONSE_BYTES: usize = 4 << 20;
+
+const LIST_COMPOSABLE: &str = "_index_template?filter_path=*.name,*.*.index_patterns,*.*.priority,*.*._meta";
+const LIST_LEGACY: &str = "_template?filter_path=*.index_patterns,*.order";
+
+/// The template of one sink.
+pub(super) struct IndexTemplate<'a> {
+    cluster: &'a Cluster,
     format: DocumentFormat,
     data_stream: bool,
-) -> Result<(), RequestError> {
-    let name = name(pattern);
-    let path = format!("_index_template/{name}");
-    let [flat_object, flattened] = FLATTENED;
-    let flattened = match product.is_opensearch {
-        true => ((product.major, product.minor) >= (2, 7)).then_some(flat_object),
-        false => ((product.major, product.minor) >= (7, 8)).then_some(flattened),
-    };
-    let (reply, to) = cluster.request(Method::GET, &path, |request| request, 4 << 20).await?;
-    let found = if reply.status == 404 {
-        None
-    } else {
-        reply.check(&to)?;
-        let mut found: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
-        let found =
-            found.pointer_mut("/index_templates/0/index_template").map(Value::take).unwrap_or_default();
-        let Some(version) = found["_meta"]["mcpp"].as_u64() else {
+    names: IndexNames,
+    /// The pattern with one wildcard for a whole date, which names the template and which versions 1 and 2 have.
+    wide_pattern: String,
+}
+
+impl<'a> IndexTemplate<'a> {
+    pub(super) fn new(
+        cluster: &'a Cluster,
+        index: &DatedName,
+        format: DocumentFormat,
+        data_stream: bool,
+    ) -> IndexTemplate<'a> {
+        let names = IndexNames { patterns: index.narrow_patterns(), today: index.name_at(unix_now()) };
+        IndexTemplate { cluster, format, data_stream, names, wide_pattern: index.pattern() }
+    }
+
+    /// Installs the template, unless it is up to date.
+    pub(super) async fn install(&self) -> Result<(), RequestError> {
+        let legacy = self.list(LIST_LEGACY, false).await?;
+        let legacy: Vec<_> = legacy.as_object().into_iter().flatten().map(read_legacy).collect();
+        if self.format == DocumentFormat::Beats {
+            return self.install_legacy(&legacy, definition::for_beats()).await.map(drop);
+        }
+
+        let (product, to) = self.cluster.product().await?;
+        let composable = self.list(LIST_COMPOSABLE, true).await?;
+        let composable = composable["index_templates"].as_array().into_iter().flatten();
+        let mut others: Vec<_> = composable.map(read_composable).collect();
+        let name = self.choose_name(&others);
+        let own = others.extract_if(.., |template| template.name == name).next();
+        if own.as_ref().is_some_and(|own| !own.is_marked) {
             tracing::warn!("{to}: the index template {name} was not created by mcpp and is left unchanged");
             return Ok(());
+        }
+
+        others.extend(legacy.iter().filter(|template| !template.is_marked).cloned());
+        let placement = self.names.place(&others);
+        let desired = definition::native(self.format, self.data_stream, definition::flattened_type(&product));
+        self.warn_about_rivals(&others, placement);
+
+        match (own, placement) {
+            (Some(_), _) => self.update(&name, placement, &legacy, desired).await,
+            (None, Placement::Composable(priority)) => self.create(&name, priority, desired).await,
+            // Only a composable template can create a data stream.
+            (None, Placement::Legacy) if self.data_stream => Ok(()),
+            (None, Placement::Legacy) => self.install_legacy(&legacy, desired).await.map(drop),
+        }
+    }
+
+    /// Fetches a list of templates. A server without the API has none, and so has one that refuses an optional list.
+    async fn list(&self, path: &str, is_required: bool) -> Result<Value, RequestError> {
+        let (reply, to) =
+            self.cluster.request(Method::GET, path, |request| request, MAX_RESPONSE_BYTES).await?;
+        match reply.check(&to) {
+            Ok(()) => Ok(serde_json::from_slice(&reply.body).unwrap_or_default()),
+            Err(error) if is_transient(reply.status.as_u16()) || is_required && reply.status != 404 => {
+                Err(error)
+            }
+            Err(_) => Ok(Value::Null),
+        }
+    }
+
+    /// The usual name, unless the template of a sink with other indices has it.
+    fn choose_name(&self, installed: &[InstalledTemplate]) -> String {
+        let is_kept = |letter: &char| letter.is_alphanumeric() || "-_".contains(*letter);
+        let letters: String = self.wide_pattern.chars().filter(is_kept).collect();
+        let usual = format!("mcpp-{}", letters.trim_matches('-'));
+        let distinct = format!("{usual}-{:08x}", xxh3_64(self.names.patterns.join(",").as_bytes()) as u32);
+
+        let is_taken = |template: &InstalledTemplate| {
+            template.name == distinct
+                || template.name == usual && template.is_marked && !self.serves(template)
         };
-        let lacks_stream = data_stream && found["data_stream"].is_null();
-        if version >= VERSION && !lacks_stream && !is_for_other_format(&found, format) {
+        if installed.iter().any(is_taken) { distinct } else { usual }
+    }
+
+    /// Whether one of mcpp's templates was installed for this sink's indices.
+    fn serves(&self, template: &InstalledTemplate) -> bool {
+        match &template.original_patterns {
+            Some(original) => *original == self.names.patterns,
+            None => covers_all(&template.patterns, &self.names.patterns),
+        }
+    }
+
+    fn warn_about_rivals(&self, others: &[InstalledTemplate], placement: Placement) {
+        let rivals = self.names.rivals(others).filter(|rival| !rival.is_marked);
+        let names: Vec<&str> = rivals.map(|rival| rival.name.as_str()).take(5).collect();
+        if !names.is_empty() && (self.names.today.is_none() || placement == Placement::Legacy) {
+            tracing::warn!(
+                "the index templates {} also match names like {}, and keep precedence over mcpp's; \
+                 if they match this sink's indices, change `index`",
+                names.join(", ").escape_debug(),
+                self.wide_pattern
+            );
+        }
+    }
+
+    /// Sets the patterns and the priority, and records them, so that a user's changes can be recognised.
+    fn stamp(&self, template: &mut Value, priority: u64) {
+        template["_meta"]["mcpp"] = json!(definition::VERSION);
+        template["_meta"]["patterns"] = json!(self.names.patterns);
+        template["_meta"]["priority"] = json!(priority);
+        template["priority"] = json!(priority);
+        if template["index_patterns"].is_null() || template["index_patterns"] == json!([self.wide_pattern]) {
+            template["index_patterns"] = json!(self.names.patterns);
+        }
+    }
+
+    async fn create(&self, name: &str, priority: u64, mut desired: Value) -> Result<(), RequestError> {
+        self.stamp(&mut desired, priority);
+        match self.put(&format!("_index_template/{name}?create=true"), desired, Value::clone).await {
+            // Another instance was faster.
+            Err(RequestError::Rejected { reason, .. }) if reason.contains("already exists") => Ok(()),
+            // The events are not at fault: the cluster's settings have to be corrected.
+            Err(RequestError::Rejected { reason, .. }) => Err(RequestError::Denied {
+                reason: format!("the index template cannot be installed: {reason}"),
+            }),
+            other => other,
+        }
+    }
+
+    /// Brings mcpp's composable template up to date. If no priority is low enough, a legacy one replaces it.
+    async fn update(
+        &self,
+        name: &str,
+        placement: Placement,
+        legacy: &[InstalledTemplate],
+        desired: Value,
+    ) -> Result<(), RequestError> {
+        let path = format!("_index_template/{name}");
+        let found = self.list(&path, true).await?["index_templates"][0]["index_template"].take();
+        let Some(version) = found["_meta"]["mcpp"].as_u64() else { return Ok(()) };
+        let current = found["priority"].as_u64().unwrap_or(0);
+        let assigned = found["_meta"]["priority"].as_u64().unwrap_or(EXACT_PRIORITY);
+
+        let priority = match placement {
+            _ if current != assigned => assigned,
+            Placement::Composable(priority) => priority,
+            Placement::Legacy => {
+                let upgraded = definition::upgrade(found.clone(), &desired, self.format);
+                let is_plain = upgraded["data_stream"].is_null() && upgraded["composed_of"][0].is_null();
+                if is_plain && self.install_legacy(legacy, upgraded).await? {
+                    let deleted =
+                        self.cluster.request(Method::DELETE, &path, |request| request, SHORT_RESPONSE_LIMIT);
+                    return warn_if_refused(name, deleted.await.and_then(|(reply, to)| reply.check(&to)));
+                }
+                tracing::warn!(
+                    "the index template {name} may replace another for names like {}; delete it, or change `index`",
+                    self.wide_pattern
+                );
+                assigned
+            }
+        };
+
+        let lacks_stream = self.data_stream && found["data_stream"].is_null();
+        let is_outdated = version < definition::VERSION
+            || lacks_stream
+            || definition::is_for_other_format(&found, self.format);
+        if !is_outdated && priority == assigned {
             return Ok(());
         }
-        Some(found)
-    };
-    let mut desired = template(pattern, format, data_stream, flattened);
-    let written = loop {
-        let body = match &found {
-            Some(found) => upgrade(found.clone(), &desired, format).to_string(),
-            None => desired.to_string(),
+
+        let to_body = |desired: &Value| {
+            let mut upgraded = definition::upgrade(found.clone(), desired, self.format);
+            self.stamp(&mut upgraded, priority);
+            if current != assigned {
+                upgraded["priority"] = json!(current);
+            }
+            upgraded
         };
-        let put = |request: reqwest::RequestBuilder| {
-            request.header(CONTENT_TYPE, "application/json").body(body.clone())
+        warn_if_refused(name, self.put(&path, desired, to_body).await)
+    }
+
+    /// Installs or narrows the legacy template, and returns whether the cluster has it. Fails only if another attempt
+    /// may succeed.
+    async fn install_legacy(
+        &self,
+        legacy: &[InstalledTemplate],
+        desired: Value,
+    ) -> Result<bool, RequestError> {
+        let name = self.choose_name(legacy);
+        let mut path = format!("_template/{name}");
+        let kept = match legacy.iter().find(|template| template.name == name) {
+            Some(own) if own.patterns == self.names.patterns => return Ok(true),
+            Some(own) if !own.is_marked || own.patterns != [self.wide_pattern.as_str()] => {
+                return Ok(own.is_marked);
+            }
+            Some(_) => Some(self.list(&path, true).await?[&name].take()).filter(Value::is_object),
+            None => None,
         };
-        let (reply, to) = cluster.request(Method::PUT, &path, put, SHORT_RESPONSE_LIMIT).await?;
-        if reply.status != 400 || !remove_unsupported(&mut desired, &String::from_utf8_lossy(&reply.body)) {
-            break reply.check(&to);
+        if kept.is_none() {
+            path += "?create=true";
         }
-    };
-    match written {
-        // New indices keep using the older template.
-        Err(RequestError::Rejected { reason, .. } | RequestError::Denied { reason }) if found.is_some() => {
+
+        let to_body = |desired: &Value| {
+            let mut body = kept.as_ref().unwrap_or(&desired["template"]).clone();
+            body["index_patterns"] = json!(self.names.patterns);
+            body["order"] = json!(LEGACY_ORDER);
+            body
+        };
+        let (status, written) = self.put_with_status(&path, desired, to_body).await?;
+        let Err(error) = written else { return Ok(true) };
+
+        // Elasticsearch 8 rejects a legacy template whose patterns overlap those of a composable one.
+        let text = error.to_string();
+        let is_covered = status == 400 && (text.contains("already exists") || text.contains("composable"));
+        if is_transient(status) {
+            return Err(error);
+        } else if !is_covered {
             tracing::warn!(
-                "cannot update the index template {name}, keeping the installed version: {reason}"
+                "cannot install the index template {name}: {error}; unless another template covers {}, \
+                 terms aggregations on its fields fail; grant `manage_index_templates`",
+                self.wide_pattern
             );
-            Ok(())
         }
-        // The events are not at fault: the cluster's settings have to be corrected.
-        Err(RequestError::Rejected { reason, .. }) => {
-            Err(RequestError::Denied { reason: format!("the index template cannot be installed: {reason}") })
-        }
-        other => other,
+        Ok(false)
     }
-}
 
-/// Removes the rejected settings or types from the template. Returns `false` if there is nothing left to remove.
-fn remove_unsupported(template: &mut Value, rejection: &str) -> bool {
-    // "Settings [index.auto_expand_replicas] are not available when running in serverless mode"
-    if let Some(settings) = template["template"]["settings"].as_object_mut() {
-        let all = settings.len();
-        settings.retain(|name, _| !rejection.contains(name));
-        if settings.len() < all {
-            return true;
-        }
+    async fn put(
+        &self,
+        path: &str,
+        desired: Value,
+        to_body: impl Fn(&Value) -> Value,
+    ) -> Result<(), RequestError> {
+        self.put_with_status(path, desired, to_body).await?.1
     }
-    // A server build that lacks the flattened type does not always name it in the error.
-    replace_flattened(&mut template["template"]["mappings"]["properties"])
-}
 
-/// Converts flattened fields to ordinary objects; returns whether there were any.
-fn replace_flattened(properties: &mut Value) -> bool {
-    let mut any = false;
-    for property in properties.as_object_mut().into_iter().flat_map(Map::values_mut) {
-        if property["type"].as_str().is_some_and(|name| FLATTENED.contains(&name)) {
-            *property = json!({ "type": "object" });
-            any = true;
-        } else if property.get("properties").is_some() {
-            any |= replace_flattened(&mut property["properties"]);
-        }
-    }
-    any
-}
+    /// Writes the body that `to_body` makes of `desired`, without the parts that the server rejects. Returns the last
+    /// response's status and result.
+    async fn put_with_status(
+        &self,
+        path: &str,
+        mut desired: Value,
+        to_body: impl Fn(&Value) -> Value,
+    ) -> Result<(u16, Result<(), RequestError>), RequestError> {
+        loop {
+            let body = to_body(&desired).to_string();
+            let put = |request: reqwest::RequestBuilder| {
+                request.header(CONTENT_TYPE, "application/json").body(body.clone())
+            };
+            let (reply, to) = self.cluster.request(Method::PUT, path, put, SHORT_RESPONSE_LIMIT).await?;
 
-/// Whether an mcpp template was written for the other document format.
-fn is_for_other_format(template: &Value, format: DocumentFormat) -> bool {
-    let has = |key: &str| template["template"]["mappings"]["properties"].get(key).is_some();
-    let is_flat = has("deployment") || has(RECORD);
-    match format {
-        DocumentFormat::Flat => has("mcp") && !is_flat,
-        DocumentFormat::Ecs | DocumentFormat::Beats => is_flat && !has("mcp"),
-    }
-}
-
-/// Adds the missing parts of `desired` to an installed mcpp template.
-fn upgrade(mut installed: Value, desired: &Value, format: DocumentFormat) -> Value {
-    if let Some(members) = installed.as_object_mut() {
-        members.retain(|name, _| WRITABLE.contains(&name.as_str()));
-    }
-    if desired.get("data_stream").is_some() {
-        ensure_object(&mut installed, "data_stream");
-    }
-    let is_other = is_for_other_format(&installed, format);
-    let mappings = ensure_object(ensure_object(&mut installed, "template"), "mappings");
-    if is_other {
-        // Its field mappings do not apply to this format.
-        mappings["properties"] = json!({});
-    }
-    add_missing(ensure_object(mappings, "properties"), &desired["template"]["mappings"]["properties"]);
-    ensure_object(&mut installed, "_meta")["mcpp"] = json!(VERSION);
-    installed
-}
-
-/// Returns the member `key`, replacing it with an empty object if it is not an object.
-fn ensure_object<'a>(object: &'a mut Value, key: &str) -> &'a mut Value {
-    if !object.is_object() {
-        *object = json!({});
-    }
-    let member = &mut object[key];
-    if !member.is_object() {
-        *member = json!({});
-    }
-    member
-}
-
-/// Adds missing fields, and missing parameters of fields whose type is unchanged.
-fn add_missing(properties: &mut Value, ours: &Value) {
-    for (key, ours) in ours.as_object().into_iter().flatten() {
-        let Some(found) = properties.get_mut(key) else {
-            properties[key] = ours.clone();
-            continue;
-        };
-        if ours.get("properties").is_some() && found.get("properties").is_some() {
-            add_missing(ensure_object(found, "properties"), &ours["properties"]);
-        } else if ours["type"] == found["type"] {
-            for (name, value) in ours.as_object().into_iter().flatten() {
-                if found.get(name).is_none() {
-                    found[name] = value.clone();
-                }
+            let rejection = String::from_utf8_lossy(&reply.body);
+            if reply.status != 400 || !definition::remove_unsupported(&mut desired, &rejection) {
+                return Ok((reply.status.as_u16(), reply.check(&to)));
             }
         }
     }
 }
 
-/// The name of the template for a pattern.
-pub(super) fn name(pattern: &str) -> String {
-    let name: String = pattern.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect();
-    format!("mcpp-{}", name.trim_matches('-'))
+/// Whether the same request may succeed later, without a change to the account's permissions.
+fn is_transient(status: u16) -> bool {
+    matches!(status, 401 | 429 | 502..=504)
 }
 
-fn template(pattern: &str, format: DocumentFormat, data_stream: bool, flattened: Option<&str>) -> Value {
-    let mut properties = json!({});
-    for known in KNOWN {
-        let field = Field::named(known.name);
-        let path: Vec<&str> = match format {
-            DocumentFormat::Flat if known.json.is_empty() => continue,
-            DocumentFormat::Flat if field == Field::TIMESTAMP => vec!["@timestamp"],
-            DocumentFormat::Flat => known.json.split('.').collect(),
-            DocumentFormat::Ecs if known.ecs.is_empty() || field == Field::RAW => continue,
-            DocumentFormat::Ecs | DocumentFormat::Beats => known.ecs.split('.').collect(),
-        };
-        let ty = match known.ty {
-            _ if field == Field::MESSAGE => json!({ "type": "text" }),
-            FieldType::Time => json!({ "type": "date" }),
-            FieldType::Bool => json!({ "type": "boolean" }),
-            FieldType::Duration if format == DocumentFormat::Flat => json!({ "type": "double" }),
-            FieldType::Duration | FieldType::Int | FieldType::Bytes => json!({ "type": "long" }),
-            FieldType::Float => json!({ "type": "double" }),
-            FieldType::Json => object_mapping(flattened),
-            FieldType::Text | FieldType::Level => json!({ "type": "keyword", "ignore_above": 8191 }),
-        };
-        set_mapping(&mut properties, &path, ty);
-    }
-    let prefix: &[&str] = if format == DocumentFormat::Ecs { &["mcp"] } else { &[] };
-    let (own, text) = match format {
-        DocumentFormat::Flat => (RECORD, RECORD_JSON),
-        DocumentFormat::Ecs | DocumentFormat::Beats => ("fields", FIELDS_JSON),
-    };
-    let unindexed = || json!({ "type": "text", "index": false });
-    for (key, ty) in [
-        (own, object_mapping(flattened)),
-        (text, unindexed()),
-        ("raw_base64", unindexed()),
-        ("cut", json!({ "type": "boolean" })),
-    ] {
-        set_mapping(&mut properties, &[prefix, &[key]].concat(), ty);
-    }
-    let mut whole = json!({
-        "index_patterns": [pattern],
-        "priority": 200,
-        "_meta": { "mcpp": VERSION },
-        "template": {
-            "settings": {
-                "index.mapping.ignore_malformed": true,
-                "index.mapping.total_fields.limit": 2000,
-                // No replica on a single node, one replica otherwise.
-                "index.auto_expand_replicas": "0-1",
-            },
-            "mappings": {
-                "date_detection": false,
-                "properties": properties,
-                "dynamic_templates": [{ "strings": {
-                    "match_mapping_type": "string",
-                    "mapping": { "type": "keyword", "ignore_above": 8191 },
-                } }],
-            },
-        },
-    });
-    if data_stream {
-        whole["data_stream"] = json!({});
-    }
-    whole
-}
-
-/// Mapping for an object with arbitrary keys.
-fn object_mapping(flattened: Option<&str>) -> Value {
-    match flattened {
-        // Without `ignore_above`, a longer value gets the document rejected. OpenSearch has no such parameter.
-        Some("flattened") => json!({ "type": "flattened", "ignore_above": 8191 }),
-        Some(name) => json!({ "type": name }),
-        None => json!({ "type": "object" }),
+/// Turns a refused change into a warning, because new indices can use the installed template.
+fn warn_if_refused(name: &str, result: Result<(), RequestError>) -> Result<(), RequestError> {
+    match result {
+        Err(RequestError::Rejected { reason, .. } | RequestError::Denied { reason }) => {
+            tracing::warn!(
+                "cannot update the index template {name}, keeping the installed version: {reason}"
+            );
+            Ok(())
+        }
+        other => other,
     }
 }
 
-/// Inserts a field mapping at a path.
-fn set_mapping(properties: &mut Value, path: &[&str], ty: Value) {
-    let Some((key, rest)) = path.split_first() else { return };
-    if rest.is_empty() {
-        properties[*key] = ty;
-        return;
-    }
-    if !properties[*key].is_object() {
-        properties[*key] = json!({ "properties": {} });
-    }
-    set_mapping(&mut properties[*key]["properties"], rest, ty);
+fn read_patterns(list: &Value) -> Option<Vec<String>> {
+    Some(list.as_array()?.iter().filter_map(Value::as_str).map(str::to_owned).collect())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn builtin_fields_have_their_types() {
-        let flat = template("a-*", DocumentFormat::Flat, false, None);
-        let properties = &flat["template"]["mappings"]["properties"];
-        assert_eq!(properties["@timestamp"]["type"], "date");
-        assert_eq!(properties["tool_duration_ms"]["type"], "double");
-        assert_eq!(properties["event"]["properties"]["kind"]["type"], "keyword");
-        assert_eq!(properties["record"], json!({ "type": "object" }));
-        assert_eq!(properties["record_json"]["index"], false);
-        assert_eq!(flat["data_stream"], Value::Null);
-        let ecs = template("a-*", DocumentFormat::Ecs, true, Some("flattened"));
-        let properties = &ecs["template"]["mappings"]["properties"];
-        assert_eq!(properties["mcp"]["properties"]["fields"]["type"], "flattened");
-        assert_eq!(properties["mcp"]["properties"]["tool"]["properties"]["call"]["type"], "boolean");
-        assert_eq!(properties["event"]["properties"]["duration"]["type"], "long");
-        assert_eq!(properties["event"]["properties"]["original"], Value::Null);
-        assert_eq!(
-            (name("mcp-platform-*"), name("a")),
-            ("mcpp-mcp-platform".to_owned(), "mcpp-a".to_owned())
-        );
-        assert!(ecs["data_stream"].is_object());
+fn read_composable(entry: &Value) -> InstalledTemplate {
+    let template = &entry["index_template"];
+    InstalledTemplate {
+        name: entry["name"].as_str().unwrap_or_default().to_owned(),
+        patterns: read_patterns(&template["index_patterns"]).unwrap_or_default(),
+        placement: Placement::Composable(template["priority"].as_u64().unwrap_or(0)),
+        is_marked: template["_meta"]["mcpp"].is_u64(),
+        original_patterns: read_patterns(&template["_meta"]["patterns"]),
     }
+}
 
-    #[test]
-    fn rejected_template_is_retried_without_unsupported_parts() {
-        let mut ours = template("a-*", DocumentFormat::Ecs, false, Some("flattened"));
-        let serverless = r#"{"error":{"reason":"Settings [index.auto_expand_replicas] are not available when running in serverless mode"}}"#;
-        assert!(remove_unsupported(&mut ours, serverless));
-        let settings = ours["template"]["settings"].as_object().unwrap();
-        assert_eq!(
-            settings.keys().collect::<Vec<_>>(),
-            ["index.mapping.ignore_malformed", "index.mapping.total_fields.limit"]
-        );
-        assert_eq!(
-            ours["template"]["mappings"]["properties"]["mcp"]["properties"]["fields"]["type"],
-            "flattened"
-        );
-        assert!(remove_unsupported(&mut ours, "composable template after composition is invalid"));
-        assert!(!ours.to_string().contains("flattened"));
-        assert!(!remove_unsupported(&mut ours, serverless), "nothing is left to take out");
-    }
-
-    #[test]
-    fn upgrade_adds_fields_and_preserves_user_changes() {
-        let ours = template("a-*", DocumentFormat::Flat, false, Some("flattened"));
-        // As Elasticsearch returns it: settings are nested and their values are strings.
-        let found = json!({
-            "index_patterns": ["a-*"], "priority": 300, "_meta": { "mcpp": 1, "team": "x" }, "created_date": 1,
-            "template": {
-                "settings": { "index": { "number_of_replicas": "2", "lifecycle": { "name": "month" } } },
-                "mappings": { "properties": {
-                    "deployment": { "type": "text" }, "record": { "type": "flattened" }, "mine": { "type": "ip" },
-                } },
-            },
-        });
-        let raised = upgrade(found.clone(), &ours, DocumentFormat::Flat);
-        let properties = &raised["template"]["mappings"]["properties"];
-        assert_eq!(properties["deployment"], json!({ "type": "text" }));
-        assert_eq!(properties["record"], json!({ "type": "flattened", "ignore_above": 8191 }));
-        assert_eq!(properties["record_json"], json!({ "type": "text", "index": false }));
-        assert_eq!(properties["mine"]["type"], "ip");
-        assert_eq!(raised["template"]["settings"], found["template"]["settings"]);
-        assert_eq!(raised["_meta"], json!({ "mcpp": VERSION, "team": "x" }));
-        assert_eq!((&raised["priority"], raised.get("created_date")), (&json!(300), None));
-        // Field mappings of one format do not apply to the other.
-        let ecs =
-            super::upgrade(found, &template("a-*", DocumentFormat::Ecs, true, None), DocumentFormat::Ecs);
-        assert_eq!(ecs["template"]["mappings"]["properties"].get("deployment"), None);
-        assert_eq!(ecs["data_stream"], json!({}));
-        assert_eq!(ecs["template"]["settings"]["index"]["number_of_replicas"], "2");
+fn read_legacy((name, template): (&String, &Value)) -> InstalledTemplate {
+    InstalledTemplate {
+        name: name.clone(),
+        patterns: read_patterns(&template["index_patterns"]).unwrap_or_default(),
+        placement: Placement::Legacy,
+        is_marked: name.starts_with("mcpp-") && template["order"] == LEGACY_ORDER,
+        original_patterns: None,
     }
 }

@@ -1,0 +1,88 @@
+//! Makes sure that the names of `data_stream: true` are data streams.
+//!
+//! A bulk request for a name without a matching template would create a plain index, which never rolls over or expires.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use reqwest::Method;
+
+use super::cluster::Cluster;
+use crate::lexer::percent::percent_encode;
+use crate::output::http_client::{HttpResponse, SHORT_RESPONSE_LIMIT};
+use crate::output::network_sink::{Request, RequestError};
+
+/// The number of names at which all are forgotten, and checked again on their next use.
+const MAX_KNOWN: usize = 10_000;
+
+/// The names that documents may be sent to.
+#[derive(Debug, Default)]
+pub(super) struct DataStreams {
+    known: Mutex<HashSet<Vec<u8>>>,
+}
+
+impl DataStreams {
+    fn known(&self) -> MutexGuard<'_, HashSet<Vec<u8>>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Creates the data streams that a request needs. Returns the names for which that is impossible, with the reasons.
+    pub(super) async fn prepare<'a>(
+        &self,
+        cluster: &Cluster,
+        request: &'a Request,
+    ) -> Result<BTreeMap<&'a [u8], String>, RequestError> {
+        let mut names: BTreeSet<&[u8]> = request.iter_frames().map(|frame| frame.header).collect();
+        names.retain(|name| !self.known().contains(*name));
+
+        let mut refused = BTreeMap::new();
+        for name in names {
+            if let Some(reason) = create(cluster, &String::from_utf8_lossy(name)).await? {
+                refused.insert(name, reason);
+                continue;
+            }
+
+            let mut known = self.known();
+            if known.len() >= MAX_KNOWN {
+                known.clear();
+            }
+            known.insert(name.to_vec());
+        }
+        Ok(refused)
+    }
+}
+
+/// Creates a data stream unless its name exists. Returns the reason if documents would create a plain index.
+async fn create(cluster: &Cluster, name: &str) -> Result<Option<String>, RequestError> {
+    let index = percent_encode(name);
+    let stream = format!("_data_stream/{index}");
+
+    let found = ask(cluster, Method::GET, &format!("{stream}?filter_path=data_streams.name")).await?;
+    if String::from_utf8_lossy(&found.body).contains("\"name\"") && found.status.is_success() {
+        return Ok(None);
+    }
+    if ask(cluster, Method::HEAD, &index).await?.status.is_success() {
+        tracing::warn!(
+            "`{name}` exists and is not a data stream, so it does not roll over; choose another `index`, or remove \
+             `data_stream`"
+        );
+        return Ok(None);
+    }
+
+    // An account that may only write cannot tell, and any other obstacle shows in the response to the documents.
+    let created = ask(cluster, Method::PUT, &stream).await?;
+    let lacks_template = String::from_utf8_lossy(&created.body).contains("matching index template");
+    Ok(lacks_template.then(|| {
+        format!("no index template makes `{name}` a data stream; install one, or set `template: true`")
+    }))
+}
+
+/// Sends a request without a body. Fails if the server is unavailable.
+async fn ask(cluster: &Cluster, method: Method, path: &str) -> Result<HttpResponse, RequestError> {
+    let (reply, to) = cluster.request(method, path, |request| request, SHORT_RESPONSE_LIMIT).await?;
+    match reply.check(&to) {
+        Err(error @ RequestError::Retryable { .. }) => Err(error),
+        Err(error) if reply.status == 401 => Err(error),
+        _ => Ok(reply),
+    }
+}
