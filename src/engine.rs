@@ -105,6 +105,8 @@ pub struct RunOutcome {
     pub damaged: u64,
     /// Fatal errors, one line each.
     pub failed: Vec<String>,
+    /// A source failed before it had opened its input.
+    pub has_unstarted_source: bool,
     /// The reader of a sink's output closed the pipe.
     pub closed: bool,
     /// Events read but not delivered by the shutdown deadline. If positions are saved, the next run reads them again.
@@ -316,8 +318,20 @@ impl EngineState {
         tracing::error!(partition = %partition.name, size = line.len(), "a stage panicked on this record; moving it to the dead letters");
     }
 
+    /// Whether every event that a sink has spooled before `time` has left its spools.
+    fn has_drained(&self, time: Instant) -> bool {
+        self.counters.iter().zip(&self.health).all(|(counters, health)| {
+            let is_idle = || {
+                let counters = counters.snapshot();
+                counters.in_flight + counters.spooled == 0
+            };
+            // Only a network sink has a time.
+            health.drained_at().is_none_or(|drained_at| drained_at > time || is_idle())
+        })
+    }
+
     fn save(&self) {
-        let commits = self.external_commits.poll();
+        let commits = self.external_commits.poll(|time| self.has_drained(time));
         if self.checkpointer.is_none() && commits.is_empty() && self.aggregates.is_empty() {
             return;
         }

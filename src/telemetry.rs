@@ -6,6 +6,7 @@
 //! * The difference, `unaccounted`, must be 0. Counters are updated under a shared lock and read under an exclusive
 //!   one, so a scrape always sees a boundary.
 
+pub mod account;
 pub mod failpoint;
 pub mod follow_status;
 pub mod health;
@@ -54,7 +55,7 @@ pub struct Progress {
     pub checkpoints: Arc<CheckpointCounters>,
     /// The followed containers.
     pub follow: follow_status::FollowStatus,
-    /// Whether the sources can reach their servers.
+    /// Whether the sources read.
     pub sources: health::SourceHealthList,
     /// Sink health by branch name; set once the run has started.
     pub sinks: OnceLock<Vec<(String, Arc<health::SinkHealth>)>>,
@@ -109,10 +110,11 @@ impl Progress {
         }
     }
 
-    fn source_totals(&self) -> [&Counter; 6] {
+    fn source_totals(&self) -> [&Counter; 7] {
         let Progress { read, follow, .. } = self;
         [
             &read.gaps,
+            &read.confirmed_gaps,
             &read.gap_bytes,
             &read.rotations,
             &read.failed,

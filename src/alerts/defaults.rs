@@ -19,6 +19,7 @@ use crate::health::thresholds::{
 use crate::health::{
     Facts, Finding, Health, Rule, Severity, Subject, conversation_rules, disk_rules, tool_rules,
 };
+use crate::telemetry::account::Fault;
 use crate::telemetry::read_counters::GapCause;
 
 mod blind;
@@ -61,7 +62,7 @@ pub(super) struct RuleFacts<'a> {
     pub containers: &'a [(Container<'a>, Health)],
     /// The containers that their engine lists, but does not inspect.
     pub uninspected: &'a [(Container<'a>, Health)],
-    pub sink_errors: &'a BTreeMap<String, String>,
+    pub faults: &'a [Fault],
     pub receivers: &'a [ReceiverFailure],
     pub gaps: &'a BTreeMap<GapCause, (Nanos, String)>,
     /// Whether reading the logs lags.

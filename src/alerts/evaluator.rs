@@ -39,6 +39,7 @@ use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
 use crate::platform::group::{GroupStatus, ScaleTrigger, managed_groups};
 use crate::platform::status_collector::DeploymentStatus;
+use crate::telemetry::account::Fault;
 use crate::telemetry::read_counters::GapCause;
 
 /// How long a window waits for records that are still being joined or read.
@@ -79,8 +80,8 @@ pub struct Observations {
     pub receivers: Vec<ReceiverFailure>,
     /// The metrics of the pipeline's own stages.
     pub derived: Vec<Arc<MetricsSnapshot>>,
-    /// The latest error of each failing sink.
-    pub sink_errors: BTreeMap<String, String>,
+    /// Why the pipeline's data does not flow.
+    pub faults: Vec<Fault>,
     /// Logs in which a gap was found since the last evaluation.
     pub gaps: Vec<(GapCause, String)>,
 }
@@ -598,7 +599,7 @@ impl Evaluator {
             rules: &self.defaults,
             containers: &containers,
             uninspected: &uninspected,
-            sink_errors: &seen.sink_errors,
+            faults: &seen.faults,
             receivers: &seen.receivers,
             gaps: &self.state.gaps,
             is_lagging: self.lagging_since.is_some(),
@@ -612,7 +613,9 @@ impl Evaluator {
                 may_fire: pass != Pass::Replay,
                 may_resolve: self.is_window_full(pass, time, rule.window()),
                 is_unknown: &|labels| match rule {
-                    DefaultRule::Blind(_) => is_warming_up && labels.contains_key("sink"),
+                    DefaultRule::Blind(_) => {
+                        is_warming_up && (labels.contains_key("sink") || labels.contains_key("source"))
+                    }
                     _ => self.is_unobserved(pass, labels),
                 },
                 enrich: &|labels| self.enrich(labels),

@@ -209,9 +209,15 @@ fn coverage_lost() -> String {
 }
 
 fn blind(Blind { engine_for, sink_for, gaps }: Blind) -> Vec<ExportedRule> {
-    let gap = ("gap", "increase(mcpp_source_gaps_total[15m]) > 0", Duration::ZERO, "found a gap in a log");
+    let gap = (
+        "gap",
+        "increase(mcpp_source_confirmed_gaps_total[15m]) > 0",
+        Duration::ZERO,
+        "found a gap in a log",
+    );
     let causes = [
         ("engine", "mcpp_engine_up == 0", engine_for.0, "cannot reach the container engine"),
+        ("source", "mcpp_source_failing == 1", engine_for.0, "source {{ $labels.source }} cannot read"),
         ("sink", "mcpp_sink_failing == 1", sink_for.0, "sink {{ $labels.sink }} cannot deliver"),
     ];
     let rules = causes.into_iter().chain(gaps.then_some(gap)).map(|(cause, expr, wait, problem)| {

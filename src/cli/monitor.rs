@@ -109,7 +109,7 @@ impl MonitorArgs {
         sender: Sender<RunSignal>,
         signals: &Receiver<RunSignal>,
     ) -> Result<(u8, Option<Plan>), CommandError> {
-        let home = (!self.dry_run).then(|| engine::claim_pipeline_dir(dir, &plan.name)).transpose();
+        let home = (!self.dry_run).then(|| engine::claim_pipeline_dir(dir, &plan.name, &[])).transpose();
         let data_dir = home.map_err(|error| fail(&error_chain(&error)))?;
         let options = EngineOptions { data_dir, ..EngineOptions::default() };
         let is_reload = progress.branches.get().is_some();

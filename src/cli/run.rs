@@ -51,7 +51,7 @@ pub struct RunArgs {
     /// Serve /healthz, /readyz and /metrics on this address, overriding `api:` in the files.
     #[arg(long, value_name = "ADDRESS")]
     pub api: Option<SocketAddr>,
-    /// Exit with 1 if the run produces dead letters.
+    /// Exit with 1 if records are lost or become dead letters, and with 3 if --once leaves events in a spool.
     #[arg(long)]
     pub strict: bool,
 }
@@ -73,7 +73,7 @@ pub fn run(args: &RunArgs) -> CommandResult {
         signal_sender: sender,
         running: RunningPipelines::default(),
         served: Vec::new(),
-        dead_letters: 0,
+        strict_code: 0,
     };
     let mut current = starter.start(plans)?;
     // The configuration before the last SIGHUP, restored if the new one fails to start.

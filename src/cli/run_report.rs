@@ -11,6 +11,7 @@ use crate::event::MINUTE;
 use crate::expr::Expr;
 use crate::fleet::command_flags::data_dir_flag;
 use crate::telemetry::Progress;
+use crate::telemetry::account::{Account, Component, LossCause};
 
 /// The location of a pipeline's dead letters.
 #[derive(Clone, Debug)]
@@ -99,6 +100,25 @@ pub(super) fn report_with(outcome: &RunOutcome, store: Option<&DlqLocation>) -> 
         return FAILED;
     }
     DONE
+}
+
+/// Prints the losses of an ended pipeline, except for the dead letters, which [`report_with`] covers.
+pub(super) fn report_losses(account: &Account) {
+    for loss in account.losses.iter().filter(|loss| !matches!(loss.cause, LossCause::DeadLetters(_))) {
+        print_notice(&loss.to_string());
+    }
+}
+
+/// The exit code of `--strict` for an ended pipeline. A service may leave events for its next start, but a job may not.
+pub(super) fn strict_code(account: &Account, once: bool) -> u8 {
+    let has_failing_sink = account.faults.iter().any(|fault| matches!(fault.component, Component::Sink(_)));
+    if once && account.waiting > 0 {
+        UNDELIVERED
+    } else if account.has_losses() || once && has_failing_sink {
+        FAILED
+    } else {
+        DONE
+    }
 }
 
 /// Returns one summary line per sink that has dead letters.

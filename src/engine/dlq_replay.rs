@@ -75,6 +75,7 @@ pub fn resend(
         health: &health,
         dead_letter: &dead_letter,
         sync_dead_letters: &|| Ok(()),
+        dead_letter_bytes: &|| 0,
         giving_up,
         stopping: giving_up,
         pool: Arc::default(),

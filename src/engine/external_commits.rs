@@ -3,13 +3,19 @@
 //! * An offset may be committed once every branch has passed it and no earlier record is buffered, because the consumer
 //!   that resumes there has no stage state.
 //! * It is published only after dead letters and acked sink data are durable.
+//! * With [`CommitPoint::Delivered`], it is held back until the events that were spooled before it have left the spools.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Instant;
 
 use crate::checkpoint::{AckTracker, ResumePoint};
-use crate::input::sender::CommittedOffset;
+use crate::input::sender::{CommitPoint, CommittedOffset};
 
 use super::partition_state::first_awaited;
+
+/// The most offsets that a partition holds back. During a long outage, the newest replaces the one before it.
+const MAX_HELD_OFFSETS: usize = 64;
 
 /// The partitions whose offsets are stored externally.
 #[derive(Debug, Default)]
@@ -23,6 +29,28 @@ struct ExternalPartition {
     tracker: Arc<AckTracker>,
     committed: Arc<CommittedOffset>,
     closed: bool,
+    /// Acked offsets that wait for the spools, each with a time at which it was acked; oldest first.
+    held: VecDeque<(u64, Instant)>,
+    /// The highest offset that waits for nothing but a checkpoint.
+    released: u64,
+}
+
+impl ExternalPartition {
+    /// Takes the offset that all branches have acked, and returns the highest one that has reached the commit point.
+    fn release(&mut self, acked: u64, has_drained: impl Fn(Instant) -> bool) -> u64 {
+        if self.committed.point() == CommitPoint::Spooled {
+            return acked;
+        }
+
+        if acked > self.held.back().map_or(self.released, |(offset, _)| *offset) {
+            self.held.truncate(MAX_HELD_OFFSETS - 1);
+            self.held.push_back((acked, Instant::now()));
+        }
+        while let Some((offset, _)) = self.held.pop_front_if(|(_, acked_at)| has_drained(*acked_at)) {
+            self.released = offset;
+        }
+        self.released
+    }
 }
 
 /// Offsets to publish once the data before them is durable.
@@ -35,7 +63,14 @@ impl ExternalCommits {
 
     /// Registers a partition.
     pub(super) fn open(&self, number: usize, tracker: &Arc<AckTracker>, committed: Arc<CommittedOffset>) {
-        self.lock().push(ExternalPartition { number, tracker: tracker.clone(), committed, closed: false });
+        self.lock().push(ExternalPartition {
+            number,
+            tracker: tracker.clone(),
+            released: committed.offset(),
+            committed,
+            closed: false,
+            held: VecDeque::new(),
+        });
     }
 
     /// Marks a partition as closed, after its last resume point.
@@ -50,10 +85,11 @@ impl ExternalCommits {
         self.lock().iter().any(|entry| entry.closed)
     }
 
-    /// Collects the offsets that have advanced in the ack trackers.
-    pub(super) fn poll(&self) -> PendingCommits {
+    /// Collects the offsets that have advanced in the ack trackers. `has_drained` tells whether the events that were
+    /// spooled before a time have left the spools.
+    pub(super) fn poll(&self, has_drained: impl Fn(Instant) -> bool) -> PendingCommits {
         let mut commits = Vec::new();
-        self.lock().retain(|entry| {
+        self.lock().retain_mut(|entry| {
             // The source stopped waiting and dropped its handle.
             if entry.closed && Arc::strong_count(&entry.committed) == 1 {
                 return false;
@@ -61,8 +97,9 @@ impl ExternalCommits {
             if entry.committed.is_drained() {
                 return false;
             }
-            let fully_acked = entry.closed && entry.tracker.is_fully_acked();
-            let offset = committable_offset(&entry.tracker.passed());
+            let is_acked = entry.closed && entry.tracker.is_fully_acked();
+            let offset = entry.release(committable_offset(&entry.tracker.passed()), &has_drained);
+            let fully_acked = is_acked && entry.held.is_empty();
             if offset > entry.committed.offset() || fully_acked {
                 commits.push((entry.committed.clone(), offset, fully_acked));
             }
@@ -139,17 +176,42 @@ mod tests {
     #[test]
     fn closed_partition_finishes_with_its_last_ack() {
         let (elsewhere, ledger) = (ExternalCommits::default(), AckTracker::new(1));
-        let safe = Arc::new(CommittedOffset::new(5));
+        let safe = Arc::new(CommittedOffset::new(5, CommitPoint::Spooled));
         elsewhere.open(1, &ledger, safe.clone());
         let receipt = ledger.open().remove(0);
         ledger.add_resume_point(ResumePoint::clone(&resume_point(9, vec![vec![]]).unwrap()));
         elsewhere.close(1);
-        elsewhere.poll().publish();
+        elsewhere.poll(|_| false).publish();
         assert_eq!((safe.offset(), safe.is_drained()), (5, false));
         receipt.ack();
-        elsewhere.poll().publish();
+        elsewhere.poll(|_| false).publish();
         assert_eq!((safe.offset(), safe.is_drained()), (9, true));
-        elsewhere.poll();
+        elsewhere.poll(|_| false);
         assert!(!elsewhere.awaits_final_commit());
+    }
+
+    #[test]
+    fn an_offset_waits_for_the_events_that_were_spooled_before_it() {
+        let commits = ExternalCommits::default();
+        let tracker = AckTracker::new(1);
+        let committed = Arc::new(CommittedOffset::new(0, CommitPoint::Delivered));
+        commits.open(1, &tracker, committed.clone());
+
+        let mut spooled_at = Vec::new();
+        for seq in 1..=1000 {
+            let receipt = tracker.open().remove(0);
+            let point = ResumePoint::clone(&resume_point(seq, vec![vec![]]).unwrap());
+            tracker.add_resume_point(ResumePoint { batch: seq - 1, serial: seq, ..point });
+            receipt.ack();
+            commits.poll(|_| false).publish();
+            spooled_at.push(Instant::now());
+        }
+        commits.close(1);
+        assert_eq!(committed.offset(), 0);
+
+        commits.poll(|acked_at| acked_at <= spooled_at[9]).publish();
+        assert_eq!((committed.offset(), committed.is_drained()), (10, false));
+        commits.poll(|_| true).publish();
+        assert_eq!((committed.offset(), committed.is_drained()), (1000, true));
     }
 }

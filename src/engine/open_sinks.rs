@@ -43,12 +43,15 @@ pub(super) fn open_all(
                 let _guard = runtime.enter();
                 remote.open().map_err(failed)?;
                 let storage = open_storage(plan, branch, options, health)?;
+                // The spool may have events of an earlier run, so no offset may be committed yet.
+                health.set_drained_at(std::time::Instant::now());
                 let (sender, inbox) = tokio::sync::mpsc::unbounded_channel();
                 handles.push(SinkHandle::new(Some(SinkOutbox::Network(sender)), false));
                 inboxes.push(Some((SinkInbox::Network(inbox), storage)));
             }
             AnySink::Metrics(sink) => {
                 let _guard = runtime.enter();
+                sink.report_to(health);
                 sink.open().map_err(failed)?;
                 handles.push(SinkHandle::new(None, false));
                 inboxes.push(None);

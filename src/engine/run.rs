@@ -17,7 +17,8 @@ use crate::checkpoint::snapshot::Checkpoint;
 use crate::input::{self, RunMode, SourceError, SourceSender};
 use crate::output::SendError;
 use crate::output::dead_letter::DeadLetters;
-use crate::plan::{Branch, Plan};
+use crate::plan::{Branch, Plan, PlannedSource};
+use crate::telemetry::health::SourceHealth;
 
 use super::aggregate_state::{self, AggregateStore};
 use super::checkpointer::{self, Checkpointer};
@@ -111,6 +112,8 @@ fn start(
         let _ = started.send(());
     }
     let branches: Vec<_> = all.iter().map(|(name, (counters, _))| (name.clone(), counters.clone())).collect();
+    let add_source = |planned: &PlannedSource| options.progress.sources.add(&planned.name, planned.kind);
+    let source_health: Vec<_> = plan.sources.iter().map(add_source).collect();
     // Reusing a `Progress` is a caller error; it keeps the first run's counters.
     let _ = options.progress.branches.set(branches.clone());
     let _ = options.progress.sinks.set(all.into_iter().map(|(name, (_, health))| (name, health)).collect());
@@ -177,10 +180,10 @@ fn start(
     let engines = || plan.sources.iter().map(|planned| planned.containers().map(|(engine, _)| engine));
     let all = Vec::from_iter(engines().flatten());
     let hosts = Vec::from_iter(engines().map(|engine| engine?.name_among(&all)));
-    for (planned, host) in plan.sources.into_iter().zip(hosts) {
-        let sender = root_sender.for_source(&planned.name).with_host(host);
+    for ((planned, host), health) in plan.sources.into_iter().zip(hosts).zip(source_health) {
+        let sender = root_sender.for_source(&planned.name).with_host(host).with_health(health.clone());
         let source = planned.source.run(sender, mode, stop.subscribe());
-        handle.spawn(report_source(planned.name, handle.spawn(source), reports.clone()));
+        handle.spawn(report_source(health, handle.spawn(source), reports.clone()));
     }
     drop(root_sender);
     Ok(Supervisor {
@@ -252,7 +255,7 @@ fn start_sinks(
 
 /// Waits for a source's task and reports how it ended.
 async fn report_source(
-    name: String,
+    health: Arc<SourceHealth>,
     task: JoinHandle<Result<(), SourceError>>,
     reports: Sender<ThreadReport>,
 ) {
@@ -263,7 +266,7 @@ async fn report_source(
             Err(SourceEnd::Panicked(error.try_into_panic().map_or_else(|error| error.to_string(), text)))
         }
     };
-    drop(reports.send(ThreadReport::Source(name, result)));
+    drop(reports.send(ThreadReport::Source(health, result)));
 }
 
 /// Threads of the runtime that sinks and sources share.

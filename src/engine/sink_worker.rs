@@ -168,6 +168,7 @@ async fn run_network(
         health: &shared.health[at],
         dead_letter: &|letter| shared.write_dead_letter(letter),
         sync_dead_letters: &|| shared.dead_letters.sync(),
+        dead_letter_bytes: &|| shared.dead_letters.size(&branch.name),
         giving_up: &shared.giving_up,
         stopping: &shared.stopping,
         pool,
@@ -293,6 +294,7 @@ impl SinkWorker<'_> {
     fn send(&mut self, pending: PendingChunk) -> Result<(), SinkEnd> {
         let PendingChunk { mut chunk, from, receipt, lease } = pending;
         let counters = &self.shared.counters[self.at];
+        let health = &self.shared.health[self.at];
         let mut backoff = INITIAL_BACKOFF;
         let mut logged = false;
         loop {
@@ -315,6 +317,7 @@ impl SinkWorker<'_> {
                     self.apply_results(&chunk, &all, &mut dlq_error)
                 }
                 Err(error @ (SendError::Unreachable { .. } | SendError::Listen { .. })) => {
+                    health.record_failure(&error_chain(&error));
                     if self.shared.giving_up.load(Ordering::Relaxed) {
                         return Err(SinkEnd::Failed(error));
                     }
@@ -329,6 +332,7 @@ impl SinkWorker<'_> {
             if let Some(error) = dlq_error {
                 let name = &self.shared.branches[self.at].name;
                 let reason = format!("dead letters cannot be written: {error}");
+                health.record_failure(&reason);
                 if self.shared.giving_up.load(Ordering::Relaxed) {
                     return Err(SinkEnd::Failed(SendError::Refused { destination: name.clone(), reason }));
                 }
@@ -339,6 +343,7 @@ impl SinkWorker<'_> {
             self.pause(backoff);
             backoff = (backoff * 2).min(MAX_BACKOFF);
         }
+        health.record_success();
         receipt.ack();
         failpoint::point("after-settle");
         drop(lease);
@@ -361,6 +366,7 @@ impl SinkWorker<'_> {
             let counter = match results.get(at).unwrap_or(&FrameResult::Busy) {
                 FrameResult::Stored => Some(&counters.delivered),
                 FrameResult::Rejected(rejection) => {
+                    self.shared.health[self.at].record_rejection(&rejection.reason);
                     match self.shared.write_dead_letter(&DeadLetter::new(
                         name,
                         chunk.body(at),

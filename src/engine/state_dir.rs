@@ -12,12 +12,12 @@ use crate::output::delivery::spool::Spool;
 
 use super::StartError;
 
-/// Prepares the directory of a pipeline that is about to run.
+/// Prepares the directory of a pipeline that is about to run, together with the pipelines `siblings`.
 ///
 /// # Errors
 ///
 /// As [`pipeline_dir`].
-pub fn claim_pipeline_dir(dir: &Path, pipeline: &str) -> Result<PathBuf, StartError> {
+pub fn claim_pipeline_dir(dir: &Path, pipeline: &str, siblings: &[&str]) -> Result<PathBuf, StartError> {
     let home = pipeline_dir(dir, pipeline)?;
     for path in [dir, &home] {
         let failed = |cause| DataDirError::Io { path: path.display().to_string(), cause };
@@ -26,7 +26,7 @@ pub fn claim_pipeline_dir(dir: &Path, pipeline: &str) -> Result<PathBuf, StartEr
     // The first release created it with mode 0755.
     make_private(dir, &home);
     if !has_checkpoint(&home, pipeline) {
-        warn_if_renamed(dir, pipeline);
+        warn_if_renamed(dir, pipeline, siblings);
     }
     Ok(home)
 }
@@ -49,7 +49,7 @@ fn make_private(dir: &Path, folder: &Path) {
 }
 
 /// On a pipeline's first run, warns about spooled events of stopped pipelines, in case it is one of them renamed.
-fn warn_if_renamed(dir: &Path, pipeline: &str) {
+fn warn_if_renamed(dir: &Path, pipeline: &str, siblings: &[&str]) {
     for home in subdirs(dir) {
         let Some(other) = home.file_name().and_then(|name| name.to_str()).filter(|name| *name != pipeline)
         else {
@@ -58,7 +58,7 @@ fn warn_if_renamed(dir: &Path, pipeline: &str) {
         let spools = subdirs(&home.join("spool").join(other));
         let left: u64 =
             spools.iter().filter_map(|folder| Spool::inspect(folder).ok()).map(|left| left.events).sum();
-        if left > 0 && !is_running(&home, other) {
+        if left > 0 && !siblings.contains(&other) && !is_running(&home, other) {
             tracing::warn!(
                 "{left} events are spooled for pipeline `{other}`, which is not running; if `{pipeline}` is its \
                  new name, run it once more under the old one to deliver them"

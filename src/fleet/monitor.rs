@@ -214,7 +214,6 @@ impl EvaluationLoop {
     }
 
     fn evaluate(&mut self, parcel: Option<Parcel>, pollers: &[Poller]) {
-        let sinks = self.pipeline.progress.sinks.get().into_iter().flatten();
         let seen = Observations {
             now: unix_now(),
             engines: pollers.iter().map(|poller| poller.latest.borrow().clone()).collect(),
@@ -224,9 +223,7 @@ impl EvaluationLoop {
                 Effects::DryRun(..) => Vec::new(),
             },
             derived: self.alerts.handoff.metrics(),
-            sink_errors: sinks
-                .filter_map(|(name, health)| Some((name.clone(), health.failing()?.reason)))
-                .collect(),
+            faults: self.pipeline.progress.to_account().faults,
             gaps: self.pipeline.progress.read.new_gaps(&mut self.gaps),
         };
         let decisions = self.evaluator.step(&seen, parcel);

@@ -181,7 +181,7 @@ thresholds! {
     }
     /// mcpp cannot observe or deliver.
     Blind {
-        /// How long a container engine may be unreachable.
+        /// How long a container engine may be unreachable, or a source may fail.
         engine_for: Interval = minutes(2),
         /// How long a sink may fail, or reading may lag.
         sink_for: Interval = minutes(15),

@@ -22,6 +22,7 @@ use crate::checkpoint::AckNotifier;
 use crate::checkpoint::snapshot::SavedPartition;
 use crate::event::{Buffer, FlushReason, NO_TIME, Nanos, PartitionId, SharedOrigin, unix_now};
 use crate::telemetry::Progress;
+use crate::telemetry::health::SourceHealth;
 
 use super::DynDecoder;
 use super::ExportOptions;
@@ -37,7 +38,7 @@ mod origins;
 mod position;
 
 pub use buffer_pool::BufferPermit;
-pub use committed_offset::CommittedOffset;
+pub use committed_offset::{CommitPoint, CommittedOffset};
 pub use lane_ticket::LaneTicket;
 pub use origins::PartitionOrigins;
 pub use position::Position;
@@ -170,6 +171,7 @@ pub struct SourceSender {
     host: Option<String>,
     ready: AtomicBool,
     progress: Arc<Progress>,
+    health: Arc<SourceHealth>,
     backlog_limit: Option<Arc<BacklogLimit>>,
     part_lanes: Vec<Arc<dyn InlineLane>>,
     exports: Option<ExportOptions>,
@@ -226,6 +228,7 @@ impl SourceSender {
             part_lanes: Vec::new(),
             exports: None,
             progress: Arc::default(),
+            health: Arc::new(SourceHealth::new("", "")),
             ready: AtomicBool::new(false),
         }
     }
@@ -240,6 +243,7 @@ impl SourceSender {
             part_lanes: self.part_lanes.clone(),
             exports: self.exports,
             progress: self.progress.clone(),
+            health: self.health.clone(),
             ready: AtomicBool::new(false),
         }
     }
@@ -253,6 +257,17 @@ impl SourceSender {
     /// The counters of the run.
     pub fn progress(&self) -> &Arc<Progress> {
         &self.progress
+    }
+
+    /// Lets the source report its state in `health`.
+    pub fn with_health(mut self, health: Arc<SourceHealth>) -> SourceSender {
+        self.health = health;
+        self
+    }
+
+    /// Whether the source reads. It counts as starting until [`SourceSender::ready`] or its first report.
+    pub fn health(&self) -> &Arc<SourceHealth> {
+        &self.health
     }
 
     /// Lets the sources skip the backlog outside `limit`.
@@ -289,8 +304,13 @@ impl SourceSender {
     }
 
     /// Signals that all partitions known at startup are open. A time-ordered merge waits for this, so call it early and
-    /// before blocking. Also called on drop.
+    /// before blocking.
     pub fn ready(&self) {
+        self.health.record_start();
+        self.release_merge();
+    }
+
+    fn release_merge(&self) {
         if !self.ready.swap(true, Ordering::Relaxed) {
             self.shared.observer.ready();
         }
@@ -456,7 +476,7 @@ impl SourceSender {
 
 impl Drop for SourceSender {
     fn drop(&mut self) {
-        self.ready();
+        self.release_merge();
     }
 }
 
@@ -500,8 +520,8 @@ impl PartitionSender {
 
     /// Declares that the partition's offsets are also stored externally, currently at `offset`. From the first batch
     /// on, the returned handle reports the offset that is safe to commit.
-    pub fn track_committed_offset(&mut self, offset: u64) -> Arc<CommittedOffset> {
-        let committed = Arc::new(CommittedOffset::new(offset));
+    pub fn track_committed_offset(&mut self, offset: u64, point: CommitPoint) -> Arc<CommittedOffset> {
+        let committed = Arc::new(CommittedOffset::new(offset, point));
         self.committed_offset = Some(committed.clone());
         committed
     }

@@ -50,6 +50,7 @@ const TOOL: &[&str] = &["deployment", "template", "tool"];
 const CLIENT: &[&str] = &["deployment", "template", "client"];
 const METHOD: &[&str] = &["deployment", "template", "method"];
 const PIPELINE: &[&str] = &["pipeline"];
+const SOURCE: &[&str] = &["pipeline", "source"];
 const SINK: &[&str] = &["pipeline", "sink"];
 
 /// Metrics of the machine, from `mcpp metrics` with a local container engine.
@@ -233,16 +234,30 @@ pub const INTERNAL: &[MetricInfo] = &[
         "Batches reprocessed after a panic in mcpp; the record that caused it becomes a dead letter.",
     )
     .alert("above 0: report a bug"),
+    gauge(
+        "mcpp_pipeline_ready",
+        PIPELINE,
+        "1 while every source and sink shows progress or idleness, as in `/readyz`.",
+    )
+    .alert("0 for a few minutes: `/readyz` has the reasons"),
     gauge("mcpp_checkpoint_failing", PIPELINE, "1 while the checkpoint cannot be written.").alert(
         "1 for a few minutes: totals stand still, and a restart resends all events since the last checkpoint",
     ),
     counter("mcpp_checkpoint_failures_total", PIPELINE, "Failed writes of the checkpoint or its journal."),
+    gauge("mcpp_source_failing", SOURCE, "1 while the source does not read.").alert("1 for a few minutes"),
+    gauge(
+        "mcpp_source_lag_records",
+        SOURCE,
+        "Unread records in the partitions of a `kafka` source. Absent while the brokers do not answer.",
+    )
+    .alert("growing: the topic's retention may delete unread records"),
     counter(
         "mcpp_source_gaps_total",
         &[],
         "Gaps caused by logs being rotated or removed before they were read.",
-    )
-    .alert("increasing: logs rotate faster than they are read, or mcpp was down for too long"),
+    ),
+    counter("mcpp_source_confirmed_gaps_total", &[], "The gaps in which records are known to be missing.")
+        .alert("increasing: logs rotate faster than they are read, or mcpp was down for too long"),
     counter("mcpp_source_gap_bytes_total", &[], "Bytes known to be lost in gaps."),
     counter(
         "mcpp_source_rotations_total",
@@ -327,8 +342,12 @@ pub const INTERNAL: &[MetricInfo] = &[
         SINK,
         "Values rejected by `aggregate`: not numeric where a number is required, or with an invalid time.",
     ),
-    gauge("mcpp_sink_failing", SINK, "1 while delivery to the destination is failing.")
-        .alert("1 for longer than the spool can buffer"),
+    gauge(
+        "mcpp_sink_failing",
+        SINK,
+        "1 while the destination, or one group of its events, fails, stalls or rejects everything.",
+    )
+    .alert("1 for longer than the spool can buffer"),
     counter("mcpp_sink_requests_total", SINK, "Requests that received a response or failed."),
     counter("mcpp_sink_retries_total", SINK, "Requests retried in full or in part."),
     counter(

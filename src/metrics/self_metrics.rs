@@ -7,7 +7,8 @@ use std::sync::Arc;
 use super::catalog::{MetricInfo, lookup};
 use super::{MetricLabel, MetricValue, MetricsSnapshot, Series};
 use crate::event::time::process_start;
-use crate::telemetry::health::SinkHealth;
+use crate::telemetry::account::{Account, Component};
+use crate::telemetry::health::{SinkHealth, SourceHealth};
 use crate::telemetry::receive_counters::RECEIVE;
 use crate::telemetry::{BranchSnapshot, Progress};
 
@@ -35,6 +36,12 @@ enum CounterReader {
     Outcomes(fn(&BranchSnapshot) -> Vec<(&'static str, u64)>),
     /// One value per network sink.
     Health(fn(&SinkHealth) -> f64),
+    /// Per pipeline, whether its account is ready.
+    Ready,
+    /// Per sink, whether the account has a fault for it.
+    SinkFailing,
+    /// One value per source that has one.
+    Source(fn(&SourceHealth, &Account) -> Option<u64>),
 }
 
 /// All internal metrics and their readers, in output order.
@@ -66,6 +73,7 @@ const READERS: &[(&MetricInfo, CounterReader)] = &[
         CounterReader::Pipeline(|progress| progress.evicted.get()),
     ),
     (lookup("mcpp_pipeline_panics_total"), CounterReader::Pipeline(|progress| progress.panics.get())),
+    (lookup("mcpp_pipeline_ready"), CounterReader::Ready),
     (
         lookup("mcpp_checkpoint_failing"),
         CounterReader::Pipeline(|progress| progress.checkpoints.failing.get().min(1)),
@@ -74,7 +82,16 @@ const READERS: &[(&MetricInfo, CounterReader)] = &[
         lookup("mcpp_checkpoint_failures_total"),
         CounterReader::Pipeline(|progress| progress.checkpoints.failures.get()),
     ),
+    (
+        lookup("mcpp_source_failing"),
+        CounterReader::Source(|source, account| Some(account.fault_of(&source.component()).is_some().into())),
+    ),
+    (lookup("mcpp_source_lag_records"), CounterReader::Source(|source, _| source.lag())),
     (lookup("mcpp_source_gaps_total"), CounterReader::Total(|progress| progress.read.gaps.get())),
+    (
+        lookup("mcpp_source_confirmed_gaps_total"),
+        CounterReader::Total(|progress| progress.read.confirmed_gaps.get()),
+    ),
     (lookup("mcpp_source_gap_bytes_total"), CounterReader::Total(|progress| progress.read.gap_bytes.get())),
     (lookup("mcpp_source_rotations_total"), CounterReader::Total(|progress| progress.read.rotations.get())),
     (lookup("mcpp_source_failed_files_total"), CounterReader::Total(|progress| progress.read.failed.get())),
@@ -129,7 +146,7 @@ const READERS: &[(&MetricInfo, CounterReader)] = &[
     (lookup("mcpp_sink_late_events_total"), CounterReader::Sink(|s| s.late as f64)),
     (lookup("mcpp_sink_overflow_events_total"), CounterReader::Sink(|s| s.over as f64)),
     (lookup("mcpp_sink_refused_values_total"), CounterReader::Sink(|s| s.refused as f64)),
-    (lookup("mcpp_sink_failing"), CounterReader::Health(|health| f64::from(health.failing().is_some()))),
+    (lookup("mcpp_sink_failing"), CounterReader::SinkFailing),
     (lookup("mcpp_sink_requests_total"), CounterReader::Health(|health| health.requests.get() as f64)),
     (lookup("mcpp_sink_retries_total"), CounterReader::Health(|health| health.retries.get() as f64)),
     (lookup("mcpp_sink_sent_bytes_total"), CounterReader::Health(|health| health.bytes.get() as f64)),
@@ -152,6 +169,7 @@ pub fn snapshot(observed: &[ObservedPipeline]) -> MetricsSnapshot {
             all.map(|(sink, counters)| (one.pipeline.as_str(), sink.as_str(), counters.snapshot()))
         })
         .collect();
+    let accounts: Vec<_> = observed.iter().map(|one| (one, one.progress.to_account())).collect();
     let families = READERS.iter().map(|(metric, read)| {
         let mut series = Vec::new();
         let mut add = |values: &[&str], value: f64| {
@@ -185,6 +203,26 @@ pub fn snapshot(observed: &[ObservedPipeline]) -> MetricsSnapshot {
                     }
                 }
             }
+            CounterReader::Ready => {
+                accounts.iter().for_each(|(one, account)| add(&[&one.pipeline], account.is_ready().into()));
+            }
+            CounterReader::SinkFailing => {
+                for (one, account) in &accounts {
+                    for (sink, _) in one.progress.sinks.get().into_iter().flatten() {
+                        let fault = account.fault_of(&Component::Sink(sink.clone()));
+                        add(&[&one.pipeline, sink], fault.is_some().into());
+                    }
+                }
+            }
+            CounterReader::Source(read) => {
+                for (one, account) in &accounts {
+                    for source in one.progress.sources.without_readers() {
+                        if let Some(value) = read(&source, account) {
+                            add(&[&one.pipeline, source.name()], value as f64);
+                        }
+                    }
+                }
+            }
             CounterReader::Health(read) => {
                 for one in observed {
                     for (sink, health) in one.progress.sinks.get().into_iter().flatten() {
@@ -208,6 +246,7 @@ mod tests {
         let progress = Arc::new(Progress::default());
         let _ = progress.branches.set(vec![("a\"b\n".to_owned(), Arc::default())]);
         let _ = progress.sinks.set(vec![("a\"b\n".to_owned(), Arc::default())]);
+        progress.sources.add("in", "kafka").set_lag(Some(3));
         progress.branches.get().unwrap()[0].1.read.add(5);
         let all = snapshot(&[ObservedPipeline { pipeline: "p".to_owned(), progress }]);
         let names: Vec<&str> = all.families.iter().map(|family| &*family.name).collect();

@@ -153,6 +153,12 @@ impl DeadLetters {
         Ok(())
     }
 
+    /// The size of a sink's files in bytes.
+    pub fn size(&self, sink: &str) -> u64 {
+        let paths = self.dir.as_ref().and_then(|dir| files::files(dir, sink).ok()).unwrap_or_default();
+        paths.iter().filter_map(|path| fs::metadata(path).ok()).map(|file| file.len()).sum()
+    }
+
     /// Syncs all open files to disk.
     pub fn sync(&self) -> io::Result<()> {
         let mut open = self.open.lock().unwrap_or_else(|e| e.into_inner());

@@ -2,7 +2,8 @@
 //!
 //! * An event is acknowledged only when it is stored by the destination, dead-lettered, or durable in the spool. A
 //!   frame without a clear result is resent.
-//! * Rejected events become dead letters; only events with a retryable result are resent.
+//! * Rejected events become dead letters, up to a [limit](dead_letter_limit); only events with a retryable result are
+//!   resent.
 //! * The [`dispatcher`] decides what to send, and whether the destination, a group of events (tenant, address, index) or
 //!   one event is at fault for a failure. A queue carries out its verdicts.
 //! * A failing group gets its own queue ([`group_queues`]), so that it blocks nothing else. Order is preserved only
@@ -40,7 +41,9 @@ use super::network_sink::{FrameRange, NetworkSink, Request, RequestError};
 
 mod batcher;
 mod dead_letter_buffer;
+mod dead_letter_limit;
 mod dispatcher;
+mod drain_mark;
 mod group_queues;
 mod lookahead;
 mod outage_log;
@@ -52,6 +55,7 @@ pub use super::delivery_settings::{
 };
 use super::network_sink::in_flight::{ChunkPool, Delegated, InFlightBatch, PendingAck};
 use dead_letter_buffer::PendingLetters;
+use dead_letter_limit::DeadLetterLimit;
 use dispatcher::{Attempt, AttemptResult, Demand, Dispatcher, FailingGroup, GroupKey, Verdict};
 use group_queues::{DeliveryQueues, GroupQueue};
 use lookahead::Lookahead;
@@ -92,6 +96,8 @@ pub struct DeliveryContext<'a> {
     pub dead_letter: &'a dyn Fn(&DeadLetter<'_>) -> std::io::Result<()>,
     /// Syncs dead letters to disk.
     pub sync_dead_letters: &'a dyn Fn() -> std::io::Result<()>,
+    /// Measures the sink's dead letters on disk.
+    pub dead_letter_bytes: &'a dyn Fn() -> u64,
     /// Set once the shutdown deadline has passed; stops retries.
     pub giving_up: &'a AtomicBool,
     /// Set if shutdown was requested, as opposed to the input ending.
@@ -157,6 +163,7 @@ pub async fn run(
     disk: DeliveryStorage,
     mut inbox: UnboundedReceiver<EncodedBatch>,
 ) -> Delivered {
+    context.health.set_linger(options.linger);
     let mut queues = DeliveryQueues::open(DeliveryQueue::new(sink, options, context, disk));
     let mut attempts: FuturesUnordered<RunningAttempt<'_>> = FuturesUnordered::new();
     loop {
@@ -208,6 +215,7 @@ struct DeliveryQueue<'a> {
     group: Option<GroupQueue>,
     dispatcher: Dispatcher<'a>,
     dead_letters: PendingLetters,
+    dead_letter_limit: DeadLetterLimit,
     lookahead: Lookahead,
     /// Groups that failed while others succeeded and whose queues are not created yet.
     separated: Vec<FailingGroup>,
@@ -257,6 +265,7 @@ impl<'a> DeliveryQueue<'a> {
             group: None,
             dispatcher: Dispatcher::new(sink, options, now),
             dead_letters: PendingLetters::default(),
+            dead_letter_limit: DeadLetterLimit::default(),
             lookahead: Lookahead::default(),
             separated: Vec::new(),
             delegated: Vec::new(),
@@ -412,6 +421,7 @@ impl<'a> DeliveryQueue<'a> {
             self.context.health.bytes.add(attempt.request.body().len() as u64);
         }
         let now = Instant::now();
+        let result = self.pause_rejected(&attempt.request, result, now);
         self.dispatcher.record(attempt, result, now);
         self.carry_out_verdicts();
         self.write_dead_letters(now);
@@ -458,7 +468,10 @@ impl<'a> DeliveryQueue<'a> {
     /// Marks the queue as failing and logs the error.
     fn report_failure(&mut self, reason: &str) {
         let (name, first) = match &mut self.group {
-            Some(group) => (&*group.name, group.error.replace(reason.to_owned()).is_none()),
+            Some(group) => {
+                self.context.health.record_group_failure(group.key, format!("{}: {reason}", group.name));
+                (&*group.name, group.error.replace(reason.to_owned()).is_none())
+            }
             None => (self.context.name, self.context.health.record_failure(reason)),
         };
         self.outage_log.record_failure(name, reason, first, self.context.health);
@@ -467,7 +480,10 @@ impl<'a> DeliveryQueue<'a> {
     /// Marks the queue as working.
     fn report_success(&mut self) {
         let outage = match &mut self.group {
-            Some(group) => group.error.take().map(|_| group.since.elapsed()),
+            Some(group) => {
+                self.context.health.record_group_success(group.key);
+                group.error.take().map(|_| group.since.elapsed())
+            }
             None => self.context.health.record_success(),
         };
         if let Some(outage) = outage {

@@ -30,6 +30,9 @@ pub struct DeliverySettings {
     pub timeout: Option<Interval>,
     /// Maximum delay between retries. The delay starts short and doubles, with random jitter.
     pub retry_most: Option<Interval>,
+    /// Size of the sink's dead letters from which a destination that rejects everything is treated as failing, so that
+    /// its events wait. Default: `512MiB`.
+    pub dead_letter_limit: Option<Size>,
 }
 
 /// Buffer events on disk while the destination cannot accept them.
@@ -97,6 +100,8 @@ pub struct DeliveryOptions {
     pub spill_after: Duration,
     /// A request is a stored object, so it waits for its size or its linger time even while its events are spooled.
     pub fills_requests: bool,
+    /// Size of the dead letters in bytes at which a group that delivers nothing is paused.
+    pub dead_letter_limit: u64,
 }
 
 impl Default for DeliveryOptions {
@@ -112,6 +117,7 @@ impl Default for DeliveryOptions {
             give_up_after: Duration::from_secs(300),
             spill_after: Duration::from_secs(1),
             fills_requests: false,
+            dead_letter_limit: 512 << 20,
         }
     }
 }
@@ -133,6 +139,9 @@ impl DeliveryOptions {
         }
         if let Some(timeout) = settings.timeout {
             self.timeout = timeout.0;
+        }
+        if let Some(limit) = settings.dead_letter_limit {
+            self.dead_letter_limit = limit.0;
         }
         if let Some(max) = settings.retry_most {
             self.max_backoff = max.0;

@@ -18,6 +18,9 @@ pub trait MetricSink: Send + Sync {
         None
     }
 
+    /// Gives the sink the place for failures to reach its destination. Called before [`MetricSink::open`].
+    fn report_to(&self, _health: &Arc<crate::telemetry::health::SinkHealth>) {}
+
     /// Starts the sink. Called once, inside the runtime, before anything else. Tasks that it spawns must not block.
     fn open(&self) -> Result<(), SendError>;
 

@@ -10,7 +10,7 @@
 //!   from queries.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use hyper::body::Bytes;
@@ -31,6 +31,7 @@ use crate::output::http_client::{ConnectionSettings, EndpointAddress, HttpClient
 use crate::output::metric_sink::MetricSink;
 use crate::output::network_sink::RequestError;
 use crate::output::{AnySink, SendError, SinkKind};
+use crate::telemetry::health::SinkHealth;
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
@@ -110,6 +111,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         every: settings.every.0,
         labels: labels.iter().map(|(name, value)| MetricLabel::new(name, value)).collect(),
         last: Mutex::default(),
+        health: OnceLock::new(),
     };
     Some(AnySink::Metrics(Box::new(RemoteWrite { writer: Arc::new(writer), task: Mutex::default() })))
 }
@@ -148,6 +150,7 @@ struct SampleWriter {
     labels: Vec<MetricLabel>,
     /// The newest metrics.
     last: Mutex<Option<Arc<MetricsSnapshot>>>,
+    health: OnceLock<Arc<SinkHealth>>,
 }
 
 /// The queue of unsent write requests and its retry state.
@@ -170,6 +173,10 @@ struct PendingSamples {
 }
 
 impl MetricSink for RemoteWrite {
+    fn report_to(&self, health: &Arc<SinkHealth>) {
+        self.writer.health.get_or_init(|| health.clone());
+    }
+
     fn open(&self) -> Result<(), SendError> {
         let (stop, stopped) = watch::channel(false);
         let task = tokio::spawn(self.writer.clone().run(stopped));
@@ -230,8 +237,14 @@ impl SampleWriter {
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, self.send(&mut waiting)).await.is_err()
             || !waiting.messages.is_empty()
         {
-            tracing::warn!("the last metrics did not reach {}", self.server.current().display_url);
+            let reason = format!("the last metrics did not reach {}", self.server.current().display_url);
+            tracing::warn!("{reason}");
+            self.health().record_failure(&reason);
         }
+    }
+
+    fn health(&self) -> &SinkHealth {
+        self.health.get_or_init(Arc::default)
     }
 
     /// Queues samples for the latest snapshot.
@@ -258,7 +271,13 @@ impl SampleWriter {
     /// Sends queued messages until the queue is empty or a retry is needed.
     async fn send(&self, waiting: &mut PendingSamples) {
         while let Some(message) = waiting.messages.front() {
-            match self.post(message.clone()).await {
+            let result = self.post(message.clone()).await;
+            match &result {
+                Ok(()) => _ = self.health().record_success(),
+                Err(error) => _ = self.health().record_failure(&error.to_string()),
+            }
+
+            match result {
                 Ok(()) => {
                     if std::mem::take(&mut waiting.failures) > 0 {
                         tracing::info!("{} accepts metrics again", self.server.current().display_url);

@@ -239,9 +239,9 @@ impl Source for ContainerFiles {
         Box::pin(async move {
             let (handle, sender) = (Handle::current(), Arc::new(sender));
             let pods = match &self.kubernetes {
-                Some(settings) => Some(
-                    PodMetadata::start(settings, sender.progress().sources.add(KIND.name), mode.once).await,
-                ),
+                Some(settings) => {
+                    Some(PodMetadata::start(settings, sender.health().clone(), mode.once).await)
+                }
                 None => None,
             };
             let task = move || {

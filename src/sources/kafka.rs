@@ -27,6 +27,7 @@ use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, stream_schema};
 use crate::net::kafka::client_config;
 
+mod backlog;
 mod connection;
 mod consumer;
 mod context;
@@ -179,7 +180,7 @@ impl Source for Kafka {
 impl Kafka {
     fn read(self, sender: SourceSender, mode: RunMode, shutdown: Shutdown) -> Result<(), SourceError> {
         let to_error = |error: KafkaError| SourceError::Nothing(format!("kafka: {error}"));
-        let mut connection = ConnectionStatus::new(&self.settings, sender.progress().sources.add("kafka"));
+        let mut connection = ConnectionStatus::new(&self.settings, sender.health().clone());
         let mut in_use = self.config.current();
         let mut config = ClientConfig::clone(&in_use);
         // librdkafka reads its credentials only when a client is created.
@@ -230,6 +231,8 @@ impl Kafka {
             ..Origin::default()
         };
         let member = GroupMember {
+            access: sender.progress().sources.add_reader(sender.health()),
+            refused_at: None,
             consumer,
             connection,
             sender,
@@ -244,6 +247,8 @@ impl Kafka {
             warned_at: HashMap::new(),
             committed_at: Instant::now(),
             verified_at: Instant::now(),
+            skips_checked_at: Instant::now(),
+            lag_measured_at: Instant::now(),
             joined: false,
             began: Instant::now(),
             active_at: Instant::now(),

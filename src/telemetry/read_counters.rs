@@ -15,6 +15,17 @@ pub enum GapCause {
     Rotation,
     /// A container was removed, possibly with unread output.
     Removal,
+    /// A log starts later than expected, so it may have been rotated unread.
+    SuspectedRotation,
+    /// A broker deleted unread records.
+    Retention,
+}
+
+impl GapCause {
+    /// Whether records are known to be missing.
+    pub fn is_confirmed(self) -> bool {
+        matches!(self, GapCause::Rotation | GapCause::Retention)
+    }
 }
 
 /// File reader counters, summed over the sources of a run.
@@ -34,6 +45,8 @@ pub struct ReadCounters {
     pub rotations: Counter,
     /// Times that data was deleted before it could be read.
     pub gaps: Counter,
+    /// Those of them in which records are known to be missing.
+    pub confirmed_gaps: Counter,
     /// Bytes that are known to be lost in gaps.
     pub gap_bytes: Counter,
     /// Lines truncated by the reader at the maximum record size.
@@ -63,7 +76,15 @@ impl ReadCounters {
     pub fn record_gap(&self, cause: GapCause, log: &str) {
         let mut latest = self.latest_gaps.lock().unwrap_or_else(PoisonError::into_inner);
         self.gaps.add(1);
+        self.confirmed_gaps.add(cause.is_confirmed().into());
         latest.insert(cause, (self.gaps.get(), log.to_owned()));
+    }
+
+    /// The numbers of confirmed and of suspected gaps.
+    pub fn count_gaps(&self) -> (u64, u64) {
+        let _recording = self.latest_gaps.lock().unwrap_or_else(PoisonError::into_inner);
+        let confirmed = self.confirmed_gaps.get();
+        (confirmed, self.gaps.get().saturating_sub(confirmed))
     }
 
     /// Returns the latest log of each cause among the gaps after the first `seen`, and advances `seen`.

@@ -23,6 +23,7 @@ use crate::plan::Plan;
 use crate::plan::web::PlannedWeb;
 use crate::stages::redact;
 use crate::telemetry::Progress;
+use crate::telemetry::account::Impact;
 use crate::text::human;
 
 /// How long a read waits for the archive to store the lines that the live log has passed.
@@ -90,17 +91,11 @@ impl HostPipeline {
     /// The reasons why the pipeline's lines may be late.
     pub(super) fn problems(&self) -> Vec<String> {
         let progress = &self.progress;
-        let mut all = Vec::new();
-        for (name, reason) in progress.sources.failures() {
-            all.push(format!("the source {name} fails: {}", mask_text(&reason)));
-        }
-        for (name, health) in progress.sinks.get().into_iter().flatten() {
-            all.extend(
-                health
-                    .failing()
-                    .map(|failing| format!("the sink {name} fails: {}", mask_text(&failing.reason))),
-            );
-        }
+        let faults =
+            progress.to_account().faults.into_iter().filter(|fault| fault.impact != Impact::Starting);
+        let mut all: Vec<String> = faults
+            .map(|fault| format!("the {} fails: {}", fault.component, mask_text(&fault.reason)))
+            .collect();
         let backlog = progress.read.backlog.get().saturating_sub(progress.bytes.get());
         if self.archive.is_some() && backlog > NOTABLE_BACKLOG {
             all.push(format!("{} of logs are not in the archive yet", human::bytes(backlog)));

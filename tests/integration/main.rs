@@ -3,6 +3,7 @@
 
 mod harness;
 
+mod account;
 mod aggregate;
 mod alerts;
 mod analyze;
@@ -44,6 +45,7 @@ mod hosts;
 mod html_report;
 mod http;
 mod http_source;
+mod index_templates;
 mod ineffective_settings;
 mod input;
 mod interruptions;

@@ -9,6 +9,7 @@ use crate::health::phrases::time_of_day;
 use crate::health::thresholds::Blind;
 use crate::health::{EnginePoll, Severity};
 use crate::masking::mask_text;
+use crate::telemetry::account::{Component, Fault, Impact};
 use crate::telemetry::read_counters::GapCause;
 use crate::text::human::time_span;
 
@@ -17,7 +18,11 @@ const GAP_DURATION: Nanos = 15 * MINUTE;
 
 /// How long the cause of an alert must be absent after a start, before it counts as gone.
 pub(super) fn detection_time(alert: &Alert) -> Nanos {
-    if matches!(alert.label("cause"), Some("gap" | "removal")) { GAP_DURATION } else { MINUTE }
+    if matches!(alert.label("cause"), Some("gap" | "removal" | "suspected_gap" | "retention")) {
+        GAP_DURATION
+    } else {
+        MINUTE
+    }
 }
 
 fn violation(cause: &str, pending_for: Nanos, problem: &str, recovery: &str) -> Violation {
@@ -37,7 +42,8 @@ pub(super) fn receivers(facts: &RuleFacts<'_>) -> Vec<Violation> {
 }
 
 pub(super) fn evaluate(limits: Blind, facts: &RuleFacts<'_>) -> Vec<Violation> {
-    let (engine_for, sink_for) = (nanos(limits.engine_for.0), nanos(limits.sink_for.0));
+    let engine_for = nanos(limits.engine_for.0);
+    let sink_for = nanos(limits.sink_for.0);
     let mut all = receivers(facts);
     for poll in facts.health.engines.iter().filter(|poll| !poll.has_succeeded()) {
         let backend = if poll.is_cluster { "cluster" } else { "container engine" };
@@ -59,12 +65,7 @@ pub(super) fn evaluate(limits: Blind, facts: &RuleFacts<'_>) -> Vec<Violation> {
                 .fold(found.label("deployment", &id.name), |found, (key, value)| found.label(key, value)),
         );
     }
-    for (sink, error) in facts.sink_errors {
-        let (problem, recovery) =
-            (format!("sink {sink} cannot deliver"), format!("sink {sink} delivers again"));
-        let found = violation("sink", sink_for, &problem, &recovery).label("sink", sink);
-        all.push(found.annotate("description", mask_text(error)));
-    }
+    all.extend(facts.faults.iter().filter_map(|fault| component(fault, limits, facts)));
     if facts.is_lagging {
         let problem = "reading the logs lags, so rules miss recent events";
         let only_sustains = !facts.health.engines.iter().all(EnginePoll::has_succeeded);
@@ -79,13 +80,54 @@ pub(super) fn evaluate(limits: Blind, facts: &RuleFacts<'_>) -> Vec<Violation> {
     all
 }
 
-/// A removal only warns, because it is routine for containers that serve one call.
+/// The violation for a source or sink that does not work, unless a failed poll of its backend has one.
+fn component(fault: &Fault, limits: Blind, facts: &RuleFacts<'_>) -> Option<Violation> {
+    let engine_for = nanos(limits.engine_for.0);
+    let found = match &fault.component {
+        Component::Pipeline => return None,
+        Component::Sink(name) => {
+            let problem = format!("sink {name} cannot deliver");
+            violation("sink", nanos(limits.sink_for.0), &problem, &format!("sink {name} delivers again"))
+                .label("sink", name)
+        }
+        Component::Source { name, kind } => {
+            let is_polled = matches!(*kind, "docker" | "kubernetes");
+            let has_failed_poll =
+                !facts.uninspected.is_empty() || !facts.health.engines.iter().all(EnginePoll::has_succeeded);
+            if is_polled && has_failed_poll {
+                return None;
+            }
+
+            // A start may be slow, and a source reconnects later than the poll of its backend.
+            let wait = if is_polled || fault.impact == Impact::Starting {
+                engine_for.max(2 * MINUTE)
+            } else {
+                engine_for
+            };
+            let problem = format!("source {name} cannot read, so rules miss its events");
+            violation("source", wait, &problem, &format!("source {name} reads again")).label("source", name)
+        }
+    };
+    Some(found.annotate("description", mask_text(&fault.reason)))
+}
+
+/// A suspected loss only warns. A removal is routine for containers that serve one call.
 fn gap(cause: GapCause, time: Nanos, log: &str) -> Violation {
     let (severity, label, description) = match cause {
         GapCause::Rotation => (
             Severity::Lost,
             "gap",
             "Lines were rotated away before they were read; keep more or larger files.",
+        ),
+        GapCause::Retention => (
+            Severity::Lost,
+            "retention",
+            "Records expired before they were read; increase the topic's retention.",
+        ),
+        GapCause::SuspectedRotation => (
+            Severity::Warning,
+            "suspected_gap",
+            "The log starts late, so its first lines may have been rotated away.",
         ),
         GapCause::Removal => {
             (Severity::Warning, "removal", "The container was removed, so its last lines may be missing.")

@@ -16,6 +16,7 @@ use crate::platform::mcp::McpError;
 use crate::platform::probe::{FailedAddress, ProbeError};
 use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Usage;
+use crate::telemetry::account::{Component, Impact};
 
 mod unserved;
 
@@ -373,16 +374,33 @@ fn a_filling_disk_warns_then_pages_without_resolving_the_warning() {
     }
 }
 
+fn fault(component: Component, reason: &str) -> Fault {
+    Fault { component, impact: Impact::Whole, lasted: std::time::Duration::ZERO, reason: reason.to_owned() }
+}
+
+#[test]
+fn a_failing_source_makes_mcpp_blind() {
+    let mut host = Host::new("{}");
+    host.seen.faults.push(fault(Component::Source { name: "agents".into(), kind: "kafka" }, "no response"));
+    assert_eq!([host.wait(2), host.wait(1)], ["", "mcpp_blind"]);
+    assert_eq!(host.last("summary"), "mcpp: source agents cannot read, so rules miss its events");
+}
+
 #[test]
 fn a_failing_sink_and_a_gap_make_mcpp_blind() {
     let mut host = Host::new("{}");
-    host.seen.sink_errors.insert("loki".into(), "answered 503".into());
+    host.seen.faults.push(fault(Component::Sink("loki".into()), "answered 503"));
     assert_eq!([host.wait(15), host.wait(1)], ["", "mcpp_blind"]);
     host.absence(0, |_| {});
     assert_eq!(host.last("description"), "answered 503");
-    host.seen.sink_errors.clear();
+    host.seen.faults.clear();
     assert_eq!([host.wait(1), host.wait(1)], ["mcpp_blind", ""]);
-    for (cause, pages) in [(GapCause::Rotation, true), (GapCause::Removal, false)] {
+    for (cause, pages) in [
+        (GapCause::Rotation, true),
+        (GapCause::Removal, false),
+        (GapCause::Retention, true),
+        (GapCause::SuspectedRotation, false),
+    ] {
         assert_eq!(host.run(1, |host| host.seen.gaps = vec![(cause, "web".into())]), "mcpp_blind");
         assert!(host.last("summary").contains("the log of web"));
         host.absence(0, |_| {});

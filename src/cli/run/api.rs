@@ -1,16 +1,15 @@
 //! The HTTP API of a running mcpp: `/healthz`, `/readyz`, `/metrics`.
 //!
 //! * It runs on its own thread, so it responds even under load.
-//! * `/readyz` reports each sink that has been failing for [`UNREADY_AFTER`], with the duration and reason, and each
-//!   source that cannot reach its server.
+//! * `/readyz` shows each pipeline's [account](crate::telemetry::account): the faults that make it unready as `reasons`,
+//!   the others as `warnings`, and the `losses`.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, PoisonError, RwLock};
-use std::time::Duration;
 
 use hyper::{HeaderMap, Method, StatusCode, header};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::event::BoxFuture;
 use crate::metrics::ExpositionFormat;
@@ -18,9 +17,7 @@ use crate::metrics::self_metrics::{self, ObservedPipeline};
 use crate::net::http_server::{
     Handler, HttpServer, ServerRequest, ServerResponse, get_only, response, text_response,
 };
-
-/// How long a sink may fail before mcpp reports not ready.
-pub const UNREADY_AFTER: Duration = Duration::from_secs(30);
+use crate::telemetry::account::{Component, Fault};
 
 /// The currently running pipelines.
 pub type RunningPipelines = Arc<RwLock<Vec<ObservedPipeline>>>;
@@ -69,30 +66,45 @@ fn metrics(running: &RunningPipelines, headers: &HeaderMap) -> ServerResponse {
 fn ready(running: &RunningPipelines) -> ServerResponse {
     let running = running.read().unwrap_or_else(PoisonError::into_inner);
     let mut reasons = Vec::new();
+    let mut warnings = Vec::new();
+    let mut losses = Vec::new();
     for one in running.iter() {
-        if one.progress.branches.get().is_none() {
-            reasons.push(json!({ "pipeline": one.pipeline, "reason": "not started yet" }));
+        let account = one.progress.to_account();
+        for fault in &account.faults {
+            let list = if fault.blocks_readiness() { &mut reasons } else { &mut warnings };
+            list.push(fault_to_json(one, fault));
         }
-        for (source, reason) in one.progress.sources.failures() {
-            reasons.push(json!({ "pipeline": one.pipeline, "source": source, "reason": reason }));
-        }
-        for (sink, health) in one.progress.sinks.get().into_iter().flatten() {
-            let Some(failing) = health.failing() else { continue };
-            let lasted = failing.since.elapsed();
-            if lasted >= UNREADY_AFTER {
-                reasons.push(json!({
-                    "pipeline": one.pipeline,
-                    "sink": sink,
-                    "failing_for_seconds": lasted.as_secs(),
-                    "reason": failing.reason,
-                    "spool_bytes": health.spool_bytes.get(),
-                    "spool_max_bytes": health.spool_max.get(),
-                }));
-            }
-        }
+        losses.extend(
+            account.losses.iter().map(|loss| json!({ "pipeline": one.pipeline, "reason": loss.to_string() })),
+        );
     }
+
     let ready = reasons.is_empty();
     let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    let body = format!("{}\n", json!({ "ready": ready, "reasons": reasons }));
-    response(status, "application/json", body)
+    let mut body = json!({ "ready": ready, "reasons": reasons });
+    for (key, list) in [("warnings", warnings), ("losses", losses)] {
+        if !list.is_empty() {
+            body[key] = list.into();
+        }
+    }
+    response(status, "application/json", format!("{body}\n"))
+}
+
+fn fault_to_json(one: &ObservedPipeline, fault: &Fault) -> Value {
+    let mut entry = json!({ "pipeline": one.pipeline, "reason": fault.reason });
+    match &fault.component {
+        Component::Pipeline => return entry,
+        Component::Source { name, kind } => {
+            entry["source"] = json!(kind);
+            entry["source_name"] = json!(name);
+        }
+        Component::Sink(name) => {
+            let sink = one.progress.sinks.get().into_iter().flatten().find(|(sink, _)| sink == name);
+            entry["sink"] = json!(name);
+            entry["spool_bytes"] = json!(sink.map(|(_, health)| health.spool_bytes.get()));
+            entry["spool_max_bytes"] = json!(sink.map(|(_, health)| health.spool_max.get()));
+        }
+    }
+    entry["failing_for_seconds"] = json!(fault.lasted.as_secs());
+    entry
 }

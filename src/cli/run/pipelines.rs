@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use crate::cli::signals::RunSignal;
 use crate::cli::timeline::TimelineFormat;
-use crate::cli::{CommandError, DONE, FAILED, fail, print_notice, progress, web};
+use crate::cli::{CommandError, DONE, fail, print_notice, progress, web};
 use crate::engine::{self, EngineOptions, RunOutcome, StartError};
 use crate::fleet::monitor::{self, MonitorOptions};
 use crate::fleet::trends::recorder::TrendRecorder;
@@ -23,7 +23,7 @@ use crate::telemetry::Progress;
 use crate::telemetry::error_chain;
 use crate::web::WebServer;
 
-use super::super::run_report::{DlqLocation, report_with};
+use super::super::run_report::{DlqLocation, report_losses, report_with, strict_code};
 use super::RunArgs;
 use super::api::{self, RunningPipelines};
 use super::backlog::{BacklogReport, BacklogReporter};
@@ -37,8 +37,8 @@ pub(super) struct PipelineStarter<'a> {
     pub(super) running: RunningPipelines,
     /// Addresses on which the API already listens.
     pub(super) served: Vec<std::net::SocketAddr>,
-    /// Dead letters of all pipelines that have ended.
-    pub(super) dead_letters: u64,
+    /// The exit code that `--strict` gives the pipelines that have ended.
+    pub(super) strict_code: u8,
 }
 
 /// The thread of a pipeline.
@@ -66,8 +66,6 @@ pub(super) struct PipelineResults {
     pub(super) code: u8,
     /// Whether all pipelines started successfully.
     pub(super) all_started: bool,
-    /// Events that became dead letters.
-    dead_letters: u64,
 }
 
 impl PipelineStarter<'_> {
@@ -103,7 +101,9 @@ impl PipelineStarter<'_> {
         }
         // A dry run neither saves nor migrates state.
         let dir = self.data_dir.as_ref().filter(|_| !self.args.dry_run);
-        let home = |plan: &Plan| dir.map(|dir| engine::claim_pipeline_dir(dir, &plan.name)).transpose();
+        let names: Vec<&str> = plans.iter().map(|plan| plan.name.as_str()).collect();
+        let home =
+            |plan: &Plan| dir.map(|dir| engine::claim_pipeline_dir(dir, &plan.name, &names)).transpose();
         let homes: Vec<_> =
             plans.iter().map(home).collect::<Result<_, _>>().map_err(|error| fail(&error_chain(&error)))?;
         let monitors = self.start_monitors(&plans, &observed)?;
@@ -221,13 +221,17 @@ impl PipelineStarter<'_> {
     /// Waits for the pipelines to finish.
     pub(super) fn finish(&mut self, current: ActivePipelines) -> PipelineResults {
         let finished = current.finish();
-        self.dead_letters += finished.dead_letters;
+        for one in self.running.read().unwrap_or_else(PoisonError::into_inner).iter() {
+            let account = one.progress.to_account();
+            report_losses(&account);
+            self.strict_code = self.strict_code.max(strict_code(&account, self.args.once));
+        }
         finished
     }
 
     /// Returns the process exit code, given the `code` of its last pipelines.
     pub(super) fn exit_code(&self, code: u8) -> u8 {
-        if self.args.strict && self.dead_letters > 0 { code.max(FAILED) } else { code }
+        if self.args.strict { code.max(self.strict_code) } else { code }
     }
 }
 
@@ -259,15 +263,15 @@ impl ActivePipelines {
     fn finish(self) -> PipelineResults {
         let ended: Vec<_> = self.threads.into_iter().map(|(store, thread)| (store, thread.join())).collect();
         drop((self.line, self.backlog_reporter, self.status, self.recorders, self.monitors, self.dashboards));
-        let mut finished = PipelineResults { code: DONE, all_started: true, dead_letters: 0 };
+        let mut finished = PipelineResults { code: DONE, all_started: true };
         for (store, ended) in ended {
             let code = match ended {
                 Ok(Ok(outcome)) => {
                     // A source that fails before reading anything (a port in use, for example) counts as a failed
                     // start.
                     let has_read = outcome.branches.iter().any(|(_, counters)| counters.read.get() > 0);
-                    finished.all_started &= has_read || outcome.failed.is_empty();
-                    finished.dead_letters += outcome.dead_letters;
+                    finished.all_started &=
+                        !outcome.has_unstarted_source && (has_read || outcome.failed.is_empty());
                     let code = report_with(&outcome, store.as_ref());
                     if outcome.dead_letters_lost {
                         print_notice("to keep dead letters, set a directory with --data-dir");

@@ -21,6 +21,7 @@ use crate::event::nanos;
 use crate::metrics::self_metrics::ObservedPipeline;
 use crate::sinks::console::{ConsoleStream, StreamReader};
 use crate::telemetry::BranchSnapshot;
+use crate::telemetry::account::{Component, Impact, LossCause};
 use crate::telemetry::follow_status::{clear_status_line, lock_terminal};
 use crate::text::human::{clean, time_span};
 use crate::wording::grouped;
@@ -122,13 +123,27 @@ fn events(pipelines: &[Pipeline]) -> Vec<SinkEvents> {
     let mut all = Vec::new();
     for (one, _) in pipelines {
         let prefix = if pipelines.len() > 1 { format!("{}/", one.pipeline) } else { String::new() };
-        let health = one.progress.sinks.get().into_iter().flatten();
-        let failing: Vec<&str> =
-            health.filter(|(_, health)| health.failing().is_some()).map(|(sink, _)| sink.as_str()).collect();
+        let account = one.progress.to_account();
         for (sink, counters) in one.progress.branches.get().into_iter().flatten() {
-            let is_failing = failing.contains(&sink.as_str());
+            let is_failing = account.fault_of(&Component::Sink(sink.clone())).is_some();
             all.push(SinkEvents::new(format!("{prefix}{sink}"), &counters.snapshot(), is_failing));
         }
+    }
+    all
+}
+
+/// The faults and losses that the events of the sinks do not show.
+fn input_problems(pipelines: &[Pipeline]) -> Vec<String> {
+    let mut all = Vec::new();
+    for (one, _) in pipelines {
+        let account = one.progress.to_account();
+        let sources =
+            account.faults.iter().filter(|fault| matches!(fault.component, Component::Source { .. }));
+        let failing = sources.filter(|fault| fault.impact != Impact::Starting);
+        all.extend(failing.map(|fault| format!("{} is failing", fault.component)));
+
+        let losses = account.losses.iter().filter(|loss| !matches!(loss.cause, LossCause::DeadLetters(_)));
+        all.extend(losses.map(ToString::to_string));
     }
     all
 }
@@ -190,8 +205,8 @@ fn log(pipelines: &[Pipeline], done: &AtomicBool) {
         let events = events(pipelines);
         // No sinks means that the run has not started, or is waiting for a reason it has already reported.
         if !events.is_empty() && pace.is_due(begun.elapsed(), &events) {
-            let all: Vec<String> =
-                events.iter().map(|events| events.to_text(|count| count.to_string())).collect();
+            let sinks = events.iter().map(|events| events.to_text(|count| count.to_string()));
+            let all: Vec<String> = sinks.chain(input_problems(pipelines)).collect();
             tracing::info!(target: "mcpp::status", "events since the start: {}", all.join("; "));
         }
     }
@@ -217,6 +232,8 @@ fn draw(pipelines: &[Pipeline], done: &AtomicBool) {
         let last = named.map(|(name, at)| (Some(name), at)).or(changed.map(|at| (None, at)));
         let last = last.map(|(name, at)| (name, at.elapsed()));
         let text = line(follows().map(|follow| follow.deployments.get()).sum(), &events(pipelines), last);
+        let problems = input_problems(pipelines).into_iter().map(|problem| problem + " · ");
+        let text = problems.collect::<String>() + &text;
         let columns = terminal_size::terminal_size_of(std::io::stderr()).map(|(width, _)| width.0);
         let columns = columns.filter(|columns| *columns > 0).unwrap_or(80);
         let mut terminal = lock_terminal();

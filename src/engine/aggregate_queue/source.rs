@@ -126,7 +126,8 @@ impl QueueSource {
             start: position(next),
         };
         let mut partition_sender = sender.open(partition, opened);
-        self.queue.lock().committed = Some(partition_sender.track_committed_offset(next));
+        self.queue.lock().committed =
+            Some(partition_sender.track_committed_offset(next, crate::input::sender::CommitPoint::Spooled));
         (next, partition_sender)
     }
 }

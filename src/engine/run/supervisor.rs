@@ -1,6 +1,6 @@
 //! Supervises a started run until its sources end, then drains it.
 //!
-//! * A panic in a source ends the run.
+//! * A source that fails ends the run, so that a service manager restarts it. With `once`, only a panic does.
 //! * A source that misses the shutdown deadline is abandoned: the batches it has sent are still delivered, and
 //!   positions are saved.
 
@@ -21,6 +21,7 @@ use crate::engine::threads::ThreadLimitWatch;
 use crate::engine::{EngineState, RunOutcome, StartError, aggregate_state};
 use crate::input::SourceError;
 use crate::output::SendError;
+use crate::telemetry::health::SourceHealth;
 use crate::telemetry::{error_chain, failpoint};
 
 /// Extra time after the deadline for sources to disconnect.
@@ -31,7 +32,7 @@ const TICK: Duration = Duration::from_millis(100);
 
 /// The exit report of a source or sink, sent to the supervising thread.
 pub(super) enum ThreadReport {
-    Source(String, Result<(), SourceEnd>),
+    Source(Arc<SourceHealth>, Result<(), SourceEnd>),
     Sink(usize, SinkEnd),
 }
 
@@ -68,19 +69,7 @@ impl Supervisor<'_> {
         let mut thread_limit = ThreadLimitWatch::new(&handle);
         while self.sources > 0 && !self.sources_timed_out() {
             match self.reported.recv_timeout(TICK) {
-                Ok(ThreadReport::Source(name, result)) => {
-                    self.sources -= 1;
-                    let cause = match result {
-                        Ok(()) => continue,
-                        Err(SourceEnd::Failed(error)) => error_chain(&error),
-                        Err(SourceEnd::Panicked(text)) => {
-                            // Stop the other sources too, so that the failure is not hidden.
-                            self.stop.send_replace(true);
-                            format!("panicked: {text}")
-                        }
-                    };
-                    self.outcome.failed.push(format!("source {name}: {cause}"));
-                }
+                Ok(ThreadReport::Source(health, result)) => self.source_ended(&health, result),
                 Ok(ThreadReport::Sink(at, ended)) => self.sink_ended(at, ended),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
@@ -156,6 +145,22 @@ impl Supervisor<'_> {
         outcome
     }
 
+    fn source_ended(&mut self, health: &SourceHealth, result: Result<(), SourceEnd>) {
+        self.sources -= 1;
+        let (cause, ends_run) = match result {
+            Ok(()) => return health.set_failure(None),
+            Err(SourceEnd::Failed(error)) => (error_chain(&error), !self.shared.once),
+            Err(SourceEnd::Panicked(text)) => (format!("panicked: {text}"), true),
+        };
+
+        self.outcome.has_unstarted_source |= health.is_starting();
+        self.outcome.failed.push(format!("source {}: {cause}", health.name()));
+        health.set_failure(Some(cause));
+        if ends_run {
+            self.stop.send_replace(true);
+        }
+    }
+
     fn sink_ended(&mut self, at: usize, ended: SinkEnd) {
         self.sinks -= 1;
         match ended {
@@ -178,6 +183,7 @@ impl Supervisor<'_> {
 
     /// Checks the stop signal and saves a checkpoint that is due. Sinks give up after three quarters of the deadline.
     fn tick(&mut self) {
+        self.shared.progress.observe_sinks(Instant::now());
         if *self.stop.borrow() {
             self.shared.stopping.store(true, Ordering::Relaxed);
             let since = *self.stopped.get_or_insert_with(Instant::now);

@@ -299,6 +299,7 @@ impl FileServer {
         let at_once = if cx.once { CONCURRENT_PARTITIONS.min(self.limits.max_open) } else { usize::MAX };
         let (mut concurrency, mut stalled_since) = (at_once, None);
         let mut releases = cx.sender.releases();
+        let health = cx.sender.progress().sources.add_reader(cx.sender.health());
         while !self.is_stopping() {
             releases.mark_unchanged();
             let Some(progress) = self.read_round(cx, concurrency) else { return };
@@ -324,12 +325,19 @@ impl FileServer {
             if !cx.once && now - last_poll >= POLL_INTERVAL {
                 last_poll = now;
                 self.poll(cx);
+                health.set_failure(self.failure());
             }
             // Last, because the steps above discard the wakeup.
             if self.provider.has_new() {
                 self.scan(cx, false);
             }
         }
+    }
+
+    /// Why no file can be read. A single unreadable one among others counts only as a loss.
+    fn failure(&self) -> Option<String> {
+        let first = self.tails.first()?.tail.failure()?;
+        self.tails.iter().all(|slot| slot.tail.failure().is_some()).then(|| first.to_owned())
     }
 
     /// Steps each tail that has work, with up to `concurrency` awake. Returns whether any made progress, or `None` on

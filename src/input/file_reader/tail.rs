@@ -168,7 +168,7 @@ pub(super) struct Tail {
     /// The position before a truncation, in case the content is copied back.
     overwritten: Option<Box<TruncatedFile>>,
     /// A read error has been logged.
-    warned: bool,
+    failure: Option<Box<str>>,
     /// Number of run boundaries queued before the current read.
     pending_boundaries: usize,
 }
@@ -304,7 +304,7 @@ impl Tail {
             successor: None,
             awaits_successor: false,
             overwritten: None,
-            warned: false,
+            failure: None,
             pending_boundaries: 0,
         }
     }
@@ -613,7 +613,7 @@ impl Tail {
         idle_timer.reset(cx.clock.now());
         *read_since_eof = true;
         self.rotation.replaced_since = None;
-        self.warned = false;
+        self.failure = None;
         ReadStep::Progress
     }
 
@@ -915,9 +915,14 @@ impl Tail {
         Ok(waits)
     }
 
+    /// Why the file cannot be read, while it is retried.
+    pub(super) fn failure(&self) -> Option<&str> {
+        self.failure.as_deref().filter(|_| matches!(self.state, FileState::Failed(_)))
+    }
+
     fn report_error(&mut self, path: &Path, cause: &io::Error, cx: &TailContext<'_>) {
         self.state = FileState::Failed(cx.clock.now() + RETRY_DELAY);
-        if !std::mem::replace(&mut self.warned, true) {
+        if self.failure.replace(format!("cannot read {}: {cause}", path.display()).into()).is_none() {
             cx.sender.progress().read.failed.add(1);
             tracing::warn!(partition = %self.target.name, path = %path.display(), %cause, "cannot read a file; continuing with the other files");
         }

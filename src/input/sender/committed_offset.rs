@@ -2,18 +2,33 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// The offset that a source may commit externally: all earlier records are durably delivered, and none is still
-/// buffered. The engine updates it about once a second.
+/// How far a record must have come before its offset is committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CommitPoint {
+    /// It may be in a spool, because only this data directory's pipeline resumes from the offset.
+    Spooled,
+    /// It has left the spools, because another process may resume from the offset while this one never returns.
+    Delivered,
+}
+
+/// The offset that a source may commit externally: all earlier records have reached the [`CommitPoint`], and none is
+/// still buffered. The engine updates it about once a second.
 #[derive(Debug)]
 pub struct CommittedOffset {
     offset: AtomicU64,
     drained: AtomicBool,
+    point: CommitPoint,
 }
 
 impl CommittedOffset {
     /// Starts at `offset`.
-    pub fn new(offset: u64) -> CommittedOffset {
-        CommittedOffset { offset: AtomicU64::new(offset), drained: AtomicBool::new(false) }
+    pub fn new(offset: u64, point: CommitPoint) -> CommittedOffset {
+        CommittedOffset { offset: AtomicU64::new(offset), drained: AtomicBool::new(false), point }
+    }
+
+    /// How far the records before the offset have come.
+    pub fn point(&self) -> CommitPoint {
+        self.point
     }
 
     /// The number of records that need not be read again.

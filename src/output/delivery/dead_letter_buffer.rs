@@ -71,6 +71,7 @@ impl DeliveryQueue<'_> {
 
     fn write_dead_letter(&self, request: &Request, rejection: &Rejection) -> std::io::Result<()> {
         let Some(item) = request.iter_frames().next() else { return Ok(()) };
+        self.context.health.record_rejection(&rejection.reason);
         let event = self.sink.dead_letter_body(&item);
         let body = (event != item.body).then_some(item.body);
         let frame = LetterFrame {

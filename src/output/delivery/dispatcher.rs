@@ -43,7 +43,7 @@ mod routes;
 mod suspects;
 
 use routes::Routes;
-pub(super) use routes::{FailingGroup, GroupKey, MAX_QUEUES};
+pub(super) use routes::{FailingGroup, GroupKey, MAX_QUEUES, group_key};
 use suspects::{Suspects, Suspicion};
 
 /// Failed attempts before a request is split.

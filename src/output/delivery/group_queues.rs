@@ -5,7 +5,7 @@
 //!   neither the sources, the checkpoint nor the main spool.
 //! * The group's events use its queue until the queue is empty, which preserves their order.
 //! * Group queues may use half of the sink's spool size. Beyond that, the oldest events of the largest queue become
-//!   dead letters.
+//!   dead letters, until those reach their limit.
 //! * A group's spool directory is named after the group key, so it is found after a restart.
 
 use std::collections::BTreeMap;
@@ -17,6 +17,7 @@ use std::time::Instant;
 use futures_util::stream::FuturesUnordered;
 
 use super::dispatcher::{Attempt, AttemptResult, FailingGroup, GroupKey};
+use super::drain_mark::DrainMark;
 use super::spool::Spool;
 use super::{
     Delivered, DeliveryQueue, DeliveryStorage, PendingBatch, RunningAttempt, SpoolSettings, WhenFull,
@@ -33,6 +34,7 @@ const MAX_BUFFERED_BYTES: usize = 1 << 20;
 /// State specific to a group queue.
 #[derive(Debug)]
 pub(super) struct GroupQueue {
+    pub(super) key: GroupKey,
     /// Name used in messages.
     pub(super) name: String,
     /// The current error, if any.
@@ -52,12 +54,13 @@ pub(super) struct DeliveryQueues<'a> {
     groups: BTreeMap<GroupKey, DeliveryQueue<'a>>,
     /// Round-robin position: the queue that sent last.
     turn: GroupKey,
+    drain_mark: Option<DrainMark>,
 }
 
 impl<'a> DeliveryQueues<'a> {
     /// Wraps the main queue and restores a queue for each group spool left by an earlier process.
     pub(super) fn open(main: DeliveryQueue<'a>) -> DeliveryQueues<'a> {
-        let mut queues = DeliveryQueues { main, groups: BTreeMap::new(), turn: 0 };
+        let mut queues = DeliveryQueues { main, groups: BTreeMap::new(), turn: 0, drain_mark: None };
         let Some(directory) = queues.main.spool.as_ref().map(|spool| spool.dir().join("groups")) else {
             return queues;
         };
@@ -87,6 +90,12 @@ impl<'a> DeliveryQueues<'a> {
             queue.write_dead_letters(now);
         }
         self.exchange();
+
+        let mark = self.drain_mark.get_or_insert_with(|| DrainMark::new(&self.main, now));
+        if let Some(time) = mark.poll(&self.main, &self.groups) {
+            self.main.context.health.set_drained_at(time);
+            self.drain_mark = None;
+        }
     }
 
     /// Transfers batches and acks between queues, and removes the queues of recovered groups.
@@ -123,6 +132,7 @@ impl<'a> DeliveryQueues<'a> {
         }
         for (key, queue) in self.groups.extract_if(.., |_, queue| queue.is_idle()) {
             self.main.dispatcher.close_group(key);
+            self.main.context.health.record_group_success(key);
             queue.remove();
         }
     }
@@ -147,6 +157,7 @@ impl<'a> DeliveryQueues<'a> {
         // While the main queue fails too, no group is at fault.
         if self.groups.values_mut().map(full).fold(false, |any, full| any | full)
             && !self.main.dispatcher.is_failing()
+            && !self.main.is_at_dead_letter_limit(Instant::now())
             && let Some(largest) = self.groups.values_mut().max_by_key(|queue| bytes(queue))
         {
             let before = bytes(largest);
@@ -253,6 +264,7 @@ impl<'a> DeliveryQueue<'a> {
         let mut queue = DeliveryQueue::new(self.sink, self.options, context, DeliveryStorage::default());
         queue.dispatcher = self.dispatcher.for_group(key, failed_until, Instant::now());
         queue.group = Some(GroupQueue {
+            key,
             name,
             error: None,
             since: Instant::now(),
@@ -300,12 +312,11 @@ impl<'a> DeliveryQueue<'a> {
 
     /// Removes the spool directory of an empty queue.
     fn remove(mut self) {
-        if self.spool.take().is_some()
-            && let Some(directory) = self.group.and_then(|group| group.dir)
-        {
-            // Errors are harmless: the spool is empty.
-            let _ = fs::remove_dir_all(&directory);
-            let _ = directory.parent().map(fs::remove_dir);
+        if let Some(spool) = self.spool.take() {
+            let parent = spool.dir().parent().map(PathBuf::from);
+            spool.delete();
+            // This fails while other groups have spools.
+            let _ = parent.map(fs::remove_dir);
         }
     }
 

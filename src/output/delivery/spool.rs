@@ -202,7 +202,8 @@ impl Spool {
         self.next >= self.end()
     }
 
-    fn end(&self) -> u64 {
+    /// The number of the next entry.
+    pub fn end(&self) -> u64 {
         self.segments.back().map_or(self.cursor, SpoolSegment::end)
     }
 
@@ -452,6 +453,21 @@ impl Spool {
         let file = self.cursor_file.insert(file);
         file.write_all_at(format!("mcpp spool cursor 1 {:020}\n", self.cursor).as_bytes(), 0)?;
         Ok(file)
+    }
+
+    /// The number of the first entry that is not acknowledged.
+    pub fn cursor(&self) -> u64 {
+        self.cursor
+    }
+
+    /// Deletes the files of an empty spool, and its directory unless it has others. Errors are harmless.
+    pub fn delete(self) {
+        // Without the cursor, the entries of a remaining segment would be sent again.
+        if self.segments.iter().all(|segment| self.remove(&segment.path).is_ok()) {
+            let _ =
+                self.remove(&self.dir.join("settled")).and_then(|()| self.remove(&self.dir.join("cursor")));
+            let _ = fs::remove_dir(&self.dir);
+        }
     }
 
     /// Makes the cursor durable, if it has moved.

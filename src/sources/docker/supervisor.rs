@@ -82,7 +82,7 @@ pub(super) async fn run(
     let selection_start = mode.from_now.then(|| SelectionStart::record(&sender, key, started_at));
     let mut backoff = Backoff::default();
     let mut lost = false;
-    let health = sender.progress().sources.add("docker");
+    let health = sender.health().clone();
     let client = loop {
         let error = match find(&source.engine, &Environment::current()).await {
             Ok(client) => break client,
@@ -91,8 +91,8 @@ pub(super) async fn run(
         if mode.once {
             return Err(SourceError::Nothing(error.to_string()));
         }
-        sender.ready();
         health.set_failure(Some(error.to_string()));
+        sender.ready();
         if !std::mem::replace(&mut lost, true) {
             tracing::warn!("{error}\n  waiting for it");
             sender.progress().follow.push_notice(FollowNotice::EngineLost(error.to_string()));
@@ -150,11 +150,33 @@ pub(super) async fn run(
     if mode.once {
         return supervisor.once().await;
     }
+    let shared = supervisor.shared.clone();
     tokio::select! {
         () = supervisor.follow(&health) => {}
+        () = watch_liveness(&shared) => {}
         _ = shutdown.wait_for(|stop| *stop) => {}
     }
     supervisor.stop().await
+}
+
+/// Asks the container engine for a sign of life, forever. The streams of one that hangs look like those of an idle one.
+async fn watch_liveness(shared: &ReaderContext) {
+    const INTERVAL: Duration = Duration::from_secs(15);
+    let health = shared.sender.progress().sources.add_reader(shared.sender.health());
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let client = shared.client();
+        let mut ping = std::pin::pin!(client.get("/_ping", crate::platform::client::ReadTimeout::Enabled));
+
+        // The supervisor reports a failed connection.
+        if tokio::time::timeout(INTERVAL, &mut ping).await.is_err() {
+            health.set_failure(Some("the container engine does not answer".to_owned()));
+            if ping.await.is_err() {
+                continue;
+            }
+        }
+        health.set_failure(None);
+    }
 }
 
 fn report_reconnect(follow: &FollowStatus, health: &SourceHealth) {

@@ -2,7 +2,7 @@
 //!
 //! * The test is a request for the group's offsets. Unlike metadata, it needs the coordinator's advertised address and
 //!   the permission to use the group.
-//! * A running source tests only at its start, after a connection has failed, and during an outage.
+//! * A running source tests only at its start, after a connection or a request has failed, and during an outage.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -60,6 +60,8 @@ pub struct ConnectionStatus {
     next_test: Instant,
     /// The last warning of the current outage.
     warned_at: Option<Instant>,
+    /// Another request has failed since the last test.
+    is_in_doubt: bool,
 }
 
 impl ConnectionStatus {
@@ -68,7 +70,15 @@ impl ConnectionStatus {
         let (brokers, topic) = (settings.cluster.brokers.join(","), settings.topics[0].clone());
         health.set_failure(Some(format!("connecting to {brokers}")));
         let now = Instant::now();
-        ConnectionStatus { brokers, topic, health, began: now, next_test: now, warned_at: None }
+        ConnectionStatus {
+            brokers,
+            topic,
+            health,
+            began: now,
+            next_test: now,
+            warned_at: None,
+            is_in_doubt: false,
+        }
     }
 
     /// Records a failed request, and returns the message. `error` applies if librdkafka knows no cause.
@@ -86,12 +96,19 @@ impl ConnectionStatus {
         message
     }
 
+    /// Makes the next update test the connection.
+    pub fn doubt(&mut self) {
+        self.is_in_doubt = true;
+    }
+
     /// Tests the connection if it is in doubt. `has_records`: records have just arrived, which proves it.
     pub fn update(&mut self, consumer: &KafkaConsumer, has_records: bool) {
         let outage = &consumer.context().outage;
-        if Instant::now() < self.next_test || (self.health.failure().is_none() && !outage.is_suspected()) {
+        let is_in_doubt = self.is_in_doubt || self.health.failure().is_some() || outage.is_suspected();
+        if Instant::now() < self.next_test || !is_in_doubt {
             return;
         }
+        self.is_in_doubt = false;
         if !has_records && let Err(error) = request_offset(consumer, &self.topic, TEST_INTERVAL) {
             self.record_failure(consumer, &error.to_string());
             self.next_test = Instant::now() + TEST_INTERVAL;

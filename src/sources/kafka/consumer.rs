@@ -1,7 +1,7 @@
 //! A consumer group member: reads its partitions, sends records to the lanes, commits offsets and handles rebalances.
 //!
-//! * Commits follow the ack tracker: everything before the offset is durably delivered, and none of it is still
-//!   buffered.
+//! * Commits follow the ack tracker: everything before the offset is delivered, and none of it is still buffered or
+//!   spooled.
 //! * A revoked partition is drained first, with a timeout, while polling continues. Records buffered in its stage state
 //!   are not sent: they are after the committed offset, so the next owner reads them.
 //! * A partition resumes from its saved state if no other member can have advanced past it, otherwise from the group's
@@ -23,15 +23,17 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::backlog::{SkippedOffsets, report_expired};
 use super::connection::{ConnectionStatus, WARN_INTERVAL};
 use super::context::{AssignmentChange, ConsumerCallbacks, TopicPartition, assign, partition_list, unassign};
 use super::offset_history::OffsetHistory;
 use super::record_codec::{KafkaRecord, ProducerSequence, RecordDecoder, timestamp_nanos};
 use crate::event::unix_now;
 use crate::event::{EventId, FlushReason, Identity, PartitionId, SharedOrigin};
-use crate::input::sender::CommittedOffset;
+use crate::input::sender::{CommitPoint, CommittedOffset};
 use crate::input::{PartitionSender, PartitionStart, RunMode, Shutdown, SourceError, SourceSender};
 use crate::telemetry::failpoint;
+use crate::telemetry::health::SourceHealth;
 
 /// How long a poll waits when no records are pending.
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
@@ -51,6 +53,9 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// How often commits are verified, and how long that may block polling.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(15);
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a refusal counts without being repeated. librdkafka repeats it with each refresh of the metadata.
+const REFUSAL_EXPIRY: Duration = Duration::from_secs(45);
 
 /// How long to wait for a revoked partition's in-flight batches.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -84,6 +89,12 @@ pub struct GroupMember {
     pub(super) warned_at: HashMap<String, Instant>,
     pub(super) committed_at: Instant,
     pub(super) verified_at: Instant,
+    pub(super) skips_checked_at: Instant,
+    pub(super) lag_measured_at: Instant,
+    /// Fails while the brokers refuse to let the member read.
+    pub(super) access: Arc<SourceHealth>,
+    /// When the brokers last refused, if they have not delivered anything since.
+    pub(super) refused_at: Option<Instant>,
     /// An assignment has been received.
     pub(super) joined: bool,
     pub(super) began: Instant,
@@ -111,7 +122,8 @@ pub struct AssignedPartition {
     records: usize,
     since: Instant,
     /// The next offset.
-    next: u64,
+    pub(super) next: u64,
+    pub(super) skipped: SkippedOffsets,
     committed: Option<u64>,
     /// The brokers have reported an offset for the group.
     has_group_offset: bool,
@@ -143,7 +155,7 @@ fn kafka_offset(offset: u64) -> Offset {
     Offset::Offset(i64::try_from(offset).unwrap_or(i64::MAX))
 }
 
-fn offset_of(offsets: &TopicPartitionList, part: &TopicPartition) -> Option<u64> {
+pub(super) fn offset_of(offsets: &TopicPartitionList, part: &TopicPartition) -> Option<u64> {
     let Offset::Offset(offset) = offsets.find_partition(&part.0, part.1)?.offset() else { return None };
     u64::try_from(offset).ok()
 }
@@ -211,6 +223,7 @@ impl GroupMember {
             // The connection status reports these, with their cause. During an outage, they arrive faster than one per step.
             use RDKafkaErrorCode::{AllBrokersDown, BrokerTransportFailure};
             if !matches!(failed.rdkafka_error_code(), Some(AllBrokersDown | BrokerTransportFailure)) {
+                self.record_refusal(&failed);
                 self.warn_throttled(failed.to_string());
                 break;
             }
@@ -219,8 +232,12 @@ impl GroupMember {
         if quiet || has_records {
             self.connection.update(&self.consumer, has_records);
         }
+        if self.refused_at.take_if(|at| has_records || at.elapsed() >= REFUSAL_EXPIRY).is_some() {
+            self.access.set_failure(None);
+        }
         self.check_progress()?;
         self.send_pending(quiet);
+        self.watch_backlog();
         self.advance_rewinds();
         self.advance_rebalance();
         if self.committed_at.elapsed() >= COMMIT_INTERVAL {
@@ -228,6 +245,21 @@ impl GroupMember {
             self.committed_at = Instant::now();
         }
         Ok(())
+    }
+
+    /// Marks the source as failing after an error that the connection does not explain. A topic that no producer has
+    /// created yet has no records, and rebalances are routine.
+    fn record_refusal(&mut self, error: &KafkaError) {
+        use RDKafkaErrorCode::{
+            PollExceeded, RebalanceInProgress, UnknownPartition, UnknownTopic, UnknownTopicOrPartition,
+        };
+        let code = error.rdkafka_error_code();
+        let is_idle = matches!(code, Some(UnknownTopicOrPartition | UnknownTopic | UnknownPartition));
+        let is_routine = matches!(code, Some(RebalanceInProgress | PollExceeded));
+        if !is_idle && !is_routine && self.sender.health().failure().is_none() {
+            self.access.set_failure(Some(error.to_string()));
+            self.refused_at = Some(Instant::now());
+        }
     }
 
     /// In `once` mode, fails if the remaining records do not arrive.
@@ -367,6 +399,7 @@ impl GroupMember {
                 None => {}
                 Some(AssignmentChange::Assign(parts)) => self.change = Some(PendingChange::Open(parts)),
                 Some(AssignmentChange::Revoke(parts)) => {
+                    self.check_skipped();
                     self.start_drain(&parts);
                     self.change = Some(PendingChange::Drain(parts, Instant::now() + DRAIN_TIMEOUT));
                 }
@@ -479,8 +512,12 @@ impl GroupMember {
         let from_now = self.mode.from_now && !self.joined && offset.is_none_or(|offset| offset <= high);
         let start = own.or(group).unwrap_or(if from_now { high } else { low });
         let next = start.max(low);
-        if next > start {
-            tracing::warn!(source = "kafka", partition = %name, records = next - start, "records expired before they were read; increase the topic's retention");
+        // The group's offset may have expired together with the records.
+        let reached = own.or(group).max(offset.filter(|offset| *offset < low));
+        if let Some(expired) =
+            reached.and_then(|reached| low.checked_sub(reached)).filter(|expired| *expired > 0)
+        {
+            report_expired(self.sender.progress(), &name, expired);
         }
         let saved = match own {
             Some(_) => saved,
@@ -499,7 +536,7 @@ impl GroupMember {
         };
         let mut sender = self.sender.open(partition, opened);
         // Restored state may buffer records after the group's offset, which advances only once they are flushed.
-        let committable = sender.track_committed_offset(group.unwrap_or(next));
+        let committable = sender.track_committed_offset(group.unwrap_or(next), CommitPoint::Delivered);
         let now = Instant::now();
         AssignedPartition {
             sender: Some(sender),
@@ -508,6 +545,7 @@ impl GroupMember {
             records: 0,
             since: now,
             next,
+            skipped: SkippedOffsets::default(),
             committed,
             has_group_offset: committed.is_some(),
             history,
@@ -575,6 +613,7 @@ impl GroupMember {
 
     /// Drains all partitions, commits and leaves the group.
     fn leave(&mut self) {
+        self.check_skipped();
         let parts: Vec<TopicPartition> = self.assigned.keys().cloned().collect();
         if self.mode.once {
             for state in self.assigned.values_mut() {
@@ -671,6 +710,7 @@ fn buffer_message(
     }
     record.write(&mut reading.pending);
     reading.records += 1;
+    reading.skipped.add(reading.next..offset);
     reading.next = offset + 1;
     reading.history.record(offset, time_ms.unwrap_or(0));
     reading.last_record_at = Instant::now();

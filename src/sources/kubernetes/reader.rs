@@ -514,9 +514,9 @@ impl RunReader {
             (ResponseEnd::Clean, Some(error)) => ResponseEnd::Gone(ClusterError::Kubelet(error)),
             (ResponseEnd::Clean, None) => {
                 if !follows && !is_confirming && self.cursor.finish(&lines.scan) {
-                    self.report_rotation(self.cursor.latest, None)?;
+                    self.report_rotation(GapCause::Rotation, self.cursor.latest, None)?;
                 } else if has_ended && self.cursor.latest.is_none() && unwatched.is_some() {
-                    self.report_rotation(unwatched, None)?;
+                    self.report_rotation(GapCause::SuspectedRotation, unwatched, None)?;
                 }
                 ResponseEnd::Clean
             }
@@ -621,11 +621,11 @@ impl RunReader {
         match self.cursor.judge(&mut lines.scan, time, line, now) {
             Verdict::Skip => return Ok(true),
             Verdict::Abandon => return Ok(false),
-            Verdict::DeliverAfterGap => self.report_rotation(after, Some(time))?,
+            Verdict::DeliverAfterGap => self.report_rotation(GapCause::Rotation, after, Some(time))?,
             Verdict::Deliver => {}
         }
         if let Some(from) = self.unwatched_from.take().filter(|from| time - from > FIRST_LINE_DELAY) {
-            self.report_rotation(Some(from), Some(time))?;
+            self.report_rotation(GapCause::SuspectedRotation, Some(from), Some(time))?;
         }
         let mut header = [0; HEADER_LEN];
         header[4..].copy_from_slice(&(line.len() as u32 + 1).to_be_bytes());
@@ -635,11 +635,16 @@ impl RunReader {
         Ok(true)
     }
 
-    fn report_rotation(&mut self, after: Option<Nanos>, before: Option<Nanos>) -> Result<(), Stopped> {
+    fn report_rotation(
+        &mut self,
+        cause: GapCause,
+        after: Option<Nanos>,
+        before: Option<Nanos>,
+    ) -> Result<(), Stopped> {
         let [after, before] = [("after", after.max(self.since)), ("and before", before)]
             .map(|(word, time)| time.map(|time| format!(" {word} {}", to_rfc3339(time))).unwrap_or_default());
         let text = format!("any lines{after}{before} were rotated away before they could be read");
-        self.shared.report_gap(GapCause::Rotation, &self.name, &self.origin, &text);
+        self.shared.report_gap(cause, &self.name, &self.origin, &text);
         self.partition
             .send_marker(unix_now(), self.position(false), FlushReason::EndOfText)
             .then_some(())

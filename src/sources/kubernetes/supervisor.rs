@@ -13,8 +13,8 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
+use super::Kubernetes;
 use super::reader::{ReaderContext, ReaderEnd, RunName, RunPosition, RunReader};
-use super::{KIND, Kubernetes};
 use crate::event::{NO_TIME, Nanos, ObservedElsewhere, Origin, SECOND, SharedOrigin, nanos, unix_now};
 use crate::input::lifecycle::{LifecycleSender, lifecycle_container, saved_event_time};
 use crate::input::start_times::{SelectionKey, SelectionStart, StartTimes};
@@ -91,7 +91,7 @@ pub(super) async fn run(
     let (sender, stop, started_at) = (Arc::new(sender), shutdown.clone(), unix_now());
     let key = SelectionKey::new(&source.engine, &source.selection, Some(source.logs));
     let selection_start = mode.from_now.then(|| SelectionStart::record(&sender, key, started_at));
-    let health = sender.progress().sources.add(KIND.name);
+    let health = sender.health().clone();
     let cluster = tokio::select! {
         connected = connect(&source, &sender, &health, mode) => connected?,
         _ = shutdown.wait_for(|stop| *stop) => return Ok(()),
@@ -178,11 +178,11 @@ async fn connect(
         if mode.once {
             return Err(SourceError::Nothing(error.to_string()));
         }
-        sender.ready();
         if health.failure().is_none() {
             tracing::warn!("{error}\n  waiting for it");
         }
         health.set_failure(Some(error.to_string()));
+        sender.ready();
         sleep(backoff.next_delay()).await;
     }
 }

@@ -5,6 +5,7 @@ pub mod calls;
 pub mod containers;
 pub mod export;
 pub mod forwarder;
+pub mod gate;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod loki;

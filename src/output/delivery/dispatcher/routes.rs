@@ -19,6 +19,11 @@ const MAX_ROUTES: usize = 100_000;
 /// The hash of a group. It names the group's spool directory, so it is stable across releases.
 pub type GroupKey = u64;
 
+/// The key of a frame in the request group `group`.
+pub fn group_key(sink: &dyn NetworkSink, group: &str, frame: &RequestFrame<'_>) -> GroupKey {
+    xxh3_64_with_seed(group.as_bytes(), xxh3_64(sink.retry_group(frame)))
+}
+
 /// A group that fails while others succeed, and needs a queue.
 #[derive(Debug)]
 pub struct FailingGroup {
@@ -53,12 +58,8 @@ impl<'a> Routes<'a> {
         self.changes.take()
     }
 
-    fn key(&self, group: &str, frame: &RequestFrame<'_>) -> GroupKey {
-        xxh3_64_with_seed(group.as_bytes(), xxh3_64(self.sink.retry_group(frame)))
-    }
-
     pub(super) fn queue_of(&self, group: &str, frame: &RequestFrame<'_>) -> Option<GroupKey> {
-        self.queue_by_group.get(&self.key(group, frame)).copied()
+        self.queue_by_group.get(&group_key(self.sink, group, frame)).copied()
     }
 
     /// Routes a group to a queue of its own.
@@ -82,7 +83,7 @@ impl<'a> Routes<'a> {
         reason: &str,
         retry_at: Instant,
     ) -> bool {
-        let key = self.key(group, frame);
+        let key = group_key(self.sink, group, frame);
         let changes = if self.queue_by_group.contains_key(&key) {
             None
         } else if self.is_enabled && self.queues.len() < MAX_QUEUES {

@@ -1,0 +1,221 @@
+//! `template: true` and `data_stream: true` beside the templates of other writers.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::harness::mock_server::{HttpReply, MockServer};
+use crate::harness::search::{Search, both, opensearch};
+use crate::harness::{ProcessOutput, SEED, mcpp, read_dead_letters, spooled, test_dir, write_file};
+
+/// Sends one line of 2026-01-27 from the deployment `demo`.
+fn forward(dir: &Path, url: &str, mut settings: Value) -> ProcessOutput {
+    settings["endpoints"] = json!([url]);
+    let pipeline = json!({
+        "sources": { "in": { "file": { "paths": ["in.log"], "deployment": "demo" } } },
+        "stages": [{ "parse": "auto" }],
+        "sinks": { "out": { "elasticsearch": settings, "spool": true } },
+    });
+    write_file(
+        dir,
+        "in.log",
+        r#"{"time":"2026-01-27T16:47:30Z","msg":"one","user":{"id":7}}"#.to_owned() + "\n",
+    );
+    write_file(dir, "p.yaml", pipeline.to_string());
+    mcpp(["run", "p.yaml", "--once", "--data-dir=data"]).current_dir(dir).output().assert_code(0)
+}
+
+fn put(search: &Search, path: &str, body: &Value) {
+    let (status, answer) = search.request("PUT", path, Some(body));
+    assert_eq!(status, 200, "{path}: {answer}");
+}
+
+/// The mappings that a new index of this name gets.
+fn mappings_of(search: &Search, index: &str) -> Value {
+    search.request("POST", &format!("_index_template/_simulate_index/{index}"), None).1["template"]["mappings"].take()
+}
+
+/// Creates an index, and returns its mappings and aliases.
+fn create(search: &Search, index: &str) -> (Value, Value) {
+    put(search, index, &json!({ "settings": { "number_of_replicas": 0 } }));
+    let mut found = search.request("GET", index, None).1[index].take();
+    search.request("DELETE", index, None);
+    (found["mappings"].take(), found["aliases"].take())
+}
+
+#[test]
+#[ignore = "needs search"]
+fn similar_templates_stay_unchanged_and_in_effect() {
+    const OWN: [&str; 5] = ["-%Y.%m.%d", "-%F", "-%{+xxxx.ww}", "-{deployment}", "-{deployment}-%Y.%m"];
+    // The rest of a pattern, and of an index that it is for.
+    const THEIRS: [(&str, &str); 6] = [
+        ("-*-*", "-web-default"),
+        ("-audit*", "-audit-2026.01"),
+        ("-*", "-2026.01.27-nginx"),
+        ("*", "s-2026.01.27"),
+        ("-*.old", "-2026.01.old"),
+        ("-errors", "-errors"),
+    ];
+    let search = opensearch();
+    let mut random = SEED;
+    let mut pick = |count: usize| {
+        random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (random >> 33) as usize % count
+    };
+
+    for round in 0..15 {
+        let indices = search.indices("beside");
+        let name = &indices.name;
+        let own = format!("{name}{}", OWN[round % OWN.len()]);
+        let (pattern, index) = THEIRS[pick(THEIRS.len())];
+        let index = format!("{name}{index}");
+        let priority = [None, Some(0), Some(10), Some(100), Some(200)][pick(5)];
+
+        let content = json!({ "mappings": { "properties": { "theirs": { "type": "ip" } } }, "aliases": { format!("alias-{name}"): {} } });
+        let (path, mut body) = match priority {
+            Some(priority) => {
+                (format!("_index_template/{name}"), json!({ "priority": priority, "template": content }))
+            }
+            None => (format!("_template/{name}"), content),
+        };
+        body["index_patterns"] = json!([format!("{name}{pattern}")]);
+        put(&search, &path, &body);
+        let installed = search.request("GET", &path, None);
+        let (mappings, aliases) = create(&search, &index);
+
+        let dir = test_dir();
+        let output = forward(dir.path(), search.url(), json!({ "index": own, "template": true }));
+
+        let situation = format!("{own} beside {pattern} with {priority:?}: {}", output.stderr);
+        let (later_mappings, later_aliases) = create(&search, &index);
+        assert_eq!(search.request("GET", &path, None), installed, "{situation}");
+        assert_eq!((later_mappings, later_aliases), (mappings, aliases), "{situation}");
+        assert_eq!(search.count(&format!("{name}-*")), 1, "{situation}");
+        search.request("DELETE", &path, None);
+        search.request("DELETE", &format!("_template/mcpp-{name}*"), None);
+    }
+}
+
+#[test]
+#[ignore = "needs search"]
+fn pipelines_whose_indices_share_a_prefix_each_get_their_template() {
+    for search in both() {
+        let indices = search.indices("prefix");
+        let name = &indices.name;
+        let sinks = [
+            ("-{deployment}", "-demo", "flat"),
+            ("-%Y.%m.%d", "-2026.01.27", "ecs"),
+            ("-errors-%Y.%m.%d", "-errors-2026.01.27", "flat"),
+            ("-errors-{deployment}", "-errors-demo", "ecs"),
+        ];
+        for (own, _, format) in sinks {
+            let settings = json!({ "index": format!("{name}{own}"), "template": true, "format": format });
+            forward(test_dir().path(), search.url(), settings);
+        }
+
+        for (_, index, format) in sinks {
+            let index = format!("{name}{index}");
+            let properties = &mappings_of(&search, &index)["properties"];
+            assert_eq!(properties["mcp"].is_object(), format == "ecs", "{index}: {properties}");
+            assert_eq!(properties["record_json"].is_object(), format == "flat", "{index}: {properties}");
+            assert_eq!(search.count(&index), 1, "{index}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs search"]
+fn the_wide_templates_of_earlier_releases_are_narrowed() {
+    for search in both() {
+        let indices = search.indices("wide");
+        let name = &indices.name;
+        let patterns = [format!("{name}-*")];
+        let content = json!({ "mappings": { "properties": { "added": { "type": "ip" } } } });
+        let native = json!({ "index_patterns": patterns, "priority": 200, "_meta": { "mcpp": 2 }, "template": content });
+        let beats = json!({ "index_patterns": patterns, "order": -1, "mappings": content["mappings"] });
+
+        for (api, body, format) in [("_index_template", native, "flat"), ("_template", beats, "beats")] {
+            let path = format!("{api}/mcpp-{name}");
+            put(&search, &path, &body);
+            let settings = json!({ "index": format!("{name}-%Y.%m.%d"), "template": true, "format": format });
+            forward(test_dir().path(), search.url(), settings);
+
+            let has_added = |index: &str| {
+                create(&search, &format!("{name}-{index}")).0["properties"]["added"].is_object()
+            };
+            assert_eq!([has_added("2026.02.01"), has_added("web-default")], [true, false], "{format}");
+            search.request("DELETE", &path, None);
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs search"]
+fn a_data_stream_without_a_template_does_not_become_a_plain_index() {
+    for search in both() {
+        let indices = search.indices("stream");
+        let dir = test_dir();
+        let mut settings = json!({ "index": indices.name, "data_stream": true });
+
+        forward(dir.path(), search.url(), settings.clone()).assert_stderr_contains("no index template makes");
+        assert_eq!(search.request("GET", &indices.name, None).0, 404);
+        assert_eq!(spooled(&dir.path().join("data")), 1);
+
+        settings["template"] = json!(true);
+        forward(dir.path(), search.url(), settings);
+        assert_eq!(search.request("GET", &format!("_data_stream/{}", indices.name), None).0, 200);
+        assert_eq!(search.count(&indices.name), 1);
+    }
+}
+
+/// A server that answers each document with the item that `answer` makes of its action and its source.
+fn bulk_server(answer: fn(&Value, &Value) -> Value) -> MockServer {
+    MockServer::start(move |request| match request.path.split('?').next() {
+        Some("/_bulk") => {
+            let items: Vec<Value> =
+                request.lines().chunks(2).map(|pair| answer(&pair[0], &pair[1])).collect();
+            let has_errors = items.iter().any(|item| item["status"] != 201);
+            let items: Vec<Value> = items.iter().map(|item| json!({ "create": item })).collect();
+            HttpReply::json(200, &json!({ "errors": has_errors, "items": items }))
+        }
+        Some("/_cat/indices") => HttpReply::status(200),
+        _ => HttpReply::status(404),
+    })
+}
+
+#[test]
+fn a_document_in_the_failure_store_is_stored_in_another_form() {
+    let dir = test_dir();
+    let server = bulk_server(|_, document| match document["user"].is_object() {
+        true => json!({ "status": 201, "failure_store": "used" }),
+        false => json!({ "status": 201 }),
+    });
+
+    forward(dir.path(), &server.url(), json!({})).assert_stderr_contains("failure store");
+
+    let last = server.requests().pop().unwrap();
+    assert!(last.path.contains("items.*.failure_store"), "{}", last.path);
+    assert_eq!(last.lines()[1]["record_json"], r#"{"user":{"id":7}}"#);
+}
+
+#[test]
+fn a_serverless_collection_gets_documents_without_ids() {
+    let dir = test_dir();
+    let server = bulk_server(|action, _| {
+        let reason = "Document ID is not supported in create/index operation request";
+        match action["create"]["_id"].is_string() {
+            true => {
+                json!({ "status": 400, "error": { "type": "illegal_argument_exception", "reason": reason } })
+            }
+            false => json!({ "status": 201 }),
+        }
+    });
+    let aws = json!({ "service": "aoss", "region": "eu-west-1", "access_key_id": "id", "secret_access_key": "secret" });
+
+    forward(dir.path(), &server.url(), json!({ "auth": { "aws": aws } }))
+        .assert_stderr_contains("refuses document ids");
+
+    assert_eq!(read_dead_letters(&dir.path().join("data"), "out"), Vec::<Value>::new());
+    assert_eq!(server.requests().pop().unwrap().lines()[1]["user"], json!({ "id": 7 }));
+    mcpp(["check", "--connect", "p.yaml"]).current_dir(dir.path()).output().assert_code(0);
+}
