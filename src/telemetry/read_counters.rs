@@ -15,7 +15,7 @@ pub enum GapCause {
     Rotation,
     /// A container was removed, possibly with unread output.
     Removal,
-    /// A log starts later than expected, so it may have been rotated unread.
+    /// A log was emptied or starts late, so lines may have been rotated away unread.
     SuspectedRotation,
     /// A broker deleted unread records.
     Retention,

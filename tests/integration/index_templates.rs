@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::harness::mock_server::{HttpReply, MockServer};
-use crate::harness::search::{Search, both, opensearch};
+use crate::harness::search::{Search, both, elasticsearch, opensearch};
 use crate::harness::{ProcessOutput, SEED, mcpp, read_dead_letters, spooled, test_dir, write_file};
 
 /// Sends one line of 2026-01-27 from the deployment `demo`.
@@ -152,19 +152,24 @@ fn the_wide_templates_of_earlier_releases_are_narrowed() {
 #[test]
 #[ignore = "needs search"]
 fn a_data_stream_without_a_template_does_not_become_a_plain_index() {
-    for search in both() {
+    // That build of Elasticsearch has no data streams.
+    for (search, cause) in
+        [(opensearch(), "no index template makes"), (elasticsearch(), "has no data streams")]
+    {
         let indices = search.indices("stream");
         let dir = test_dir();
         let mut settings = json!({ "index": indices.name, "data_stream": true });
 
-        forward(dir.path(), search.url(), settings.clone()).assert_stderr_contains("no index template makes");
+        forward(dir.path(), search.url(), settings.clone()).assert_stderr_contains(cause);
         assert_eq!(search.request("GET", &indices.name, None).0, 404);
         assert_eq!(spooled(&dir.path().join("data")), 1);
 
-        settings["template"] = json!(true);
-        forward(dir.path(), search.url(), settings);
-        assert_eq!(search.request("GET", &format!("_data_stream/{}", indices.name), None).0, 200);
-        assert_eq!(search.count(&indices.name), 1);
+        if search.url() == opensearch().url() {
+            settings["template"] = json!(true);
+            forward(dir.path(), search.url(), settings);
+            assert_eq!(search.request("GET", &format!("_data_stream/{}", indices.name), None).0, 200);
+            assert_eq!(search.count(&indices.name), 1);
+        }
     }
 }
 

@@ -127,7 +127,7 @@ fn gap(cause: GapCause, time: Nanos, log: &str) -> Violation {
         GapCause::SuspectedRotation => (
             Severity::Warning,
             "suspected_gap",
-            "The log starts late, so its first lines may have been rotated away.",
+            "The log was emptied or starts late, so some lines may be missing.",
         ),
         GapCause::Removal => {
             (Severity::Warning, "removal", "The container was removed, so its last lines may be missing.")

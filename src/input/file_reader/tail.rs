@@ -46,6 +46,7 @@ use crate::input::idle_timer::{self, IdleTimer};
 use crate::input::sender::{BufferPermit, Position};
 use crate::input::{InlineLane, PartitionSender, PartitionStart, RunMode, SourceSender};
 use crate::telemetry::failpoint;
+use crate::telemetry::read_counters::GapCause;
 
 mod export_parts;
 mod skip_backlog;
@@ -1185,6 +1186,7 @@ impl Tail {
             }
             Some(_) => {
                 let name = &*self.target.name;
+                cx.sender.progress().read.record_gap(GapCause::SuspectedRotation, name);
                 tracing::warn!(partition = %name, "the file was emptied; lines written just before may be missing");
             }
             None => {

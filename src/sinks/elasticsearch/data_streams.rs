@@ -71,6 +71,9 @@ async fn create(cluster: &Cluster, name: &str) -> Result<Option<String>, Request
 
     // An account that may only write cannot tell, and any other obstacle shows in the response to the documents.
     let created = ask(cluster, Method::PUT, &stream).await?;
+    if created.status == 405 {
+        return Ok(Some("the server has no data streams; remove `data_stream`".to_owned()));
+    }
     let lacks_template = String::from_utf8_lossy(&created.body).contains("matching index template");
     Ok(lacks_template.then(|| {
         format!("no index template makes `{name}` a data stream; install one, or set `template: true`")

@@ -81,10 +81,17 @@ impl<'a> IndexTemplate<'a> {
         match (own, placement) {
             (Some(_), _) => self.update(&name, placement, &legacy, desired).await,
             (None, Placement::Composable(priority)) => self.create(&name, priority, desired).await,
-            // Only a composable template can create a data stream.
-            (None, Placement::Legacy) if self.data_stream => Ok(()),
-            (None, Placement::Legacy) => self.install_legacy(&legacy, desired).await.map(drop),
+            (None, Placement::Legacy) if self.may_be_legacy() => {
+                self.install_legacy(&legacy, desired).await.map(drop)
+            }
+            (None, Placement::Legacy) => Ok(()),
         }
+    }
+
+    /// A legacy template cannot create a data stream. It is merged into every index that it matches, which for a name with
+    /// fields would be the rival's.
+    fn may_be_legacy(&self) -> bool {
+        !self.data_stream && self.names.today.is_some()
     }
 
     /// Fetches a list of templates. A server without the API has none, and so has one that refuses an optional list.
@@ -125,10 +132,14 @@ impl<'a> IndexTemplate<'a> {
     fn warn_about_rivals(&self, others: &[InstalledTemplate], placement: Placement) {
         let rivals = self.names.rivals(others).filter(|rival| !rival.is_marked);
         let names: Vec<&str> = rivals.map(|rival| rival.name.as_str()).take(5).collect();
+        let consequence = match placement {
+            Placement::Legacy if !self.may_be_legacy() => "so mcpp adds no template that would replace them",
+            _ => "and keep precedence over mcpp's",
+        };
         if !names.is_empty() && (self.names.today.is_none() || placement == Placement::Legacy) {
             tracing::warn!(
-                "the index templates {} also match names like {}, and keep precedence over mcpp's; \
-                 if they match this sink's indices, change `index`",
+                "the index templates {} also match names like {}, {consequence}; \
+                 start `index` with a name that they do not match",
                 names.join(", ").escape_debug(),
                 self.wide_pattern
             );
@@ -179,7 +190,7 @@ impl<'a> IndexTemplate<'a> {
             Placement::Legacy => {
                 let upgraded = definition::upgrade(found.clone(), &desired, self.format);
                 let is_plain = upgraded["data_stream"].is_null() && upgraded["composed_of"][0].is_null();
-                if is_plain && self.install_legacy(legacy, upgraded).await? {
+                if is_plain && self.may_be_legacy() && self.install_legacy(legacy, upgraded).await? {
                     let deleted =
                         self.cluster.request(Method::DELETE, &path, |request| request, SHORT_RESPONSE_LIMIT);
                     return warn_if_refused(name, deleted.await.and_then(|(reply, to)| reply.check(&to)));

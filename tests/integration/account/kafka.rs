@@ -17,6 +17,15 @@ use crate::harness::{WAIT_TIMEOUT, mcpp, scrape, spooled, test_dir, wait_until, 
 
 const TOPIC: &str = "logs";
 
+/// A broker that ends the connection at each of these requests is as good as down. `broker_down` is not safe beside
+/// threads that start processes.
+const APIS: [RDKafkaApiKey; 8] = {
+    use RDKafkaApiKey::{
+        Fetch, FindCoordinator, Heartbeat, InitProducerId, ListOffsets, Metadata, OffsetFetch, Produce,
+    };
+    [Fetch, FindCoordinator, Heartbeat, InitProducerId, ListOffsets, Metadata, OffsetFetch, Produce]
+};
+
 /// The side of the topic that the test takes.
 enum Client {
     Producer(BaseProducer),
@@ -87,7 +96,10 @@ impl Rig for Brokers {
     fn apply(&mut self, kind: Break) {
         let refuse = |error| self.cluster.request_errors(self.api(), &[error; 10_000]);
         match kind {
-            Break::Absent | Break::GoneLater => self.cluster.broker_down(1).unwrap(),
+            Break::Absent | Break::GoneLater => {
+                let disconnect = [RDKafkaRespErr::RD_KAFKA_RESP_ERR__TRANSPORT; 10_000];
+                APIS.iter().for_each(|api| self.cluster.request_errors(*api, &disconnect));
+            }
             Break::Hanging => self.cluster.broker_round_trip_time(1, WAIT_TIMEOUT).unwrap(),
             Break::RefusingCredentials => {
                 refuse(RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED)
@@ -103,13 +115,8 @@ impl Rig for Brokers {
             return self.producer().unwrap().flush(WAIT_TIMEOUT).unwrap();
         }
 
-        self.cluster.clear_request_errors(self.api());
+        APIS.iter().for_each(|api| self.cluster.clear_request_errors(*api));
         self.cluster.broker_round_trip_time(1, Duration::ZERO).unwrap();
-        // Only new connections are free of the delayed responses.
-        if kind == Break::Hanging {
-            self.cluster.broker_down(1).unwrap();
-        }
-        self.cluster.broker_up(1).unwrap();
     }
 
     fn feed(&mut self, dir: &Path, line: &str) {

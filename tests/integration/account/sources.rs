@@ -1,7 +1,9 @@
 //! The inputs of the sources.
 
+use std::fs::{File, Permissions};
+use std::io::Write as _;
 use std::net::TcpListener;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
@@ -11,11 +13,11 @@ use super::{Breaks, Rig};
 use crate::harness::gate::{Gate, GateState};
 use crate::harness::mock_cluster::MockCluster;
 use crate::harness::services::{Container, docker, unique};
-use crate::harness::{Mcpp, append, scrape, write_file};
+use crate::harness::{Mcpp, scrape, write_file};
 
 pub(super) fn breaks(kind: &str) -> Breaks {
     match kind {
-        // A missing file is an idle one. Permissions do not apply to root, so a link that loops stands in for them.
+        // A missing file is an idle one.
         "file" | "container_files" => {
             (&[RefusingCredentials, RemovedUnread], |kind, dir| Box::new(LogFile::new(kind, dir)))
         }
@@ -78,14 +80,13 @@ impl Rig for Listener {
 struct LogFile {
     kind: &'static str,
     path: PathBuf,
-    /// Where lines are written.
-    written: PathBuf,
+    file: File,
 }
 
 impl LogFile {
     fn new(kind: &'static str, dir: &Path) -> LogFile {
         let path = PathBuf::from(write_file(dir, "logs/app.log", ""));
-        LogFile { kind, written: path.clone(), path }
+        LogFile { kind, file: File::options().append(true).open(&path).unwrap(), path }
     }
 }
 
@@ -94,26 +95,31 @@ impl Rig for LogFile {
         json!({ self.kind: { "paths": [self.path] } })
     }
 
+    fn command(&self, command: Mcpp) -> Mcpp {
+        command.without_privileges()
+    }
+
     fn apply(&mut self, kind: Break) {
+        // An open file stays readable, so a rotation brings the new permissions.
         if kind == RefusingCredentials {
-            self.written = self.path.with_file_name("next");
-            std::fs::write(&self.written, "").unwrap();
+            let next = self.path.with_file_name("next");
+            self.file = File::create(&next).unwrap();
+            self.file.set_permissions(Permissions::from_mode(0o000)).unwrap();
             std::fs::rename(&self.path, self.path.with_extension("log.1")).unwrap();
-            symlink(&self.path, &self.path).unwrap();
+            std::fs::rename(&next, &self.path).unwrap();
         }
     }
 
     fn repair(&mut self, kind: Break) {
         match kind {
-            RemovedUnread => std::fs::write(&self.path, "").unwrap(),
-            _ => std::fs::rename(&self.written, &self.path).unwrap(),
+            RemovedUnread => self.file.set_len(0).unwrap(),
+            _ => self.file.set_permissions(Permissions::from_mode(0o600)).unwrap(),
         }
-        self.written.clone_from(&self.path);
     }
 
     fn feed(&mut self, _: &Path, line: &str) {
         let record = json!({ "log": format!("{line}\n"), "stream": "stdout", "time": now() });
-        append(&self.written, format!("{record}\n"));
+        self.file.write_all(format!("{record}\n").as_bytes()).unwrap();
     }
 }
 
@@ -175,6 +181,7 @@ impl ApiServer {
         let config = config.replace(&cluster.server.url(), &format!("http://{}", gate.address));
         std::fs::write(cluster.kubeconfig(), config).unwrap();
 
+        cluster.objects().answers_all_watches = true;
         let pod = cluster.objects().find("Pod", "github");
         let log = format!("{}/server", pod["metadata"]["name"].as_str().unwrap());
         ApiServer { cluster, gate, log }

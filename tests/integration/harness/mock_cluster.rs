@@ -22,6 +22,8 @@ pub struct Objects {
     pub logs: HashMap<String, String>,
     /// The status for each path that contains a text.
     pub refusals: Vec<(&'static str, u16)>,
+    /// Answer the watches of all kinds, as a test that outlasts the client's timeout needs.
+    pub answers_all_watches: bool,
 }
 
 impl Objects {
@@ -131,8 +133,12 @@ fn answer(objects: &Mutex<Objects>, request: &RecordedRequest) -> HttpReply {
             &json!({ "metadata": { "resourceVersion": own.events.len().to_string() }, "items": items }),
         );
     }
+    let answers_all = own.answers_all_watches;
     drop(own);
-    if kind != "Pod" {
+    if kind != "Pod" && answers_all {
+        std::thread::sleep(Duration::from_secs(2));
+        return HttpReply::status(200);
+    } else if kind != "Pod" {
         return HttpReply::Hang;
     }
     let version: usize = parameter("resourceVersion").unwrap().parse().unwrap();

@@ -122,8 +122,21 @@ impl Mcpp {
     pub fn max_open_files(self, limit: u32) -> Mcpp {
         let inherit = "for _ in {1..40}; do exec {fd}</dev/null; done";
         let script = format!(r#"{inherit}; ulimit -n $(({limit} + $(ls /dev/fd | wc -l))); exec "$0" "$@""#);
-        let mut command = Command::new("bash");
-        command.args(["-c", &script]).arg(self.command.get_program()).args(self.command.get_args());
+        self.wrap("bash", &["-c", &script])
+    }
+
+    /// Makes file permissions apply to the process, also if its user is root.
+    pub fn without_privileges(self) -> Mcpp {
+        match rustix::process::geteuid().is_root() {
+            true => self.wrap("setpriv", &["--bounding-set=-all", "--inh-caps=-all"]),
+            false => self,
+        }
+    }
+
+    /// Runs the command through a program.
+    fn wrap(self, program: &str, args: &[&str]) -> Mcpp {
+        let mut command = Command::new(program);
+        command.args(args).arg(self.command.get_program()).args(self.command.get_args());
         command.env_clear().envs(self.command.get_envs().filter_map(|(key, value)| Some((key, value?))));
         command.current_dir(self.command.get_current_dir().unwrap_or(Path::new(".")));
         Mcpp { command, ..self }
