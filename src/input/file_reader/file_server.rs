@@ -336,8 +336,9 @@ impl FileServer {
 
     /// Why no file can be read. A single unreadable one among others counts only as a loss.
     fn failure(&self) -> Option<String> {
-        let first = self.tails.first()?.tail.failure()?;
-        self.tails.iter().all(|slot| slot.tail.failure().is_some()).then(|| first.to_owned())
+        let mut current = self.tails.iter().map(|slot| &slot.tail).filter(|tail| !tail.is_renamed());
+        let first = current.next()?.failure()?;
+        current.all(|tail| tail.failure().is_some()).then(|| first.to_owned())
     }
 
     /// Steps each tail that has work, with up to `concurrency` awake. Returns whether any made progress, or `None` on
