@@ -215,6 +215,7 @@ impl Stdin {
     ) -> Result<(), SourceError> {
         let failed = |cause| SourceError::Read { name: "standard input".to_owned(), cause };
         let pieces = spawn_reader(input).map_err(failed)?;
+        sender.health().record_start();
         let mut input = self.read_head(pieces, shutdown);
         if let Some(options) = sender.exports()
             && let Some(export) = Export::detect(&input.pending)

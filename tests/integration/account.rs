@@ -261,6 +261,28 @@ fn a_destination_that_rejects_everything_is_paused_at_the_limit_of_dead_letters(
 }
 
 #[test]
+fn a_source_without_input_is_ready() {
+    let dir = test_dir();
+    let listen = || json!({ "listen": format!("127.0.0.1:{}", scrape::port()) });
+    let missing = json!({ "paths": ["missing/*.log"] });
+    let sources = json!({
+        "a": { "stdin": {} }, "b": { "file": missing }, "c": { "container_files": missing },
+        "d": { "http": listen() }, "e": { "otlp": listen() }, "f": { "forward": listen() },
+    });
+    write_file(
+        dir.path(),
+        "p.yaml",
+        json!({ "sources": sources, "sinks": { "out": { "blackhole": {} } } }).to_string(),
+    );
+
+    let port = scrape::port();
+    let run = mcpp(["run", "p.yaml", "--data-dir=data", &format!("--api=127.0.0.1:{port}")]);
+    let process = run.current_dir(dir.path()).start_open(true);
+    wait_until("readiness", || scrape::get(port, "/readyz").is_some());
+    process.stop().assert_code(0);
+}
+
+#[test]
 fn a_source_that_fails_ends_the_process_although_another_runs() {
     let dir = test_dir();
     write_file(dir.path(), "in.log", "");
