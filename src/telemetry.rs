@@ -110,7 +110,7 @@ impl Progress {
         }
     }
 
-    fn source_totals(&self) -> [&Counter; 7] {
+    fn source_totals(&self) -> [&Counter; 8] {
         let Progress { read, follow, .. } = self;
         [
             &read.gaps,
@@ -118,6 +118,7 @@ impl Progress {
             &read.gap_bytes,
             &read.rotations,
             &read.failed,
+            &read.recovered,
             &follow.reconnects,
             &follow.reader_changes,
         ]

@@ -46,6 +46,22 @@ fn matching_files(pattern: &str) -> impl Iterator<Item = PathBuf> {
     found.flatten().filter(|path| path.is_file())
 }
 
+/// Whether it is one of the hidden files that a `file` sink keeps beside its output, `.NAME.mcpp-…`.
+fn is_sink_metadata(path: &Path) -> bool {
+    let is_hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+    is_hidden && path.extension().is_some_and(|extension| extension.as_encoded_bytes().starts_with(b"mcpp-"))
+}
+
+/// The error if permissions hide the pattern's part before its first wildcard. A glob takes that for a missing file.
+fn denied_path(pattern: &str) -> Option<String> {
+    let parts = Path::new(pattern).components();
+    let literal: PathBuf =
+        parts.take_while(|part| !has_wildcard(&part.as_os_str().to_string_lossy())).collect();
+    let error =
+        literal.metadata().err().filter(|error| error.kind() == std::io::ErrorKind::PermissionDenied)?;
+    Some(format!("cannot read {}: {error}", literal.display()))
+}
+
 fn has_wildcard(text: &str) -> bool {
     text.contains(['*', '?', '['])
 }
@@ -119,6 +135,8 @@ pub(crate) struct PathPatterns {
     outputs: Vec<Inode>,
     /// Unreadable directories, dangling symlinks and outputs that were already logged.
     warned: HashSet<PathBuf>,
+    /// Why the last listing may have missed files.
+    failure: Option<String>,
 }
 
 impl PathPatterns {
@@ -179,6 +197,7 @@ impl PathPatterns {
             exclude_names: names,
             outputs: Vec::new(),
             warned: HashSet::new(),
+            failure: None,
         })
     }
 
@@ -188,6 +207,7 @@ impl PathPatterns {
         self.warned.retain(|path| {
             !path.symlink_metadata().is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
         });
+        self.failure = self.include.iter().find_map(|text| denied_path(text));
         let mut found = Vec::new();
         for text in &self.include {
             // Treat the pattern as a literal path if that file exists, even if it contains brackets.
@@ -205,6 +225,8 @@ impl PathPatterns {
                         }
                     }
                     Err(error) => {
+                        self.failure =
+                            Some(format!("cannot read {}: {}", error.path().display(), error.error()));
                         if self.warned.insert(error.path().to_owned()) {
                             tracing::warn!(path = %error.path().display(), cause = %error.error(), "cannot read directory");
                         }
@@ -212,7 +234,7 @@ impl PathPatterns {
                 }
             }
         }
-        found.retain(|path| !self.is_excluded(path));
+        found.retain(|path| !self.is_excluded(path) && !is_sink_metadata(path));
         found.retain(|path| {
             let is_output = self.is_output(path);
             if is_output && self.warned.insert(path.clone()) {
@@ -227,7 +249,12 @@ impl PathPatterns {
 
     /// Whether no directory has changed since the last [`PathPatterns::list`].
     pub(crate) fn is_unchanged(&self) -> bool {
-        self.dirs.iter().all(|(dir, stamp)| stamp.is_current(dir))
+        self.failure.is_none() && self.dirs.iter().all(|(dir, stamp)| stamp.is_current(dir))
+    }
+
+    /// Why the last [`PathPatterns::list`] may have missed files.
+    pub(crate) fn failure(&self) -> Option<&str> {
+        self.failure.as_deref()
     }
 
     /// Whether `path` is included and not excluded.
@@ -236,6 +263,7 @@ impl PathPatterns {
         (self.literals.contains(path) || self.globs.iter().any(matches))
             && !self.is_excluded(path)
             && !self.is_output(path)
+            && !is_sink_metadata(path)
     }
 
     /// The include pattern, as written, that matches `path` directly or through links. The file need not exist.

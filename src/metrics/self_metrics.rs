@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::catalog::{MetricInfo, lookup};
 use super::{MetricLabel, MetricValue, MetricsSnapshot, Series};
 use crate::event::time::process_start;
-use crate::telemetry::account::{Account, Component};
+use crate::telemetry::account::{Account, Component, Fault};
 use crate::telemetry::health::{SinkHealth, SourceHealth};
 use crate::telemetry::receive_counters::RECEIVE;
 use crate::telemetry::{BranchSnapshot, Progress};
@@ -84,7 +84,9 @@ const READERS: &[(&MetricInfo, CounterReader)] = &[
     ),
     (
         lookup("mcpp_source_failing"),
-        CounterReader::Source(|source, account| Some(account.fault_of(&source.component()).is_some().into())),
+        CounterReader::Source(|source, account| {
+            Some(account.fault_of(&source.component()).is_some_and(Fault::blocks_readiness).into())
+        }),
     ),
     (lookup("mcpp_source_lag_records"), CounterReader::Source(|source, _| source.lag())),
     (lookup("mcpp_source_gaps_total"), CounterReader::Total(|progress| progress.read.gaps.get())),

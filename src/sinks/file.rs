@@ -298,10 +298,11 @@ impl FileSink {
             fs::create_dir_all(dir)?;
         }
         let initial_state = saved;
+        let saved_inode = initial_state.and_then(|saved| saved.get("inode")?.as_u64());
         let saved = initial_state
             .and_then(|saved| Some((saved.get("generation")?.as_u64()?, saved.get("length")?.as_u64()?)));
-        let earlier =
-            EarlierRuns { generation: saved.map(|(generation, _)| generation), has_ids: self.by_id };
+        let earlier_generation = saved.filter(|_| saved_inode.is_none()).map(|(generation, _)| generation);
+        let earlier = EarlierRuns { generation: earlier_generation, has_ids: self.by_id };
         let mut rotated = RotatedFiles::open(&self.path, earlier)?;
         let (file, regular) = open(&self.path, self.mode)?;
         if regular && saved.is_none() && !self.settings.append {
@@ -314,7 +315,6 @@ impl FileSink {
         if regular {
             let lines_end = rotated_files::end_of_lines(&file, length)?;
             let inode = file.metadata()?.ino();
-            let saved_inode = initial_state.and_then(|saved| saved.get("inode")?.as_u64());
             let is_resumed = saved.is_some_and(|(old, _)| {
                 old < generation || saved_inode.is_none_or(|saved_inode| saved_inode == inode)
             });

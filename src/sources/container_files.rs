@@ -384,6 +384,10 @@ impl PathsProvider for ContainerLogs {
         self.source.paths.is_unchanged() && self.pods.as_ref().is_none_or(|pods| !pods.is_waiting())
     }
 
+    fn failure(&self) -> Option<&str> {
+        self.source.paths.failure()
+    }
+
     fn matches_path(&self, path: &Path) -> bool {
         self.source.paths.matches_path(path)
     }

@@ -196,6 +196,10 @@ impl PathsProvider for GlobPaths {
         self.paths.is_unchanged()
     }
 
+    fn failure(&self) -> Option<&str> {
+        self.paths.failure()
+    }
+
     fn matches_path(&self, path: &Path) -> bool {
         let Some(files) = &self.unwrapped else { return self.paths.matches_path(path) };
         (self.paths.matches_path(path) || files.names.contains_key(path)) && !files.replaced.contains(path)

@@ -27,12 +27,12 @@ use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, stream_schema};
 use crate::net::kafka::client_config;
 
-mod backlog;
 mod connection;
 mod consumer;
 mod context;
 mod offset_history;
 mod record_codec;
+mod skipped_offsets;
 
 use connection::ConnectionStatus;
 use consumer::GroupMember;

@@ -9,45 +9,8 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use super::Progress;
+pub use super::health::{Component, Impact};
 use super::health::{Failing, SinkHealth, SourceHealth, UNREADY_AFTER};
-use crate::wording::count;
-
-/// A part of a pipeline.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Component {
-    /// The pipeline itself, before its parts exist.
-    Pipeline,
-    /// A source.
-    Source {
-        /// Its name in the pipeline file.
-        name: String,
-        /// Its kind, such as `docker`.
-        kind: &'static str,
-    },
-    /// A sink, by its name.
-    Sink(String),
-}
-
-impl fmt::Display for Component {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Component::Pipeline => f.write_str("pipeline"),
-            Component::Source { name, .. } => write!(f, "source {name}"),
-            Component::Sink(name) => write!(f, "sink {name}"),
-        }
-    }
-}
-
-/// How much of a component's work a fault stops.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Impact {
-    /// All of it, because the component has not started.
-    Starting,
-    /// All of it.
-    Whole,
-    /// That for some groups of a sink's events. Taking the pipeline out of service would stop the others too.
-    Partial,
-}
 
 /// A reason why data does not flow at present.
 #[derive(Clone, Debug)]
@@ -76,7 +39,7 @@ impl Fault {
     pub fn blocks_readiness(&self) -> bool {
         match self.component {
             Component::Sink(_) => self.impact == Impact::Whole && self.lasted >= UNREADY_AFTER,
-            Component::Pipeline | Component::Source { .. } => true,
+            Component::Pipeline | Component::Source { .. } => self.impact != Impact::Partial,
         }
     }
 }
@@ -107,14 +70,14 @@ pub struct Loss {
 
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counted = |noun| count(self.count, noun);
+        let count = self.count;
         match &self.cause {
-            LossCause::Gaps => write!(f, "{} with records that were deleted unread", counted("gap")),
-            LossCause::SuspectedGaps => write!(f, "{} in which records may be missing", counted("gap")),
-            LossCause::UnreadableLogs => write!(f, "{} could not be read completely", counted("log")),
-            LossCause::DeadLetters(sink) => write!(f, "sink {sink}: {}", counted("dead letter")),
+            LossCause::Gaps => write!(f, "gaps with records that were deleted unread: {count}"),
+            LossCause::SuspectedGaps => write!(f, "gaps in which records may be missing: {count}"),
+            LossCause::UnreadableLogs => write!(f, "logs that could not be read completely: {count}"),
+            LossCause::DeadLetters(sink) => write!(f, "dead letters of sink {sink}: {count}"),
             LossCause::CorruptSpool(sink) => {
-                write!(f, "sink {sink}: {} lost in a corrupt spool", counted("event"))
+                write!(f, "events lost in the corrupt spool of sink {sink}: {count}")
             }
         }
     }
@@ -205,7 +168,10 @@ impl Progress {
         let (confirmed, suspected) = self.read.count_gaps();
         account.add_loss(LossCause::Gaps, confirmed);
         account.add_loss(LossCause::SuspectedGaps, suspected);
-        account.add_loss(LossCause::UnreadableLogs, self.read.failed.get());
+        account.add_loss(
+            LossCause::UnreadableLogs,
+            self.read.failed.get().saturating_sub(self.read.recovered.get()),
+        );
         account
     }
 }
@@ -284,7 +250,9 @@ mod tests {
 
         assert!(!run.is_ready_after(40, reject));
         assert!(run.is_ready_after(1, |counters| counters.delivered.add(1)));
-        assert_eq!(run.progress.to_account().losses[0].to_string(), "sink out: 81 dead letters");
+        assert_eq!(run.progress.to_account().losses[0].to_string(), "dead letters of sink out: 81");
+
+        assert!(run.is_ready_after(5, reject) && run.is_ready_after(60, |_| {}));
     }
 
     #[test]

@@ -1,12 +1,11 @@
 //! What sinks and sources show about their work. The [`account`](super::account) judges a pipeline from it.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::account::{Component, Impact};
 use super::{BranchCounters, Counter};
-use crate::wording::count;
 
 /// How long a sink may fail, or store nothing, before the pipeline is not ready.
 pub const UNREADY_AFTER: Duration = Duration::from_secs(30);
@@ -14,11 +13,52 @@ pub const UNREADY_AFTER: Duration = Duration::from_secs(30);
 /// Fewer dead letters in a row are single bad events.
 const MIN_REJECTIONS: u64 = 3;
 
+/// Dead letters within a shorter time are one burst of bad events, if the sink has stored others before.
+const MIN_REJECTION_SPAN: Duration = Duration::from_secs(10);
+
 /// A sink that has rejected nothing for this long is idle.
 const REJECTIONS_EXPIRE_AFTER: Duration = Duration::from_mins(5);
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A part of a pipeline.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Component {
+    /// The pipeline itself, before its parts exist.
+    Pipeline,
+    /// A source.
+    Source {
+        /// Its name in the pipeline file.
+        name: String,
+        /// Its kind, such as `docker`.
+        kind: &'static str,
+    },
+    /// A sink, by its name.
+    Sink(String),
+}
+
+impl fmt::Display for Component {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Component::Pipeline => f.write_str("pipeline"),
+            Component::Source { name, .. } => write!(f, "source {name}"),
+            Component::Sink(name) => write!(f, "sink {name}"),
+        }
+    }
+}
+
+/// How much of a component's work a fault stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Impact {
+    /// All of it, because the component has not started.
+    Starting,
+    /// All of it.
+    Whole,
+    /// That for some of a source's inputs, or some groups of a sink's events. Taking the pipeline out of service would
+    /// stop the others too.
+    Partial,
 }
 
 /// The health of one sink, updated by its delivery code.
@@ -93,6 +133,10 @@ impl Flow {
 
     fn rejecting(&self) -> Option<Failing> {
         let rejections = self.rejections.as_ref().filter(|rejections| rejections.count >= MIN_REJECTIONS)?;
+        if self.delivered > 0 && rejections.last - rejections.first < MIN_REJECTION_SPAN {
+            return None;
+        }
+
         let reason = format!("every event is rejected, and becomes a dead letter: {}", self.last_rejection);
         Some(Failing { since: rejections.first, reason })
     }
@@ -103,8 +147,8 @@ impl Flow {
         is_stalled.then(|| Failing {
             since,
             reason: format!(
-                "the destination stores nothing and reports no error; waiting: {}",
-                count(self.waiting, "event")
+                "the destination stores nothing and reports no error; waiting events: {}",
+                self.waiting
             ),
         })
     }
@@ -206,7 +250,7 @@ enum SourceState {
     Starting(Instant),
     /// It reads, waits for records, or has read all.
     Reading,
-    Failing(Failing),
+    Failing(Impact, Failing),
 }
 
 /// The health of a source, or of one of its readers.
@@ -250,18 +294,23 @@ impl SourceHealth {
 
     /// Records why the source cannot read; `None` once it can.
     pub fn set_failure(&self, reason: Option<String>) {
+        self.set_fault(Impact::Whole, reason);
+    }
+
+    /// Like [`SourceHealth::set_failure`], also for a failure that stops only a part of the input.
+    pub fn set_fault(&self, impact: Impact, reason: Option<String>) {
         let mut state = lock(&self.state);
         let since = match &*state {
-            SourceState::Starting(since) | SourceState::Failing(Failing { since, .. }) => *since,
+            SourceState::Starting(since) | SourceState::Failing(_, Failing { since, .. }) => *since,
             SourceState::Reading => Instant::now(),
         };
-        *state =
-            reason.map_or(SourceState::Reading, |reason| SourceState::Failing(Failing { since, reason }));
+        *state = reason
+            .map_or(SourceState::Reading, |reason| SourceState::Failing(impact, Failing { since, reason }));
     }
 
     /// Why the source cannot read.
     pub fn failure(&self) -> Option<String> {
-        let SourceState::Failing(failing) = &*lock(&self.state) else { return None };
+        let SourceState::Failing(_, failing) = &*lock(&self.state) else { return None };
         Some(failing.reason.clone())
     }
 
@@ -282,7 +331,7 @@ impl SourceHealth {
                 Failing { since, reason: "it has not opened its input yet".to_owned() },
             )),
             SourceState::Reading => None,
-            SourceState::Failing(failing) => Some((Impact::Whole, failing)),
+            SourceState::Failing(impact, failing) => Some((impact, failing)),
         }
     }
 }

@@ -39,6 +39,8 @@ pub struct ReadCounters {
     pub backlog_unknown: Counter,
     /// Files that could not be read, or not to their end.
     pub failed: Counter,
+    /// Those of them that could be read later.
+    pub recovered: Counter,
     /// Those of them that are compressed, and cut or corrupt.
     pub damaged: Counter,
     /// Renamed files that were drained before their successor.

@@ -120,34 +120,27 @@ impl DatedName {
         pattern
     }
 
-    /// Wildcard patterns that match the names of the 20th and 21st century, and as few others as such patterns can.
+    /// Wildcard patterns that match the names of this century and of time zero, and as few others as such patterns can.
     ///
-    /// They spell out the first digits of the date. For this century, they also spell out a day, month, hour or week that
-    /// ends the name: `logs-20*.*.01`, …
+    /// They spell out the first digits of the date, and after a year also a day, month, hour or week that ends the name:
+    /// `logs-20*.*.01`, …
     pub fn narrow_patterns(&self) -> Vec<String> {
-        let format = self.to_format();
+        let format = self.to_format(str::to_owned);
         let Some((before, date)) = format.split_once('%') else { return vec![to_wildcards(&format)] };
         let (first, rest) = date.split_at(1);
-        let starts = match first {
-            "Y" | "G" => vec!["20".to_owned(), "19".to_owned()],
-            _ => (0..10).map(|digit| digit.to_string()).collect(),
-        };
+        if !matches!(first, "Y" | "G") {
+            return (0..10).map(|digit| to_wildcards(&format!("{before}{digit}*{rest}"))).collect();
+        }
 
         let last = [("%d", 1..=31), ("%m", 1..=12), ("%H", 0..=23), ("%V", 1..=53)]
             .into_iter()
             .find_map(|(specifier, values)| Some((rest.strip_suffix(specifier)?, values)));
-        let mut patterns = Vec::new();
-        for start in starts {
-            match last.clone().filter(|_| start == "20") {
-                Some((middle, values)) => {
-                    patterns.extend(
-                        values.map(|value| to_wildcards(&format!("{before}{start}*{middle}{value:02}"))),
-                    );
-                }
-                None => patterns.push(to_wildcards(&format!("{before}{start}*{rest}"))),
-            }
-        }
-        patterns
+        let mut formats = match last {
+            Some((middle, values)) => values.map(|value| format!("{before}20*{middle}{value:02}")).collect(),
+            None => vec![format!("{before}20*{rest}")],
+        };
+        formats.push(self.to_format(|date| DateTime::UNIX_EPOCH.format(date).to_string()));
+        formats.iter().map(|format| to_wildcards(format)).collect()
     }
 
     /// The name for a time, unless it depends on fields.
@@ -161,11 +154,11 @@ impl DatedName {
         parts.collect()
     }
 
-    /// The template with a strftime specifier for each number, and wildcards for fields and literal percent signs.
-    fn to_format(&self) -> String {
+    /// The template with what `write` makes of each date's strftime format, and wildcards for fields and literal percent signs.
+    fn to_format(&self, write: impl Fn(&str) -> String) -> String {
         let parts = self.parts.iter().map(|part| match part {
             DatedNamePart::Text(text) => text.replace('%', "*"),
-            DatedNamePart::Date(format) => format.replace("%F", "%Y-%m-%d"),
+            DatedNamePart::Date(format) => write(&format.replace("%F", "%Y-%m-%d")),
             DatedNamePart::Field(..) => "*".to_owned(),
         });
         parts.collect()

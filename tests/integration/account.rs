@@ -283,6 +283,36 @@ fn a_source_without_input_is_ready() {
 }
 
 #[test]
+fn an_unreadable_directory_or_file_is_a_fault_only_while_it_lasts() {
+    use std::os::unix::fs::PermissionsExt as _;
+    for (pattern, locked) in [("logs/*", "logs"), ("logs/app.log", "logs"), ("logs/*", "logs/app.log")] {
+        let dir = test_dir();
+        write_file(dir.path(), "logs/app.log", "INFO one\n");
+        write_file(dir.path(), "logs/.out.log.mcpp-rotated", "not a log\n");
+        let pipeline = json!({ "sources": { "in": { "file": { "paths": [pattern] } } }, "sinks": { "out": { "console": {} } } });
+        write_file(dir.path(), "p.yaml", pipeline.to_string());
+        let chmod = |mode| {
+            std::fs::set_permissions(dir.path().join(locked), std::fs::Permissions::from_mode(mode)).unwrap()
+        };
+        chmod(0o000);
+
+        let port = scrape::port();
+        let run = mcpp(["run", "p.yaml", "--data-dir=data", "--strict", &format!("--api=127.0.0.1:{port}")]);
+        let process = run.current_dir(dir.path()).without_privileges().start();
+        wait_until("the fault", || {
+            scrape::get_with_status(port, "/readyz", 503)
+                .is_some_and(|body| body.contains("Permission denied"))
+        });
+
+        chmod(0o700);
+        wait_until("readiness", || {
+            scrape::get(port, "/readyz").is_some() && process.stdout_so_far().contains("one")
+        });
+        assert_eq!(process.stop().assert_code(0).text().lines().count(), 1, "{pattern} with {locked}");
+    }
+}
+
+#[test]
 fn a_source_that_fails_ends_the_process_although_another_runs() {
     let dir = test_dir();
     write_file(dir.path(), "in.log", "");

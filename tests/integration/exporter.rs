@@ -380,7 +380,8 @@ fn exposed_metrics_match_the_catalog() {
     run.kill();
     exporter.stop().assert_code(0);
     let all = [CONTAINERS, HOST, TOOLS, RELAYS, INTERNAL].into_iter().flatten().map(|metric| metric.name);
-    assert_eq!(all.filter(|name| !shown.contains(name)).collect::<Vec<_>>(), Vec::<&str>::new());
+    // Only a `kafka` source has a lag.
+    assert_eq!(all.filter(|name| !shown.contains(name)).collect::<Vec<_>>(), ["mcpp_source_lag_records"]);
 }
 
 /// A mock container engine whose running container publishes the port of `server`.

@@ -144,7 +144,17 @@ fn the_wide_templates_of_earlier_releases_are_narrowed() {
                 create(&search, &format!("{name}-{index}")).0["properties"]["added"].is_object()
             };
             assert_eq!([has_added("2026.02.01"), has_added("web-default")], [true, false], "{format}");
-            search.request("DELETE", &path, None);
+
+            // Another sink had shared the template.
+            if format == "flat" {
+                forward(
+                    test_dir().path(),
+                    search.url(),
+                    json!({ "index": format!("{name}-%Y%m"), "template": true }),
+                );
+                assert!(has_added("202602"));
+            }
+            search.request("DELETE", &format!("{path}*"), None);
         }
     }
 }

@@ -105,7 +105,9 @@ fn component(fault: &Fault, limits: Blind, facts: &RuleFacts<'_>) -> Option<Viol
                 engine_for
             };
             let problem = format!("source {name} cannot read, so rules miss its events");
-            violation("source", wait, &problem, &format!("source {name} reads again")).label("source", name)
+            let severity = if fault.impact == Impact::Partial { Severity::Warning } else { Severity::Lost };
+            let found = violation("source", wait, &problem, &format!("source {name} reads again"));
+            found.label("source", name).label("severity", severity.alert_severity())
         }
     };
     Some(found.annotate("description", mask_text(&fault.reason)))

@@ -21,6 +21,8 @@ use super::tail::{ReadStep, Tail, TailContext, read_parts};
 use super::{dir_index, rotated_files};
 use crate::event::FlushReason;
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
+use crate::telemetry::account::Impact;
+use crate::telemetry::health::SourceHealth;
 use discovery::Discovery;
 use poll_schedule::PollSchedule;
 
@@ -72,6 +74,11 @@ pub(crate) trait PathsProvider: Send {
     /// Whether the directories are known to be unchanged since the last call of `paths`.
     fn is_unchanged(&self) -> bool {
         false
+    }
+
+    /// Why the last call of `paths` may have missed files.
+    fn failure(&self) -> Option<&str> {
+        None
     }
 
     /// Whether `path` would be listed if it existed.
@@ -325,7 +332,7 @@ impl FileServer {
             if !cx.once && now - last_poll >= POLL_INTERVAL {
                 last_poll = now;
                 self.poll(cx);
-                health.set_failure(self.failure());
+                self.report_health(&health);
             }
             // Last, because the steps above discard the wakeup.
             if self.provider.has_new() {
@@ -334,11 +341,13 @@ impl FileServer {
         }
     }
 
-    /// Why no file can be read. A single unreadable one among others counts only as a loss.
-    fn failure(&self) -> Option<String> {
-        let mut current = self.tails.iter().map(|slot| &slot.tail).filter(|tail| !tail.is_renamed());
-        let first = current.next()?.failure()?;
-        current.all(|tail| tail.failure().is_some()).then(|| first.to_owned())
+    /// Publishes why files cannot be read. While others can, the fault is partial.
+    fn report_health(&self, health: &SourceHealth) {
+        let current = || self.tails.iter().map(|slot| &slot.tail).filter(|tail| !tail.is_renamed());
+        let reason = self.provider.failure().or_else(|| current().find_map(|tail| tail.failure()));
+        let impact =
+            if current().all(|tail| tail.failure().is_some()) { Impact::Whole } else { Impact::Partial };
+        health.set_fault(impact, reason.map(str::to_owned));
     }
 
     /// Steps each tail that has work, with up to `concurrency` awake. Returns whether any made progress, or `None` on

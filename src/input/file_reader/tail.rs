@@ -145,6 +145,14 @@ enum TailRole {
     Pinned,
 }
 
+/// The latest error of a tail that has read nothing since.
+#[derive(Debug)]
+struct ReadFailure {
+    reason: String,
+    /// The file, unless its content is at fault. Reading it later makes up for the failure.
+    file: Option<FileId>,
+}
+
 /// The reader of one partition. Data that an idle tail lacks is boxed, because there may be very many.
 pub(super) struct Tail {
     pub(super) target: FileTarget,
@@ -169,7 +177,7 @@ pub(super) struct Tail {
     /// The position before a truncation, in case the content is copied back.
     overwritten: Option<Box<TruncatedFile>>,
     /// A read error has been logged.
-    failure: Option<Box<str>>,
+    failure: Option<Box<ReadFailure>>,
     /// Number of run boundaries queued before the current read.
     pending_boundaries: usize,
 }
@@ -614,7 +622,9 @@ impl Tail {
         idle_timer.reset(cx.clock.now());
         *read_since_eof = true;
         self.rotation.replaced_since = None;
-        self.failure = None;
+        if self.failure.take().is_some_and(|failure| failure.file == Some(open.id)) {
+            cx.sender.progress().read.recovered.add(1);
+        }
         ReadStep::Progress
     }
 
@@ -918,12 +928,19 @@ impl Tail {
 
     /// Why the file cannot be read, while it is retried.
     pub(super) fn failure(&self) -> Option<&str> {
-        self.failure.as_deref().filter(|_| matches!(self.state, FileState::Failed(_)))
+        let is_failed =
+            matches!(self.state, FileState::Failed(_)) && matches!(self.rotation.path, PathState::Present);
+        self.failure.as_ref().filter(|_| is_failed).map(|failure| failure.reason.as_str())
     }
 
     fn report_error(&mut self, path: &Path, cause: &io::Error, cx: &TailContext<'_>) {
         self.state = FileState::Failed(cx.clock.now() + RETRY_DELAY);
-        if self.failure.replace(format!("cannot read {}: {cause}", path.display()).into()).is_none() {
+        let file = cause
+            .raw_os_error()
+            .and_then(|_| fs::metadata(path).ok())
+            .map(|file| FileId::from_metadata(&file));
+        let reason = format!("cannot read {}: {cause}", path.display());
+        if self.failure.replace(Box::new(ReadFailure { reason, file })).is_none() {
             cx.sender.progress().read.failed.add(1);
             tracing::warn!(partition = %self.target.name, path = %path.display(), %cause, "cannot read a file; continuing with the other files");
         }

@@ -12,7 +12,7 @@ use crate::output::network_sink::{Request, RequestError, SinkResponse};
 use crate::output::{FrameResult, Rejection};
 use crate::text::human;
 
-/// Consecutive rejections after which a group delivers nothing. Bisecting a request for one event takes far fewer.
+/// Consecutive rejected events after which a group delivers nothing.
 const MAX_REJECTIONS: u32 = 100;
 
 /// The number of groups at which the counts start over.
@@ -31,14 +31,14 @@ pub(super) struct DeadLetterLimit {
 }
 
 impl DeadLetterLimit {
-    /// Counts a rejection, and returns whether the group is paused.
-    fn count_rejection(&mut self, key: GroupKey) -> bool {
+    /// Counts rejected events, and returns whether the group is paused.
+    fn count_rejections(&mut self, key: GroupKey, events: u32) -> bool {
         if self.rejections.len() >= MAX_GROUPS {
             self.rejections.clear();
         }
 
         let count = self.rejections.entry(key).or_default();
-        *count = count.saturating_add(1);
+        *count = count.saturating_add(events);
         *count > MAX_REJECTIONS
     }
 }
@@ -96,7 +96,7 @@ impl DeliveryQueue<'_> {
                 for (result, key) in results.iter_mut().zip(&keys) {
                     match result {
                         FrameResult::Stored => _ = limit.rejections.remove(key),
-                        FrameResult::Rejected(rejection) if limit.count_rejection(*key) => {
+                        FrameResult::Rejected(rejection) if limit.count_rejections(*key, 1) => {
                             paused.push(explain(&rejection.reason));
                             *result = FrameResult::Retry(Rejection::from_reason(explain(&rejection.reason)));
                         }
@@ -109,8 +109,11 @@ impl DeliveryQueue<'_> {
                     false => Ok(SinkResponse::Each { results, after }),
                 }
             }
+            // A request with several events is bisected, so it has not rejected any yet.
             Err(RequestError::Rejected { ref reason, .. } | RequestError::TooLarge { ref reason })
-                if keys.next().is_some_and(|key| limit.count_rejection(key)) =>
+                if keys
+                    .next()
+                    .is_some_and(|key| limit.count_rejections(key, (request.len() == 1).into())) =>
             {
                 Err(RequestError::Denied { reason: explain(reason) })
             }

@@ -76,7 +76,7 @@ async fn create(cluster: &Cluster, name: &str) -> Result<Option<String>, Request
     }
     let lacks_template = String::from_utf8_lossy(&created.body).contains("matching index template");
     Ok(lacks_template.then(|| {
-        format!("no index template makes `{name}` a data stream; install one, or set `template: true`")
+        format!("no index template makes `{name}` a data stream; install one that matches it and has `data_stream`")
     }))
 }
 

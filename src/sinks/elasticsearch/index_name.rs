@@ -154,7 +154,7 @@ mod tests {
                 patterns.iter().map(|pattern| glob::Pattern::new(pattern).unwrap()).collect();
             let matches = |name: &str| patterns.iter().any(|pattern| pattern.matches(name));
 
-            for hours in (0..100 * 365 * 24).step_by(997) {
+            for hours in (31 * 365 * 24..129 * 365 * 24).step_by(997).chain([0]) {
                 let own = name(text, "wiki", hours * crate::event::HOUR + 1);
                 assert!(matches(&own), "{text}: {own}");
             }

@@ -37,7 +37,6 @@ const LIST_LEGACY: &str = "_template?filter_path=*.index_patterns,*.order";
 pub(super) struct IndexTemplate<'a> {
     cluster: &'a Cluster,
     format: DocumentFormat,
-    data_stream: bool,
     names: IndexNames,
     /// The pattern with one wildcard for a whole date, which names the template and which versions 1 and 2 have.
     wide_pattern: String,
@@ -50,8 +49,12 @@ impl<'a> IndexTemplate<'a> {
         format: DocumentFormat,
         data_stream: bool,
     ) -> IndexTemplate<'a> {
-        let names = IndexNames { patterns: index.narrow_patterns(), today: index.name_at(unix_now()) };
-        IndexTemplate { cluster, format, data_stream, names, wide_pattern: index.pattern() }
+        let names = IndexNames {
+            patterns: index.narrow_patterns(),
+            today: index.name_at(unix_now()),
+            is_data_stream: data_stream,
+        };
+        IndexTemplate { cluster, format, names, wide_pattern: index.pattern() }
     }
 
     /// Installs the template, unless it is up to date.
@@ -75,23 +78,27 @@ impl<'a> IndexTemplate<'a> {
 
         others.extend(legacy.iter().filter(|template| !template.is_marked).cloned());
         let placement = self.names.place(&others);
-        let desired = definition::native(self.format, self.data_stream, definition::flattened_type(&product));
+        let desired =
+            definition::native(self.format, self.names.is_data_stream, definition::flattened_type(&product));
         self.warn_about_rivals(&others, placement);
 
         match (own, placement) {
             (Some(_), _) => self.update(&name, placement, &legacy, desired).await,
-            (None, Placement::Composable(priority)) => self.create(&name, priority, desired).await,
-            (None, Placement::Legacy) if self.may_be_legacy() => {
+            (None, Placement::Composable(priority)) => {
+                if let Some(replaced) = self.names.replaced(&others, priority).next() {
+                    tracing::warn!(
+                        "the index template {name} replaces {} for this sink's indices; copy any aliases and lifecycle \
+                         settings into it, or delete it and remove `template: true`",
+                        replaced.name.escape_debug()
+                    );
+                }
+                self.create(&name, priority, desired).await
+            }
+            (None, Placement::Legacy) if self.names.may_be_legacy() => {
                 self.install_legacy(&legacy, desired).await.map(drop)
             }
             (None, Placement::Legacy) => Ok(()),
         }
-    }
-
-    /// A legacy template cannot create a data stream. It is merged into every index that it matches, which for a name with
-    /// fields would be the rival's.
-    fn may_be_legacy(&self) -> bool {
-        !self.data_stream && self.names.today.is_some()
     }
 
     /// Fetches a list of templates. A server without the API has none, and so has one that refuses an optional list.
@@ -107,11 +114,15 @@ impl<'a> IndexTemplate<'a> {
         }
     }
 
-    /// The usual name, unless the template of a sink with other indices has it.
-    fn choose_name(&self, installed: &[InstalledTemplate]) -> String {
+    fn usual_name(&self) -> String {
         let is_kept = |letter: &char| letter.is_alphanumeric() || "-_".contains(*letter);
         let letters: String = self.wide_pattern.chars().filter(is_kept).collect();
-        let usual = format!("mcpp-{}", letters.trim_matches('-'));
+        format!("mcpp-{}", letters.trim_matches('-'))
+    }
+
+    /// The usual name, unless the template of a sink with other indices has it.
+    fn choose_name(&self, installed: &[InstalledTemplate]) -> String {
+        let usual = self.usual_name();
         let distinct = format!("{usual}-{:08x}", xxh3_64(self.names.patterns.join(",").as_bytes()) as u32);
 
         let is_taken = |template: &InstalledTemplate| {
@@ -133,7 +144,9 @@ impl<'a> IndexTemplate<'a> {
         let rivals = self.names.rivals(others).filter(|rival| !rival.is_marked);
         let names: Vec<&str> = rivals.map(|rival| rival.name.as_str()).take(5).collect();
         let consequence = match placement {
-            Placement::Legacy if !self.may_be_legacy() => "so mcpp adds no template that would replace them",
+            Placement::Legacy if !self.names.may_be_legacy() => {
+                "so mcpp adds no template that would replace them"
+            }
             _ => "and keep precedence over mcpp's",
         };
         if !names.is_empty() && (self.names.today.is_none() || placement == Placement::Legacy) {
@@ -152,14 +165,36 @@ impl<'a> IndexTemplate<'a> {
         template["_meta"]["patterns"] = json!(self.names.patterns);
         template["_meta"]["priority"] = json!(priority);
         template["priority"] = json!(priority);
-        if template["index_patterns"].is_null() || template["index_patterns"] == json!([self.wide_pattern]) {
+        if template["index_patterns"] == json!([self.wide_pattern])
+            && self.names.patterns != [self.wide_pattern.as_str()]
+        {
+            template["_meta"]["narrowed_from"] = json!(self.wide_pattern);
             template["index_patterns"] = json!(self.names.patterns);
         }
     }
 
-    async fn create(&self, name: &str, priority: u64, mut desired: Value) -> Result<(), RequestError> {
-        self.stamp(&mut desired, priority);
-        match self.put(&format!("_index_template/{name}?create=true"), desired, Value::clone).await {
+    /// Fetches a composable template.
+    async fn fetch(&self, name: &str) -> Result<Value, RequestError> {
+        let found = self.list(&format!("_index_template/{name}"), true).await?;
+        Ok(found["index_templates"][0]["index_template"].clone())
+    }
+
+    /// Creates the composable template. If the sink shared an earlier version's with the one that has narrowed it, the
+    /// user's changes to that one are copied.
+    async fn create(&self, name: &str, priority: u64, desired: Value) -> Result<(), RequestError> {
+        let usual = self.usual_name();
+        let sibling = if name == usual { Value::Null } else { self.fetch(&usual).await? };
+        let to_body = |desired: &Value| {
+            let mut body = match sibling["_meta"]["narrowed_from"] == self.wide_pattern {
+                true => definition::upgrade(sibling.clone(), desired, self.format),
+                false => desired.clone(),
+            };
+            body["index_patterns"] = json!(self.names.patterns);
+            self.stamp(&mut body, priority);
+            body
+        };
+
+        match self.put(&format!("_index_template/{name}?create=true"), desired, to_body).await {
             // Another instance was faster.
             Err(RequestError::Rejected { reason, .. }) if reason.contains("already exists") => Ok(()),
             // The events are not at fault: the cluster's settings have to be corrected.
@@ -179,7 +214,7 @@ impl<'a> IndexTemplate<'a> {
         desired: Value,
     ) -> Result<(), RequestError> {
         let path = format!("_index_template/{name}");
-        let found = self.list(&path, true).await?["index_templates"][0]["index_template"].take();
+        let found = self.fetch(name).await?;
         let Some(version) = found["_meta"]["mcpp"].as_u64() else { return Ok(()) };
         let current = found["priority"].as_u64().unwrap_or(0);
         let assigned = found["_meta"]["priority"].as_u64().unwrap_or(EXACT_PRIORITY);
@@ -190,7 +225,7 @@ impl<'a> IndexTemplate<'a> {
             Placement::Legacy => {
                 let upgraded = definition::upgrade(found.clone(), &desired, self.format);
                 let is_plain = upgraded["data_stream"].is_null() && upgraded["composed_of"][0].is_null();
-                if is_plain && self.may_be_legacy() && self.install_legacy(legacy, upgraded).await? {
+                if is_plain && self.names.may_be_legacy() && self.install_legacy(legacy, upgraded).await? {
                     let deleted =
                         self.cluster.request(Method::DELETE, &path, |request| request, SHORT_RESPONSE_LIMIT);
                     return warn_if_refused(name, deleted.await.and_then(|(reply, to)| reply.check(&to)));
@@ -203,7 +238,7 @@ impl<'a> IndexTemplate<'a> {
             }
         };
 
-        let lacks_stream = self.data_stream && found["data_stream"].is_null();
+        let lacks_stream = self.names.is_data_stream && found["data_stream"].is_null();
         let is_outdated = version < definition::VERSION
             || lacks_stream
             || definition::is_for_other_format(&found, self.format);
@@ -236,7 +271,7 @@ impl<'a> IndexTemplate<'a> {
             Some(own) if !own.is_marked || own.patterns != [self.wide_pattern.as_str()] => {
                 return Ok(own.is_marked);
             }
-            Some(_) => Some(self.list(&path, true).await?[&name].take()).filter(Value::is_object),
+            Some(_) => Some(self.list(&path, true).await?[&name].clone()).filter(Value::is_object),
             None => None,
         };
         if kept.is_none() {

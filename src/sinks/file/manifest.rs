@@ -1,4 +1,4 @@
-//! The record of a file sink's rotated files: `.NAME.rotated` beside `NAME`.
+//! The record of a file sink's rotated files: `.NAME.mcpp-rotated` beside `NAME`.
 //!
 //! * After a header, each line has a file's number and fingerprint. The last line of a number counts.
 //! * A line is durable before its file is renamed, so a kill leaves no file unrecorded.
@@ -23,11 +23,11 @@ pub(super) struct Manifest {
     is_saved: bool,
 }
 
-/// The path `.NAME.SUFFIX` beside `NAME`, which the patterns `NAME*` and `*` do not match in a shell.
+/// The path `.NAME.mcpp-SUFFIX` beside `NAME`, which neither a source's patterns nor a shell's `*` match.
 pub(super) fn hidden_sibling(path: &Path, suffix: &str) -> PathBuf {
     let mut name = OsString::from(".");
     name.push(path.file_name().unwrap_or_default());
-    path.with_file_name(name).with_added_extension(suffix)
+    path.with_file_name(name).with_added_extension(format!("mcpp-{suffix}"))
 }
 
 fn to_line(number: u64, fingerprint: u64) -> String {
@@ -118,7 +118,7 @@ impl Manifest {
         let mut text = HEADER.to_owned();
         text.extend(self.fingerprints.iter().map(|(number, fingerprint)| to_line(*number, *fingerprint)));
 
-        let part = self.path.with_added_extension("part");
+        let part = self.path.with_extension("mcpp-part");
         let mut file = File::create(&part)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;

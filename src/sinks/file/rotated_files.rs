@@ -23,8 +23,11 @@ use crate::telemetry::failpoint;
 /// The bytes at the start of a file's text that identify it. Unlike an inode, they survive compression and a restore.
 const FINGERPRINT_BYTES: u64 = 4096;
 
-/// A number from here on looks like a date, unless it continues a sequence.
-const MIN_DATE_NUMBER: u64 = 100_000;
+/// A number from here on is a date or a time.
+const MIN_DATE_NUMBER: u64 = 10_000_000;
+
+/// The most numbers that are missing within one archive. Beyond that, the numbering has jumped to another file's number.
+const MAX_MISSING_NUMBERS: u64 = 100;
 
 /// How much of a file's first line is searched for an event id.
 const MAX_LINE_BYTES: u64 = 64 << 20;
@@ -39,7 +42,7 @@ pub(super) struct RotatedFiles {
 /// The evidence for files that were rotated without a manifest.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EarlierRuns {
-    /// The number that the checkpoint has for the current file.
+    /// The number for the current file in the checkpoint of a release that wrote no manifest.
     pub(super) generation: Option<u64>,
     /// Whether the sink's lines end with an event id.
     pub(super) has_ids: bool,
@@ -178,7 +181,7 @@ impl RotatedFiles {
         } else if compressed.symlink_metadata().is_ok() {
             Err(io::Error::other(format!("{} is another file", compressed.display())))
         } else {
-            compress(&plain, &hidden_sibling(&self.path, "gz.part"), &compressed)
+            compress(&plain, &hidden_sibling(&self.path, "gz"), &compressed)
         };
 
         if let Err(cause) = result {
@@ -247,28 +250,34 @@ impl RotatedFiles {
 
 /// The fingerprints of the files that a sink has rotated without a manifest, by number.
 ///
-/// Such a sink leaves a current file or a checkpoint. Its files have consecutive numbers below the checkpoint's, and its
-/// lines have ids. One of the last two must be known to apply.
+/// Such a sink leaves a current file or a checkpoint, and its files have consecutive numbers. Event ids show which program
+/// has written a file, but a copy has them too. Without them, only a checkpoint and the order of the files' times do.
 fn adopt(path: &Path, earlier: EarlierRuns) -> io::Result<BTreeMap<u64, u64>> {
-    let files = list_by_name(path)?;
-    let mut own = BTreeMap::new();
-    if earlier.generation.is_none() && !path.exists() {
-        return Ok(own);
+    if earlier.generation.is_none() && !(earlier.has_ids && path.exists()) {
+        return Ok(BTreeMap::new());
     }
 
-    for (&number, file) in &files {
-        let is_dated_copy = number >= MIN_DATE_NUMBER && !files.contains_key(&(number - 1));
-        let is_counted = earlier.generation.is_some_and(|generation| number < generation);
+    let mut files = Vec::from_iter(list_by_name(path)?);
+    files.retain(|(number, file)| {
+        (1..MIN_DATE_NUMBER).contains(number) && (!earlier.has_ids || starts_with_event(file))
+    });
+    let runs = files.chunk_by(|(before, _), (number, _)| *number == before + 1);
+    let own: Vec<&(u64, PathBuf)> = match earlier.generation {
         // The checkpoint of a killed run lacks its last rotations.
-        let is_own = if earlier.has_ids { starts_with_event(file) } else { is_counted };
-        let is_reached = is_counted
-            || earlier.generation.is_none_or(|generation| number == generation)
-            || own.contains_key(&number.saturating_sub(1));
-        if number > 0 && is_own && is_reached && !is_dated_copy {
-            own.extend(fingerprint(file).ok().map(|fingerprint| (number, fingerprint)));
+        Some(generation) => {
+            let counted: Vec<_> = runs.filter(|run| run[0].0 <= generation).flatten().collect();
+            let parts = counted.chunk_by(|(before, _), (number, _)| number - before <= MAX_MISSING_NUMBERS);
+            parts.enumerate().flat_map(|(jumps, part)| &part[jumps.min(1)..]).copied().collect()
         }
+        None => runs.rev().max_by_key(|run| run.len()).into_iter().flatten().collect(),
+    };
+
+    // Other programs give their newest file the number 1.
+    let modified = |(_, file): &&(u64, PathBuf)| fs::metadata(file).and_then(|file| file.modified()).ok();
+    if !earlier.has_ids && !own.iter().is_sorted_by_key(modified) {
+        return Ok(BTreeMap::new());
     }
-    Ok(own)
+    Ok(own.into_iter().filter_map(|(number, file)| Some((*number, fingerprint(file).ok()?))).collect())
 }
 
 /// Opens the text of a rotated file. Opening anything but a regular file could block.

@@ -347,18 +347,43 @@ fn an_archive_without_a_manifest_keeps_expiring() {
         first.open(None).unwrap();
         send(&first, &chunk(&first, 0, 5)).unwrap();
         block_on(first.close()).unwrap();
-        fs::remove_file(out.join(".log.ndjson.rotated")).unwrap();
-        fs::copy(out.join("log.ndjson"), out.join("log.ndjson.20260115")).unwrap();
+        fs::remove_file(out.join(".log.ndjson.mcpp-rotated")).unwrap();
+        let copies = ["log.ndjson.2025", "log.ndjson.20260115", "log.ndjson.20260116"];
+        for name in copies {
+            fs::copy(out.join("log.ndjson"), out.join(name)).unwrap();
+        }
         fs::write(out.join("log.ndjson.9"), "theirs\n").unwrap();
 
         let second = with_limit(Some(1));
-        second.open(first.save().as_ref().filter(|_| has_checkpoint)).unwrap();
+        let mut saved = first.save().unwrap();
+        saved.as_object_mut().unwrap().remove("inode");
+        second.open(Some(&saved).filter(|_| has_checkpoint)).unwrap();
         send(&second, &chunk(&second, 5, 6)).unwrap();
         block_on(second.close()).unwrap();
 
-        let left = ["log.ndjson", "log.ndjson.20260115", "log.ndjson.5.gz", "log.ndjson.9"];
+        let left = ["log.ndjson", copies[0], copies[1], copies[2], "log.ndjson.5.gz", "log.ndjson.9"];
         assert_eq!(names(dir.path()), left, "{format}, checkpoint: {has_checkpoint}");
     }
+}
+
+#[test]
+fn the_numbered_files_of_another_program_are_not_adopted() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir(dir.path().join("out")).unwrap();
+    for number in 1..=2 {
+        let path = dir.path().join(format!("out/log.ndjson.{number}"));
+        fs::write(&path, "theirs\n").unwrap();
+        backdate(&path, number);
+    }
+    let sink = sink(dir.path(), |settings| {
+        settings.format = "raw".to_owned();
+        settings.rotate = Rotate { size: Some(Size(1)), keep: Some(0), ..Rotate::default() };
+    });
+
+    sink.open(Some(&json!({ "generation": 3, "length": 0 }))).unwrap();
+    send(&sink, &chunk(&sink, 0, 3)).unwrap();
+
+    assert_eq!(names(dir.path()), ["log.ndjson", "log.ndjson.1", "log.ndjson.2"]);
 }
 
 /// What happens before one run of a sink.

@@ -23,17 +23,20 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::backlog::{SkippedOffsets, report_expired};
 use super::connection::{ConnectionStatus, WARN_INTERVAL};
 use super::context::{AssignmentChange, ConsumerCallbacks, TopicPartition, assign, partition_list, unassign};
 use super::offset_history::OffsetHistory;
 use super::record_codec::{KafkaRecord, ProducerSequence, RecordDecoder, timestamp_nanos};
+use super::skipped_offsets::{SkippedOffsets, report_expired};
 use crate::event::unix_now;
 use crate::event::{EventId, FlushReason, Identity, PartitionId, SharedOrigin};
 use crate::input::sender::{CommitPoint, CommittedOffset};
 use crate::input::{PartitionSender, PartitionStart, RunMode, Shutdown, SourceError, SourceSender};
+use crate::telemetry::account::Impact;
 use crate::telemetry::failpoint;
 use crate::telemetry::health::SourceHealth;
+
+mod backlog;
 
 /// How long a poll waits when no records are pending.
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
@@ -54,8 +57,9 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 const VERIFY_INTERVAL: Duration = Duration::from_secs(15);
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a refusal counts without being repeated. librdkafka repeats it with each refresh of the metadata.
-const REFUSAL_EXPIRY: Duration = Duration::from_secs(45);
+/// How long a refusal counts while partitions are assigned. librdkafka repeats that of a fetch, but not that of a
+/// subscription.
+const REFUSAL_EXPIRY: Duration = Duration::from_secs(15);
 
 /// How long to wait for a revoked partition's in-flight batches.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -122,8 +126,8 @@ pub struct AssignedPartition {
     records: usize,
     since: Instant,
     /// The next offset.
-    pub(super) next: u64,
-    pub(super) skipped: SkippedOffsets,
+    next: u64,
+    skipped: SkippedOffsets,
     committed: Option<u64>,
     /// The brokers have reported an offset for the group.
     has_group_offset: bool,
@@ -155,7 +159,7 @@ fn kafka_offset(offset: u64) -> Offset {
     Offset::Offset(i64::try_from(offset).unwrap_or(i64::MAX))
 }
 
-pub(super) fn offset_of(offsets: &TopicPartitionList, part: &TopicPartition) -> Option<u64> {
+fn offset_of(offsets: &TopicPartitionList, part: &TopicPartition) -> Option<u64> {
     let Offset::Offset(offset) = offsets.find_partition(&part.0, part.1)?.offset() else { return None };
     u64::try_from(offset).ok()
 }
@@ -232,7 +236,9 @@ impl GroupMember {
         if quiet || has_records {
             self.connection.update(&self.consumer, has_records);
         }
-        if self.refused_at.take_if(|at| has_records || at.elapsed() >= REFUSAL_EXPIRY).is_some() {
+        let is_over =
+            |at: &mut Instant| has_records || !self.assigned.is_empty() && at.elapsed() >= REFUSAL_EXPIRY;
+        if self.refused_at.take_if(is_over).is_some() {
             self.access.set_failure(None);
         }
         self.check_progress()?;
@@ -247,17 +253,18 @@ impl GroupMember {
         Ok(())
     }
 
-    /// Marks the source as failing after an error that the connection does not explain. A topic that no producer has
-    /// created yet has no records, and rebalances are routine.
+    /// Marks the source as failing after an error that the connection does not explain. A missing topic leaves it
+    /// ready, because a producer may be about to create it.
     fn record_refusal(&mut self, error: &KafkaError) {
         use RDKafkaErrorCode::{
             PollExceeded, RebalanceInProgress, UnknownPartition, UnknownTopic, UnknownTopicOrPartition,
         };
         let code = error.rdkafka_error_code();
-        let is_idle = matches!(code, Some(UnknownTopicOrPartition | UnknownTopic | UnknownPartition));
+        let is_missing = matches!(code, Some(UnknownTopicOrPartition | UnknownTopic | UnknownPartition));
+        let impact = if is_missing { Impact::Partial } else { Impact::Whole };
         let is_routine = matches!(code, Some(RebalanceInProgress | PollExceeded));
-        if !is_idle && !is_routine && self.sender.health().failure().is_none() {
-            self.access.set_failure(Some(error.to_string()));
+        if !is_routine && self.sender.health().failure().is_none() {
+            self.access.set_fault(impact, Some(error.to_string()));
             self.refused_at = Some(Instant::now());
         }
     }

@@ -37,6 +37,7 @@ pub(super) struct IndexNames {
     pub(super) patterns: Vec<String>,
     /// Today's index, unless the name has fields.
     pub(super) today: Option<String>,
+    pub(super) is_data_stream: bool,
 }
 
 /// Whether `pattern` matches every name that `other` matches.
@@ -83,37 +84,78 @@ impl IndexNames {
             && !covers_all(&self.patterns, &template.patterns)
     }
 
+    /// Whether the template applies to an index that is certainly the sink's.
+    fn is_matched_by(&self, template: &InstalledTemplate) -> bool {
+        self.today
+            .as_ref()
+            .is_some_and(|today| template.patterns.iter().any(|pattern| covers(pattern, today)))
+    }
+
     /// The templates that must keep precedence, because they share names that may be another writer's.
     pub(super) fn rivals<'a>(
         &self,
         others: &'a [InstalledTemplate],
     ) -> impl Iterator<Item = &'a InstalledTemplate> {
-        others.iter().filter(|other| {
-            let has_own_index = self
-                .today
-                .as_ref()
-                .is_some_and(|today| other.patterns.iter().any(|pattern| covers(pattern, today)));
-            self.overlap(other) && !has_own_index && !self.refine(other)
+        others.iter().filter(|other| self.overlap(other) && !self.is_matched_by(other) && !self.refine(other))
+    }
+
+    /// The templates of other writers that the sink's indices lose if its own has this priority.
+    pub(super) fn replaced<'a>(
+        &self,
+        others: &'a [InstalledTemplate],
+        priority: u64,
+    ) -> impl Iterator<Item = &'a InstalledTemplate> {
+        others.iter().filter(move |other| {
+            !other.is_marked
+                && self.is_matched_by(other)
+                && other.priority().is_none_or(|other| other < priority)
         })
     }
 
-    /// The highest placement below all rivals that the server accepts.
+    /// A legacy template cannot create a data stream. It is merged into every index that it matches, which for a name with
+    /// fields would be a rival's.
+    pub(super) fn may_be_legacy(&self) -> bool {
+        !self.is_data_stream && self.today.is_some()
+    }
+
+    /// The highest placement that displaces no rival, and that the server accepts.
     pub(super) fn place(&self, others: &[InstalledTemplate]) -> Placement {
-        let priority_of = |template: &InstalledTemplate| match template.placement {
-            Placement::Composable(priority) => Some(priority),
-            Placement::Legacy => None,
-        };
         let usual = if self.today.is_some() { EXACT_PRIORITY } else { WILDCARD_PRIORITY };
-        let refined = others.iter().filter(|other| self.refine(other)).filter_map(priority_of);
+        let refined =
+            others.iter().filter(|other| self.refine(other)).filter_map(InstalledTemplate::priority);
         let wanted = refined.map(|priority| priority.saturating_add(1)).fold(usual, u64::max);
 
-        let rivals = self.rivals(others).map(|rival| priority_of(rival).unwrap_or(0));
-        let ceiling = rivals.fold(wanted.saturating_add(1), u64::min);
-        let taken: Vec<u64> =
-            others.iter().filter(|other| self.overlap(other)).filter_map(priority_of).collect();
+        // The sink's indices have only legacy templates, with which a legacy one is merged.
+        let matching: Vec<_> = others.iter().filter(|other| self.is_matched_by(other)).collect();
+        if self.may_be_legacy()
+            && !matching.is_empty()
+            && matching.iter().all(|other| other.priority().is_none())
+        {
+            return Placement::Legacy;
+        }
 
+        // Below a template that matches the sink's indices, its own would have no effect. Exact patterns share hardly any
+        // name with a rival, so they may outrank one instead.
+        let floor =
+            matching.iter().filter_map(|other| other.priority()).filter(|other| *other < wanted).max();
+        let rivals = self.rivals(others).map(|rival| rival.priority().unwrap_or(0));
+        let ceilings = rivals.filter(|rival| floor.is_none_or(|floor| *rival > floor + 1));
+        let ceiling = ceilings.fold(wanted.saturating_add(1), u64::min);
+
+        let overlapping = others.iter().filter(|other| self.overlap(other));
+        let taken: Vec<u64> = overlapping.filter_map(InstalledTemplate::priority).collect();
         let free = (0..ceiling).rev().find(|priority| !taken.contains(priority));
         free.map_or(Placement::Legacy, Placement::Composable)
+    }
+}
+
+impl InstalledTemplate {
+    /// `None` for a legacy template.
+    fn priority(&self) -> Option<u64> {
+        match self.placement {
+            Placement::Composable(priority) => Some(priority),
+            Placement::Legacy => None,
+        }
     }
 }
 
@@ -163,9 +205,12 @@ mod tests {
     #[test]
     fn a_template_ranks_below_those_of_other_writers() {
         use Placement::{Composable, Legacy};
-        let daily =
-            IndexNames { patterns: vec!["logs-20*.*.15".into()], today: Some("logs-2026.01.15".into()) };
-        let by_field = IndexNames { patterns: vec!["logs-app-*".into()], today: None };
+        let daily = IndexNames {
+            patterns: vec!["logs-20*.*.15".into()],
+            today: Some("logs-2026.01.15".into()),
+            is_data_stream: false,
+        };
+        let by_field = IndexNames { patterns: vec!["logs-app-*".into()], today: None, is_data_stream: false };
 
         for (names, other, expected) in [
             (&daily, template("logs-web-*", Composable(0), false), Composable(200)),
@@ -173,6 +218,7 @@ mod tests {
             (&daily, template("logs-*", Composable(100), false), Composable(200)),
             (&daily, template("logs-*", Composable(200), false), Composable(199)),
             (&daily, template("logs-*", Composable(200), true), Composable(201)),
+            (&daily, template("logs-*", Legacy, false), Legacy),
             (&by_field, template("*", Composable(5), false), Composable(4)),
             (&by_field, template("logs-*", Composable(10), true), Composable(11)),
             (&by_field, template("logs-app-errors-*", Composable(10), true), Composable(9)),
@@ -181,5 +227,9 @@ mod tests {
         ] {
             assert_eq!(names.place(std::slice::from_ref(&other)), expected, "{names:?} beside {other:?}");
         }
+
+        let shadowing =
+            [template("logs-*", Composable(1), false), template("logs-*-*", Composable(0), false)];
+        assert_eq!(daily.place(&shadowing), Composable(200));
     }
 }
