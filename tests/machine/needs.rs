@@ -1,5 +1,5 @@
 //! What `cargo test` needs from its machine. The unit tests include this file, because cargo runs them first and stops
-//! if one fails. `tests/bare` withholds everything beyond Debian's essential programs.
+//! if one fails. `tests/bare` keeps other programs, except for git and Debian's essential ones, out of the tests' `PATH`.
 
 use std::process::{Command, Stdio};
 
@@ -71,6 +71,10 @@ fn the_machine_has_what_the_tests_need() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0");
     if listener.and_then(|listener| std::net::TcpStream::connect(listener.local_addr()?)).is_err() {
         remedies.push("allow connections on the loopback interface".into());
+    }
+    let mut addresses = std::net::ToSocketAddrs::to_socket_addrs("localhost:0").into_iter().flatten();
+    if !addresses.any(|address| address.is_ipv4() && address.ip().is_loopback()) {
+        remedies.push("add `127.0.0.1 localhost` to /etc/hosts".into());
     }
     if !std::path::Path::new("/proc/self/status").exists() {
         remedies.push("mount /proc".into());
