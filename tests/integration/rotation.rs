@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
@@ -41,7 +40,7 @@ impl Logs {
     fn shell(&self, script: &str) {
         let script = format!("cd logs; {script}; sleep 0.05");
         assert!(
-            Command::new("sh")
+            crate::harness::isolated("sh")
                 .args(["-ec", &script])
                 .current_dir(self.dir.path())
                 .status()
