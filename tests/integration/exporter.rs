@@ -371,6 +371,7 @@ fn exposed_metrics_match_the_catalog() {
         (serves, "mcpp_engine_up"),
         (scraped, "mcp_client_errors_total"),
         (scraped, "mcp_tool_calls_in_flight"),
+        (scraped, "mcp_tool_oldest_call_start_time_seconds"),
         (own, "mcpp_sink_failing"),
     ] {
         let sample = format!("\n{name}");
