@@ -19,10 +19,11 @@ pub fn parse(bytes: &[u8]) -> Vec<Value> {
         .collect()
 }
 
-/// Everything written to `path`, the oldest rotation first.
+/// Everything written to `path`, the oldest rotation first. A reader can see half of a write, so this waits for the rest.
 #[track_caller]
 pub fn read(path: &Path) -> Vec<Value> {
-    parse(&bytes(path))
+    let complete = |bytes: &Vec<u8>| bytes.last().is_none_or(|last| *last == b'\n');
+    parse(&super::wait_for("the end of the last line", || Some(bytes(path)).filter(complete)))
 }
 
 /// The bytes of a file and its rotations (`PATH.1`, `PATH.2.gz`, …), the oldest first.
