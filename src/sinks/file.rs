@@ -126,6 +126,12 @@ impl Rotate {
     fn is_enabled(&self) -> bool {
         self.size.is_some() || self.interval.is_some()
     }
+
+    /// The index of the rotation interval that a time belongs to.
+    fn period(&self, time: SystemTime) -> u64 {
+        let Some(every) = self.interval else { return 0 };
+        time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() / every.0.as_secs().max(1))
+    }
 }
 
 fn json_format() -> String {
@@ -302,7 +308,11 @@ impl FileSink {
         let saved = initial_state
             .and_then(|saved| Some((saved.get("generation")?.as_u64()?, saved.get("length")?.as_u64()?)));
         let earlier_generation = saved.filter(|_| saved_inode.is_none()).map(|(generation, _)| generation);
-        let earlier = EarlierRuns { generation: earlier_generation, has_ids: self.by_id };
+        let earlier = EarlierRuns {
+            generation: earlier_generation,
+            has_ids: self.by_id,
+            rotate: &self.settings.rotate,
+        };
         let mut rotated = RotatedFiles::open(&self.path, earlier)?;
         let (file, regular) = open(&self.path, self.mode)?;
         if regular && saved.is_none() && !self.settings.append {
@@ -342,7 +352,10 @@ impl FileSink {
             }
         }
         Ok(OpenOutput {
-            period: self.period(file.metadata().and_then(|m| m.modified()).unwrap_or(UNIX_EPOCH)),
+            period: self
+                .settings
+                .rotate
+                .period(file.metadata().and_then(|m| m.modified()).unwrap_or(UNIX_EPOCH)),
             file,
             regular,
             length,
@@ -357,11 +370,6 @@ impl FileSink {
         })
     }
 
-    fn period(&self, time: SystemTime) -> u64 {
-        let Some(every) = self.settings.rotate.interval else { return 0 };
-        time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() / every.0.as_secs().max(1))
-    }
-
     /// Writes a chunk, rotating and skipping duplicates as needed. Returns the number of frames completed and any
     /// error.
     fn write(&self, current: &mut OpenOutput, chunk: &Chunk) -> (usize, io::Result<()>) {
@@ -370,7 +378,7 @@ impl FileSink {
         {
             return (0, Err(error));
         }
-        let period = self.period(SystemTime::now());
+        let period = self.settings.rotate.period(SystemTime::now());
         if period != current.period
             && current.length > 0
             && let Err(error) = self.rotate(current)
@@ -440,7 +448,7 @@ impl FileSink {
     fn retain(&self, current: &mut OpenOutput) -> io::Result<()> {
         current.retention_due = Instant::now() + RETENTION_INTERVAL;
         let rotate = &self.settings.rotate;
-        let is_due = self.period(SystemTime::now()) != current.period
+        let is_due = rotate.period(SystemTime::now()) != current.period
             || rotated_files::is_older(&current.file.metadata()?, rotate.max_age);
         if is_due && current.length > 0 && self.is_still_at_path(current) {
             return self.rotate(current);

@@ -59,8 +59,8 @@ impl Manifest {
             Err(error) => return Err(io::Error::new(error.kind(), format!("cannot read {shown}: {error}"))),
         };
 
-        let text = String::from_utf8_lossy(&bytes);
-        let Some(lines) = text.strip_prefix(HEADER) else {
+        let text = String::from_utf8_lossy(&bytes).replace("\r\n", "\n");
+        let Some(lines) = text.trim_start_matches('\u{feff}').strip_prefix(HEADER) else {
             let message = format!("{shown} is not this version's list of rotated files; move it away");
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         };
@@ -123,5 +123,23 @@ impl Manifest {
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         fs::rename(&part, &self.path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_manifest_is_read_whatever_an_editor_has_done_to_it() {
+        let stored = "mcpp rotated files 1\n3 00000000000000ff\n4 0000000000000001\n3 a000000000000002\n5 00";
+        for text in [stored.to_owned(), stored.replace('\n', "\r\n"), format!("\u{feff}{stored}")] {
+            let dir = tempfile::tempdir().unwrap();
+            fs::write(dir.path().join(".log.mcpp-rotated"), &text).unwrap();
+
+            let manifest = Manifest::read(&dir.path().join("log")).unwrap().unwrap();
+
+            assert_eq!(manifest.fingerprints, [(3, 0xa000_0000_0000_0002), (4, 1)].into(), "{text:?}");
+        }
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, SeekFrom};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use flate2::read::MultiGzDecoder;
@@ -41,11 +41,13 @@ pub(super) struct RotatedFiles {
 
 /// The evidence for files that were rotated without a manifest.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct EarlierRuns {
+pub(super) struct EarlierRuns<'a> {
     /// The number for the current file in the checkpoint of a release that wrote no manifest.
     pub(super) generation: Option<u64>,
     /// Whether the sink's lines end with an event id.
     pub(super) has_ids: bool,
+    /// The settings, which show where the sink ends a file.
+    pub(super) rotate: &'a Rotate,
 }
 
 /// The path of a rotated file before compression.
@@ -97,7 +99,7 @@ fn list_by_name(path: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
 
 impl RotatedFiles {
     /// Reads the manifest of `path`, or adopts the files of earlier runs. It writes nothing.
-    pub(super) fn open(path: &Path, earlier: EarlierRuns) -> io::Result<RotatedFiles> {
+    pub(super) fn open(path: &Path, earlier: EarlierRuns<'_>) -> io::Result<RotatedFiles> {
         let manifest = match Manifest::read(path)? {
             Some(manifest) => manifest,
             None => Manifest::new(path, adopt(path, earlier)?),
@@ -251,9 +253,10 @@ impl RotatedFiles {
 /// The fingerprints of the files that a sink has rotated without a manifest, by number.
 ///
 /// Such a sink leaves a current file or a checkpoint, and its files have consecutive numbers. Event ids show which program
-/// has written a file, but a copy has them too. Without them, only a checkpoint and the order of the files' times do.
-fn adopt(path: &Path, earlier: EarlierRuns) -> io::Result<BTreeMap<u64, u64>> {
-    if earlier.generation.is_none() && !(earlier.has_ids && path.exists()) {
+/// has written a file, but a copy has them too. Without them, the files' times must ascend, and a checkpoint must count
+/// the files or each must end where `rotate` ends one.
+fn adopt(path: &Path, earlier: EarlierRuns<'_>) -> io::Result<BTreeMap<u64, u64>> {
+    if earlier.generation.is_none() && !path.exists() {
         return Ok(BTreeMap::new());
     }
 
@@ -269,7 +272,10 @@ fn adopt(path: &Path, earlier: EarlierRuns) -> io::Result<BTreeMap<u64, u64>> {
             let parts = counted.chunk_by(|(before, _), (number, _)| number - before <= MAX_MISSING_NUMBERS);
             parts.enumerate().flat_map(|(jumps, part)| &part[jumps.min(1)..]).copied().collect()
         }
-        None => runs.rev().max_by_key(|run| run.len()).into_iter().flatten().collect(),
+        None => {
+            let longest = runs.rev().max_by_key(|run| run.len()).unwrap_or_default();
+            if earlier.has_ids { longest } else { cut_by(earlier.rotate, longest, path) }.iter().collect()
+        }
     };
 
     // Other programs give their newest file the number 1.
@@ -278,6 +284,36 @@ fn adopt(path: &Path, earlier: EarlierRuns) -> io::Result<BTreeMap<u64, u64>> {
         return Ok(BTreeMap::new());
     }
     Ok(own.into_iter().filter_map(|(number, file)| Some((*number, fingerprint(file).ok()?))).collect())
+}
+
+/// The last of the `files` before `current` that end where `rotate` ends a file. A single one shows no order, and any
+/// program may have written it.
+fn cut_by<'a>(rotate: &Rotate, files: &'a [(u64, PathBuf)], current: &Path) -> &'a [(u64, PathBuf)] {
+    let period = |path: &Path| Some(rotate.period(fs::metadata(path).ok()?.modified().ok()?));
+    let is_cut = |at: usize| {
+        let file = &files[at].1;
+        let next = files.get(at + 1).map_or(current, |(_, next)| next);
+        let is_full = |size: u64| {
+            let room = text_length(file).ok().and_then(|length| size.checked_sub(length));
+            room.is_some_and(|room| room < (size / 8).max(first_line(next).len() as u64))
+        };
+        rotate.size.is_some_and(|size| is_full(size.0)) || period(file) < period(next)
+    };
+
+    let count = (0..files.len()).rev().take_while(|at| is_cut(*at)).count();
+    if count < 2 { &[] } else { &files[files.len() - count..] }
+}
+
+/// The size of a rotated file's text. A compressed file ends with it, modulo 4 GiB.
+fn text_length(path: &Path) -> io::Result<u64> {
+    let metadata = fs::metadata(path)?;
+    if !is_compressed(path) || !metadata.is_file() {
+        return Ok(metadata.len());
+    }
+
+    let mut trailer = [0; 4];
+    File::open(path)?.read_exact_at(&mut trailer, metadata.len().saturating_sub(4))?;
+    Ok(u32::from_le_bytes(trailer).into())
 }
 
 /// Opens the text of a rotated file. Opening anything but a regular file could block.
@@ -300,12 +336,18 @@ fn text_fingerprint(text: io::Result<impl Read>) -> io::Result<u64> {
     Ok(xxh3_64(&start))
 }
 
+/// The file's first line with its end, as far as it can be read.
+fn first_line(path: &Path) -> Vec<u8> {
+    let mut line = Vec::new();
+    if let Ok(text) = open_text(path) {
+        drop(BufReader::new(text.take(MAX_LINE_BYTES)).read_until(b'\n', &mut line));
+    }
+    line
+}
+
 /// Whether the file's first line ends with an event id.
 fn starts_with_event(path: &Path) -> bool {
-    let mut line = Vec::new();
-    let read = open_text(path)
-        .and_then(|text| BufReader::new(text.take(MAX_LINE_BYTES)).read_until(b'\n', &mut line));
-    read.is_ok() && line.strip_suffix(b"\n").and_then(parse_id).is_some()
+    first_line(path).strip_suffix(b"\n").and_then(parse_id).is_some()
 }
 
 /// Whether a file was last written more than `age` ago.

@@ -334,13 +334,13 @@ fn names(dir: &Path) -> Vec<String> {
 
 #[test]
 fn an_archive_without_a_manifest_keeps_expiring() {
-    for (format, has_checkpoint) in [("json", true), ("json", false), ("raw", true)] {
+    for (format, has_checkpoint) in [("json", true), ("json", false), ("raw", true), ("raw", false)] {
         let dir = tempfile::tempdir().unwrap();
         let out = dir.path().join("out");
         let with_limit = |keep| {
             sink(dir.path(), |settings| {
                 settings.format = format.to_owned();
-                settings.rotate = Rotate { size: Some(Size(1)), gzip: true, keep, ..Rotate::default() };
+                settings.rotate = Rotate { size: Some(Size(10)), gzip: true, keep, ..Rotate::default() };
             })
         };
         let first = with_limit(None);
@@ -384,6 +384,35 @@ fn the_numbered_files_of_another_program_are_not_adopted() {
     send(&sink, &chunk(&sink, 0, 3)).unwrap();
 
     assert_eq!(names(dir.path()), ["log.ndjson", "log.ndjson.1", "log.ndjson.2"]);
+}
+
+#[test]
+fn without_ids_and_checkpoint_only_files_that_end_like_the_sinks_are_adopted() {
+    let daily = Rotate { interval: Some(Interval(Duration::from_hours(24))), ..Rotate::default() };
+    let by_size = |size| Rotate { size: Some(Size(size)), ..Rotate::default() };
+
+    for (rotate, ages, is_adopted) in [
+        (daily.clone(), &[72, 48][..], true),
+        (daily.clone(), &[48, 72], false),
+        (daily, &[48], false),
+        (by_size(10), &[2, 1], true),
+        (by_size(10), &[1, 2], false),
+        (by_size(1000), &[2, 1], false),
+        (by_size(5), &[2, 1], false),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let current = dir.path().join("log");
+        fs::write(&current, "a line\n").unwrap();
+        for (number, hours) in (1..).zip(ages) {
+            fs::copy(&current, rotated_files::path_of(&current, number)).unwrap();
+            backdate(&rotated_files::path_of(&current, number), *hours);
+        }
+
+        let files =
+            RotatedFiles::open(&current, EarlierRuns { generation: None, has_ids: false, rotate: &rotate });
+
+        assert_eq!(files.unwrap().newest() > 0, is_adopted, "{rotate:?}, {ages:?}");
+    }
 }
 
 /// What happens before one run of a sink.
