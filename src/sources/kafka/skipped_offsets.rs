@@ -69,4 +69,18 @@ mod tests {
             assert_eq!(skipped.take_expired(100), 0);
         }
     }
+
+    #[test]
+    fn the_markers_of_transactions_are_no_loss() {
+        let mut skipped = SkippedOffsets { position: 12, ..SkippedOffsets::default() };
+        skipped.add(10..12);
+        assert_eq!(skipped.take_expired(100), 0);
+
+        let progress = Progress::default();
+        report_expired(&progress, "logs[0]", 1);
+        assert!(!progress.to_account().has_losses());
+
+        report_expired(&progress, "logs[0]", 2);
+        assert!(progress.to_account().has_losses());
+    }
 }
