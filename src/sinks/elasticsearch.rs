@@ -30,17 +30,17 @@ use crate::text::event_fields::check_time_is_kept;
 
 mod bulk;
 mod cluster;
-mod data_streams;
 mod document;
 mod ecs_names;
 mod index_name;
+mod index_setup;
 mod reduced_document;
 mod template;
 
 use cluster::Cluster;
-use data_streams::DataStreams;
 use document::{DocumentFormat, EcsName};
 use index_name::IndexName;
+use index_setup::IndexSetup;
 use reduced_document::ReductionLevel;
 use template::IndexTemplate;
 
@@ -144,14 +144,11 @@ pub struct Elasticsearch {
     format: DocumentFormat,
     /// Set by the check, which knows the fields of the stages.
     ecs_names: OnceLock<Vec<EcsName>>,
-    /// Set with `data_stream: true`.
-    data_streams: Option<DataStreams>,
+    setup: IndexSetup,
     compression: Compression,
     /// `_bulk` with its query.
     path: String,
     cluster: Cluster,
-    /// Set once the server version is checked and the template installed, or if no template is needed.
-    ready: tokio::sync::OnceCell<()>,
     reduced: Mutex<ReducedReport>,
 }
 
@@ -227,28 +224,22 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         with_id: AtomicBool::new(settings.id),
         format: settings.format,
         ecs_names: OnceLock::new(),
-        data_streams: settings.data_stream.then(DataStreams::default),
+        setup: IndexSetup::new(settings.template, settings.data_stream),
         compression: settings.compression,
         path,
         cluster: Cluster::new(client, endpoints, settings.sniff),
-        ready: tokio::sync::OnceCell::new_with((!settings.template).then_some(())),
         reduced: Mutex::default(),
     })))
 }
 
 impl Elasticsearch {
     async fn send_once(&self, request: &Request) -> Result<SinkResponse, RequestError> {
-        let install = || async {
-            let data_stream = self.data_streams.is_some();
-            IndexTemplate::new(&self.cluster, &self.index.template, self.format, data_stream).install().await
+        let template = || {
+            IndexTemplate::new(&self.cluster, &self.index.template, self.format, self.setup.is_data_stream)
         };
-        self.ready.get_or_try_init(install).await?;
+        let refused = self.setup.prepare(&self.cluster, template, request).await?;
         self.cluster.sniff_if_due().await;
 
-        let refused = match &self.data_streams {
-            Some(streams) => streams.prepare(&self.cluster, request).await?,
-            None => BTreeMap::new(),
-        };
         let bulk = match refused.is_empty() {
             true => self.bulk(request.body(), request.len(), request.size()).await?,
             false => self.bulk_except(request, &refused).await?,

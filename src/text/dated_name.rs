@@ -154,6 +154,36 @@ impl DatedName {
         parts.collect()
     }
 
+    /// The template with the fields' values in `name`, which is one of its results. Only dates remain variable.
+    pub fn with_values_of(&self, name: &str) -> DatedName {
+        let to_expression = |part: &DatedNamePart| match part {
+            DatedNamePart::Text(text) => regex::escape(text),
+            DatedNamePart::Date(format) => {
+                let example = DateTime::UNIX_EPOCH.format(format).to_string();
+                regex::escape(&example).replace(|letter: char| letter.is_ascii_digit(), r"\d")
+            }
+            DatedNamePart::Field(..) => "(.*)".to_owned(),
+        };
+        let expression = format!("^{}$", String::from_iter(self.parts.iter().map(to_expression)));
+        let found = regex::Regex::new(&expression).ok().and_then(|expression| expression.captures(name));
+
+        let parts = match found {
+            Some(found) => {
+                let mut values = found.iter().skip(1).flatten();
+                let to_part = |part: &DatedNamePart| match part {
+                    DatedNamePart::Field(..) => {
+                        DatedNamePart::Text(values.next().map_or("", |value| value.as_str()).to_owned())
+                    }
+                    _ => part.clone(),
+                };
+                self.parts.iter().map(to_part).collect()
+            }
+            // The name was shortened, or comes from a spool of other settings.
+            None => vec![DatedNamePart::Text(name.to_owned())],
+        };
+        DatedName { parts, cache_key: xxhash_rust::xxh3::xxh3_64_with_seed(name.as_bytes(), self.cache_key) }
+    }
+
     /// The template with what `write` makes of each date's strftime format, and wildcards for fields and literal percent signs.
     fn to_format(&self, write: impl Fn(&str) -> String) -> String {
         let parts = self.parts.iter().map(|part| match part {

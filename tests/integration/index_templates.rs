@@ -161,6 +161,62 @@ fn the_wide_templates_of_earlier_releases_are_narrowed() {
 
 #[test]
 #[ignore = "needs search"]
+fn a_name_with_fields_keeps_its_edited_template_beside_a_wider_one() {
+    let search = opensearch();
+    for (priority, has_stream) in [(Some(100), false), (Some(0), false), (None, false), (Some(100), true)] {
+        let indices = search.indices("fields");
+        let name = &indices.name;
+        let with_field = |field: &str| json!({ "mappings": { "properties": { field: { "type": "ip" } } } });
+        let original = format!("_index_template/mcpp-{name}-app");
+        let released = json!({
+            "index_patterns": [format!("{name}-app-*")], "priority": 200, "_meta": { "mcpp": 2 }, "template": with_field("added"),
+        });
+        let (rival, mut body) = match priority {
+            Some(priority) => (
+                format!("_index_template/{name}"),
+                json!({ "priority": priority, "template": with_field("theirs") }),
+            ),
+            None => (format!("_template/{name}"), with_field("theirs")),
+        };
+        body["index_patterns"] = json!([format!("{name}-*")]);
+        put(&search, &rival, &body);
+        put(&search, &original, &released);
+
+        let date = if has_stream { "" } else { "-%Y.%m" };
+        let settings = json!({ "index": format!("{name}-app-{{deployment}}{date}"), "template": true, "data_stream": has_stream });
+        let output = forward(test_dir().path(), search.url(), settings.clone());
+
+        let situation = format!("{priority:?}, data stream: {has_stream}: {}", output.stderr);
+        let has = |index: &str, field: &str| {
+            create(&search, &format!("{name}-app-{index}")).0["properties"][field].is_object()
+        };
+        assert_eq!(search.count(&format!("{name}-app-demo*")), 1, "{situation}");
+        assert_eq!([has("other", "theirs"), has("other", "added")], [true, false], "{situation}");
+        if has_stream {
+            assert_eq!(
+                search.request("GET", &format!("_data_stream/{name}-app-demo"), None).0,
+                200,
+                "{situation}"
+            );
+        } else {
+            assert!(has("demo-2027.03", "added"), "{situation}");
+        }
+
+        if priority.is_some() && !has_stream {
+            let mut edited =
+                search.request("GET", &original, None).1["index_templates"][0]["index_template"].take();
+            edited["template"] = with_field("later");
+            put(&search, &original, &edited);
+            forward(test_dir().path(), search.url(), settings);
+            assert!(has("demo-2027.04", "later"), "{situation}");
+        }
+        search.request("DELETE", &rival, None);
+        search.request("DELETE", &format!("_template/mcpp-{name}*"), None);
+    }
+}
+
+#[test]
+#[ignore = "needs search"]
 fn a_data_stream_without_a_template_does_not_become_a_plain_index() {
     // That build of Elasticsearch has no data streams.
     for (search, cause) in

@@ -139,6 +139,21 @@ mod tests {
     }
 
     #[test]
+    fn the_values_of_one_name_give_the_names_of_other_days() {
+        let later = 20_000 * 24 * crate::event::HOUR;
+        for text in ["a-{deployment}", "a+{deployment}-%Y.%m.%d", "a-%F-{deployment}-{deployment}.%H"] {
+            for value in ["wiki", "2026.01.02", "a-b.c+"] {
+                let template = IndexName::parse(text).unwrap().template;
+
+                let fixed = template.with_values_of(&name(text, value, 1));
+
+                assert_eq!(fixed.name_at(later), Some(name(text, value, later)), "{text}");
+                assert_eq!(template.with_values_of("other").name_at(later).as_deref(), Some("other"));
+            }
+        }
+    }
+
+    #[test]
     fn narrow_patterns_match_every_generated_name_and_no_similar_one() {
         for (text, similar) in [
             ("logs-%Y.%m.%d", &["logs-web-default", "logs-web-2026.01.15", "logs-2026.01.15-000001"][..]),

@@ -1,13 +1,17 @@
-//! Makes sure that the names of `data_stream: true` are data streams.
+//! Prepares the cluster for an index name, before its first document.
 //!
-//! A bulk request for a name without a matching template would create a plain index, which never rolls over or expires.
+//! * With `template: true`, the sink's template applies to the name, directly or as a copy.
+//! * With `data_stream: true`, the name is a data stream. A bulk request for a name without a matching template would
+//!   create a plain index, which never rolls over or expires.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use reqwest::Method;
+use tokio::sync::OnceCell;
 
 use super::cluster::Cluster;
+use super::template::{IndexTemplate, TemplateReach};
 use crate::lexer::percent::percent_encode;
 use crate::output::http_client::{HttpResponse, SHORT_RESPONSE_LIMIT};
 use crate::output::network_sink::{Request, RequestError};
@@ -15,29 +19,50 @@ use crate::output::network_sink::{Request, RequestError};
 /// The number of names at which all are forgotten, and checked again on their next use.
 const MAX_KNOWN: usize = 10_000;
 
-/// The names that documents may be sent to.
-#[derive(Debug, Default)]
-pub(super) struct DataStreams {
+/// The preparation that a sink's settings ask for, and its progress.
+#[derive(Debug)]
+pub(super) struct IndexSetup {
+    pub(super) is_data_stream: bool,
+    /// Set once the template is installed, or if the sink has none.
+    reach: OnceCell<TemplateReach>,
+    /// The names that documents may be sent to.
     known: Mutex<HashSet<Vec<u8>>>,
 }
 
-impl DataStreams {
+impl IndexSetup {
+    pub(super) fn new(has_template: bool, is_data_stream: bool) -> IndexSetup {
+        let reach = OnceCell::new_with((!has_template).then_some(TemplateReach::All));
+        IndexSetup { is_data_stream, reach, known: Mutex::default() }
+    }
+
     fn known(&self) -> MutexGuard<'_, HashSet<Vec<u8>>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Creates the data streams that a request needs. Returns the names for which that is impossible, with the reasons.
-    pub(super) async fn prepare<'a>(
+    /// Prepares the names of a request. Returns those for which that is impossible, with the reasons.
+    pub(super) async fn prepare<'a, 't>(
         &self,
         cluster: &Cluster,
+        template: impl Fn() -> IndexTemplate<'t>,
         request: &'a Request,
     ) -> Result<BTreeMap<&'a [u8], String>, RequestError> {
+        let mut refused = BTreeMap::new();
+        let reach = self.reach.get_or_try_init(|| async { template().install().await }).await?;
+        if !self.is_data_stream && matches!(reach, TemplateReach::All) {
+            return Ok(refused);
+        }
+
         let mut names: BTreeSet<&[u8]> = request.iter_frames().map(|frame| frame.header).collect();
         names.retain(|name| !self.known().contains(*name));
 
-        let mut refused = BTreeMap::new();
         for name in names {
-            if let Some(reason) = create(cluster, &String::from_utf8_lossy(name)).await? {
+            let index = String::from_utf8_lossy(name);
+            if !reach.includes(&index) {
+                template().install_copy(&index, reach).await?;
+            }
+            if self.is_data_stream
+                && let Some(reason) = create_data_stream(cluster, &index).await?
+            {
                 refused.insert(name, reason);
                 continue;
             }
@@ -53,7 +78,7 @@ impl DataStreams {
 }
 
 /// Creates a data stream unless its name exists. Returns the reason if documents would create a plain index.
-async fn create(cluster: &Cluster, name: &str) -> Result<Option<String>, RequestError> {
+async fn create_data_stream(cluster: &Cluster, name: &str) -> Result<Option<String>, RequestError> {
     let index = percent_encode(name);
     let stream = format!("_data_stream/{index}");
 

@@ -3,6 +3,8 @@
 //! * Its patterns are as narrow as wildcards allow, and its [`placement`] displaces no other writer's template.
 //! * mcpp changes only a template with its name and its marker. It preserves the user's changes, and narrows the
 //!   patterns of earlier versions.
+//! * For a name with fields, the pattern matches other writers' indices too, so their templates keep precedence. Each value
+//!   that would lose the template to them gets a copy with narrow patterns, which follows the original's changes.
 //! * The template of the `beats` format is always a legacy one, so that Filebeat's own takes precedence. Accounts for
 //!   Filebeat often may only write, so a refusal does not stop delivery.
 //! * If the server rejects a setting or type, the template is installed without it.
@@ -22,13 +24,14 @@ use crate::text::dated_name::DatedName;
 mod definition;
 mod placement;
 
+pub(super) use placement::TemplateReach;
 use placement::{EXACT_PRIORITY, IndexNames, InstalledTemplate, Placement, covers_all};
 
 /// The order of a legacy template. It is below the default, and marks the template as mcpp's together with its name.
 const LEGACY_ORDER: i64 = -1;
 
 /// Size limit for a template, and for the list of their patterns.
-const MAX_RESPONSE_BYTES: usize = 4 << 20;
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 const LIST_COMPOSABLE: &str = "_index_template?filter_path=*.name,*.*.index_patterns,*.*.priority,*.*._meta";
 const LIST_LEGACY: &str = "_template?filter_path=*.index_patterns,*.order";
@@ -36,16 +39,19 @@ const LIST_LEGACY: &str = "_template?filter_path=*.index_patterns,*.order";
 /// The template of one sink.
 pub(super) struct IndexTemplate<'a> {
     cluster: &'a Cluster,
+    index: &'a DatedName,
     format: DocumentFormat,
     names: IndexNames,
     /// The pattern with one wildcard for a whole date, which names the template and which versions 1 and 2 have.
     wide_pattern: String,
+    /// The template that this one is a copy of.
+    original: Option<Value>,
 }
 
 impl<'a> IndexTemplate<'a> {
     pub(super) fn new(
         cluster: &'a Cluster,
-        index: &DatedName,
+        index: &'a DatedName,
         format: DocumentFormat,
         data_stream: bool,
     ) -> IndexTemplate<'a> {
@@ -54,11 +60,42 @@ impl<'a> IndexTemplate<'a> {
             today: index.name_at(unix_now()),
             is_data_stream: data_stream,
         };
-        IndexTemplate { cluster, format, names, wide_pattern: index.pattern() }
+        IndexTemplate { cluster, index, format, names, wide_pattern: index.pattern(), original: None }
     }
 
     /// Installs the template, unless it is up to date.
-    pub(super) async fn install(&self) -> Result<(), RequestError> {
+    pub(super) async fn install(&self) -> Result<TemplateReach, RequestError> {
+        self.write().await?;
+        if self.names.today.is_some() || self.format == DocumentFormat::Beats {
+            return Ok(TemplateReach::All);
+        }
+
+        let mut others = self.list_composable().await?;
+        let name = self.choose_name(&others);
+        let own = others.extract_if(.., |template| template.name == name).next();
+        Ok(match own {
+            Some(own) if !own.is_marked => TemplateReach::All,
+            own => self.names.reach(own, &others),
+        })
+    }
+
+    /// Installs the template for the names that have the same field values as `index`.
+    pub(super) async fn install_copy(&self, index: &str, reach: &TemplateReach) -> Result<(), RequestError> {
+        let names = self.index.with_values_of(index);
+        let mut copy = IndexTemplate::new(self.cluster, &names, self.format, self.names.is_data_stream);
+        if let TemplateReach::Partial { own: Some((name, _)), .. } = reach {
+            copy.original = Some(self.fetch(name).await?).filter(Value::is_object);
+        }
+        copy.write().await
+    }
+
+    async fn list_composable(&self) -> Result<Vec<InstalledTemplate>, RequestError> {
+        let found = self.list(LIST_COMPOSABLE, true).await?;
+        Ok(found["index_templates"].as_array().into_iter().flatten().map(read_composable).collect())
+    }
+
+    /// Creates or updates the template.
+    async fn write(&self) -> Result<(), RequestError> {
         let legacy = self.list(LIST_LEGACY, false).await?;
         let legacy: Vec<_> = legacy.as_object().into_iter().flatten().map(read_legacy).collect();
         if self.format == DocumentFormat::Beats {
@@ -66,9 +103,7 @@ impl<'a> IndexTemplate<'a> {
         }
 
         let (product, to) = self.cluster.product().await?;
-        let composable = self.list(LIST_COMPOSABLE, true).await?;
-        let composable = composable["index_templates"].as_array().into_iter().flatten();
-        let mut others: Vec<_> = composable.map(read_composable).collect();
+        let mut others = self.list_composable().await?;
         let name = self.choose_name(&others);
         let own = others.extract_if(.., |template| template.name == name).next();
         if own.as_ref().is_some_and(|own| !own.is_marked) {
@@ -80,7 +115,9 @@ impl<'a> IndexTemplate<'a> {
         let placement = self.names.place(&others);
         let desired =
             definition::native(self.format, self.names.is_data_stream, definition::flattened_type(&product));
-        self.warn_about_rivals(&others, placement);
+        if placement == Placement::Legacy && self.names.today.is_some() {
+            self.warn_about_rivals(&others);
+        }
 
         match (own, placement) {
             (Some(_), _) => self.update(&name, placement, &legacy, desired).await,
@@ -95,7 +132,7 @@ impl<'a> IndexTemplate<'a> {
                 self.create(&name, priority, desired).await
             }
             (None, Placement::Legacy) if self.names.may_be_legacy() => {
-                self.install_legacy(&legacy, desired).await.map(drop)
+                self.install_legacy(&legacy, self.original.clone().unwrap_or(desired)).await.map(drop)
             }
             (None, Placement::Legacy) => Ok(()),
         }
@@ -140,23 +177,34 @@ impl<'a> IndexTemplate<'a> {
         }
     }
 
-    fn warn_about_rivals(&self, others: &[InstalledTemplate], placement: Placement) {
+    fn warn_about_rivals(&self, others: &[InstalledTemplate]) {
         let rivals = self.names.rivals(others).filter(|rival| !rival.is_marked);
         let names: Vec<&str> = rivals.map(|rival| rival.name.as_str()).take(5).collect();
-        let consequence = match placement {
-            Placement::Legacy if !self.names.may_be_legacy() => {
-                "so mcpp adds no template that would replace them"
-            }
-            _ => "and keep precedence over mcpp's",
-        };
-        if !names.is_empty() && (self.names.today.is_none() || placement == Placement::Legacy) {
+        if !names.is_empty() {
             tracing::warn!(
-                "the index templates {} also match names like {}, {consequence}; \
+                "the index templates {} also match names like {}, and keep precedence over mcpp's; \
                  start `index` with a name that they do not match",
                 names.join(", ").escape_debug(),
                 self.wide_pattern
             );
         }
+    }
+
+    /// Identifies the content of the original, so that a copy is rewritten when that changes.
+    fn original_hash(&self) -> Value {
+        let content =
+            self.original.as_ref().map(|original| json!([original["template"], original["composed_of"]]));
+        json!(content.map(|content| format!("{:016x}", xxh3_64(content.to_string().as_bytes()))))
+    }
+
+    /// A template for this sink's names with the content of another, which the user may have changed.
+    fn derive(&self, other: &Value, desired: &Value) -> Value {
+        let mut body = definition::upgrade(other.clone(), desired, self.format);
+        body["index_patterns"] = json!(self.names.patterns);
+        if self.original.is_some() {
+            body["_meta"] = json!({ "copy_of": self.original_hash() });
+        }
+        body
     }
 
     /// Sets the patterns and the priority, and records them, so that a user's changes can be recognised.
@@ -184,12 +232,10 @@ impl<'a> IndexTemplate<'a> {
     async fn create(&self, name: &str, priority: u64, desired: Value) -> Result<(), RequestError> {
         let usual = self.usual_name();
         let sibling = if name == usual { Value::Null } else { self.fetch(&usual).await? };
+        let was_shared = sibling["_meta"]["narrowed_from"] == self.wide_pattern;
         let to_body = |desired: &Value| {
-            let mut body = match sibling["_meta"]["narrowed_from"] == self.wide_pattern {
-                true => definition::upgrade(sibling.clone(), desired, self.format),
-                false => desired.clone(),
-            };
-            body["index_patterns"] = json!(self.names.patterns);
+            let source = self.original.as_ref().or(was_shared.then_some(&sibling));
+            let mut body = self.derive(source.unwrap_or(desired), desired);
             self.stamp(&mut body, priority);
             body
         };
@@ -222,6 +268,9 @@ impl<'a> IndexTemplate<'a> {
         let priority = match placement {
             _ if current != assigned => assigned,
             Placement::Composable(priority) => priority,
+            Placement::Legacy if self.names.today.is_none() => {
+                return self.retire(name, &found, desired).await;
+            }
             Placement::Legacy => {
                 let upgraded = definition::upgrade(found.clone(), &desired, self.format);
                 let is_plain = upgraded["data_stream"].is_null() && upgraded["composed_of"][0].is_null();
@@ -239,7 +288,11 @@ impl<'a> IndexTemplate<'a> {
         };
 
         let lacks_stream = self.names.is_data_stream && found["data_stream"].is_null();
+        let is_copy = found["_meta"]["copy_of"].is_string();
+        let original =
+            self.original.as_ref().filter(|_| is_copy && found["_meta"]["copy_of"] != self.original_hash());
         let is_outdated = version < definition::VERSION
+            || original.is_some()
             || lacks_stream
             || definition::is_for_other_format(&found, self.format);
         if !is_outdated && priority == assigned {
@@ -247,7 +300,10 @@ impl<'a> IndexTemplate<'a> {
         }
 
         let to_body = |desired: &Value| {
-            let mut upgraded = definition::upgrade(found.clone(), desired, self.format);
+            let mut upgraded = match original {
+                Some(original) => self.derive(original, desired),
+                None => definition::upgrade(found.clone(), desired, self.format),
+            };
             self.stamp(&mut upgraded, priority);
             if current != assigned {
                 upgraded["priority"] = json!(current);
@@ -255,6 +311,21 @@ impl<'a> IndexTemplate<'a> {
             upgraded
         };
         warn_if_refused(name, self.put(&path, desired, to_body).await)
+    }
+
+    /// Takes the pattern from a template that cannot rank below its rivals. It remains as the original of the copies.
+    async fn retire(&self, name: &str, found: &Value, desired: Value) -> Result<(), RequestError> {
+        if found["index_patterns"] == json!([name]) {
+            return Ok(());
+        }
+
+        let to_body = |desired: &Value| {
+            let mut body = definition::upgrade(found.clone(), desired, self.format);
+            self.stamp(&mut body, found["priority"].as_u64().unwrap_or(0));
+            body["index_patterns"] = json!([name]);
+            body
+        };
+        warn_if_refused(name, self.put(&format!("_index_template/{name}"), desired, to_body).await)
     }
 
     /// Installs or narrows the legacy template, and returns whether the cluster has it. Fails only if another attempt

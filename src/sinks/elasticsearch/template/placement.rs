@@ -40,6 +40,29 @@ pub(super) struct IndexNames {
     pub(super) is_data_stream: bool,
 }
 
+/// The names of a sink to which its template applies.
+#[derive(Debug)]
+pub(in crate::sinks::elasticsearch) enum TemplateReach {
+    /// All that it can.
+    All,
+    /// A name with fields, whose template ranks below those of other writers.
+    Partial {
+        /// The installed template's name and patterns.
+        own: Option<(String, Vec<String>)>,
+        /// The patterns of the templates that outrank it.
+        outranking: Vec<String>,
+    },
+}
+
+impl TemplateReach {
+    /// Whether a new index of this name gets the template.
+    pub(in crate::sinks::elasticsearch) fn includes(&self, index: &str) -> bool {
+        let TemplateReach::Partial { own, outranking } = self else { return true };
+        let matches = |patterns: &[String]| patterns.iter().any(|pattern| covers(pattern, index));
+        own.as_ref().is_some_and(|(_, patterns)| matches(patterns)) && !matches(outranking)
+    }
+}
+
 /// Whether `pattern` matches every name that `other` matches.
 fn covers(pattern: &str, other: &str) -> bool {
     let Some((start, rest)) = pattern.split_once('*') else { return pattern == other };
@@ -110,6 +133,20 @@ impl IndexNames {
                 && self.is_matched_by(other)
                 && other.priority().is_none_or(|other| other < priority)
         })
+    }
+
+    /// The names that the installed template `own` applies to.
+    pub(super) fn reach(
+        &self,
+        own: Option<InstalledTemplate>,
+        others: &[InstalledTemplate],
+    ) -> TemplateReach {
+        let rank = own.as_ref().and_then(InstalledTemplate::priority);
+        let outranking = self.rivals(others).filter(|rival| !rival.is_marked && rival.priority() > rank);
+        TemplateReach::Partial {
+            outranking: outranking.flat_map(|rival| rival.patterns.clone()).collect(),
+            own: own.map(|own| (own.name, own.patterns)),
+        }
     }
 
     /// A legacy template cannot create a data stream. It is merged into every index that it matches, which for a name with
@@ -191,7 +228,8 @@ mod tests {
             one in r"[ab]?(\*[ab]){0,2}[ab]?\*?",
             other in r"[ab]?(\*[ab]){0,2}[ab]?\*?",
         ) {
-            let (first, second) = (matcher(&one), matcher(&other));
+            let first = matcher(&one);
+            let second = matcher(&other);
             let shared = names().any(|name| first.matches(&name) && second.matches(&name));
             prop_assert_eq!(overlaps(&one, &other), shared);
 
