@@ -528,6 +528,13 @@ impl FileServer {
         if std::mem::take(&mut self.has_ended) {
             self.remove_ended(cx);
         }
+        for at in &self.awake {
+            let slot = &mut self.tails[*at];
+            if matches!(slot.state, SlotState::Ready | SlotState::Blocked) {
+                slot.tail.watch_path(cx);
+            }
+        }
+
         self.note_written(&self.watcher.drain());
         if self.watcher.take_lost() || !self.watcher.has_notifications() {
             (0..self.tails.len()).for_each(|at| self.wake(at));

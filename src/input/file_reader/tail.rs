@@ -49,10 +49,12 @@ use crate::telemetry::failpoint;
 use crate::telemetry::read_counters::GapCause;
 
 mod export_parts;
+mod passed_files;
 mod skip_backlog;
 mod successor_chain;
 
 pub(super) use export_parts::read_parts;
+use passed_files::PassedFiles;
 
 /// How long a partition outlives its file. Some programs create the new file only when they next log.
 const MISSING_TIMEOUT: Duration = Duration::from_secs(60);
@@ -172,6 +174,7 @@ pub(super) struct Tail {
     rotation: RotationDetector,
     /// The file after the open one, as first observed.
     successor: Option<Box<Successor>>,
+    passed: Option<Box<PassedFiles>>,
     /// Whether the open file was read to its end and its successor was still empty, at the latest check.
     awaits_successor: bool,
     /// The position before a truncation, in case the content is copied back.
@@ -311,6 +314,7 @@ impl Tail {
             last_seed: (0, 0),
             rotation: RotationDetector::UNCHANGED,
             successor: None,
+            passed: None,
             awaits_successor: false,
             overwritten: None,
             failure: None,
@@ -805,10 +809,14 @@ impl Tail {
         for attempt in 0..8 {
             let (files, follows) = before.files(&self.target.path, &cx.known_paths);
             if attempt == 0 && self.has_unlisted_file(&files, cx) {
+                self.report_passed_files(cx);
                 return self.open_first(cx).is_some();
             }
             self.files = files;
             self.report_missing_successor(follows || attempt > 0, cx);
+            if attempt == 0 {
+                self.report_passed_files(cx);
+            }
             let wanted = self.files.front().map(|pending| pending.path.clone());
             match self.open_first(cx) {
                 None => return false,
