@@ -55,7 +55,7 @@ pub enum LossCause {
     UnreadableLogs,
     /// Events that the named sink has made dead letters.
     DeadLetters(String),
-    /// Events in corrupt entries of the named sink's spool.
+    /// Events in corrupt or removed files of the named sink's spool.
     CorruptSpool(String),
 }
 
@@ -77,7 +77,7 @@ impl fmt::Display for Loss {
             LossCause::UnreadableLogs => write!(f, "logs that could not be read completely: {count}"),
             LossCause::DeadLetters(sink) => write!(f, "dead letters of sink {sink}: {count}"),
             LossCause::CorruptSpool(sink) => {
-                write!(f, "events lost in the corrupt spool of sink {sink}: {count}")
+                write!(f, "events lost in the damaged spool of sink {sink}: {count}")
             }
         }
     }

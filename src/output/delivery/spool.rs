@@ -4,6 +4,7 @@
 //!   CRC32C and frames. A partial last entry left by a kill is truncated.
 //! * A damaged entry is logged and skipped, and its events are counted as lost. Later entries stay readable: the
 //!   payload implies the length too, and if that fails, opening the spool searches for the next intact entry.
+//! * The events of a segment that something else has removed are counted as lost too.
 //! * Entries may be acknowledged in any order; all entries below the cursor are. A segment is deleted once all its
 //!   entries are acknowledged. The cursor is written on every advance and synced periodically. After a kill only
 //!   in-flight events are resent; after a power failure a few more entries are, with the same ids. Acks beyond the
@@ -15,7 +16,7 @@
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use crate::output::Chunk;
@@ -24,6 +25,7 @@ use crate::telemetry::failpoint;
 use crate::output::delivery_settings::{SpoolSettings, WhenFull};
 
 mod acks;
+mod balance;
 mod entry;
 mod error;
 mod inspect;
@@ -91,6 +93,8 @@ pub struct Spool {
     /// The part of `events` that is in damaged entries and not yet counted as lost.
     lost: u64,
     buffer: Vec<u8>,
+    /// Whether all segments were read at the start, so that the counts are complete.
+    is_open: bool,
 }
 
 impl Spool {
@@ -114,6 +118,7 @@ impl Spool {
             events: 0,
             lost: 0,
             buffer: Vec::new(),
+            is_open: false,
         };
         let found = segments(dir)?;
         let last = found.len();
@@ -139,6 +144,7 @@ impl Spool {
             spool.report_damage(&path, &scanned.damage);
             spool.segments.push_back(SpoolSegment { first, offsets, events, bytes, path });
         }
+        spool.check_balance(last);
         if let Some(first) = spool.segments.front() {
             spool.cursor = spool.cursor.max(first.first);
             spool.next = spool.cursor;
@@ -159,6 +165,7 @@ impl Spool {
         }
         spool.advance();
         spool.remove_acked_segments()?;
+        spool.is_open = true;
         Ok(spool)
     }
 
@@ -264,7 +271,8 @@ impl Spool {
         let is_full =
             |last: &SpoolSegment| !last.offsets.is_empty() && last.bytes + size > self.segment_size();
         let is_full = self.segments.back().is_none_or(is_full);
-        if self.writer.is_none() || is_full {
+        let is_removed = |file: &File| file.metadata().is_ok_and(|metadata| metadata.nlink() == 0);
+        if self.writer.as_ref().is_none_or(is_removed) || is_full {
             self.begin_segment()?;
         }
         let (Some(segment), Some(file)) = (self.segments.back_mut(), self.writer.as_mut()) else {
@@ -293,6 +301,7 @@ impl Spool {
 
     fn begin_segment(&mut self) -> Result<(), SpoolError> {
         self.sync()?;
+        fs::create_dir_all(&self.dir).map_err(|cause| io_error(&self.dir, cause))?;
         let first = self.end();
         let path = self.dir.join(format!("{first:020}.spool"));
         let io = |cause| io_error(&path, cause);
@@ -475,6 +484,11 @@ impl Spool {
         if self.cursor == self.saved_cursor {
             return Ok(());
         }
+        if !self.dir.exists() {
+            self.cursor_file = None;
+            fs::create_dir_all(&self.dir).map_err(|cause| io_error(&self.dir, cause))?;
+        }
+
         let written = self.write_cursor().and_then(|file| {
             failpoint::point("spool-cursor-written");
             file.sync_all()

@@ -32,6 +32,7 @@ impl Spool {
                 continue;
             }
             let (first, place, path) = (segment.first, segment.place(number), segment.path.clone());
+            let end = segment.end();
             let file = self.reader.take().filter(|(at, _)| *at == first).map(|(_, file)| file);
             let read = file
                 .map_or_else(|| File::open(&path), Ok)
@@ -42,6 +43,13 @@ impl Spool {
                     None => entry::events(&payload),
                 },
                 Ok(EntryScan::Broken(events)) => events,
+                // `take_lost` counts its events once the others are delivered.
+                Err(cause) if cause.kind() == io::ErrorKind::NotFound => {
+                    tracing::error!(file = %path.display(), "a file of the spool was removed; its events are lost");
+                    self.next = end;
+                    self.ack_range(number, end)?;
+                    continue;
+                }
                 Err(cause) => {
                     self.next = number;
                     return Err(io_error(&path, cause));
@@ -56,7 +64,10 @@ impl Spool {
     pub fn peek(&self, from: u64, mut visit: impl FnMut(u64, Chunk) -> ControlFlow<()>) -> io::Result<()> {
         let from = from.max(self.next);
         for segment in self.segments.iter().filter(|segment| segment.end() > from) {
-            let file = File::open(&segment.path)?;
+            let file = match File::open(&segment.path) {
+                Err(cause) if cause.kind() == io::ErrorKind::NotFound => continue,
+                opened => opened?,
+            };
             for number in (from.max(segment.first)..segment.end()).filter(|number| !self.is_acked(*number)) {
                 if let EntryScan::Entry(payload) = read_entry(&file, segment.place(number))?
                     && entry::read(&payload).is_some_and(|chunk| visit(number, chunk).is_break())

@@ -309,6 +309,27 @@ fn segment_truncated_while_open_does_not_block_delivery() {
 }
 
 #[test]
+fn the_events_of_a_removed_segment_are_lost_and_later_ones_are_delivered() {
+    for is_open in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, ..) = write_six_entries(dir.path());
+        let open = || Spool::open(dir.path(), settings(1 << 20)).unwrap();
+        let spool = is_open.then(open);
+
+        fs::remove_file(path).unwrap();
+        let mut spool = spool.unwrap_or_else(open);
+        let later = append(&mut spool, &["later"]);
+
+        assert_eq!(read_all(&mut spool), [(later, "later".to_owned())], "{is_open}");
+        spool.count_acked(1);
+        spool.ack(later).unwrap();
+        assert_eq!((spool.is_empty(), spool.take_lost()), (true, 12), "{is_open}");
+        drop(spool);
+        assert_eq!(open().take_lost(), 0);
+    }
+}
+
+#[test]
 fn entry_with_the_longest_line_is_read() {
     let dir = tempfile::tempdir().unwrap();
     let mut spool = Spool::open(dir.path(), settings(1 << 30)).unwrap();
