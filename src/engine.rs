@@ -330,8 +330,24 @@ impl EngineState {
         })
     }
 
+    /// How long a closed partition waits for the spools before its final commit.
+    fn commit_patience(&self) -> Duration {
+        const AT_STOP: Duration = Duration::from_secs(3);
+
+        if self.health.iter().any(|health| health.failing().is_some()) {
+            Duration::ZERO
+        } else if self.stopping.load(Ordering::Relaxed) {
+            AT_STOP
+        } else {
+            Duration::MAX
+        }
+    }
+
     fn save(&self) {
-        let commits = self.external_commits.poll(|time| self.has_drained(time));
+        let commits = self.external_commits.poll(self.commit_patience(), |time| self.has_drained(time));
+        let is_awaited = self.external_commits.awaits_final_commit();
+        self.health.iter().for_each(|health| health.is_awaited.store(is_awaited, Ordering::Relaxed));
+
         if self.checkpointer.is_none() && commits.is_empty() && self.aggregates.is_empty() {
             return;
         }

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::checkpoint::{AckTracker, ResumePoint};
 use crate::input::sender::{CommitPoint, CommittedOffset};
@@ -28,7 +28,7 @@ struct ExternalPartition {
     number: usize,
     tracker: Arc<AckTracker>,
     committed: Arc<CommittedOffset>,
-    closed: bool,
+    closed_at: Option<Instant>,
     /// Acked offsets that wait for the spools, each with a time at which it was acked; oldest first.
     held: VecDeque<(u64, Instant)>,
     /// The highest offset that waits for nothing but a checkpoint.
@@ -68,7 +68,7 @@ impl ExternalCommits {
             tracker: tracker.clone(),
             released: committed.offset(),
             committed,
-            closed: false,
+            closed_at: None,
             held: VecDeque::new(),
         });
     }
@@ -76,30 +76,32 @@ impl ExternalCommits {
     /// Marks a partition as closed, after its last resume point.
     pub(super) fn close(&self, number: usize) {
         for entry in self.lock().iter_mut().filter(|entry| entry.number == number) {
-            entry.closed = true;
+            entry.closed_at = Some(Instant::now());
         }
     }
 
     /// Whether a source waits for the final commit of a closed partition.
     pub(super) fn awaits_final_commit(&self) -> bool {
-        self.lock().iter().any(|entry| entry.closed)
+        self.lock().iter().any(|entry| entry.closed_at.is_some())
     }
 
     /// Collects the offsets that have advanced in the ack trackers. `has_drained` tells whether the events that were
-    /// spooled before a time have left the spools.
-    pub(super) fn poll(&self, has_drained: impl Fn(Instant) -> bool) -> PendingCommits {
+    /// spooled before a time have left the spools. A closed partition waits `patience` for that, and then ends at the
+    /// offset that it has reached.
+    pub(super) fn poll(&self, patience: Duration, has_drained: impl Fn(Instant) -> bool) -> PendingCommits {
         let mut commits = Vec::new();
         self.lock().retain_mut(|entry| {
             // The source stopped waiting and dropped its handle.
-            if entry.closed && Arc::strong_count(&entry.committed) == 1 {
+            if entry.closed_at.is_some() && Arc::strong_count(&entry.committed) == 1 {
                 return false;
             }
             if entry.committed.is_drained() {
                 return false;
             }
-            let is_acked = entry.closed && entry.tracker.is_fully_acked();
+            let is_acked = entry.closed_at.is_some() && entry.tracker.is_fully_acked();
             let offset = entry.release(committable_offset(&entry.tracker.passed()), &has_drained);
-            let fully_acked = is_acked && entry.held.is_empty();
+            let gives_up = entry.closed_at.is_some_and(|time| time.elapsed() >= patience);
+            let fully_acked = is_acked && (entry.held.is_empty() || gives_up);
             if offset > entry.committed.offset() || fully_acked {
                 commits.push((entry.committed.clone(), offset, fully_acked));
             }
@@ -181,12 +183,12 @@ mod tests {
         let receipt = ledger.open().remove(0);
         ledger.add_resume_point(ResumePoint::clone(&resume_point(9, vec![vec![]]).unwrap()));
         elsewhere.close(1);
-        elsewhere.poll(|_| false).publish();
+        elsewhere.poll(Duration::MAX, |_| false).publish();
         assert_eq!((safe.offset(), safe.is_drained()), (5, false));
         receipt.ack();
-        elsewhere.poll(|_| false).publish();
+        elsewhere.poll(Duration::MAX, |_| false).publish();
         assert_eq!((safe.offset(), safe.is_drained()), (9, true));
-        elsewhere.poll(|_| false);
+        elsewhere.poll(Duration::MAX, |_| false);
         assert!(!elsewhere.awaits_final_commit());
     }
 
@@ -203,15 +205,34 @@ mod tests {
             let point = ResumePoint::clone(&resume_point(seq, vec![vec![]]).unwrap());
             tracker.add_resume_point(ResumePoint { batch: seq - 1, serial: seq, ..point });
             receipt.ack();
-            commits.poll(|_| false).publish();
+            commits.poll(Duration::MAX, |_| false).publish();
             spooled_at.push(Instant::now());
         }
         commits.close(1);
         assert_eq!(committed.offset(), 0);
 
-        commits.poll(|acked_at| acked_at <= spooled_at[9]).publish();
+        commits.poll(Duration::MAX, |acked_at| acked_at <= spooled_at[9]).publish();
         assert_eq!((committed.offset(), committed.is_drained()), (10, false));
-        commits.poll(|_| true).publish();
+        commits.poll(Duration::MAX, |_| true).publish();
         assert_eq!((committed.offset(), committed.is_drained()), (1000, true));
+    }
+
+    #[test]
+    fn a_closed_partition_gives_up_its_held_offsets() {
+        let commits = ExternalCommits::default();
+        let tracker = AckTracker::new(1);
+        let committed = Arc::new(CommittedOffset::new(0, CommitPoint::Delivered));
+        commits.open(1, &tracker, committed.clone());
+        let receipt = tracker.open().remove(0);
+        let point = ResumePoint::clone(&resume_point(1, vec![vec![]]).unwrap());
+        tracker.add_resume_point(ResumePoint { batch: 0, serial: 1, ..point });
+        receipt.ack();
+
+        commits.poll(Duration::ZERO, |_| false).publish();
+        assert!(!committed.is_drained());
+
+        commits.close(1);
+        commits.poll(Duration::ZERO, |_| false).publish();
+        assert_eq!((committed.offset(), committed.is_drained()), (0, true));
     }
 }

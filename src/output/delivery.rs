@@ -376,6 +376,7 @@ impl<'a> DeliveryQueue<'a> {
         };
         self.fills_requests()
             && !self.context.stopping.load(Ordering::Relaxed)
+            && !self.context.health.is_awaited.load(Ordering::Relaxed)
             && (has_room || will_have_room())
     }
 

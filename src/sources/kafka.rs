@@ -249,6 +249,7 @@ impl Kafka {
             verified_at: Instant::now(),
             skips_checked_at: Instant::now(),
             lag_measured_at: Instant::now(),
+            is_standby: false,
             joined: false,
             began: Instant::now(),
             active_at: Instant::now(),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -78,6 +79,8 @@ pub struct SinkHealth {
     pub spool_lost: Counter,
     /// Events dropped by a full spool, as configured.
     pub spool_dropped: Counter,
+    /// Whether a source waits for the sink's events to be delivered, so that requests must not wait to fill.
+    pub is_awaited: AtomicBool,
     failure: Mutex<Option<Failing>>,
     /// The failures of groups that have their own queues, by the group's key.
     groups: Mutex<BTreeMap<u64, Failing>>,

@@ -99,6 +99,8 @@ pub struct GroupMember {
     pub(super) access: Arc<SourceHealth>,
     /// When the brokers last refused, if they have not delivered anything since.
     pub(super) refused_at: Option<Instant>,
+    /// The latest rebalance has left the member without partitions.
+    pub(super) is_standby: bool,
     /// An assignment has been received.
     pub(super) joined: bool,
     pub(super) began: Instant,
@@ -236,8 +238,8 @@ impl GroupMember {
         if quiet || has_records {
             self.connection.update(&self.consumer, has_records);
         }
-        let is_over =
-            |at: &mut Instant| has_records || !self.assigned.is_empty() && at.elapsed() >= REFUSAL_EXPIRY;
+        let is_member = self.is_standby || !self.assigned.is_empty();
+        let is_over = |at: &mut Instant| has_records || is_member && at.elapsed() >= REFUSAL_EXPIRY;
         if self.refused_at.take_if(is_over).is_some() {
             self.access.set_failure(None);
         }
@@ -406,6 +408,7 @@ impl GroupMember {
                 None => {}
                 Some(AssignmentChange::Assign(parts)) => self.change = Some(PendingChange::Open(parts)),
                 Some(AssignmentChange::Revoke(parts)) => {
+                    self.is_standby = false;
                     self.check_skipped();
                     self.start_drain(&parts);
                     self.change = Some(PendingChange::Drain(parts, Instant::now() + DRAIN_TIMEOUT));
@@ -414,6 +417,7 @@ impl GroupMember {
             Some(PendingChange::Open(parts)) => match self.open(&parts) {
                 Ok(()) => {
                     self.joined = true;
+                    self.is_standby = self.assigned.is_empty();
                     self.sender.ready();
                 }
                 Err(error) => {

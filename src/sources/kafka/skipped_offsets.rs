@@ -15,7 +15,7 @@ const MAX_SKIPPED_RANGES: usize = 1000;
 #[derive(Debug, Default)]
 pub(super) struct SkippedOffsets {
     ranges: Vec<Range<u64>>,
-    /// librdkafka has read the offsets before this one, also those that are no records.
+    /// The offsets before this one are accounted for: librdkafka has read them, or they have expired.
     pub(super) position: u64,
 }
 
@@ -33,7 +33,19 @@ impl SkippedOffsets {
 
     /// Forgets the offsets, and returns the number of those before `low`.
     pub(super) fn take_expired(&mut self, low: u64) -> u64 {
-        self.ranges.drain(..).map(|range| range.end.min(low).saturating_sub(range.start)).sum()
+        let mut expired = 0;
+        let mut counted = 0;
+        // Ranges overlap if a record has arrived after its offsets were added as unread.
+        for range in self.ranges.drain(..) {
+            let lost = range.start.max(counted)..range.end.min(low);
+            if !lost.is_empty() {
+                expired += lost.end - lost.start;
+                counted = lost.end;
+            }
+        }
+
+        self.position = self.position.max(counted);
+        expired
     }
 }
 

@@ -73,6 +73,17 @@ impl Brokers {
         producer.poll(Duration::ZERO);
     }
 
+    /// The offset of the source's group.
+    fn committed(&self) -> Offset {
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", self.cluster.bootstrap_servers()).set("group.id", "g");
+        let observer: BaseConsumer = config.create().unwrap();
+
+        let mut partitions = TopicPartitionList::new();
+        partitions.add_partition(TOPIC, 0);
+        observer.committed_offsets(partitions, WAIT_TIMEOUT).unwrap().elements()[0].offset()
+    }
+
     /// The request with which mcpp moves records.
     fn api(&self) -> RDKafkaApiKey {
         if self.producer().is_some() { RDKafkaApiKey::Fetch } else { RDKafkaApiKey::Produce }
@@ -154,15 +165,6 @@ fn offsets_are_committed_only_after_the_spool_is_delivered() {
         json!({ "sources": { "in": brokers.component() }, "sinks": sinks }).to_string(),
     );
 
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", brokers.cluster.bootstrap_servers()).set("group.id", "g");
-    let observer: BaseConsumer = config.create().unwrap();
-    let committed = || {
-        let mut partitions = TopicPartitionList::new();
-        partitions.add_partition(TOPIC, 0);
-        observer.committed_offsets(partitions, WAIT_TIMEOUT).unwrap().elements()[0].offset()
-    };
-
     let port = scrape::port();
     let run = || {
         mcpp(["run", "p.yaml", "--data-dir=data", &format!("--api=127.0.0.1:{port}")]).current_dir(dir.path())
@@ -175,13 +177,34 @@ fn offsets_are_committed_only_after_the_spool_is_delivered() {
         metrics.contains("mcpp_source_lag_records{pipeline=\"p\",source=\"in\"} 0")
     });
     first.stop().assert_code(0);
-    assert_eq!(committed(), Offset::Offset(0));
+    assert_eq!(brokers.committed(), Offset::Offset(0));
 
     write_file(dir.path(), "repaired", "");
     let second = run().start();
-    wait_until("the commit", || committed() == Offset::Offset(50));
+    wait_until("the commit", || brokers.committed() == Offset::Offset(50));
     second.stop().assert_code(0);
     assert_eq!(std::fs::read_to_string(dir.path().join("out.log")).unwrap().lines().count(), 50);
+}
+
+#[test]
+fn a_job_commits_its_offsets_although_its_sink_fills_objects() {
+    let dir = test_dir();
+    let brokers = Brokers::for_source();
+    (0..5).for_each(|number| brokers.produce(&format!("INFO {number}")));
+    brokers.producer().unwrap().flush(WAIT_TIMEOUT).unwrap();
+    let store = MockServer::start(|_| HttpReply::Full(200, vec![("ETag", "\"1\"".to_owned())], Vec::new()));
+    let aws = json!({ "region": "eu-west-1", "access_key_id": "id", "secret_access_key": "secret" });
+    let sink =
+        json!({ "s3": { "bucket": "logs", "endpoint": store.url(), "auth": { "aws": aws } }, "spool": true });
+    write_file(
+        dir.path(),
+        "p.yaml",
+        json!({ "sources": { "in": brokers.component() }, "sinks": { "out": sink } }).to_string(),
+    );
+
+    mcpp(["run", "p.yaml", "--once", "--data-dir=data"]).current_dir(dir.path()).output().assert_code(0);
+
+    assert_eq!(brokers.committed(), Offset::Offset(5));
 }
 
 #[test]

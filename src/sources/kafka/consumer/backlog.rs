@@ -69,12 +69,18 @@ impl GroupMember {
         let ends = self.request_offsets(Offset::End)?;
         // Unlike the last record's offset, the position is after the marker that ends a transaction.
         let positions = self.consumer.position()?;
-        let lags = self.assigned.iter_mut().map(|(part, state)| {
-            state.skipped.position = offset_of(&positions, part).unwrap_or(0);
-            let next = state.next.max(state.skipped.position);
-            offset_of(&ends, part).unwrap_or(0).saturating_sub(next)
-        });
-        Ok(lags.sum())
+        let mut lag = 0;
+        for (part, state) in &mut self.assigned {
+            state.skipped.position = state.skipped.position.max(offset_of(&positions, part).unwrap_or(0));
+            let unread = state.next.max(state.skipped.position)..offset_of(&ends, part).unwrap_or(0);
+            lag += unread.end.saturating_sub(unread.start);
+
+            // If all unread records have expired, no later one shows the skip.
+            if !state.paused && state.pending.is_empty() && state.last_record_at.elapsed() >= LAG_INTERVAL {
+                state.skipped.add(unread);
+            }
+        }
+        Ok(lag)
     }
 
     /// Requests the first offset or the end of every assigned partition.
