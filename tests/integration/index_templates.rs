@@ -255,6 +255,26 @@ fn bulk_server(answer: fn(&Value, &Value) -> Value) -> MockServer {
 }
 
 #[test]
+fn a_refused_copy_of_the_template_stops_no_delivery() {
+    let server =
+        MockServer::start(|request| match (request.method.as_str(), request.path.split('?').next()) {
+            ("PUT", _) => HttpReply::status(403),
+            (_, Some("/")) => HttpReply::json(200, &json!({ "version": { "number": "8.15.0" } })),
+            (_, Some("/_bulk")) => HttpReply::json(200, &json!({ "errors": false })),
+            (_, Some("/_template")) => {
+                HttpReply::json(200, &json!({ "theirs": { "index_patterns": ["logs-web*"], "order": 0 } }))
+            }
+            _ => HttpReply::status(404),
+        });
+
+    let output =
+        forward(test_dir().path(), &server.url(), json!({ "index": "logs-{deployment}", "template": true }));
+
+    output.assert_stderr_contains("cannot copy the index template for logs-demo");
+    assert!(server.requests().pop().unwrap().path.starts_with("/_bulk"));
+}
+
+#[test]
 fn a_document_in_the_failure_store_is_stored_in_another_form() {
     let dir = test_dir();
     let server = bulk_server(|_, document| match document["user"].is_object() {

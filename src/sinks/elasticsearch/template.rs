@@ -86,7 +86,18 @@ impl<'a> IndexTemplate<'a> {
         if let TemplateReach::Partial { own: Some((name, _)), .. } = reach {
             copy.original = Some(self.fetch(name).await?).filter(Value::is_object);
         }
-        copy.write().await
+
+        // Other values do not depend on this copy.
+        match copy.write().await {
+            Err(RequestError::Rejected { reason, .. } | RequestError::Denied { reason }) => {
+                tracing::warn!(
+                    "cannot copy the index template for {}, so another applies: {reason}",
+                    copy.wide_pattern
+                );
+                Ok(())
+            }
+            other => other,
+        }
     }
 
     async fn list_composable(&self) -> Result<Vec<InstalledTemplate>, RequestError> {
