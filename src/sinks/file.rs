@@ -310,6 +310,7 @@ impl FileSink {
         let earlier_generation = saved.filter(|_| saved_inode.is_none()).map(|(generation, _)| generation);
         let earlier = EarlierRuns {
             generation: earlier_generation,
+            is_recorded: saved_inode.is_some(),
             has_ids: self.by_id,
             rotate: &self.settings.rotate,
         };

@@ -10,6 +10,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
@@ -29,6 +30,9 @@ const MIN_DATE_NUMBER: u64 = 10_000_000;
 /// The most numbers that are missing within one archive. Beyond that, the numbering has jumped to another file's number.
 const MAX_MISSING_NUMBERS: u64 = 100;
 
+/// The files of a restored archive may have been written within this time, in any order.
+const COPY_TIME: Duration = Duration::from_secs(60);
+
 /// How much of a file's first line is searched for an event id.
 const MAX_LINE_BYTES: u64 = 64 << 20;
 
@@ -44,6 +48,8 @@ pub(super) struct RotatedFiles {
 pub(super) struct EarlierRuns<'a> {
     /// The number for the current file in the checkpoint of a release that wrote no manifest.
     pub(super) generation: Option<u64>,
+    /// Whether the checkpoint is of a release that writes a manifest before it rotates.
+    pub(super) is_recorded: bool,
     /// Whether the sink's lines end with an event id.
     pub(super) has_ids: bool,
     /// The settings, which show where the sink ends a file.
@@ -254,9 +260,9 @@ impl RotatedFiles {
 ///
 /// Such a sink leaves a current file or a checkpoint, and its files have consecutive numbers. Event ids show which program
 /// has written a file, but a copy has them too. Without them, the files' times must ascend, and a checkpoint must count
-/// the files or each must end where `rotate` ends one.
+/// the files or each must be as full as `rotate.size` allows.
 fn adopt(path: &Path, earlier: EarlierRuns<'_>) -> io::Result<BTreeMap<u64, u64>> {
-    if earlier.generation.is_none() && !path.exists() {
+    if earlier.is_recorded || earlier.generation.is_none() && !path.exists() {
         return Ok(BTreeMap::new());
     }
 
@@ -274,33 +280,32 @@ fn adopt(path: &Path, earlier: EarlierRuns<'_>) -> io::Result<BTreeMap<u64, u64>
         }
         None => {
             let longest = runs.rev().max_by_key(|run| run.len()).unwrap_or_default();
-            if earlier.has_ids { longest } else { cut_by(earlier.rotate, longest, path) }.iter().collect()
+            if earlier.has_ids { longest } else { full_files(earlier.rotate, longest, path) }.iter().collect()
         }
     };
 
     // Other programs give their newest file the number 1.
     let modified = |(_, file): &&(u64, PathBuf)| fs::metadata(file).and_then(|file| file.modified()).ok();
-    if !earlier.has_ids && !own.iter().is_sorted_by_key(modified) {
+    let is_much_newer =
+        |pair: &[&(u64, PathBuf)]| modified(&pair[0]) > modified(&pair[1]).map(|time| time + COPY_TIME);
+    let descends = own.len() > 1 && own.windows(2).all(is_much_newer);
+    if descends || !earlier.has_ids && !own.iter().is_sorted_by_key(modified) {
         return Ok(BTreeMap::new());
     }
     Ok(own.into_iter().filter_map(|(number, file)| Some((*number, fingerprint(file).ok()?))).collect())
 }
 
-/// The last of the `files` before `current` that end where `rotate` ends a file. A single one shows no order, and any
+/// The last of the `files` before `current` that had no room for the next line. A single one shows no order, and any
 /// program may have written it.
-fn cut_by<'a>(rotate: &Rotate, files: &'a [(u64, PathBuf)], current: &Path) -> &'a [(u64, PathBuf)] {
-    let period = |path: &Path| Some(rotate.period(fs::metadata(path).ok()?.modified().ok()?));
-    let is_cut = |at: usize| {
-        let file = &files[at].1;
+fn full_files<'a>(rotate: &Rotate, files: &'a [(u64, PathBuf)], current: &Path) -> &'a [(u64, PathBuf)] {
+    let Some(size) = rotate.size else { return &[] };
+    let is_full = |at: usize| {
         let next = files.get(at + 1).map_or(current, |(_, next)| next);
-        let is_full = |size: u64| {
-            let room = text_length(file).ok().and_then(|length| size.checked_sub(length));
-            room.is_some_and(|room| room < (size / 8).max(first_line(next).len() as u64))
-        };
-        rotate.size.is_some_and(|size| is_full(size.0)) || period(file) < period(next)
+        let room = text_length(&files[at].1).ok().and_then(|length| size.0.checked_sub(length));
+        room.is_some_and(|room| room < first_line(next).len() as u64)
     };
 
-    let count = (0..files.len()).rev().take_while(|at| is_cut(*at)).count();
+    let count = (0..files.len()).rev().take_while(|at| is_full(*at)).count();
     if count < 2 { &[] } else { &files[files.len() - count..] }
 }
 

@@ -392,9 +392,8 @@ fn without_ids_and_checkpoint_only_files_that_end_like_the_sinks_are_adopted() {
     let by_size = |size| Rotate { size: Some(Size(size)), ..Rotate::default() };
 
     for (rotate, ages, is_adopted) in [
-        (daily.clone(), &[72, 48][..], true),
-        (daily.clone(), &[48, 72], false),
-        (daily, &[48], false),
+        (daily, &[72, 48][..], false),
+        (by_size(10), &[2], false),
         (by_size(10), &[2, 1], true),
         (by_size(10), &[1, 2], false),
         (by_size(1000), &[2, 1], false),
@@ -408,10 +407,35 @@ fn without_ids_and_checkpoint_only_files_that_end_like_the_sinks_are_adopted() {
             backdate(&rotated_files::path_of(&current, number), *hours);
         }
 
-        let files =
-            RotatedFiles::open(&current, EarlierRuns { generation: None, has_ids: false, rotate: &rotate });
+        let files = RotatedFiles::open(
+            &current,
+            EarlierRuns { generation: None, is_recorded: false, has_ids: false, rotate: &rotate },
+        );
 
         assert_eq!(files.unwrap().newest() > 0, is_adopted, "{rotate:?}, {ages:?}");
+    }
+}
+
+#[test]
+fn files_that_another_program_has_rotated_are_not_adopted_when_a_limit_is_added() {
+    for has_checkpoint in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let current = dir.path().join("out/log.ndjson");
+        let first = sink(dir.path(), |_| {});
+        first.open(None).unwrap();
+        send(&first, &chunk(&first, 0, 1)).unwrap();
+        for number in 1..=3 {
+            fs::copy(&current, rotated_files::path_of(&current, number)).unwrap();
+            // Without a checkpoint, only the order of their times shows it.
+            backdate(&rotated_files::path_of(&current, number), if has_checkpoint { 1 } else { number });
+        }
+
+        let rotate = Rotate { size: Some(Size(1)), keep: Some(0), ..Rotate::default() };
+        let second = sink(dir.path(), |settings| settings.rotate = rotate);
+        second.open(first.save().as_ref().filter(|_| has_checkpoint)).unwrap();
+        send(&second, &chunk(&second, 1, 2)).unwrap();
+
+        assert_eq!(names(dir.path()), ["log.ndjson", "log.ndjson.1", "log.ndjson.2", "log.ndjson.3"]);
     }
 }
 
