@@ -119,6 +119,11 @@ pub trait Source: Any + Send {
     /// Whether a partition can be read again from a saved position (a file) or not (standard input).
     fn resumes(&self) -> bool;
 
+    /// Whether the source ends by itself, even in a run that follows. Its failure is then a past loss.
+    fn is_finite(&self) -> bool {
+        false
+    }
+
     /// Whether the source acknowledges data to its clients, which resend anything unacknowledged.
     fn acknowledges(&self) -> bool {
         false

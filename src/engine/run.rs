@@ -182,8 +182,9 @@ fn start(
     let hosts = Vec::from_iter(engines().map(|engine| engine?.name_among(&all)));
     for ((planned, host), health) in plan.sources.into_iter().zip(hosts).zip(source_health) {
         let sender = root_sender.for_source(&planned.name).with_host(host).with_health(health.clone());
+        let is_finite = planned.source.is_finite();
         let source = planned.source.run(sender, mode, stop.subscribe());
-        handle.spawn(report_source(health, handle.spawn(source), reports.clone()));
+        handle.spawn(report_source(health, is_finite, handle.spawn(source), reports.clone()));
     }
     drop(root_sender);
     Ok(Supervisor {
@@ -256,11 +257,12 @@ fn start_sinks(
 /// Waits for a source's task and reports how it ended.
 async fn report_source(
     health: Arc<SourceHealth>,
+    is_finite: bool,
     task: JoinHandle<Result<(), SourceError>>,
     reports: Sender<ThreadReport>,
 ) {
     let result = match task.await {
-        Ok(result) => result.map_err(SourceEnd::Failed),
+        Ok(result) => result.map_err(if is_finite { SourceEnd::Incomplete } else { SourceEnd::Failed }),
         Err(error) => {
             let text = |panic: Box<dyn Any + Send>| threads::panic_text(&*panic).to_owned();
             Err(SourceEnd::Panicked(error.try_into_panic().map_or_else(|error| error.to_string(), text)))

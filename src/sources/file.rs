@@ -114,6 +114,10 @@ impl Source for FileSource {
         self.files.paths.exclusion_warning()
     }
 
+    fn is_finite(&self) -> bool {
+        !self.follow
+    }
+
     fn run(
         self: Box<Self>,
         sender: SourceSender,

@@ -329,6 +329,78 @@ fn a_source_that_fails_ends_the_process_although_another_runs() {
 }
 
 #[test]
+fn a_finite_source_without_files_is_a_loss_and_stops_no_other() {
+    let dir = test_dir();
+    write_file(dir.path(), "in.log", "");
+    let sources = json!({ "in": { "file": { "paths": ["in.log"] } }, "old": { "file": { "paths": ["*.gz"], "follow": false } } });
+    write_file(
+        dir.path(),
+        "p.yaml",
+        json!({ "sources": sources, "sinks": { "out": { "console": {} } } }).to_string(),
+    );
+
+    let port = scrape::port();
+    let process = mcpp(["run", "p.yaml", "--data-dir=data", &format!("--api=127.0.0.1:{port}")])
+        .current_dir(dir.path())
+        .start();
+    wait_until("the loss", || scrape::get(port, "/readyz").is_some_and(|body| body.contains("losses")));
+    append(dir.path().join("in.log"), "INFO later\n");
+    wait_until("the line", || process.stdout_so_far().contains("later"));
+
+    process.stop().assert_code(1).assert_stderr_contains("source old: ");
+}
+
+#[test]
+fn files_that_are_rotated_away_during_backpressure_are_a_gap() {
+    let dir = test_dir();
+    let log = dir.path().join("in.log");
+    append(&log, format!("INFO {}\n", "x".repeat(1000)).repeat(20_000));
+    let repaired = dir.path().join("repaired");
+    let server = MockServer::start(move |_| HttpReply::status(if repaired.exists() { 200 } else { 503 }));
+    let sink =
+        json!({ "http": { "url": server.url() }, "spool": false, "delivery": { "retry_most": "100ms" } });
+    let pipeline = json!({ "memory": "4MiB", "sources": { "in": { "file": { "paths": ["in.log"] } } }, "sinks": { "out": sink } });
+    write_file(dir.path(), "p.yaml", pipeline.to_string());
+
+    let port = scrape::port();
+    let process = mcpp(["run", "p.yaml", "--data-dir=data", &format!("--api=127.0.0.1:{port}")])
+        .current_dir(dir.path())
+        .start();
+    wait_until("the outage", || !server.requests().is_empty());
+    for generation in 0..5 {
+        std::fs::rename(&log, dir.path().join("in.log.1")).unwrap();
+        append(&log, format!("INFO generation {generation}\n"));
+        // The reader checks the path once a second.
+        std::thread::sleep(Duration::from_millis(1500));
+    }
+    write_file(dir.path(), "repaired", "");
+
+    wait_until("the gap", || {
+        scrape::get(port, "/readyz").is_some_and(|body| body.contains("deleted unread"))
+    });
+    process.stop().assert_code(0);
+}
+
+#[test]
+#[ignore = "needs docker"]
+fn a_source_whose_only_container_has_no_log_is_not_ready() {
+    use crate::harness::services::{docker, unique};
+    let dir = test_dir();
+    let name = unique("no-log");
+    let _container = docker().shell(name.clone(), "exec sleep 600").option("--log-driver=none").start();
+    let pipeline = json!({ "sources": { "in": { "docker": { "targets": [name] } } }, "sinks": { "out": { "blackhole": {} } } });
+    write_file(dir.path(), "p.yaml", pipeline.to_string());
+
+    let port = scrape::port();
+    let run = mcpp(["run", "p.yaml", "--data-dir=data", &format!("--api=127.0.0.1:{port}")]);
+    let _process = run.env("DOCKER_HOST", docker().host()).current_dir(dir.path()).start();
+
+    wait_until("the fault", || {
+        scrape::get_with_status(port, "/readyz", 503).is_some_and(|body| body.contains("log driver"))
+    });
+}
+
+#[test]
 fn a_new_pipeline_does_not_call_its_running_sibling_stopped() {
     let dir = test_dir();
     write_file(dir.path(), "in.log", "INFO one\n");

@@ -1,6 +1,7 @@
 //! Supervises a started run until its sources end, then drains it.
 //!
-//! * A source that fails ends the run, so that a service manager restarts it. With `once`, only a panic does.
+//! * A source that fails ends the run, so that a service manager restarts it. With `once`, or of a finite source,
+//!   only a panic does.
 //! * A source that misses the shutdown deadline is abandoned: the batches it has sent are still delivered, and
 //!   positions are saved.
 
@@ -38,6 +39,8 @@ pub(super) enum ThreadReport {
 
 /// Why a source ended abnormally.
 pub(super) enum SourceEnd {
+    /// A finite source has not read all of its input.
+    Incomplete(SourceError),
     Failed(SourceError),
     Panicked(String),
 }
@@ -149,6 +152,14 @@ impl Supervisor<'_> {
         self.sources -= 1;
         let (cause, ends_run) = match result {
             Ok(()) => return health.set_failure(None),
+            Err(SourceEnd::Incomplete(error)) if !self.shared.once && self.sources > 0 => {
+                let failure = format!("source {}: {}", health.name(), error_chain(&error));
+                tracing::warn!("{failure}");
+                self.outcome.failed.push(failure);
+                self.shared.progress.read.failed.add(1);
+                return health.set_failure(None);
+            }
+            Err(SourceEnd::Incomplete(error)) => (error_chain(&error), false),
             Err(SourceEnd::Failed(error)) => (error_chain(&error), !self.shared.once),
             Err(SourceEnd::Panicked(text)) => (format!("panicked: {text}"), true),
         };

@@ -54,7 +54,7 @@ use crate::platform::select::ResolvedSelection;
 use crate::platform::{Client, ClientError, Deployment, EngineProduct};
 use crate::telemetry::failpoint;
 use crate::telemetry::follow_status::{FollowNotice, FollowStatus};
-use crate::telemetry::health::SourceHealth;
+use crate::telemetry::health::{Impact, SourceHealth};
 use crate::telemetry::read_counters::GapCause;
 
 const MAX_CONCURRENT_INSPECTS: usize = 16;
@@ -199,6 +199,8 @@ struct KnownContainer {
     lifecycle: Option<watch::Sender<ContainerLifecycle>>,
     /// It has a reader, or is known to be unreadable.
     attached: bool,
+    /// The container engine does not supply its log.
+    is_unreadable: bool,
     /// It is included in the count of followed deployments.
     counted: bool,
     /// It had exited when discovered, or an exit event was received.
@@ -216,6 +218,7 @@ impl KnownContainer {
             has_started: false,
             lifecycle: None,
             attached: false,
+            is_unreadable: false,
             counted: false,
             ended: false,
             history: RecentEvents::default(),
@@ -410,8 +413,7 @@ impl Supervisor {
         let mut retry = tokio::time::interval(INSPECT_RETRY_INTERVAL);
         retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            let selected = self.rejected.iter().find(|(id, _)| self.known.contains_key(*id));
-            health.set_failure(selected.map(|(_, one)| one.message.clone()));
+            self.report_health(health);
             tokio::select! {
                 _ = retry.tick(), if !self.rejected.is_empty() => self.retry_rejected(),
                 _ = drain_check.tick(), if !self.draining.is_empty() => self.retire_drained(),
@@ -428,6 +430,23 @@ impl Supervisor {
                 Some(lost) = self.gap_receiver.recv() => self.report_file_gap(lost),
             }
         }
+    }
+
+    /// Publishes why containers cannot be read. While others can, an unreadable log is a partial fault.
+    fn report_health(&self, health: &SourceHealth) {
+        if let Some((_, rejected)) = self.rejected.iter().find(|(id, _)| self.known.contains_key(*id)) {
+            return health.set_failure(Some(rejected.message.clone()));
+        }
+
+        let running = || self.known.values().filter(|known| !known.ended);
+        let reason = running().find(|known| known.is_unreadable).map(|known| {
+            format!(
+                "the container engine does not supply the log of {}; check its log driver",
+                known.deployment.name
+            )
+        });
+        let impact = if running().all(|known| known.is_unreadable) { Impact::Whole } else { Impact::Partial };
+        health.set_fault(impact, reason);
     }
 
     /// The container log directory, if it is local and readable.
@@ -452,7 +471,11 @@ impl Supervisor {
     fn on_reader_finished(&mut self, done: Result<ReadOutcome, tokio::task::JoinError>) {
         match done {
             Ok(ReadOutcome::Read) => self.read += 1,
-            Ok(ReadOutcome::Unreadable(name)) => self.unreadable.push(name),
+            Ok(ReadOutcome::Unreadable(name)) if self.mode.once => self.unreadable.push(name),
+            Ok(ReadOutcome::Unreadable(name)) => {
+                let named = self.known.values_mut().filter(|known| known.deployment.name == name);
+                named.for_each(|known| known.is_unreadable = true);
+            }
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
             Err(_) => {}
         }
