@@ -233,6 +233,7 @@ impl Kafka {
         let member = GroupMember {
             access: sender.progress().sources.add_reader(sender.health()),
             refused_at: None,
+            topic_missing_at: None,
             consumer,
             connection,
             sender,

@@ -100,6 +100,10 @@ impl Source for Stdin {
         false
     }
 
+    fn is_finite(&self) -> bool {
+        true
+    }
+
     fn run(
         self: Box<Self>,
         sender: SourceSender,

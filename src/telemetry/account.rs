@@ -111,11 +111,13 @@ impl Account {
     }
 
     fn add_source(&mut self, source: &SourceHealth, now: Instant) {
-        let component = source.component();
-        if let Some((impact, failing)) = source.fault()
-            && self.fault_of(&component).is_none()
-        {
-            self.faults.push(Fault::new(component, impact, failing, now));
+        let Some((impact, failing)) = source.fault() else { return };
+        let fault = Fault::new(source.component(), impact, failing, now);
+
+        match self.faults.iter_mut().find(|known| known.component == fault.component) {
+            Some(known) if fault.blocks_readiness() && !known.blocks_readiness() => *known = fault,
+            Some(_) => {}
+            None => self.faults.push(fault),
         }
     }
 
@@ -278,6 +280,17 @@ mod tests {
 
         source.set_failure(Some("no response".to_owned()));
         source.record_start();
+        assert!(!run.progress.to_account().is_ready());
+    }
+
+    #[test]
+    fn a_partial_fault_of_a_source_hides_no_whole_one() {
+        let run = Run::new();
+        let source = run.progress.sources.add("in", "docker");
+        source.set_fault(Impact::Partial, Some("one log is unreadable".to_owned()));
+        assert!(run.progress.to_account().is_ready());
+
+        run.progress.sources.add_reader(&source).set_failure(Some("the engine hangs".to_owned()));
         assert!(!run.progress.to_account().is_ready());
     }
 

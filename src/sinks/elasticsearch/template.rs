@@ -90,6 +90,8 @@ impl<'a> IndexTemplate<'a> {
         // Other values do not depend on this copy.
         match copy.write().await {
             Err(RequestError::Rejected { reason, .. } | RequestError::Denied { reason }) => {
+                // Credentials that fail altogether are an outage, which ends.
+                self.list_composable().await?;
                 tracing::warn!(
                     "cannot copy the index template for {}, so another applies: {reason}",
                     copy.wide_pattern

@@ -400,6 +400,9 @@ impl ApiReader {
                     if !std::mem::replace(&mut self.failing, true) && !error.is_transient() {
                         tracing::warn!(container = %self.name(), %error, "cannot read a container's log; trying again");
                     }
+                    self.shared
+                        .refusals
+                        .send_modify(|all| drop(all.insert(self.id.clone(), error.to_string())));
                     true
                 }
             };
@@ -646,6 +649,7 @@ impl ApiReader {
             return Ok(ResponseEnd::Stop);
         };
         self.sender.on_response();
+        self.shared.refusals.send_if_modified(|all| all.remove(&self.id).is_some());
         self.may_have_rotated = false;
         if use_standby && !self.renew_standby(&mut attempt).await {
             return Ok(ResponseEnd::Stop);

@@ -1,10 +1,11 @@
 //! State shared by a source's API readers: the client, the sender and concurrency limits.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use crate::event::Nanos;
 use crate::input::lifecycle::LifecycleSender;
@@ -36,6 +37,8 @@ pub(super) struct ReaderContext {
     pub(super) standby_permits: Arc<Semaphore>,
     /// Batches sent so far, across all containers.
     pub(super) delivered: AtomicU64,
+    /// The error of each container whose latest request for its log has failed, by id.
+    pub(super) refusals: watch::Sender<BTreeMap<String, String>>,
 }
 
 impl ReaderContext {

@@ -118,6 +118,7 @@ pub(super) async fn run(
         read_permits: Semaphore::new(MAX_CONCURRENT_READS),
         standby_permits: Arc::new(Semaphore::new(MAX_STANDBY_CONTAINERS)),
         delivered: AtomicU64::new(0),
+        refusals: watch::Sender::default(),
     });
     let (gaps, gap_receiver) = mpsc::unbounded_channel();
     let mut supervisor = Supervisor {
@@ -412,9 +413,11 @@ impl Supervisor {
         drain_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut retry = tokio::time::interval(INSPECT_RETRY_INTERVAL);
         retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut refusals = self.shared.refusals.subscribe();
         loop {
             self.report_health(health);
             tokio::select! {
+                _ = refusals.changed() => {}
                 _ = retry.tick(), if !self.rejected.is_empty() => self.retry_rejected(),
                 _ = drain_check.tick(), if !self.draining.is_empty() => self.retire_drained(),
                 event = events.try_next() => match event? {
@@ -438,14 +441,21 @@ impl Supervisor {
             return health.set_failure(Some(rejected.message.clone()));
         }
 
-        let running = || self.known.values().filter(|known| !known.ended);
-        let reason = running().find(|known| known.is_unreadable).map(|known| {
-            format!(
-                "the container engine does not supply the log of {}; check its log driver",
-                known.deployment.name
-            )
+        self.shared.refusals.send_if_modified(|all| {
+            all.retain(|id, _| self.known.contains_key(id));
+            false
         });
-        let impact = if running().all(|known| known.is_unreadable) { Impact::Whole } else { Impact::Partial };
+        let refusals = self.shared.refusals.borrow();
+        let running = || self.known.iter().filter(|(id, known)| !known.ended || refusals.contains_key(*id));
+        let fault_of = |(id, known): (&String, &KnownContainer)| {
+            let why = known.is_unreadable.then_some("check its log driver");
+            let why = why.or(refusals.get(id).map(String::as_str))?;
+            Some(format!("the container engine does not supply the log of {}; {why}", known.deployment.name))
+        };
+
+        let reason = running().find_map(fault_of);
+        let impact =
+            if running().all(|one| fault_of(one).is_some()) { Impact::Whole } else { Impact::Partial };
         health.set_fault(impact, reason);
     }
 
@@ -747,6 +757,8 @@ impl Supervisor {
             Err(why) => {
                 let name = known.deployment.name.clone();
                 tracing::warn!(container = %name, why, "cannot read a container's log file; skipping it");
+                known.is_unreadable = true;
+                self.shared.sender.progress().read.record_failed_container(id, &name, &why);
                 self.unreadable.push(name);
             }
         }

@@ -99,6 +99,8 @@ pub struct GroupMember {
     pub(super) access: Arc<SourceHealth>,
     /// When the brokers last refused, if they have not delivered anything since.
     pub(super) refused_at: Option<Instant>,
+    /// When a topic was last found unavailable, after the end of a refusal.
+    pub(super) topic_missing_at: Option<Instant>,
     /// The latest rebalance has left the member without partitions.
     pub(super) is_standby: bool,
     /// An assignment has been received.
@@ -240,8 +242,12 @@ impl GroupMember {
         }
         let is_member = self.is_standby || !self.assigned.is_empty();
         let is_over = |at: &mut Instant| has_records || is_member && at.elapsed() >= REFUSAL_EXPIRY;
-        if self.refused_at.take_if(is_over).is_some() {
-            self.access.set_failure(None);
+        let has_ended = self.refused_at.take_if(is_over).is_some();
+        let is_due = self.topic_missing_at.is_some_and(|at| at.elapsed() >= REFUSAL_EXPIRY);
+        if has_ended || is_due && self.refused_at.is_none() {
+            let fault = self.find_unavailable_topic();
+            self.topic_missing_at = fault.is_some().then(Instant::now);
+            self.access.set_fault(Impact::Partial, fault);
         }
         self.check_progress()?;
         self.send_pending(quiet);
@@ -269,6 +275,21 @@ impl GroupMember {
             self.access.set_fault(impact, Some(error.to_string()));
             self.refused_at = Some(Instant::now());
         }
+    }
+
+    /// Describes a subscribed topic that the brokers lack or refuse. librdkafka reports that only once.
+    fn find_unavailable_topic(&self) -> Option<String> {
+        let subscription = self.consumer.subscription().ok()?;
+        let is_assigned = |topic: &str| self.assigned.keys().any(|part| *part.0 == *topic);
+        let describe = |topic: &str| {
+            let metadata = self.consumer.fetch_metadata(Some(topic), VERIFY_TIMEOUT).ok()?;
+            let error = RDKafkaErrorCode::from(metadata.topics().first()?.error()?);
+            Some(format!("topic {topic}: {error}"))
+        };
+
+        let topics = subscription.elements();
+        let names = topics.iter().map(|element| element.topic());
+        names.filter(|topic| !topic.starts_with('^') && !is_assigned(topic)).find_map(describe)
     }
 
     /// In `once` mode, fails if the remaining records do not arrive.

@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use super::Break::{self, Absent, GoneLater, Hanging, RefusingCredentials, RemovedUnread};
+use super::Break::{
+    self, Absent, GoneLater, Hanging, RefusingCredentials, RefusingEverything, RemovedUnread,
+};
 use super::{Breaks, Rig};
 use crate::harness::gate::{Gate, GateState};
 use crate::harness::mock_cluster::MockCluster;
@@ -21,9 +23,11 @@ pub(super) fn breaks(kind: &str) -> Breaks {
         "file" | "container_files" => {
             (&[RefusingCredentials, RemovedUnread], |kind, dir| Box::new(LogFile::new(kind, dir)))
         }
-        "docker" => (&[Absent, GoneLater, Hanging, RefusingCredentials, RemovedUnread], |_, _| {
-            Box::new(Engine::start())
-        }),
+        "docker" => {
+            (&[Absent, GoneLater, Hanging, RefusingCredentials, RefusingEverything, RemovedUnread], |_, _| {
+                Box::new(Engine::start())
+            })
+        }
         "kubernetes" => (&[Absent, GoneLater, Hanging, RefusingCredentials, RemovedUnread], |_, _| {
             Box::new(ApiServer::start())
         }),
@@ -148,7 +152,7 @@ impl Rig for Engine {
     }
 
     fn apply(&mut self, kind: Break) {
-        self.gate.set(gate_state(kind));
+        self.gate.set(if kind == RefusingEverything { GateState::RefusingLogs } else { gate_state(kind) });
     }
 
     fn repair(&mut self, kind: Break) {

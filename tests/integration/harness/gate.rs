@@ -20,6 +20,8 @@ pub enum GateState {
     Silent,
     /// It ends them, and answers new HTTP requests with 401.
     Unauthorized,
+    /// It ends those that carry a container's log, and answers new requests for one with 500.
+    RefusingLogs,
 }
 
 /// A running relay. Its port closes on drop.
@@ -93,10 +95,19 @@ fn serve(mut client: TcpStream, target: &str, state: &Weak<Mutex<GateState>>) ->
 fn relay(mut from: &TcpStream, mut to: &TcpStream, state: &Weak<Mutex<GateState>>) {
     from.set_read_timeout(Some(POLL_INTERVAL * 4)).unwrap();
     let mut buffer = vec![0; 64 << 10];
+    let mut carries_log = false;
     loop {
         match current(state) {
-            GateState::Open => match from.read(&mut buffer) {
-                Ok(length) if length > 0 && to.write_all(&buffer[..length]).is_ok() => {}
+            GateState::RefusingLogs if carries_log => break,
+            now @ (GateState::Open | GateState::RefusingLogs) => match from.read(&mut buffer) {
+                Ok(length) if length > 0 => {
+                    carries_log = memchr::memmem::find(&buffer[..length], b"/logs?").is_some();
+                    if carries_log && now == GateState::RefusingLogs {
+                        drop(from.write_all(b"HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n"));
+                    } else if to.write_all(&buffer[..length]).is_err() {
+                        break;
+                    }
+                }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 _ => break,
             },

@@ -8,10 +8,14 @@ use std::fs;
 use super::super::file_position::FileId;
 use super::super::gaps::Gap;
 use super::super::resume;
+use super::super::text_file::TextFile;
 use super::{Tail, TailContext};
 
 /// The most files that are remembered.
 const MAX_PASSED_FILES: usize = 1024;
+
+/// A file that begins with these first bytes of the open one is its copy.
+const COMPARED_BYTES: usize = 4096;
 
 /// The files with text that have been at the path since the open one, oldest first.
 #[derive(Debug, Default)]
@@ -20,10 +24,10 @@ pub(super) struct PassedFiles(Vec<FileId>);
 impl Tail {
     /// Records the file at the path, if that is a later one than the open file.
     pub(in super::super) fn watch_path(&mut self, cx: &TailContext<'_>) {
-        let Some(open) = self.state.open() else { return };
         if self.target.container.is_some() || self.target.tracks_streams || self.is_renamed() {
             return;
         }
+        let Some(open) = self.state.open_mut() else { return };
 
         let Ok(metadata) = fs::metadata(&self.target.path) else { return };
         let id = FileId::from_metadata(&metadata);
@@ -32,7 +36,16 @@ impl Tail {
         }
 
         let PassedFiles(ids) = &mut **self.passed.get_or_insert_default();
-        if ids.last() != Some(&id) && ids.len() < MAX_PASSED_FILES {
+        if ids.last() == Some(&id) || ids.len() >= MAX_PASSED_FILES {
+            return;
+        }
+
+        // A longer copy, as rsync writes it, has the text of those before it.
+        let head = TextFile::open(&self.target.path).and_then(|mut file| file.head(COMPARED_BYTES));
+        let is_copy = head.is_ok_and(|head| {
+            open.file.head(COMPARED_BYTES).is_ok_and(|own| !own.is_empty() && head.starts_with(&own))
+        });
+        if !is_copy {
             ids.push(id);
         }
     }

@@ -259,6 +259,7 @@ fn bit_flip_loses_at_most_one_entry_and_is_reported() {
         }
         // The repair is persistent.
         assert_eq!(self::recover(dir.path()).0, wanted);
+        fs::remove_file(dir.path().join("cursor")).unwrap();
     }
 }
 
