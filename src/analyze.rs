@@ -11,6 +11,7 @@
 pub mod assertion;
 pub mod baseline;
 mod batch_facts;
+mod client_starts;
 pub mod collector;
 mod conversation;
 mod error_text;
@@ -20,6 +21,7 @@ pub mod html;
 mod lifecycle;
 pub mod performance;
 pub mod query;
+mod relayed_errors;
 pub mod report;
 pub mod text;
 mod timeline;

@@ -8,6 +8,7 @@
 //!   alerts into rows. Durations are merged only for the selected server.
 
 pub mod benchmark;
+pub mod client_access;
 pub mod command_flags;
 pub mod data_dirs;
 pub(crate) mod evidence;
@@ -18,7 +19,6 @@ pub mod host_metrics;
 pub mod log_reader;
 pub mod monitor;
 pub(crate) mod monitors;
-pub mod proxy_check;
 pub(crate) mod snapshot;
 pub(crate) mod status_text;
 pub mod tool_counts;

@@ -24,6 +24,7 @@ mod engine_poll;
 mod facts;
 mod finding;
 mod group_rules;
+mod open_calls;
 mod outages;
 pub mod phrases;
 mod restarts;

@@ -384,6 +384,9 @@ pub trait Sink: Send + Sync {
     fn tick(&self) -> BoxFuture<'_, Result<(), SendError>> {
         Box::pin(std::future::ready(Ok(())))
     }
+
+    /// Makes it the history of a dashboard, whose lines must keep their engine and the team in this label.
+    fn serve_as_history(&mut self, _team_label: &str) {}
 }
 
 /// A sink that reduces the events of one run to a total, which is not checkpointed.

@@ -17,6 +17,7 @@ pub mod events;
 pub mod group;
 pub mod kubernetes;
 mod lenient;
+pub mod listeners;
 pub mod liveness;
 pub mod mcp;
 pub mod mcp_detection;

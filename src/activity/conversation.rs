@@ -3,6 +3,7 @@
 //! Each part merges in any order, and every name that a client or a server can invent is bounded. `docs/reference/wrap.md`
 //! describes the lines.
 
+pub mod attempts;
 pub mod listings;
 pub mod starts;
 
@@ -14,6 +15,7 @@ use super::counts::{DurationSummary as _, Merge, OTHER, ToolCounts};
 use super::event_values::{event_time, label_text};
 use crate::event::{Batch, Cursor, Field, Nanos, Value};
 use crate::text::template::write_value;
+use attempts::Attempts;
 use listings::Listings;
 use starts::Starts;
 
@@ -23,6 +25,9 @@ const MAX_SIZED_TOOLS: usize = 500;
 
 /// The notification that ends `initialize`. It has a line only if it fails.
 pub const INITIALIZED: &str = "notifications/initialized";
+
+/// The requests for which a client has come.
+pub const WORK_METHODS: [&str; 3] = ["tools/call", "resources/read", "prompts/get"];
 
 /// The requests of a client that MCP defines, besides `tools/call`. Any other counts as [`OTHER`].
 const METHODS: [&str; 20] = [
@@ -256,6 +261,8 @@ pub struct Conversation {
     pub starts: Starts,
     /// The tool lists.
     pub listings: Listings,
+    /// Whether clients are served.
+    pub attempts: Attempts,
 }
 
 impl Conversation {
@@ -264,6 +271,7 @@ impl Conversation {
         self.counts.add(line);
         self.starts.add(line);
         self.listings.add(line);
+        self.attempts.add(line);
     }
 }
 
@@ -272,6 +280,7 @@ impl Merge for Conversation {
         self.counts.merge(other.counts);
         self.starts.merge(other.starts);
         self.listings.merge(other.listings);
+        self.attempts.merge(other.attempts);
     }
 }
 

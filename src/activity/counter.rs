@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use memchr::memmem::Finder;
 use rustc_hash::FxHashMap;
 
-use super::causes::cause_key;
+use super::causes::{cause_key, is_class};
 use super::conversation::{Conversation, for_each_relay_line};
 use super::counts::{
     DurationSummary as _, Emitter, ErrorLine, LogState, MAX_ERROR_LINES, Merge as _, Occurrences, OpenCalls,
-    Refusals, Service, ToolCounts, Traffic, add_cause,
+    Service, ToolCounts, Traffic, add_cause,
 };
 use super::event_values::{event_time, label_text};
 use super::log_counts::LogCounts;
@@ -17,7 +17,6 @@ use super::periods::{COARSE_STEP, WEEK, window_end};
 use super::tool_events::for_each_tool_event;
 use crate::event::reducer::Reducer;
 use crate::event::time::MAX_MTIME_LAG;
-use crate::event::tool_calls::LOCKED_OUT;
 use crate::event::{
     Batch, DAY, ErrorClass, Event, Field, HOUR, Level, NO_TIME, Nanos, OutputStream, Row, RowFlags, SECOND,
     ServerId, Signals, Value,
@@ -91,11 +90,7 @@ impl ActivityCounter {
                 let (end, records) = (window[0].end, window.len() as u64);
                 let raw = window.iter().map(|row| batch.text.stored(batch.rows[row.index].raw));
                 let requests = raw.map(|line| self.request_weight(line)).sum();
-                delta.traffic.add(
-                    end,
-                    emitter.clone(),
-                    Traffic { records, requests, refusals: refusals(batch, window) },
-                );
+                delta.traffic.add(end, emitter.clone(), Traffic { records, requests });
                 if let Some(mut own) = conversations.remove(&(origin(&window[0]), end)) {
                     // No rule or view needs these.
                     (own.counts.requests, own.counts.results) = Default::default();
@@ -179,6 +174,10 @@ fn count_tools(batch: &Batch, rows: &[TimedRow]) -> BatchTools {
                     Occurrences { count: 1, latest: (time, reason) },
                 );
             }
+        } else if own.rejected > 0 && counts.last_rejection.is_none() {
+            let reason = CallLine::from_event(&Event { batch, index }).reason;
+            counts.last_rejection =
+                (!reason.is_empty() && !is_class(&reason)).then(|| Box::new((time, reason)));
         }
     });
     all
@@ -214,8 +213,14 @@ fn add_logged_causes(all: &mut BatchTools, batch: &Batch, rows: &[TimedRow]) {
             continue;
         }
         let reason = failure_reason::of_tool_error(&Event { batch, index }, tool);
-        if !reason.is_empty() && !ErrorClass::from_text(reason.as_bytes()).is_callers_fault() {
-            let counts = all.entry((row.origin, end)).or_default().entry(tool.to_vec()).or_default();
+        if reason.is_empty() {
+            continue;
+        }
+
+        let counts = all.entry((row.origin, end)).or_default().entry(tool.to_vec()).or_default();
+        if ErrorClass::from_text(reason.as_bytes()).is_callers_fault() {
+            counts.last_rejection = Some(Box::new((time, reason)));
+        } else {
             add_cause(
                 &mut counts.logged_causes,
                 cause_key(&reason),
@@ -223,19 +228,6 @@ fn add_logged_causes(all: &mut BatchTools, batch: &Batch, rows: &[TimedRow]) {
             );
         }
     }
-}
-
-/// The requests that have kept a client out, by a proxy's lines among the rows.
-fn refusals(batch: &Batch, rows: &[TimedRow]) -> Option<Refusals> {
-    let mut all: Option<Refusals> = None;
-    for &TimedRow { index, .. } in rows {
-        let row = &batch.rows[index];
-        if row.level == Some(Level::Warn) && batch.own_value(row, LOCKED_OUT.as_bytes()) != Value::Missing {
-            let status = human::http_status(&Event { batch, index }).unwrap_or(0);
-            all.get_or_insert_default().merge(Refusals { count: 1, status });
-        }
-    }
-    all
 }
 
 /// For a line that may explain an exit, whether it has a level; `None` for other rows.

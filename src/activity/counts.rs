@@ -327,6 +327,9 @@ pub struct ToolCounts<D: Default = Durations> {
     /// The class of the latest rejection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rejected_as: Option<ErrorClass>,
+    /// The time and text of the latest rejection that has a text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_rejection: Option<Box<(Nanos, String)>>,
 }
 
 /// Error texts by their key.
@@ -400,7 +403,7 @@ impl ToolCounts {
 
     /// The same counts without error texts.
     pub fn without_causes(self) -> ToolCounts {
-        ToolCounts { causes: Causes::new(), logged_causes: Causes::new(), ..self }
+        ToolCounts { causes: Causes::new(), logged_causes: Causes::new(), last_rejection: None, ..self }
     }
 
     fn surplus(&self) -> i64 {
@@ -478,6 +481,7 @@ impl Merge for ToolCounts {
     fn merge(&mut self, other: ToolCounts) {
         self.append(&other);
         self.durations.merge(other.durations);
+        self.last_rejection = self.last_rejection.take().max(other.last_rejection);
         other.causes.into_iter().for_each(|(key, cause)| add_cause(&mut self.causes, key, cause));
         other
             .logged_causes
@@ -497,31 +501,12 @@ pub struct Traffic {
     pub records: u64,
     /// `POST` requests in an access log, less those that handshakes and probes explain.
     pub requests: i64,
-    /// The requests that have kept a client out, by a proxy's lines.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub refusals: Option<Refusals>,
-}
-
-/// Refused requests.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub struct Refusals {
-    /// The number.
-    pub count: u64,
-    /// The HTTP status of the latest.
-    pub status: u16,
-}
-
-impl Merge for Refusals {
-    fn merge(&mut self, later: Refusals) {
-        *self = Refusals { count: self.count + later.count, ..later };
-    }
 }
 
 impl Merge for Traffic {
     fn merge(&mut self, other: Traffic) {
         self.records += other.records;
         self.requests += other.requests;
-        other.refusals.into_iter().for_each(|later| self.refusals.get_or_insert_default().merge(later));
     }
 }
 

@@ -44,9 +44,9 @@ pub struct DeploymentActivity {
     pub totals: BTreeMap<String, ToolTotals>,
     /// The calls and errors of all tools, by the end of their window.
     pub recent: BTreeMap<Nanos, ToolCounts>,
-    /// The end of the latest window with a request that kept a client out.
-    #[serde(default)]
-    pub last_refusal: Nanos,
+    /// The end of the latest window in which its relay has logged a client's failed attempt.
+    #[serde(default, rename = "last_refusal")]
+    pub last_failed_attempt: Nanos,
     /// The time of its latest failed start.
     #[serde(default)]
     pub last_problem: Nanos,
@@ -226,7 +226,7 @@ impl Deployments {
         for own in self.deployments.values_mut() {
             rewind(&mut own.recent, by);
             own.log.error_lines.clear();
-            own.last_refusal -= by;
+            own.last_failed_attempt -= by;
             own.last_problem -= by;
             for totals in own.totals.values_mut() {
                 totals.last_failure -= by;
@@ -241,6 +241,9 @@ impl DeploymentActivity {
     /// Adds a window of a relay's lines. `is_shown` also keeps its counts for display.
     pub fn add_conversation(&mut self, end: Nanos, conversation: &Conversation, is_shown: bool) {
         self.last_problem = self.last_problem.max(conversation.starts.last_problem());
+        if conversation.attempts.has_failures() {
+            self.last_failed_attempt = self.last_failed_attempt.max(end);
+        }
         if is_shown {
             self.sessions = self.sessions.max(conversation.counts.sessions);
             self.relayed.entry(end).or_default().merge(conversation.counts.clone());

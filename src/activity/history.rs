@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::conversation::listings::Listings;
+use super::conversation::Conversation;
+use super::conversation::attempts::{AttemptHistory, FailedAttempts, FailedRequest, Step};
 use super::conversation::starts::Starts;
 use super::counts::{
-    Durations, Emitter, MAX_TOOLS, MAX_TRACKED, Merge as _, OTHER, Pairs, Refusals, Service, ToolCounts,
-    Traffic,
+    Durations, Emitter, MAX_TOOLS, MAX_TRACKED, Merge as _, OTHER, Pairs, Service, ToolCounts, Traffic,
 };
 use super::periods::{COARSE_STEP, WEEK, expire, rewind, window_end};
 use super::tool_lists::{KnownLists, MAX_LISTED_TOOLS, ToolChange};
@@ -18,6 +18,9 @@ use crate::event::{DAY, ErrorClass, HOUR, MINUTE, Nanos};
 
 /// Durations that stand in for the usual ones until there is a previous day.
 const EARLIEST_DURATIONS: u64 = 100;
+
+/// The most probes in one window: that of a monitor and that of a dashboard.
+const PROBES_PER_WINDOW: i64 = 2;
 
 /// How long a change of the offered tools is a finding.
 const CHANGE_RETENTION: Nanos = HOUR;
@@ -45,9 +48,12 @@ pub struct ServiceHistory {
     /// The end of the latest window with a success.
     #[serde(default)]
     pub last_success: Nanos,
-    /// The recent requests that have kept a client out, by the end of their window.
+    /// Whether its clients are served.
     #[serde(default)]
-    pub refusals: BTreeMap<Nanos, Refusals>,
+    pub attempts: AttemptHistory,
+    /// The refused requests in the state of version 0.4.0, by the end of their window. They move to `attempts`.
+    #[serde(default, skip_serializing)]
+    refusals: BTreeMap<Nanos, SavedRefusals>,
     /// Its recent failed starts.
     #[serde(default)]
     pub starts: Starts,
@@ -60,6 +66,12 @@ pub struct ServiceHistory {
     last_seen: Nanos,
     /// Its newest container.
     pub release: Option<Release>,
+}
+
+#[derive(Debug, Deserialize)]
+struct SavedRefusals {
+    count: u64,
+    status: u16,
 }
 
 /// The history of one tool.
@@ -86,6 +98,8 @@ pub struct ToolHistory {
     pub tracked_until: Nanos,
     /// The errors since the latest success.
     pub errors_in_a_row: Option<ErrorStreak>,
+    /// The time and text of the latest rejection that has a text.
+    pub last_rejection: Option<(Nanos, String)>,
     /// The longest success of the last week, and the end of its window.
     pub longest_success: (Nanos, Nanos),
     /// The end of the latest window with a success that has a duration. At the end of a log, an open call counts without one.
@@ -108,8 +122,6 @@ pub struct ErrorStreak {
     pub rejected: u64,
     /// The class of the latest of those.
     pub rejected_as: Option<ErrorClass>,
-    /// How long clients have waited for the failures: the sum of each window's longest call.
-    pub waited: Nanos,
 }
 
 /// A period in which a tool is slower than usual.
@@ -202,6 +214,9 @@ pub struct Release {
     pub previous_image: Option<String>,
     /// Whether probes, which a server may log, reach it.
     pub is_probed: bool,
+    /// Whether its access log shows a probe like a call: as one successful request.
+    #[serde(default)]
+    pub has_probe_requests: bool,
     /// Whether calls and durations were logged before it, and not by it.
     pub missing: [bool; 2],
     /// Its traffic after its first minute.
@@ -233,7 +248,9 @@ impl History {
         let (tool_count, mut weight) = (self.tool_count, self.windows_weight);
         let Some(service) = self.service(emitter.service, end) else { return false };
         service.add_signals(end, &emitter.deployment.name, &counts);
-        let is_new = !service.tools.contains_key(&tool);
+        let known = service.tools.get(&tool);
+        service.attempts.add_calls(end, &counts, known.is_some_and(|known| known.last_success > 0));
+        let is_new = known.is_none();
         // Callers can invent any number of tool names.
         if is_new && (counts.failures == 0 && counts.rejected >= counts.calls.max(1) || !counts.has_events())
         {
@@ -249,25 +266,23 @@ impl History {
 
     /// Adds a window of a deployment's traffic.
     pub fn add_traffic(&mut self, end: Nanos, emitter: &Emitter, traffic: Traffic) {
-        if let Some(refusals) = traffic.refusals
-            && let Some(service) = self.service(emitter.service.clone(), end)
-        {
-            service.refusals.entry(end).or_default().merge(refusals);
-        }
         let service = self.services.get_mut(&emitter.service);
         // The first minute has the lines of the start.
         if let Some(release) =
             service.and_then(|service| service.release_at(end - MINUTE, &emitter.deployment.name))
         {
-            release.traffic.merge(traffic);
+            let probes =
+                if release.has_probe_requests { traffic.requests.clamp(0, PROBES_PER_WINDOW) } else { 0 };
+            release.traffic.merge(Traffic { requests: traffic.requests - probes, ..traffic });
         }
     }
 
     /// Adds a window of a relay's lines.
-    pub fn add_conversation(&mut self, end: Nanos, service: Service, starts: Starts, listings: &Listings) {
+    pub fn add_conversation(&mut self, end: Nanos, service: Service, conversation: Conversation) {
         let Some(service) = self.service(service, end) else { return };
-        service.starts.merge(starts);
-        service.tool_changes.extend(listings.changes(&mut service.tool_lists));
+        service.starts.merge(conversation.starts);
+        service.attempts.add(end, conversation.attempts);
+        service.tool_changes.extend(conversation.listings.changes(&mut service.tool_lists));
         service.tool_changes.drain(..service.tool_changes.len().saturating_sub(MAX_LISTED_TOOLS));
     }
 
@@ -277,6 +292,7 @@ impl History {
         match &mut service.release {
             Some(known) if known.created == release.created => {
                 known.is_probed |= release.is_probed;
+                known.has_probe_requests |= release.has_probe_requests;
                 known.deployment = release.deployment;
                 return;
             }
@@ -296,7 +312,8 @@ impl History {
         self.services.retain(|_, service| {
             let needs_room = is_full || service.tools.len() >= MAX_TOOLS;
             expire(&mut service.calls, now - 2 * DAY);
-            expire(&mut service.refusals, now - window);
+            service.adopt_refusals();
+            service.attempts.expire(now, window);
             service.starts.problems.retain(|_, problem| now - problem.seen.latest.0 < window);
             service.tool_changes.retain(|(time, _)| now - time < CHANGE_RETENTION);
             service.tools.retain(|_, tool| {
@@ -325,7 +342,7 @@ impl History {
     pub fn rewind(&mut self, by: Nanos) {
         for service in self.services.values_mut() {
             rewind(&mut service.calls, by);
-            rewind(&mut service.refusals, by);
+            service.attempts.rewind(by);
             service.starts = Starts::default();
             service.tool_changes.iter_mut().for_each(|(time, _)| *time -= by);
             service.last_call -= by;
@@ -336,7 +353,7 @@ impl History {
                 tool.last_success -= by;
                 tool.last_answer -= by;
                 tool.tracked_until -= by;
-                (tool.streak, tool.errors_in_a_row) = (None, None);
+                (tool.streak, tool.errors_in_a_row, tool.last_rejection) = (None, None, None);
                 tool.slow_period.iter_mut().for_each(|period| period.since -= by);
                 if let Some(Outage { since, last_failure, calm_since, new_cause_since, .. }) =
                     &mut tool.outage
@@ -352,6 +369,27 @@ impl History {
 }
 
 impl ServiceHistory {
+    fn adopt_refusals(&mut self) {
+        for (end, SavedRefusals { count, status }) in
+            std::mem::take(&mut self.refusals).split_off(&(self.last_success + 1))
+        {
+            let latest = FailedRequest {
+                time: end,
+                name: "a request".to_owned(),
+                status: Some(status),
+                text: String::new(),
+            };
+            let failed = FailedAttempts {
+                first: Some(end),
+                requests: count,
+                refusals: count,
+                latest: Some(latest),
+                ..Default::default()
+            };
+            self.attempts.add_failures(end, Step::Work, failed);
+        }
+    }
+
     fn release_at(&mut self, time: Nanos, deployment: &str) -> Option<&mut Release> {
         self.release.as_mut().filter(|release| release.deployment == deployment && time > release.created)
     }
@@ -378,7 +416,7 @@ impl ServiceHistory {
 }
 
 impl ToolHistory {
-    fn add(&mut self, end: Nanos, counts: ToolCounts, windows_weight: &mut usize) {
+    fn add(&mut self, end: Nanos, mut counts: ToolCounts, windows_weight: &mut usize) {
         Tally { accepted: self.total_accepted, failures: self.total_failures } =
             self.total() + Tally::from(&counts);
         self.tracked_until = self.tracked_until.min(end - 1);
@@ -397,6 +435,8 @@ impl ToolHistory {
             self.last_failure = self.last_failure.max(end);
         }
         self.follow_errors(end, &counts);
+        self.last_rejection =
+            self.last_rejection.take().max(counts.last_rejection.take().map(|latest| *latest));
         if counts.durations.count() > 0 && self.slow_period.is_none() {
             self.days.entry(window_end(end, DAY)).or_default().merge(counts.durations.clone());
         }
@@ -420,9 +460,6 @@ impl ToolHistory {
         } else if counts.errors() > 0 && end > self.last_success {
             let streak =
                 self.errors_in_a_row.get_or_insert(ErrorStreak { since: end, ..ErrorStreak::default() });
-            if counts.failures > 0 && end > streak.until {
-                streak.waited = streak.waited.saturating_add(longest);
-            }
             streak.until = streak.until.max(end);
             streak.failures += counts.failures;
             streak.rejected += counts.rejected;

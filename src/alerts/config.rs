@@ -26,6 +26,7 @@ use crate::health::HealthSettings;
 use crate::health::thresholds::NotAnswering;
 use crate::metrics::{CustomMetric, is_metric_name};
 use crate::net::web_config::WebConfig;
+use crate::platform::mcp::ProbeMode;
 use crate::wording::count;
 
 const MAX_RULES: usize = 1_000;
@@ -113,11 +114,25 @@ impl AlertsConfig {
         self.defaults.get()?.not_answering.get()
     }
 
-    /// Whether a rule or an action needs servers to be probed.
-    pub fn needs_probes(&self) -> bool {
+    /// How servers are probed, if a rule or an action needs that.
+    pub fn probes(&self) -> Option<ProbeMode> {
+        let is_needed =
+            self.defaults.get().map_or(self.actions.is_some(), |_| self.not_answering().is_some());
+        (is_needed || self.reads_probe_metrics()).then(|| self.probe_mode())
+    }
+
+    /// The mode of probes. Only those that the user has set up open sessions.
+    pub fn probe_mode(&self) -> ProbeMode {
+        let has_handshake = match self.defaults.get().map(|all| all.not_answering) {
+            Some(Toggle::Settings(settings)) => settings.handshake.unwrap_or(true),
+            _ => self.reads_probe_metrics(),
+        };
+        if has_handshake { ProbeMode::Handshake } else { ProbeMode::Sessionless }
+    }
+
+    fn reads_probe_metrics(&self) -> bool {
         let mut metrics = self.rules.iter().flat_map(Rule::metrics);
-        self.defaults.get().map_or(self.actions.is_some(), |_| self.not_answering().is_some())
-            || metrics.any(|name| name.starts_with("mcp_deployment_probe") || name == "mcp_deployment_tools")
+        metrics.any(|name| name.starts_with("mcp_deployment_probe") || name == "mcp_deployment_tools")
     }
 
     /// The settings of the health rules. A rule that is turned off has its default thresholds.

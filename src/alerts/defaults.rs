@@ -155,8 +155,9 @@ impl DefaultRule {
         let hang = nanos(limits.not_answering.within.0) + nanos(limits.not_answering.pending_for.0);
         let needed = match self {
             Self::ToolFailing(_) | Self::Slower(_) => self.window(),
-            Self::RequestsRefused => limits.tool_window,
-            Self::StartFailing | Self::ToolsChanged => nanos(limits.tool_failing.within.0),
+            Self::RequestsRefused | Self::StartFailing | Self::ToolsChanged => {
+                nanos(limits.tool_failing.within.0)
+            }
             Self::CrashLoop(_) | Self::OutOfMemory | Self::HealthWarning | Self::RestartsExhausted => {
                 nanos(limits.crash_loop.within.0)
             }
@@ -180,7 +181,7 @@ impl DefaultRule {
     pub fn evaluate(self, facts: &RuleFacts<'_>) -> Vec<Violation> {
         let findings = match self {
             Self::ToolFailing(_) => return tools::failing(facts),
-            Self::RequestsRefused => return tools::refusing(facts),
+            Self::RequestsRefused => return tools::unserved(facts),
             Self::StartFailing => conversation_rules::start_failing(&facts.health),
             Self::ToolsChanged => conversation_rules::tools_changed(&facts.health),
             Self::Slower(_) => tool_rules::slower(&facts.health),
@@ -199,7 +200,7 @@ impl DefaultRule {
         match self {
             Self::ToolFailing(_) => tools::failing_resolution(instance, facts),
             Self::Silent(_) => tools::silent_resolution(instance, facts),
-            Self::RequestsRefused => tools::refusing_resolution(instance, facts),
+            Self::RequestsRefused => tools::unserved_resolution(instance, facts),
             Self::StartFailing => tools::start_resolution(instance, facts),
             Self::Slower(_)
             | Self::ToolsChanged

@@ -286,6 +286,11 @@ impl Evaluator {
         all
     }
 
+    /// See [`HealthState::serving_containers`].
+    pub fn serving_containers(&self, seen: &Observations) -> BTreeSet<String> {
+        self.state.health.serving_containers(&seen.engines, self.state.log_clock.max(seen.now - MAX_LAG))
+    }
+
     /// The firing and the recently resolved alerts.
     pub fn to_notify(&self) -> Vec<Alert> {
         self.alerts(true).chain(self.state.resolved.values()).cloned().collect()

@@ -223,7 +223,7 @@ pub struct DefaultRules {
     pub(super) canary_failing: Option<bool>,
     pub(super) not_answering: Toggle<NotAnswering>,
     pub(super) tool_failing: Toggle<ToolFailing>,
-    /// A server's proxy or balancer reports that its clients are refused. By default it is on if `tool_failing` is.
+    /// Clients try, and a server serves none of them. By default it is on if `tool_failing` is.
     pub(super) requests_refused: Option<bool>,
     /// A relay reports that its server does not start, fails its handshake or writes text to stdout. By default it is on if
     /// `tool_failing` is.

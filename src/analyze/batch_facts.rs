@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::client_starts::{ClientLine, is_client_log};
 use super::error_text::ErrorText;
 use super::history::{ContainerEvent, LineKind};
 use super::timeline::{TimeSpan, Timeline};
@@ -32,6 +33,8 @@ pub struct BatchFacts {
     /// Lines on stderr without a level: origin, time and text.
     pub(super) stderr: Vec<(usize, Nanos, String)>,
     pub(super) events: Vec<(usize, ContainerEvent)>,
+    /// The lines of a desktop client's log, with their origins.
+    pub(super) client_lines: Vec<(usize, ClientLine)>,
     /// All tool names, and the whole texts of the errors.
     pub(super) texts: Vec<u8>,
 }
@@ -59,6 +62,8 @@ pub(super) struct ErrorFact {
     pub(super) tool: Range<usize>,
     pub(super) time: Option<Nanos>,
     pub(super) is_failed_call: bool,
+    /// Whether it is a relay's line.
+    pub(super) is_relayed: bool,
     /// Set if it may explain an exit.
     pub(super) line: Option<LineKind>,
     pub(super) text: ErrorText,
@@ -87,7 +92,9 @@ impl BatchFacts {
             self.calls.push(CallFact { origin, tool, time, event });
             failed.extend(event.error.map(|_| event.index));
         });
+        let mut relayed = Vec::new();
         for_each_relay_line(batch, |line| {
+            relayed.push(line.index);
             let origin = &mut self.origins[base + usize::from(batch.rows[line.index].origin)];
             origin.conversation.get_or_insert_default().add(&line);
         });
@@ -100,6 +107,7 @@ impl BatchFacts {
                 base + usize::from(batch.rows[index].origin),
                 times[index],
                 is_failed_call,
+                relayed.binary_search(&index).is_ok(),
             );
         }
     }
@@ -123,6 +131,7 @@ impl BatchFacts {
     fn add_rows(&mut self, batch: &Batch, base: usize) -> (Vec<Nanos>, Vec<usize>) {
         let (mut times, mut errors) = (Vec::with_capacity(batch.rows.len()), Vec::new());
         let (mut latest, mut scratch) = (batch.previous_time, Vec::new());
+        let is_client = Vec::from_iter(batch.origins.iter().map(|origin| is_client_log(origin)));
         for (index, row) in batch.rows.iter().enumerate() {
             // A line of a text log without a time follows the lines before it. JSON records may come in any order.
             let inherited = if row.flags.has(RowFlags::JSON) { NO_TIME } else { latest };
@@ -143,6 +152,10 @@ impl BatchFacts {
                 facts.span.add(time);
                 self.times.at(time).add(time);
             }
+            if is_client[usize::from(row.origin)] && time != NO_TIME && !row.flags.has(RowFlags::EMITTED) {
+                let line = ClientLine::new(batch.text.plain(row.raw, &mut scratch), time);
+                self.client_lines.extend(line.map(|line| (origin, line)));
+            }
             if let Some(kind) = batch.lifecycle_kind(index) {
                 self.gaps += u64::from(kind == b"gap");
                 self.events.extend(
@@ -160,7 +173,14 @@ impl BatchFacts {
         (times, errors)
     }
 
-    fn add_error(&mut self, event: &Event<'_>, origin: usize, time: Nanos, is_failed_call: bool) {
+    fn add_error(
+        &mut self,
+        event: &Event<'_>,
+        origin: usize,
+        time: Nanos,
+        is_failed_call: bool,
+        is_relayed: bool,
+    ) {
         let mut scratch = Vec::new();
         let named = ToolEvent {
             index: event.index,
@@ -170,7 +190,7 @@ impl BatchFacts {
             duration: None,
         };
         let tool = self.push_name(named.tool(event.batch, &mut scratch));
-        let text = ErrorText::from_event(event, &mut self.texts);
+        let text = ErrorText::from_event(event, is_relayed, &mut self.texts);
         let line = error_line_has_level(event.row()).map(|has_level| match has_level {
             false => LineKind::Stderr,
             true if is_failed_call => LineKind::FailedCall,
@@ -178,6 +198,6 @@ impl BatchFacts {
             true => LineKind::Error,
         });
         let time = (time != NO_TIME).then_some(time);
-        self.errors.push(ErrorFact { origin, tool, time, is_failed_call, line, text });
+        self.errors.push(ErrorFact { origin, tool, time, is_failed_call, is_relayed, line, text });
     }
 }

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use memchr::memmem;
 
+use crate::activity::causes::is_class;
 use crate::event::{Cell, Event, Field, Value};
 use crate::lexer::{pattern, traceback};
 use crate::text::human::{clean, failure_reason};
@@ -16,6 +17,8 @@ const EXAMPLE_PART: usize = 8 << 10;
 /// Record keys that may contain a traceback.
 const TRACEBACK_KEYS: [&str; 7] =
     ["exception", "exc_info", "traceback", "stack", "err.stack", "error.stack", "exception.stacktrace"];
+
+const NO_RELAYED_REASON: &str = "no reason in the call's record; the relay logs it with --errors";
 
 /// One error.
 #[derive(Debug)]
@@ -33,8 +36,13 @@ pub struct ErrorText {
 }
 
 impl ErrorText {
+    /// Whether it has none of the server's words.
+    pub fn is_bare(&self) -> bool {
+        self.reason == NO_RELAYED_REASON || is_class(&self.reason)
+    }
+
     /// Reads an error record, and appends its whole text to `texts`.
-    pub fn from_event(event: &Event<'_>, texts: &mut Vec<u8>) -> ErrorText {
+    pub fn from_event(event: &Event<'_>, is_relayed: bool, texts: &mut Vec<u8>) -> ErrorText {
         let (batch, row, start) = (event.batch, event.row(), texts.len());
         write_value(batch.cell_value(Cell::Text(row.message)), texts);
         let message_end = texts.len();
@@ -69,7 +77,7 @@ impl ErrorText {
             None => {
                 let mut reason = failure_reason::of_error(event, &texts[start..message_end]);
                 if reason.is_empty() {
-                    reason = fallback_reason(event, &whole);
+                    reason = fallback_reason(event, is_relayed, &whole);
                 }
                 let mask = pattern::mask(&reason);
                 (reason, mask, false, None)
@@ -96,7 +104,7 @@ fn to_text(bytes: &[u8]) -> Cow<'_, str> {
 }
 
 /// The class of a failed call whose record gives no reason, or the first line of any other error.
-fn fallback_reason(event: &Event<'_>, whole: &str) -> String {
+fn fallback_reason(event: &Event<'_>, is_relayed: bool, whole: &str) -> String {
     match event.batch.value(event.index, Field::TOOL_ERROR) {
         Value::Text(class) | Value::Escaped(class) if class != b"tool" => {
             failure_reason::truncated(&clean(class, true))
@@ -105,6 +113,7 @@ fn fallback_reason(event: &Event<'_>, whole: &str) -> String {
             whole.trim().lines().next().unwrap_or_default().as_bytes(),
             true,
         )),
+        _ if is_relayed => NO_RELAYED_REASON.to_owned(),
         _ => "no reason in the call's record".to_owned(),
     }
 }

@@ -6,8 +6,10 @@
 use rustc_hash::FxHashMap;
 
 use super::batch_facts::{BatchFacts, CallFact, ErrorFact, OriginFacts};
+use super::client_starts::ClientStarts;
 use super::error_text::to_example;
 use super::history::{History, LineKind};
+use super::relayed_errors;
 use super::timeline::{TimeSpan, Timeline, longer_step};
 use crate::activity::conversation::Conversation;
 use crate::activity::counts::{DurationSummary as _, Durations, MAX_TRACKED, Merge, ToolCounts};
@@ -80,6 +82,7 @@ pub(super) struct Server {
     pub(super) tools: FxHashMap<Box<[u8]>, Box<Tool>>,
     pub(super) errors: FxHashMap<ErrorKey, ErrorKind>,
     pub(super) conversation: Conversation,
+    client_starts: ClientStarts,
 }
 
 pub(super) struct Tool {
@@ -99,6 +102,12 @@ pub(super) struct ErrorKey {
 /// The errors with one key.
 pub(super) struct ErrorKind {
     pub(super) count: u64,
+    /// Those that are a relay's failed calls.
+    pub(super) relayed: u64,
+    /// Those that count no failed call.
+    pub(super) uncounted: u64,
+    /// Whether they have none of the server's words.
+    pub(super) is_bare: bool,
     pub(super) span: TimeSpan,
     /// The time and text of the first. Errors without a time come last.
     pub(super) example: (Nanos, String),
@@ -186,6 +195,14 @@ impl Totals {
         }
     }
 
+    /// Completes the totals that depend on several records. No batch may follow.
+    pub(super) fn finish(&mut self) {
+        for server in &mut self.servers {
+            server.client_starts.finish(&mut server.conversation.starts);
+            relayed_errors::remove_explained(server);
+        }
+    }
+
     /// The number of records.
     pub(super) fn records(&self) -> u64 {
         self.deployments.iter().flat_map(|deployment| deployment.levels).sum()
@@ -221,6 +238,10 @@ impl Totals {
         }
         for (origin, time, text) in &facts.stderr {
             self.deployments[deployment(*origin)].history.add_line(LineKind::Stderr, *time, text);
+        }
+        for (origin, line) in facts.client_lines.drain(..) {
+            let server = &mut self.servers[self.deployments[deployment(origin)].server];
+            server.client_starts.add(&facts.log, line, &mut server.conversation.starts);
         }
         self.sizes.events += facts.events.len();
         for (origin, event) in facts.events.drain(..) {
@@ -303,6 +324,7 @@ impl Totals {
         if let Some((kind, time)) = error.line.zip(error.time) {
             deployment.history.add_line(kind, time, &text.reason);
         }
+        let is_bare = text.is_bare();
         let server = &mut self.servers[deployment.server];
         if let Some(tool) = server.tools.get_mut(tool).filter(|_| error.is_failed_call) {
             tool.last_error = tool.last_error.take().max(Some((error.time, text.reason)));
@@ -311,7 +333,15 @@ impl Totals {
         let kind = server.errors.entry(key).or_insert_with(|| {
             self.sizes.error_kinds += 1;
             let (span, series) = (TimeSpan::default(), Timeline::new(self.times.step()));
-            ErrorKind { count: 0, span, example: (Nanos::MAX, String::new()), series }
+            ErrorKind {
+                count: 0,
+                relayed: 0,
+                uncounted: 0,
+                is_bare,
+                span,
+                example: (Nanos::MAX, String::new()),
+                series,
+            }
         });
         let time = error.time.unwrap_or(Nanos::MAX);
         let example = (time <= kind.example.0).then(|| (time, to_example(&texts[text.whole])));
@@ -320,6 +350,8 @@ impl Totals {
             self.sizes.example_bytes -= std::mem::replace(&mut kind.example, example).1.len();
         }
         kind.count += 1;
+        kind.relayed += u64::from(error.is_failed_call && error.is_relayed);
+        kind.uncounted += u64::from(!error.is_failed_call);
         if let Some(time) = error.time {
             kind.span.add(time);
             let before = kind.series.extra_buckets();

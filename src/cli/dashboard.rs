@@ -23,12 +23,13 @@ use super::status::{parse_interval, parse_refresh};
 use super::terminal::{ColorFlag, has_colour};
 use super::web::WebFlags;
 use super::{CommandError, CommandResult, data_dirs, deployments, engine_flags, fail, usage};
+use crate::alerts::config::AlertsConfig;
 use crate::fleet::log_reader::backend_source;
 use crate::fleet::snapshot::live::{ChangeError, LiveFleet, TICK};
 use crate::fleet::snapshot::log_excerpt::ExcerptReader;
 use crate::fleet::snapshot::scope::{EngineScope, FleetScope};
-use crate::health::HealthSettings;
 use crate::plan::web::SharedStages;
+use crate::platform::mcp::ProbeMode;
 use crate::platform::select::Selection;
 use controls::{Controls, Effect, Notice, SortOrder};
 use screen::{Screen, ScreenEvent};
@@ -75,8 +76,11 @@ pub struct DashboardArgs {
     /// Sort the servers in this order. The key s changes it.
     #[arg(long, value_enum, value_name = "ORDER", default_value = "worst")]
     sort: SortOrder,
-    /// Do not request tool lists from the servers. A hung server then looks healthy.
+    /// Probe in a session, like an MCP client. This can break a server that has only one session.
     #[arg(long)]
+    probe: bool,
+    /// Do not probe the servers. A hung server then looks healthy.
+    #[arg(long, conflicts_with = "probe")]
     no_probe: bool,
     /// Disable the keys that restart, stop and silence.
     #[arg(long)]
@@ -98,7 +102,7 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
     config.team_label = args.team_label.clone().unwrap_or(config.team_label);
     if args.web.is_set() {
         let web = args.web.to_config(config.web.take(), args.read_only)?;
-        let scope = engine_flags::runtime()?.block_on(to_scope(args, config.health_settings()))?;
+        let scope = engine_flags::runtime()?.block_on(to_scope(args, &config))?;
         return super::web::serve(web, scope);
     }
     let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
@@ -109,7 +113,7 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
     }
     let runtime = engine_flags::runtime()?;
     let ended = runtime.block_on(async {
-        let shown = Dashboard::start(args, config.health_settings()).await?.show().await;
+        let shown = Dashboard::start(args, &config).await?.show().await;
         shown.map_err(|error| fail(&format!("cannot use the terminal: {error}")))
     });
     // A pending name lookup must not delay the exit.
@@ -118,7 +122,7 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
 }
 
 /// Resolves the targets on every engine.
-async fn to_scope(args: &DashboardArgs, settings: HealthSettings) -> Result<FleetScope, CommandError> {
+async fn to_scope(args: &DashboardArgs, config: &AlertsConfig) -> Result<FleetScope, CommandError> {
     let engines = args.engine.list().await?;
     let selection = Selection { allow_unmatched_globs: true, ..args.selection.to_selection(&args.targets) };
     let resolved = deployments::resolve(&selection, &all_containers(&engines))?;
@@ -132,10 +136,10 @@ async fn to_scope(args: &DashboardArgs, settings: HealthSettings) -> Result<Flee
         engines: engines.collect(),
         selections: vec![selection],
         stages: SharedStages::default(),
-        settings,
+        settings: config.health_settings(),
         refresh: args.refresh,
         history: args.history,
-        probes: !args.no_probe,
+        probes: (!args.no_probe).then(|| if args.probe { ProbeMode::Handshake } else { config.probe_mode() }),
         data_dir: data_dirs::data_dir(args.data_dir.as_deref()),
     })
 }
@@ -156,10 +160,10 @@ struct Dashboard<'a> {
 }
 
 impl<'a> Dashboard<'a> {
-    async fn start(args: &'a DashboardArgs, settings: HealthSettings) -> Result<Dashboard<'a>, CommandError> {
+    async fn start(args: &'a DashboardArgs, config: &AlertsConfig) -> Result<Dashboard<'a>, CommandError> {
         Ok(Dashboard {
             args,
-            live: LiveFleet::start(to_scope(args, settings).await?, |_| None)?,
+            live: LiveFleet::start(to_scope(args, config).await?, |_| None)?,
             controls: Controls::new(args.read_only, args.sort),
             excerpt: None,
             requests: JoinSet::new(),

@@ -42,7 +42,8 @@ Examples:
   mcpp deploy demo --ha-config ha-config.yaml --render kubernetes
 
 Templates come from $MCP_CUSTOM_TEMPLATES_DIR, then from an installed mcp-platform. The command ends when the server
-answers tools/list. Otherwise it shows the last log lines, removes what it made, and exits with 1.";
+answers tools/list. Otherwise it shows the last log lines, removes what it made, and exits with 1. These checks open
+sessions, in a rollout also on the live version, which can break a server that has only one.";
 
 /// The balancer's image, unless `MCPP_BALANCER_IMAGE` names another.
 const BALANCER_IMAGE: &str = "docker.io/library/haproxy:3.0";

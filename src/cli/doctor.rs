@@ -13,9 +13,9 @@ use super::{CommandError, CommandResult, fail, print, usage};
 use crate::config::units;
 use crate::coverage::{Diagnosis, Evidence, Installation, SIGNALS, SignalCoverage, diagnose, rules};
 use crate::event::{Nanos, SECOND, time, unix_now};
+use crate::fleet::client_access::{self, ClientAccess};
 use crate::fleet::evidence::{installation, installation_for, relay_of};
 use crate::fleet::log_reader::backend_source;
-use crate::fleet::proxy_check::{self, ClientAccess};
 use crate::fleet::watch::ProbeSettings;
 use crate::platform::Deployment;
 use crate::text::human;
@@ -37,7 +37,7 @@ Examples:
 
 A signal missing from a log is unknown and never counted as zero. A deployment that received no calls in the period
 also shows no signals. Logs are never modified. A server behind `mcpp proxy` is asked for its tool list, to check
-that a client gets through.";
+that a client gets through. That session can break a server that has only one.";
 
 /// Arguments of `mcpp doctor`.
 #[derive(Clone, Debug, Args)]
@@ -169,8 +169,8 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, Co
         evidence.relay |= proxy.is_some_and(|proxy| proxy.state.is_active());
         let clients = match prober.as_ref().filter(|_| one.state.is_active()) {
             Some(prober) => {
-                proxy_check::check(prober, &one, proxy.filter(|proxy| !proxy.is_balancer()).unwrap_or(&one))
-                    .await
+                let proxy = proxy.filter(|proxy| !proxy.is_balancer()).unwrap_or(&one);
+                client_access::check(prober, &one, proxy, evidence.port.filter(|_| evidence.loopback)).await
             }
             None => None,
         };
@@ -185,7 +185,7 @@ struct DoctorReport {
     since: Option<Nanos>,
     records: u64,
     diagnosis: Diagnosis,
-    /// Whether a client gets through its proxy, if it has one.
+    /// Whether a client gets its tools, if that is known.
     clients: Option<ClientAccess>,
 }
 

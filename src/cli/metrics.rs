@@ -68,7 +68,7 @@ pub struct MetricsArgs {
     /// Show the per-minute history recorded by `mcpp run` instead of current values: 1h, 24h, 7d.
     #[arg(long, value_name = "TIME", value_parser = parse_interval, conflicts_with_all = ["since", "probe", "serve", "label", "project"])]
     pub duration: Option<Duration>,
-    /// Also request the tool list of each running deployment, like an MCP client; with --serve, every 30 seconds.
+    /// Also request the tool list of each running deployment, like an MCP client; with --serve, every 30 seconds. Its session can break a server that has only one.
     #[arg(long)]
     pub probe: bool,
     /// Serve metrics for Prometheus at http://ADDRESS/metrics; 0.0.0.0:8000 or :8000 listens on all interfaces.

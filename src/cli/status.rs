@@ -76,7 +76,7 @@ pub struct StatusArgs {
     /// Also show network, disk, restarts, timestamps, clients and sessions.
     #[arg(long)]
     pub detailed: bool,
-    /// Also request the tool list of each running deployment, like an MCP client.
+    /// Also request the tool list of each running deployment, like an MCP client. Its session can break a server that has only one.
     #[arg(long)]
     pub probe: bool,
     /// Timeout of --probe per deployment.
@@ -255,7 +255,11 @@ fn start_watch(args: &StatusArgs, engine: &ListedEngine, choice: &ResolvedSelect
     let selections = [choice.clone(), args.selection.to_selection(&args.names).to_matcher()];
     let settings = WatchSettings {
         limits: args.limits.to_thresholds(),
-        probes: args.probe.then_some(ProbeSettings { timeout: args.probe_timeout, interval: Duration::ZERO }),
+        probes: args.probe.then_some(ProbeSettings {
+            timeout: args.probe_timeout,
+            interval: Duration::ZERO,
+            ..ProbeSettings::default()
+        }),
         layer_sizes: args.detailed.then_some(Duration::ZERO),
         ..WatchSettings::new(args.refresh, move |one| {
             selections.iter().any(|selection| selection.matches(one))

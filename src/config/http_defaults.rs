@@ -62,6 +62,13 @@ pub fn body_excerpt(body: &[u8]) -> String {
     if is_long { format!("{line}…") } else { line }
 }
 
+/// The words of an error's body: the message of JSON-RPC, OAuth or a web framework, or else all of it.
+pub fn error_words(body: &[u8]) -> Vec<u8> {
+    let json: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+    let members = [&json["error"]["message"], &json["error_description"], &json["error"], &json["detail"]];
+    members.into_iter().find_map(serde_json::Value::as_str).map_or(body, str::as_bytes).to_vec()
+}
+
 /// The cryptography of all TLS clients and servers.
 #[expect(deprecated, reason = "ring has no post-quantum key exchange, but builds much faster than aws-lc")]
 pub fn crypto_provider() -> rustls::crypto::CryptoProvider {

@@ -2,6 +2,7 @@
 
 use crate::platform::deployment::{ContainerState, Deployment};
 use crate::stages::extract::program_catalog::{self, Fix, Program, Signal};
+use crate::wording::count;
 
 use super::evidence::Evidence;
 use super::relay_advice::{self, Installation};
@@ -45,6 +46,20 @@ pub struct Diagnosis {
 
 /// Applies the rules. A deployment without details stands for a file.
 pub fn diagnose(deployment: &Deployment, evidence: &Evidence, installation: &Installation) -> Diagnosis {
+    let mut diagnosis = diagnose_signals(deployment, evidence, installation);
+    if evidence.unflagged > 0
+        && let SignalCoverage::Shown { caveat, .. } = &mut diagnosis.signals[Signal::Errors as usize]
+    {
+        let note = format!(
+            "{} said `success: false` without `isError`, which clients and mcpp count as a success; set `isError: true`",
+            count(evidence.unflagged, "result")
+        );
+        *caveat = Some(caveat.take().map_or_else(|| note.clone(), |other| format!("{other}; {note}")));
+    }
+    diagnosis
+}
+
+fn diagnose_signals(deployment: &Deployment, evidence: &Evidence, installation: &Installation) -> Diagnosis {
     let has_relay = evidence.relay || deployment.runs_relay() || deployment.proxy_for.is_some();
     let details = deployment.details.as_deref();
     let variables = details.map_or(&[][..], |details| &details.variables);

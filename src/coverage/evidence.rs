@@ -18,6 +18,8 @@ pub struct Evidence {
     pub counts: [u64; 3],
     /// Calls without a tool name.
     pub nameless: u64,
+    /// Calls that count as successes, although their results say `success: false`.
+    pub unflagged: u64,
     /// Rank of the log format that each signal is counted from; 255 for none.
     pub format_ranks: [u8; 3],
     /// Index of the first library in the program catalog that the log matches.
@@ -42,6 +44,7 @@ impl Default for Evidence {
             records: 0,
             counts: [0; 3],
             nameless: 0,
+            unflagged: 0,
             format_ranks: [crate::event::NO_FORMAT; 3],
             library: None,
             program: None,
@@ -64,6 +67,7 @@ impl Evidence {
     pub fn merge(&mut self, other: &Evidence) {
         self.records += other.records;
         self.nameless += other.nameless;
+        self.unflagged += other.unflagged;
         for signal in 0..3 {
             self.counts[signal] += other.counts[signal];
             self.format_ranks[signal] = self.format_ranks[signal].min(other.format_ranks[signal]);
@@ -123,6 +127,14 @@ fn listening_port(text: &[u8]) -> Option<(u16, bool)> {
     Some((port, memchr::memmem::find(&found[0], b"127.0.0.1:").is_some()))
 }
 
+/// Whether a line has a relay's mark, or a result, with `success: false`. A result's text is JSON within JSON.
+fn denies_success(text: &[u8]) -> bool {
+    static DENIAL: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r#"(?s-u)result(?:\.|\\*":.*\\*")success\\*": ?false"#).expect("the pattern is valid")
+    });
+    DENIAL.is_match(text)
+}
+
 /// Finds evidence in batches.
 pub struct EvidenceScanner {
     search: AhoCorasick,
@@ -163,7 +175,10 @@ impl EvidenceScanner {
             seen.nameless += u64::from(call && !has(Field::TOOL_NAME));
             if !row.flags.has(RowFlags::EMITTED) {
                 seen.records += 1;
-                self.scan(batch.text.plain(row.raw, &mut plain), seen);
+                let text = batch.text.plain(row.raw, &mut plain);
+                let is_success = (call || has(Field::TOOL_DURATION)) && !has(Field::TOOL_ERROR);
+                seen.unflagged += u64::from(is_success && denies_success(text));
+                self.scan(text, seen);
             }
         }
         for (origin, seen) in batch.origins.iter().zip(&all) {

@@ -27,6 +27,7 @@ use crate::checkpoint::data_dir::sync_parent_dir;
 use crate::event::time::{to_rfc3339, unix_now};
 use crate::lexer::percent::percent_encode;
 use crate::platform::Deployment;
+use crate::platform::mcp::ProbeMode;
 use crate::platform::probe::Prober;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -297,8 +298,9 @@ impl Deployer {
         // A restore demands no more of a server than it does today.
         let readiness = match one.state.is_active() {
             true if one.is_balancer() => Readiness::Runs,
-            true => match prober.list_tools(one, None).await {
+            true => match prober.clone().with_mode(ProbeMode::Sessionless).list_tools(one, None).await {
                 Ok(_) => Readiness::ListsTools,
+                Err(error) if error.needs_session() => Readiness::ListsTools,
                 Err(error) if error.needs_credentials() => Readiness::AnswersHttp,
                 Err(_) => Readiness::Runs,
             },

@@ -97,6 +97,12 @@ impl ErrorClass {
 /// JSON-RPC's code for invalid parameters, which MCP also uses for an unknown tool.
 pub const INVALID_PARAMS: i64 = -32602;
 
+/// JSON-RPC's code for a method that the server lacks.
+pub const METHOD_NOT_FOUND: i64 = -32601;
+
+/// MCP's code for an unknown resource.
+pub const RESOURCE_NOT_FOUND: i64 = -32002;
+
 /// The code with which a server of revision 2025-11-25 asks the user to visit a URL. The client then repeats the call.
 pub const ELICITATION_REQUIRED: i64 = -32042;
 

@@ -12,7 +12,7 @@ pub const NO_FORMAT: u8 = u8::MAX;
 /// Maximum length of a tool name. MCP allows 128, but some names are prefixed with the server's name.
 pub const NAME_MAX: usize = 256;
 
-/// The member of a proxy's line about a request that was refused, like the previous one of a client.
+/// The member of a proxy's line about a refusal that keeps a client out.
 pub const LOCKED_OUT: &str = "mcpp.locked_out";
 
 /// A signal that a log may show about tool calls.

@@ -213,7 +213,7 @@ impl HealthTracker {
         self.state.update(engines, now, &self.settings);
         let mut all = Facts { now, settings: &self.settings, state: &self.state, engines }.deployments();
         if let Some(dir) = &self.data_dir {
-            monitors::add_findings(&monitors::read(dir, now).0, &mut all);
+            monitors::add_findings(&monitors::read(dir, now).alerts, &mut all);
         }
         all
     }

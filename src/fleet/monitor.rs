@@ -227,7 +227,9 @@ impl EvaluationLoop {
             gaps: self.pipeline.progress.read.new_gaps(&mut self.gaps),
         };
         let decisions = self.evaluator.step(&seen, parcel);
+        let serving = self.evaluator.serving_containers(&seen);
         for (at, poller) in pollers.iter().enumerate() {
+            poller.set_serving(serving.clone());
             let own = decisions.scale_queries.iter().filter(|((engine, _), _)| *engine == at);
             poller.scale_queries.replace(own.map(|((_, group), holds)| (group.clone(), *holds)).collect());
         }

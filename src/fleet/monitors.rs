@@ -134,14 +134,40 @@ impl From<Alert> for FiringAlert {
     }
 }
 
-/// Returns the current alerts, most urgent first, and a note about each monitor whose alerts are unknown.
-pub(crate) fn read(data_dir: &Path, now: Nanos) -> (Vec<FiringAlert>, Vec<String>) {
+/// What the monitors of a data directory report.
+#[derive(Default)]
+pub(crate) struct Monitors {
+    /// The current alerts, most urgent first.
+    pub(crate) alerts: Vec<FiringAlert>,
+    /// A note about each monitor whose alerts are unknown.
+    pub(crate) notes: Vec<String>,
+    /// The containers of each polled engine, with its label `engine` if its monitor has several.
+    engines: Vec<(Option<String>, Arc<BTreeSet<String>>)>,
+}
+
+impl Monitors {
+    /// The label `engine` of the alerts about the engine with these containers. It is `unpolled` if no monitor polls that.
+    pub(crate) fn engine_label<'a>(
+        &self,
+        containers: impl Iterator<Item = &'a str> + Clone,
+        unpolled: Option<String>,
+    ) -> Option<String> {
+        let polled = self.engines.iter().find(|(_, own)| containers.clone().any(|id| own.contains(id)));
+        polled.map_or(unpolled, |(label, _)| label.clone())
+    }
+}
+
+/// Reads the status files.
+pub(crate) fn read(data_dir: &Path, now: Nanos) -> Monitors {
     let (mut alerts, mut notes) = (Vec::new(), Vec::new());
+    let mut polled = Vec::new();
     for status in read_all(data_dir) {
         match status {
             Ok(one) if one.running && now.saturating_sub(one.updated_at) < MAX_AGE => {
                 let engines = one.containers.into_iter().map(|(engine, ids)| (engine, Arc::new(ids)));
                 let engines = BTreeMap::from_iter(engines);
+                let label = |name: &String| (engines.len() > 1 || !name.is_empty()).then(|| name.clone());
+                polled.extend(engines.iter().map(|(name, ids)| (label(name), ids.clone())));
                 alerts.extend(one.firing.into_iter().map(|alert| {
                     let containers = engines.get(alert.label("engine").unwrap_or_default()).cloned();
                     FiringAlert { containers, ..FiringAlert::from(alert) }
@@ -163,7 +189,7 @@ pub(crate) fn read(data_dir: &Path, now: Nanos) -> (Vec<FiringAlert>, Vec<String
         let is_new = seen.insert((labels, one.containers.clone()));
         is_new || one.alert.is_critical()
     });
-    (alerts, notes)
+    Monitors { alerts, notes, engines: polled }
 }
 
 /// Adds the firing alerts to the findings of one container engine's deployments, because a monitor probes and looks

@@ -54,6 +54,8 @@ pub(crate) type EntryKey = (usize, String);
 pub(crate) struct FleetEntry {
     /// Index of the container engine.
     pub(crate) engine: usize,
+    /// The label `engine` of its alerts, if they tell several engines apart. It is empty for the default one.
+    pub(crate) engine_label: Option<String>,
     /// The short name on display.
     pub(crate) name: String,
     /// The container's name, if the entry is a server.
@@ -188,13 +190,19 @@ impl FleetEntry {
     /// The target that silences the worst finding. Alerts about tools name the template, not the deployment.
     pub(crate) fn silence_target(&self) -> SilenceTarget {
         if let Some(alert) = self.leading_alert() {
-            return SilenceTarget::for_alert(&alert.labels);
+            return match self.engine_label {
+                Some(_) => SilenceTarget::for_alert_among_engines(&alert.labels),
+                None => SilenceTarget::for_alert(&alert.labels),
+            };
         }
         let worst = self.findings.first();
         let rule = worst.map_or("", |finding| finding.rule.alert_name());
-        if !self.service.id.namespace.is_empty() {
+        let is_about_service = worst.is_some_and(|finding| finding.subject == Subject::Service);
+        if !self.service.id.namespace.is_empty() || self.engine_label.is_some() && self.container.is_some() {
             let mut labels = self.alert_labels();
-            labels.retain(|name, _| ["namespace", "deployment", "template", "tool"].contains(&name.as_str()));
+            labels.retain(|name, _| {
+                ["engine", "namespace", "deployment", "template", "tool"].contains(&name.as_str())
+            });
             return SilenceTarget::Labels(labels);
         }
         match worst.and_then(Finding::tool) {
@@ -202,6 +210,7 @@ impl FleetEntry {
                 self.service.id.name.clone(),
                 if tool.is_empty() { rule } else { tool }.to_owned(),
             ),
+            None if is_about_service => SilenceTarget::Part(self.service.id.name.clone(), rule.to_owned()),
             None => SilenceTarget::Name(self.container.as_deref().unwrap_or(rule).to_owned()),
         }
     }
@@ -210,9 +219,12 @@ impl FleetEntry {
     fn alert_labels(&self) -> Labels {
         let worst = self.findings.first();
         let tool = worst.and_then(Finding::tool);
+        let is_about_container =
+            worst.is_none_or(|finding| !matches!(finding.subject, Subject::Tool(_) | Subject::Service));
         let own = [
+            ("engine", self.engine_label.as_deref()),
             ("alertname", worst.map(|finding| finding.rule.alert_name())),
-            ("deployment", self.container.as_deref().filter(|_| tool.is_none())),
+            ("deployment", self.container.as_deref().filter(|_| is_about_container)),
             ("tool", tool),
         ];
         let own = own.into_iter().filter_map(|(label, value)| Some((label.to_owned(), value?.to_owned())));
@@ -372,7 +384,7 @@ impl Fleet {
 
     /// Adds an alert to the entries whose findings it repeats, or else to the servers that it names; of a template, to
     /// the active ones if there are any. Otherwise the alert gets a row of its own, unless it is about a server that the
-    /// user has not selected.
+    /// user has not selected, or on another engine.
     pub(crate) fn add_alert(&mut self, firing: FiringAlert, is_selected: bool) {
         let is_concerned = |engine| {
             firing.concerns_backend(
@@ -396,7 +408,8 @@ impl Fleet {
         let is_own_row =
             |entry: &FleetEntry| entry.server.is_none() && entry.findings.is_empty() && entry.name == name;
         let best = self.entries.iter().filter_map(rank).max();
-        if best.is_none() && !is_selected && firing.subject().is_some() {
+        let is_elsewhere = firing.containers.is_some() && !concerned.contains(&true);
+        if best.is_none() && (!is_selected || is_elsewhere) && firing.subject().is_some() {
             return;
         }
         if best.is_none() && !self.entries.iter().any(is_own_row) {
@@ -419,7 +432,10 @@ impl Fleet {
                 let same = before
                     .get(&entry.key())
                     .filter(|old| (old.id(), old.problem()) == (entry.id(), entry.problem()));
-                let since = finding.since.unwrap_or(self.now);
+                // A monitor may have watched for longer.
+                let alerts = entry.alerts.iter().filter(|one| one.repeats(finding));
+                let since =
+                    alerts.map(|one| one.alert.starts_at).chain(finding.since).min().unwrap_or(self.now);
                 entry.since = Some(same.and_then(|old| old.since).map_or(since, |old| old.min(since)));
             }
             entry.since = entry.leading_alert().map(|alert| alert.starts_at).or(entry.since);

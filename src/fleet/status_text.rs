@@ -90,7 +90,10 @@ pub(crate) fn traffic(first: Option<u64>, second: Option<u64>) -> String {
 /// Formats the probe's tool count and latency.
 pub(crate) fn tools(status: &DeploymentHealth) -> Option<String> {
     let Some(Ok(Probe { tools, took, .. })) = &status.probe else { return None };
-    Some(format!("{tools} in {} ms", took.as_millis()))
+    Some(match tools {
+        Some(tools) => format!("{tools} in {} ms", took.as_millis()),
+        None => format!("not listed without a session; answered in {} ms", took.as_millis()),
+    })
 }
 
 /// Formats the calls in the window, as far as the log shows them: `12, 7 failed, mean 211 ms, max 713 ms`.

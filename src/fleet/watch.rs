@@ -10,7 +10,7 @@ mod event_log;
 pub(super) mod log_disk;
 mod tracker;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +24,7 @@ use crate::event::{BoxFuture, Nanos, nanos, unix_now};
 use crate::health::{EnginePoll, Thresholds};
 use crate::platform::discovery::EngineChoice;
 use crate::platform::group::GroupStatus;
+use crate::platform::mcp::ProbeMode;
 use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::{DeploymentStatus, RunMeasurements, StatusCollector};
@@ -65,11 +66,17 @@ pub struct ProbeSettings {
     pub timeout: Duration,
     /// Minimum time between the probes of a server that answers. Each probe adds lines to its log.
     pub interval: Duration,
+    /// Whether they open sessions.
+    pub mode: ProbeMode,
 }
 
 impl Default for ProbeSettings {
     fn default() -> Self {
-        ProbeSettings { timeout: Duration::from_secs(5), interval: Duration::from_secs(30) }
+        ProbeSettings {
+            timeout: Duration::from_secs(5),
+            interval: Duration::from_secs(30),
+            mode: ProbeMode::Handshake,
+        }
     }
 }
 
@@ -163,6 +170,8 @@ struct WatchContext {
     settings: WatchSettings,
     state: watch::Sender<EngineState>,
     refreshes: watch::Sender<()>,
+    /// See [`EngineWatch::set_serving`].
+    serving: watch::Sender<BTreeSet<String>>,
     /// Every running measurement holds a read lock, so the write lock waits for them.
     measuring: Arc<RwLock<()>>,
 }
@@ -188,8 +197,8 @@ impl WatchContext {
 impl EngineWatch {
     /// Starts watching on the current tokio runtime.
     pub fn start(engine: EngineChoice, settings: WatchSettings) -> EngineWatch {
-        let (state, refreshes, measuring) = Default::default();
-        let shared = Arc::new(WatchContext { engine, settings, state, refreshes, measuring });
+        let (state, refreshes, serving, measuring) = Default::default();
+        let shared = Arc::new(WatchContext { engine, settings, state, refreshes, serving, measuring });
         let own = shared.clone();
         let task = async move {
             let Err(_) = AssertUnwindSafe(tracker::reconnect_forever(&own)).catch_unwind().await;
@@ -286,6 +295,11 @@ impl EngineWatch {
             return Ok(false);
         }
         client.restart(&polled.id, None).await.map(|()| true)
+    }
+
+    /// Names the containers that serve their clients, by id. Their calls take the place of sessionless probes.
+    pub fn set_serving(&self, containers: BTreeSet<String>) {
+        self.shared.serving.send_replace(containers);
     }
 
     /// Polls at once, and samples and probes all containers.

@@ -44,7 +44,7 @@ pub const COLUMNS: &[ContainerMetric] = &[
     column("mcp_deployment_disk_read_bytes_total", |seen| Some(seen.usage.as_ref()?.disk_read? as f64)),
     column("mcp_deployment_disk_written_bytes_total", |seen| Some(seen.usage.as_ref()?.disk_write? as f64)),
     column("mcp_deployment_disk_bytes", |seen| seen.deployment.written.map(|bytes| bytes as f64)),
-    column("mcp_deployment_tools", |seen| Some(probe(seen)?.tools as f64)),
+    column("mcp_deployment_tools", |seen| Some(probe(seen)?.tools? as f64)),
     column("mcp_deployment_probe_seconds", |seen| Some(seen.probe_time?.as_secs_f64())),
 ];
 

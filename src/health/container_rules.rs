@@ -140,7 +140,9 @@ impl Container<'_> {
         if let Some((_, message)) = liveness.filter(|(time, _)| *time >= self.restart_window_start()) {
             why += &mask_text(&format!(", after: {}", message.trim()));
         }
-        let first = self.crashes().next().map(|crash| crash.restarted).filter(|_| rule == Rule::CrashLoop);
+        let series =
+            self.record.crash_series.filter(|_| rule == Rule::CrashLoop && self.crashes().next().is_some());
+        let first = series.map(|(first, _)| first);
         let (since, cause) = (first.or(self.details.finished), self.record.exit_causes(crashes));
         Some(Finding { since, cause, ..self.finding(rule, severity, why) })
     }

@@ -83,6 +83,8 @@ pub struct ContainerRecord {
     pub(super) unresponsive_since: Option<Nanos>,
     /// The time of the latest OOM kill.
     pub(super) out_of_memory: Option<Nanos>,
+    /// The first and the latest of its crashes that have followed each other within the window of crash loops.
+    pub(super) crash_series: Option<(Nanos, Nanos)>,
     /// Whether it was started with `--rm`, and not for one client.
     is_removed_on_exit: bool,
     /// The time and description of the crash after which the engine removed it.
@@ -128,6 +130,7 @@ impl ContainerRecord {
         self.has_just_ended =
             status.deployment.state.is_active() || details.finished > Some(status.at - SHUTDOWN_TIME);
         self.count_restarts(details.restarts.unwrap_or(0), status.at, window);
+        self.follow_crashes(status, poll.omits_stops, window);
         // The engine may have forgotten the event of an exit. A recent one may still arrive.
         let is_forgotten = |end: &Nanos| {
             status.at - end > MAX_STDERR_AGE
@@ -142,7 +145,7 @@ impl ContainerRecord {
     fn follow_probe(&mut self, status: &DeploymentStatus, details: &Details) {
         if let Some(probe) = &status.probe {
             let fails = match probe {
-                Ok(probe) => probe.tools == 0,
+                Ok(probe) => probe.tools == Some(0),
                 Err(error) => !error.needs_credentials() && !error.exceeds_probe_limit(),
             };
             self.is_broken = self.is_broken && fails
@@ -191,6 +194,19 @@ impl ContainerRecord {
             }
             (known, _) => known,
         };
+    }
+
+    /// Extends the series with the engine's events, which reach back further than the window but are soon forgotten.
+    fn follow_crashes(&mut self, status: &DeploymentStatus, omits_stops: bool, window: Nanos) {
+        let requested = (!omits_stops).then_some(false);
+        let crashes = status.events.crashes.iter().filter(|crash| is_crash(requested, crash.exit_code));
+        for Crash { exited, .. } in crashes {
+            self.crash_series = match self.crash_series {
+                Some((_, latest)) if *exited <= latest => continue,
+                Some((first, latest)) if exited - latest <= window => Some((first, *exited)),
+                _ => Some((*exited, *exited)),
+            };
+        }
     }
 
     fn count_restarts(&mut self, count: u64, at: Nanos, window: Nanos) {

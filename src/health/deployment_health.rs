@@ -88,13 +88,12 @@ impl<'a> Facts<'a> {
     /// The findings about calls, by service.
     fn call_findings(&self) -> BTreeMap<Service, Vec<Finding>> {
         let mut tools: BTreeMap<Service, Vec<Finding>> = BTreeMap::new();
-        for finding in [
-            tool_rules::failing(self),
-            tool_rules::slower(self),
-            unserved::refusing(self),
-            conversation_rules::start_failing(self),
-        ]
-        .concat()
+        let failing = tool_rules::failing(self);
+        let mut unserved = unserved::find(self, || failing.clone());
+        unserved.retain(|finding| !finding.is_marginal);
+
+        for finding in
+            [unserved, failing, tool_rules::slower(self), conversation_rules::start_failing(self)].concat()
         {
             tools.entry(finding.service.clone()).or_default().push(finding);
         }
@@ -106,7 +105,11 @@ impl<'a> Facts<'a> {
         if finding.rule == Rule::StartFailing {
             return Some(own.last_problem) >= finding.since;
         }
-        let Some(tool) = finding.tool() else { return Some(own.last_refusal) >= finding.since };
+        let Some(tool) = finding.tool() else {
+            let errors = own.totals.values().map(|tool| tool.last_failure.max(tool.last_rejection));
+            return errors.chain([own.last_failed_attempt]).max() >= finding.since
+                || own.log.in_flight.as_ref().is_some_and(|open| !open.is_empty());
+        };
         let totals = own.totals.get(tool);
         if finding.rule == Rule::Slower {
             return totals.map(|one| one.last_seen) >= finding.since;

@@ -29,7 +29,7 @@ pub enum Rule {
     ToolErrors,
     /// One tool keeps failing, or serves no call.
     ToolFailing,
-    /// The server refuses the requests of its clients.
+    /// Clients try, and the server serves none.
     RequestsRefused,
     /// The server does not start, or fails its handshake.
     StartFailing,
@@ -88,7 +88,7 @@ pub enum Severity {
     Down,
     /// The server runs but does not answer.
     Hung,
-    /// The server works, but a part of it is broken.
+    /// The server runs, but one of its tools fails, or all its clients do.
     Failing,
     /// The server works, but was broken recently or may break soon.
     Warning,
@@ -194,7 +194,7 @@ pub struct Finding {
     pub since: Option<Nanos>,
     /// One line without the subject's deployment or template: `search fails, 6 of 6 since 03:05`.
     pub why: String,
-    /// Likely causes from the log, one per line, most frequent first. Secrets are masked.
+    /// The causes in the log's words, one per line, most frequent first. Secrets are masked.
     pub cause: String,
     /// The condition is too weak to report, but not over: it only keeps an alert firing.
     pub is_marginal: bool,

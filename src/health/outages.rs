@@ -4,8 +4,8 @@
 //!   often that chance cannot explain it.
 //! * It ends when the calls since some moment fail at most half as often as is tolerated, and chance cannot explain the
 //!   improvement. A steady share near the threshold is therefore one outage, and a repair shows after a few calls.
-//! * It also ends when failures pause for much longer than they did during it, because a log may show no successes.
-//!   If it then returns, the calls come in sessions, and only a much longer pause ends it.
+//! * It expires after one window without a failure, because a log may show no successes. If it then returns, the calls
+//!   come in sessions, and only a much longer pause ends it.
 //! * When the share of failures doubles, a new outage replaces the old one, so that a lasting problem hides no worse one.
 
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use crate::event::{Nanos, nanos};
 
 /// Chance is ruled out below a probability of e^-16, about one in ten million.
 const CONVINCING: f64 = 16.0;
-/// The pause that ends an outage is at most this multiple of the window.
+/// The pause that ends an outage which has returned, in windows.
 const MAX_PAUSE_WINDOWS: i64 = 8;
 /// Causes remembered per outage. Further ones are not announced.
 const MAX_KNOWN_CAUSES: usize = 32;
@@ -32,11 +32,8 @@ fn is_unlike(seen: Tally, expected: f64) -> bool {
 
 /// Whether an outage lasts at `now`.
 pub(super) fn lasts(outage: &Outage, limits: ToolFailing, now: Nanos) -> bool {
-    let (within, failures) = (nanos(limits.within.0), (outage.calm - outage.start).failures.max(1));
-    let pause = ((outage.last_failure - outage.since) / failures).saturating_mul(CONVINCING as i64);
-    let longest = within.saturating_mul(MAX_PAUSE_WINDOWS);
-    !outage.is_over
-        && now - outage.last_failure < if outage.is_relapse { longest } else { pause.clamp(within, longest) }
+    let windows = if outage.is_relapse { MAX_PAUSE_WINDOWS } else { 1 };
+    !outage.is_over && now - outage.last_failure < nanos(limits.within.0).saturating_mul(windows)
 }
 
 /// Applies the windows that were added since the last call.

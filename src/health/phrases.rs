@@ -2,6 +2,7 @@
 
 use chrono::{Local, TimeZone as _};
 
+use crate::activity::causes::{is_class, top_causes};
 use crate::activity::periods::COARSE_STEP;
 use crate::event::{DAY, MINUTE, Nanos};
 
@@ -19,6 +20,19 @@ pub fn past_time(time: Nanos, now: Nanos) -> String {
 /// The name of a tool in a message.
 pub fn tool_name(tool: &str) -> &str {
     if tool.is_empty() { "a tool" } else { tool }
+}
+
+/// Quotes the most frequent of the error texts. If they are only classes, it says how to get the server's words.
+pub fn quote_causes(mut texts: Vec<(&str, u64)>) -> String {
+    if texts.iter().all(|(text, _)| is_class(text)) {
+        let hint =
+            "The log does not have the server's words; `mcpp wrap` and `mcpp proxy` log them with --errors.";
+        return format!("{}\n{hint}", top_causes(texts.into_iter())).trim_start().to_owned();
+    }
+
+    // A class with a status tells more than the server's own lines.
+    texts.retain(|(text, _)| !is_class(text) || text.contains(' '));
+    top_causes(texts.into_iter())
 }
 
 /// Returns `name` if it is safe as an argument of a suggested command. Names in log files can be any text.

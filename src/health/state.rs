@@ -12,8 +12,13 @@ use crate::activity::counts::{Merge as _, Service};
 use crate::activity::deployments::{Deployments, WindowRetention};
 use crate::activity::history::{History, Release};
 use crate::activity::log_counts::LogCounts;
-use crate::event::{Nanos, ServerId, nanos};
+use crate::event::{Nanos, SECOND, ServerId, nanos};
 use crate::platform::Deployment;
+use crate::platform::mcp::ProbeMode;
+use crate::platform::probe::Probe;
+
+/// How long a successful call shows that a server works, as a probe would.
+const RECENT_SUCCESS: Nanos = 30 * SECOND;
 
 /// The remembered facts about all deployments.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -57,7 +62,6 @@ impl HealthState {
         while let Some(((end, emitter), traffic)) = counts.traffic.pop_until(until) {
             self.history.add_traffic(end, &emitter, traffic);
             let Some(own) = self.activity.touch(&emitter.deployment, end) else { continue };
-            own.last_refusal = own.last_refusal.max(traffic.refusals.map_or(0, |_| end));
             if emitter.service.is_template || !own.service.is_template {
                 own.service = emitter.service;
             }
@@ -66,7 +70,7 @@ impl HealthState {
             if let Some(own) = self.activity.touch(&emitter.deployment, end) {
                 own.add_conversation(end, &conversation, is_shown);
             }
-            self.history.add_conversation(end, emitter.service, conversation.starts, &conversation.listings);
+            self.history.add_conversation(end, emitter.service, conversation);
         }
         while let Some(((end, (emitter, tool)), counts)) = counts.tools.pop_until(until) {
             is_complete &= end <= late || self.activity.add(end, &emitter, &tool, &counts, is_shown);
@@ -149,6 +153,16 @@ impl HealthState {
         unobserved
     }
 
+    /// The ids of the containers that have just served a call. The pods of a workload share their calls, so none has.
+    pub fn serving_containers(&self, polls: &[EnginePoll], now: Nanos) -> BTreeSet<String> {
+        let serves = |poll: &EnginePoll, one: &Deployment| {
+            let activity = self.activity.deployments.get(&poll.id_of(one));
+            one.replica.is_none() && activity.is_some_and(|own| own.has_success_after(now - RECENT_SUCCESS))
+        };
+        let all = polls.iter().flat_map(|poll| poll.statuses.iter().map(move |one| (poll, &one.deployment)));
+        all.filter(|(poll, one)| serves(poll, one)).map(|(_, one)| one.id.clone()).collect()
+    }
+
     fn observe_releases(&mut self, polls: &[EnginePoll], now: Nanos) {
         // A stdio tool has a new container for each call.
         let all = polls.iter().flat_map(|poll| &poll.statuses);
@@ -170,6 +184,10 @@ impl HealthState {
                     .unwrap_or(0),
                 image: status.deployment.image.clone().unwrap_or_default(),
                 is_probed: status.probe.is_some() || status.deployment.health.is_some(),
+                has_probe_requests: matches!(
+                    status.probe,
+                    Some(Ok(Probe { mode: ProbeMode::Sessionless, tools: Some(_), .. }))
+                ),
                 ..Release::default()
             };
             self.history.observe_release(service.clone(), release, now);

@@ -1,14 +1,15 @@
 //! The rules about tool calls. They add up the deployments of a template and team.
 
 use super::finding::about_tool;
-use super::phrases::past_time;
+use super::open_calls::{self, OverdueCalls};
+use super::phrases::{past_time, quote_causes};
 use super::slowdown::Slowdown;
-use super::{Facts, Finding, Rule, Severity, Subject, outages, unserved};
-use crate::activity::causes::top_causes;
-use crate::activity::counts::{Service, ToolCounts};
+use super::unserved::CORRECTION_TIME;
+use super::{Facts, Finding, Rule, Severity, Subject, outages};
+use crate::activity::counts::{MAX_OPEN_STARTS, Service, ToolCounts};
 use crate::activity::history::{ServiceHistory, ToolHistory};
 use crate::activity::periods::WEEK;
-use crate::event::{DAY, nanos};
+use crate::event::{DAY, ErrorClass, nanos};
 use crate::text::human::time_span;
 use crate::wording::count;
 
@@ -20,27 +21,86 @@ fn tools<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (&'a Service, &'a String
 
 /// Finds the tools that keep failing, reject every call or do not answer. Each has one finding.
 pub fn failing(facts: &Facts<'_>) -> Vec<Finding> {
-    let (mut open, mut all) = (unserved::open_calls(facts), Vec::new());
+    let mut overdue = open_calls::overdue(facts);
+    let mut all = Vec::new();
     for (service, name, tool) in tools(facts) {
-        let open = open.remove(&(service, name.as_str())).unwrap_or_default();
+        let calls = overdue.get_mut(service).and_then(|own| own.remove(name.as_str()));
         let found = outage(facts, service, name, tool)
-            .or_else(|| unserved::rejecting(facts, service, name, tool))
-            .or_else(|| unserved::unanswered(facts, service, name, Some(tool), &open));
+            .or_else(|| rejecting(facts, service, name, tool))
+            .or_else(|| unanswered(facts, service, name, tool, &calls?));
         all.extend(found);
     }
-    let new_tools = open.iter();
-    all.extend(
-        new_tools
-            .filter_map(|((service, name), open)| unserved::unanswered(facts, service, name, None, open)),
-    );
+
+    for (service, new_tools) in overdue {
+        let no_history = ToolHistory::default();
+        all.extend(
+            new_tools.iter().filter_map(|(name, calls)| unanswered(facts, service, name, &no_history, calls)),
+        );
+    }
     all
+}
+
+/// Reports a tool that has worked, and has since rejected twice the failures that start an outage.
+fn rejecting(facts: &Facts<'_>, service: &Service, name: &str, tool: &ToolHistory) -> Option<Finding> {
+    let limits = facts.settings.limits.tool_failing;
+    let streak = tool.errors_in_a_row.filter(|streak| facts.now - streak.until < nanos(limits.within.0))?;
+    let errors = streak.rejected + streak.failures;
+    if tool.last_success == 0
+        || errors < limits.failures.saturating_mul(2)
+        || streak.until - streak.since < CORRECTION_TIME
+    {
+        return None;
+    }
+
+    let reason = match streak.rejected_as? {
+        ErrorClass::UnknownTool => "as an unknown tool",
+        _ => "for wrong arguments",
+    };
+    let problem =
+        format!("rejects every call {reason}, {errors} since {}", past_time(streak.since, facts.now));
+    let words = tool.last_rejection.iter().filter(|(time, _)| *time > tool.last_success);
+    let words = quote_causes(words.map(|(_, text)| (text.as_str(), 1)).collect());
+    Some(Finding {
+        since: Some(streak.since),
+        cause: format!(
+            "{words}\nIt worked until {}.",
+            past_time(tool.last_success.min(facts.now), facts.now)
+        ),
+        ..about_tool(Rule::ToolFailing, Severity::Failing, service, name, &problem)
+    })
+}
+
+/// Reports a tool with many overdue calls, or with one that takes twice its longest success while no other succeeds.
+fn unanswered(
+    facts: &Facts<'_>,
+    service: &Service,
+    name: &str,
+    tool: &ToolHistory,
+    calls: &OverdueCalls,
+) -> Option<Finding> {
+    let many = facts.settings.limits.tool_failing.failures.min(MAX_OPEN_STARTS as u64);
+    let is_many = calls.starts.len() as u64 >= many;
+    let is_stalled = |since: &_| facts.now - since >= tool.longest_success.0.saturating_mul(2);
+    let since = match is_many {
+        true => calls.starts.iter().copied().min(),
+        false => calls.started_after(tool.last_answer).min().filter(is_stalled),
+    }?;
+
+    let problem = format!(
+        "does not answer, {} open for up to {}",
+        count(calls.open, "call"),
+        time_span(facts.now - since)
+    );
+    let is_failing = is_many && facts.now - tool.last_answer >= calls.patience;
+    let severity = if is_failing { Severity::Failing } else { Severity::Warning };
+    Some(Finding { since: Some(since), ..about_tool(Rule::ToolFailing, severity, service, name, &problem) })
 }
 
 fn outage(facts: &Facts<'_>, service: &Service, name: &str, tool: &ToolHistory) -> Option<Finding> {
     let limits = facts.settings.limits.tool_failing;
     let outage = tool.outage.as_ref().filter(|outage| outages::lasts(outage, limits, facts.now))?;
     let causes = ToolCounts::causes_of(tool.after(outage.new_cause_since.unwrap_or(outage.since) - 1));
-    let mut cause = top_causes(causes.map(|(_, cause)| (cause.latest.1.as_str(), cause.count)));
+    let mut cause = quote_causes(causes.map(|(_, cause)| (cause.latest.1.as_str(), cause.count)).collect());
     let own = tool.total() - outage.start;
     let share = if own.accepted > 0 {
         format!("{} of {}", own.failures, own.calls())
@@ -50,7 +110,7 @@ fn outage(facts: &Facts<'_>, service: &Service, name: &str, tool: &ToolHistory) 
     };
     let problem = format!("fails, {share} since {}", past_time(outage.since, facts.now));
     let found = about_tool(Rule::ToolFailing, Severity::Failing, service, name, &problem);
-    Some(Finding { since: Some(outage.since), cause: cause.trim_start().to_owned(), ..found })
+    Some(Finding { since: Some(outage.since), cause, ..found })
 }
 
 /// Finds the tools that are slower than on the previous days, or else than in their earliest calls.
@@ -111,7 +171,8 @@ pub fn coverage_lost(facts: &Facts<'_>) -> Vec<Finding> {
         let is_early = facts.now - release.created < nanos(limits.after.0);
         Some(Finding {
             since: Some(release.created),
-            cause: "It has traffic, so its log level or format has probably changed.".to_owned(),
+            cause: "It has traffic; compare its log level and format with those of the previous version."
+                .to_owned(),
             is_marginal: is_early || release.requests() < limits.requests,
             ..Finding::new(Rule::CoverageLost, Severity::Warning, service, Subject::Service, why)
         })

@@ -8,7 +8,6 @@
 //! * Shutdown closes the listener and lets in-flight requests finish.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -181,8 +180,7 @@ impl HttpServer {
         peer: SocketAddr,
         mut shutdown: watch::Receiver<bool>,
     ) -> hyper::Result<()> {
-        let service =
-            service_fn(|request| async { Ok::<_, Infallible>(self.handler.call(peer, request).await) });
+        let service = service_fn(|request| async { unless_dropped(self.handler.call(peer, request).await) });
         let serving = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(self.header_timeout)
@@ -207,7 +205,7 @@ impl HttpServer {
         let service = service_fn(|request| {
             requested.notify_one();
             let handler = self.handler.clone();
-            async move { Ok::<_, Infallible>(handler.call(peer, request).await) }
+            async move { unless_dropped(handler.call(peer, request).await) }
         });
         let serving = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
@@ -306,6 +304,22 @@ pub fn response(status: StatusCode, content_type: &'static str, body: impl Into<
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
+}
+
+/// Marks a response that is not sent.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("the handler has dropped the connection")]
+struct DroppedConnection;
+
+/// In place of a response, closes the connection, or resets the stream of HTTP/2.
+pub fn dropped_connection() -> ServerResponse {
+    let mut response = text_response(StatusCode::BAD_GATEWAY, "");
+    response.extensions_mut().insert(DroppedConnection);
+    response
+}
+
+fn unless_dropped(response: ServerResponse) -> Result<ServerResponse, DroppedConnection> {
+    response.extensions().get().copied().map_or(Ok(response), Err)
 }
 
 /// Builds a plain-text response.

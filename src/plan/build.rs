@@ -243,6 +243,7 @@ impl BuildContext {
             }
         }
         plan.web = web.map(|config| web::build(config, &shape, folder, builder.diags));
+        web::mark_history(&mut plan);
         let mut explain = PlanExplanation::default();
         // The page shows every event and field.
         let pushdown = match options.pushdown && plan.web.is_none() {

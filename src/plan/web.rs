@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use super::Plan;
 use crate::config::pipeline_file::{Component, PipelineFile};
 use crate::config::{Diags, suggest};
 use crate::net::web_config::WebConfig;
+use crate::output::AnySink;
 use crate::sinks::file::{self, FileSettings};
 use crate::{sinks, sources, stages};
 
@@ -50,6 +52,18 @@ pub(super) fn build(config: WebConfig, file: &PipelineFile, dir: &Path, diags: &
         archive,
         sources,
         stages: SharedStages { list: to_list(&file.stages), dir: dir.to_owned() },
+    }
+}
+
+/// Tells the sink of `history` what its lines must keep.
+pub(super) fn mark_history(plan: &mut Plan) {
+    let Some((name, _)) = plan.web.as_ref().and_then(|web| web.archive.as_ref()) else { return };
+    let alerts = plan.alerts.as_ref().map(|alerts| alerts.config.clone()).unwrap_or_default();
+
+    for branch in plan.branches.iter_mut().filter(|branch| branch.name == *name) {
+        if let AnySink::Sink(sink) = &mut branch.sink {
+            sink.serve_as_history(&alerts.team_label);
+        }
     }
 }
 

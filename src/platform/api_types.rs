@@ -129,6 +129,8 @@ pub(super) struct StateDetails {
     #[serde(rename = "OOMKilled", deserialize_with = "lenient::value")]
     pub(super) oom_killed: Option<bool>,
     #[serde(deserialize_with = "lenient::number")]
+    pub(super) pid: Option<i64>,
+    #[serde(deserialize_with = "lenient::number")]
     pub(super) exit_code: Option<i64>,
     #[serde(deserialize_with = "lenient::text")]
     pub(super) error: Option<String>,

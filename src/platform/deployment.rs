@@ -109,6 +109,8 @@ pub struct Deployment {
 pub struct Details {
     /// Number of restarts by the restart policy.
     pub restarts: Option<u64>,
+    /// The id of its main process on the engine's host, while it runs.
+    pub process: Option<i64>,
     /// Whether the last run was OOM-killed.
     pub out_of_memory: bool,
     /// Why it could not be started.
@@ -623,6 +625,7 @@ impl Deployment {
             variables: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
             entry_point: CommandLine(inspected.config.entrypoint),
             arguments: CommandLine(inspected.config.cmd),
+            process: inspected.state.pid.filter(|pid| *pid > 0),
             failed_checks: inspected.state.health.failing_streak.and_then(|n| u64::try_from(n).ok()),
             checks: inspected.state.health.log.into_iter().filter_map(|run| run.output).collect(),
         }));

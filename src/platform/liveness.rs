@@ -1,7 +1,7 @@
 //! Detects a server that runs, but does not answer probes or fails them.
 //!
 //! * A faulty probe is repeated until the threshold is reached, so a single check decides like a periodic one.
-//! * An error response is a fault if it blames the server, or if the same run has listed tools before. Any other, such as
+//! * An error response is a fault if it blames the server, or if the same run has passed a probe before. Any other, such as
 //!   401, is an answer.
 //! * A failed connection counts only if the server should be reachable from this host.
 
@@ -58,7 +58,7 @@ pub struct Liveness {
     silent_probes: u32,
     /// Whether a connection has ever succeeded.
     has_connected: bool,
-    /// Whether this run has listed a tool.
+    /// Whether this run has listed a tool, or has asked for a session.
     has_listed: bool,
 }
 
@@ -118,9 +118,9 @@ impl Liveness {
         let tried = match self.result.as_ref()? {
             Ok(probe) => {
                 self.has_connected = true;
-                self.has_listed |= probe.tools > 0;
+                self.has_listed |= probe.tools != Some(0);
                 return match (probe.tools, self.has_listed) {
-                    (0, true) => Some(ProbeFault::Broken),
+                    (Some(0), true) => Some(ProbeFault::Broken),
                     _ => probe.offers_nothing.then_some(ProbeFault::Doubtful),
                 };
             }
@@ -217,10 +217,11 @@ mod tests {
     fn an_empty_list_is_a_fault_after_tools_or_without_any_other_offer() {
         let mut liveness = Liveness::default();
         for (tools, offers_nothing, expected) in [
-            (0, false, None),
-            (0, true, Some(ProbeFault::Doubtful)),
-            (2, false, None),
-            (0, false, Some(ProbeFault::Broken)),
+            (Some(0), false, None),
+            (Some(0), true, Some(ProbeFault::Doubtful)),
+            (Some(2), false, None),
+            (None, false, None),
+            (Some(0), false, Some(ProbeFault::Broken)),
         ] {
             liveness.result = Some(Ok(Probe { tools, offers_nothing, ..Probe::default() }));
             assert_eq!(liveness.find_fault(true), expected);

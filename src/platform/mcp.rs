@@ -5,8 +5,10 @@
 //! * If a server refuses the handshake, the client uses the stateless protocol version.
 //! * If a server refuses the `Host` header, the client retries with `localhost`.
 //! * A listing always closes its MCP session, even after an error.
+//! * A [`ProbeMode::Sessionless`] listing sends no handshake, and never uses or closes a session that the server names.
 
 mod stdio;
+mod tool_schema;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -23,6 +25,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::config::http_defaults;
+use crate::event::error_class::METHOD_NOT_FOUND;
 use crate::lexer::json_repair::parse_leniently;
 use crate::lexer::sse::{EventParser, EventPart};
 
@@ -62,17 +65,33 @@ const METHOD: HeaderName = HeaderName::from_static("mcp-method");
 /// Header that repeats the tool of a stateless call.
 const NAME: HeaderName = HeaderName::from_static("mcp-name");
 
-/// JSON-RPC error code.
-const METHOD_NOT_FOUND: i64 = -32601;
+/// The session id of a sessionless listing. No server knows it, whereas for a request without any id, Python's SDK and
+/// many handwritten servers create a session.
+const UNKNOWN_SESSION: HeaderValue = HeaderValue::from_static("mcpp-probe");
+
+/// The request ids of a sessionless listing follow this one, so that a transport which it shares with a client tells them apart.
+const SESSIONLESS_IDS: u64 = 2_000_000_000;
 
 /// JSON-RPC error code.
 const INTERNAL_ERROR: i64 = -32603;
+
+/// How a listing treats the server's sessions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ProbeMode {
+    /// Open a session, like a client. A server that has only one session takes it from its client.
+    #[default]
+    Handshake,
+    /// Open none. Only a stateless server then lists its tools.
+    Sessionless,
+}
 
 /// A server's tools and identity.
 #[derive(Debug)]
 pub struct ToolListing {
     /// Tools, in the server's order.
     pub tools: Vec<ToolInfo>,
+    /// The first violation of the protocol's schema, for which the official clients reject the list.
+    pub violation: Option<String>,
     /// Server name and version, if reported.
     pub server: ServerInfo,
     /// The protocol version the server chose.
@@ -90,6 +109,7 @@ pub struct McpEndpoint {
     host: Option<HeaderValue>,
     /// Whether requests use [`STATELESS_PROTOCOL`].
     is_stateless: bool,
+    mode: ProbeMode,
     /// Stays open for as long as the route needs it.
     tunnel: Option<Arc<Tunnel>>,
 }
@@ -103,7 +123,7 @@ enum Route {
 
 impl McpEndpoint {
     fn new(route: Route) -> McpEndpoint {
-        McpEndpoint { route, host: None, is_stateless: false, tunnel: None }
+        McpEndpoint { route, host: None, is_stateless: false, mode: ProbeMode::Handshake, tunnel: None }
     }
 
     /// Lists the tools in a session of its own.
@@ -224,6 +244,9 @@ pub enum McpError {
         /// The server's message.
         message: String,
     },
+    /// The server lives, but lists its tools only in a session.
+    #[error("requires a session")]
+    NeedsSession,
     /// An event stream ended before its response.
     #[error("returned an invalid MCP response: the event stream ended without a response")]
     CutStream,
@@ -246,6 +269,17 @@ impl McpError {
             }
             _ => false,
         }
+    }
+
+    /// Whether the server refuses a request for its session, or for lack of a handshake.
+    fn is_about_session(&self) -> bool {
+        let text = match self {
+            McpError::Status { status, said } if status.is_client_error() && !self.is_rate_limit() => said,
+            McpError::Rpc { message, .. } => message,
+            _ => return false,
+        };
+        let text = text.to_ascii_lowercase();
+        text.contains("session") || text.contains("initializ")
     }
 
     /// Whether the answer blames the server. 501 only shows that the port serves something else.
@@ -321,13 +355,14 @@ pub async fn list_tools(
     client: &Client,
     url: &Url,
     container_port: Option<u16>,
+    mode: ProbeMode,
     deadline: Instant,
 ) -> Result<ToolListing, McpError> {
     // Allowlists contain `localhost` with any port, with one port, or without a port.
     let ports = url.port_or_known_default().into_iter().chain(container_port);
     let hosts = ports.map(|port| format!("localhost:{port}")).chain(["localhost".to_owned()]);
     let mut hosts = hosts.flat_map(HeaderValue::try_from).collect::<Vec<_>>().into_iter();
-    let mut endpoint = McpEndpoint::new(Route::Http(client.clone(), url.clone()));
+    let mut endpoint = McpEndpoint { mode, ..McpEndpoint::new(Route::Http(client.clone(), url.clone())) };
     loop {
         let listed = endpoint.list(deadline).await;
         match hosts.next() {
@@ -360,10 +395,11 @@ pub async fn list_tools_of_command(command: &[OsString], deadline: Instant) -> R
 pub(super) async fn list_tools_through(
     tunnel: &Arc<Tunnel>,
     url: &Url,
+    mode: ProbeMode,
     deadline: Instant,
 ) -> Result<ToolListing, McpError> {
     let client = build_client(nearby().unix_socket(tunnel.socket()))?;
-    let mut listing = list_tools(&client, url, None, deadline).await?;
+    let mut listing = list_tools(&client, url, None, mode, deadline).await?;
     listing.endpoint.tunnel = Some(tunnel.clone());
     Ok(listing)
 }
@@ -376,6 +412,8 @@ pub struct McpSession {
     /// Remaining response size budget.
     remaining_bytes: usize,
     last_request_id: u64,
+    /// See [`ToolListing::violation`].
+    violation: Option<String>,
     /// A stdio server, from the first request on.
     process: Option<ServerProcess>,
 }
@@ -463,19 +501,22 @@ impl CallResult {
 impl McpSession {
     /// Creates a session that has sent nothing.
     pub fn new(endpoint: &McpEndpoint) -> McpSession {
-        let headers = endpoint.host.iter().map(|host| (HOST, host.clone())).collect();
+        let is_sessionless = endpoint.mode == ProbeMode::Sessionless;
+        let host = endpoint.host.iter().map(|host| (HOST, host.clone()));
+        let headers = host.chain(is_sessionless.then_some((SESSION, UNKNOWN_SESSION))).collect();
         McpSession {
             endpoint: endpoint.clone(),
             headers,
             remaining_bytes: LARGEST,
-            last_request_id: 0,
+            last_request_id: if is_sessionless { SESSIONLESS_IDS } else { 0 },
+            violation: None,
             process: None,
         }
     }
 
     /// Prepares the session for calls. It must be closed even if this fails.
     pub async fn open(&mut self) -> Result<(), McpError> {
-        if self.endpoint.is_stateless {
+        if self.endpoint.is_stateless || self.endpoint.mode == ProbeMode::Sessionless {
             return Ok(());
         }
         let hello = self.initialize().await?;
@@ -533,6 +574,10 @@ impl McpSession {
     /// Lists the tools. The session must be closed even if this fails.
     pub async fn list(&mut self) -> Result<ToolListing, McpError> {
         let begun = Instant::now();
+        if self.endpoint.mode == ProbeMode::Sessionless {
+            return self.list_sessionless(begun).await;
+        }
+
         let hello = match self.initialize().await {
             Ok(hello) => hello,
             Err(refusal) if refusal.is_refused_request() => {
@@ -544,7 +589,44 @@ impl McpSession {
         self.confirm(&hello).await?;
         let tools = self.list_pages(true).await?;
         let (server, protocol) = (hello.server_info, hello.protocol_version);
-        Ok(ToolListing { tools, server, protocol, took: begun.elapsed(), endpoint: self.endpoint.clone() })
+        Ok(ToolListing {
+            tools,
+            violation: self.violation.take(),
+            server,
+            protocol,
+            took: begun.elapsed(),
+            endpoint: self.endpoint.clone(),
+        })
+    }
+
+    async fn list_sessionless(&mut self, begun: Instant) -> Result<ToolListing, McpError> {
+        let mut listed = self.list_pages(true).await;
+        // A server may stumble only over the unknown id.
+        if listed.as_ref().is_err_and(|error| error.is_server_error() && !error.is_about_session()) {
+            self.headers.remove(SESSION);
+            listed = self.list_pages(true).await;
+        }
+
+        match listed {
+            Ok(tools) => {
+                let endpoint = self.endpoint.clone();
+                let server = ServerInfo::default();
+                Ok(ToolListing {
+                    tools,
+                    violation: self.violation.take(),
+                    server,
+                    protocol: String::new(),
+                    took: begun.elapsed(),
+                    endpoint,
+                })
+            }
+            Err(error) if error.is_about_session() => Err(McpError::NeedsSession),
+            Err(refusal) if refusal.is_refused_request() => {
+                let listed = self.list_stateless(begun).await;
+                listed.map_err(|error| if error.is_refused_request() { refusal } else { error })
+            }
+            Err(error) => Err(error),
+        }
     }
 
     async fn list_stateless(&mut self, begun: Instant) -> Result<ToolListing, McpError> {
@@ -553,7 +635,14 @@ impl McpSession {
         let tools = self.list_pages(discovered.is_some()).await?;
         let server = discovered.and_then(|result| result.meta.server.or(result.server)).unwrap_or_default();
         let protocol = STATELESS_PROTOCOL.to_owned();
-        Ok(ToolListing { tools, server, protocol, took: begun.elapsed(), endpoint: self.endpoint.clone() })
+        Ok(ToolListing {
+            tools,
+            violation: self.violation.take(),
+            server,
+            protocol,
+            took: begun.elapsed(),
+            endpoint: self.endpoint.clone(),
+        })
     }
 
     /// Requests all pages of tools. If the peer `is_mcp_server`, an unknown method means that it has no tools.
@@ -568,6 +657,7 @@ impl McpSession {
                 }
                 Err(error) => return Err(error),
             };
+            self.violation = self.violation.take().or_else(|| page.tools.iter().find_map(describe_violation));
             tools.extend(page.tools.into_iter().filter_map(ToolInfo::from_members));
             let Some(next) = page.next else { return Ok(tools) };
             params = json!({ "cursor": next });
@@ -624,18 +714,17 @@ impl McpSession {
             .header(CONTENT_TYPE, "application/json")
             .body(message.to_string());
         let response = request.send().await.map_err(connection_error)?;
-        if let Some(session) = response.headers().get(SESSION) {
+        if let Some(session) =
+            response.headers().get(SESSION).filter(|_| self.endpoint.mode == ProbeMode::Handshake)
+        {
             self.headers.insert(SESSION, session.clone());
         }
         let status = response.status();
         if status.is_success() {
             return Ok(Some(response));
         }
-        // Most servers explain the rejection in a JSON-RPC error.
         let body = self.read_all(response).await.unwrap_or_default();
-        let rpc_message =
-            serde_json::from_slice::<RpcResponse>(&body).ok().and_then(|message| message.error?.message);
-        let said = http_defaults::body_excerpt(rpc_message.as_deref().map_or(&body, str::as_bytes));
+        let said = http_defaults::body_excerpt(&http_defaults::error_words(&body));
         let said = if status.canonical_reason() == Some(said.as_str()) { String::new() } else { said };
         Err(McpError::Status { status, said })
     }
@@ -691,12 +780,24 @@ impl McpSession {
         if let Some(process) = self.process {
             process.close().await;
         } else if let Route::Http(client, url) = self.endpoint.route
+            && self.endpoint.mode == ProbeMode::Handshake
             && self.headers.contains_key(SESSION)
         {
             let request = client.delete(url).headers(self.headers);
             drop(timeout(CLOSE_TIMEOUT, request.send()).await);
         }
     }
+}
+
+fn describe_violation(members: &BTreeMap<String, Box<RawValue>>) -> Option<String> {
+    let parse = |(key, value): (&String, &Box<RawValue>)| {
+        Some((key.clone(), parse_leniently(value.get().as_bytes())?))
+    };
+    let tool = Value::Object(members.iter().filter_map(parse).collect());
+
+    let violation = tool_schema::find_violation(&tool)?;
+    let text = format!("in the tool {}, {violation}", tool["name"].as_str().unwrap_or("without a name"));
+    Some(http_defaults::body_excerpt(text.as_bytes()))
 }
 
 fn client_info() -> Value {

@@ -23,7 +23,7 @@ use super::address::Address;
 use super::backend::SharedBackend;
 use super::client::Client;
 use super::deployment::{ContainerState, Deployment};
-use super::mcp::{self, McpError, McpSession, ToolListing};
+use super::mcp::{self, McpError, McpSession, ProbeMode, ToolListing};
 
 /// Label that sets a deployment's endpoint; see [`Prober::list_tools`] for the syntax.
 pub const LABEL: &str = "mcpp.url";
@@ -49,6 +49,7 @@ pub struct Prober {
     /// Whether that host is this machine.
     is_local: bool,
     timeout: Duration,
+    mode: ProbeMode,
     /// The connection for tunnels.
     backend: Option<SharedBackend>,
     /// Whether a missing tunnel has been reported.
@@ -58,8 +59,10 @@ pub struct Prober {
 /// The result of a successful probe.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Probe {
-    /// Number of tools.
-    pub tools: usize,
+    /// How it has asked.
+    pub mode: ProbeMode,
+    /// Number of tools; `None` if the server lists them only in a session.
+    pub tools: Option<usize>,
     /// Tool names, limited in number and length.
     pub names: Vec<String>,
     /// Whether the server has no tools, resources or prompts.
@@ -106,6 +109,11 @@ impl ProbeError {
         }))
     }
 
+    /// Whether the server lives, but lists its tools only in a session.
+    pub fn needs_session(&self) -> bool {
+        matches!(self, ProbeError::AllFailed(tried) if tried.iter().any(|one| one.error == McpError::NeedsSession))
+    }
+
     /// Whether the server has refused the `Host` header.
     pub fn refuses_host(&self) -> bool {
         matches!(self, ProbeError::AllFailed(tried) if tried.iter().any(|one| one.error.is_refused_host()))
@@ -150,6 +158,11 @@ impl Prober {
         Prober::new(&(Arc::new(client.clone()) as SharedBackend), timeout)
     }
 
+    /// The same prober with another mode.
+    pub fn with_mode(self, mode: ProbeMode) -> Prober {
+        Prober { mode, ..self }
+    }
+
     fn from_address(engine: &Address, timeout: Duration) -> Result<Prober, McpError> {
         let host = match engine {
             Address::Unix(_) => "127.0.0.1",
@@ -160,6 +173,7 @@ impl Prober {
             host: host.to_owned(),
             is_local: engine.is_local(),
             timeout,
+            mode: ProbeMode::Handshake,
             backend: None,
             has_warned: Arc::default(),
         })
@@ -233,7 +247,7 @@ impl Prober {
             let url = Url::parse(&format!("http://localhost:{port}{path}"))
                 .map_err(|_| ProbeError::InvalidEndpoint)?;
             let shown = format!("http://{name}:{port}{path}");
-            match mcp::list_tools_through(&tunnel, &url, until).await {
+            match mcp::list_tools_through(&tunnel, &url, self.mode, until).await {
                 Ok(listing) => return Ok((shown, listing)),
                 Err(error) if error.is_wrong_path() => {
                     failed = failed.or(Some(FailedAddress { url: shown, error }));
@@ -247,6 +261,7 @@ impl Prober {
     /// Measures `mcp_deployment_tools` and `mcp_deployment_probe_seconds`. `None` if the deployment is not running or
     /// has no port.
     pub async fn measure(&self, deployment: &Deployment) -> Option<Result<Probe, ProbeError>> {
+        let begun = Instant::now();
         match self.list_tools(deployment, None).await {
             Ok((_, offer)) => {
                 let names = offer
@@ -256,7 +271,16 @@ impl Prober {
                     .filter(|name| (1..=MAX_NAME_BYTES).contains(&name.len()));
                 let names = names.take(MAX_NAMES).cloned().collect();
                 let offers_nothing = offer.tools.is_empty() && self.has_only_tools(&offer).await;
-                Some(Ok(Probe { tools: offer.tools.len(), names, offers_nothing, took: offer.took }))
+                Some(Ok(Probe {
+                    mode: self.mode,
+                    tools: Some(offer.tools.len()),
+                    names,
+                    offers_nothing,
+                    took: offer.took,
+                }))
+            }
+            Err(error) if error.needs_session() => {
+                Some(Ok(Probe { mode: self.mode, took: begun.elapsed(), ..Probe::default() }))
             }
             Err(ProbeError::NotRunning(_) | ProbeError::NoPort) => None,
             Err(error @ ProbeError::NoTunnel(_)) => {
@@ -298,11 +322,18 @@ impl Prober {
                 let endpoint = format!("{address}{path}");
                 let Ok(url) = Url::parse(&endpoint) else { continue };
                 let shown = without_secrets(&url).to_string();
-                let error =
-                    match mcp::list_tools(&self.http, &url, container_port(deployment, &url), until).await {
-                        Ok(offer) => return Ok((shown, offer)),
-                        Err(error) => error,
-                    };
+                let error = match mcp::list_tools(
+                    &self.http,
+                    &url,
+                    container_port(deployment, &url),
+                    self.mode,
+                    until,
+                )
+                .await
+                {
+                    Ok(offer) => return Ok((shown, offer)),
+                    Err(error) => error,
+                };
                 let (is_unreachable, is_wrong_path) =
                     (matches!(error, McpError::Unreachable(_)), error.is_wrong_path());
                 tried.push(FailedAddress { url: shown, error });

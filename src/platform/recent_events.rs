@@ -12,6 +12,8 @@ const MAX_SHUTDOWN: Nanos = 10 * MINUTE;
 /// An exit without a request, after which the container was started again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Crash {
+    /// When the run ended.
+    pub exited: Nanos,
     /// When the next run began.
     pub restarted: Nanos,
     /// How long the run lasted, if its start is known.
@@ -73,7 +75,12 @@ impl RecentEvents {
                 if self.ended && !self.stop_requested {
                     push_bounded(
                         &mut self.crashes,
-                        Crash { restarted: time, ran, exit_code: self.exit_code },
+                        Crash {
+                            exited: self.exits.last().copied().unwrap_or(time),
+                            restarted: time,
+                            ran,
+                            exit_code: self.exit_code,
+                        },
                     );
                 }
                 (self.ended, self.stop_requested, self.was_signalled) = (false, false, false);

@@ -12,17 +12,18 @@ use std::time::Duration;
 use hyper::StatusCode;
 
 use super::LogOptions;
-use super::call_table::{Call, CallEnd, CallEvent, MAX_TEXT, Notice, Reporter, Scope, ServerExit, masked};
+use super::call_table::{
+    AccessRequest, Call, CallEnd, CallEvent, Channel, MAX_TEXT, Notice, Reporter, Scope, ServerExit, masked,
+};
 use super::log_queue::{ATOMIC_WRITE, LogQueue};
-use super::scanner::MAX_TOOL_BYTES;
-use crate::activity::conversation::starts::ProblemKind;
+use super::scanner::{Answer, MAX_TOOL_BYTES};
+use crate::activity::conversation::starts::{MAX_STDERR, ProblemKind, describe_exit, last_lines};
 use crate::activity::tool_lists::{ChangeKind, MAX_LISTED_TOOLS, ToolChange, ToolList};
 use crate::event::time::TimeWriter;
 use crate::event::tool_calls::LOCKED_OUT;
 use crate::event::tool_calls::NAME_MAX;
 use crate::event::{Nanos, unix_now};
 use crate::lexer::escape::escape_into;
-use crate::lexer::traceback;
 use crate::masking::mask_text;
 use crate::text::human::clean;
 
@@ -50,6 +51,8 @@ pub struct CallLog {
     /// Makes `mcpp.call` unique among the processes that share a log.
     process_id: u32,
     time: TimeWriter,
+    /// The time of the next lines, in place of the system's.
+    pub simulated_time: Option<Nanos>,
 }
 
 /// A JSON object under construction.
@@ -109,7 +112,14 @@ impl CallLog {
     pub fn start(queue: LogQueue, options: LogOptions, transport: Transport) -> CallLog {
         // Each `RandomState` has different keys.
         let process_id = RandomState::new().hash_one(std::process::id()) as u32;
-        let mut log = CallLog { queue, options, transport, process_id, time: TimeWriter::default() };
+        let mut log = CallLog {
+            queue,
+            options,
+            transport,
+            process_id,
+            time: TimeWriter::default(),
+            simulated_time: None,
+        };
         let mut line = log.line("info", "watching tool calls");
         line.word("mcpp.version", env!("CARGO_PKG_VERSION"));
         if transport == Transport::Http {
@@ -125,8 +135,7 @@ impl CallLog {
         self.queue.push(line.finish(), false);
     }
 
-    /// Writes a warning about a refused HTTP request. `is_locked_out` marks it for the health rules: a client has been
-    /// refused, and none has been accepted since the previous one.
+    /// Writes a warning about a refused HTTP request. `is_locked_out` marks a client's request that no other line reports.
     pub fn warn_refused(&mut self, message: &str, status: StatusCode, client: IpAddr, is_locked_out: bool) {
         let mut line = self.line("warn", message);
         line.raw("http.response.status_code", status.as_u16());
@@ -168,25 +177,17 @@ impl CallLog {
     fn report_exit(&mut self, exit: ServerExit<'_>) {
         let stderr = mask_text(&clean(exit.stderr, true));
         let stderr = stderr.trim_end();
-        let cause = traceback::last_words(stderr)
-            .map_or_else(|| ", and nothing on stderr".to_owned(), |cause| format!(": {cause}"));
-        let mut line = self.notice(
-            "error",
-            &format!("the server exited before the handshake with code {}{cause}", exit.code),
-        );
+        let mut line = self.notice("error", &describe_exit(Some(exit.code), stderr));
         line.word("mcpp.problem", ProblemKind::Exit.as_str());
         line.raw("process.exit.code", exit.code);
         // Escapes at most double these lines.
-        let end = &stderr[stderr.ceil_char_boundary(stderr.len().saturating_sub(MAX_TEXT))..];
-        let whole_lines =
-            end.split_once('\n').filter(|_| end.len() < stderr.len()).map_or(end, |(_, rest)| rest);
-        line.text("mcpp.stderr", whole_lines, 2 * MAX_TEXT);
+        line.text("mcpp.stderr", last_lines(stderr), 2 * MAX_STDERR);
         self.queue.push(line.finish(), true);
     }
 
     /// Writes the changes and then the list, all with one time, by which a reader finds the parts of a long list.
     fn report_list(&mut self, request: &Call, list: &ToolList, changes: &[ToolChange]) {
-        let (time, client) = (unix_now(), request.peer.client.as_deref().unwrap_or_default());
+        let (time, client) = (self.now(), request.peer.client.as_deref().unwrap_or_default());
         for change in changes {
             let level = if change.kind == ChangeKind::Changed { "warn" } else { "info" };
             let mut line = self.line_at(time, level, &format!("tool {}", change.kind.as_str()));
@@ -225,13 +226,36 @@ impl CallLog {
         line
     }
 
+    fn report_access(&mut self, request: AccessRequest, channel: &Channel, has_failed: bool) {
+        let mut line = match (request, has_failed) {
+            (AccessRequest::Stream, _) => self.notice("warn", "event stream failed"),
+            (_, true) => self.notice("warn", "sign-in failed"),
+            (_, false) => self.notice("info", "sign-in finished"),
+        };
+        if let Some(status) = channel.status {
+            line.raw("http.response.status_code", status.as_u16());
+        }
+        if self.options.errors {
+            line.text("error.message", &masked(&channel.error_text), MAX_TEXT);
+        }
+        if let Some(address) = channel.address {
+            line.word("client.address", address);
+        }
+        if has_failed {
+            line.raw(LOCKED_OUT, true);
+        }
+        self.queue.push(line.finish(), false);
+    }
+
     /// The line of a request that is no tool call.
     fn report_request(&mut self, call: &Call, event: &CallEvent<'_>) -> bool {
         let (mut line, problem) = match event {
             // A monitor probes every few seconds.
             _ if call.is_probe => return true,
-            CallEvent::Withdrawn => return true,
-            CallEvent::Running(_) => (self.line("warn", "request running"), Some(ProblemKind::Handshake)),
+            CallEvent::Withdrawn | CallEvent::Progress | CallEvent::Refused(_) => return true,
+            CallEvent::Running(_) => {
+                (self.line("warn", "request running"), call.is_handshake().then_some(ProblemKind::Handshake))
+            }
             CallEvent::Ended(CallEnd { error: None, .. }) => (self.line("info", "request finished"), None),
             CallEvent::Ended(end) => (self.line("warn", "request failed"), end.problem),
         };
@@ -247,14 +271,18 @@ impl CallLog {
         match event {
             CallEvent::Ended(end) => add_outcome(&mut line, end, self.options.errors || problem.is_some()),
             CallEvent::Running(elapsed) => line.milliseconds("mcpp.elapsed_ms", *elapsed),
-            CallEvent::Withdrawn => {}
+            _ => {}
         }
         self.add_request(&mut line, call);
         self.queue.push(line.finish(), false)
     }
 
     fn line(&mut self, level: &str, message: &str) -> Line {
-        self.line_at(unix_now(), level, message)
+        self.line_at(self.now(), level, message)
+    }
+
+    fn now(&self) -> Nanos {
+        self.simulated_time.unwrap_or_else(unix_now)
     }
 
     fn line_at(&mut self, time: Nanos, level: &str, message: &str) -> Line {
@@ -306,6 +334,9 @@ fn add_outcome(line: &mut Line, end: &CallEnd<'_>, has_error_text: bool) {
     if let Some(status) = end.status {
         line.raw("http.response.status_code", status.as_u16());
     }
+    if end.is_locked_out {
+        line.raw(LOCKED_OUT, true);
+    }
     if let Some(response) = end.response {
         line.raw("mcpp.response.size", response.size);
     }
@@ -320,26 +351,41 @@ impl Reporter for CallLog {
             CallEvent::Running(_) => self.line("info", "tool call running"),
             CallEvent::Ended(CallEnd { error: None, .. }) => self.line("info", "tool call finished"),
             CallEvent::Ended(_) => self.line("warn", "tool call failed"),
+            CallEvent::Progress => self.line("info", "tool call progress"),
+            CallEvent::Refused(_) => self.line("warn", "tool call refused"),
             CallEvent::Withdrawn => self.line("info", "tool call withdrawn"),
         };
         line.word("mcpp.call", format_args!("{:08x}-{}", self.process_id, call.serial));
         if !matches!(event, CallEvent::Withdrawn) {
             line.word("mcp.method.name", "tools/call");
-            line.text("gen_ai.tool.name", &call.tool, NAME_MAX);
+            // A stranger may have invented the name of a refused call.
+            if !matches!(event, CallEvent::Refused(_)) {
+                line.text("gen_ai.tool.name", &call.tool, NAME_MAX);
+            }
             match &event {
                 CallEvent::Ended(end) => {
                     add_outcome(&mut line, end, self.options.errors);
+                    let answer = end.response.and_then(|response| response.answer.as_ref());
+                    if end.error.is_none() && answer.is_some_and(Answer::reports_failure) {
+                        line.raw("mcpp.result.success", false);
+                    }
                     let result = end.response.map(|response| masked(&response.excerpt));
                     line.text("gen_ai.tool.call.result", &result.unwrap_or_default(), MAX_TEXT);
                 }
                 CallEvent::Running(elapsed) => line.milliseconds("mcpp.elapsed_ms", *elapsed),
-                CallEvent::Withdrawn => {}
+                CallEvent::Refused(status) => add_outcome(
+                    &mut line,
+                    &CallEnd { status: *status, is_locked_out: true, ..CallEnd::default() },
+                    false,
+                ),
+                CallEvent::Progress | CallEvent::Withdrawn => {}
             }
             self.add_request(&mut line, call);
         }
         match event {
             // The table tries again, so the line is not dropped.
             CallEvent::Running(_) if self.queue.is_full() => false,
+            CallEvent::Progress => self.queue.push(line.finish(), false),
             // Without its end, an announced call would appear to hang.
             _ => self.queue.push(line.finish(), call.is_announced),
         }
@@ -348,6 +394,9 @@ impl Reporter for CallLog {
     fn notify(&mut self, notice: Notice<'_>) {
         match notice {
             Notice::Listed { request, list, changes } => self.report_list(request, list, changes),
+            Notice::Access { request, channel, has_failed } => {
+                self.report_access(request, channel, has_failed)
+            }
             Notice::Exited(exit) => self.report_exit(exit),
             Notice::UnreadList => {
                 let text = format!(

@@ -7,8 +7,10 @@
 //!
 //! The table has no clock and performs no I/O.
 
+mod access;
 mod handshake;
 mod listing;
+mod progress;
 mod refusals;
 mod sessions;
 
@@ -22,22 +24,27 @@ use hyper::StatusCode;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::scanner::{Answer, Message, RequestId};
-use crate::activity::conversation::INITIALIZED;
 use crate::activity::conversation::starts::ProblemKind;
+use crate::activity::conversation::{INITIALIZED, WORK_METHODS};
 use crate::activity::tool_lists::{ToolChange, ToolList};
 use crate::event::ErrorClass;
-use crate::event::error_class::ELICITATION_REQUIRED;
+use crate::event::error_class::{ELICITATION_REQUIRED, INVALID_PARAMS};
 use crate::event::tool_calls::NAME_MAX;
 use crate::masking::mask_text;
+pub use access::AccessRequest;
 pub use handshake::ServerExit;
 use listing::Lists;
+use progress::CallProgress;
 use refusals::Refusal;
 use sessions::Session;
 
 /// Age at which an open call is reported as running.
 const RUNNING_AFTER: Duration = Duration::from_secs(10);
 
-/// Interval at which that report is repeated, so that a reader of the recent log sees every open call.
+/// Time without progress after which the request for a resource or a prompt is reported as running.
+const OVERDUE_AFTER: Duration = Duration::from_secs(90);
+
+/// Interval at which the report of a tool call is repeated, so that a reader of the recent log sees every open call.
 const RUNNING_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Maximum number of open calls.
@@ -52,9 +59,6 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a call waits for a cancellation after its client has closed the connection.
 const CANCELLATION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// JSON-RPC's code for wrong parameters.
-const INVALID_PARAMS: i64 = -32602;
-
 /// The method of a tool call.
 const TOOL_CALL: &str = "tools/call";
 
@@ -65,7 +69,7 @@ const MAX_LABEL: usize = 64;
 pub const MAX_TEXT: usize = 800;
 
 /// The first revision without sessions. In it, closing the connection cancels a call.
-pub(super) const STATELESS_REVISION: &str = "2026-07-28";
+const STATELESS_REVISION: &str = "2026-07-28";
 
 /// The range in which a request id is unique.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,6 +104,8 @@ pub struct Channel {
     pub is_probe: bool,
     /// The response's status, once it is known.
     pub status: Option<StatusCode>,
+    /// The words in the body of an HTTP error, unmasked, once it has ended.
+    pub error_text: Box<[u8]>,
 }
 
 /// What is known about a session's client.
@@ -154,12 +160,20 @@ pub struct Call {
     carrier: Option<Link>,
     /// The server's refusal, while the call waits for its repetition.
     refusal: Option<Refusal>,
+    /// The refused call that this one repeats.
+    earlier: Option<Box<Call>>,
+    progress: CallProgress,
 }
 
 impl Call {
     /// Whether it calls a tool.
     pub fn is_tool_call(&self) -> bool {
         self.method == TOOL_CALL
+    }
+
+    /// Whether it asks for what the client has come for, as opposed to the handshake or a `ping`.
+    fn is_work(&self) -> bool {
+        WORK_METHODS.contains(&&*self.method)
     }
 
     fn has_stateless_revision(&self) -> bool {
@@ -193,6 +207,8 @@ pub struct CallEnd<'a> {
     pub response: Option<&'a Message>,
     /// Why a client cannot connect, if this end shows that.
     pub problem: Option<ProblemKind>,
+    /// Whether it is a refusal that keeps a client out.
+    pub is_locked_out: bool,
 }
 
 /// A change of a call.
@@ -200,9 +216,13 @@ pub struct CallEnd<'a> {
 pub enum CallEvent<'a> {
     /// The call has been open for this long.
     Running(Duration),
+    /// A tool call that was reported as running is being served.
+    Progress,
+    /// A tool call was refused with this status, and keeps a client out although it does not count.
+    Refused(Option<StatusCode>),
     /// The call has ended.
     Ended(CallEnd<'a>),
-    /// A call that was reported as running does not count, because the client repeats it.
+    /// A call that was reported as running does not count, because the client repeats it or has left a question open.
     Withdrawn,
 }
 
@@ -220,6 +240,15 @@ pub enum Notice<'a> {
     },
     /// A list of tools exceeds a limit.
     UnreadList,
+    /// A request before the handshake has failed, or has obtained a token.
+    Access {
+        /// Its kind.
+        request: AccessRequest,
+        /// Its exchange.
+        channel: &'a Channel,
+        /// Whether it keeps its client out.
+        has_failed: bool,
+    },
     /// This many sessions are open.
     Sessions(usize),
     /// The server has exited before the end of the handshake.
@@ -284,6 +313,10 @@ pub struct CallTable<R> {
     has_passed_greeting: bool,
     has_seen_tool_call: bool,
     has_reported_exit: bool,
+    /// Whether the server has opened a session.
+    has_sessions: bool,
+    /// The scopes and hashed tokens of the progress notifications since the last tick.
+    progressed: BTreeSet<(Scope, u64)>,
     /// The hashes of the tools whose calls the server has accepted.
     known_tools: BTreeSet<u64>,
     last_serial: u64,
@@ -305,6 +338,8 @@ impl<R: Reporter> CallTable<R> {
             has_passed_greeting: false,
             has_seen_tool_call: false,
             has_reported_exit: false,
+            has_sessions: false,
+            progressed: BTreeSet::new(),
             known_tools: BTreeSet::new(),
             last_serial: 0,
             last_exchange: 0,
@@ -327,6 +362,7 @@ impl<R: Reporter> CallTable<R> {
             (method, None) if method == INITIALIZED.as_bytes() && channel.scope != Scope::Process => {
                 self.open(channel, &RequestId { text: Vec::new(), is_string: false }, message, now)
             }
+            (b"", Some(id)) => self.on_client_answer(channel, id),
             (b"tasks/result", Some(id)) => {
                 if let Some(serial) = self.find_task(channel, message) {
                     self.relink(serial, |call| {
@@ -361,6 +397,7 @@ impl<R: Reporter> CallTable<R> {
         if !message.is_json_rpc {
             return;
         }
+        self.on_server_sign(channel, message);
         // The server's own requests have ids that collide with the client's.
         let response = message.answer.as_ref().filter(|_| message.method.is_empty());
         self.has_answered |= response.is_some();
@@ -381,7 +418,7 @@ impl<R: Reporter> CallTable<R> {
                 return self.withdraw(serial);
             }
             if refusals::is_refusal(channel.status, answer) && !call.is_task() {
-                return self.await_repetition(serial, channel.status, Some(answer), now);
+                return self.await_repetition(serial, channel, Some(answer), now);
             }
             if !is_handle || message.task.id.is_empty() {
                 let end = CallEnd { status: channel.status, response: Some(message), ..outcome(answer) };
@@ -417,11 +454,12 @@ impl<R: Reporter> CallTable<R> {
             return self.withdraw(serial);
         }
         if refusals::is_refusal(channel.status, answer) {
-            return self.await_repetition(serial, channel.status, Some(answer), now);
+            return self.await_repetition(serial, channel, Some(answer), now);
         }
         // The result of a task may have `isError`, which is the tool's failure.
         let error = answer.is_rpc_error.then_some(match answer.code {
             Some(INVALID_PARAMS) => ErrorClass::InvalidParams,
+            _ if names_missing_item(&answer.text) => ErrorClass::InvalidParams,
             _ => ErrorClass::Protocol,
         });
         let end = CallEnd { error, status: channel.status, response: Some(message), ..outcome(answer) };
@@ -449,6 +487,7 @@ impl<R: Reporter> CallTable<R> {
                 let ttl = task.ttl_ms.map_or(MAX_AGE, Duration::from_millis).min(MAX_AGE);
                 return self.relink(serial, |call| {
                     call.deadline = if call.is_unattended() { now + ttl } else { call.deadline };
+                    call.progress.is_new = true;
                 });
             }
         }
@@ -458,6 +497,7 @@ impl<R: Reporter> CallTable<R> {
     /// Assigns the client of an `initialize` exchange to the session that the server has opened for it.
     pub fn on_session_start(&mut self, exchange: Scope, session: Scope) {
         if let Some(known) = self.sessions.remove(&exchange) {
+            self.has_sessions = true;
             self.remember(session, known);
         }
     }
@@ -518,8 +558,11 @@ impl<R: Reporter> CallTable<R> {
             let cancels_by_closing = self.calls[&serial].has_stateless_revision();
             match (status.map_or(200, |status| status.as_u16()), end, last_event) {
                 (..400, ..) if self.calls[&serial].method == INITIALIZED => self.withdraw(serial),
-                (429 | 500.., ..) => self.fail(serial, ErrorClass::Protocol, status, now),
-                (300..500, ..) => self.await_repetition(serial, status, None, now),
+                (429 | 500.., ..) => {
+                    let failure = CallEnd { error: Some(ErrorClass::Protocol), status, ..CallEnd::default() };
+                    self.end(serial, CallEnd { text: &channel.error_text, ..failure }, Some(now))
+                }
+                (300..500, ..) => self.await_repetition(serial, channel, None, now),
                 // The answer comes on another stream of the session.
                 (202, ..) if has_session => self.relink(serial, |call| call.carrier = None),
                 _ if channel.is_endpoint && end != ExchangeEnd::Broken => {
@@ -540,6 +583,12 @@ impl<R: Reporter> CallTable<R> {
                 (_, ExchangeEnd::ClientLeft, _) if has_session => self.relink(serial, |call| {
                     (call.carrier, call.deadline) = (None, now + CANCELLATION_TIMEOUT);
                 }),
+                (_, ExchangeEnd::Broken | ExchangeEnd::StreamClosed, _)
+                    if status.is_some() && self.calls[&serial].is_handshake() =>
+                {
+                    let (error, problem) = (Some(ErrorClass::Lost), Some(ProblemKind::Handshake));
+                    self.end(serial, CallEnd { error, status, problem, ..CallEnd::default() }, Some(now))
+                }
                 _ => self.fail(serial, ErrorClass::Lost, status, now),
             }
         }
@@ -547,21 +596,33 @@ impl<R: Reporter> CallTable<R> {
 
     /// Reports calls that have been open for long, and ends those past their deadline.
     pub fn tick(&mut self, now: Instant) {
+        self.collect_progress();
+
         let mut expired = Vec::new();
         for call in self.calls.values_mut() {
-            let age = now.saturating_duration_since(call.started);
             if now >= call.deadline {
                 expired.push(call.serial);
+                continue;
+            }
             // A task that the client does not ask about would look like a hung call.
-            } else if now >= call.next_report
-                && (call.is_tool_call() || call.is_handshake() && !call.is_announced)
-                && !call.is_unattended()
-                && call.refusal.is_none()
-                && self.reporter.report(call, CallEvent::Running(age))
-            {
+            if call.is_unattended() || call.refusal.is_some() {
+                continue;
+            }
+
+            if !call.is_tool_call() && call.is_work() && std::mem::take(&mut call.progress.is_new) {
+                call.next_report = now + OVERDUE_AFTER;
+            }
+            let is_reported =
+                call.is_tool_call() || (call.is_handshake() || call.is_work()) && !call.is_announced;
+            let age = now.saturating_duration_since(call.started);
+            if is_reported && now >= call.next_report && self.reporter.report(call, CallEvent::Running(age)) {
                 (call.is_announced, call.next_report) = (true, now + RUNNING_INTERVAL);
             }
+            if call.is_tool_call() && call.is_announced && call.progress.take_due(now) {
+                self.reporter.report(call, CallEvent::Progress);
+            }
         }
+
         for serial in expired {
             self.abandon(serial, now);
         }
@@ -605,7 +666,7 @@ impl<R: Reporter> CallTable<R> {
                 .or_else(|| known?.version.clone()),
         };
         self.last_serial += 1;
-        let call = Call {
+        let mut call = Call {
             serial: self.last_serial,
             method: if message.method == TOOL_CALL.as_bytes() {
                 TOOL_CALL.into()
@@ -631,8 +692,13 @@ impl<R: Reporter> CallTable<R> {
             request: Some(request_link(channel, id)),
             carrier: (channel.scope != Scope::Process).then_some(Link::Exchange(channel.exchange)),
             refusal: None,
+            earlier: None,
+            progress: CallProgress::new(message),
         };
-        self.withdraw_repeated(&call);
+        if call.is_work() && !call.is_tool_call() {
+            call.next_report = now + OVERDUE_AFTER;
+        }
+        call.earlier = self.withdraw_repeated(&call).map(Box::new);
         self.has_seen_tool_call |= call.is_tool_call();
         self.insert(call);
     }
@@ -704,6 +770,12 @@ impl<R: Reporter> CallTable<R> {
 
     /// Reports the end of a call, and returns the call.
     fn end_call(&mut self, serial: u64, mut end: CallEnd<'_>, time: Option<Instant>) -> Option<Call> {
+        let call = self.calls.get(&serial)?;
+        if call.progress.excuses(end.error) || self.is_outside_session(call, end.status) {
+            self.withdraw(serial);
+            return None;
+        }
+
         let call = self.remove(serial)?;
         let mut duration = time.map(|time| time.saturating_duration_since(call.started));
         // A subscription lasts until one side leaves.
@@ -712,7 +784,7 @@ impl<R: Reporter> CallTable<R> {
         {
             (end.error, duration) = (None, None);
         }
-        let problem = self.problem_of(&call, &end);
+        let problem = end.problem.or_else(|| self.problem_of(&call, &end));
         self.reporter.report(&call, CallEvent::Ended(CallEnd { duration, problem, ..end }));
         Some(call)
     }
@@ -735,10 +807,24 @@ impl<R: Reporter> CallTable<R> {
     }
 
     fn withdraw(&mut self, serial: u64) {
-        if let Some(call) = self.remove(serial).filter(|call| call.is_announced && call.is_tool_call()) {
+        self.take_withdrawn(serial);
+    }
+
+    /// Ends a call that does not count, and returns it.
+    fn take_withdrawn(&mut self, serial: u64) -> Option<Call> {
+        let mut call = self.remove(serial)?;
+        if std::mem::take(&mut call.is_announced) && call.is_tool_call() {
             self.reporter.report(&call, CallEvent::Withdrawn);
         }
+        Some(call)
     }
+}
+
+/// Whether an error says that the client has named a resource or prompt that does not exist. Python's SDKs give it no code.
+fn names_missing_item(text: &[u8]) -> bool {
+    let text = text[..text.len().min(MAX_LABEL)].to_ascii_lowercase();
+    let phrases = ["unknown resource", "unknown prompt", "resource not found", "prompt not found"];
+    phrases.iter().any(|phrase| memchr::memmem::find(&text, phrase.as_bytes()).is_some())
 }
 
 fn outcome(answer: &Answer) -> CallEnd<'_> {

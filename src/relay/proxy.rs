@@ -2,6 +2,8 @@
 //!
 //! * Every method, path, query and end-to-end header is forwarded, and each chunk is sent at once.
 //! * When one side closes or breaks a connection, the proxy does the same to the other side.
+//! * While the server is unreachable, a request gets 502. That for an event stream loses its connection, as without the
+//!   proxy, because any status would end an `EventSource` for good.
 //! * A request is never sent twice, and a redirect is never followed.
 //!
 //! hyper and its connection pool do the forwarding. Clients may use HTTP/1 or HTTP/2; the upstream gets HTTP/1.1.
@@ -11,7 +13,7 @@ mod connector;
 mod endpoint_event;
 mod exchange;
 mod headers;
-mod lockout;
+mod requester;
 mod upstream;
 
 use std::collections::HashMap;
@@ -37,12 +39,14 @@ use super::{LogOptions, RelayError};
 use crate::config::http_defaults::root_cause;
 use crate::event::BoxFuture;
 use crate::net::host::{requested_host, split_origin};
-use crate::net::http_server::{Handler, HttpServer, ServerRequest, ServerResponse, text_response};
+use crate::net::http_server::{
+    Handler, HttpServer, ServerRequest, ServerResponse, dropped_connection, text_response,
+};
 use crate::net::tls;
 use bodies::{RequestBody, ResponseBody};
 use exchange::Exchange;
 pub use headers::HostRewrite;
-use lockout::{Lockout, RequestKind, Requester};
+use requester::{Requester, asks_for_stream};
 pub use upstream::Upstream;
 use upstream::UpstreamClient;
 
@@ -90,7 +94,6 @@ struct Proxy {
     last_exchange: AtomicU64,
     /// Number of unfinished exchanges other than GETs, which may be endless.
     unfinished: AtomicUsize,
-    lockout: Lockout,
     is_upstream_down: AtomicBool,
     has_reported_redirect: AtomicBool,
     has_explained_host: AtomicBool,
@@ -110,7 +113,6 @@ pub fn run(options: ProxyOptions, log: LogOptions) -> Result<u8, RelayError> {
         endpoints: Mutex::default(),
         last_exchange: AtomicU64::new(0),
         unfinished: AtomicUsize::new(0),
-        lockout: Lockout::default(),
         is_upstream_down: AtomicBool::new(false),
         has_reported_redirect: AtomicBool::new(false),
         has_explained_host: AtomicBool::new(false),
@@ -173,27 +175,24 @@ impl Proxy {
         let from = Requester::new(address, &head.headers);
         let (is_post, host) = (head.method == Method::POST, requested_host(&head));
         if let Err(refusal) = headers::prepare_request(&mut head, &self.options) {
-            let (status, kind) =
-                (refusal.status(), if is_post { RequestKind::Request } else { RequestKind::Other });
-            let is_locked_out = self.lockout.observe(from, kind, status, false);
+            let status = refusal.status();
+            let is_locked_out = is_post && !from.is_probe;
             self.watcher.table().reporter.warn_refused(&refusal.to_string(), status, address, is_locked_out);
             return text_response(status, format!("{refusal}\n"));
         }
         let is_compressed = headers::is_compressed(&head.headers);
+        let is_stream = asks_for_stream(&head);
         let exchange = Exchange::begin(self, from, &head);
         let body = RequestBody::new(body, exchange.clone());
         let mut response = match self.client.send(Request::from_parts(head, body.clone()), peer).await {
             Ok(response) => response,
             Err(error) => {
                 let response = self.bad_gateway(&error, body, &exchange).await;
-                if response.status() == StatusCode::BAD_GATEWAY {
-                    self.report_refusal(&response, from, exchange.request_kind(), is_post);
-                }
-                return response;
+                return if is_stream { dropped_connection() } else { response };
             }
         };
         self.is_upstream_down.store(false, Ordering::Relaxed);
-        self.report_refusal(&response, from, exchange.request_kind(), is_post);
+        self.report_refusal(response.status(), from, is_post);
         if is_post
             && (is_compressed || headers::is_compressed(response.headers()))
             && !self.has_reported_compression.swap(true, Ordering::Relaxed)
@@ -207,8 +206,7 @@ impl Proxy {
             None => headers::remove_hop_by_hop(response.headers_mut()),
         }
         let status = response.status();
-        let moves_calls =
-            is_post && matches!(status.as_u16(), 307 | 308) || exchange.request_kind() != RequestKind::Other;
+        let moves_calls = is_post && matches!(status.as_u16(), 307 | 308) || exchange.has_request();
         if let Some(location) = response
             .headers_mut()
             .get_mut(LOCATION)
@@ -263,24 +261,15 @@ impl Proxy {
         }
     }
 
-    fn report_refusal<B>(
-        &self,
-        response: &hyper::Response<B>,
-        from: Requester,
-        kind: RequestKind,
-        is_post: bool,
-    ) {
-        let (status, content_type) = (response.status(), response.headers().get(hyper::header::CONTENT_TYPE));
-        let is_json = content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/json"));
-        let is_locked_out = self.lockout.observe(from, kind, status, is_json);
+    fn report_refusal(&self, status: StatusCode, from: Requester, is_post: bool) {
         // Clients routinely try a stream, a DELETE or OAuth metadata that the server does not offer.
         let is_routine = !is_post && matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED);
-        // A call's own line reports a server error.
-        let is_reported =
-            if status.is_client_error() { !is_routine } else { is_locked_out && kind != RequestKind::Call };
-        if !is_reported {
+        // A probe without a session expects its refusal.
+        let is_expected = from.is_probe && matches!(status, StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND);
+        if !status.is_client_error() || is_routine || is_expected {
             return;
         }
+
         let mut message = format!("the server refused a request with {status}");
         let may_be_host = matches!(status, StatusCode::MISDIRECTED_REQUEST | StatusCode::FORBIDDEN);
         if may_be_host
@@ -291,7 +280,7 @@ impl Proxy {
             message +=
                 &format!("; if it accepts only its own name in the Host header, add --host-header {host}");
         }
-        self.watcher.table().reporter.warn_refused(&message, status, from.address, is_locked_out);
+        self.watcher.table().reporter.warn_refused(&message, status, from.address, false);
     }
 
     fn warn(&self, message: &str) {

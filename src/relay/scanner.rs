@@ -11,6 +11,7 @@ mod tools_page;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::lexer::escape::unescape_into;
+use crate::lexer::json;
 use crate::lexer::sse::append_up_to;
 pub use tools_page::{MAX_TOOL_BYTES, ToolsPage};
 
@@ -39,6 +40,8 @@ pub struct Message {
     pub tools: Option<ToolsPage>,
     /// `params.requestId`, the subject of a cancellation.
     pub cancelled_id: Option<RequestId>,
+    /// `progressToken`, in the `_meta` of a request or the `params` of a notification.
+    pub progress_token: Option<RequestId>,
     /// The name in `clientInfo`.
     pub client: Vec<u8>,
     /// The protocol revision in `initialize`, its result, or `_meta`.
@@ -75,8 +78,25 @@ pub struct Answer {
     pub code: Option<i64>,
     /// `result.isError`.
     pub is_tool_error: bool,
+    /// Whether `result` or its `structuredContent` has `"success": false`.
+    pub denies_success: bool,
     /// `error.message`, or the first text of `result.content`.
     pub text: Vec<u8>,
+}
+
+impl Answer {
+    /// Whether the result reports a failure in its own words, which is none for a client unless it has `isError`.
+    pub fn reports_failure(&self) -> bool {
+        let text = &self.text;
+        let mut denies_success = self.denies_success;
+        if memchr::memmem::find(text, b"\"success\"").is_some() {
+            json::members(text, |member| {
+                denies_success |= &text[member.key.0..member.key.1] == b"success"
+                    && &text[member.value.0..member.value.1] == b"false";
+            });
+        }
+        denies_success
+    }
 }
 
 /// The state of a task, from a handle, the answer to a query, or a notification.
@@ -120,6 +140,7 @@ enum Member {
     Tool,
     Arguments,
     CancelledId,
+    ProgressToken,
     Meta,
     ClientInfo,
     Client,
@@ -127,6 +148,8 @@ enum Member {
     Traceparent,
     Result(Owner),
     ResultType,
+    Structured,
+    Success,
     IsError(Owner),
     Content(Owner),
     ContentItem(Owner),
@@ -158,6 +181,7 @@ impl Member {
             (OWN_RESULT, b"tools") => Tools,
             (Params, b"arguments") => Arguments,
             (Params, b"requestId") => CancelledId,
+            (Params | Meta, b"progressToken") => ProgressToken,
             (Params, b"_meta") => Meta,
             (Params, b"clientInfo") | (Meta, b"io.modelcontextprotocol/clientInfo") => ClientInfo,
             (Params | OWN_RESULT, b"protocolVersion") => Version,
@@ -165,6 +189,8 @@ impl Member {
             (Meta, b"traceparent") => Traceparent,
             (ClientInfo, b"name") => Client,
             (OWN_RESULT, b"resultType") => ResultType,
+            (OWN_RESULT, b"structuredContent") => Structured,
+            (OWN_RESULT | Structured, b"success") => Success,
             (OWN_RESULT, b"task") => TaskHandle,
             (Params | OWN_RESULT, b"result") => Result(Owner::Task),
             (Params | OWN_RESULT, b"error") => Error(Owner::Task),
@@ -195,7 +221,15 @@ impl Member {
         use Member::*;
         matches!(
             self,
-            Message | Params | Meta | ClientInfo | Result(_) | ContentItem(_) | Error(_) | TaskHandle
+            Message
+                | Params
+                | Meta
+                | ClientInfo
+                | Result(_)
+                | ContentItem(_)
+                | Error(_)
+                | TaskHandle
+                | Structured
         )
     }
 }
@@ -446,6 +480,10 @@ impl Message {
             Member::JsonRpc => self.is_json_rpc = true,
             Member::Id => self.id = id(),
             Member::CancelledId => self.cancelled_id = id(),
+            Member::ProgressToken => self.progress_token = id(),
+            Member::Success => {
+                self.answer_of(Owner::Message).denies_success |= !is_string && value == b"false"
+            }
             Member::Method => self.method = text(),
             Member::Name => self.name = text(),
             Member::Uri => self.uri = text(),

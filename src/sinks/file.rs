@@ -36,8 +36,10 @@ use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, FrameResult, SendE
 mod manifest;
 mod mode;
 pub(crate) mod rotated_files;
+pub(crate) mod scope;
 use mode::{FileMode, open};
 use rotated_files::{EarlierRuns, RotatedFiles};
+use scope::{ArchivedScope, SCOPE_KEY};
 
 /// Maximum ids to skip that are saved individually. With more, the startup state is saved again, so the next run
 /// rescans the file from there.
@@ -250,6 +252,8 @@ pub struct FileSink {
     mode: Option<u32>,
     /// Whether replayed events are deduplicated by id.
     by_id: bool,
+    /// The field with the team, if the sink is a dashboard's history.
+    team_field: Option<String>,
     state: Mutex<Option<OpenOutput>>,
 }
 
@@ -284,7 +288,7 @@ impl FileSink {
         let path = base_dir.join(&settings.path);
         let by_id = settings.id && line == LineFormat::Json;
         let mode = settings.mode.as_ref().and_then(|mode| mode.to_bits().ok());
-        FileSink { settings, line, path, mode, by_id, state: Mutex::new(None) }
+        FileSink { settings, line, path, mode, by_id, team_field: None, state: Mutex::new(None) }
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<OpenOutput>> {
@@ -551,19 +555,30 @@ impl Sink for FileSink {
         let id = self.by_id.then(|| event.id());
         let start = chunk.bytes.len();
         self.line.write(&event, id, &mut chunk.bytes);
-        if self.settings.sequence {
+        let mut append = |key: &str, value: &dyn std::fmt::Display| {
             // A line from another archive has the key already.
             let mut own = event.batch.record_fields(event.row()).iter();
-            if own.any(|field| event.batch.text.stored(field.key) == SEQUENCE_KEY.as_bytes())
+            if own.any(|field| event.batch.text.stored(field.key) == key.as_bytes())
                 && let Some(at) =
-                    memchr::memmem::rfind(&chunk.bytes[start..], format!(",\"{SEQUENCE_KEY}\":").as_bytes())
+                    memchr::memmem::rfind(&chunk.bytes[start..], format!(",\"{key}\":").as_bytes())
             {
                 chunk.bytes.splice(start + at + 2..start + at + 2, *b"record.");
             }
             let at = chunk.bytes.len() - ID_MEMBER_LEN - "}\n".len();
-            chunk.bytes.splice(at..at, format!("\"{SEQUENCE_KEY}\":{},", event.row().key.seq).bytes());
+            chunk.bytes.splice(at..at, format!("\"{key}\":{value},").bytes());
+        };
+
+        if self.settings.sequence {
+            if let Some(team_field) = &self.team_field {
+                append(SCOPE_KEY, &json!(ArchivedScope::of(&event, team_field)));
+            }
+            append(SEQUENCE_KEY, &event.row().key.seq);
         }
         chunk.end_frame(&event, id);
+    }
+
+    fn serve_as_history(&mut self, team_label: &str) {
+        self.team_field = Some(format!("labels.{team_label}"));
     }
 
     fn open(&self, saved: Option<&Value>) -> Result<(), SendError> {

@@ -1,16 +1,19 @@
 //! Selects the lines of a request: its servers, team and host, and its search. The live log and the history share it.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::params::Params;
 use super::problem::Problem;
 use super::rows::{KeyMatch, is_named, look_up};
 use super::search::Search;
-use crate::event::{Batch, Event, Field, Origin};
+use crate::event::{Batch, Event, Field, Origin, Value};
 use crate::expr::EvalScratch;
 use crate::fleet::snapshot::FleetEntry;
 use crate::fleet::snapshot::live::LiveFleet;
 use crate::fleet::snapshot::log_line::{field_text, text_of};
+use crate::sinks::file::scope::{ArchivedScope, SCOPE_KEY};
 
 const MAX_SERVERS: usize = 200;
 
@@ -27,8 +30,12 @@ pub(super) struct LineFilter {
     names: Vec<(String, bool)>,
     /// The label and its value.
     team: Option<(String, String)>,
-    /// The templates, or else the names, of the team's and host's listed servers, if either is selected.
-    pub(super) services: Option<HashSet<String>>,
+    /// The names of the selected engines in an archive, unless all are selected.
+    engine_names: Option<HashSet<String>>,
+    /// The templates, or else the names, of the selected engines' and team's listed servers.
+    services: HashSet<String>,
+    /// Set once `services` has decided about a line, because an earlier release has archived it without its scope.
+    pub(super) has_guessed: Arc<AtomicBool>,
     pub(super) search: Search,
 }
 
@@ -63,56 +70,86 @@ impl LineFilter {
         }
         let services =
             fleet.entries.iter().filter(|entry| fits(entry)).map(|entry| entry.service.id.name.clone());
+        let engine_name = |at: usize| live.scope.engine_label(at).unwrap_or_default();
+        let engine_names = (0..engines.len()).filter(|at| engines[*at]).map(engine_name).collect();
         Ok(LineFilter {
             listed,
             is_all_listed: !keys.is_empty()
                 && keys.iter().all(|key| key.entries.iter().any(|entry| entry.id().is_some())),
             names: keys.iter().map(|key| (key.name.clone(), key.is_deployment)).collect(),
             team: team.map(|team| (fleet.settings.team_label.clone(), team.to_owned())),
-            services: team.or(host).map(|_| services.collect()),
+            engine_names: engines.contains(&false).then_some(engine_names),
+            services: services.collect(),
+            has_guessed: Arc::default(),
             engines,
             search,
         })
     }
 
-    fn selects(&self, origin: &Origin, is_archived: bool) -> bool {
-        if let Some(decision) =
-            origin.workload_id().as_ref().or(origin.container.as_ref()).and_then(|id| self.listed.get(id))
-        {
-            return *decision;
-        }
-        let namespace = origin.pod().map_or("", |[namespace, ..]| namespace);
-        let template = origin.template.as_deref();
-        let has_name = |(name, is_deployment): &(String, bool)| {
-            is_named(name, namespace, origin.counted_as())
-                || !is_deployment && is_named(name, namespace, template)
-        };
-        // An archive has neither labels nor hosts.
-        let is_in_scope = match &self.services {
-            Some(services) if is_archived => {
-                template.or(origin.counted_as()).is_some_and(|name| services.contains(name))
-            }
-            _ => self.team.as_ref().is_none_or(|(label, team)| origin.label(label) == Some(team)),
-        };
-        is_in_scope && (self.names.is_empty() || self.names.iter().any(has_name))
+    fn decision_about(&self, origin: &Origin) -> Option<bool> {
+        origin
+            .workload_id()
+            .as_ref()
+            .or(origin.container.as_ref())
+            .and_then(|id| self.listed.get(id))
+            .copied()
     }
 
-    /// Returns the test for the rows of a batch, whose secrets are masked.
-    pub(super) fn matcher<'a>(
-        &'a self,
-        batch: &'a Batch,
-        is_archived: bool,
-    ) -> impl FnMut(usize) -> bool + 'a {
-        let origins =
-            Vec::from_iter(batch.origins.iter().map(|shared| self.selects(&shared.origin, is_archived)));
+    fn has_name(&self, origin: &Origin) -> bool {
+        let namespace = origin.pod().map_or("", |[namespace, ..]| namespace);
+        let is_wanted = |(name, is_deployment): &(String, bool)| {
+            is_named(name, namespace, origin.counted_as())
+                || !is_deployment && is_named(name, namespace, origin.template.as_deref())
+        };
+        self.names.is_empty() || self.names.iter().any(is_wanted)
+    }
+
+    /// Whether an archived row is of the selected servers.
+    pub(super) fn selects_archived(&self, batch: &Batch, index: usize) -> bool {
+        let row = &batch.rows[index];
+        let origin = &batch.origin(row).origin;
+        if let Some(decision) = self.decision_about(origin) {
+            return decision;
+        }
+        if !self.has_name(origin) || self.team.is_none() && self.engine_names.is_none() {
+            return self.has_name(origin);
+        }
+
+        let scope = match batch.own_value(row, SCOPE_KEY.as_bytes()) {
+            Value::Json(text) => serde_json::from_slice::<ArchivedScope>(text).ok(),
+            _ => None,
+        };
+        let Some(scope) = scope else {
+            self.has_guessed.store(true, Ordering::Relaxed);
+            return origin
+                .template
+                .as_deref()
+                .or(origin.counted_as())
+                .is_some_and(|name| self.services.contains(name));
+        };
+        self.team.as_ref().is_none_or(|(_, team)| *team == scope.team)
+            && self.engine_names.as_ref().is_none_or(|names| names.contains(&scope.engine))
+    }
+
+    /// Returns the test for the rows of a container's batch, whose secrets are masked.
+    pub(super) fn matcher<'a>(&'a self, batch: &'a Batch) -> impl FnMut(usize) -> bool + 'a {
+        let is_in_team = |origin: &Origin| {
+            self.team.as_ref().is_none_or(|(label, team)| origin.label(label) == Some(team))
+        };
+        let selects = |origin| {
+            self.decision_about(origin).unwrap_or_else(|| is_in_team(origin) && self.has_name(origin))
+        };
+        let origins = Vec::from_iter(batch.origins.iter().map(|shared| selects(&shared.origin)));
+
+        let mut is_found = self.searcher(batch);
+        move |index| origins[usize::from(batch.rows[index].origin)] && is_found(index)
+    }
+
+    /// Returns the test of the search alone.
+    pub(super) fn searcher<'a>(&'a self, batch: &'a Batch) -> impl FnMut(usize) -> bool + 'a {
         let mut scratch = EvalScratch::default();
         move |index| {
-            origins[usize::from(batch.rows[index].origin)]
-                && self
-                    .search
-                    .condition
-                    .as_ref()
-                    .is_none_or(|condition| condition.eval(batch, index, &mut scratch))
+            self.search.condition.as_ref().is_none_or(|condition| condition.eval(batch, index, &mut scratch))
                 && (self.search.words.is_empty() || self.has_words(&Event { batch, index }))
         }
     }

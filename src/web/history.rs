@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use hyper::StatusCode;
 use serde::Serialize;
@@ -102,10 +103,6 @@ impl History {
                 history.coverage.add_loss(mask_text(&message));
             }
         }
-        if history.filter.services.is_some() || history.filter.engines.contains(&false) {
-            let note = "the archive has no teams and hosts: a removed container counts if a selected server has its name or template";
-            history.coverage.notes.insert(note.to_owned());
-        }
         if !pipeline.wait_for_archive(archive).await {
             history.coverage.add_loss("the latest lines are not in the archive yet".to_owned());
         }
@@ -165,6 +162,11 @@ impl History {
             if is_whole || *stop.borrow() || attempts.next() == Some(ARCHIVE_ATTEMPTS) {
                 let (sink, mut coverage) = result?;
                 coverage.starts = part.starts;
+                if self.filter.has_guessed.load(Ordering::Relaxed) {
+                    let note = "older lines of the archive have no teams and hosts: a removed container counts if a \
+                                selected server has its name or template";
+                    coverage.notes.insert(note.to_owned());
+                }
                 if !is_whole {
                     coverage.add_loss(
                         "the archive was rotated during the read, so lines may be missing".to_owned(),
@@ -273,13 +275,21 @@ impl Map for SelectLines {
     }
 
     fn apply(&self, batch: &mut Batch) {
-        if self.is_archived {
-            remove_ids(batch, |batch, row| parse_id(batch.text.stored(row.raw)).map(EventId));
-        }
-        let others = {
-            let mut matches = self.filter.matcher(batch, self.is_archived);
+        let others = |batch: &Batch, matches: &mut dyn FnMut(usize) -> bool| {
             Vec::from_iter(batch.alive().filter(|index| !matches(*index)))
         };
-        others.into_iter().for_each(|index| batch.drop_row(index, DropReason::Filtered));
+        let remove = |batch: &mut Batch, rows: Vec<usize>| {
+            rows.into_iter().for_each(|index| batch.drop_row(index, DropReason::Filtered));
+        };
+        if !self.is_archived {
+            let rows = others(batch, &mut self.filter.matcher(batch));
+            return remove(batch, rows);
+        }
+
+        let rows = others(batch, &mut |index| self.filter.selects_archived(batch, index));
+        remove(batch, rows);
+        remove_ids(batch, |batch, row| parse_id(batch.text.stored(row.raw)).map(EventId));
+        let rows = others(batch, &mut self.filter.searcher(batch));
+        remove(batch, rows);
     }
 }

@@ -9,6 +9,7 @@ use crate::event::pod::scoped_name;
 use crate::event::{Batch, Cell, Event, EventId, NO_TIME, Nanos, RecordField, Row};
 use crate::fleet::snapshot::log_line::{LineKind, MAX_LINE_BYTES, kind_of, text_of, time_of};
 use crate::sinks::file::SEQUENCE_KEY;
+use crate::sinks::file::scope::SCOPE_KEY;
 use crate::text::human::headline;
 use crate::text::json_yaml::object;
 
@@ -30,7 +31,7 @@ pub(super) fn remove_ids(batch: &mut Batch, id_of: fn(&Batch, &Row) -> Option<Ev
         let Some(id) = id_of(batch, row) else { continue };
         let is_appended = |field: &&RecordField| match field.value {
             Cell::Text(span) => str::from_utf8(text.stored(span)).ok().and_then(EventId::parse) == Some(id),
-            _ => text.stored(field.key) == SEQUENCE_KEY.as_bytes(),
+            _ => [SEQUENCE_KEY, SCOPE_KEY].iter().any(|key| text.stored(field.key) == key.as_bytes()),
         };
         let count = batch.record_fields(row).iter().rev().take_while(is_appended).count();
         batch.rows[at].fields_len -= count as u16;
@@ -81,7 +82,7 @@ impl LineViewer {
     }
 
     fn copy(&self, batch: &Batch) {
-        let mut matches = self.filter.matcher(batch, false);
+        let mut matches = self.filter.matcher(batch);
         let events = batch.alive().map(|index| Event { batch, index });
         for event in events.filter(|event| time_of(event) >= self.after && matches(event.index)) {
             let row = event.row();

@@ -156,6 +156,19 @@ fn refused_credentials_are_a_finding_until_a_client_connects() {
 }
 
 #[test]
+fn a_failure_that_the_server_logs_too_is_one_error_with_its_words() {
+    let failed =
+        json!({ "jsonrpc": "2.0", "id": 1, "result": { "isError": true, "content": [] } }).to_string();
+    let log = session("a", &[], &[call(1, "pay"), failed.clone(), call(1, "pay"), failed]);
+    let own = "ERROR Error calling tool 'pay': the certificate has expired\n";
+
+    let groups = rows(&analyze(&(log + own)), "error_groups", &["count", "pattern"]);
+    assert_eq!(groups.len(), 2, "{groups:?}");
+    assert!(groups.iter().all(|group| group.starts_with("1 ")), "{groups:?}");
+    assert!(groups.iter().any(|group| group.contains("certificate has expired")), "{groups:?}");
+}
+
+#[test]
 fn text_on_stdout_shows_no_result_and_no_argument() {
     let glued = format!("working...{}", result(1, "HUSH", false));
     for messages in [[request(1, "ping", json!({})), glued], [call(1, "add"), "pin HUSH".to_owned()]] {

@@ -159,6 +159,21 @@ fn calls_before_a_servers_own_file_and_a_failed_spawn_are_reported() {
 }
 
 #[test]
+fn a_failed_start_has_the_servers_last_words_and_a_stopped_server_is_none() {
+    let home = test_dir();
+    let start = |name: &str, words: &str, ending: &[&str]| {
+        let own = |text: &&str| format!("2026-05-04T09:00:00.100Z [{name}] [info] {text}\n");
+        let lines = own(&"Initializing server...") + words + &String::from_iter(ending.iter().map(own));
+        write(home.path(), &format!("Library/Logs/Claude/mcp-server-{name}.log"), &lines);
+    };
+    start("shop", "SHOP_URL is not set\n", &["Server transport closed"]);
+    start("wiki", "listening\n", &["Shutting down server...", "Server transport closed"]);
+
+    let problems = run(home.path(), "analyze", &[]).json_document()["start_problems"].to_string();
+    assert!(problems.contains("SHOP_URL is not set") && !problems.contains("wiki"), "{problems}");
+}
+
+#[test]
 fn doctor_masks_secrets_in_arguments() {
     let home = test_dir();
     let args =

@@ -1,7 +1,8 @@
 //! `mcpp doctor`: its advice for real containers, and its other inputs.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::harness::calls::call;
 use crate::harness::{mcpp, services, test_dir, wait_for, write_file};
 
 #[test]
@@ -47,6 +48,39 @@ fn unreadable_or_mixed_inputs_are_errors() {
     mcpp(["doctor", "shop", "--file", "a.log"]).output().assert_code(2).assert_stderr_contains("together");
 }
 
+#[test]
+fn a_result_that_denies_its_success_is_named() {
+    let mut relay = mcpp(["wrap", "--", "cat"]).start_open(true);
+    let content = json!([{ "type": "text", "text": r#"{"success": false, "error": "no quota"}"# }]);
+    let answer = json!({ "jsonrpc": "2.0", "id": 1, "result": { "content": content } });
+    relay.write_stdin(format!("{}\n", call(1, "ship")).as_bytes());
+    wait_for("the echo", || relay.stdout_so_far().contains("ship").then_some(()));
+    relay.write_stdin(format!("{answer}\n").as_bytes());
+    relay.close_stdin();
+
+    let report = mcpp(["doctor", "-", "--format=json"]).stdin(relay.wait().stderr).output().json_document();
+    let errors = &report["deployments"][0]["errors"];
+    assert!(errors["partly"].as_str().unwrap().starts_with("1 result said `success: false`"), "{report}");
+}
+
+#[test]
+#[ignore = "needs docker"]
+fn a_server_on_its_containers_loopback_is_named() {
+    let engine = services::docker();
+    let container = engine
+        .deployment("doctor", services::FASTMCP)
+        .network("bridge")
+        .option("--expose=8000")
+        .command(["python3", "-m", "http.server", "8000", "--bind", "127.0.0.1"])
+        .start();
+
+    wait_for("the finding", || {
+        let output =
+            mcpp(["doctor", "--host", engine.host(), container.name()]).env("COLUMNS", "500").output();
+        output.text().contains("listens on port 8000 only at its container's loopback address").then_some(())
+    });
+}
+
 /// Like servers built with a Go SDK, it refuses other names than `localhost` on the loopback address.
 const GUARDED_SERVER: &str = r#"
 import http.server, json
@@ -55,7 +89,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         is_local = self.connection.getsockname()[0].startswith("127.")
         is_refused = is_local and not self.headers["Host"].startswith("localhost")
-        result = {"protocolVersion": "2025-11-25", "tools": [{"name": "add"}]}
+        result = {"protocolVersion": "2025-11-25", "tools": [{"name": "add", "inputSchema": {"type": "object"}}]}
         body = "invalid Host header" if is_refused else json.dumps({"id": request.get("id"), "result": result})
         self.send_response(403 if is_refused else 200)
         self.end_headers()

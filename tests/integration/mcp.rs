@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::harness::mock_engine::MockEngine;
 use crate::harness::mock_server::{HttpReply, MockServer, RecordedRequest};
 use crate::harness::services::{self, Container, ContainerBuilder, Engine};
-use crate::harness::{ProcessOutput, mcp, mcpp, wait_for};
+use crate::harness::{ProcessOutput, mcp, mcpp, test_dir, wait_for, write_file};
 use serde_json::{Value, json};
 
 /// A mock engine with one deployment, `mcp-files`, whose port 8000 is published at the address of `server`.
@@ -85,6 +85,53 @@ fn works_with_a_strict_server() {
         (requests.len(), last.method.as_str(), last.header("mcp-session-id")),
         (5, "DELETE", Some("s-1"))
     );
+}
+
+#[test]
+#[ignore = "needs docker"]
+fn a_monitor_opens_a_session_only_if_its_probe_has_settings() {
+    for (settings, has_handshake) in [
+        ("{}", false),
+        ("{ not_answering: { probes: 2 } }", true),
+        ("{ not_answering: { probes: 2, handshake: false } }", false),
+    ] {
+        let (server, dir) = (MockServer::start(strict), test_dir());
+        let engine = services::docker();
+        let container = engine.shell(services::unique("probed"), "exec sleep 900").option("--stop-timeout=0");
+        let container = container.label("mcpp.url", &format!("{}/mcp", server.url())).start();
+        write_file(dir.path(), "alerts.yaml", format!("evaluation_interval: 1s\ndefaults: {settings}"));
+        let monitor = mcpp([
+            "monitor",
+            container.name(),
+            "--alerts=alerts.yaml",
+            "--data-dir=data",
+            "--host",
+            engine.host(),
+        ])
+        .current_dir(dir.path())
+        .start();
+
+        let count =
+            |method| server.requests().iter().filter(|one| mcp::request(one)["method"] == method).count();
+        wait_for("three probes", || (count("tools/list") >= 3).then_some(()));
+        let timeline = monitor.stop().text().to_owned();
+        assert_eq!(count("initialize") > 0, has_handshake, "{settings}");
+        assert!(!timeline.contains("its probe"), "{timeline}");
+    }
+}
+
+#[test]
+fn doctor_names_a_tool_list_that_clients_reject() {
+    let tools = json!([{ "name": "add", "inputSchema": { "type": "object", "required": null } }]);
+    let server = MockServer::start(move |http| mcp::handle_request(http, &tools));
+    let engine = engine(&server);
+
+    let report =
+        mcpp(["doctor", "files", "--format=json", "--host", &engine.host()]).output().json_document();
+    let clients = &report["deployments"][0]["clients"];
+    assert_eq!(clients["get_through"], false, "{report}");
+    assert!(clients["why"].as_str().unwrap().contains("required"), "{clients}");
+    assert!(server.requests().iter().all(|one| mcp::request(one)["method"] != "initialize"));
 }
 
 #[test]

@@ -206,6 +206,35 @@ fn broken_server_breaks_the_response_and_loses_its_calls() {
 }
 
 #[test]
+fn event_stream_of_an_absent_server_gets_no_status() {
+    let mut proxy = Proxied::start(&[]);
+    proxy.upstream = None;
+
+    let mut stream = proxy.connect("GET /sse", "Accept: text/event-stream\r\n", "");
+    assert_eq!(read_to_close(&mut stream), "");
+    let mut page = proxy.connect("GET /health", "", "");
+    assert!(read_until(&mut page, "answer\n").starts_with("HTTP/1.1 502"));
+    assert_eq!(proxy.finish().matches("event stream failed").count(), 1);
+}
+
+#[test]
+fn only_a_token_and_the_failed_steps_of_a_sign_in_are_logged() {
+    let proxy = Proxied::start(&[]);
+    for (target, status) in [
+        ("GET /.well-known/oauth-authorization-server", "200 OK"),
+        ("GET /.well-known/oauth-protected-resource", "404 Not Found"),
+        ("POST /register", "503 Service Unavailable"),
+        ("POST /oauth/token", "500 Internal Server Error"),
+        ("POST /oauth/token", "200 OK"),
+    ] {
+        proxy.send(target, "", "").reply(status, "", "HUSH");
+    }
+
+    let log = proxy.finish();
+    assert_eq!(["sign-in failed", "sign-in finished"].map(|text| log.matches(text).count()), [2, 1], "{log}");
+}
+
+#[test]
 fn refusal_during_an_upload_reaches_the_client() {
     let proxy = Proxied::start(&[]);
     let body = call(1, "upload") + &" ".repeat(8 << 20);
@@ -330,7 +359,8 @@ fn calls_of_a_forgotten_session_are_failures_and_keep_their_client_out() {
     }
     let log = proxy.finish();
     assert_eq!(counted_calls(&log), ["read file", "read file protocol", "read file protocol"]);
-    assert_eq!(log.matches(r#""client.address":"203.0.113.7","mcpp.locked_out":true"#).count(), 2, "{log}");
+    let marked = Vec::from_iter(log.lines().filter(|line| line.contains(r#""mcpp.locked_out":true"#)));
+    assert!(marked.len() == 2 && marked.iter().all(|line| line.contains("203.0.113.7")), "{log}");
 }
 
 #[test]

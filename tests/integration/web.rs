@@ -196,6 +196,27 @@ fn namesakes_on_two_engines_keep_their_lines_and_changes_apart() {
 }
 
 #[test]
+#[ignore = "needs docker, curl"]
+fn the_archived_lines_of_a_removed_container_stay_with_its_team() {
+    let (dir, template) = (test_dir(), unique("wiki"));
+    let start = |team: &str, text: &str| {
+        let server = docker().shell(unique("server"), &format!("echo {text}; exec sleep 3600"));
+        server.label("template", &template).label("team", team).option("--stop-timeout=0").start()
+    };
+    let source = json!({ "docker": { "host": docker().host(), "labels": { "template": template } } });
+    let (_east, old) = (start("east", "fine"), start("west", "disk is full"));
+    let page = run(dir.path(), source.clone(), json!({ "history": "archive" }));
+    wait_until("the line", || page.texts("q=disk&team=west").len() == 1);
+    page.process.stop().assert_code(0);
+
+    drop(old);
+    let _new = start("west", "new version");
+    let page = run(dir.path(), source, json!({ "history": "archive" }));
+    wait_until("the successor", || page.texts("q=version&team=west").len() == 1);
+    assert_eq!(["east", "west"].map(|team| page.texts(&format!("q=disk&team={team}")).len()), [0, 1]);
+}
+
+#[test]
 fn plain_http_beyond_loopback_needs_consent() {
     mcpp(["dashboard", "--web", "0.0.0.0:0"]).output().assert_code(2).assert_stderr_contains("--insecure");
 }

@@ -45,6 +45,8 @@ OUTAGE = 120
 WAVE = 36
 TOKEN = "made-up-token"
 CALL = {"name": "search", "arguments": {"query": "boots"}}
+# No tool fails often enough for a finding of its own.
+PAGES = [{"name": f"page{number}", "arguments": {}} for number in range(200)]
 MISTAKES = [{"name": "search", "arguments": {"q": 7}}, {"name": "serach", "arguments": {"query": "boots"}}]
 
 
@@ -66,6 +68,9 @@ class Row:
     reconnects: bool = False
     stateless: bool = False
     restart: str = "no"
+    calls: list[Any] = field(default_factory=lambda: [CALL])
+    # Each `initialize` ends the earlier sessions. Every call of the only client must succeed.
+    has_one_session: bool = False
 
 
 FAILS = r"search fails, \d+ (of|times)"
@@ -78,17 +83,23 @@ NO_CALL = {"probe": "the probe calls no tool, and the server's log shows no fail
 NO_TOKEN = {"probe": "the probe has no credentials, so it gets 401 before and after"}
 NO_END = {"group": "the balancer logs a call only when it ends or is cancelled"}
 OWN_LIMIT = {"probe": "the probes may have exhausted the limit themselves, so it is only a warning"}
-NEW_SESSION = {"probe": "each probe opens a new session, which works"}
+NO_SESSION = {"probe": "the probe has no session"}
+NO_FASTMCP = {f"fastmcp/{vantage}": "FastMCP shares no session" for vantage in VANTAGES}
+UNSERVED = "serves no client"
 
 TABLE = [
     Row("healthy", "", ""),
+    Row("one-session", "", "", "", ("probe", "proxy"), NO_FASTMCP, "typescript", has_one_session=True),
     Row("http-500", "500", rf"500 Internal Server Error|{FAILS}|{NO_REPLICA}", r"\b500\b", HTTP),
     Row("http-429", "429", rf"429 Too Many Requests|{FAILS}", r"\b429\b", HTTP, OWN_LIMIT),
     Row("http-404", "404", r"404 Not Found|fails, \d+ of \d+", r"\b404\b", HTTP),
     Row("html-page", "html", rf"fails its probe|{FAILS}", "", HTTP),
     Row("internal-error", "internal", rf"fails its probe|{FAILS}", "-32603|Internal error", HTTP),
     Row("cut-streams", "cut", rf"fails its probe|{FAILS}|{NO_ANSWER}", "", HTTP),
-    Row("empty-list", "empty", f"lists no tools|{REJECTS}"),
+    Row("empty-list", "empty", REJECTS, blind=NO_SESSION),
+    Row("empty-stateless", "empty", "lists no tools", vantages=("probe",), stateless=True),
+    Row("many-tools", "backend", UNSERVED, blind=NO_CALL, calls=PAGES),
+    Row("resources", "backend", f"{UNSERVED}, `resources/read`", blind=NO_CALL, calls=[{"uri": "notes://today"}]),
     Row("endless", "endless", NO_ANSWER, blind=NO_CALL | NO_END, client="python"),
     Row("endless-timeout", "endless", f"{NO_ANSWER}|{FAILS}", blind=NO_CALL, client="typescript"),
     Row("slow", "slow", f"{NO_ANSWER}|{FAILS}", blind=NO_CALL, timeout=5),
@@ -96,7 +107,7 @@ TABLE = [
     Row("output-validation", "output", FAILS, blind={"node/probe": NO_CALL["probe"]}),
     Row("missing-setting", "setting", FAILS, "Missing required environment variable SEARCH_URL"),
     Row("changed-schema", "schema", f"{REJECTS}|{FAILS}", blind=NO_CALL),
-    Row("lost-session", "restart", REFUSES, r"\b40[04]\b", HTTP, NEW_SESSION, "typescript"),
+    Row("lost-session", "restart", REFUSES, r"\b40[04]\b", HTTP, NO_SESSION, "typescript"),
     Row("refused-token", "token", rf"refuses its clients with 401|{FAILS}", r"\b401\b", HTTP, NO_TOKEN),
     Row("refused-login", "token", "refuses its clients with 401", "", HTTP, NO_TOKEN, reconnects=True),
     Row("dead-proxy", "sidecar", r"its proxy \S+-proxy", vantages=("proxy",)),
@@ -151,7 +162,7 @@ class Outages(Case):
     def test_sample_of_outages_is_named_in_each_view(self) -> None:
         self.check(
             "http-500/node/probe|endless/fastmcp/wrap|lost-session/node/proxy|missing-setting/node/proxy"
-            "|refused-login/node/group|healthy/node/proxy"
+            "|refused-login/node/group|healthy/node/proxy|one-session|many-tools/node/proxy|resources/node/wrap"
         )
 
     def check(self, selection: str) -> None:
@@ -214,7 +225,8 @@ class Outages(Case):
             with self.subTest(cell.name):
                 pages = about(cell, [alert["text"] for alert in self.critical_alerts()])
                 self.assertFalse(pages, self.describe(cell, views))
-                self.assertTrue(cell.last_success > start and cell.last_error, self.describe(cell, views))
+                self.assertGreater(cell.last_success, start, self.describe(cell, views))
+                self.assertEqual(not cell.last_error, cell.row.has_one_session, self.describe(cell, views))
                 report(f"{cell.name}: no page in {elapsed:.0f} s")
 
     def spawn(self, *command: object, stdout: IO[str] | int | None = None) -> subprocess.Popen[str]:
@@ -231,6 +243,7 @@ class Outages(Case):
         state.mkdir()
         cell.port = free_port()
         variables = {"FAULT": row.fault, "TOKEN": TOKEN * (row.fault == "token"), "STATELESS": "1" * row.stateless}
+        variables["ONE_SESSION"] = "1" * row.has_one_session
         options = [*self.mounts, "-v", f"{state}:/state:ro", "--memory=300m"]
         options += [f"--env={key}={value}" for key, value in variables.items() if value or key == "FAULT"]
         image, server = self.image("server"), (*SERVERS[cell.server], "stdio" if cell.vantage == "wrap" else "http")
@@ -293,8 +306,8 @@ class Outages(Case):
             self.wave.callback(process.stdin.close)
             for cell in cells:
                 # A twin gets mistakes from the other client. A stdio server has only one, which makes them itself.
-                mistakes = [] if cell.row.fault else MISTAKES
-                own = [CALL, *mistakes, CALL] if cell.vantage == "wrap" else [CALL]
+                mistakes = [] if cell.row.fault or cell.row.has_one_session else MISTAKES
+                own = [CALL, *mistakes, CALL] if cell.vantage == "wrap" and mistakes else cell.row.calls
                 if calls := own if cell.client == client else mistakes * (cell.vantage != "wrap"):
                     process.stdin.write(cell.session(self.dir / cell.template, calls))
             process.stdin.flush()

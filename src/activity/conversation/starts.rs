@@ -9,9 +9,13 @@ use crate::activity::causes::cause_key;
 use crate::activity::counts::{Merge, Occurrences};
 use crate::activity::event_values::label_text;
 use crate::event::{Field, NO_TIME, Nanos};
+use crate::lexer::traceback;
 
 /// Maximum number of different problems of one server. The latest are kept.
 const MAX_PROBLEMS: usize = 16;
+
+/// Bytes kept of the output before an exit.
+pub const MAX_STDERR: usize = 800;
 
 /// The value of `mcpp.problem`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +91,20 @@ pub struct Starts {
     last_listed: Option<Nanos>,
 }
 
+/// Describes an exit before the handshake, with the line of the server's masked output that explains it.
+pub fn describe_exit(code: Option<u8>, stderr: &str) -> String {
+    let code = code.map(|code| format!(" with code {code}")).unwrap_or_default();
+    let cause = traceback::last_words(stderr);
+    let cause = cause.map_or_else(|| ", and nothing on stderr".to_owned(), |cause| format!(": {cause}"));
+    format!("the server exited before the handshake{code}{cause}")
+}
+
+/// The whole lines within the last [`MAX_STDERR`] bytes.
+pub fn last_lines(stderr: &str) -> &str {
+    let end = &stderr[stderr.ceil_char_boundary(stderr.len().saturating_sub(MAX_STDERR))..];
+    end.split_once('\n').filter(|_| end.len() < stderr.len()).map_or(end, |(_, rest)| rest)
+}
+
 /// Describes a request's line that has a problem.
 fn describe(line: &RelayLine<'_>, kind: ProblemKind, method: &str) -> String {
     let status = line
@@ -138,6 +156,18 @@ impl Starts {
             key,
             Problem { kind, is_listing: method == "tools/list", first: line.time, seen, stderr },
         );
+    }
+
+    /// Adds a failed start that no relay has logged.
+    pub fn add_failure(&mut self, kind: ProblemKind, time: Nanos, text: String, stderr: String) {
+        let key = format!(" {}", cause_key(&text));
+        let seen = Occurrences { count: 1, latest: (time, text) };
+        self.add_problem(key, Problem { kind, is_listing: false, first: time, seen, stderr });
+    }
+
+    /// Adds a complete handshake that no relay has logged.
+    pub fn add_success(&mut self, time: Nanos) {
+        self.last_served = self.last_served.max(Some(time));
     }
 
     fn add_problem(&mut self, key: String, mut problem: Problem) {

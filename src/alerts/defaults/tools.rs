@@ -1,6 +1,7 @@
 //! The parts of the messages about tool calls that only an alert has.
 
 use super::RuleFacts;
+use crate::activity::conversation::attempts::Step;
 use crate::activity::counts::Service;
 use crate::alerts::instances::{Instance, Violation};
 use crate::health::phrases::tool_name;
@@ -19,32 +20,26 @@ pub(super) fn failing(facts: &RuleFacts<'_>) -> Vec<Violation> {
     findings.iter().flat_map(|finding| describe_failing(finding, facts).with_other_severity()).collect()
 }
 
-/// Reports the servers that refuse their clients, unless the refused calls already count as a tool's failures.
-pub(super) fn refusing(facts: &RuleFacts<'_>) -> Vec<Violation> {
-    let findings = unserved::refusing(&facts.health);
-    let is_needed = !findings.is_empty() && facts.rules.iter().any(|rule| rule.name() == "tool_failing");
-    let failing = if is_needed { tool_rules::failing(&facts.health) } else { Vec::new() };
-    let describe = |finding: &Finding| {
-        let history = facts.health.state.history.services.get(&finding.service);
-        let status = history.and_then(|own| own.refusals.values().next_back()).map_or(0, |last| last.status);
-        let cause = format!("(HTTP {status})");
-        let explains = |tool: &Finding| tool.service == finding.service && tool.cause.contains(&cause);
-        Violation { only_sustains: failing.iter().any(explains), ..facts.to_violation(finding) }
-    };
-    findings.iter().map(describe).collect()
+/// Reports the servers that serve no client, unless the alerts about their tools say it all.
+pub(super) fn unserved(facts: &RuleFacts<'_>) -> Vec<Violation> {
+    let has_tool_rule = facts.rules.iter().any(|rule| rule.name() == "tool_failing");
+    let reported = || if has_tool_rule { tool_rules::failing(&facts.health) } else { Vec::new() };
+    let findings = unserved::find(&facts.health, reported);
+    findings.iter().flat_map(|finding| facts.to_violation(finding).with_other_severity()).collect()
 }
 
 /// Clients that have given up are no recovery.
-pub(super) fn refusing_resolution(instance: &Instance, facts: &RuleFacts<'_>) -> Option<String> {
-    let (service, now) = (Service::from_labels(&instance.alert.labels), facts.health.now);
-    let history = facts.health.state.history.services.get(&service)?;
-    if history.last_success > instance.alert.starts_at {
-        return Some(about(&service, "serves its clients again."));
-    }
-    let since = past_time(history.refusals.keys().next_back().map_or(now, |end| now.min(*end)), now);
-    let outcome =
-        format!("has had no successful call, and no refusal since {since}; its clients may have given up.");
-    Some(about(&service, &outcome))
+pub(super) fn unserved_resolution(instance: &Instance, facts: &RuleFacts<'_>) -> Option<String> {
+    let service = Service::from_labels(&instance.alert.labels);
+    let attempts = &facts.health.state.history.services.get(&service)?.attempts;
+    let text = match attempts.last_served(Step::Work) > instance.alert.starts_at {
+        true => "serves its clients again.",
+        false if attempts.last_success() > instance.alert.starts_at => {
+            "has accepted a client since, but has had no successful call yet."
+        }
+        false => "has had no successful call, and no further attempt; its clients may have given up.",
+    };
+    Some(about(&service, text))
 }
 
 /// Clients that have given up are no recovery here either.

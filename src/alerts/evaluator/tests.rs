@@ -18,6 +18,7 @@ use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Usage;
 use crate::telemetry::account::{Component, Impact};
 
+mod histories;
 mod unserved;
 
 const STEP: Nanos = 15 * SECOND;
@@ -357,7 +358,7 @@ fn coverage_is_lost_only_with_traffic_beyond_probes() {
         host.container().deployment.health = Some(HealthCheck::Healthy);
         let traffic = |host: &mut Host| {
             let emitter = host.emitter();
-            host.counts.traffic.add(host.seen.now, emitter, Traffic { records: 5, requests, refusals: None });
+            host.counts.traffic.add(host.seen.now, emitter, Traffic { records: 5, requests });
         };
         assert_eq!([host.run(29, traffic), host.run(2, traffic)], ["", rule]);
         assert_eq!(host.run(1, |host| host.calls(1, 0)), "");
@@ -581,6 +582,22 @@ fn a_tool_that_fails_during_an_upgrade_keeps_its_alert() {
     host.evaluator = Evaluator::new(host.evaluator.config.clone(), state, None);
     assert_eq!((host.wait(1).as_str(), host.transitions.len()), ("tool_failing", 1));
     assert_eq!(host.run(2, |host| host.calls(4, 0)), "");
+}
+
+#[test]
+fn a_crash_loop_that_began_during_an_absence_dates_from_its_first_crash() {
+    let mut host = Host::new("{}");
+    let first = host.seen.now;
+    host.absence(40, |host| {
+        if (host.seen.now - first) % MINUTE == 0 {
+            host.events("die:1 start");
+        }
+    });
+    host.events("die:1 start");
+    host.step();
+
+    let alert = host.evaluator.alerts(true).next().unwrap();
+    assert_eq!((alert.name(), alert.starts_at), ("crash_loop", first));
 }
 
 #[test]

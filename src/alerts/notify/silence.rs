@@ -13,6 +13,10 @@ use crate::checkpoint::data_dir::create_private_dir;
 use crate::event::Nanos;
 
 use super::state_file::{self, NotifyError};
+use crate::event::server_id::SCOPE_LABELS;
+
+/// The label that names an alert's container engine. An alert of the default engine lacks it.
+const ENGINE: &str = SCOPE_LABELS[0];
 
 /// Limit on active silences. Each is compared with each alert.
 const MAX_SILENCES: usize = 1000;
@@ -25,7 +29,7 @@ pub enum SilenceTarget {
     Name(String),
     /// `NAME/PART`: one tool or rule within `NAME`.
     Part(String, String),
-    /// `LABEL=VALUE,…`: the alerts with all of these labels.
+    /// `LABEL=VALUE,…`: the alerts with all of these labels. `engine=` selects the default engine.
     Labels(Labels),
 }
 
@@ -34,21 +38,30 @@ impl SilenceTarget {
     pub fn for_alert(labels: &Labels) -> SilenceTarget {
         let plain = |name: &str| labels.get(name).filter(|value| is_plain(value)).cloned();
         let rule = labels.get("alertname").cloned().unwrap_or_default();
-        // Another namespace may have a server of the same name.
-        if let Some(name) =
-            plain("deployment").or_else(|| plain("template")).filter(|_| plain("namespace").is_none())
-        {
+        // Another namespace or engine may have a server of the same name.
+        let is_scoped = SCOPE_LABELS.iter().any(|label| labels.contains_key(*label));
+        if let Some(name) = plain("deployment").or_else(|| plain("template")).filter(|_| !is_scoped) {
             return SilenceTarget::Part(name, plain("tool").unwrap_or(rule));
         }
         let mut own = labels.clone();
         own.retain(|name, value| {
             !matches!(name.as_str(), "alertname" | "severity" | "host") && is_plain(name) && is_plain(value)
+                || name == ENGINE && !value.contains([',', '*', '~', '"'])
         });
         if own.is_empty() && is_plain(&rule) {
             return SilenceTarget::Name(rule);
         }
         own.insert("alertname".to_owned(), rule);
         SilenceTarget::Labels(own)
+    }
+
+    /// Like [`SilenceTarget::for_alert`], for a pipeline with several engines.
+    pub fn for_alert_among_engines(labels: &Labels) -> SilenceTarget {
+        let mut labels = labels.clone();
+        if labels.contains_key("deployment") || labels.contains_key("template") {
+            labels.entry(ENGINE.to_owned()).or_default();
+        }
+        SilenceTarget::for_alert(&labels)
     }
 
     /// Whether the target covers an alert with these labels.
@@ -58,7 +71,9 @@ impl SilenceTarget {
         match self {
             SilenceTarget::Name(name) => is_named(name),
             SilenceTarget::Part(name, part) => is_named(name) && has(&["tool", "alertname"], part),
-            SilenceTarget::Labels(wanted) => wanted.iter().all(|(name, value)| has(&[name], value)),
+            SilenceTarget::Labels(wanted) => {
+                wanted.iter().all(|(name, value)| labels.get(name).map_or("", String::as_str) == value)
+            }
         }
     }
 
@@ -103,7 +118,9 @@ impl FromStr for SilenceTarget {
         for pair in text.split(',') {
             let (name, value) =
                 pair.split_once('=').filter(|(name, _)| is_plain(name.trim())).ok_or_else(invalid)?;
-            if labels.insert(word(name)?, word(value)?).is_some() {
+            let is_default_engine = name.trim() == ENGINE && value.trim().is_empty();
+            let value = if is_default_engine { String::new() } else { word(value)? };
+            if labels.insert(word(name)?, value).is_some() {
                 return Err(format!(
                     "the label `{}` occurs twice; add one silence for each value",
                     name.trim()
@@ -220,6 +237,21 @@ mod tests {
     fn the_suggested_target_spares_other_alerts_of_the_rule() {
         let labels = pairs(&[("alertname", "quota"), ("host", "web"), ("user", "ann")]);
         assert_eq!(SilenceTarget::for_alert(&labels).to_shell_word(), "alertname=quota,user=ann");
+    }
+
+    #[test]
+    fn the_suggested_target_spares_the_same_server_on_another_engine() {
+        let on = |engine: &[(&str, &str)]| {
+            pairs(&[&[("alertname", "down"), ("deployment", "github")], engine].concat())
+        };
+        let all = [on(&[]), on(&[("engine", "test")]), on(&[("engine", "arn:aws/prod")])];
+
+        for own in &all {
+            let target: SilenceTarget =
+                SilenceTarget::for_alert_among_engines(own).to_string().parse().unwrap();
+            assert!(all.iter().all(|other| target.matches(other) == (other == own)), "{target}");
+            assert!("github".parse::<SilenceTarget>().unwrap().matches(own));
+        }
     }
 
     #[test]

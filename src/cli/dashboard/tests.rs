@@ -17,7 +17,7 @@ use crate::fleet::snapshot::log_excerpt::{LogExcerpt, PART_LINES};
 use crate::fleet::snapshot::log_line::{LineKind, LogLine, LogStore as _};
 use crate::fleet::watch::EngineState;
 use crate::health::testing::{self, NOW};
-use crate::health::{EnginePoll, HealthState};
+use crate::health::{EnginePoll, HealthSettings, HealthState};
 use crate::platform::deployment::ContainerState;
 use crate::platform::resource_usage::Usage;
 use crate::platform::status_collector::DeploymentStatus;
@@ -351,7 +351,7 @@ fn the_alerts_of_a_stuck_monitor_are_not_current() {
     let firing = vec![engine.alerts.remove(0).0];
     files.save(&state, &MonitorStatus { updated_at: NOW, firing, ..MonitorStatus::default() }).unwrap();
     let read = |now| {
-        let (alerts, notes) = monitors::read(dir.path(), now);
+        let monitors::Monitors { alerts, notes, .. } = monitors::read(dir.path(), now);
         (alerts.len(), notes.len())
     };
     assert_eq!([NOW + MINUTE, NOW + 9 * MINUTE].map(read), [(1, 0), (0, 1)]);

@@ -194,7 +194,7 @@ fn tool_calls(calls: &RecentCalls) -> impl Serialize {
 /// Builds the output for a tool probe: its result or its error.
 fn probe(result: &Result<Probe, ProbeError>) -> impl Serialize {
     object! {
-        tools: result.as_ref().ok().map(|probe| probe.tools),
+        tools: result.as_ref().ok().and_then(|probe| probe.tools),
         duration_ms: result.as_ref().ok().map(|probe| decimal(probe.took.as_secs_f64() * 1e3)),
         error: result.as_ref().err().map(|error| Quoted(error.to_string())),
     }

@@ -4,7 +4,7 @@
 //! Polling is independent of evaluation, so a hanging engine delays no alert.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::rc::Rc;
 
@@ -54,7 +54,8 @@ impl Poller {
         };
         let (refresh, mut probes) = (config.poll_interval.unwrap_or(config.step), ProbeSettings::default());
         probes.interval = probes.interval.min(refresh * 3 / 2);
-        let (limits, probes) = (config.health_settings().limits, config.needs_probes().then_some(probes));
+        let (limits, probes) =
+            (config.health_settings().limits, config.probes().map(|mode| ProbeSettings { mode, ..probes }));
         let watch = EngineWatch::start(
             engine.clone(),
             WatchSettings { limits, probes, ..WatchSettings::new(refresh, selects) },
@@ -62,6 +63,11 @@ impl Poller {
         let (restarts, wake, scale_queries) = Default::default();
         let latest = RefCell::new(EnginePoll { host: host.clone(), ..watch.to_poll() });
         Poller { latest, scale_queries, engine, host, watch, restarts, wake }
+    }
+
+    /// See [`EngineWatch::set_serving`].
+    pub fn set_serving(&self, containers: BTreeSet<String>) {
+        self.watch.set_serving(containers);
     }
 
     /// Queues a restart.

@@ -52,7 +52,7 @@ impl EngineReaders {
         let sources = engine.sources.clone();
         let settings = WatchSettings {
             limits: scope.settings.limits,
-            probes: scope.probes.then(ProbeSettings::default),
+            probes: scope.probes.map(|mode| ProbeSettings { mode, ..ProbeSettings::default() }),
             layer_sizes: Some(LAYER_SIZE_INTERVAL),
             is_live: true,
             ..WatchSettings::new(scope.refresh, move |one| {
@@ -98,13 +98,14 @@ impl LiveFleet {
     /// Takes the next snapshot.
     pub(crate) fn update(&mut self) {
         let (now, dir) = (unix_now(), self.scope.data_dir.as_deref());
-        let (alerts, notes) = dir.map(|dir| monitors::read(dir, now)).unwrap_or_default();
-        let mut fleet = Fleet { notes, ..self.fleet.next(now) };
+        let mut monitors = dir.map(|dir| monitors::read(dir, now)).unwrap_or_default();
+        let mut fleet = Fleet { notes: std::mem::take(&mut monitors.notes), ..self.fleet.next(now) };
         for (EngineReaders { watch, feed, counts, health }, engine) in
             self.engines.iter_mut().zip(&self.scope.engines)
         {
             health.add_counts(counts.take(), now);
             let poll = watch.to_poll();
+            watch.set_serving(health.serving_containers(std::slice::from_ref(&poll), now));
             fleet.add_engine(engine.name.as_deref(), &watch.state(), poll, health, &mut feed.lock());
             if let Some(host) = fleet.hosts.last().filter(|_| feed.pipeline.has_ended()) {
                 fleet.notes.push(format!("the reader of the logs of {host} has failed; restart mcpp"));
@@ -118,7 +119,14 @@ impl LiveFleet {
                 fleet.add_forwarded(health);
             }
         }
-        for one in alerts {
+        for engine in 0..self.engines.len() {
+            let containers =
+                fleet.entries.iter().filter(|entry| entry.engine == engine).filter_map(FleetEntry::id);
+            let label = monitors.engine_label(containers, self.scope.engine_label(engine));
+            let entries = fleet.entries.iter_mut().filter(|entry| entry.engine == engine);
+            entries.for_each(|entry| entry.engine_label.clone_from(&label));
+        }
+        for one in monitors.alerts {
             let is_selected = self.scope.selects(&one.alert);
             fleet.add_alert(one, is_selected);
         }

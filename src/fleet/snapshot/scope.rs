@@ -14,6 +14,7 @@ use crate::plan::web::{PlannedWeb, SharedStages};
 use crate::platform::Deployment;
 use crate::platform::deployment::log_target;
 use crate::platform::discovery::EngineChoice;
+use crate::platform::mcp::ProbeMode;
 use crate::platform::select::{LabelFilter, ResolvedSelection, Selection};
 
 /// The servers and the data that the snapshots cover.
@@ -28,7 +29,8 @@ pub(crate) struct FleetScope {
     pub(crate) refresh: Duration,
     /// The age of the oldest lines that the health rules see at the start.
     pub(crate) history: Duration,
-    pub(crate) probes: bool,
+    /// `None` disables probes.
+    pub(crate) probes: Option<ProbeMode>,
     /// The data directory of the monitors.
     pub(crate) data_dir: Option<PathBuf>,
 }
@@ -73,9 +75,15 @@ impl FleetScope {
             settings: alerts.health_settings(),
             refresh: Duration::from_secs(5),
             history: Duration::from_hours(6),
-            probes: alerts.needs_probes(),
+            probes: alerts.probes(),
             data_dir,
         }
+    }
+
+    /// The label `engine` of an engine's alerts, which is empty for the default one; `None` if there is only one.
+    pub(crate) fn engine_label(&self, engine: usize) -> Option<String> {
+        let all = Vec::from_iter(self.engines.iter().map(|one| &one.choice));
+        (all.len() > 1).then(|| all.get(engine).and_then(|one| one.name_among(&all)).unwrap_or_default())
     }
 
     /// The index of the engine that forwarded lines count for: one that omits its logs, or else one after the last.

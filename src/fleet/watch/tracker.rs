@@ -25,6 +25,7 @@ use crate::platform::deployment::ContainerState;
 use crate::platform::events::{ContainerAction, ContainerEvent};
 use crate::platform::group::managed_groups;
 use crate::platform::liveness::ProbeFault;
+use crate::platform::mcp::ProbeMode;
 use crate::platform::probe::Prober;
 use crate::platform::resource_usage::{UsageSample, UsageSampler};
 use crate::platform::status_collector::{EVENT_HISTORY, MAX_CONCURRENCY, RunMeasurements, StatusCollector};
@@ -135,7 +136,12 @@ impl ContainerTracker {
         });
         let mut refreshes = shared.refreshes.subscribe();
         let mut tracker = ContainerTracker {
-            prober: settings.probes.map(|probes| Prober::new(&engine.backend, probes.timeout)).transpose()?,
+            prober: settings
+                .probes
+                .map(|probes| {
+                    Prober::new(&engine.backend, probes.timeout).map(|prober| prober.with_mode(probes.mode))
+                })
+                .transpose()?,
             engine,
             shared,
             subscription: None,
@@ -380,6 +386,14 @@ impl ContainerTracker {
             });
         });
         let Some((prober, probes)) = self.prober.clone().zip(settings.probes) else { return };
+        let has_passed = known.run.liveness.result.is_some() && known.run.liveness.fault.is_none();
+        if probes.mode == ProbeMode::Sessionless
+            && has_passed
+            && self.shared.serving.borrow().contains(&known.deployment.id)
+        {
+            return;
+        }
+
         let ((engine, shared, one), mut liveness) = (context(), known.run.liveness.clone());
         let has_answer = liveness.result.is_some() && liveness.unresponsive_since.is_none()
             || liveness.fault == Some(ProbeFault::Limited);

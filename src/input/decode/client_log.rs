@@ -12,25 +12,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use memchr::memmem;
-
 use crate::event::time::parse_rfc3339;
 use crate::event::{NO_TIME, Nanos, Origin, SharedOrigin, Wrapping};
-use crate::lexer::client_entry::ClientEntry;
-use crate::lexer::timestamp::{self, LineTime};
+use crate::lexer::client_entry::{ClientEntry, DesktopHeader, editor_line};
 use crate::platform::desktop::DesktopClient;
-
-/// Sentences that only Claude Desktop logs.
-const DESKTOP_SENTENCES: [&str; 6] = [
-    "Message from client: ",
-    "Message from server: ",
-    "Server started and connected",
-    "Server transport closed",
-    "Server disconnected. For",
-    "Using MCP server command",
-];
-
-const MAX_HEADER_LEN: usize = 300;
 
 /// The client that has evidently written this line.
 pub(super) fn detect(line: &[u8]) -> Option<DesktopClient> {
@@ -46,50 +31,6 @@ pub(super) fn detect(line: &[u8]) -> Option<DesktopClient> {
         Some(DesktopClient::VsCode)
     } else {
         ClientEntry::parse(line).map(|_| DesktopClient::ClaudeCode)
-    }
-}
-
-/// Splits `[word] text`.
-fn group(text: &[u8]) -> Option<(&[u8], &[u8])> {
-    let text = text.strip_prefix(b"[")?;
-    let end = memmem::find(&text[..text.len().min(MAX_HEADER_LEN / 2)], b"] ")?;
-    Some((&text[..end], &text[end + 2..]))
-}
-
-/// The local time and the text of `TIME [level] text`.
-fn editor_line(line: &[u8]) -> Option<(Nanos, &[u8])> {
-    let (time, rest) = line.split_at_checked("2026-01-27 16:47:30.124 ".len())?;
-    let (_, text) = group(rest)?;
-    let LineTime::Local(time) = timestamp::parse_time(time.trim_ascii_end())? else { return None };
-    Some((time, text))
-}
-
-/// The start of a line of Claude Desktop.
-struct DesktopHeader<'a> {
-    /// Empty if the line is about no server.
-    server: &'a [u8],
-    /// The level is first, as in the file of all servers.
-    is_shared: bool,
-    text: &'a [u8],
-}
-
-impl DesktopHeader<'_> {
-    fn parse(line: &[u8]) -> Option<DesktopHeader<'_>> {
-        let is_level = |word: &[u8]| matches!(word, b"debug" | b"info" | b"warn" | b"error");
-        let (time, rest) = line.split_at_checked("2026-01-27T16:47:30.124Z ".len())?;
-        let (first, rest) = group(rest).filter(|_| time.ends_with(b"Z "))?;
-        let (second, text) = group(rest).unwrap_or((b"", rest));
-        let is_shared = is_level(first);
-        (is_shared || is_level(second)).then_some(DesktopHeader {
-            server: if is_shared { second } else { first },
-            is_shared,
-            text,
-        })
-    }
-
-    fn is_evident(&self) -> bool {
-        !self.server.is_empty()
-            && DESKTOP_SENTENCES.iter().any(|start| self.text.starts_with(start.as_bytes()))
     }
 }
 
@@ -161,6 +102,7 @@ pub(super) fn unwrap(client: DesktopClient, line: &[u8], mut emit: impl FnMut(Cl
 
 #[cfg(test)]
 mod tests {
+    use memchr::memmem;
     use proptest::prelude::*;
 
     use super::*;

@@ -8,9 +8,7 @@ use super::{Call, CallEnd, CallTable, Notice, Reporter, Scope};
 use crate::activity::conversation::INITIALIZED;
 use crate::activity::conversation::starts::ProblemKind;
 use crate::event::ErrorClass;
-
-/// The answer of a server that has no tools.
-const METHOD_NOT_FOUND: i64 = -32601;
+use crate::event::error_class::METHOD_NOT_FOUND;
 
 /// The end of the server's process.
 #[derive(Clone, Copy, Debug)]

@@ -11,6 +11,8 @@ impl Reporter for Vec<String> {
         self.push(match event {
             _ if !call.is_tool_call() => return true,
             CallEvent::Running(age) => format!("{} running {}", call.tool, age.as_secs()),
+            CallEvent::Progress => format!("{} progress", call.tool),
+            CallEvent::Refused(_) => return true,
             CallEvent::Withdrawn => format!("{} withdrawn", call.tool),
             CallEvent::Ended(end) => {
                 let seconds = end.duration.map(|took| format!(" {}", took.as_secs())).unwrap_or_default();
@@ -168,7 +170,7 @@ fn task_does_not_expire_while_its_client_asks() {
     t.answer(4, json!({ "taskId": "polled", "status": "working", "ttl": 60_000 })).wait(30);
     t.answer(5, json!({ "taskId": "polled", "status": "failed" }));
     t.table.abandon_all(t.now);
-    t.expect(&["awaited running 30", "polled tool 30", "awaited lost 30"]).expect_empty();
+    t.expect(&["awaited running 30", "awaited progress", "polled tool 30", "awaited lost 30"]).expect_empty();
 }
 
 #[test]
@@ -286,4 +288,46 @@ fn codes_that_ask_for_a_repetition_count_only_without_one() {
 fn call_that_stays_open_is_reported_again() {
     let mut t = Traffic::new();
     t.call(1, "a").wait(10).wait(599).expect(&["a running 10"]).wait(1).expect(&["a running 610"]);
+}
+
+#[test]
+fn progress_and_an_open_question_are_reported_for_their_own_call() {
+    let mut t = Traffic::new();
+    let export = json!({ "name": "export", "_meta": { "progressToken": "a" } });
+    let progress =
+        |token| json!({ "method": "notifications/progress", "params": { "progressToken": token } });
+    t.on(1, Some(7)).client(json!({ "id": 1, "method": "tools/call", "params": export }));
+    t.on(2, Some(7)).call(2, "ask").on(3, Some(7)).call(3, "hung");
+    t.wait(10).expect(&["export running 10", "ask running 10", "hung running 10"]);
+
+    t.on(1, Some(7)).server(progress("b")).on(4, Some(8)).server(progress("a")).wait(15).expect(&[]);
+    t.on(1, Some(7)).server(progress("a"));
+    t.on(2, Some(7)).server(json!({ "id": 0, "method": "elicitation/create" }));
+    t.wait(1)
+        .expect(&["export progress", "ask progress"])
+        .wait(1)
+        .expect(&[])
+        .wait(14)
+        .expect(&["ask progress"]);
+
+    t.on(5, Some(7))
+        .client(json!({ "id": 0, "result": {} }))
+        .wait(15)
+        .expect(&["ask progress"])
+        .wait(15)
+        .expect(&[]);
+    t.cancel(2).expect(&["ask cancelled 71"]);
+}
+
+#[test]
+fn a_call_that_times_out_while_a_person_is_asked_is_no_failure() {
+    let mut t = Traffic::new();
+    t.call(1, "ask")
+        .server(json!({ "id": 0, "method": "elicitation/create" }))
+        .cancel(1)
+        .expect(&[])
+        .expect_empty();
+
+    t.call(2, "ask").server(json!({ "id": 1, "method": "elicitation/create" }));
+    t.answer(2, json!({ "isError": true })).expect(&["ask tool 0"]);
 }

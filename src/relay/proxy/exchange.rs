@@ -12,11 +12,12 @@ use hyper::http::{request, response};
 use hyper::{HeaderMap, Method, StatusCode};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::lockout::{RequestKind, Requester};
+use super::requester::{Requester, access_request};
 use super::{Proxy, headers};
-use crate::lexer::sse::{EventParser, EventPart};
+use crate::config::http_defaults::error_words;
+use crate::lexer::sse::{EventParser, EventPart, append_up_to};
 use crate::net::host::split_origin;
-use crate::relay::call_table::{Channel, ExchangeEnd, Scope, label, trace_id};
+use crate::relay::call_table::{AccessRequest, Channel, ExchangeEnd, Scope, label, trace_id};
 use crate::relay::scanner::Scanner;
 
 const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
@@ -24,11 +25,15 @@ const PROTOCOL_VERSION: HeaderName = HeaderName::from_static("mcp-protocol-versi
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
+/// Bytes kept of the body of an HTTP error.
+const MAX_ERROR_BODY: usize = 4 << 10;
+
 /// An exchange in progress.
 #[derive(Debug)]
 pub(super) struct Exchange {
     pub proxy: Arc<Proxy>,
     method: Method,
+    access: Option<AccessRequest>,
     state: Mutex<ExchangeState>,
 }
 
@@ -36,7 +41,9 @@ pub(super) struct Exchange {
 struct ExchangeState {
     channel: Channel,
     requests: Scanner,
-    kind: RequestKind,
+    /// Whether the request has a message that expects an answer.
+    has_request: bool,
+    error_body: Vec<u8>,
     responses: Scanner,
     /// The parser of the response, if it is an event stream.
     events: Option<EventParser>,
@@ -69,7 +76,7 @@ impl Exchange {
             is_probe: from.is_probe,
             version: header(PROTOCOL_VERSION).and_then(label),
             trace_id: header(TRACEPARENT).and_then(trace_id),
-            status: None,
+            ..Channel::default()
         };
         if head.method != Method::GET {
             proxy.unfinished.fetch_add(1, Ordering::Relaxed);
@@ -77,7 +84,8 @@ impl Exchange {
         let state = ExchangeState {
             channel,
             requests: Scanner::new(proxy.watcher.options.arguments),
-            kind: RequestKind::Other,
+            has_request: false,
+            error_body: Vec::new(),
             responses: Scanner::new(proxy.watcher.options.results),
             events: None,
             is_compressed: false,
@@ -85,7 +93,12 @@ impl Exchange {
             endpoint: None,
             end: ExchangeEnd::ClientLeft,
         };
-        Arc::new(Exchange { proxy: proxy.clone(), method: head.method.clone(), state: Mutex::new(state) })
+        Arc::new(Exchange {
+            proxy: proxy.clone(),
+            method: head.method.clone(),
+            access: access_request(head),
+            state: Mutex::new(state),
+        })
     }
 
     /// Scans a piece of the request's body.
@@ -93,16 +106,16 @@ impl Exchange {
         if self.method != Method::POST {
             return;
         }
-        let ExchangeState { requests, kind, channel, .. } = &mut *lock(&self.state);
+        let ExchangeState { requests, has_request, channel, .. } = &mut *lock(&self.state);
         requests.push(piece, |message| {
-            *kind = RequestKind::of(&message).max(*kind);
+            *has_request |= message.id.is_some() && !message.method.is_empty();
             self.proxy.watcher.table().on_client_message(channel, &message, Instant::now())
         });
     }
 
-    /// The kind of the request, as far as its body has been scanned.
-    pub fn request_kind(&self) -> RequestKind {
-        lock(&self.state).kind
+    /// Whether the body has an MCP request, as far as it has been scanned.
+    pub fn has_request(&self) -> bool {
+        lock(&self.state).has_request
     }
 
     /// Applies the response's status and headers. Returns whether its body may be a stream of the old SSE transport.
@@ -143,11 +156,16 @@ impl Exchange {
 
     /// Scans a piece of the response's body.
     pub fn on_response_data(&self, piece: &[u8]) {
-        let ExchangeState { responses, events, channel, last_event, is_compressed: false, .. } =
-            &mut *lock(&self.state)
+        let ExchangeState {
+            responses, events, channel, last_event, error_body, is_compressed: false, ..
+        } = &mut *lock(&self.state)
         else {
             return;
         };
+        if channel.status.is_some_and(|status| status.as_u16() >= 400) {
+            append_up_to(error_body, piece, MAX_ERROR_BODY);
+        }
+
         let on_message =
             |message| self.proxy.watcher.table().on_server_message(channel, &message, Instant::now());
         let Some(events) = events else { return responses.push(piece, on_message) };
@@ -180,8 +198,15 @@ impl Exchange {
 
 impl Drop for Exchange {
     fn drop(&mut self) {
-        let (state, now) = (lock(&self.state), Instant::now());
+        let (mut state, now) = (lock(&self.state), Instant::now());
+        if !state.error_body.is_empty() {
+            state.channel.error_text = error_words(&state.error_body).into();
+        }
+
         let mut table = self.proxy.watcher.table();
+        if let Some(request) = self.access.filter(|_| !state.has_request) {
+            table.on_access_end(request, &state.channel);
+        }
         table.on_exchange_end(&state.channel, state.end, state.last_event, now);
         if let Some(endpoint) = state.endpoint
             && let Entry::Occupied(mut streams) = lock(&self.proxy.endpoints).entry(endpoint)

@@ -11,9 +11,9 @@ async function hold({ server, url, command: [command, ...args], headers, timeout
 
   async function call(client) {
     open++;
-    await client
-      .callTool(calls[started++ % calls.length], undefined, timeout ? { timeout: 1000 * timeout } : {})
-      .then((result) => show(result.isError === true, result.content[0].text))
+    const [request, options] = [calls[started++ % calls.length], timeout ? { timeout: 1000 * timeout } : {}];
+    await (request.uri ? client.readResource(request) : client.callTool(request, undefined, options))
+      .then((result) => show(result.isError === true, (result.content ?? result.contents)[0].text))
       .catch((error) => show(true, error));
     open--;
   }

@@ -22,7 +22,9 @@ async def hold(session: dict[str, Any]) -> None:
 
     async def call(client: Client) -> None:
         try:
-            result = await client.call_tool(**next(calls), read_timeout_seconds=session["timeout"])
+            if "uri" in (request := next(calls)):
+                return show(False, await client.read_resource(request["uri"]))
+            result = await client.call_tool(**request, read_timeout_seconds=session["timeout"])
             show(result.is_error, result.content[0].text)
         except Exception as error:  # noqa: BLE001
             show(True, error)

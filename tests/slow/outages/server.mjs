@@ -9,7 +9,7 @@ import { StdioServerTransport } from "@modelcontextprotocol/sdk/server/stdio.js"
 import { StreamableHTTPServerTransport } from "@modelcontextprotocol/sdk/server/streamableHttp.js";
 import { z } from "zod";
 
-const { FAULT, TOKEN, STATELESS } = process.env;
+const { FAULT, TOKEN, STATELESS, ONE_SESSION } = process.env;
 const STATUSES = { 500: 500, 429: 429, 404: 404, token: 401, html: 200 };
 const fault = () => (existsSync("/state/broken") ? FAULT : "");
 const [sessions, tools, leak] = [new Map(), new Set(), []];
@@ -43,6 +43,16 @@ async function connect(transport) {
   const server = new McpServer({ name: "outages", version: "1" });
   const schemas = { inputSchema: { query: z.string() }, outputSchema: { hits: z.number() } };
   tools.add(server.registerTool("search", schemas, search));
+  if (FAULT === "backend") {
+    const fetchPage = (page) => {
+      if (fault()) throw new Error("the backend is gone");
+      return page;
+    };
+    const text = { uri: "notes://today", text: "fine" };
+    server.registerResource("notes", text.uri, {}, () => fetchPage({ contents: [text] }));
+    for (let number = 0; number < 200; number++)
+      server.registerTool(`page${number}`, {}, () => fetchPage({ content: [{ type: "text", text: "fine" }] }));
+  }
   applyFault();
   await server.connect(transport);
   return transport;
@@ -66,6 +76,7 @@ async function serve(request, response) {
   if (STATELESS && !body) return refuse(405, null, -32000, "Method not allowed.");
   let transport = sessions.get(request.headers["mcp-session-id"]);
   if (STATELESS || body?.method === "initialize") {
+    if (ONE_SESSION) sessions.clear();
     const onsessioninitialized = (id) => sessions.set(id, transport);
     const options = STATELESS ? {} : { sessionIdGenerator: randomUUID, onsessioninitialized };
     transport = await connect(new StreamableHTTPServerTransport(options));

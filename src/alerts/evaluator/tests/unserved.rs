@@ -1,8 +1,10 @@
 //! Outages in which few or no calls count as failures.
 
 use super::*;
-use crate::activity::counts::{self, OpenCalls, Refusals};
+use crate::activity::conversation::{Conversation, for_each_relay_line};
+use crate::activity::counts::OpenCalls;
 use crate::event::ErrorClass;
+use crate::stages::testing;
 
 impl Host {
     fn rejections(&mut self, successes: u64, rejected: u64) {
@@ -22,13 +24,18 @@ impl Host {
         self.counts.states.entry("web".into()).or_default().in_flight = Some(open.into_iter().collect());
     }
 
-    fn refusals(&mut self, count: u64) {
-        let (emitter, refusals) = (self.emitter(), Some(Refusals { count, status: 401 }));
-        self.counts.traffic.add(
-            window_end(self.seen.now, STEP),
-            emitter,
-            Traffic { refusals, ..Traffic::default() },
-        );
+    fn refusals(&mut self, count: usize) {
+        let line = r#"{"logger":"mcpp.proxy","message":"tool call refused","mcp.method.name":"tools/call","http.response.status_code":401,"mcpp.locked_out":true}"#;
+        let mut batch = testing::batch(&vec![line; count]);
+        testing::apply(&testing::stage("parse", "auto".into()).unwrap(), &mut batch);
+
+        let mut conversation = Conversation::default();
+        for_each_relay_line(&batch, |mut line| {
+            line.time = self.seen.now;
+            conversation.add(&line);
+        });
+        let emitter = self.emitter();
+        self.counts.conversations.add(window_end(self.seen.now, STEP), emitter, conversation);
     }
 
     fn severities(&self) -> Vec<&str> {
@@ -90,19 +97,6 @@ fn an_earlier_hang_or_a_call_without_an_end_excuses_no_hang() {
 }
 
 #[test]
-fn a_second_timeout_in_a_row_is_reported_before_there_are_five() {
-    let mut host = Host::new("{}");
-    host.timed_call(100, 1);
-    assert_eq!(host.wait(2), "");
-    host.timed_call(1, 0);
-    host.step();
-    host.timed_call(60, 1);
-    host.open_calls(1);
-    assert_eq!(host.wait(1), "tool_failing");
-    assert!(host.last("summary").ends_with("1 call failed after 1 min in all"), "{}", host.last("summary"));
-}
-
-#[test]
 fn refused_clients_page_after_a_minute_without_a_success() {
     let mut host = Host::new("{}");
     host.run(5, |host| {
@@ -122,19 +116,36 @@ fn refused_clients_page_after_a_minute_without_a_success() {
     assert_eq!(host.run(1, |host| host.calls(1, 0)), "");
     assert_eq!(host.last("resolved"), "github: serves its clients again.");
     host.run(2, |host| host.refusals(1));
-    assert_eq!(host.wait(6), "");
-    assert!(host.last("resolved").starts_with("github: has had no successful call, and no refusal since"));
+    assert_eq!(host.wait(16), "");
+    assert!(host.last("resolved").ends_with("its clients may have given up."));
 }
 
 #[test]
-fn only_failures_with_the_same_status_explain_refusals() {
-    for (cause, is_reported) in [("protocol (HTTP 401)", false), ("lost (HTTP 503)", true)] {
-        let mut host = Host::new("{}");
-        let occurrences = counts::Occurrences { count: 9, latest: (host.seen.now, cause.to_owned()) };
-        let causes = [(cause.to_owned(), occurrences)].into();
-        host.log("search", ToolCounts { calls: 9, failures: 9, causes, ..ToolCounts::default() });
-        let firing = host.run(2, |host| host.refusals(1));
-        assert!(firing.contains("tool_failing"), "{firing}");
-        assert_eq!(firing.contains("requests_refused"), is_reported, "{cause}");
-    }
+fn a_server_pages_beside_its_failing_tool_only_if_more_fails() {
+    let mut host = Host::new("{}");
+    assert_eq!(host.run(3, |host| host.calls(2, 2)), "tool_failing");
+
+    host.log("list", ToolCounts { calls: 1, failures: 1, ..ToolCounts::default() });
+    assert_eq!(host.wait(1), "requests_refused tool_failing");
+    assert!(host.last("summary").starts_with("github: serves no client, 25 calls failed since"));
+    assert!(host.last("description").ends_with("log them with --errors."));
+}
+
+#[test]
+fn the_refusals_in_a_saved_state_keep_their_alert() {
+    let mut host = Host::new("{}");
+    host.calls(1, 0);
+    host.step();
+    assert_eq!(host.run(2, |host| host.refusals(1)), "requests_refused");
+
+    let mut saved = serde_json::to_value(host.evaluator.state()).unwrap();
+    let history = saved["history"]["services"][0][1].as_object_mut().unwrap();
+    let ends = [90, 0].map(|seconds| window_end(host.seen.now - seconds * SECOND, STEP).to_string());
+    let refusals = ends.map(|end| (end, serde_json::json!({ "count": 4, "status": 401 })));
+    history.remove("attempts");
+    history.insert("refusals".to_owned(), refusals.into_iter().collect());
+    let state = serde_json::from_str(&saved.to_string()).unwrap();
+    host.evaluator = Evaluator::new(host.evaluator.config.clone(), state, None);
+
+    assert_eq!((host.wait(2), host.transitions.len()), ("requests_refused".to_owned(), 1));
 }

@@ -1,7 +1,8 @@
-//! Checks that a client gets through a server's `mcpp proxy`. It lists the tools, and calls none.
+//! Checks that a client reaches a server, directly or through its `mcpp proxy`. It lists the tools, and calls none.
 
 use crate::platform::Deployment;
-use crate::platform::mcp::McpError;
+use crate::platform::listeners;
+use crate::platform::mcp::{McpError, ProbeMode, ToolListing};
 use crate::platform::probe::{self, ProbeError, Prober};
 use crate::wording::count;
 
@@ -16,15 +17,42 @@ pub enum ClientAccess {
     Closed(String),
 }
 
-/// Checks `proxy`, which is the server's own container or the one in front of it. `None` if it runs no `mcpp proxy`.
-pub async fn check(prober: &Prober, server: &Deployment, proxy: &Deployment) -> Option<ClientAccess> {
-    let port = proxy.proxy_port()?;
+/// Checks a server. `proxy` is its own container or the one in front of it, and `logged_port` a port that the server
+/// has logged with the address 127.0.0.1.
+///
+/// Without `mcpp proxy`, it opens no session, and reports only what keeps clients out.
+pub async fn check(
+    prober: &Prober,
+    server: &Deployment,
+    proxy: &Deployment,
+    logged_port: Option<u16>,
+) -> Option<ClientAccess> {
+    let Some(port) = proxy.proxy_port() else {
+        let listed = prober.clone().with_mode(ProbeMode::Sessionless).list_tools(server, None).await;
+        return match listed {
+            Ok((_, listing)) => invalid_list(&listing),
+            Err(error) => {
+                on_loopback(&error, server, server.ports.iter().map(|open| open.container_port), logged_port)
+            }
+        };
+    };
+
     let label = server.label(probe::LABEL).and_then(|label| probe::split_endpoint(label).ok());
     let endpoint = format!(":{port}{}", label.map_or("", |(_, path)| path));
     let listing = match prober.list_tools(proxy, Some(&endpoint)).await {
         Ok((_, listing)) => listing,
-        Err(error) => return Some(explain(&error, proxy, port)),
+        Err(error) => {
+            let upstream = proxy.relay_flag("--upstream").and_then(|url| url::Url::parse(url).ok()?.port());
+            let behind = upstream.filter(|_| proxy.id != server.id);
+            let closed = on_loopback(&error, proxy, [port], None)
+                .or_else(|| on_loopback(&error, server, behind, logged_port));
+            return closed.or_else(|| Some(explain(&error, proxy, port)));
+        }
     };
+    if let Some(closed) = invalid_list(&listing) {
+        return Some(closed);
+    }
+
     let Some(refusal) = prober.refusal_of_host(&listing, &format!("{}:{port}", proxy.name)).await else {
         return Some(ClientAccess::Open(format!(
             "a client gets through the proxy, and lists {}",
@@ -41,6 +69,36 @@ pub async fn check(prober: &Prober, server: &Deployment, proxy: &Deployment) -> 
     Some(ClientAccess::Doubtful(format!(
         "only a client that calls it localhost gets through; for the name {} it {refusal}; if clients use a name, {remedy}",
         proxy.name
+    )))
+}
+
+fn invalid_list(listing: &ToolListing) -> Option<ClientAccess> {
+    let violation = listing.violation.as_ref()?;
+    Some(ClientAccess::Closed(format!(
+        "the official TypeScript client rejects its tool list: {violation}; correct or omit that member"
+    )))
+}
+
+/// Reports a container that has not answered, and listens on one of `ports` only at its own loopback address.
+fn on_loopback(
+    error: &ProbeError,
+    container: &Deployment,
+    ports: impl IntoIterator<Item = u16>,
+    logged_port: Option<u16>,
+) -> Option<ClientAccess> {
+    let is_missed = |error: &McpError| match error {
+        McpError::Status { status, .. } => status.as_u16() == 502,
+        other => matches!(other, McpError::Unreachable(_)),
+    };
+    let ProbeError::AllFailed(tried) = error else { return None };
+    let is_hidden =
+        |port: &u16| listeners::is_loopback_only(container, *port).unwrap_or(logged_port == Some(*port));
+
+    let port = ports.into_iter().find(is_hidden).filter(|_| tried.iter().all(|one| is_missed(&one.error)))?;
+    Some(ClientAccess::Closed(format!(
+        "{} listens on port {port} only at its container's loopback address, which no client outside reaches; make it \
+         listen on 0.0.0.0",
+        container.name
     )))
 }
 

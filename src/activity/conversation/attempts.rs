@@ -1,0 +1,300 @@
+//! The attempts of clients to be served, at each step from the sign-in to the call.
+//!
+//! * A failure counts until the same step succeeds, or a request for work does.
+//! * Requests that a client does not need, such as `ping`, count for nothing. Neither do its own mistakes, and the 401 with
+//!   which OAuth begins.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::starts::ProblemKind;
+use super::{INITIALIZED, RelayLine, WORK_METHODS};
+use crate::activity::counts::{Merge, Pairs, ToolCounts};
+use crate::event::error_class::{ELICITATION_REQUIRED, INVALID_PARAMS, METHOD_NOT_FOUND, RESOURCE_NOT_FOUND};
+use crate::event::tool_calls::LOCKED_OUT;
+use crate::event::{ErrorClass, Nanos};
+
+/// Maximum number of tools whose progress is remembered.
+const MAX_PROGRESSING_TOOLS: usize = 500;
+
+/// A step on a client's way to a result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Step {
+    /// OAuth, up to the token.
+    SignIn,
+    /// The connection and `initialize`.
+    Initialize,
+    /// The rest of the handshake, up to the list of tools.
+    Listing,
+    /// A tool call, or the request for a resource or a prompt.
+    Work,
+}
+
+impl Step {
+    /// A proxy that refuses a request itself, and that of an earlier release, logs no method.
+    fn of_method(method: &str) -> Option<Step> {
+        match method {
+            "" | "initialize" => Some(Step::Initialize),
+            INITIALIZED | "tools/list" => Some(Step::Listing),
+            _ => WORK_METHODS.contains(&method).then_some(Step::Work),
+        }
+    }
+}
+
+/// Failed attempts.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FailedAttempts {
+    /// The time of the first.
+    pub first: Option<Nanos>,
+    /// The failures that a tool's counts have too.
+    pub calls: u64,
+    /// The other failures.
+    pub requests: u64,
+    /// The failures of both kinds that were refused with a status below 500.
+    pub refusals: u64,
+    /// The rejections by tools that have worked before.
+    pub rejections: u64,
+    /// The latest failure that is no counted tool call, or is a refusal.
+    pub latest: Option<FailedRequest>,
+}
+
+/// One failed request. The greatest is the latest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FailedRequest {
+    /// Its time.
+    pub time: Nanos,
+    /// Its method, or another name for it.
+    pub name: String,
+    /// Its HTTP status, if that is an error.
+    pub status: Option<u16>,
+    /// The server's masked words; empty if the line has none.
+    pub text: String,
+}
+
+impl Merge for FailedAttempts {
+    fn merge(&mut self, other: FailedAttempts) {
+        self.first = self.first.into_iter().chain(other.first).min();
+        self.calls += other.calls;
+        self.requests += other.requests;
+        self.refusals += other.refusals;
+        self.rejections += other.rejections;
+        self.latest = self.latest.take().max(other.latest);
+    }
+}
+
+/// The attempts in the lines of one window, apart from the counts of tools.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Attempts {
+    /// The steps that have succeeded.
+    served: Vec<Step>,
+    failed: BTreeMap<Step, FailedAttempts>,
+    /// The tools with a long call that is being served.
+    progressing: Vec<String>,
+}
+
+impl Attempts {
+    pub(super) fn add(&mut self, line: &RelayLine<'_>) {
+        let message = line.message();
+        if message == b"tool call finished" {
+            return;
+        }
+
+        let method = line.text("mcp.method.name");
+        let is_sign_in = message.starts_with(b"sign-in ");
+        let Some(step) = (if is_sign_in { Some(Step::SignIn) } else { Step::of_method(&method) }) else {
+            return;
+        };
+        let is_marked = line.has(LOCKED_OUT);
+        let is_counted_call = message == b"tool call failed";
+
+        let has_failed = match message {
+            b"request finished" | b"sign-in finished" => return self.add_served(step),
+            b"tool call progress" => return self.add_progress(line.text("gen_ai.tool.name")),
+            b"request failed" | b"request running" => is_servers_fault(line, step),
+            _ => is_marked || is_sign_in,
+        };
+        if !has_failed {
+            return;
+        }
+
+        let status =
+            line.number("http.response.status_code").map(|code| code as u16).filter(|code| *code >= 300);
+        let name = match step {
+            Step::SignIn => "the sign-in".to_owned(),
+            _ if method.is_empty() => "the connection".to_owned(),
+            _ => format!("`{method}`"),
+        };
+        self.failed.entry(step).or_default().merge(FailedAttempts {
+            first: Some(line.time),
+            requests: u64::from(!is_counted_call),
+            refusals: u64::from(status.is_some_and(|code| code < 500)),
+            latest: Some(FailedRequest { time: line.time, name, status, text: line.text("error.message") }),
+            ..FailedAttempts::default()
+        });
+    }
+
+    /// Whether a client has failed.
+    pub fn has_failures(&self) -> bool {
+        !self.failed.is_empty()
+    }
+
+    fn add_served(&mut self, step: Step) {
+        if !self.served.contains(&step) {
+            self.served.push(step);
+        }
+    }
+
+    fn add_progress(&mut self, tool: String) {
+        if self.progressing.len() < MAX_PROGRESSING_TOOLS && !self.progressing.contains(&tool) {
+            self.progressing.push(tool);
+        }
+    }
+}
+
+/// Whether the line of a failed or overdue request blames the server.
+fn is_servers_fault(line: &RelayLine<'_>, step: Step) -> bool {
+    let class = ErrorClass::parse(line.text("error.type").as_bytes());
+    let code = line.text("rpc.response.status_code").parse().unwrap_or(0);
+    let is_malformed =
+        line.number("http.response.status_code").is_some_and(|code| matches!(code as u16, 406 | 415));
+    let problem = line.text("mcpp.problem");
+    if is_malformed || problem == ProblemKind::Challenge.as_str() {
+        return false;
+    }
+
+    // A relay has judged its handshakes itself, and a balancer has not.
+    if step != Step::Work && line.has("network.transport") {
+        return !problem.is_empty();
+    }
+    !class.is_some_and(ErrorClass::is_callers_fault)
+        && ![METHOD_NOT_FOUND, INVALID_PARAMS, RESOURCE_NOT_FOUND, ELICITATION_REQUIRED].contains(&code)
+}
+
+impl Merge for Attempts {
+    fn merge(&mut self, other: Attempts) {
+        other.served.into_iter().for_each(|step| self.add_served(step));
+        other
+            .failed
+            .into_iter()
+            .for_each(|(step, failed)| self.failed.entry(step).or_default().merge(failed));
+        other.progressing.into_iter().for_each(|tool| self.add_progress(tool));
+    }
+}
+
+/// The attempts of one server's clients. Windows may arrive in any order, and times are their ends.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AttemptHistory {
+    /// The latest success of each step.
+    served: BTreeMap<Step, Nanos>,
+    /// The failures that no success has followed.
+    #[serde(with = "Pairs")]
+    failed: BTreeMap<(Nanos, Step), FailedAttempts>,
+    /// The latest progress of each tool's long calls.
+    progress: BTreeMap<String, Nanos>,
+}
+
+impl AttemptHistory {
+    /// Adds a window of a relay's lines.
+    pub fn add(&mut self, end: Nanos, attempts: Attempts) {
+        attempts.served.into_iter().for_each(|step| self.add_success(end, step));
+        attempts.failed.into_iter().for_each(|(step, failed)| self.add_failures(end, step, failed));
+
+        for tool in attempts.progressing {
+            if self.progress.len() < MAX_PROGRESSING_TOOLS || self.progress.contains_key(&tool) {
+                let latest = self.progress.entry(tool).or_default();
+                *latest = end.max(*latest);
+            }
+        }
+    }
+
+    /// Adds a window of one tool. A log without calls shows no success, so its failures count for nothing.
+    pub fn add_calls(&mut self, end: Nanos, counts: &ToolCounts, has_worked: bool) {
+        let calls = counts.failures.min(counts.calls);
+        let rejections = if has_worked { counts.rejected.min(counts.calls) } else { 0 };
+
+        if counts.has_success() {
+            self.add_success(end, Step::Work);
+        } else if calls + rejections > 0 {
+            let first = counts.first_failure.or(Some(end));
+            self.add_failures(
+                end,
+                Step::Work,
+                FailedAttempts { first, calls, rejections, ..Default::default() },
+            );
+        }
+    }
+
+    fn add_success(&mut self, end: Nanos, step: Step) {
+        let latest = self.served.entry(step).or_default();
+        *latest = end.max(*latest);
+        self.failed.retain(|(time, own), _| *time > end || step != Step::Work && *own != step);
+    }
+
+    /// Adds the failures of a window, unless a success has followed.
+    pub fn add_failures(&mut self, end: Nanos, step: Step, failed: FailedAttempts) {
+        if end > self.last_served(step).max(self.last_served(Step::Work)) {
+            self.failed.entry((end, step)).or_default().merge(failed);
+        }
+    }
+
+    /// The latest success of a step; 0 if there was none.
+    pub fn last_served(&self, step: Step) -> Nanos {
+        self.served.get(&step).copied().unwrap_or(0)
+    }
+
+    /// The latest success of any step; 0 if there was none.
+    pub fn last_success(&self) -> Nanos {
+        self.served.values().copied().max().unwrap_or(0)
+    }
+
+    /// The latest progress of a tool's long calls; 0 if there was none.
+    pub fn last_progress(&self, tool: &str) -> Nanos {
+        self.progress.get(tool).copied().unwrap_or(0)
+    }
+
+    /// The latest failure that no success has followed.
+    pub fn last_failure(&self) -> Option<Nanos> {
+        self.failed.last_key_value().map(|((end, _), _)| *end)
+    }
+
+    /// The failures that follow each other, and `now` the last, within `pause`.
+    pub fn streak(&self, now: Nanos, pause: Nanos) -> FailedAttempts {
+        let mut all = FailedAttempts::default();
+        for ((end, _), failed) in self.failed.iter().rev() {
+            if all.first.unwrap_or(now) - end >= pause {
+                break;
+            }
+            all.merge(failed.clone());
+        }
+        all
+    }
+
+    /// Adds each step's failures before `now - window` to its next ones, or drops them if those follow much later.
+    pub fn expire(&mut self, now: Nanos, window: Nanos) {
+        self.progress.retain(|_, time| now - *time < window);
+
+        while let Some(oldest) = self.failed.first_entry().filter(|oldest| oldest.key().0 <= now - window) {
+            let ((end, step), failed) = oldest.remove_entry();
+            let next = self.failed.iter_mut().find(|((_, own), _)| *own == step).map(|(_, next)| next);
+            if let Some(next) = next.filter(|next| next.first.is_some_and(|first| first - end < window)) {
+                next.merge(failed);
+            }
+        }
+    }
+
+    /// Follows a clock that was set back.
+    pub fn rewind(&mut self, by: Nanos) {
+        self.served.values_mut().chain(self.progress.values_mut()).for_each(|time| *time -= by);
+
+        for ((end, step), mut failed) in std::mem::take(&mut self.failed) {
+            failed.first = failed.first.map(|first| first - by);
+            failed.latest.iter_mut().for_each(|latest| latest.time -= by);
+            self.failed.insert((end - by, step), failed);
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Finds the failed starts in the logs of desktop clients, with the server's last words.
+//!
+//! Unlike the other totals, this depends on the order of one log's lines, in which its batches arrive.
+
+use std::collections::VecDeque;
+
+use rustc_hash::FxHashMap;
+
+use crate::activity::conversation::starts::{ProblemKind, Starts, describe_exit, last_lines};
+use crate::event::{Nanos, SECOND, SharedOrigin, Wrapping};
+use crate::lexer::client_entry::own_line;
+use crate::platform::desktop::DesktopClient;
+use crate::text::human::{clean, failure_reason};
+
+/// Lines of output that are kept per start.
+const MAX_OUTPUT_LINES: usize = 60;
+
+/// Failed starts that are kept per server, until they are summed up.
+const MAX_FAILURES: usize = 1000;
+
+/// Claude Desktop logs an event in two files within this time.
+const SAME_EVENT: Nanos = SECOND / 10;
+
+/// What a line says about the start of a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// The client starts the server.
+    Begun,
+    /// The server has answered a request.
+    Answered,
+    /// The handshake is complete.
+    Connected,
+    /// The client ends the server.
+    Stopped,
+    /// The server has not answered in time.
+    TimedOut,
+    /// The connection has ended.
+    Ended,
+    /// Output of the server, or an error that the client reports.
+    Output,
+}
+
+/// The starts of the clients' sentences. The first that fits decides.
+const SENTENCES: [(&str, Stage); 22] = [
+    ("Initializing server", Stage::Begun),
+    ("Using MCP server command", Stage::Begun),
+    ("Server started and connected", Stage::Begun),
+    ("Starting server", Stage::Begun),
+    ("Starting connection", Stage::Begun),
+    ("Starting new stdio process", Stage::Begun),
+    ("Message from server: ", Stage::Answered),
+    ("Discovered ", Stage::Connected),
+    ("Successfully connected", Stage::Connected),
+    ("Connection established", Stage::Connected),
+    ("Found ", Stage::Connected),
+    ("Shutting down server", Stage::Stopped),
+    ("Client transport closed", Stage::Stopped),
+    ("Stopping server", Stage::Stopped),
+    (r#"Message from client: {"jsonrpc":"2.0","method":"notifications/cancelled""#, Stage::TimedOut),
+    ("Connection timeout triggered", Stage::TimedOut),
+    ("Server transport closed", Stage::Ended),
+    ("Server disconnected", Stage::Ended),
+    ("Server exited before responding", Stage::Ended),
+    ("Connection state: Error", Stage::Ended),
+    ("Connection failed", Stage::Ended),
+    ("Client closed for command", Stage::Ended),
+];
+
+/// A line of a client's log.
+#[derive(Debug)]
+pub(super) struct ClientLine {
+    time: Nanos,
+    stage: Stage,
+    /// The output, or the client's reason for an end.
+    text: String,
+}
+
+/// Whether the origin is a server in a desktop client's log.
+pub(super) fn is_client_log(origin: &SharedOrigin) -> bool {
+    let client = origin.origin.container.as_deref().and_then(|name| name.split_once('/'));
+    matches!(origin.wrapping, Some(Wrapping::Client { .. }))
+        || client.is_some_and(|(client, _)| client == DesktopClient::Cursor.as_str())
+}
+
+impl ClientLine {
+    /// Reads a record; `None` for the client's other lines.
+    pub(super) fn new(raw: &[u8], time: Nanos) -> Option<ClientLine> {
+        let text = |bytes: &[u8]| failure_reason::truncated(&clean(bytes, true));
+        let Some(own) = own_line(raw) else {
+            let lines = raw.split(|byte| *byte == b'\n').map(text);
+            return Some(ClientLine { time, stage: Stage::Output, text: Vec::from_iter(lines).join("\n") });
+        };
+
+        let words = own.text.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        let known = SENTENCES.iter().find(|(start, _)| words.starts_with(start.as_bytes()));
+        let stage = known.map(|(_, stage)| *stage).or(own.is_error.then_some(Stage::Output))?;
+        let words = text(words);
+        let words = words.split(" { metadata").next().unwrap_or_default();
+        let text = match stage {
+            Stage::Output => words,
+            Stage::Ended => {
+                words.split_once(": ").map_or("", |(_, reason)| reason.trim_start_matches("Error "))
+            }
+            _ => "",
+        };
+        Some(ClientLine { time, stage, text: text.to_owned() })
+    }
+}
+
+/// One start of a server.
+#[derive(Debug, Default)]
+struct Start {
+    answers: u8,
+    has_timed_out: bool,
+    is_stopped: bool,
+    /// The time of its end, and the client's reason.
+    end: Option<(Nanos, String)>,
+    output: VecDeque<String>,
+}
+
+/// A failed start. Of two reports of one, the greater tells more.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Failure {
+    time: Nanos,
+    has_timed_out: bool,
+    output: String,
+    reason: String,
+}
+
+/// The starts of one server.
+#[derive(Debug, Default)]
+pub(super) struct ClientStarts {
+    /// The start in progress, by log.
+    open: FxHashMap<String, Start>,
+    failures: Vec<Failure>,
+    last_success: Option<Nanos>,
+}
+
+impl ClientStarts {
+    /// Applies the next line of a log.
+    pub(super) fn add(&mut self, log: &str, line: ClientLine, starts: &mut Starts) {
+        if line.stage == Stage::Begun {
+            let previous = self.open.insert(log.to_owned(), Start::default());
+            self.failures.extend(previous.and_then(Start::into_failure));
+            if self.failures.len() >= MAX_FAILURES {
+                self.sum_up(starts);
+            }
+            return;
+        }
+
+        let Some(start) = self.open.get_mut(log) else { return };
+        match line.stage {
+            // A server may answer `initialize`, and then exit.
+            Stage::Answered if start.answers == 0 => start.answers = 1,
+            Stage::Answered | Stage::Connected => {
+                self.open.remove(log);
+                self.last_success = self.last_success.max(Some(line.time));
+            }
+            Stage::Stopped => start.is_stopped |= start.end.is_none(),
+            Stage::TimedOut => start.has_timed_out = true,
+            Stage::Ended => drop(start.end.get_or_insert((line.time, line.text))),
+            // The last output may be logged after the end.
+            Stage::Output | Stage::Begun => {
+                start.output.extend(line.text.lines().map(str::to_owned));
+                start.output.drain(..start.output.len().saturating_sub(MAX_OUTPUT_LINES));
+            }
+        }
+    }
+
+    /// Adds all starts to `starts`, at the end of the input.
+    pub(super) fn finish(&mut self, starts: &mut Starts) {
+        self.failures.extend(self.open.drain().filter_map(|(_, start)| start.into_failure()));
+        self.sum_up(starts);
+        self.last_success.into_iter().for_each(|time| starts.add_success(time));
+    }
+
+    fn sum_up(&mut self, starts: &mut Starts) {
+        self.failures.sort();
+        for same in self.failures.chunk_by(|a, b| b.time.saturating_sub(a.time) <= SAME_EVENT) {
+            let Some(failure) = same.iter().max_by_key(|one| one.output.len()) else { continue };
+            let words = if failure.output.is_empty() { &failure.reason } else { &failure.output };
+            let (kind, text) = match failure.has_timed_out {
+                true => (ProblemKind::Handshake, "the server did not answer `initialize`".to_owned()),
+                false => (ProblemKind::Exit, describe_exit(None, words)),
+            };
+            starts.add_failure(kind, failure.time, text, last_lines(&failure.output).to_owned());
+        }
+        self.failures.clear();
+    }
+}
+
+impl Start {
+    fn into_failure(self) -> Option<Failure> {
+        let (time, reason) = self.end.filter(|_| self.has_timed_out || !self.is_stopped)?;
+        let output = Vec::from(self.output).join("\n").trim().to_owned();
+        Some(Failure { time, has_timed_out: self.has_timed_out, output, reason })
+    }
+}

@@ -1,0 +1,36 @@
+//! The requests without a message that a client needs before its handshake: those of OAuth, and the stream of the old SSE
+//! transport.
+
+use super::{CallTable, Channel, Notice, Reporter};
+
+/// A request before the handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AccessRequest {
+    /// The request for a token, which ends a sign-in.
+    Token,
+    /// An earlier step of OAuth: metadata, registration or authorization.
+    Authorization,
+    /// The stream that names the endpoint for messages.
+    Stream,
+}
+
+impl<R: Reporter> CallTable<R> {
+    /// Reports a request that has kept its client out, and a token, which shows that sign-ins work.
+    pub fn on_access_end(&mut self, request: AccessRequest, channel: &Channel) {
+        let has_failed = match (request, channel.status.map(|status| status.as_u16())) {
+            (_, None | Some(429 | 500 | 502..)) => true,
+            // A client renews a grant that was refused with 400 by signing in again.
+            (AccessRequest::Token, Some(status)) => status == 401,
+            (AccessRequest::Stream, Some(status)) => {
+                matches!(status, 403 | 421) || status == 401 && channel.credentials != 0
+            }
+            (AccessRequest::Authorization, _) => false,
+        };
+
+        let has_token =
+            request == AccessRequest::Token && channel.status.is_some_and(|status| status.is_success());
+        if (has_failed || has_token) && !channel.is_probe {
+            self.reporter.notify(Notice::Access { request, channel, has_failed });
+        }
+    }
+}
