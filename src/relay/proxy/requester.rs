@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use hyper::header::{ACCEPT, AUTHORIZATION, USER_AGENT};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use hyper::http::request;
 use hyper::{HeaderMap, Method};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -45,8 +45,10 @@ pub(super) fn asks_for_stream(head: &request::Parts) -> bool {
 pub(super) fn access_request(head: &request::Parts) -> Option<AccessRequest> {
     let path = head.uri.path().trim_end_matches('/');
     let name = path.rsplit('/').next().unwrap_or_default();
+    let content_type = head.headers.get(CONTENT_TYPE).map_or(&[][..], |value| value.as_bytes());
+    let is_form = content_type.starts_with(b"application/x-www-form-urlencoded");
 
-    if head.method == Method::POST && name.ends_with("token") && !accepts_stream(head) {
+    if head.method == Method::POST && name.ends_with("token") && (is_form || !accepts_stream(head)) {
         Some(AccessRequest::Token)
     } else if matches!(name, "register" | "authorize" | "consent" | "callback")
         || path.contains("/.well-known/oauth-")
@@ -74,6 +76,7 @@ mod tests {
         for (method, path, headers, expected) in [
             ("POST", "/token", &[any][..], Some(Token)),
             ("POST", "/oauth/access_token/", &[any], Some(Token)),
+            ("POST", "/token", &[stream, ("content-type", "application/x-www-form-urlencoded")], Some(Token)),
             ("POST", "/mcp/token", &[("accept", "application/json, text/event-stream")], None),
             ("GET", "/.well-known/oauth-protected-resource/mcp", &[any], Some(Authorization)),
             ("GET", "/auth/callback?code=1", &[any], Some(Authorization)),
