@@ -288,7 +288,7 @@ fn record_coverage(delta: &mut LogCounts, batch: &Batch) {
                 let tool = label_text(Value::Text(call.tool.as_deref().unwrap_or_default().as_bytes()));
                 let (all, watched) = starts.entry(tool).or_default();
                 all.push(call.since);
-                watched.extend(call.is_watched.then_some(call.since));
+                watched.extend(call.quiet_since);
             }
             let summarise = |(tool, (all, watched))| {
                 (tool, OpenCalls { starts: OpenCalls::new(watched).starts, ..OpenCalls::new(all) })

@@ -536,7 +536,7 @@ pub struct OpenCalls {
     pub count: u64,
     /// The start of the oldest.
     pub oldest: Nanos,
-    /// The known starts of up to [`MAX_OPEN_STARTS`] of them, oldest first, if a relay vouches that they are open.
+    /// The starts or latest progress of up to [`MAX_OPEN_STARTS`] of them, oldest first, if a relay vouches that they are open.
     #[serde(default)]
     pub starts: Vec<Nanos>,
 }

@@ -122,7 +122,8 @@ struct Start {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Failure {
     time: Nanos,
-    has_timed_out: bool,
+    /// The request that has timed out.
+    unanswered: Option<&'static str>,
     output: String,
     reason: String,
 }
@@ -179,9 +180,9 @@ impl ClientStarts {
         for same in self.failures.chunk_by(|a, b| b.time.saturating_sub(a.time) <= SAME_EVENT) {
             let Some(failure) = same.iter().max_by_key(|one| one.output.len()) else { continue };
             let words = if failure.output.is_empty() { &failure.reason } else { &failure.output };
-            let (kind, text) = match failure.has_timed_out {
-                true => (ProblemKind::Handshake, "the server did not answer `initialize`".to_owned()),
-                false => (ProblemKind::Exit, describe_exit(None, words)),
+            let (kind, text) = match failure.unanswered {
+                Some(request) => (ProblemKind::Handshake, format!("the server did not answer {request}")),
+                None => (ProblemKind::Exit, describe_exit(None, words)),
             };
             starts.add_failure(kind, failure.time, text, last_lines(&failure.output).to_owned());
         }
@@ -193,6 +194,7 @@ impl Start {
     fn into_failure(self) -> Option<Failure> {
         let (time, reason) = self.end.filter(|_| self.has_timed_out || !self.is_stopped)?;
         let output = Vec::from(self.output).join("\n").trim().to_owned();
-        Some(Failure { time, has_timed_out: self.has_timed_out, output, reason })
+        let request = if self.answers == 0 { "`initialize`" } else { "the request after `initialize`" };
+        Some(Failure { time, unanswered: self.has_timed_out.then_some(request), output, reason })
     }
 }

@@ -223,9 +223,39 @@ fn find_hint(text: &[u8]) -> Option<Hint> {
     hints.min()
 }
 
+/// Whether an error's text refuses a request for its unknown or missing session, or for lack of a handshake.
+pub fn is_about_session(text: &[u8]) -> bool {
+    static REFUSAL: std::sync::LazyLock<regex::bytes::Regex> = std::sync::LazyLock::new(|| {
+        let phrases = [
+            r"session[ _-]?id",
+            r"\b(no|invalid|unknown|missing|valid|expired|active) (mcp )?session\b",
+            r"\bsession( is| has)? (not found|expired|required)",
+            r"(^|: )(mcp )?(session|server)( is)? not (yet )?initiali[sz]ed",
+            r"(before|during session) initiali[sz]ation",
+        ];
+        regex::bytes::Regex::new(&format!("(?i-u){}", phrases.join("|"))).expect("the pattern is valid")
+    });
+    REFUSAL.is_match(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_protocols_session_makes_an_error_one_about_it() {
+        let refusals = [
+            "Bad Request: No valid session ID provided",
+            "Session not found",
+            "Bad Request: Server not initialized",
+            "Received request before initialization was complete",
+        ];
+        let failures =
+            ["Failed to initialize database connection", "Database not initialized", "cannot open a session"];
+
+        assert!(refusals.iter().all(|text| is_about_session(text.as_bytes())));
+        assert!(!failures.iter().any(|text| is_about_session(text.as_bytes())));
+    }
 
     #[test]
     fn errors_are_classified_by_their_text() {

@@ -113,6 +113,6 @@ pub struct CallInFlight {
     pub tool: Option<Arc<str>>,
     /// Start time; [`NO_TIME`](super::NO_TIME) if unknown.
     pub since: Nanos,
-    /// Whether a relay will log its end. A server may log none for a cancelled call.
-    pub is_watched: bool,
+    /// Its start or latest progress, if a relay will log its end. A server may log none for a cancelled call.
+    pub quiet_since: Option<Nanos>,
 }

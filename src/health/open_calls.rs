@@ -38,11 +38,9 @@ pub(super) fn overdue<'a>(facts: &Facts<'a>) -> BTreeMap<&'a Service, BTreeMap<&
         let usual = history.and_then(|own| own.tools.get(name)).map_or(0, median_duration);
         let patience =
             nanos(facts.settings.limits.tool_failing.unanswered_for.0).max(usual.saturating_mul(2));
-        let progress = history.map_or(0, |own| own.attempts.last_progress(name));
 
         // A relay gives up a call after a day, so an older one has outlived its relay.
-        let is_overdue =
-            |start: &Nanos| facts.now - progress.max(*start) >= patience && facts.now - start < DAY;
+        let is_overdue = |start: &Nanos| (patience..DAY).contains(&(facts.now - start));
         let starts = Vec::from_iter(open.iter().flat_map(|calls| &calls.starts).copied().filter(is_overdue));
         if !starts.is_empty() {
             let open = open.iter().map(|calls| calls.count).sum();

@@ -48,12 +48,13 @@ pub fn find(facts: &Facts<'_>, reported: impl FnOnce() -> Vec<Finding>) -> Vec<F
         let has_errors = |(_, tool): &(&String, &ToolHistory)| {
             tool.errors_in_a_row.is_some_and(|streak| streak.until >= since)
         };
-        let mut tools = history.tools.iter().filter(has_errors).map(|(name, _)| name);
+        let mut tools = history.tools.iter().filter(has_errors).map(|(name, _)| name).peekable();
         let is_reported = |name: &String| {
             let is_own = |one: &Finding| one.service == *service && one.tool() == Some(name);
             reported.iter().any(|one| is_own(one) && one.severity == Severity::Failing)
         };
         let is_marginal = failed.requests == 0
+            && (tools.peek().is_some() || !waiting.is_empty())
             && tools.all(is_reported)
             && waiting.iter().all(|(name, _)| is_reported(name));
 

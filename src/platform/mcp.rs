@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::config::http_defaults;
-use crate::event::error_class::METHOD_NOT_FOUND;
+use crate::event::error_class::{METHOD_NOT_FOUND, is_about_session};
 use crate::lexer::json_repair::parse_leniently;
 use crate::lexer::sse::{EventParser, EventPart};
 
@@ -273,13 +273,16 @@ impl McpError {
 
     /// Whether the server refuses a request for its session, or for lack of a handshake.
     fn is_about_session(&self) -> bool {
-        let text = match self {
-            McpError::Status { status, said } if status.is_client_error() && !self.is_rate_limit() => said,
-            McpError::Rpc { message, .. } => message,
-            _ => return false,
-        };
-        let text = text.to_ascii_lowercase();
-        text.contains("session") || text.contains("initializ")
+        match self {
+            _ if self.is_rate_limit() => false,
+            McpError::Status { status, said } if status.is_client_error() => {
+                ["session", "initializ"].iter().any(|word| said.to_ascii_lowercase().contains(word))
+            }
+            McpError::Status { said: text, .. } | McpError::Rpc { message: text, .. } => {
+                is_about_session(text.as_bytes())
+            }
+            _ => false,
+        }
     }
 
     /// Whether the answer blames the server. 501 only shows that the port serves something else.

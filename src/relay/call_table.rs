@@ -313,8 +313,10 @@ pub struct CallTable<R> {
     has_passed_greeting: bool,
     has_seen_tool_call: bool,
     has_reported_exit: bool,
-    /// Whether the server has opened a session.
-    has_sessions: bool,
+    /// Whether the server's latest handshake has opened a session; `None` before the first.
+    has_sessions: Option<bool>,
+    /// Whether the server has answered a request of OAuth.
+    has_sign_in: bool,
     /// The scopes and hashed tokens of the progress notifications since the last tick.
     progressed: BTreeSet<(Scope, u64)>,
     /// The hashes of the tools whose calls the server has accepted.
@@ -338,7 +340,8 @@ impl<R: Reporter> CallTable<R> {
             has_passed_greeting: false,
             has_seen_tool_call: false,
             has_reported_exit: false,
-            has_sessions: false,
+            has_sessions: None,
+            has_sign_in: false,
             progressed: BTreeSet::new(),
             known_tools: BTreeSet::new(),
             last_serial: 0,
@@ -497,7 +500,7 @@ impl<R: Reporter> CallTable<R> {
     /// Assigns the client of an `initialize` exchange to the session that the server has opened for it.
     pub fn on_session_start(&mut self, exchange: Scope, session: Scope) {
         if let Some(known) = self.sessions.remove(&exchange) {
-            self.has_sessions = true;
+            self.has_sessions = Some(true);
             self.remember(session, known);
         }
     }
@@ -549,10 +552,12 @@ impl<R: Reporter> CallTable<R> {
         now: Instant,
     ) {
         let has_session = matches!(channel.scope, Scope::Session(_));
-        if !has_session {
-            self.sessions.remove(&channel.scope);
-        }
         let status = channel.status;
+        let has_greeted = !has_session && self.sessions.remove(&channel.scope).is_some();
+        if has_greeted && status == Some(StatusCode::OK) && end != ExchangeEnd::Broken {
+            self.has_sessions = Some(false);
+        }
+
         let exchange = Link::Exchange(channel.exchange);
         for serial in self.find_all(exchange, exchange) {
             let cancels_by_closing = self.calls[&serial].has_stateless_revision();
@@ -771,7 +776,9 @@ impl<R: Reporter> CallTable<R> {
     /// Reports the end of a call, and returns the call.
     fn end_call(&mut self, serial: u64, mut end: CallEnd<'_>, time: Option<Instant>) -> Option<Call> {
         let call = self.calls.get(&serial)?;
-        if call.progress.excuses(end.error) || self.is_outside_session(call, end.status) {
+        if call.progress.excuses(end.error)
+            || end.error.is_some() && self.is_outside_session(call, end.status, end.text)
+        {
             self.withdraw(serial);
             return None;
         }

@@ -1,6 +1,7 @@
 //! The attempts of clients to be served, at each step from the sign-in to the call.
 //!
-//! * A failure counts until the same step succeeds, or a request for work does.
+//! * A failure counts until the same step succeeds, or a request for work succeeds or progresses. Any success ends failed
+//!   sign-ins, because it shows that others have their tokens.
 //! * Requests that a client does not need, such as `ping`, count for nothing. Neither do its own mistakes, and the 401 with
 //!   which OAuth begins.
 
@@ -15,9 +16,6 @@ use crate::event::error_class::{ELICITATION_REQUIRED, INVALID_PARAMS, METHOD_NOT
 use crate::event::tool_calls::LOCKED_OUT;
 use crate::event::{ErrorClass, Nanos};
 
-/// Maximum number of tools whose progress is remembered.
-const MAX_PROGRESSING_TOOLS: usize = 500;
-
 /// A step on a client's way to a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -26,7 +24,9 @@ pub enum Step {
     SignIn,
     /// The connection and `initialize`.
     Initialize,
-    /// The rest of the handshake, up to the list of tools.
+    /// The notification that ends the handshake. Its success has no line.
+    Initialized,
+    /// The list of tools.
     Listing,
     /// A tool call, or the request for a resource or a prompt.
     Work,
@@ -37,9 +37,15 @@ impl Step {
     fn of_method(method: &str) -> Option<Step> {
         match method {
             "" | "initialize" => Some(Step::Initialize),
-            INITIALIZED | "tools/list" => Some(Step::Listing),
+            INITIALIZED => Some(Step::Initialized),
+            "tools/list" => Some(Step::Listing),
             _ => WORK_METHODS.contains(&method).then_some(Step::Work),
         }
+    }
+
+    /// Whether a success of this step ends the failures of `failed`.
+    fn ends(self, failed: Step) -> bool {
+        self == failed || self == Step::Work || failed == Step::SignIn
     }
 }
 
@@ -55,7 +61,7 @@ pub struct FailedAttempts {
     pub requests: u64,
     /// The failures of both kinds that were refused with a status below 500.
     pub refusals: u64,
-    /// The rejections by tools that have worked before.
+    /// The rejections by tools, resources and prompts that have worked before.
     pub rejections: u64,
     /// The latest failure that is no counted tool call, or is a refusal.
     pub latest: Option<FailedRequest>,
@@ -92,8 +98,10 @@ pub struct Attempts {
     /// The steps that have succeeded.
     served: Vec<Step>,
     failed: BTreeMap<Step, FailedAttempts>,
-    /// The tools with a long call that is being served.
-    progressing: Vec<String>,
+    /// Whether a resource or a prompt has been served.
+    has_read: bool,
+    /// The requests for resources and prompts that were rejected as the caller's mistakes.
+    rejected_reads: FailedAttempts,
 }
 
 impl Attempts {
@@ -111,13 +119,24 @@ impl Attempts {
         let is_marked = line.has(LOCKED_OUT);
         let is_counted_call = message == b"tool call failed";
 
+        self.has_read |= message == b"request finished" && step == Step::Work;
+
         let has_failed = match message {
-            b"request finished" | b"sign-in finished" => return self.add_served(step),
-            b"tool call progress" => return self.add_progress(line.text("gen_ai.tool.name")),
+            b"request finished" | b"sign-in finished" | b"tool call progress" => {
+                return self.add_served(step);
+            }
             b"request failed" | b"request running" => is_servers_fault(line, step),
             _ => is_marked || is_sign_in,
         };
         if !has_failed {
+            if message == b"request failed" && step == Step::Work && is_rejection(line) {
+                let first = Some(line.time);
+                self.rejected_reads.merge(FailedAttempts {
+                    first,
+                    rejections: 1,
+                    ..FailedAttempts::default()
+                });
+            }
             return;
         }
 
@@ -147,18 +166,10 @@ impl Attempts {
             self.served.push(step);
         }
     }
-
-    fn add_progress(&mut self, tool: String) {
-        if self.progressing.len() < MAX_PROGRESSING_TOOLS && !self.progressing.contains(&tool) {
-            self.progressing.push(tool);
-        }
-    }
 }
 
 /// Whether the line of a failed or overdue request blames the server.
 fn is_servers_fault(line: &RelayLine<'_>, step: Step) -> bool {
-    let class = ErrorClass::parse(line.text("error.type").as_bytes());
-    let code = line.text("rpc.response.status_code").parse().unwrap_or(0);
     let is_malformed =
         line.number("http.response.status_code").is_some_and(|code| matches!(code as u16, 406 | 415));
     let problem = line.text("mcpp.problem");
@@ -170,8 +181,17 @@ fn is_servers_fault(line: &RelayLine<'_>, step: Step) -> bool {
     if step != Step::Work && line.has("network.transport") {
         return !problem.is_empty();
     }
-    !class.is_some_and(ErrorClass::is_callers_fault)
-        && ![METHOD_NOT_FOUND, INVALID_PARAMS, RESOURCE_NOT_FOUND, ELICITATION_REQUIRED].contains(&code)
+    !is_rejection(line) && rpc_code(line) != ELICITATION_REQUIRED
+}
+
+/// Whether the line says that the client has asked for something that does not exist, or in the wrong way.
+fn is_rejection(line: &RelayLine<'_>) -> bool {
+    ErrorClass::parse(line.text("error.type").as_bytes()).is_some_and(ErrorClass::is_callers_fault)
+        || [METHOD_NOT_FOUND, INVALID_PARAMS, RESOURCE_NOT_FOUND].contains(&rpc_code(line))
+}
+
+fn rpc_code(line: &RelayLine<'_>) -> i64 {
+    line.text("rpc.response.status_code").parse().unwrap_or(0)
 }
 
 impl Merge for Attempts {
@@ -181,7 +201,8 @@ impl Merge for Attempts {
             .failed
             .into_iter()
             .for_each(|(step, failed)| self.failed.entry(step).or_default().merge(failed));
-        other.progressing.into_iter().for_each(|tool| self.add_progress(tool));
+        self.has_read |= other.has_read;
+        self.rejected_reads.merge(other.rejected_reads);
     }
 }
 
@@ -194,8 +215,8 @@ pub struct AttemptHistory {
     /// The failures that no success has followed.
     #[serde(with = "Pairs")]
     failed: BTreeMap<(Nanos, Step), FailedAttempts>,
-    /// The latest progress of each tool's long calls.
-    progress: BTreeMap<String, Nanos>,
+    /// Whether a resource or a prompt has ever been served.
+    has_read: bool,
 }
 
 impl AttemptHistory {
@@ -204,11 +225,9 @@ impl AttemptHistory {
         attempts.served.into_iter().for_each(|step| self.add_success(end, step));
         attempts.failed.into_iter().for_each(|(step, failed)| self.add_failures(end, step, failed));
 
-        for tool in attempts.progressing {
-            if self.progress.len() < MAX_PROGRESSING_TOOLS || self.progress.contains_key(&tool) {
-                let latest = self.progress.entry(tool).or_default();
-                *latest = end.max(*latest);
-            }
+        self.has_read |= attempts.has_read;
+        if self.has_read && attempts.rejected_reads.rejections > 0 {
+            self.add_failures(end, Step::Work, attempts.rejected_reads);
         }
     }
 
@@ -232,12 +251,12 @@ impl AttemptHistory {
     fn add_success(&mut self, end: Nanos, step: Step) {
         let latest = self.served.entry(step).or_default();
         *latest = end.max(*latest);
-        self.failed.retain(|(time, own), _| *time > end || step != Step::Work && *own != step);
+        self.failed.retain(|(time, own), _| *time > end || !step.ends(*own));
     }
 
     /// Adds the failures of a window, unless a success has followed.
     pub fn add_failures(&mut self, end: Nanos, step: Step, failed: FailedAttempts) {
-        if end > self.last_served(step).max(self.last_served(Step::Work)) {
+        if !self.served.iter().any(|(served, time)| *time >= end && served.ends(step)) {
             self.failed.entry((end, step)).or_default().merge(failed);
         }
     }
@@ -250,11 +269,6 @@ impl AttemptHistory {
     /// The latest success of any step; 0 if there was none.
     pub fn last_success(&self) -> Nanos {
         self.served.values().copied().max().unwrap_or(0)
-    }
-
-    /// The latest progress of a tool's long calls; 0 if there was none.
-    pub fn last_progress(&self, tool: &str) -> Nanos {
-        self.progress.get(tool).copied().unwrap_or(0)
     }
 
     /// The latest failure that no success has followed.
@@ -276,8 +290,6 @@ impl AttemptHistory {
 
     /// Adds each step's failures before `now - window` to its next ones, or drops them if those follow much later.
     pub fn expire(&mut self, now: Nanos, window: Nanos) {
-        self.progress.retain(|_, time| now - *time < window);
-
         while let Some(oldest) = self.failed.first_entry().filter(|oldest| oldest.key().0 <= now - window) {
             let ((end, step), failed) = oldest.remove_entry();
             let next = self.failed.iter_mut().find(|((_, own), _)| *own == step).map(|(_, next)| next);
@@ -289,7 +301,7 @@ impl AttemptHistory {
 
     /// Follows a clock that was set back.
     pub fn rewind(&mut self, by: Nanos) {
-        self.served.values_mut().chain(self.progress.values_mut()).for_each(|time| *time -= by);
+        self.served.values_mut().for_each(|time| *time -= by);
 
         for ((end, step), mut failed) in std::mem::take(&mut self.failed) {
             failed.first = failed.first.map(|first| first - by);

@@ -17,20 +17,31 @@ pub enum AccessRequest {
 impl<R: Reporter> CallTable<R> {
     /// Reports a request that has kept its client out, and a token, which shows that sign-ins work.
     pub fn on_access_end(&mut self, request: AccessRequest, channel: &Channel) {
+        let is_answered = channel.status.is_some_and(|status| status.is_success());
+        self.has_sign_in |= is_answered && request != AccessRequest::Stream;
+
         let has_failed = match (request, channel.status.map(|status| status.as_u16())) {
             (_, None | Some(429 | 500 | 502..)) => true,
-            // A client renews a grant that was refused with 400 by signing in again.
-            (AccessRequest::Token, Some(status)) => status == 401,
+            // A scanner asks any server for a token.
+            (AccessRequest::Token, Some(status)) => {
+                status == 401 || status >= 400 && self.has_sign_in && !is_routine(&channel.error_text)
+            }
             (AccessRequest::Stream, Some(status)) => {
                 matches!(status, 403 | 421) || status == 401 && channel.credentials != 0
             }
             (AccessRequest::Authorization, _) => false,
         };
 
-        let has_token =
-            request == AccessRequest::Token && channel.status.is_some_and(|status| status.is_success());
+        let has_token = request == AccessRequest::Token && is_answered;
         if (has_failed || has_token) && !channel.is_probe {
             self.reporter.notify(Notice::Access { request, channel, has_failed });
         }
     }
+}
+
+/// Whether a token's refusal only makes its client sign in again, or wait for a person.
+fn is_routine(words: &[u8]) -> bool {
+    let words = words.to_ascii_lowercase();
+    let phrases = ["invalid_grant", "refresh", "expired", "pending", "slow_down"];
+    phrases.iter().any(|phrase| memchr::memmem::find(&words, phrase.as_bytes()).is_some())
 }

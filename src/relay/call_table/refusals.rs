@@ -14,7 +14,9 @@ use rustc_hash::FxBuildHasher;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Call, CallEnd, CallEvent, CallTable, Channel, Link, Reporter, Scope, durable, outcome};
+use crate::activity::conversation::INITIALIZED;
 use crate::event::ErrorClass;
+use crate::event::error_class::is_about_session;
 use crate::relay::scanner::Answer;
 
 /// The time in which a client follows a redirect, renews its token or opens a new session.
@@ -63,14 +65,21 @@ impl<R: Reporter> CallTable<R> {
         }
     }
 
-    /// Whether a request was refused only because it has no session. Work counts until the server has opened a session,
+    /// Whether a request has failed only because it has no session. Work counts until the server has opened a session,
     /// because its clients may have connected when it had none.
-    pub(super) fn is_outside_session(&self, call: &Call, status: Option<StatusCode>) -> bool {
-        status == Some(StatusCode::BAD_REQUEST)
-            && matches!(call.scope, Scope::Exchange(_))
-            && call.method != "initialize"
-            && !call.has_stateless_revision()
-            && (self.has_sessions || !call.is_work())
+    pub(super) fn is_outside_session(&self, call: &Call, status: Option<StatusCode>, text: &[u8]) -> bool {
+        let lacks_session = matches!(call.scope, Scope::Exchange(_))
+            && !matches!(&*call.method, "initialize" | INITIALIZED)
+            && !call.has_stateless_revision();
+        let is_refused = status
+            .is_some_and(|status| status.is_client_error() && !matches!(status.as_u16(), 401 | 403 | 429));
+
+        match self.has_sessions {
+            _ if !lacks_session => false,
+            Some(true) => is_refused || !call.is_work() || is_about_session(text),
+            Some(false) => false,
+            None => !call.is_work() && (is_refused || is_about_session(text)),
+        }
     }
 
     pub(super) fn await_repetition(
@@ -109,7 +118,7 @@ impl<R: Reporter> CallTable<R> {
     }
 
     fn report_uncounted(&mut self, call: &Call, status: Option<StatusCode>) {
-        if keeps_out(call, status) && !self.is_outside_session(call, status) {
+        if keeps_out(call, status) && !self.is_outside_session(call, status, b"") {
             self.reporter.report(call, CallEvent::Refused(status));
         }
     }

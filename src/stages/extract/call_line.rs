@@ -45,6 +45,7 @@ pub fn recognise(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool 
     let mut seen = match plain(member(record, b"message"), &mut scratch) {
         b"watching tool calls" => line(CallPhase::Watching),
         b"tool call running" => line(CallPhase::Running).with_duration(millis(b"mcpp.elapsed_ms")),
+        b"tool call progress" => line(CallPhase::Running),
         b"tool call withdrawn" => line(CallPhase::Withdrawn),
         b"tool call finished" => {
             line(CallPhase::End).with_outcome(None).with_duration(millis(b"duration_ms"))

@@ -855,8 +855,11 @@ impl ContainerCalls {
     }
 
     fn on_running(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
-        // A relay repeats the line about a call that stays open.
-        if self.open.iter().any(|call| call.id == seen.id && call.is_watched()) {
+        // A relay repeats the line about a call that stays open. One without its age reports progress.
+        if let Some(call) = self.open.iter_mut().find(|call| call.id == seen.id && call.is_watched()) {
+            if seen.duration.is_none() {
+                call.last = call.last.max(record.event_time());
+            }
             return RecordOutcome::uncounted(name);
         }
         // The key is late, because the call may stay open for any time.

@@ -26,6 +26,9 @@ struct ExportedCall {
     since: Nanos,
     /// The time of its latest line.
     seen: Nanos,
+    /// The time of its latest progress; 0 if it has reported none.
+    #[serde(default)]
+    progressed: Nanos,
 }
 
 /// The open calls of one partition.
@@ -53,6 +56,20 @@ impl ExportedCalls {
             return;
         }
         let origin = &batch.origin(row).origin;
+        let running = line.filter(|(seen, _)| seen.phase == CallPhase::Running);
+        if let Some((seen, _)) = running
+            && let Some(call) = self
+                .open
+                .iter_mut()
+                .find(|call| call.id == seen.id && is_same_container(origin, &call.origin))
+        {
+            call.seen = time;
+            if seen.duration.is_none() {
+                call.progressed = time;
+            }
+            return self.changed.push(origin.clone());
+        }
+
         // The exporter reports a call that was lost with its container as an event at the call's start.
         let is_lost = batch.value(at, Field::TOOL_CALL) != Value::Missing;
         self.end(|call| {
@@ -62,13 +79,20 @@ impl ExportedCalls {
             };
             time.saturating_sub(call.seen) > LIFETIME || is_ended && is_same_container(origin, &call.origin)
         });
-        let Some((seen, tool)) = line.filter(|(seen, _)| seen.phase == CallPhase::Running) else { return };
+        let Some((seen, tool)) = running else { return };
         if let Some(oldest) = self.open.first().map(|call| call.id).filter(|_| self.open.len() >= MAX_CALLS) {
             self.end(|call| call.id == oldest);
         }
         let (tool, since) =
             (String::from_utf8_lossy(tool).into_owned(), time.saturating_sub(seen.duration.unwrap_or(0)));
-        self.open.push(ExportedCall { origin: origin.clone(), id: seen.id, tool, since, seen: time });
+        self.open.push(ExportedCall {
+            origin: origin.clone(),
+            id: seen.id,
+            tool,
+            since,
+            seen: time,
+            progressed: 0,
+        });
         self.changed.push(origin.clone());
     }
 
@@ -90,7 +114,7 @@ impl ExportedCalls {
             let running = own.map(|call| CallInFlight {
                 tool: Some(call.tool.as_str().into()),
                 since: call.since,
-                is_watched: true,
+                quiet_since: Some(call.since.max(call.progressed)),
             });
             let running = Some(running.collect());
             let Ok(origin) = batch.origin_index(&SharedOrigin::new(origin)).try_into() else { continue };

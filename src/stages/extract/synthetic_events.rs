@@ -137,7 +137,7 @@ pub fn call_coverage(origin: usize, container: &ContainerCalls, names: &ToolName
     let running = |call: &ToolCall| CallInFlight {
         tool: names.shared(call.name),
         since: call.place.event_time(),
-        is_watched: call.is_watched(),
+        quiet_since: call.is_watched().then_some(call.last),
     };
     ToolCallCoverage {
         origin: u16::try_from(origin).unwrap_or(0),

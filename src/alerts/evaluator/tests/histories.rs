@@ -46,11 +46,14 @@ enum Failure {
     ChangedSchema,
     HangUntilTimeout,
     HangForever,
+    /// Like `HangForever`, while another call of the tool reports progress.
+    HangBesideProgress,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Harmless {
-    HealthChecker,
+    /// It gets this status for its request without a session.
+    HealthChecker(u16),
     Strangers,
     Pings,
     Probes,
@@ -101,8 +104,11 @@ impl Scenario {
         if step != SignIn {
             failures.extend([Status(403), Status(404), Page, RpcError, HangForever]);
         }
+        if step == Request("resources/read") {
+            failures.push(ChangedSchema);
+        }
         if step == Request("tools/call") {
-            failures.extend([ToolError, ChangedSchema]);
+            failures.extend([ToolError, ChangedSchema, HangBesideProgress]);
         }
         let fault = (!dice.is_one_in(3)).then(|| (step, dice.pick(&failures)));
 
@@ -111,14 +117,23 @@ impl Scenario {
             _ if seed % 100 == 7 => 300,
             _ => dice.pick(&[1, 1, 4, 12]),
         };
-        let kinds =
-            [HealthChecker, Strangers, Pings, Probes, Mistakes, RareFailures, Progress, WaitingForPerson];
+        let kinds = [
+            HealthChecker(dice.pick(&[400, 404, 422, 500])),
+            Strangers,
+            Pings,
+            Probes,
+            Mistakes,
+            RareFailures,
+            Progress,
+            WaitingForPerson,
+        ];
         // A long call that is still being served would contradict an outage.
         let is_possible = |kind: &Harmless| fault.is_none() || !matches!(kind, Progress | WaitingForPerson);
+        let is_partial = fault.is_some_and(|(_, failure)| failure == HangBesideProgress);
         Scenario {
             fault,
             work,
-            tools: dice.pick(&[1, 3, 20]),
+            tools: if is_partial { 1 } else { dice.pick(&[1, 3, 20]) },
             interval: MINUTE / per_minute,
             reconnects: fault.is_some() && step != Request(work) || per_minute < 100 && dice.is_one_in(2),
             harmless: kinds.into_iter().filter(|kind| dice.is_one_in(3) && is_possible(kind)).collect(),
@@ -168,7 +183,7 @@ impl Simulation {
         (self.now, self.table.reporter.simulated_time) = (until, Some(until));
     }
 
-    fn repeat(&mut self, interval: Nanos, action: fn(&mut Simulation)) {
+    fn repeat(&mut self, interval: Nanos, action: impl Fn(&mut Simulation) + 'static) {
         self.after(interval, move |simulation| {
             action(simulation);
             simulation.repeat(interval, action);
@@ -222,6 +237,11 @@ impl Simulation {
             Failure::ChangedSchema => self.answer(channel, "error", error(-32602, "Invalid arguments")),
             Failure::ToolError => self.answer(channel, "result", json!({ "isError": true })),
             Failure::HangForever => {}
+            Failure::HangBesideProgress => {
+                let other = self.connect(self.session);
+                self.request(&other, "tools/call", "tool0");
+                self.serve_slowly(other, Harmless::Progress);
+            }
             Failure::HangUntilTimeout => self.after(CLIENT_TIMEOUT, move |simulation| {
                 let params = json!({ "requestId": channel.exchange, "reason": "Request timed out" });
                 simulation
@@ -318,10 +338,10 @@ impl Simulation {
 
     fn start_bystander(&mut self, kind: Harmless) {
         match kind {
-            Harmless::HealthChecker => self.repeat(10 * SECOND, |simulation| {
+            Harmless::HealthChecker(status) => self.repeat(10 * SECOND, move |simulation| {
                 let channel = simulation.connect(None);
                 simulation.request(&channel, "tools/list", "");
-                simulation.fail(channel, Failure::Status(400));
+                simulation.fail(channel, Failure::Status(status));
             }),
             Harmless::Strangers => self.repeat(12 * SECOND, |simulation| {
                 let channel = Channel { credentials: 0, ..simulation.connect(None) };
