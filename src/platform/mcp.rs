@@ -793,10 +793,8 @@ impl McpSession {
 }
 
 fn describe_violation(members: &BTreeMap<String, Box<RawValue>>) -> Option<String> {
-    let parse = |(key, value): (&String, &Box<RawValue>)| {
-        Some((key.clone(), parse_leniently(value.get().as_bytes())?))
-    };
-    let tool = Value::Object(members.iter().filter_map(parse).collect());
+    let parse = |key: &String| Some((key.clone(), parse_leniently(members[key].get().as_bytes())?));
+    let tool = Value::Object(members.keys().filter_map(parse).collect());
 
     let violation = tool_schema::find_violation(&tool)?;
     let text = format!("in the tool {}, {violation}", tool["name"].as_str().unwrap_or("without a name"));

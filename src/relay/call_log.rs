@@ -252,7 +252,8 @@ impl CallLog {
         let (mut line, problem) = match event {
             // A monitor probes every few seconds.
             _ if call.is_probe => return true,
-            CallEvent::Withdrawn | CallEvent::Progress | CallEvent::Refused(_) => return true,
+            CallEvent::Withdrawn | CallEvent::Refused(_) => return true,
+            CallEvent::Progress => (self.line("info", "request progress"), None),
             CallEvent::Running(_) => {
                 (self.line("warn", "request running"), call.is_handshake().then_some(ProblemKind::Handshake))
             }

@@ -216,7 +216,7 @@ pub struct CallEnd<'a> {
 pub enum CallEvent<'a> {
     /// The call has been open for this long.
     Running(Duration),
-    /// A tool call that was reported as running is being served.
+    /// A long request for work is being served.
     Progress,
     /// A tool call was refused with this status, and keeps a client out although it does not count.
     Refused(Option<StatusCode>),
@@ -614,7 +614,7 @@ impl<R: Reporter> CallTable<R> {
                 continue;
             }
 
-            if !call.is_tool_call() && call.is_work() && std::mem::take(&mut call.progress.is_new) {
+            if !call.is_tool_call() && call.is_work() && call.progress.is_new {
                 call.next_report = now + OVERDUE_AFTER;
             }
             let is_reported =
@@ -623,7 +623,9 @@ impl<R: Reporter> CallTable<R> {
             if is_reported && now >= call.next_report && self.reporter.report(call, CallEvent::Running(age)) {
                 (call.is_announced, call.next_report) = (true, now + RUNNING_INTERVAL);
             }
-            if call.is_tool_call() && call.is_announced && call.progress.take_due(now) {
+            let is_long =
+                if call.is_tool_call() { call.is_announced } else { call.is_work() && age >= RUNNING_AFTER };
+            if is_long && call.progress.take_due(now) {
                 self.reporter.report(call, CallEvent::Progress);
             }
         }

@@ -122,7 +122,7 @@ impl Attempts {
         self.has_read |= message == b"request finished" && step == Step::Work;
 
         let has_failed = match message {
-            b"request finished" | b"sign-in finished" | b"tool call progress" => {
+            b"request finished" | b"sign-in finished" | b"tool call progress" | b"request progress" => {
                 return self.add_served(step);
             }
             b"request failed" | b"request running" => is_servers_fault(line, step),
