@@ -227,8 +227,8 @@ fn find_hint(text: &[u8]) -> Option<Hint> {
 pub fn is_about_session(text: &[u8]) -> bool {
     static REFUSAL: std::sync::LazyLock<regex::bytes::Regex> = std::sync::LazyLock::new(|| {
         let phrases = [
-            r"session[ _-]?id",
-            r"\b(no|invalid|unknown|missing|valid|expired|active) (mcp )?session\b",
+            r"session[ _-]?id\b.{0,20}(required|missing|not found|invalid)",
+            r"\b(no|invalid|unknown|missing|valid|expired|active) (mcp[ -])?session\b",
             r"\bsession( is| has)? (not found|expired|required)",
             r"(^|: )(mcp )?(session|server)( is)? not (yet )?initiali[sz]ed",
             r"(before|during session) initiali[sz]ation",
@@ -250,8 +250,11 @@ mod tests {
             "Bad Request: Server not initialized",
             "Received request before initialization was complete",
         ];
-        let failures =
-            ["Failed to initialize database connection", "Database not initialized", "cannot open a session"];
+        let failures = [
+            "Failed to initialize database connection",
+            "Database not initialized",
+            "failed to look up session id in redis",
+        ];
 
         assert!(refusals.iter().all(|text| is_about_session(text.as_bytes())));
         assert!(!failures.iter().any(|text| is_about_session(text.as_bytes())));

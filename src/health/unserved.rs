@@ -41,7 +41,8 @@ pub fn find(facts: &Facts<'_>, reported: impl FnOnce() -> Vec<Finding>) -> Vec<F
         let until = if waiting.is_empty() { attempts.last_failure()? } else { facts.now };
         let unanswered = starts().count() as u64;
         let failures = failed.calls + failed.requests + unanswered;
-        if failures + failed.rejections / 2 < limits.failures || until - since < CORRECTION_TIME {
+        let needed = limits.failures.max(attempts.progressing());
+        if failures + failed.rejections / 2 < needed || until - since < CORRECTION_TIME {
             return None;
         }
 

@@ -317,6 +317,8 @@ pub struct CallTable<R> {
     has_sessions: Option<bool>,
     /// Whether the server has answered a request of OAuth.
     has_sign_in: bool,
+    /// Whether it has served a stream of the old SSE transport.
+    has_streams: bool,
     /// The scopes and hashed tokens of the progress notifications since the last tick.
     progressed: BTreeSet<(Scope, u64)>,
     /// The hashes of the tools whose calls the server has accepted.
@@ -342,6 +344,7 @@ impl<R: Reporter> CallTable<R> {
             has_reported_exit: false,
             has_sessions: None,
             has_sign_in: false,
+            has_streams: false,
             progressed: BTreeSet::new(),
             known_tools: BTreeSet::new(),
             last_serial: 0,
@@ -778,8 +781,11 @@ impl<R: Reporter> CallTable<R> {
     /// Reports the end of a call, and returns the call.
     fn end_call(&mut self, serial: u64, mut end: CallEnd<'_>, time: Option<Instant>) -> Option<Call> {
         let call = self.calls.get(&serial)?;
+        // A tool may speak of its own backend's sessions.
+        let is_tools_text = end.code.is_none() && end.status.is_some_and(|status| status.is_success());
+        let text = if is_tools_text { &[] } else { end.text };
         if call.progress.excuses(end.error)
-            || end.error.is_some() && self.is_outside_session(call, end.status, end.text)
+            || end.error.is_some() && self.is_outside_session(call, end.status, text)
         {
             self.withdraw(serial);
             return None;

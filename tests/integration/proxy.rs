@@ -218,6 +218,27 @@ fn event_stream_of_an_absent_server_gets_no_status() {
 }
 
 #[test]
+fn an_event_without_its_end_is_no_answer_while_its_stream_lasts() {
+    let proxy = Proxied::start(&[]);
+    let unfinished = format!("data: {}\n", result(1, "", false));
+    proxy.send("POST /mcp", "", &call(1, "closed")).stream().chunk(&unfinished).close();
+    proxy.send("POST /mcp", "", &call(1, "open")).stream().chunk(&unfinished).hang_up();
+
+    assert_eq!(counted_calls(&proxy.finish()), ["closed", "open lost"]);
+}
+
+#[test]
+fn an_error_page_is_quoted_without_the_path_and_the_session() {
+    let proxy = Proxied::start(&[]);
+    let list = r#"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#;
+    let page = "Cannot POST /HUSH-path/mcp in HUSH-session";
+    proxy.send("POST /HUSH-path/mcp", SESSION, list).reply("500 Internal Server Error", "", page);
+
+    let log = proxy.finish();
+    assert!(log.contains("Cannot POST /***/mcp in ***"), "{log}");
+}
+
+#[test]
 fn only_a_token_and_the_failed_steps_of_a_sign_in_are_logged() {
     let proxy = Proxied::start(&[]);
     for (target, status) in [

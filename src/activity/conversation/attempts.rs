@@ -1,6 +1,6 @@
 //! The attempts of clients to be served, at each step from the sign-in to the call.
 //!
-//! * A failure counts until the same step succeeds, or a request for work succeeds or progresses. Any success ends failed
+//! * A failure counts until the same step succeeds, or a request for work does. Any success ends failed
 //!   sign-ins, because it shows that others have their tokens.
 //! * Requests that a client does not need, such as `ping`, count for nothing. Neither do its own mistakes, and the 401 with
 //!   which OAuth begins.
@@ -14,7 +14,7 @@ use super::{INITIALIZED, RelayLine, WORK_METHODS};
 use crate::activity::counts::{Merge, Pairs, ToolCounts};
 use crate::event::error_class::{ELICITATION_REQUIRED, INVALID_PARAMS, METHOD_NOT_FOUND, RESOURCE_NOT_FOUND};
 use crate::event::tool_calls::LOCKED_OUT;
-use crate::event::{ErrorClass, Nanos};
+use crate::event::{ErrorClass, MINUTE, Nanos};
 
 /// A step on a client's way to a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -102,6 +102,8 @@ pub struct Attempts {
     has_read: bool,
     /// The requests for resources and prompts that were rejected as the caller's mistakes.
     rejected_reads: FailedAttempts,
+    /// The reports of progress. A long call has one every 15 seconds at most.
+    progress: u64,
 }
 
 impl Attempts {
@@ -122,9 +124,8 @@ impl Attempts {
         self.has_read |= message == b"request finished" && step == Step::Work;
 
         let has_failed = match message {
-            b"request finished" | b"sign-in finished" | b"tool call progress" | b"request progress" => {
-                return self.add_served(step);
-            }
+            b"request finished" | b"sign-in finished" => return self.add_served(step),
+            b"tool call progress" | b"request progress" => return self.progress += 1,
             b"request failed" | b"request running" => is_servers_fault(line, step),
             _ => is_marked || is_sign_in,
         };
@@ -203,6 +204,7 @@ impl Merge for Attempts {
             .for_each(|(step, failed)| self.failed.entry(step).or_default().merge(failed));
         self.has_read |= other.has_read;
         self.rejected_reads.merge(other.rejected_reads);
+        self.progress += other.progress;
     }
 }
 
@@ -217,6 +219,8 @@ pub struct AttemptHistory {
     failed: BTreeMap<(Nanos, Step), FailedAttempts>,
     /// Whether a resource or a prompt has ever been served.
     has_read: bool,
+    /// The reports of progress in the windows of the last minute.
+    progress: BTreeMap<Nanos, u64>,
 }
 
 impl AttemptHistory {
@@ -224,6 +228,10 @@ impl AttemptHistory {
     pub fn add(&mut self, end: Nanos, attempts: Attempts) {
         attempts.served.into_iter().for_each(|step| self.add_success(end, step));
         attempts.failed.into_iter().for_each(|(step, failed)| self.add_failures(end, step, failed));
+
+        if attempts.progress > 0 {
+            *self.progress.entry(end).or_default() += attempts.progress;
+        }
 
         self.has_read |= attempts.has_read;
         if self.has_read && attempts.rejected_reads.rejections > 0 {
@@ -271,6 +279,11 @@ impl AttemptHistory {
         self.served.values().copied().max().unwrap_or(0)
     }
 
+    /// About how many long calls are being served.
+    pub fn progressing(&self) -> u64 {
+        self.progress.values().copied().max().unwrap_or(0)
+    }
+
     /// The latest failure that no success has followed.
     pub fn last_failure(&self) -> Option<Nanos> {
         self.failed.last_key_value().map(|((end, _), _)| *end)
@@ -290,6 +303,8 @@ impl AttemptHistory {
 
     /// Adds each step's failures before `now - window` to its next ones, or drops them if those follow much later.
     pub fn expire(&mut self, now: Nanos, window: Nanos) {
+        self.progress.retain(|end, _| now - end < MINUTE);
+
         while let Some(oldest) = self.failed.first_entry().filter(|oldest| oldest.key().0 <= now - window) {
             let ((end, step), failed) = oldest.remove_entry();
             let next = self.failed.iter_mut().find(|((_, own), _)| *own == step).map(|(_, next)| next);
@@ -302,6 +317,7 @@ impl AttemptHistory {
     /// Follows a clock that was set back.
     pub fn rewind(&mut self, by: Nanos) {
         self.served.values_mut().for_each(|time| *time -= by);
+        self.progress.clear();
 
         for ((end, step), mut failed) in std::mem::take(&mut self.failed) {
             failed.first = failed.first.map(|first| first - by);

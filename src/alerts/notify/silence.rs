@@ -38,8 +38,9 @@ impl SilenceTarget {
     pub fn for_alert(labels: &Labels) -> SilenceTarget {
         let plain = |name: &str| labels.get(name).filter(|value| is_plain(value)).cloned();
         let rule = labels.get("alertname").cloned().unwrap_or_default();
-        // Another namespace or engine may have a server of the same name.
-        let is_scoped = SCOPE_LABELS.iter().any(|label| labels.contains_key(*label));
+        // Another namespace or engine may have a server of the same name, and another team the same template.
+        let is_scoped = SCOPE_LABELS.iter().any(|label| labels.contains_key(*label))
+            || labels.contains_key("team") && !labels.contains_key("deployment");
         if let Some(name) = plain("deployment").or_else(|| plain("template")).filter(|_| !is_scoped) {
             return SilenceTarget::Part(name, plain("tool").unwrap_or(rule));
         }
@@ -237,6 +238,14 @@ mod tests {
     fn the_suggested_target_spares_other_alerts_of_the_rule() {
         let labels = pairs(&[("alertname", "quota"), ("host", "web"), ("user", "ann")]);
         assert_eq!(SilenceTarget::for_alert(&labels).to_shell_word(), "alertname=quota,user=ann");
+    }
+
+    #[test]
+    fn the_suggested_target_spares_the_same_template_of_another_team() {
+        let [own, other] =
+            ["a", "b"].map(|team| pairs(&[("alertname", "slower"), ("template", "github"), ("team", team)]));
+        let target = SilenceTarget::for_alert(&own);
+        assert!(target.matches(&own) && !target.matches(&other), "{target}");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The requests without a message that a client needs before its handshake: those of OAuth, and the stream of the old SSE
 //! transport.
 
-use super::{CallTable, Channel, Notice, Reporter};
+use super::{CallTable, Channel, ExchangeEnd, Notice, Reporter};
 
 /// A request before the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,18 +16,23 @@ pub enum AccessRequest {
 
 impl<R: Reporter> CallTable<R> {
     /// Reports a request that has kept its client out, and a token, which shows that sign-ins work.
-    pub fn on_access_end(&mut self, request: AccessRequest, channel: &Channel) {
+    pub fn on_access_end(&mut self, request: AccessRequest, channel: &Channel, end: ExchangeEnd) {
         let is_answered = channel.status.is_some_and(|status| status.is_success());
         self.has_sign_in |= is_answered && request != AccessRequest::Stream;
+        self.has_streams |= is_answered && request == AccessRequest::Stream;
 
         let has_failed = match (request, channel.status.map(|status| status.as_u16())) {
+            // A server may send its headers only with the first event.
+            (AccessRequest::Stream, None) => end != ExchangeEnd::ClientLeft,
             (_, None | Some(429 | 500 | 502..)) => true,
             // A scanner asks any server for a token.
             (AccessRequest::Token, Some(status)) => {
-                status == 401 || status >= 400 && self.has_sign_in && !is_routine(&channel.error_text)
+                self.has_sign_in && status >= 400 && !is_routine(&channel.error_text)
             }
             (AccessRequest::Stream, Some(status)) => {
-                matches!(status, 403 | 421) || status == 401 && channel.credentials != 0
+                matches!(status, 403 | 421)
+                    || status == 404 && self.has_streams
+                    || status == 401 && channel.credentials != 0
             }
             (AccessRequest::Authorization, _) => false,
         };

@@ -59,6 +59,9 @@ impl<R: Reporter> CallTable<R> {
             ErrorClass::Lost if call.scope != Scope::Process && end.status.is_none() => {
                 ProblemKind::Unreachable
             }
+            ErrorClass::Cancelled if call.scope != Scope::Process && !call.is_announced => {
+                ProblemKind::Handshake
+            }
             // A client that quits leaves requests open, and a long wait is reported already.
             ErrorClass::Lost | ErrorClass::Cancelled if self.has_answered || call.is_announced => {
                 return None;

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::http::{request, response};
-use hyper::{HeaderMap, Method, StatusCode};
+use hyper::{HeaderMap, Method, StatusCode, Uri};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::requester::{Requester, access_request};
@@ -18,7 +18,7 @@ use crate::config::http_defaults::error_words;
 use crate::lexer::sse::{EventParser, EventPart, append_up_to};
 use crate::net::host::split_origin;
 use crate::relay::call_table::{AccessRequest, Channel, ExchangeEnd, Scope, label, trace_id};
-use crate::relay::scanner::Scanner;
+use crate::relay::scanner::{Message, Scanner};
 
 const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
 const PROTOCOL_VERSION: HeaderName = HeaderName::from_static("mcp-protocol-version");
@@ -28,11 +28,19 @@ const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 /// Bytes kept of the body of an HTTP error.
 const MAX_ERROR_BODY: usize = 4 << 10;
 
+/// A shorter part of a request's address is an ordinary word, such as `token`.
+const MIN_SECRET: usize = 8;
+
+/// Maximum number of messages that wait for the end of their event.
+const MAX_UNDISPATCHED: usize = 64;
+
 /// An exchange in progress.
 #[derive(Debug)]
 pub(super) struct Exchange {
     pub proxy: Arc<Proxy>,
     method: Method,
+    uri: Uri,
+    session_id: Option<HeaderValue>,
     access: Option<AccessRequest>,
     state: Mutex<ExchangeState>,
 }
@@ -47,6 +55,8 @@ struct ExchangeState {
     responses: Scanner,
     /// The parser of the response, if it is an event stream.
     events: Option<EventParser>,
+    /// The messages of the current event, which a client gets only at its end.
+    undispatched: Vec<Message>,
     is_compressed: bool,
     /// Hash of the id from which the stream can be resumed.
     last_event: Option<u64>,
@@ -88,6 +98,7 @@ impl Exchange {
             error_body: Vec::new(),
             responses: Scanner::new(proxy.watcher.options.results),
             events: None,
+            undispatched: Vec::new(),
             is_compressed: false,
             last_event: header(LAST_EVENT_ID).filter(|_| head.method == Method::GET).map(xxh3_64),
             endpoint: None,
@@ -96,6 +107,8 @@ impl Exchange {
         Arc::new(Exchange {
             proxy: proxy.clone(),
             method: head.method.clone(),
+            uri: head.uri.clone(),
+            session_id: head.headers.get(SESSION_ID).cloned(),
             access: access_request(head),
             state: Mutex::new(state),
         })
@@ -157,7 +170,14 @@ impl Exchange {
     /// Scans a piece of the response's body.
     pub fn on_response_data(&self, piece: &[u8]) {
         let ExchangeState {
-            responses, events, channel, last_event, error_body, is_compressed: false, ..
+            responses,
+            events,
+            undispatched,
+            channel,
+            last_event,
+            error_body,
+            is_compressed: false,
+            ..
         } = &mut *lock(&self.state)
         else {
             return;
@@ -170,8 +190,14 @@ impl Exchange {
             |message| self.proxy.watcher.table().on_server_message(channel, &message, Instant::now());
         let Some(events) = events else { return responses.push(piece, on_message) };
         events.push(piece, |part| match part {
-            EventPart::Data(data) => responses.push(data, on_message),
+            EventPart::Data(data) => responses.push(data, |message| {
+                undispatched.push(message);
+                if undispatched.len() > MAX_UNDISPATCHED {
+                    undispatched.drain(..).for_each(on_message);
+                }
+            }),
             EventPart::End { id, .. } => {
+                undispatched.drain(..).for_each(on_message);
                 responses.reset();
                 if !id.is_empty() {
                     *last_event = Some(xxh3_64(id));
@@ -180,9 +206,24 @@ impl Exchange {
         });
     }
 
-    /// Notes that the server has ended the response.
+    /// Masks the request's path, query and session id, which an error page may repeat.
+    fn without_secrets(&self, text: &[u8]) -> Box<[u8]> {
+        let session_id = self.session_id.as_ref().and_then(|id| id.to_str().ok());
+        let values = self.uri.query().into_iter().flat_map(|query| query.split(['&', '=']));
+        let parts = self.uri.path().split('/').chain(values).chain(session_id);
+
+        let mask = |text: String, secret| text.replace(secret, "***");
+        let text = String::from_utf8_lossy(text).into_owned();
+        parts.filter(|part| part.len() >= MIN_SECRET).fold(text, mask).into_bytes().into()
+    }
+
+    /// Notes that the server has ended the response. Some clients take that for the end of the last event.
     pub fn complete(&self) {
-        let mut state = lock(&self.state);
+        let state = &mut *lock(&self.state);
+        for message in state.undispatched.drain(..) {
+            self.proxy.watcher.table().on_server_message(&state.channel, &message, Instant::now());
+        }
+
         state.end = match state.events {
             _ if state.is_compressed => ExchangeEnd::Opaque,
             Some(_) => ExchangeEnd::StreamClosed,
@@ -200,12 +241,12 @@ impl Drop for Exchange {
     fn drop(&mut self) {
         let (mut state, now) = (lock(&self.state), Instant::now());
         if !state.error_body.is_empty() {
-            state.channel.error_text = error_words(&state.error_body).into();
+            state.channel.error_text = self.without_secrets(&error_words(&state.error_body));
         }
 
         let mut table = self.proxy.watcher.table();
         if let Some(request) = self.access.filter(|_| !state.has_request) {
-            table.on_access_end(request, &state.channel);
+            table.on_access_end(request, &state.channel, state.end);
         }
         table.on_exchange_end(&state.channel, state.end, state.last_event, now);
         if let Some(endpoint) = state.endpoint

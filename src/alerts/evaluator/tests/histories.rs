@@ -60,6 +60,8 @@ enum Harmless {
     Mistakes,
     RareFailures,
     Progress,
+    /// One call waits for a person from the start, and for ever.
+    ForgottenQuestion,
     WaitingForPerson,
 }
 
@@ -125,9 +127,10 @@ impl Scenario {
             Mistakes,
             RareFailures,
             Progress,
+            ForgottenQuestion,
             WaitingForPerson,
         ];
-        // A long call that is still being served would contradict an outage.
+        // Six minutes for each call would leave no success before the fault.
         let is_possible = |kind: &Harmless| fault.is_none() || !matches!(kind, Progress | WaitingForPerson);
         let is_partial = fault.is_some_and(|(_, failure)| failure == HangBesideProgress);
         Scenario {
@@ -260,7 +263,9 @@ impl Simulation {
         };
         let status = status.map(|status| StatusCode::from_u16(status).unwrap());
         let channel = Channel { status, ..self.connect(None) };
-        self.after(delay, move |simulation| simulation.table.on_access_end(AccessRequest::Token, &channel));
+        self.after(delay, move |simulation| {
+            simulation.table.on_access_end(AccessRequest::Token, &channel, ExchangeEnd::Complete)
+        });
     }
 
     /// Opens a session, unless one of its steps fails.
@@ -357,6 +362,11 @@ impl Simulation {
                 let channel = Channel { is_probe: true, ..simulation.connect(Some(0)) };
                 simulation.request(&channel, "tools/list", "");
                 simulation.fail(channel, Failure::Status(404));
+            }),
+            Harmless::ForgottenQuestion => self.after(SECOND, |simulation| {
+                let channel = simulation.connect(simulation.session);
+                simulation.request(&channel, "tools/call", "ask");
+                simulation.server_says(&channel, json!({ "id": "question", "method": "elicitation/create" }));
             }),
             _ => {}
         }
