@@ -36,12 +36,16 @@ pub(super) enum Stage {
     TimedOut,
     /// The connection has ended.
     Ended,
+    /// The client cannot read a line of the server's stdout.
+    StrayText,
     /// Output of the server, or an error that the client reports.
     Output,
 }
 
 /// The starts of the clients' sentences. The first that fits decides.
-const SENTENCES: [(&str, Stage); 22] = [
+const SENTENCES: [(&str, Stage); 24] = [
+    ("Unexpected token", Stage::StrayText),
+    ("Failed to parse message", Stage::StrayText),
     ("Initializing server", Stage::Begun),
     ("Using MCP server command", Stage::Begun),
     ("Server started and connected", Stage::Begun),
@@ -97,7 +101,7 @@ impl ClientLine {
         let words = text(words);
         let words = words.split(" { metadata").next().unwrap_or_default();
         let text = match stage {
-            Stage::Output => words,
+            Stage::Output | Stage::StrayText => words,
             Stage::Ended => {
                 words.split_once(": ").map_or("", |(_, reason)| reason.trim_start_matches("Error "))
             }
@@ -158,6 +162,11 @@ impl ClientStarts {
                 self.last_success = self.last_success.max(Some(line.time));
             }
             Stage::Stopped => start.is_stopped |= start.end.is_none(),
+            Stage::StrayText => {
+                let text =
+                    format!("the server wrote text to stdout, where clients expect messages: {}", line.text);
+                starts.add_failure(ProblemKind::Stdout, line.time, text, String::new());
+            }
             Stage::TimedOut => start.has_timed_out = true,
             Stage::Ended => drop(start.end.get_or_insert((line.time, line.text))),
             // The last output may be logged after the end.

@@ -29,8 +29,12 @@ const MIN_DEVIATIONS: f64 = 5.0;
 
 /// Builds the report of `totals`, compared with an earlier period and its name, if given.
 pub fn to_report(mut totals: Totals, mut earlier: Option<(&str, Totals)>) -> Report {
-    totals.finish();
-    earlier.iter_mut().for_each(|(_, earlier)| earlier.finish());
+    let earlier_servers = earlier.iter_mut().flat_map(|(_, earlier)| &mut earlier.servers);
+    for server in totals.servers.iter_mut().chain(earlier_servers) {
+        server.client_starts.finish(&mut server.conversation.starts);
+        super::relayed_errors::remove_explained(server);
+    }
+
     Totals::qualify_names(&mut Vec::from_iter(
         [&mut totals].into_iter().chain(earlier.as_mut().map(|(_, earlier)| earlier)),
     ));

@@ -9,7 +9,6 @@ use super::batch_facts::{BatchFacts, CallFact, ErrorFact, OriginFacts};
 use super::client_starts::ClientStarts;
 use super::error_text::to_example;
 use super::history::{History, LineKind};
-use super::relayed_errors;
 use super::timeline::{TimeSpan, Timeline, longer_step};
 use crate::activity::conversation::Conversation;
 use crate::activity::counts::{DurationSummary as _, Durations, MAX_TRACKED, Merge, ToolCounts};
@@ -82,7 +81,7 @@ pub(super) struct Server {
     pub(super) tools: FxHashMap<Box<[u8]>, Box<Tool>>,
     pub(super) errors: FxHashMap<ErrorKey, ErrorKind>,
     pub(super) conversation: Conversation,
-    client_starts: ClientStarts,
+    pub(super) client_starts: ClientStarts,
 }
 
 pub(super) struct Tool {
@@ -192,14 +191,6 @@ impl Totals {
             servers.iter_mut().for_each(|server| {
                 server.name = scoped_name(server.namespace.take().as_deref(), &server.name)
             });
-        }
-    }
-
-    /// Completes the totals that depend on several records. No batch may follow.
-    pub(super) fn finish(&mut self) {
-        for server in &mut self.servers {
-            server.client_starts.finish(&mut server.conversation.starts);
-            relayed_errors::remove_explained(server);
         }
     }
 

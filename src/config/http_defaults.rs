@@ -65,6 +65,10 @@ pub fn body_excerpt(body: &[u8]) -> String {
 /// The words of an error's body: the message of JSON-RPC, OAuth or a web framework, or else all of it.
 pub fn error_words(body: &[u8]) -> Vec<u8> {
     let json: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+    if let Some((code, description)) = json["error"].as_str().zip(json["error_description"].as_str()) {
+        return format!("{code}: {description}").into_bytes();
+    }
+
     let members = [&json["error"]["message"], &json["error_description"], &json["error"], &json["detail"]];
     members.into_iter().find_map(serde_json::Value::as_str).map_or(body, str::as_bytes).to_vec()
 }

@@ -198,10 +198,16 @@ impl FleetEntry {
         let worst = self.findings.first();
         let rule = worst.map_or("", |finding| finding.rule.alert_name());
         let is_about_service = worst.is_some_and(|finding| finding.subject == Subject::Service);
-        if !self.service.id.namespace.is_empty() || self.engine_label.is_some() && self.container.is_some() {
+        let is_teams =
+            !self.service.team.is_empty() && (is_about_service || worst.and_then(Finding::tool).is_some());
+        if is_teams
+            || !self.service.id.namespace.is_empty()
+            || self.engine_label.is_some() && self.container.is_some()
+        {
             let mut labels = self.alert_labels();
             labels.retain(|name, _| {
                 ["engine", "namespace", "deployment", "template", "tool"].contains(&name.as_str())
+                    || is_teams && name == "team"
             });
             return SilenceTarget::Labels(labels);
         }

@@ -279,7 +279,9 @@ impl McpError {
                 ["session", "initializ"].iter().any(|word| said.to_ascii_lowercase().contains(word))
             }
             McpError::Status { said: text, .. } | McpError::Rpc { message: text, .. } => {
+                // A server that has failed to start is "not initialized" too.
                 is_about_session(text.as_bytes())
+                    && (!self.is_server_error() || text.to_ascii_lowercase().contains("session"))
             }
             _ => false,
         }

@@ -252,7 +252,7 @@ impl CallLog {
         let (mut line, problem) = match event {
             // A monitor probes every few seconds.
             _ if call.is_probe => return true,
-            CallEvent::Withdrawn | CallEvent::Refused(_) => return true,
+            CallEvent::Withdrawn | CallEvent::Refused(..) => return true,
             CallEvent::Progress => (self.line("info", "request progress"), None),
             CallEvent::Running(_) => {
                 (self.line("warn", "request running"), call.is_handshake().then_some(ProblemKind::Handshake))
@@ -325,9 +325,9 @@ fn add_outcome(line: &mut Line, end: &CallEnd<'_>, has_error_text: bool) {
     }
     if let Some(error) = end.error {
         line.word("error.type", error.as_str());
-        if has_error_text {
-            line.text("error.message", &masked(end.text), MAX_TEXT);
-        }
+    }
+    if has_error_text && (end.error.is_some() || end.is_locked_out) {
+        line.text("error.message", &masked(end.text), MAX_TEXT);
     }
     if let Some(code) = end.code {
         line.word("rpc.response.status_code", code);
@@ -353,14 +353,14 @@ impl Reporter for CallLog {
             CallEvent::Ended(CallEnd { error: None, .. }) => self.line("info", "tool call finished"),
             CallEvent::Ended(_) => self.line("warn", "tool call failed"),
             CallEvent::Progress => self.line("info", "tool call progress"),
-            CallEvent::Refused(_) => self.line("warn", "tool call refused"),
+            CallEvent::Refused(..) => self.line("warn", "tool call refused"),
             CallEvent::Withdrawn => self.line("info", "tool call withdrawn"),
         };
         line.word("mcpp.call", format_args!("{:08x}-{}", self.process_id, call.serial));
         if !matches!(event, CallEvent::Withdrawn) {
             line.word("mcp.method.name", "tools/call");
             // A stranger may have invented the name of a refused call.
-            if !matches!(event, CallEvent::Refused(_)) {
+            if !matches!(event, CallEvent::Refused(..)) {
                 line.text("gen_ai.tool.name", &call.tool, NAME_MAX);
             }
             match &event {
@@ -374,10 +374,10 @@ impl Reporter for CallLog {
                     line.text("gen_ai.tool.call.result", &result.unwrap_or_default(), MAX_TEXT);
                 }
                 CallEvent::Running(elapsed) => line.milliseconds("mcpp.elapsed_ms", *elapsed),
-                CallEvent::Refused(status) => add_outcome(
+                CallEvent::Refused(status, text) => add_outcome(
                     &mut line,
-                    &CallEnd { status: *status, is_locked_out: true, ..CallEnd::default() },
-                    false,
+                    &CallEnd { status: *status, text, is_locked_out: true, ..CallEnd::default() },
+                    self.options.errors,
                 ),
                 CallEvent::Progress | CallEvent::Withdrawn => {}
             }

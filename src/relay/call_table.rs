@@ -218,8 +218,8 @@ pub enum CallEvent<'a> {
     Running(Duration),
     /// A long request for work is being served.
     Progress,
-    /// A tool call was refused with this status, and keeps a client out although it does not count.
-    Refused(Option<StatusCode>),
+    /// A tool call was refused with this status and these words, and keeps a client out although it does not count.
+    Refused(Option<StatusCode>, &'a [u8]),
     /// The call has ended.
     Ended(CallEnd<'a>),
     /// A call that was reported as running does not count, because the client repeats it or has left a question open.
@@ -407,7 +407,7 @@ impl<R: Reporter> CallTable<R> {
         // The server's own requests have ids that collide with the client's.
         let response = message.answer.as_ref().filter(|_| message.method.is_empty());
         self.has_answered |= response.is_some();
-        let mut found = response.and(message.id.as_ref()).and_then(|id| self.find_request(channel, id));
+        let mut found = response.and_then(|answer| self.find_answered(channel, message, answer));
         if let Some((answer, serial)) = response.zip(found) {
             self.has_passed_greeting |= answer.is_rpc_error || self.calls[&serial].method != "initialize";
             let other = found.take_if(|serial| !self.calls[serial].is_tool_call());
@@ -717,6 +717,19 @@ impl<R: Reporter> CallTable<R> {
     fn find_result_request(&self, task: u64) -> Option<u64> {
         let link = self.calls.get(&task).filter(|call| call.is_task())?.request?;
         self.find(link, link).find(|serial| !self.calls[serial].is_tool_call())
+    }
+
+    /// Finds the call of a response. Like the official clients, it takes the id `"2"` for `2`. An error without an id
+    /// belongs to the request of its exchange.
+    fn find_answered(&self, channel: &Channel, message: &Message, answer: &Answer) -> Option<u64> {
+        let Some(id) = &message.id else {
+            let exchange = Link::Exchange(channel.exchange);
+            let is_own = answer.is_rpc_error && channel.status == Some(StatusCode::OK);
+            return self.find(exchange, exchange).next().filter(|_| is_own);
+        };
+
+        let as_number = || self.find_request(channel, &RequestId { text: id.text.clone(), is_string: false });
+        self.find_request(channel, id).or_else(|| id.is_string.then(as_number)?)
     }
 
     /// Finds the oldest call with this id, preferring one of the same exchange.

@@ -166,11 +166,22 @@ fn a_failed_start_has_the_servers_last_words_and_a_stopped_server_is_none() {
         let lines = own(&"Initializing server...") + words + &String::from_iter(ending.iter().map(own));
         write(home.path(), &format!("Library/Logs/Claude/mcp-server-{name}.log"), &lines);
     };
-    start("shop", "SHOP_URL is not set\n", &["Server transport closed"]);
+    start("shop", "token=HUSHHUSHHUSH\nSHOP_URL is not set\n", &["Server transport closed"]);
+    start(
+        "chat",
+        "",
+        &[
+            "Message from client: {}",
+            r#"Unexpected token 'W', "Welcome" is not valid JSON"#,
+            "Client transport closed",
+        ],
+    );
     start("wiki", "listening\n", &["Shutting down server...", "Server transport closed"]);
 
     let problems = run(home.path(), "analyze", &[]).json_document()["start_problems"].to_string();
     assert!(problems.contains("SHOP_URL is not set") && !problems.contains("wiki"), "{problems}");
+    assert!(!problems.contains("HUSH"), "{problems}");
+    assert!(problems.contains("text to stdout") && problems.contains("Welcome"), "{problems}");
 }
 
 #[test]

@@ -251,8 +251,13 @@ fn only_a_token_and_the_failed_steps_of_a_sign_in_are_logged() {
         proxy.send(target, "", "").reply(status, "", "HUSH");
     }
 
+    for code in ["invalid_grant", "invalid_client"] {
+        let body = format!(r#"{{"error":"{code}","error_description":"It has expired"}}"#);
+        proxy.send("POST /token", "", "").reply("400 Bad Request", "", &body);
+    }
+
     let log = proxy.finish();
-    assert_eq!(["sign-in failed", "sign-in finished"].map(|text| log.matches(text).count()), [2, 1], "{log}");
+    assert_eq!(["sign-in failed", "sign-in finished"].map(|text| log.matches(text).count()), [3, 1], "{log}");
 }
 
 #[test]

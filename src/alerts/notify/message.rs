@@ -145,6 +145,7 @@ mod tests {
     #[test]
     fn a_message_gives_problem_cause_change_and_commands() {
         let labels = [
+            ("alertname", "tool_failing"),
             ("severity", "critical"),
             ("template", "github"),
             ("tool", "create_issue"),
@@ -166,7 +167,7 @@ mod tests {
              GitHub API 403 (×6)\n\
              Before: redeployed 03:01\n\
              See:     mcpp logs github --since 03:00 --tools\n\
-             Silence: mcpp alerts silence github/create_issue 1h"
+             Silence: mcpp alerts silence alertname=tool_failing,team=search,template=github,tool=create_issue 1h"
         );
         assert_eq!(
             text(&labels, &annotations, Some(1)),

@@ -34,7 +34,7 @@ impl<R: Reporter> CallTable<R> {
                     || status == 404 && self.has_streams
                     || status == 401 && channel.credentials != 0
             }
-            (AccessRequest::Authorization, _) => false,
+            (AccessRequest::Authorization, Some(status)) => self.has_sign_in && matches!(status, 400 | 422),
         };
 
         let has_token = request == AccessRequest::Token && is_answered;
@@ -44,9 +44,8 @@ impl<R: Reporter> CallTable<R> {
     }
 }
 
-/// Whether a token's refusal only makes its client sign in again, or wait for a person.
+/// Whether OAuth's error code only makes its client sign in again, or wait for a person.
 fn is_routine(words: &[u8]) -> bool {
-    let words = words.to_ascii_lowercase();
-    let phrases = ["invalid_grant", "refresh", "expired", "pending", "slow_down"];
-    phrases.iter().any(|phrase| memchr::memmem::find(&words, phrase.as_bytes()).is_some())
+    let codes = ["invalid_grant", "authorization_pending", "slow_down", "expired_token", "access_denied"];
+    codes.iter().any(|code| memchr::memmem::find(words, code.as_bytes()).is_some())
 }

@@ -109,7 +109,8 @@ impl<R: Reporter> CallTable<R> {
     /// Reports a call whose repetition was refused too. A tool call counts only once, with its last attempt.
     fn end_repeated(&mut self, call: Call, status: Option<StatusCode>) {
         if call.is_tool_call() {
-            return self.report_uncounted(&call, status);
+            let text = call.refusal.as_ref().map_or(&[][..], |refusal| &refusal.text);
+            return self.report_uncounted(&call, status, text);
         }
 
         let serial = call.serial;
@@ -117,9 +118,9 @@ impl<R: Reporter> CallTable<R> {
         self.end_refused(serial);
     }
 
-    fn report_uncounted(&mut self, call: &Call, status: Option<StatusCode>) {
-        if keeps_out(call, status) && !self.is_outside_session(call, status, b"") {
-            self.reporter.report(call, CallEvent::Refused(status));
+    fn report_uncounted(&mut self, call: &Call, status: Option<StatusCode>, text: &[u8]) {
+        if keeps_out(call, status) && !self.is_outside_session(call, status, text) {
+            self.reporter.report(call, CallEvent::Refused(status, text));
         }
     }
 
@@ -161,7 +162,7 @@ impl<R: Reporter> CallTable<R> {
         {
             if !has_lost_session {
                 let Some(call) = self.take_withdrawn(serial) else { return };
-                return self.report_uncounted(&call, status);
+                return self.report_uncounted(&call, status, &text);
             }
             call.tool = Box::default();
         }

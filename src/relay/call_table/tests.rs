@@ -12,7 +12,7 @@ impl Reporter for Vec<String> {
             _ if !call.is_tool_call() => return true,
             CallEvent::Running(age) => format!("{} running {}", call.tool, age.as_secs()),
             CallEvent::Progress => format!("{} progress", call.tool),
-            CallEvent::Refused(_) => return true,
+            CallEvent::Refused(..) => return true,
             CallEvent::Withdrawn => format!("{} withdrawn", call.tool),
             CallEvent::Ended(end) => {
                 let seconds = end.duration.map(|took| format!(" {}", took.as_secs())).unwrap_or_default();
@@ -102,6 +102,16 @@ fn only_the_servers_response_with_the_same_id_ends_a_call() {
     t.answer("3", json!({ "isError": true })).expect(&["ship tool 2"]);
     t.server(json!({ "id": 3, "error": { "code": -32602, "message": "Tool 'slow' not found" } }));
     t.answer(3, json!({})).expect(&["slow unknown_tool 2"]).expect_empty();
+}
+
+#[test]
+fn a_number_that_returns_as_text_and_an_error_without_an_id_end_their_calls() {
+    let mut t = Traffic::new();
+    t.call(2, "echoed").answer("2", json!({})).expect(&["echoed ok 0"]);
+
+    t.on(1, None).call(3, "broken").channel.status = Some(StatusCode::OK);
+    t.server(json!({ "id": null, "error": { "code": -32602, "message": "no such city" } }));
+    t.expect(&["broken invalid_params 0"]).expect_empty();
 }
 
 #[test]

@@ -130,8 +130,10 @@ impl Scenario {
             ForgottenQuestion,
             WaitingForPerson,
         ];
-        // Six minutes for each call would leave no success before the fault.
-        let is_possible = |kind: &Harmless| fault.is_none() || !matches!(kind, Progress | WaitingForPerson);
+        // Six minutes for each call would leave no success before the fault, or exceed the table.
+        let is_possible = |kind: &Harmless| {
+            fault.is_none() && per_minute < 1_000 || !matches!(kind, Progress | WaitingForPerson)
+        };
         let is_partial = fault.is_some_and(|(_, failure)| failure == HangBesideProgress);
         Scenario {
             fault,
