@@ -28,6 +28,8 @@ pub(super) enum Stage {
     Begun,
     /// The server has answered a request.
     Answered,
+    /// The server has answered with an error, other than that it lacks the method.
+    Refused,
     /// The handshake is complete.
     Connected,
     /// The client ends the server.
@@ -100,8 +102,10 @@ impl ClientLine {
         let stage = known.map(|(_, stage)| *stage).or(own.is_error.then_some(Stage::Output))?;
         let words = text(words);
         let words = words.split(" { metadata").next().unwrap_or_default();
+        let stage = if stage == Stage::Answered { stage_of_message(words)? } else { stage };
         let text = match stage {
             Stage::Output | Stage::StrayText => words,
+            Stage::Refused => words.split_once(": ").map_or("", |(_, message)| message),
             Stage::Ended => {
                 words.split_once(": ").map_or("", |(_, reason)| reason.trim_start_matches("Error "))
             }
@@ -109,6 +113,21 @@ impl ClientLine {
         };
         Some(ClientLine { time, stage, text: text.to_owned() })
     }
+}
+
+/// The stage that a server's message shows, as JSON or in the client's summary; `None` for one that is no answer.
+fn stage_of_message(line: &str) -> Option<Stage> {
+    let position = |marks: [&str; 2]| marks.into_iter().filter_map(|mark| line.find(mark)).min();
+    let kinds = [
+        (position(["\"result\":", " result("]), Some(Stage::Answered)),
+        (
+            position(["\"error\":", " error("]),
+            Some(if line.contains("-32601") { Stage::Answered } else { Stage::Refused }),
+        ),
+        (position(["\"method\":", " method="]), None),
+    ];
+    let first = kinds.into_iter().filter(|(at, _)| at.is_some()).min_by_key(|(at, _)| *at);
+    first.map_or(Some(Stage::Answered), |(_, stage)| stage)
 }
 
 /// One start of a server.
@@ -160,6 +179,11 @@ impl ClientStarts {
             Stage::Answered | Stage::Connected => {
                 self.open.remove(log);
                 self.last_success = self.last_success.max(Some(line.time));
+            }
+            Stage::Refused => {
+                self.open.remove(log);
+                let text = format!("the server refused the handshake: {}", line.text);
+                starts.add_failure(ProblemKind::Refused, line.time, text, String::new());
             }
             Stage::Stopped => start.is_stopped |= start.end.is_none(),
             Stage::StrayText => {

@@ -1,12 +1,14 @@
 //! Counts a failure once, although both the relay and the server log it.
 //!
-//! A server's own error about a tool takes the place of one of the relay's failures of that tool: of one with the same
-//! words, or else of one without any.
+//! A server's own error about a tool takes the place of one of the relay's failures of that tool in the same period: of one
+//! with the same words, or else of one without any.
 
 use std::collections::BTreeMap;
 
+use super::timeline::TimeSpan;
 use super::totals::{ErrorKey, ErrorKind, Server};
 use crate::activity::causes::cause_key;
+use crate::event::MINUTE;
 
 /// The own errors of one tool that are compared with the relay's texts.
 const MAX_COMPARED: usize = 64;
@@ -20,9 +22,9 @@ pub(super) fn remove_explained(server: &mut Server) {
 
     for mut kinds in by_tool.into_values() {
         let own = kinds.iter().filter(|(_, kind)| kind.uncounted > 0);
-        let mut own = Vec::from_iter(own.map(|(key, kind)| (kind.uncounted, cause_key(&key.mask))));
-        own.sort_by(|a, b| b.cmp(a));
-        let mut unused: u64 = own.iter().map(|(count, _)| count).sum();
+        let mut own =
+            Vec::from_iter(own.map(|(key, kind)| (kind.uncounted, cause_key(&key.mask), kind.span)));
+        own.sort_by(|a, b| (b.0, &b.1).cmp(&(a.0, &a.1)));
         own.truncate(MAX_COMPARED);
 
         kinds.sort_by_key(|(key, kind)| (kind.is_bare, *key));
@@ -30,14 +32,25 @@ pub(super) fn remove_explained(server: &mut Server) {
             let words = cause_key(&key.mask);
             let is_same =
                 |other: &String| !other.is_empty() && (words.contains(other) || other.contains(&words));
-            if kind.is_bare || own.iter().any(|(_, other)| is_same(other)) {
-                let explained = kind.relayed.min(unused);
-                kind.remove(explained);
-                unused -= explained;
+            let mut unexplained = kind.relayed;
+            for (unused, other, span) in &mut own {
+                if is_same_period(*span, kind.span) && (kind.is_bare || is_same(other)) {
+                    let explained = unexplained.min(*unused);
+                    unexplained -= explained;
+                    *unused -= explained;
+                }
             }
+            kind.remove(kind.relayed - unexplained);
         }
     }
     server.errors.retain(|_, kind| kind.count > 0);
+}
+
+/// Whether two kinds of errors may be about the same calls. Errors without a time may be about any.
+fn is_same_period(a: TimeSpan, b: TimeSpan) -> bool {
+    a.count == 0
+        || b.count == 0
+        || a.first <= b.last.saturating_add(MINUTE) && b.first <= a.last.saturating_add(MINUTE)
 }
 
 impl ErrorKind {

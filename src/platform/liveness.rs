@@ -13,7 +13,7 @@ use crate::event::Nanos;
 
 use super::deployment::Deployment;
 
-use super::mcp::McpError;
+use super::mcp::{McpError, ProbeMode};
 use super::probe::{LABEL, Probe, ProbeError, Prober};
 
 /// Minimum time between the starts of two unanswered probes.
@@ -60,6 +60,8 @@ pub struct Liveness {
     has_connected: bool,
     /// Whether this run has listed a tool, or has asked for a session.
     has_listed: bool,
+    /// Whether this run has had a list, so that an error about a session is about one of its own backends.
+    needs_no_session: bool,
 }
 
 impl Liveness {
@@ -119,7 +121,9 @@ impl Liveness {
             Ok(probe) => {
                 self.has_connected = true;
                 self.has_listed |= probe.tools != Some(0);
+                self.needs_no_session |= probe.tools.is_some() && probe.mode == ProbeMode::Sessionless;
                 return match (probe.tools, self.has_listed) {
+                    (None, _) if self.needs_no_session => Some(ProbeFault::Broken),
                     (Some(0), true) => Some(ProbeFault::Broken),
                     _ => probe.offers_nothing.then_some(ProbeFault::Doubtful),
                 };
@@ -211,6 +215,17 @@ mod tests {
         liveness.apply(Some(Err(ProbeError::AllFailed(tried))), true, 3);
         assert_eq!((liveness.fault, liveness.unresponsive_since), (Some(ProbeFault::Silent), None));
         assert!(liveness.unanswered.is_empty());
+    }
+
+    #[test]
+    fn a_server_that_has_listed_without_a_session_cannot_ask_for_one() {
+        let mut liveness = Liveness::default();
+        for (tools, expected) in
+            [(None, None), (Some(2), None), (None, Some(ProbeFault::Broken)), (Some(2), None)]
+        {
+            liveness.result = Some(Ok(Probe { tools, mode: ProbeMode::Sessionless, ..Probe::default() }));
+            assert_eq!(liveness.find_fault(true), expected);
+        }
     }
 
     #[test]

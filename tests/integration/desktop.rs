@@ -176,11 +176,15 @@ fn a_failed_start_has_the_servers_last_words_and_a_stopped_server_is_none() {
             "Client transport closed",
         ],
     );
+    let notification = r#"Message from server: {"method":"notifications/message","params":{"error":1}}"#;
+    start("mail", "no mailbox\n", &[notification, notification, "Server transport closed"]);
+    start("maps", "", &[r#"Message from server: {"id":0,"error":{"code":-32602,"message":"too old"}}"#]);
     start("wiki", "listening\n", &["Shutting down server...", "Server transport closed"]);
 
     let problems = run(home.path(), "analyze", &[]).json_document()["start_problems"].to_string();
     assert!(problems.contains("SHOP_URL is not set") && !problems.contains("wiki"), "{problems}");
     assert!(!problems.contains("HUSH"), "{problems}");
+    assert!(problems.contains("no mailbox") && problems.contains("too old"), "{problems}");
     assert!(problems.contains("text to stdout") && problems.contains("Welcome"), "{problems}");
 }
 

@@ -24,7 +24,7 @@ pub enum Step {
     SignIn,
     /// The connection and `initialize`.
     Initialize,
-    /// The notification that ends the handshake. Its success has no line.
+    /// The notification that ends the handshake. Its success has no line, so a list of tools stands for that.
     Initialized,
     /// The list of tools.
     Listing,
@@ -45,7 +45,10 @@ impl Step {
 
     /// Whether a success of this step ends the failures of `failed`.
     fn ends(self, failed: Step) -> bool {
-        self == failed || self == Step::Work || failed == Step::SignIn
+        self == failed
+            || self == Step::Work
+            || failed == Step::SignIn
+            || (self, failed) == (Step::Listing, Step::Initialized)
     }
 }
 

@@ -22,6 +22,8 @@ impl<R: Reporter> CallTable<R> {
         self.has_streams |= is_answered && request == AccessRequest::Stream;
 
         let has_failed = match (request, channel.status.map(|status| status.as_u16())) {
+            // The clients of streamable HTTP work without it.
+            (AccessRequest::Stream, _) if self.has_answered && !self.has_streams => false,
             // A server may send its headers only with the first event.
             (AccessRequest::Stream, None) => end != ExchangeEnd::ClientLeft,
             (_, None | Some(429 | 500 | 502..)) => true,
