@@ -53,7 +53,7 @@ pub struct Observations {
     pub deployments: Vec<DeploymentHealth>,
     /// The calls of the period, without any expired window.
     pub calls: HealthState,
-    /// The samples that `mcpp run` has recorded in the period, oldest first and one per minute and deployment.
+    /// The samples that were recorded in the period, oldest first and one per minute and deployment.
     pub trends: Vec<TrendSample>,
 }
 
@@ -212,7 +212,7 @@ impl Observations {
             report.unknown.push(format!("too few calls to show a slowdown, which takes {needed}: {names}"));
         }
         if self.trends.is_empty() {
-            let text = "no recorded trends, so usage is one sample; `mcpp run` records them with a `docker` or `kubernetes` source";
+            let text = "no recorded trends, so usage is one sample; `mcpp monitor` records them, and `mcpp run` with a `docker` or `kubernetes` source";
             report.unknown.push(text.to_owned());
         }
         report.tools.sort_by_key(|row| std::cmp::Reverse(row.times[1]));

@@ -54,7 +54,7 @@ pub struct PerformanceArgs {
     /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     pub format: DeploymentFormat,
-    /// Data directory of `mcpp run`, which has the recorded trends.
+    /// Data directory of `mcpp monitor` or `mcpp run`, which has the recorded trends.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     #[command(flatten)]

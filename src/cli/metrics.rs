@@ -45,8 +45,8 @@ Tool call counts come from a running `mcpp run` if it reads the deployment with 
 filter before it; these counts survive log rotation. Otherwise calls are counted in the retained logs, from --since if given.
 --serve always counts in the logs from its own start; known tools start at 0. The source is printed to stderr. Percentiles are accurate to 5%.
 
---duration shows recorded history: a running `mcpp run` with a `docker` source samples its containers every minute and keeps
-the samples for a week, unless `trends:` in its file overrides that.";
+--duration shows recorded history: `mcpp monitor`, and `mcpp run` with a `docker` source, sample their containers every minute
+and keep the samples for a week, unless `trends:` in a pipeline file overrides that.";
 
 /// Arguments of `mcpp metrics`.
 #[derive(Clone, Debug, Args)]
@@ -65,7 +65,7 @@ pub struct MetricsArgs {
     /// Count tool calls since this time: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z.
     #[arg(long, value_name = "TIME")]
     pub since: Option<String>,
-    /// Show the per-minute history recorded by `mcpp run` instead of current values: 1h, 24h, 7d.
+    /// Show the per-minute history recorded by `mcpp monitor` or `mcpp run` instead of current values: 1h, 24h, 7d.
     #[arg(long, value_name = "TIME", value_parser = parse_interval, conflicts_with_all = ["since", "probe", "serve", "label", "project"])]
     pub duration: Option<Duration>,
     /// Also request the tool list of each running deployment, like an MCP client; with --serve, every 30 seconds. Its session can break a server that has only one.

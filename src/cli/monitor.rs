@@ -21,7 +21,7 @@ use super::{CommandError, CommandResult, FAILED, fail, in_background, required_d
 use crate::engine::{self, EngineOptions};
 use crate::fleet::log_reader::backend_source;
 use crate::fleet::monitor::{self, MonitorOptions};
-
+use crate::fleet::trends::recorder::TrendRecorder;
 use crate::plan::Plan;
 use crate::plan::web::{PlannedWeb, SharedStages};
 use crate::telemetry::{Progress, error_chain};
@@ -49,7 +49,7 @@ pub struct MonitorArgs {
     /// Print the messages and restarts instead of performing them, and save no state.
     #[arg(long)]
     pub dry_run: bool,
-    /// Directory for alert state, history and silences. Default: $XDG_STATE_HOME/mcpp, or /var/lib/mcpp for root.
+    /// Directory for alert state, history, silences and usage samples. Default: $XDG_STATE_HOME/mcpp, or /var/lib/mcpp for root.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Output format.
@@ -111,6 +111,7 @@ impl MonitorArgs {
     ) -> Result<(u8, Option<Plan>), CommandError> {
         let home = (!self.dry_run).then(|| engine::claim_pipeline_dir(dir, &plan.name, &[])).transpose();
         let data_dir = home.map_err(|error| fail(&error_chain(&error)))?;
+        let _trends = data_dir.as_ref().and_then(|home| TrendRecorder::start(&plan, home));
         let options = EngineOptions { data_dir, ..EngineOptions::default() };
         let is_reload = progress.branches.get().is_some();
         options.progress.carry_over(progress);

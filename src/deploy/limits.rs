@@ -36,7 +36,7 @@ impl RecordedUsage {
         let Some(p99) = self.nano_cpus.percentile(99.0).filter(|_| self.minutes >= MIN_MINUTES) else {
             let count = self.minutes;
             return vec![format!(
-                "--optimize sets no limit: it needs an hour of samples of {template}, and has {count} minutes; `mcpp run` records them"
+                "--optimize sets no limit: it needs an hour of samples of {template}, and has {count} minutes; `mcpp monitor` and `mcpp run` record them"
             )];
         };
         let memory = (self.peak_memory / 2).saturating_mul(3).max(MIN_MEMORY).next_multiple_of(1 << 20);

@@ -1,4 +1,4 @@
-//! The per-minute container samples that `mcpp run` records for `mcpp metrics --duration`.
+//! The per-minute container samples that `mcpp monitor` and `mcpp run` record for `mcpp metrics --duration`.
 
 pub mod recorder;
 pub mod sample;

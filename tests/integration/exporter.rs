@@ -460,3 +460,21 @@ fn exporter_starts_from_earlier_logs_and_loses_coverage_with_the_container() {
     assert!(!text.contains("quote"), "{text}");
     run.stop().assert_code(0);
 }
+
+#[test]
+#[ignore = "needs docker"]
+fn a_monitor_records_container_history_too() {
+    let docker = services::docker();
+    let container = docker.deployment("watched-trends", services::BUSYBOX).command(["sleep", "600"]).start();
+    let dir = test_dir();
+    let data = dir.path().display().to_string();
+    let monitor = mcpp(["monitor", container.name(), "--host", docker.host(), "--data-dir", &data]).start();
+
+    wait_until("a sample with usage", || {
+        let output = mcpp(["metrics", "--duration", "24h", "--format", "json", "--data-dir", &data]).output();
+        let all: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        let mut samples = all["samples"].as_array().into_iter().flatten();
+        samples.any(|one| one["memory_bytes"].as_u64() > Some(0) && one["cpu_percent"].is_number())
+    });
+    monitor.stop().assert_code(0);
+}

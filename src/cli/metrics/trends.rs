@@ -136,7 +136,7 @@ impl Trends {
         }
         eprintln!(
             "mcpp: no samples recorded from {}: mcpp run records them every minute while it follows containers with the \
-             docker source; use --data-dir to select its data directory",
+             docker source, and so does mcpp monitor; use --data-dir to select their data directory",
             named.join(", ")
         );
     }

@@ -1,7 +1,7 @@
 //! Starts and stops the pipelines of one loaded configuration.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::PoisonError;
 use std::sync::mpsc::Sender;
@@ -125,9 +125,11 @@ impl PipelineStarter<'_> {
         }
         let recorders = match self.args.once {
             true => Vec::new(),
-            false => {
-                plans.iter().zip(&homes).filter_map(|(plan, home)| recorder(plan, home.as_ref()?)).collect()
-            }
+            false => plans
+                .iter()
+                .zip(&homes)
+                .filter_map(|(plan, home)| TrendRecorder::start(plan, home.as_ref()?))
+                .collect(),
         };
         let dlq_location = |one: &ObservedPipeline| {
             dir.map(|dir| DlqLocation { data_dir: dir.clone(), pipeline: one.pipeline.clone() })
@@ -233,16 +235,6 @@ impl PipelineStarter<'_> {
     pub(super) fn exit_code(&self, code: u8) -> u8 {
         if self.args.strict { code.max(self.strict_code) } else { code }
     }
-}
-
-/// Starts a trend recorder for the containers that a pipeline follows.
-fn recorder(plan: &Plan, home: &Path) -> Option<Worker> {
-    let all = plan.sources.iter().filter_map(|source| source.containers());
-    let containers: Vec<_> = all.map(|(wanted, selection)| (wanted.clone(), selection.clone())).collect();
-    let retention = plan.run.trends;
-    let (home, pipeline) = (home.to_owned(), plan.name.clone());
-    let is_wanted = !containers.is_empty() && !retention.is_zero();
-    is_wanted.then(|| TrendRecorder { home, pipeline, retention, containers }.start().ok())?
 }
 
 impl ActivePipelines {

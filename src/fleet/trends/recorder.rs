@@ -1,12 +1,11 @@
-//! Records samples of the containers that `mcpp run` follows, for `mcpp metrics --duration`.
+//! Records samples of the containers that a pipeline or a monitor follows, for `mcpp metrics --duration`.
 //!
 //! * The recorder runs on its own thread, outside the pipeline. Any failure is retried a minute later.
 //! * Containers are sampled as in `mcpp status`; tool call counts come from the pipeline's checkpoint.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -20,6 +19,7 @@ use crate::fleet::tool_metrics::ToolsByDeployment;
 use crate::fleet::watch::{EngineWatch, WatchSettings};
 use crate::fleet::worker::Worker;
 use crate::health::{DeploymentHealth, Facts, HealthSettings, HealthState};
+use crate::plan::Plan;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::select::Selection;
 
@@ -29,19 +29,31 @@ const INITIAL_DELAY: Duration = Duration::from_secs(10);
 /// The containers to sample and the location of the samples.
 pub struct TrendRecorder {
     /// The pipeline's directory.
-    pub home: PathBuf,
+    home: PathBuf,
     /// The pipeline's name.
-    pub pipeline: String,
+    pipeline: String,
     /// How long samples are kept.
-    pub retention: Duration,
+    retention: Duration,
     /// The containers that its sources follow.
-    pub containers: Vec<(EngineChoice, Selection)>,
+    containers: Vec<(EngineChoice, Selection)>,
 }
 
 impl TrendRecorder {
-    /// Records samples until the result is dropped.
-    pub fn start(self) -> io::Result<Worker> {
-        Worker::start("trends", async move || match self.run().await {})
+    /// Records samples in `home` until the result is dropped, if the plan follows containers and keeps trends.
+    pub fn start(plan: &Plan, home: &Path) -> Option<Worker> {
+        let followed = plan.sources.iter().filter_map(|source| source.containers());
+        let recorder = TrendRecorder {
+            home: home.to_owned(),
+            pipeline: plan.name.clone(),
+            retention: plan.run.trends,
+            containers: followed.map(|(wanted, selection)| (wanted.clone(), selection.clone())).collect(),
+        };
+        if recorder.containers.is_empty() || recorder.retention.is_zero() {
+            return None;
+        }
+
+        let started = Worker::start("trends", async move || match recorder.run().await {});
+        started.inspect_err(|cause| tracing::warn!(%cause, "cannot record container trends")).ok()
     }
 
     async fn run(self) -> Infallible {

@@ -1,4 +1,4 @@
-//! Deployment samples, used for CSV output and for the trends that `mcpp run` records.
+//! Deployment samples, used for CSV output and for the recorded trends.
 
 use chrono::{DateTime, SecondsFormat};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! Stores the per-minute container samples of `mcpp run`: one file per hour in the pipeline's directory.
+//! Stores the per-minute container samples: one file per hour in the pipeline's directory.
 //!
 //! * Files are append-only NDJSON; a line truncated by a kill is skipped.
 //! * Expired files are deleted, as are the oldest ones beyond [`MAX_BYTES`].
