@@ -5,8 +5,9 @@
 //! 1. **Only what was named exactly is stopped, replaced or removed.** A command that reads undoes nothing, and no volume
 //!    or directory that a server may have written to is deleted.
 //! 2. **A backup is consistent, or it says that it is not.**
-//! 3. **A restore brings back all that it can.**
-//! 4. **An update loses nothing in silence**: neither a setting, nor data, nor the version that serves.
+//! 3. **A restore brings back all that it can**, to the places that it had, and changes no other container's data unasked.
+//! 4. **An update is a copy of the running container with the named changes.** It is refused if that would lose a setting or
+//!    data, and has succeeded only when clients get the new version at the old address.
 //!
 //! The parts:
 //!
@@ -15,7 +16,7 @@
 //! * The [`executor`] applies a plan in one [`transaction`]: after a failure, a signal or a kill, its steps are undone.
 //! * A [`group`] has replicas behind a balancer, and plans of its own. [`render`] writes files for other programs instead.
 //! * [`lifecycle`] stops and starts existing containers.
-//! * Data is never overwritten in place. A restore fills a new directory or volume, and keeps the old one.
+//! * A restore keeps the data that it replaces: a directory under another name, and a volume in a verified copy.
 //!
 //! The data path does not use this module.
 
@@ -27,6 +28,8 @@ pub mod engine_state;
 pub mod executor;
 pub mod group;
 pub mod group_lock;
+mod health_check;
+mod holdings;
 pub mod host;
 pub mod image;
 mod journal;
@@ -46,6 +49,7 @@ pub mod spec;
 mod subnets;
 pub mod template;
 pub mod transaction;
+mod volume_copy;
 
 use std::io;
 use std::path::Path;
@@ -221,6 +225,11 @@ impl Deployer {
             Ok(())
         })
         .await
+    }
+
+    /// The same deployer, for work that no signal may interrupt.
+    fn steady(&self) -> Deployer {
+        Deployer { stop: watch::channel(false).1, ..self.clone() }
     }
 
     fn check_interrupted(&self) -> Result<(), DeployError> {

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::changes::{self, launched_text, plan_text};
 use super::engine_flags::{EngineBackend, EngineFlags};
-use super::rollouts::RolloutFlags;
+use super::rollouts::{RolloutFlags, left_behind_text};
 use super::status::parse_seconds;
 use super::{
     BAD_FILE, CommandError, CommandResult, DONE, check, fail, print, print_notice, required_data_dir, usage,
@@ -17,13 +17,14 @@ use super::{
 use crate::alerts::scale_query;
 use crate::deploy::configuration::{self, ConfigValues};
 use crate::deploy::group::ha_config::{self, HaConfig};
-use crate::deploy::group::{GroupRequest, MAX_REPLICAS, Strategy, split_colour};
+use crate::deploy::group::{GroupRequest, MAX_REPLICAS, OnLoss, Strategy, balancer_image, split_colour};
 use crate::deploy::host::Host;
 use crate::deploy::limits::{NANO_CPU_STEP, RecordedUsage};
 use crate::deploy::new_deployment::{DeployRequest, template_name_of};
+use crate::deploy::previous_version::is_reserved_label;
 use crate::deploy::render::{RenderTarget, Rendered, render};
 use crate::deploy::secrets::mask;
-use crate::deploy::spec::{Limits, check_name};
+use crate::deploy::spec::{Limits, MountSource, check_name};
 use crate::deploy::template::TemplateDirs;
 use crate::deploy::{Deployer, Intent};
 use crate::fleet::trends;
@@ -42,11 +43,10 @@ Examples:
   mcpp deploy demo --ha-config ha-config.yaml --render kubernetes
 
 Templates come from $MCP_CUSTOM_TEMPLATES_DIR, then from an installed mcp-platform. The command ends when the server
-answers tools/list. Otherwise it shows the last log lines, removes what it made, and exits with 1. These checks open
-sessions, in a rollout also on the live version, which can break a server that has only one.";
+answers tools/list and passes its HEALTHCHECK. Otherwise it shows the last log lines, removes what it made, and exits
+with 1. These checks open sessions, in a rollout also on the live version, which can break a server that has only one.
 
-/// The balancer's image, unless `MCPP_BALANCER_IMAGE` names another.
-const BALANCER_IMAGE: &str = "docker.io/library/haproxy:3.0";
+An update is a copy of the running container, with the changes that the flags and the template name.";
 
 /// The smallest memory limit that Docker accepts.
 const MIN_MEMORY: u64 = 6 << 20;
@@ -79,10 +79,19 @@ pub struct DeployArgs {
     /// Set OVERRIDE_NAME, which the platform's servers apply to their template; repeatable.
     #[arg(long = "override", short, value_name = "NAME=VALUE")]
     overrides: Vec<String>,
-    /// Mount a path of the host as HOST:INSIDE; repeatable. Add `:ro` for a read-only mount. Several are
-    /// '{"HOST": "INSIDE"}' or '["PATH"]'.
+    /// Mount a path of the host as HOST:INSIDE, or a named volume as NAME:INSIDE; repeatable. Add `:ro` for a read-only
+    /// mount. Several paths are '{"HOST": "INSIDE"}' or '["PATH"]'.
     #[arg(long, short, value_name = "MOUNTS", value_parser = parse_volumes)]
     volumes: Vec<VolumeList>,
+    /// Join this existing network instead of mcp-platform; repeatable. An update adds it to the present ones.
+    #[arg(long, value_name = "NAME", value_parser = parse_network)]
+    network: Vec<String>,
+    /// Run the server as this user instead of the image's.
+    #[arg(long, short, value_name = "USER[:GROUP]", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    user: Option<String>,
+    /// Set a label of the container; repeatable.
+    #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse_label)]
+    label: Vec<(String, String)>,
     /// Publish the port on this address of the host. Default: the group's, else 0.0.0.0.
     #[arg(long = "host", value_name = "IP", value_parser = parse_address)]
     address: Option<IpAddr>,
@@ -105,7 +114,7 @@ pub struct DeployArgs {
     /// Take the limits that are not given from the template's recorded usage.
     #[arg(long)]
     optimize: bool,
-    /// Read the usage for --optimize from this data directory of `mcpp run`.
+    /// Read the usage for --optimize from this data directory of `mcpp monitor` or `mcpp run`.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Fail instead of pulling a missing image.
@@ -137,7 +146,7 @@ pub struct DeployArgs {
 
 struct GroupFlags {
     /// Run replicas behind a balancer. `rolling` starts the new ones first, and cuts the sessions that outlast --drain.
-    /// `recreate` stops the old ones first, for a server that locks its data.
+    /// `recreate` stops the old ones first, for a server that locks its data or has volumes or addresses of its own.
     #[arg(long, value_parser = parse_strategy)]
     strategy: Option<String>,
     /// Run this many replicas. Default: the group's, else 1.
@@ -149,10 +158,14 @@ struct GroupFlags {
     /// Balance, scale and repair the replicas as this YAML file says. `mcpp monitor` has to run.
     #[arg(long, value_name = "FILE")]
     ha_config: Option<PathBuf>,
-    /// Deploy a version that removes a tool in use, or a canary with other protocol versions.
+    /// Deploy a version that fails its health check, offers nothing or removes a tool in use, or a canary with other
+    /// protocol versions.
     #[arg(long)]
     force: bool,
-    /// Carry over no variables, mounts, limits or command from the group's live version.
+    /// Update although the new replicas cannot take over the files in an image's volumes, fixed addresses or further ports.
+    #[arg(long)]
+    allow_loss: bool,
+    /// Carry over nothing from the live version but its address.
     #[arg(long)]
     reset: bool,
     /// Keep the old replicas this long, and return to them if the new version fails meanwhile.
@@ -178,25 +191,45 @@ fn parse_percent(text: &str) -> Result<f64, String> {
     percent.filter(|percent| (1.0..=99.0).contains(percent)).ok_or_else(|| "write 1% to 99%".to_owned())
 }
 
-/// Paths of the host, each with its path inside.
-type VolumeList = Vec<(String, String)>;
+/// Paths of the host and volumes, each with its path inside.
+type VolumeList = Vec<(MountSource, String)>;
 
 fn parse_volumes(text: &str) -> Result<VolumeList, String> {
     let pair = |host: &str, inside: &Value| {
-        Some((host.to_owned(), inside.as_str()?.to_owned())).filter(|_| !host.is_empty())
+        Some((MountSource::Path(host.into()), inside.as_str()?.to_owned())).filter(|_| !host.is_empty())
     };
     let pairs = match serde_json::from_str(text) {
         Ok(Value::Object(all)) => all.iter().map(|(host, inside)| pair(host, inside)).collect(),
         Ok(Value::Array(all)) => all.iter().map(|path| pair(path.as_str()?, path)).collect(),
-        // Docker would take a host part without a slash for a volume's name.
-        _ if text.starts_with(['/', '.', '~']) => {
-            text.split_once(':').map(|(host, inside)| vec![(host.to_owned(), inside.to_owned())])
-        }
-        _ => None,
+        _ => text.split_once(':').and_then(|(source, inside)| {
+            // As for Docker, a source that is no path is a volume. A single letter is a drive of Windows.
+            let source = match source.starts_with(['/', '.', '~']) {
+                true => MountSource::Path(source.into()),
+                false => MountSource::Volume(check_name(source).ok().filter(|name| name.len() > 1)?),
+            };
+            Some(vec![(source, inside.to_owned())])
+        }),
     };
     pairs.ok_or_else(|| {
-        r#"write /host/path:/path/inside, '{"/host/path": "/path/inside"}' or '["/path"]'"#.to_owned()
+        r#"write /host/path:/path/inside, VOLUME:/path/inside, '{"/host/path": "/path/inside"}' or '["/path"]'"#.to_owned()
     })
+}
+
+fn parse_network(text: &str) -> Result<String, String> {
+    match text {
+        "host" | "none" => Err("name a network in which the server's port can be published".to_owned()),
+        _ => check_name(text),
+    }
+}
+
+fn parse_label(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=').unwrap_or((text, "")) {
+        ("", _) => Err("write KEY=VALUE".to_owned()),
+        (key, _) if is_reserved_label(key) || key.starts_with("com.docker.compose.") => {
+            Err("mcpp or Compose maintains this label; choose another key".to_owned())
+        }
+        (key, value) => Ok((key.to_owned(), value.to_owned())),
+    }
 }
 
 fn parse_address(text: &str) -> Result<IpAddr, String> {
@@ -276,6 +309,13 @@ impl DeployArgs {
         }
         let network = std::env::var("MCP_PLATFORM_NETWORK_NAME").ok().filter(|name| !name.is_empty());
         let network = check_name(network.as_deref().unwrap_or("mcp-platform"));
+        for (source, _) in self.volumes.iter().flatten() {
+            if let MountSource::Volume(name) = source
+                && Path::new(name).exists()
+            {
+                print_notice(&format!("{name} names a volume; write ./{name} for the path"));
+            }
+        }
         // Before the first `mcpp run` there is none.
         if let Some(dir) = self.data_dir.as_ref().filter(|dir| self.optimize && !dir.is_dir()) {
             print_notice(&format!("there is no data directory {}", dir.display()));
@@ -283,12 +323,17 @@ impl DeployArgs {
         Ok(DeployRequest {
             usage: self.usage_of(&template_name)?,
             template_name,
+            is_bare_image: template.is_none(),
             template: template.unwrap_or_default(),
             image: self.image.clone(),
             name: self.name.clone(),
             values,
             command: self.command.clone(),
             volumes: self.volumes.concat(),
+            user: self.user.clone(),
+            labels: self.label.clone(),
+            networks: self.network.clone(),
+            allows_unhealthy: self.group.force,
             address: self
                 .address
                 .map(|address| address.to_string())
@@ -305,6 +350,18 @@ impl DeployArgs {
             previous: None,
             balancer_replaces: None,
         })
+    }
+
+    /// The command that updates a group with the same template or image.
+    fn to_update_command(&self, group: &str, is_exclusive: bool) -> String {
+        let mut words = vec!["mcpp", "deploy"];
+        words.extend(self.template.as_deref());
+        words.extend(self.image.iter().flat_map(|image| ["--image", image]));
+        if self.template.as_deref() != Some(group) {
+            words.extend(["--name", group]);
+        }
+        words.extend(["--strategy", if is_exclusive { "recreate" } else { "rolling" }]);
+        words.join(" ")
     }
 
     fn usage_of(&self, template: &str) -> Result<Option<RecordedUsage>, CommandError> {
@@ -342,14 +399,14 @@ impl DeployArgs {
                 Strategy::Rolling { instances: *instances, policy: config.map(|config| config.policy) }
             }
         };
-        let image = std::env::var("MCPP_BALANCER_IMAGE").ok().filter(|image| !image.is_empty());
         Ok(Some(GroupRequest {
             name: check_name(colour.unwrap_or(name)).map_err(|why| usage(&why))?,
             strategy,
             has_address: self.address.is_some(),
-            balancer_image: image.unwrap_or_else(|| BALANCER_IMAGE.to_owned()),
+            balancer_image: balancer_image(),
             is_exclusive: self.group.strategy.as_ref().map(|strategy| strategy == "recreate"),
             inherits: !self.group.reset,
+            on_loss: if self.group.allow_loss || self.group.reset { OnLoss::Accept } else { OnLoss::Refuse },
             watch: self.group.watch,
         }))
     }
@@ -402,7 +459,11 @@ pub fn run(args: &DeployArgs) -> CommandResult {
         }
         let (group, lock) = flags.open(deployer, &wanted.name).await?;
         let rollout = deployer.plan_version(&request, wanted, group.as_ref()).await?;
-        flags.finish(deployer, &engine.to_choice()?, (rollout, lock), args.group.force).await
+        let left_behind =
+            left_behind_text(&rollout, &args.to_update_command(&wanted.name, rollout.after.is_exclusive));
+        let (output, code) =
+            flags.finish(deployer, &engine.to_choice()?, (rollout, lock), args.group.force).await?;
+        Ok((output + &left_behind, code))
     })
 }
 

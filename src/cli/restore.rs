@@ -33,12 +33,15 @@ pub struct RestoreArgs {
     /// ./backup-*.tar.gz, with the newest data among them.
     #[arg(value_name = "FILE", required_unless_present = "disaster_recovery")]
     file: Option<PathBuf>,
-    /// Restore only these deployments.
+    /// Restore only these deployments. Naming another that shares their data allows its data to change too.
     #[arg(value_name = "NAME")]
     names: Vec<String>,
-    /// Replace containers of the same names, and existing data. That data is moved aside, not deleted.
+    /// Replace containers of the same names, and existing data. That data is kept under another name.
     #[arg(long)]
     force: bool,
+    /// Also replace data that containers outside the restore use, and restart those.
+    #[arg(long)]
+    allow_shared: bool,
     /// Use existing data instead of the backup's.
     #[arg(long)]
     keep_data: bool,
@@ -63,6 +66,7 @@ pub fn run(args: &RestoreArgs) -> CommandResult {
     let mut options = RestoreOptions {
         names: args.names.clone(),
         force: args.force,
+        allows_shared: args.allow_shared,
         keeps_data: args.keep_data,
         is_disaster_recovery: args.disaster_recovery,
         with_cluster_config: args.cluster_config,

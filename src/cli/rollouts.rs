@@ -11,7 +11,7 @@ use super::terminal::terminal_width;
 use super::{CommandError, CommandResult, DONE, fail, print};
 use crate::activity::counts::ToolCounts;
 use crate::config::suggest;
-use crate::deploy::group::{Group, Rollout, RolloutOptions};
+use crate::deploy::group::{Group, OnLoss, Rollout, RolloutOptions, compose_command};
 use crate::deploy::group_lock::GroupLock;
 use crate::deploy::spec::check_name;
 use crate::deploy::{Deployer, Intent};
@@ -60,9 +60,12 @@ pub struct PromoteArgs {
     /// A canary, an idle colour, or their group.
     #[arg(value_name = "NAME", value_parser = check_name)]
     name: String,
-    /// Promote a canary that is worse, or a version that removes a tool in use.
+    /// Promote a canary that is worse, or a version that fails its health check or removes a tool in use.
     #[arg(long)]
     force: bool,
+    /// Promote although the files in the live version's own volumes stay behind.
+    #[arg(long)]
+    allow_loss: bool,
     #[command(flatten)]
     rollout: RolloutFlags,
     #[command(flatten)]
@@ -154,6 +157,25 @@ fn group_text(group: &Group) -> String {
     lines.iter().map(|line| blank_controls(line) + "\n").collect()
 }
 
+/// Names the plain containers whose clients keep their version, and the commands that change that. `update` deploys the group.
+pub(super) fn left_behind_text(rollout: &Rollout, update: &str) -> String {
+    let lines = rollout.left_behind.iter().map(|one| {
+        let name = &one.name;
+        let published = one.ports.iter().find_map(|port| port.published.as_ref());
+        let place = published.map(|(_, port)| format!(" on port {port}")).unwrap_or_default();
+        let remedy = match (compose_command(one), published) {
+            (Some(command), _) => format!("Compose updates it: change its file, and run `{command}`"),
+            (None, Some((address, port))) => {
+                let address = if matches!(address.as_str(), "" | "::") { "0.0.0.0" } else { address };
+                format!("to move the group to that port, run `mcpp stop --remove {name} && {update} --host {address} --port {port}`")
+            }
+            (None, None) => format!("`mcpp stop --remove {name}` ends it"),
+        };
+        blank_controls(&format!("{name} is not updated, and its clients{place} keep the old version; {remedy}")) + "\n"
+    });
+    lines.collect()
+}
+
 /// Opens the group that has this name, or else the container of this name.
 async fn open_named(
     deployer: &Deployer,
@@ -198,7 +220,8 @@ pub fn promote(args: &PromoteArgs) -> CommandResult {
                 return Err(fail(&blank_controls(&format!("the canary is not promoted: {why}; {remedy}"))));
             }
         }
-        let rollout = deployer.plan_promotion(&group, member.revision).await?;
+        let on_loss = if args.allow_loss { OnLoss::Accept } else { OnLoss::Refuse };
+        let rollout = deployer.plan_promotion(&group, member.revision, args.force, on_loss).await?;
         args.rollout.finish(deployer, &engine, (rollout, lock), args.force).await
     })
 }

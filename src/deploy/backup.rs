@@ -21,7 +21,7 @@ use super::host::resolve_links;
 use super::image::{self, split_reference};
 use super::manifest::{Consistency, Manifest, NetworkSpec, Section, VERSION, VolumeSpec};
 use super::mount_data::{self, SectionInput};
-use super::spec::{ContainerSpec, DEFAULT_BRIDGE, MountSource, Readiness, texts};
+use super::spec::{ContainerSpec, DEFAULT_BRIDGE, MountSource, Readiness, text, texts};
 use super::{DeployError, Deployer};
 use crate::checkpoint::data_dir::sync_parent_dir;
 use crate::event::time::{to_rfc3339, unix_now};
@@ -306,7 +306,8 @@ impl Deployer {
             },
             false => Readiness::Created,
         };
-        let mut spec = ContainerSpec::from_engine(&described, readiness);
+        let image = image::describe(&self.client, &text(&described["Image"])).await?.unwrap_or_default();
+        let mut spec = ContainerSpec::from_engine(&described, &image, readiness);
         let is_recent = |time: &str| {
             chrono::DateTime::parse_from_rfc3339(time)
                 .is_ok_and(|time| time > chrono::Utc::now() - CRASH_LOOP_RUN)
@@ -323,9 +324,7 @@ impl Deployer {
         if one.is_balancer() {
             spec.group_state = Some(self.download_state(one).await?.to_line());
         }
-        let id = spec.image.id.clone().unwrap_or_default();
-        let mut digests =
-            texts(&image::describe(&self.client, &id).await?.unwrap_or_default()["RepoDigests"]);
+        let mut digests = texts(&image["RepoDigests"]);
         // Podman gives an image that it has built a digest too.
         digests.retain(|digest| !digest.starts_with("localhost/"));
         let repository = split_reference(&spec.image.reference).0;

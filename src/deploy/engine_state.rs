@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::host::Host;
+use super::host::{Host, resolve_links};
 use super::spec::{DEFAULT_BRIDGE, MountSource, PortSpec, elements, text, texts};
 use crate::platform::deployment::ContainerState;
 use crate::platform::group::{GROUP, SLOT};
-use crate::platform::{Client, ClientError, Deployment};
+use crate::platform::{Client, ClientError, Deployment, EngineProduct};
 
 /// The containers, networks and volumes of an engine, and its defaults.
 #[derive(Clone, Debug, Default)]
@@ -18,6 +18,8 @@ pub struct EngineState {
     pub(super) volumes: BTreeSet<String>,
     pub(super) cpus: Option<u64>,
     pub(super) log_driver: String,
+    /// Whether its description of a container lacks the limits of the log, as Podman's does.
+    pub(super) hides_log_limits: bool,
 }
 
 /// A container of the engine.
@@ -55,6 +57,7 @@ impl EngineState {
             volumes: names(&volumes["Volumes"]),
             cpus: info.cpus.and_then(|count| u64::try_from(count).ok()).filter(|count| *count > 0),
             log_driver: info.log_driver.unwrap_or_default(),
+            hides_log_limits: client.product() == EngineProduct::Podman,
         })
     }
 
@@ -95,6 +98,25 @@ impl ExistingContainer {
         let (id, name, is_running) =
             (container.id.clone(), container.name.clone(), container.state.is_active());
         ExistingContainer { id, name, is_running, ..ExistingContainer::default() }
+    }
+
+    /// Whether it mounts any of `data`, or a directory above it that is not the system's.
+    pub(super) fn uses(&self, data: &MountSource, host: &Host) -> bool {
+        let resolved = |source: &MountSource| match source {
+            MountSource::Path(path) if host.is_local => MountSource::Path(resolve_links(path)),
+            other => other.clone(),
+        };
+        let data = resolved(data);
+        self.mounts.iter().any(|mount| {
+            let is_system = matches!(mount, MountSource::Path(path) if host.is_system_path(path));
+            let mount = resolved(mount);
+            data.contains(&mount) || !is_system && mount.contains(&data)
+        })
+    }
+
+    /// The name of its group, or else its own.
+    pub(super) fn deployment(&self) -> &str {
+        self.group.as_deref().unwrap_or(&self.name)
     }
 
     fn from_engine(listed: &Value) -> ExistingContainer {

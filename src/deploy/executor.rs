@@ -1,6 +1,7 @@
 //! Applies a plan.
 //!
-//! Pulls and data, which take long, come before anything that runs is touched.
+//! Pulls and data, which take long, come before anything that runs is touched. Only an existing volume is filled while its
+//! containers are stopped.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,10 +12,11 @@ use tokio::time::Instant;
 
 use super::archive::Archive;
 use super::engine_state::ExistingContainer;
-use super::plan::Plan;
+use super::plan::{DataRestore, Plan};
 use super::readiness::{Launched, wait_until_ready};
 use super::spec::{ContainerSpec, Readiness};
 use super::transaction::Transaction;
+use super::volume_copy::SafetyCopy;
 use super::{DeployError, Deployer, mount_data};
 use crate::config::Interval;
 use crate::platform::deployment::ContainerState;
@@ -43,6 +45,22 @@ impl Transaction<'_> {
             self.create_network(name, network).await?;
         }
         Ok(())
+    }
+
+    /// Chooses the image that copies the existing volumes among the targets.
+    async fn plan_safety_copies(&mut self, all: &[&DataRestore]) -> Result<Vec<SafetyCopy>, DeployError> {
+        if all.is_empty() {
+            return Ok(Vec::new());
+        }
+        let candidates =
+            Vec::from_iter(BTreeSet::from_iter(all.iter().filter_map(|data| data.image.as_ref())));
+        let image = self.find_shell_image(&candidates).await?;
+
+        let to_copy = |data: &&DataRestore| {
+            let volume = data.target.volume_name()?.to_owned();
+            Some(SafetyCopy { volume, copy: data.safety_copy.clone()?, image: image.clone() })
+        };
+        Ok(all.iter().filter_map(to_copy).collect())
     }
 
     /// Starts the created containers with these `ids`, and waits until all have reached their planned state.
@@ -183,8 +201,11 @@ impl Deployer {
             for (name, volume) in &plan.volumes {
                 transaction.create_volume(name, volume).await?;
             }
-            let staged = match archive.filter(|_| !plan.data.is_empty()) {
-                Some(archive) => mount_data::stage(transaction, archive, &plan.data).await?,
+            let (in_place, beside): (Vec<_>, Vec<_>) =
+                plan.data.iter().partition(|data| data.safety_copy.is_some());
+            let safety_copies = transaction.plan_safety_copies(&in_place).await?;
+            let staged = match archive {
+                Some(archive) => mount_data::stage(transaction, archive, &beside).await?,
                 None => Vec::new(),
             };
             let touched = plan.replaced.iter().chain(&plan.restarted).filter_map(|one| one.group.as_deref());
@@ -198,6 +219,12 @@ impl Deployer {
             }
             for container in &plan.restarted {
                 transaction.stop(container).await?;
+            }
+            for safety in &safety_copies {
+                transaction.empty_volume(safety).await?;
+            }
+            if let Some(archive) = archive {
+                mount_data::stage(transaction, archive, &in_place).await?;
             }
             staged.iter().try_for_each(|data| data.put_in_place(transaction))?;
             plan.directories.iter().try_for_each(|path| transaction.create_directory(path))?;

@@ -5,6 +5,7 @@
 //! * *Tidying* makes the engine match the saved state. Every command begins with it, and so finishes the work of one that
 //!   was killed.
 
+mod adoption;
 mod balancer;
 mod drain;
 pub mod ha_config;
@@ -12,7 +13,9 @@ pub(super) mod haproxy;
 pub(super) mod new_version;
 pub(super) mod replica;
 mod rollout;
+mod standbys;
 mod start;
+mod succession;
 mod switch;
 mod tool_changes;
 mod upkeep;
@@ -20,8 +23,11 @@ mod watch;
 
 use futures_util::future::join_all;
 
+pub use adoption::compose_command;
+pub use haproxy::balancer_image;
 pub use new_version::{GroupRequest, Strategy, split_colour};
 pub use rollout::{Rollout, RolloutOptions};
+pub use succession::OnLoss;
 pub use tool_changes::CallsByTool;
 pub use upkeep::Upkeep;
 
@@ -75,9 +81,16 @@ impl Group {
         self.container(member).is_some_and(|one| one.state.is_active())
     }
 
-    /// A container that has the settings and the image of a revision.
+    /// The container that best has the settings and the image of a revision: a running replica may have been changed.
     fn source_of(&self, revision: u32) -> Option<&Deployment> {
-        self.containers.iter().find(|one| one.revision() == Some(revision))
+        let own = self.containers.iter().filter(|one| one.revision() == Some(revision));
+        own.max_by_key(|one| {
+            (!one.is_standby(), self.status.state.member(one).is_some(), one.state.is_active())
+        })
+    }
+
+    fn standby_of(&self, revision: u32) -> Option<&Deployment> {
+        self.containers.iter().find(|one| one.is_standby() && one.revision() == Some(revision))
     }
 
     /// The state without the replicas that were removed or have drained, and a line about each of the latter.
@@ -115,9 +128,9 @@ impl Group {
 
     /// The containers to copy, because their revisions lack a standby.
     fn missing_standbys(&self) -> impl Iterator<Item = &Deployment> {
-        let has_standby =
-            |revision| self.containers.iter().any(|one| one.is_standby() && one.revision() == Some(revision));
-        self.kept_revisions().filter(move |one| !has_standby(*one)).filter_map(|one| self.source_of(one))
+        self.kept_revisions()
+            .filter(|one| self.standby_of(*one).is_none())
+            .filter_map(|one| self.source_of(one))
     }
 
     /// The containers that the state does not need.
@@ -227,18 +240,13 @@ impl Deployer {
         }
         let mut is_changed = false;
         // These failures must not block the group's later changes.
-        for source in group.missing_standbys() {
-            let revision = source.revision().unwrap_or(0);
-            let created = self.transaction(async |transaction| {
-                transaction.create(&replica::into_standby(self.copy_of(source).await?, name, revision)).await
-            });
-            match created.await {
+        for revision in group.kept_revisions() {
+            match self.provide_standby(&group, revision).await {
                 Err(DeployError::Failed(why)) => {
                     self.reporter.notice(&format!("revision {revision} is not kept: {why}"))
                 }
-                other => drop(other?),
+                other => is_changed |= other?,
             }
-            is_changed = true;
         }
         lock.check()?;
         let removals = group.leftovers().map(async |one| {
@@ -247,7 +255,8 @@ impl Deployer {
                     self.client.stop(&one.id, None).await?;
                 }
                 // A replica may have written to its anonymous volumes.
-                self.client.remove(&one.id, one.is_standby() && one.state == ContainerState::Created).await
+                let is_unused = one.is_standby() && one.state == ContainerState::Created;
+                self.client.remove(&one.id, is_unused && one.label(replica::KEEPS_VOLUMES).is_none()).await
             };
             if let Some(error) =
                 removal.await.err().filter(|error| !matches!(error, ClientError::NotFound { .. }))

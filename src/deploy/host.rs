@@ -42,7 +42,11 @@ impl Host {
 
     /// The directories that the platform mounts in every deployment, with their paths inside.
     pub(super) fn shared_mounts(&self) -> [(PathBuf, &'static str); 2] {
-        [(self.home.join("mcp-data"), "/data"), (self.home.join(".mcp/logs"), "/logs")]
+        [(self.home.join("mcp-data"), "/data"), (self.logs_dir(), "/logs")]
+    }
+
+    pub(super) fn logs_dir(&self) -> PathBuf {
+        self.home.join(".mcp/logs")
     }
 
     /// Whether a path is one of [`Host::shared_mounts`] or below one. Such a directory is created if it is missing.

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::spec::{MountSource, elements, text};
+use super::volume_copy::SafetyCopy;
 use super::{DeployError, Deployer, Intent, random_suffix};
 use crate::checkpoint::data_dir::create_private_dir;
 use crate::lexer::percent::percent_encode;
@@ -57,6 +58,16 @@ pub(super) enum Undo {
     },
     RemoveVolume {
         name: String,
+        transaction: String,
+    },
+    /// Like `RemoveVolume`, also after a launch. A release that cannot refill a volume stops reading at this step.
+    RemoveSafetyCopy {
+        name: String,
+        transaction: String,
+    },
+    /// Puts a volume's data back, unless its copy is removed, which is the next step.
+    RefillVolume {
+        safety: SafetyCopy,
         transaction: String,
     },
     RemoveEmptyDirectory {
@@ -168,24 +179,45 @@ impl Journal {
         Ok(())
     }
 
-    /// Takes the steps, last first, and deletes the journal. It stays if a container cannot be removed.
+    /// Takes the steps, last first, and deletes the journal. It stays if a container cannot be removed, or a volume not be
+    /// refilled.
     pub async fn finish(mut self, deployer: &Deployer) {
         if self.has_launched {
             self.keep_restored_data(deployer);
         }
+        let next = "the next command that changes deployments tries again";
         for step in self.steps.iter().rev() {
+            if let Undo::RefillVolume { safety, transaction } = step
+                && let Err(error) = self.refill(deployer, safety, transaction).await
+            {
+                let SafetyCopy { volume, copy, .. } = safety;
+                return deployer.reporter.notice(&format!(
+                    "{error}; the volume {volume} is incomplete, and its data is in the volume {copy}; {next}"
+                ));
+            }
             match step.run(deployer).await {
                 Ok(()) | Err(ClientError::NotFound { .. }) => {}
                 Err(error) if error.message().is_some() && !matches!(step, Undo::RemoveContainer { .. }) => {
                     deployer.reporter.notice(&format!("cannot clean up: {error}"));
                 }
-                Err(error) => {
-                    let next = "the next command that changes deployments tries again";
-                    return deployer.reporter.notice(&format!("cannot clean up: {error}; {next}"));
-                }
+                Err(error) => return deployer.reporter.notice(&format!("cannot clean up: {error}; {next}")),
             }
         }
         self.delete();
+    }
+
+    async fn refill(
+        &self,
+        deployer: &Deployer,
+        safety: &SafetyCopy,
+        transaction: &str,
+    ) -> Result<(), DeployError> {
+        if !is_own_volume(deployer, &safety.copy, transaction).await? {
+            return Ok(());
+        }
+        // After a kill, any container may have run on the volume.
+        let was_killed = self.id != transaction;
+        Box::pin(deployer.refill_volume(safety, self.has_launched || was_killed)).await
     }
 
     /// Drops the steps that would remove restored data.
@@ -253,7 +285,9 @@ impl Journal {
             return None;
         }
         let is_old = metadata.modified().ok()?.elapsed().is_ok_and(|age| age > UNDO_WITHIN);
-        let has_data = steps.iter().any(|step| matches!(step, Undo::Move { .. } | Undo::RemoveVolume { .. }));
+        let has_data = steps.iter().any(|step| {
+            matches!(step, Undo::Move { .. } | Undo::RemoveVolume { .. } | Undo::RefillVolume { .. })
+        });
         // Completing a replacement would give up a server that worked for one that may not.
         let replaces = completion.iter().flatten().any(|step| matches!(step, Undo::RemoveContainer { .. }));
         let is_unnamed = intent != deployer.intent && !replaces;
@@ -269,6 +303,12 @@ impl Journal {
         let has_moved = steps.iter().any(|step| matches!(step, Undo::Move { .. }));
         Some(Journal { id: String::new(), file, steps, has_launched: has_launched || is_old && has_moved })
     }
+}
+
+/// Whether a volume exists, and this transaction has created it.
+async fn is_own_volume(deployer: &Deployer, name: &str, transaction: &str) -> Result<bool, ClientError> {
+    let described = deployer.client.describe(&format!("/volumes/{}", percent_encode(name))).await?;
+    Ok(described.is_some_and(|volume| volume["Labels"][TRANSACTION_LABEL] == transaction))
 }
 
 /// Renames a file or directory, unless the new name exists.
@@ -329,11 +369,13 @@ impl Undo {
                     client.remove_network(name).await?;
                 }
             }
-            Undo::RemoveVolume { name, transaction } => {
-                if describe("volumes", name, "").await?["Labels"][TRANSACTION_LABEL] == *transaction {
+            Undo::RemoveVolume { name, transaction } | Undo::RemoveSafetyCopy { name, transaction } => {
+                if is_own_volume(deployer, name, transaction).await? {
                     client.remove_volume(name).await?;
                 }
             }
+            // The journal takes this step itself, because it depends on the others.
+            Undo::RefillVolume { .. } => {}
             // A directory with files stays, and so does one that another command's container has mounted meanwhile.
             Undo::RemoveEmptyDirectory { path } => {
                 let (all, own) =

@@ -2,7 +2,7 @@
 //!
 //! * The engine reads and writes the files, through a *copy container* with only that mount. Owners are thus kept
 //!   without root, and the deployment's own container is not locked.
-//! * A copy container is never started, except to read on Podman, whose API loses owners.
+//! * It is started only to read on Podman, whose API loses owners, and for a [copy of a volume](super::volume_copy).
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -88,14 +88,25 @@ async fn create_copy_container(
     image: &str,
     mount: Value,
 ) -> Result<String, DeployError> {
+    let command = ["tar", "-c", "-f", "-", "-C", "/", MOUNT_POINT];
+    create_for_command(transaction, image, vec![mount], &command).await
+}
+
+/// Creates a copy container that runs `command` as root, without a network and a log.
+pub(super) async fn create_for_command(
+    transaction: &mut Transaction<'_>,
+    image: &str,
+    mounts: Vec<Value>,
+    command: &[&str],
+) -> Result<String, DeployError> {
     // The engine would create a volume for each that the image declares.
     let described = super::image::describe(&transaction.deployer.client, image).await?.unwrap_or_default();
     let unused: Value =
         object(&described["Config"]["Volumes"]).into_iter().map(|(path, _)| (path, "")).collect();
     let body = json!({
         "Image": image,
-        "Entrypoint": ["tar"],
-        "Cmd": ["-c", "-f", "-", "-C", "/", MOUNT_POINT],
+        "Entrypoint": command[..1],
+        "Cmd": command[1..],
         "User": "0",
         "WorkingDir": "/",
         "Env": ["LC_ALL=C"],
@@ -103,9 +114,9 @@ async fn create_copy_container(
         "Labels": { "template": "", "managed-by": "", "mcpp.collect": "false" },
         "Healthcheck": { "Test": ["NONE"] },
         "HostConfig": {
-            "Mounts": [mount],
+            "Mounts": mounts,
             "Tmpfs": unused,
-    "NetworkMode": "none",
+            "NetworkMode": "none",
             "LogConfig": { "Type": "none" },
             "SecurityOpt": ["label=disable"],
         },
@@ -175,6 +186,19 @@ pub(super) async fn read<T: Send + 'static>(
     }
 }
 
+/// Whether a container has anything but directories below `path`, or that cannot be found out.
+pub(super) async fn has_files(deployer: &Deployer, container: &str, path: &str) -> bool {
+    let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
+    let search = deployer.in_thread(0, move |_| {
+        let mut archive = tar::Archive::new(ChannelReader::new(receiver));
+        let is_file =
+            |entry: io::Result<tar::Entry<'_, _>>| !entry.is_ok_and(|one| one.header().entry_type().is_dir());
+        archive.entries().map_or(true, |mut all| all.any(is_file))
+    });
+    let downloaded = deployer.client.download(container, &format!("{path}/."), sender).await;
+    search.await || downloaded.is_err()
+}
+
 async fn read_mount(
     deployer: &Deployer,
     id: &str,
@@ -233,15 +257,18 @@ struct Upload {
     root: PathBuf,
 }
 
-/// Fills new volumes, and temporary paths beside the targets, in one pass over the archive. Sparse files take another.
+/// Fills empty volumes, and temporary paths beside the targets, in one pass over the archive. Sparse files take another.
 pub(super) async fn stage(
     transaction: &mut Transaction<'_>,
     archive: &Arc<Archive>,
-    all: &[DataRestore],
+    all: &[&DataRestore],
 ) -> Result<Vec<StagedData>, DeployError> {
     let (deployer, mount_point) = (transaction.deployer, format!("/{MOUNT_POINT}"));
     let (mut staged, mut outputs, mut uploads, mut fillers) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    if all.is_empty() {
+        return Ok(staged);
+    }
     for data in all {
         let (mounted, root) = match &data.target {
             MountSource::Path(target) => {

@@ -1,8 +1,10 @@
-//! Plans a single deployment from a template and flags, with the platform's names, labels, network and variables.
+//! Plans a single deployment from a template and flags.
+//!
+//! It starts from the previous version, or else from the platform's labels, network, mounts and variables.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::configuration::{ConfigValues, Configuration};
 use super::engine_state::EngineState;
@@ -11,11 +13,13 @@ use super::image::{self, Pull, check_reference, split_reference, with_tag};
 use super::limits::{RecordedUsage, format_cpus};
 use super::manifest::NetworkSpec;
 use super::plan::Plan;
-use super::previous_version::{COMMAND, GIVEN_LABEL, IMAGE, OWN_VARIABLES, PreviousVersion};
+use super::previous_version::{
+    COMMAND, GIVEN_LABEL, IMAGE, OWN_VARIABLES, PreviousVersion, USER, is_reserved_label,
+};
 use super::secrets;
 use super::spec::{
-    ContainerSpec, ImageSpec, Limits, MountSource, MountSpec, NetworkAttachment, PortSpec, Readiness,
-    elements, object, platform_labels, text,
+    ContainerSpec, ImageSpec, Limits, MountSource, MountSpec, PortSpec, Readiness, elements, object,
+    platform_labels, text,
 };
 use super::template::{Template, to_variable_text};
 use super::{DeployError, Deployer, random_suffix};
@@ -37,6 +41,8 @@ pub struct DeployRequest {
     pub template_name: String,
     /// The template; empty for a bare image.
     pub template: Template,
+    /// Whether there is no template, which could change a previous version's defaults.
+    pub is_bare_image: bool,
     /// An image in place of the template's.
     pub image: Option<String>,
     /// The container's name.
@@ -45,8 +51,12 @@ pub struct DeployRequest {
     pub values: ConfigValues,
     /// The words before the arguments that the template's settings give.
     pub command: Vec<String>,
-    /// Further paths of the host, each with `INSIDE` or `INSIDE:OPTIONS`.
-    pub volumes: Vec<(String, String)>,
+    /// Further mounts, each with `INSIDE` or `INSIDE:OPTIONS`. A path may be relative.
+    pub volumes: Vec<(MountSource, String)>,
+    /// The user, in place of the image's.
+    pub user: Option<String>,
+    /// Further labels.
+    pub labels: Vec<(String, String)>,
     /// The address on which ports are published; empty for all.
     pub address: String,
     /// The published port.
@@ -57,8 +67,12 @@ pub struct DeployRequest {
     pub transport: Option<String>,
     /// The server's path, if it is not `/mcp`.
     pub path: Option<String>,
-    /// The network to join.
+    /// Existing networks to join.
+    pub networks: Vec<String>,
+    /// The network to join if there is no other. It is created if it is missing.
     pub network: String,
+    /// Whether a server counts as ready although `mcpp status` would call it critical.
+    pub allows_unhealthy: bool,
     /// The given limits.
     pub limits: Limits,
     /// The usage that the other limits follow from.
@@ -81,6 +95,13 @@ struct ImageFacts {
     exposed_port: Option<u16>,
 }
 
+/// The TCP port that an image's `Config` exposes, if there is exactly one.
+fn exposed_port(config: &Value) -> Option<u16> {
+    let exposed = object(&config["ExposedPorts"]);
+    let mut ports = exposed.keys().filter_map(|key| key.strip_suffix("/tcp")?.parse().ok());
+    ports.next().filter(|_| ports.next().is_none())
+}
+
 /// The name of the template that stands for a bare image: `search` for `example.com/team/search:2`.
 pub fn template_name_of(image: &str) -> &str {
     split_reference(image).0.rsplit('/').next().unwrap_or(image)
@@ -96,14 +117,8 @@ impl Deployer {
     pub async fn plan_deployment(&self, request: &DeployRequest) -> Result<Plan, DeployError> {
         let reference = request.image_reference().map_err(DeployError::refused)?;
         let described = image::describe(&self.client, &reference).await?;
-        let exposed =
-            described.as_ref().map(|image| object(&image["Config"]["ExposedPorts"])).unwrap_or_default();
-        let exposed: Vec<u16> =
-            exposed.keys().filter_map(|key| key.strip_suffix("/tcp")?.parse().ok()).collect();
-        let image = ImageFacts {
-            is_present: described.is_some(),
-            exposed_port: exposed.first().copied().filter(|_| exposed.len() == 1),
-        };
+        let exposed_port = described.as_ref().and_then(|image| exposed_port(&image["Config"]));
+        let image = ImageFacts { is_present: described.is_some(), exposed_port };
         let mut plan =
             request.to_plan(reference, &image, &EngineState::read(&self.client).await?, &self.host)?;
         let is_open = plan.containers.iter().flat_map(|one| &one.ports).any(|port| port.address.is_empty());
@@ -123,7 +138,13 @@ impl DeployRequest {
             self.image_reference().map_err(DeployError::refused)?,
             ImageFacts { is_present: true, exposed_port: self.port },
         );
-        self.to_plan(reference, &image, &EngineState::default(), &Host { is_local: false, ..host.clone() })
+        let volumes = self.volumes.iter().filter_map(|(source, _)| source.volume_name());
+        let state = EngineState {
+            networks: self.networks.iter().cloned().collect(),
+            volumes: volumes.map(str::to_owned).collect(),
+            ..EngineState::default()
+        };
+        self.to_plan(reference, &image, &state, &Host { is_local: false, ..host.clone() })
     }
 
     /// The image in place of the template's, which the previous version may have had.
@@ -143,6 +164,10 @@ impl DeployRequest {
         let Some(previous) = self.previous.as_ref().filter(|old| !old.spec.arguments.is_empty()) else {
             return Ok(own);
         };
+        if self.is_bare_image && own.is_empty() {
+            given.extend(previous.was_given(COMMAND).is_none().then(|| COMMAND.to_owned()));
+            return Ok(previous.spec.arguments.clone());
+        }
         let settings = self
             .template
             .properties()
@@ -182,7 +207,7 @@ impl DeployRequest {
         mounts
     }
 
-    fn image_reference(&self) -> Result<String, String> {
+    pub(super) fn image_reference(&self) -> Result<String, String> {
         let tag = self.template.docker_tag.as_ref().map(|tag| to_variable_text(tag, ""));
         let reference = match (self.given_image(), &self.template.docker_image) {
             (Some(image), _) => with_tag(image, "latest"),
@@ -208,22 +233,15 @@ impl DeployRequest {
     ) -> Result<Plan, DeployError> {
         let transport = self.choose_transport().map_err(DeployError::refused)?;
         let previous = self.previous.as_ref().map(|previous| &previous.spec);
-        let inherited = self.previous.iter().flat_map(PreviousVersion::variables).collect();
+        let inherited = self.inherited_variables();
         let values = ConfigValues { inherited, ..self.values.clone() };
-        let Configuration {
-            mut variables,
-            secret_variables,
-            mut given,
-            mounts,
-            arguments,
-            notes,
-            mut problems,
-        } = Configuration::new(&self.template, &values, |path| host.to_absolute(path).display().to_string());
+        let Configuration { variables, secret_variables, mut given, mounts, arguments, notes, mut problems } =
+            Configuration::new(&self.template, &values, |path| host.to_absolute(path).display().to_string());
         let mut plan = Plan { secret_variables, notes, ..Plan::default() };
         let name = self.name.clone().unwrap_or_else(|| generated_name(&self.template_name));
         if state.container(&name).is_some() {
             problems.push(format!(
-                "a container {name} exists; choose another --name, or run `mcpp stop --remove {name}`"
+                "a container {name} exists; choose another --name, or run `mcpp stop --remove {name}`; --strategy rolling updates it"
             ));
         }
         let group = self.name.as_ref().unwrap_or(&self.template_name);
@@ -247,38 +265,148 @@ impl DeployRequest {
                 problems.push(format!("the engine has no image {reference}; load it, or leave out --no-pull"))
             }
         }
-        if !state.networks.contains(&self.network) {
+
+        let mut spec = ContainerSpec {
+            name,
+            image: ImageSpec { reference, ..ImageSpec::default() },
+            variables,
+            readiness: if transport == "sse" { Readiness::AnswersHttp } else { Readiness::ListsTools },
+            checks_health: !self.allows_unhealthy,
+            ..previous.cloned().unwrap_or_else(|| ContainerSpec {
+                // Podman's API has no stop timeout by default, and would kill the server at once.
+                settings: object(
+                    &json!({ "StopTimeout": 10, "HostConfig": { "RestartPolicy": { "Name": "unless-stopped" } } }),
+                ),
+                ..ContainerSpec::default()
+            })
+        };
+        self.set_networks(&mut spec, state, &mut plan, &mut problems);
+        self.set_limits(&mut spec, state, &mut plan, &mut problems);
+        spec.ports = self.choose_ports(self.default_port(&spec, image)).map_err(DeployError::refused)?;
+        self.check_ports(&mut spec.ports, state, host, &mut plan, &mut problems);
+        self.set_own_variables(&mut spec, transport, &mut plan);
+        spec.settings.extend(self.user.iter().map(|user| ("User".to_owned(), json!(user))));
+
+        spec.mounts = self.choose_mounts(self.inherited_mounts(&given), &mounts, host, &mut problems);
+        let volumes = spec.mounts.iter().filter_map(|mount| mount.source.volume_name());
+        let missing = volumes.filter(|name| !state.volumes.contains(*name));
+        plan.notes.extend(missing.map(|name| format!("the volume {name} is new, and starts empty")));
+
+        spec.arguments = self.choose_arguments(arguments, &mut given).map_err(DeployError::refused)?;
+        plan.hides_arguments = previous.is_some_and(|old| old.arguments == spec.arguments);
+        secrets::register_arguments(&spec.arguments);
+        self.set_labels(&mut spec, given, &mut plan);
+
+        if previous.is_none() || state.hides_log_limits {
+            spec.rotate_log(&state.log_driver);
+        }
+        problems.extend(plan.provide_paths(&spec, host, |_| false));
+        plan.containers.push(spec);
+        if problems.is_empty() { Ok(plan) } else { Err(DeployError::Refused(problems)) }
+    }
+
+    /// The previous version, if no template has a say in its successor.
+    fn sole_origin(&self) -> Option<&ContainerSpec> {
+        self.previous.as_ref().filter(|_| self.is_bare_image).map(|previous| &previous.spec)
+    }
+
+    /// The previous version's variables, except those that come from a template or from mcpp.
+    fn inherited_variables(&self) -> BTreeMap<String, String> {
+        let Some(old) = self.sole_origin() else {
+            return self.previous.iter().flat_map(PreviousVersion::given_variables).collect();
+        };
+        let mut variables = old.variables.clone();
+        variables.retain(|name, _| !OWN_VARIABLES.contains(&name.as_str()));
+        variables
+    }
+
+    fn set_networks(
+        &self,
+        spec: &mut ContainerSpec,
+        state: &EngineState,
+        plan: &mut Plan,
+        problems: &mut Vec<String>,
+    ) {
+        for network in &self.networks {
+            spec.join(network);
+            if !state.networks.contains(network) {
+                problems
+                    .push(format!("there is no network {network}; run `docker network create {network}`"));
+            }
+        }
+
+        let lacks_dns = self.balancer_replaces.is_some() && !spec.networks.iter().any(|one| one.has_dns());
+        if spec.networks.is_empty() || lacks_dns {
+            spec.join(&self.network);
+        }
+        if spec.networks.iter().any(|one| one.name == self.network) && !state.networks.contains(&self.network)
+        {
             plan.networks.insert(self.network.clone(), NetworkSpec::default());
         }
+    }
+
+    fn set_limits(
+        &self,
+        spec: &mut ContainerSpec,
+        state: &EngineState,
+        plan: &mut Plan,
+        problems: &mut Vec<String>,
+    ) {
         let mut limits = self.limits;
         plan.notes.extend(
             self.usage.iter().flat_map(|usage| usage.fill(&mut limits, &self.template_name, state.cpus)),
         );
-        if let Some(old) = previous.map(|spec| spec.limits) {
-            limits = Limits {
-                memory: limits.memory.or(old.memory),
-                nano_cpus: limits.nano_cpus.or(old.nano_cpus),
-            };
-        }
-        if let Some((wanted, count)) =
-            limits.nano_cpus.zip(state.cpus).filter(|(wanted, count)| wanted.div_ceil(1_000_000_000) > *count)
+
+        // The engine refuses these beside the new limits.
+        spec.host_settings().retain(|key, _| match key.as_str() {
+            "MemorySwap" => limits.memory.is_none(),
+            "CpuPeriod" | "CpuQuota" => limits.nano_cpus.is_none(),
+            _ => true,
+        });
+        spec.limits.memory = limits.memory.or(spec.limits.memory);
+        spec.limits.nano_cpus = limits.nano_cpus.or(spec.limits.nano_cpus);
+
+        if let Some((wanted, count)) = spec.limits.nano_cpus.zip(state.cpus)
+            && wanted.div_ceil(1_000_000_000) > count
         {
             problems.push(format!(
                 "--cpu {} is more than the engine's {count} CPUs; lower it",
                 format_cpus(wanted)
             ));
         }
-        let configured_port = variables.get("MCP_PORT").and_then(|port| port.parse().ok());
-        let (old_port, old_path) = previous.and_then(ContainerSpec::endpoint).unzip();
-        let mut ports = self
-            .choose_ports(configured_port.or(image.exposed_port).or(old_port))
-            .map_err(DeployError::refused)?;
+    }
+
+    /// The server's port inside the container, if neither a flag nor the template names one.
+    fn default_port(&self, spec: &ContainerSpec, image: &ImageFacts) -> Option<u16> {
+        let configured = spec.variables.get("MCP_PORT").and_then(|port| port.parse().ok());
+        let old = self.previous.as_ref().and_then(|previous| {
+            let port = previous.spec.endpoint()?.0;
+            let follows_image = exposed_port(&previous.image) == Some(port);
+            Some(image.exposed_port.filter(|_| follows_image).unwrap_or(port))
+        });
+        configured.or(old).or(image.exposed_port)
+    }
+
+    /// Leaves a replica only its server's port, and replaces the busy ports that the user has not named.
+    fn check_ports(
+        &self,
+        ports: &mut Vec<PortSpec>,
+        state: &EngineState,
+        host: &Host,
+        plan: &mut Plan,
+        problems: &mut Vec<String>,
+    ) {
         if self.balancer_replaces.is_some() {
-            let omitted = ports.drain(1..).map(|port| port.container_port);
+            let held = Vec::from_iter(
+                self.previous.iter().flat_map(|old| &old.holdings.ports).map(|one| one.container_port),
+            );
+            let omitted =
+                ports.drain(1..).map(|port| port.container_port).filter(|port| !held.contains(port));
             plan.notes.extend(omitted.map(|port| {
                 format!("port {port} is not published, because a balancer has only the server's")
             }));
         }
+
         let leaving: Vec<&str> = self.balancer_replaces.iter().flatten().map(String::as_str).collect();
         for (at, port) in ports.iter_mut().enumerate() {
             let Some(holder) = state.port_holder(port, host, &leaving) else { continue };
@@ -290,10 +418,28 @@ impl DeployRequest {
                 plan.notes.push(format!("{busy}, so a free one is published"));
             }
         }
-        let port = ports[0].container_port.to_string();
-        let own = [("0.0.0.0", "--host"), (transport, "--transport"), (&port, "--port PORT:INSIDE")];
-        for (name, (value, flag)) in OWN_VARIABLES.into_iter().zip(own) {
-            let replaced = variables.insert(name.to_owned(), value.to_owned()).filter(|old| old != value);
+    }
+
+    /// Sets [`OWN_VARIABLES`]. The copy of a container without a template gets only those whose values are named.
+    fn set_own_variables(&self, spec: &mut ContainerSpec, transport: &str, plan: &mut Plan) {
+        let port = spec.ports[0].container_port;
+        let has_moved =
+            self.sole_origin().and_then(ContainerSpec::endpoint).is_some_and(|(old, _)| old != port);
+        let own = [
+            ("0.0.0.0", false, "--host"),
+            (transport, self.transport.is_some(), "--transport"),
+            (&port.to_string(), has_moved, "--port PORT:INSIDE"),
+        ];
+
+        for (name, (value, is_named, flag)) in OWN_VARIABLES.into_iter().zip(own) {
+            if let Some(old) = self.sole_origin().filter(|_| !is_named) {
+                if let Some(value) = old.variables.get(name) {
+                    spec.variables.entry(name.to_owned()).or_insert_with(|| value.clone());
+                }
+                continue;
+            }
+            let replaced =
+                spec.variables.insert(name.to_owned(), value.to_owned()).filter(|old| old != value);
             if self
                 .values
                 .config
@@ -304,42 +450,47 @@ impl DeployRequest {
                 plan.notes.push(format!("{name} is {value}, not the given value; use {flag}"));
             }
         }
-        let mut labels = platform_labels(&self.template_name);
+    }
+
+    /// Renews mcpp's labels, and adds the user's. `given` has the variables and the command that the user has given.
+    fn set_labels(&self, spec: &mut ContainerSpec, mut given: BTreeSet<String>, plan: &mut Plan) {
+        let previous = self.previous.as_ref();
+        let listed = spec.labels.get(secrets::LABEL).into_iter().flat_map(|all| all.split(','));
+        plan.secret_variables
+            .extend(listed.filter(|name| spec.variables.contains_key(*name)).map(str::to_owned));
+
+        spec.labels.retain(|key, _| !is_reserved_label(key));
+        spec.labels.extend(self.labels.iter().cloned().chain(platform_labels(&self.template_name)));
+
         let unmarked = plan.secret_variables.iter().filter(|name| !secrets::is_secret(name, ""));
         let unmarked = Vec::from_iter(unmarked.map(String::as_str)).join(",");
-        labels.extend((!unmarked.is_empty()).then(|| (secrets::LABEL.to_owned(), unmarked)));
+        spec.labels.extend((!unmarked.is_empty()).then(|| (secrets::LABEL.to_owned(), unmarked)));
+
+        let old_path = previous.and_then(|old| old.spec.endpoint()).map(|(_, path)| path);
         let path = self.path.as_deref().or(old_path.filter(|path| !path.is_empty()));
-        labels.extend(path.map(|path| (probe::LABEL.to_owned(), path.to_owned())));
-        let mounts = self.choose_mounts(self.inherited_mounts(&given), &mounts, host, &mut problems);
-        let arguments = self.choose_arguments(arguments, &mut given).map_err(DeployError::refused)?;
-        plan.hides_arguments = previous.is_some_and(|old| old.arguments == arguments);
+        spec.labels.extend(path.map(|path| (probe::LABEL.to_owned(), path.to_owned())));
+
         if self.balancer_replaces.is_some() {
-            given.extend(values.inherited.into_keys().chain(self.given_image().map(|_| IMAGE.to_owned())));
-            labels.insert(GIVEN_LABEL.to_owned(), Vec::from_iter(given).join(","));
+            let flags = [
+                (IMAGE, self.image.is_some()),
+                (USER, self.user.is_some()),
+                ("MCP_TRANSPORT", self.transport.is_some() || self.inherited_transport().is_some()),
+            ];
+            given.extend(
+                flags.into_iter().filter(|(_, is_given)| *is_given).map(|(entry, _)| entry.to_owned()),
+            );
+            given.extend(previous.into_iter().flat_map(PreviousVersion::given).map(str::to_owned));
+            given.extend(previous.into_iter().flat_map(|old| old.given_variables().into_keys()));
+            spec.labels.insert(GIVEN_LABEL.to_owned(), Vec::from_iter(given).join(","));
         }
-        let mut spec = ContainerSpec {
-            name,
-            image: ImageSpec { reference, ..ImageSpec::default() },
-            variables,
-            arguments,
-            labels,
-            group_state: None,
-            was_crashing: false,
-            ports,
-            mounts,
-            networks: vec![NetworkAttachment { name: self.network.clone(), ..NetworkAttachment::default() }],
-            limits,
-            readiness: if transport == "sse" { Readiness::AnswersHttp } else { Readiness::ListsTools },
-            // Podman's API has no stop timeout by default, and would kill the server at once.
-            settings: object(
-                &json!({ "StopTimeout": 10, "HostConfig": { "RestartPolicy": { "Name": "unless-stopped" } } }),
-            ),
-        };
-        secrets::register_arguments(&spec.arguments);
-        spec.rotate_log(&state.log_driver);
-        problems.extend(plan.provide_paths(&spec, host, |_| false));
-        plan.containers.push(spec);
-        if problems.is_empty() { Ok(plan) } else { Err(DeployError::Refused(problems)) }
+    }
+
+    /// The previous version's transport, unless that was a template's default.
+    fn inherited_transport(&self) -> Option<&str> {
+        let previous = self.previous.as_ref()?;
+        let transport = previous.spec.variables.get("MCP_TRANSPORT")?;
+        let is_default = || self.template.transport.default.as_deref().unwrap_or("http") == transport;
+        previous.was_given("MCP_TRANSPORT").unwrap_or_else(|| !is_default()).then_some(transport)
     }
 
     fn choose_transport(&self) -> Result<&str, String> {
@@ -349,7 +500,8 @@ impl DeployRequest {
             usable.extend(TRANSPORTS);
         }
         usable.retain(|transport| *transport != "stdio");
-        match self.transport.as_deref().or(settings.default.as_deref()).unwrap_or("http") {
+        let inherited = self.inherited_transport().filter(|transport| usable.contains(transport));
+        match self.transport.as_deref().or(inherited).or(settings.default.as_deref()).unwrap_or("http") {
             "stdio" if usable.is_empty() => {
                 Err(format!("{name} supports only stdio, so its client has to start it"))
             }
@@ -395,8 +547,8 @@ impl DeployRequest {
         Ok(pairs.into_iter().map(to_spec).collect())
     }
 
-    /// The platform's mounts, then those of the previous version, the settings and `--volumes`. A later one replaces one
-    /// with its target.
+    /// The mounts of the previous version or else the platform's, then the template's, the settings' and `--volumes`. A
+    /// given one replaces one with its target.
     fn choose_mounts(
         &self,
         inherited: Vec<MountSpec>,
@@ -406,6 +558,9 @@ impl DeployRequest {
     ) -> Vec<MountSpec> {
         let mut all = Vec::from(host.shared_mounts().map(|(path, target)| (path, target.to_owned())));
         let data = all[0].0.clone();
+        if self.previous.is_some() {
+            all.clear();
+        }
         for (name, property) in
             self.template.properties().filter(|(name, _)| name.to_lowercase().contains("directories"))
         {
@@ -420,33 +575,36 @@ impl DeployRequest {
             all.extend(targets.iter().enumerate().map(|(at, target)| (source(at), text(target))));
         }
         let defaults = all.len();
+        let mut all = Vec::from_iter(all.into_iter().map(|(path, inside)| (MountSource::Path(path), inside)));
         all.extend(
             of_settings
                 .iter()
-                .chain(&self.volumes)
-                .map(|(path, inside)| (host.to_absolute(path), inside.clone())),
+                .map(|(path, inside)| (MountSource::Path(host.to_absolute(path)), inside.clone())),
         );
-        let mut mounts = inherited.clone();
-        for (at, (path, inside)) in all.into_iter().enumerate() {
+        all.extend(self.volumes.iter().map(|(source, inside)| match source {
+            MountSource::Path(path) => {
+                (MountSource::Path(host.to_absolute(&path.to_string_lossy())), inside.clone())
+            }
+            volume => (volume.clone(), inside.clone()),
+        }));
+
+        let held = self.previous.iter().flat_map(|previous| &previous.holdings.volumes);
+        let taken = Vec::from_iter(inherited.iter().chain(held).map(|mount| mount.target.clone()));
+        let mut mounts = inherited;
+        for (at, (source, inside)) in all.into_iter().enumerate() {
             let (target, options) = inside.split_once(':').unwrap_or((&inside, ""));
             let options: Vec<String> =
                 options.split(',').filter(|one| !matches!(*one, "" | "rw")).map(str::to_owned).collect();
             let target = target.trim_end_matches('/');
             if !target.starts_with('/') || options.iter().any(|one| !matches!(one.as_str(), "ro" | "z" | "Z"))
             {
-                problems
-                    .push(format!("cannot mount {} at '{inside}'; write /PATH or /PATH:ro", path.display()));
+                problems.push(format!("cannot mount {source} at '{inside}'; write /PATH or /PATH:ro"));
             }
-            if at < defaults && inherited.iter().any(|mount| mount.target == target) {
+            if at < defaults && taken.iter().any(|other| other == target) {
                 continue;
             }
             mounts.retain(|mount| mount.target != target);
-            mounts.push(MountSpec {
-                source: MountSource::Path(path),
-                target: target.to_owned(),
-                options,
-                subpath: None,
-            });
+            mounts.push(MountSpec::new(source, target, options));
         }
         mounts
     }

@@ -44,8 +44,10 @@ pub struct DataRestore {
     pub section: usize,
     /// Its extent.
     pub summary: SectionSummary,
-    /// A path, or a volume that does not exist yet.
+    /// A path or a volume.
     pub target: MountSource,
+    /// For a volume that exists: the new one that gets its present data.
+    pub safety_copy: Option<String>,
     /// Where the data that is at the path moves to.
     pub previous: Option<PathBuf>,
     /// Whether the path may have data. Otherwise it is missing or an empty directory.

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::DeployError;
-
 use super::spec::{ContainerSpec, Readiness};
+use super::{DeployError, health_check};
 use crate::config::units::Interval;
 use crate::platform::deployment::ContainerState;
 use crate::platform::mcp::{McpError, ToolListing};
@@ -52,6 +51,24 @@ pub(super) async fn wait_until_ready(
     listed: Option<&Deployment>,
     timeout: Duration,
 ) -> Result<Launched, DeployError> {
+    let began = Instant::now();
+    let launched = wait_until_serving(client, spec, listed, timeout).await?;
+    if let Some(container) = listed.filter(|_| spec.checks_health && spec.readiness != Readiness::Created)
+        && let Some(why) =
+            health_check::wait(client, &container.id, timeout.saturating_sub(began.elapsed())).await?
+    {
+        let log = client.last_lines(&container.id, LOG_LINES).await;
+        return Err(DeployError::NotReady { why: format!("{} {why}", spec.name), log });
+    }
+    Ok(launched)
+}
+
+async fn wait_until_serving(
+    client: &Client,
+    spec: &ContainerSpec,
+    listed: Option<&Deployment>,
+    timeout: Duration,
+) -> Result<Launched, DeployError> {
     let (name, began, mut probe_timeout) = (&spec.name, Instant::now(), FIRST_PROBE_TIMEOUT);
     let removed = || DeployError::Failed(format!("{name} was removed while it started"));
     let mut container = listed.ok_or_else(removed)?.clone();
@@ -75,6 +92,14 @@ pub(super) async fn wait_until_ready(
             _ => prober.list_tools(&container, None).await,
         };
         let tried = match probed {
+            Ok((_, listing)) if spec.checks_health && prober.offers_nothing(&listing).await => {
+                if began.elapsed() >= timeout {
+                    break format!(
+                        "{name} offers no tools, resources or prompts; check its settings, or add --force"
+                    );
+                }
+                Vec::new()
+            }
             Ok(found) => {
                 // The server may have started after the try at its published port, which is the address to show.
                 let (url, listing) = match spec.ports.is_empty() {

@@ -62,6 +62,7 @@ pub fn render(
     host: &Host,
     drain: Duration,
 ) -> Result<Rendered, DeployError> {
+    let request = &DeployRequest { network: compose::DEFAULT_NETWORK.to_owned(), ..request.clone() };
     let mut plan = request.to_portable_plan(host)?;
     let mut server = plan.containers.remove(0);
     let (instances, policy) = match group.map(|group| &group.strategy) {
@@ -94,6 +95,15 @@ pub fn render(
     let workload = Workload { name, template, server, secrets, instances, policy, drain, is_exclusive };
     let documents = match target {
         RenderTarget::Kubernetes(namespace) => {
+            let flags = [
+                ("--network", !request.networks.is_empty()),
+                ("--user", request.user.is_some()),
+                ("--label", !request.labels.is_empty()),
+            ];
+            let ignored = flags.into_iter().filter(|(_, is_given)| *is_given);
+            plan.notes.extend(
+                ignored.map(|(flag, _)| format!("the file leaves out {flag}; edit the pod's template")),
+            );
             kubernetes::manifests(&workload, namespace, host, &mut plan.notes)
         }
         RenderTarget::Compose => vec![compose::file(&workload, group, &mut plan.notes)],

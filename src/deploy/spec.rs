@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use crate::event::is_container_id;
 use crate::platform::deployment::TEMPLATE;
 use crate::platform::group::GROUP;
 use crate::platform::probe;
@@ -47,6 +48,9 @@ pub struct ContainerSpec {
     /// Whether it was in a crash loop during its backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_crashing: bool,
+    /// Whether it is ready only while `mcpp status` would not call it critical.
+    #[serde(skip)]
+    pub checks_health: bool,
 }
 
 /// An image.
@@ -80,10 +84,13 @@ pub struct MountSpec {
     pub source: MountSource,
     /// The path inside the container.
     pub target: String,
-    /// `ro`, SELinux's `z` or `Z`, and a propagation such as `rslave`.
+    /// The options of `--volume`, such as `ro`, SELinux's `z` or a propagation.
     pub options: Vec<String>,
     /// The part of a volume that is mounted, if not all.
     pub subpath: Option<String>,
+    /// Its element of `HostConfig.Mounts`, if it was made with `--mount`, which has further options.
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub requested: Map<String, Value>,
 }
 
 /// Where a mount's data is stored.
@@ -105,6 +112,9 @@ pub struct NetworkAttachment {
     pub aliases: Vec<String>,
     /// Its fixed addresses, as in `IPAMConfig` of the engine's API.
     pub addresses: Map<String, Value>,
+    /// Its other settings, as in the engine's `EndpointSettings`.
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub settings: Map<String, Value>,
 }
 
 /// Resource limits; `None` is unlimited.
@@ -141,6 +151,13 @@ impl MountSource {
         }
     }
 
+    pub(super) fn volume_name(&self) -> Option<&str> {
+        match self {
+            MountSource::Path(_) => None,
+            MountSource::Volume(name) => Some(name),
+        }
+    }
+
     /// Whether `other` is this source or a path below it.
     pub(super) fn contains(&self, other: &MountSource) -> bool {
         match (self, other) {
@@ -170,9 +187,55 @@ impl fmt::Display for MountSource {
     }
 }
 
+impl MountSpec {
+    pub(super) fn new(source: MountSource, target: &str, options: Vec<String>) -> MountSpec {
+        MountSpec { source, target: target.to_owned(), options, subpath: None, requested: Map::new() }
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        self.options.iter().any(|option| option == "ro")
+    }
+
+    /// Whether the engine has made and named its volume for one container.
+    pub(super) fn is_anonymous(&self) -> bool {
+        matches!(&self.source, MountSource::Volume(name) if is_container_id(name))
+    }
+
+    /// Its element of `HostConfig.Binds`, which alone has SELinux's options; `None` if it needs `HostConfig.Mounts`.
+    fn to_bind(&self) -> Option<String> {
+        let source = self.source.to_name();
+        let has_colon = source.contains(':') || self.target.contains(':');
+        let bind = format!("{source}:{}:{}", self.target, self.options.join(","));
+        (!has_colon && self.subpath.is_none() && self.requested.is_empty())
+            .then(|| bind.trim_end_matches(':').to_owned())
+    }
+
+    /// Its element of `HostConfig.Mounts`.
+    fn to_engine(&self) -> Value {
+        let mut mount = self.requested.clone();
+        mount.extend(object(&self.source.to_engine(&self.target, self.is_read_only())));
+        if let Some(path) = &self.subpath {
+            mount.entry("VolumeOptions").or_insert_with(|| json!({ "Subpath": path }));
+        }
+        Value::Object(mount)
+    }
+}
+
 impl NetworkAttachment {
+    pub(super) fn new(name: &str) -> NetworkAttachment {
+        NetworkAttachment { name: name.to_owned(), ..NetworkAttachment::default() }
+    }
+
+    /// Whether containers find each other by name in it.
+    pub(super) fn has_dns(&self) -> bool {
+        self.name != DEFAULT_BRIDGE
+    }
+
     pub(super) fn to_endpoint(&self) -> Value {
-        json!({ "Aliases": (!self.aliases.is_empty()).then_some(&self.aliases), "IPAMConfig": (!self.addresses.is_empty()).then_some(&self.addresses) })
+        let mut endpoint = Value::Object(self.settings.clone());
+        endpoint["Aliases"] = json!((!self.aliases.is_empty()).then_some(&self.aliases));
+        endpoint["IPAMConfig"] = json!((!self.addresses.is_empty()).then_some(&self.addresses));
+        endpoint
     }
 }
 
@@ -187,6 +250,26 @@ impl ContainerSpec {
     /// The name of its group.
     pub(super) fn group(&self) -> Option<&str> {
         self.labels.get(GROUP).map(String::as_str)
+    }
+
+    /// Its `HostConfig`, apart from what has fields of its own.
+    pub(super) fn host_settings(&mut self) -> &mut Map<String, Value> {
+        let host = self.settings.entry("HostConfig").or_insert(Value::Null);
+        if !host.is_object() {
+            *host = json!({});
+        }
+        host.as_object_mut().expect("it was made an object")
+    }
+
+    pub(super) fn mount_at(&self, target: &str) -> Option<&MountSpec> {
+        self.mounts.iter().find(|mount| Path::new(&mount.target) == Path::new(target))
+    }
+
+    /// Joins a network, unless it is in it.
+    pub(super) fn join(&mut self, network: &str) {
+        if self.networks.iter().all(|own| own.name != network) {
+            self.networks.push(NetworkAttachment::new(network));
+        }
     }
 
     /// The settings of `HostConfig` by which it joins another container's namespaces, each with that one's id or name.
@@ -221,18 +304,10 @@ impl ContainerSpec {
             bindings.entry(key).or_default().push(json!({ "HostIp": port.address, "HostPort": number }));
         }
         let (mut binds, mut mounts) = (Vec::new(), elements(&host["Mounts"]).to_vec());
-        for MountSpec { source, target, options, subpath } in &self.mounts {
-            // Only `Binds` has SELinux's options, and only `Mounts` allows a colon or a subpath.
-            if source.to_name().contains(':') || target.contains(':') || subpath.is_some() {
-                let mut mount = source.to_engine(target, options.iter().any(|option| option == "ro"));
-                mount["VolumeOptions"] = json!(subpath.as_ref().map(|path| json!({ "Subpath": path })));
-                mounts.push(mount);
-            } else {
-                binds.push(
-                    format!("{}:{target}:{}", source.to_name(), options.join(","))
-                        .trim_end_matches(':')
-                        .to_owned(),
-                );
+        for mount in &self.mounts {
+            match mount.to_bind() {
+                Some(bind) => binds.push(bind),
+                None => mounts.push(mount.to_engine()),
             }
         }
         (host["Binds"], host["Mounts"], host["PortBindings"]) =
@@ -262,9 +337,7 @@ impl ContainerSpec {
 
     /// Limits the size of the log, unless its driver or its options do. `driver` is the engine's default.
     pub(super) fn rotate_log(&mut self, driver: &str) {
-        let Value::Object(host) = self.settings.entry("HostConfig").or_insert_with(|| json!({})) else {
-            return;
-        };
+        let host = self.host_settings();
         let log = host.get("LogConfig").unwrap_or(&Value::Null);
         let (driver, mut options) = (log["Type"].as_str().unwrap_or(driver), object(&log["Config"]));
         if matches!(driver, "json-file" | "k8s-file") && !options.contains_key("max-size") {
@@ -273,8 +346,8 @@ impl ContainerSpec {
         }
     }
 
-    /// Converts the engine's description of a container, without what belongs only to that instance.
-    pub(super) fn from_engine(described: &Value, readiness: Readiness) -> ContainerSpec {
+    /// Converts the engine's descriptions of a container and its image, without what belongs only to that instance.
+    pub(super) fn from_engine(described: &Value, image: &Value, readiness: Readiness) -> ContainerSpec {
         let (mut config, mut host) = (object(&described["Config"]), object(&described["HostConfig"]));
         let id = text(&described["Id"]);
         let is_own_id = |name: &str| name.len() == 12 && id.starts_with(name);
@@ -299,15 +372,12 @@ impl ContainerSpec {
                 .iter()
                 .filter_map(|mount| mount_from_engine(mount, described))
                 .collect(),
-            networks: Vec::new(),
             limits: Limits {
                 memory: take(&mut host, "Memory").as_u64().filter(|bytes| *bytes > 0),
                 nano_cpus: take(&mut host, "NanoCpus").as_u64().filter(|cpus| *cpus > 0),
             },
             readiness,
-            settings: Map::new(),
-            group_state: None,
-            was_crashing: false,
+            ..ContainerSpec::default()
         };
         spec.mounts.sort_by(|a, b| a.target.cmp(&b.target));
         let mode = text(&described["HostConfig"]["NetworkMode"]);
@@ -318,9 +388,21 @@ impl ContainerSpec {
                 aliases.retain(|alias| !is_own_id(alias) && name != DEFAULT_BRIDGE);
                 let mut addresses = object(&endpoint["IPAMConfig"]);
                 addresses.retain(|_, address| is_set(address));
-                spec.networks.push(NetworkAttachment { name, aliases, addresses });
+                // The other members are the results of a start.
+                let mut settings = object(&endpoint);
+                settings.retain(|key, value| {
+                    matches!(key.as_str(), "Links" | "DriverOpts" | "GwPriority") && is_set(value)
+                });
+                spec.networks.push(NetworkAttachment { name, aliases, addresses, settings });
             }
-            spec.networks.sort_by_key(|network| network.name != mode);
+            let primary = if mode == "default" { DEFAULT_BRIDGE } else { &mode };
+            spec.networks.sort_by_key(|network| network.name != primary);
+        }
+        // Docker reports `--entrypoint ""` like an entry point that was not given.
+        if elements(&described["Config"]["Entrypoint"]).is_empty()
+            && !elements(&image["Config"]["Entrypoint"]).is_empty()
+        {
+            config.insert("Entrypoint".into(), json!([""]));
         }
         config.retain(|key, value| is_set(value) && (key != "Hostname" || !is_own_id(&text(value))));
         config.insert("HostConfig".into(), portable_host_settings(host, spec.limits));
@@ -344,19 +426,31 @@ fn ports_from_engine(bindings: &Value) -> Vec<PortSpec> {
 }
 
 fn mount_from_engine(mount: &Value, container: &Value) -> Option<MountSpec> {
-    let (source, target) = (MountSource::from_engine(mount)?, text(&mount["Destination"]));
-    let mut options = Vec::from_iter((mount["RW"] == false).then(|| "ro".to_owned()));
+    let source = MountSource::from_engine(mount)?;
+    let target = text(&mount["Destination"]);
+    let host = &container["HostConfig"];
+    let is_target = |path: &str| Path::new(path) == Path::new(&target);
+
+    // The description of a mount has only some of the options that were asked for.
+    let binds = texts(&host["Binds"]);
+    let bound = binds
+        .iter()
+        .find_map(|bind| bind.split_once(':')?.1.split_once(':').filter(|(path, _)| is_target(path)));
+    let mut options = Vec::from_iter(bound.iter().flat_map(|(_, all)| all.split(',')).map(str::to_owned));
+    let mut described = Vec::from_iter((mount["RW"] == false).then(|| "ro".to_owned()));
     if matches!(source, MountSource::Path(_)) {
-        options.extend(
-            text(&mount["Mode"]).split(',').filter(|option| matches!(*option, "z" | "Z")).map(str::to_owned),
+        described.extend(
+            text(&mount["Mode"]).split(',').filter(|one| matches!(*one, "z" | "Z")).map(str::to_owned),
         );
-        options.extend(
-            Some(text(&mount["Propagation"])).filter(|mode| !matches!(mode.as_str(), "" | "rprivate")),
-        );
+        described.push(text(&mount["Propagation"]));
     }
-    let requested = elements(&container["HostConfig"]["Mounts"]).iter().find(|one| one["Target"] == *target);
+    described.retain(|option| !options.contains(option));
+    options.extend(described);
+    options.retain(|option| !matches!(option.as_str(), "" | "rw" | "rprivate" | "rbind"));
+
+    let requested = elements(&host["Mounts"]).iter().find(|one| is_target(&text(&one["Target"])));
     let subpath = requested.map(|one| text(&one["VolumeOptions"]["Subpath"])).filter(|path| !path.is_empty());
-    Some(MountSpec { source, target, options, subpath })
+    Some(MountSpec { source, target, options, subpath, requested: requested.map(object).unwrap_or_default() })
 }
 
 /// Removes what the spec has elsewhere, and what an engine reports but does not accept.
@@ -365,8 +459,9 @@ fn portable_host_settings(mut host: Map<String, Value>, limits: Limits) -> Value
     let has_swappiness =
         limits.memory.is_some() || host.get("Runtime").is_none_or(|runtime| runtime != "oci");
     host.retain(|key, value| match key.as_str() {
-        "Binds" | "VolumesFrom" | "ContainerIDFile" | "ConsoleSize" | "MaskedPaths" | "ReadonlyPaths"
-        | "Links" => false,
+        "Binds" | "VolumesFrom" | "ContainerIDFile" | "ConsoleSize" => false,
+        // They are the engine's defaults, unless `systempaths=unconfined` has emptied them.
+        "MaskedPaths" | "ReadonlyPaths" => *value == json!([]),
         "CpuPeriod" | "CpuQuota" => limits.nano_cpus.is_none(),
         "Runtime" => *value != "oci" && *value != "runc",
         "PidMode" | "UTSMode" => *value != "private" && is_set(value),
@@ -375,6 +470,16 @@ fn portable_host_settings(mut host: Map<String, Value>, limits: Limits) -> Value
     });
     if let Some(Value::Array(mounts)) = host.get_mut("Mounts") {
         mounts.retain(|mount| mount["Type"] != "bind" && mount["Type"] != "volume");
+    }
+    // The engine reports `--link db:alias` as `/db:/NAME/alias`.
+    for link in host.get_mut("Links").and_then(Value::as_array_mut).into_iter().flatten() {
+        if let Some((other, alias)) = text(link).split_once(':') {
+            *link = json!(format!(
+                "{}:{}",
+                other.trim_start_matches('/'),
+                alias.rsplit('/').next().unwrap_or(alias)
+            ));
+        }
     }
     for limit in host.get_mut("Ulimits").and_then(Value::as_array_mut).into_iter().flatten() {
         if let Some(name) = limit.get_mut("Name") {

@@ -11,6 +11,7 @@ use super::group_lock::GroupLock;
 use super::journal::{Journal, TRANSACTION_LABEL, Undo, rename_to_new};
 use super::manifest::{NetworkSpec, VolumeSpec};
 use super::spec::{ContainerSpec, MountSource};
+use super::volume_copy::SafetyCopy;
 use super::{DeployError, Deployer, subnets};
 
 use crate::lexer::percent::percent_encode;
@@ -133,13 +134,34 @@ impl Transaction<'_> {
 
     /// Creates a volume. Fails if another program has done so since the plan was made.
     pub async fn create_volume(&mut self, name: &str, spec: &VolumeSpec) -> Result<(), DeployError> {
+        let undo = Undo::RemoveVolume { name: name.to_owned(), transaction: self.journal.id.clone() };
+        self.create_recorded_volume(name, spec, undo).await
+    }
+
+    /// Creates the volume for a safety copy. It has none of the original's labels, by which Compose would take it for its own.
+    pub async fn create_safety_volume(&mut self, name: &str) -> Result<(), DeployError> {
+        let undo = Undo::RemoveSafetyCopy { name: name.to_owned(), transaction: self.journal.id.clone() };
+        self.create_recorded_volume(name, &VolumeSpec::default(), undo).await
+    }
+
+    /// Announces that a volume with a complete safety copy is about to change.
+    pub fn announce_overwrite(&mut self, safety: &SafetyCopy) -> Result<(), DeployError> {
+        self.record(Undo::RefillVolume { safety: safety.clone(), transaction: self.journal.id.clone() })
+    }
+
+    async fn create_recorded_volume(
+        &mut self,
+        name: &str,
+        spec: &VolumeSpec,
+        undo: Undo,
+    ) -> Result<(), DeployError> {
         let client = &self.deployer.client;
         if client.describe(&format!("/volumes/{}", percent_encode(name))).await?.is_some() {
             return Err(DeployError::Failed(format!("the volume {name} has appeared meanwhile; try again")));
         }
-        let (mut spec, transaction) = (spec.clone(), self.journal.id.clone());
-        spec.labels.insert(TRANSACTION_LABEL.to_owned(), transaction.clone());
-        self.record(Undo::RemoveVolume { name: name.to_owned(), transaction })?;
+        let mut spec = spec.clone();
+        spec.labels.insert(TRANSACTION_LABEL.to_owned(), self.journal.id.clone());
+        self.record(undo)?;
         let created = client.create_volume(spec.to_create_body(name)).await;
         created.map_err(|error| DeployError::from_engine(&format!("create the volume {name}"), &error))
     }

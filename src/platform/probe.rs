@@ -270,7 +270,7 @@ impl Prober {
                     .map(|tool| &tool.name)
                     .filter(|name| (1..=MAX_NAME_BYTES).contains(&name.len()));
                 let names = names.take(MAX_NAMES).cloned().collect();
-                let offers_nothing = offer.tools.is_empty() && self.has_only_tools(&offer).await;
+                let offers_nothing = self.offers_nothing(&offer).await;
                 Some(Ok(Probe {
                     mode: self.mode,
                     tools: Some(offer.tools.len()),
@@ -293,7 +293,11 @@ impl Prober {
         }
     }
 
-    async fn has_only_tools(&self, listing: &ToolListing) -> bool {
+    /// Whether the server of a listing has no tools, resources or prompts.
+    pub async fn offers_nothing(&self, listing: &ToolListing) -> bool {
+        if !listing.tools.is_empty() {
+            return false;
+        }
         let mut session = McpSession::new(&listing.endpoint);
         let asked = async { session.open().await.is_ok() && session.has_only_tools().await };
         let answer = tokio::time::timeout(self.timeout, asked).await;

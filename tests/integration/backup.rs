@@ -60,7 +60,10 @@ fn only_force_replaces_and_the_old_data_is_kept() {
             .assert_stderr_contains("mcp-data has data; add --force");
         site.mcpp("restore b.tar.gz --force --keep-data").output().assert_code(0);
         assert_eq!(site.files(), files);
-        site.mcpp("restore b.tar.gz --force")
+        let shared = site.mcpp("restore b.tar.gz --force").output().assert_code(1);
+        shared.assert_stderr_contains(&format!("would also change the data of {}-b;", site.name));
+        assert_eq!(site.files(), files);
+        site.mcpp("restore b.tar.gz SITE-a SITE-b --force")
             .output()
             .assert_code(0)
             .assert_stderr_contains(".before-restore-");
@@ -400,12 +403,119 @@ fn volumes_files_and_the_settings_of_other_tools_return() {
         site.mcpp("restore b.tar.gz --force")
             .output()
             .assert_code(0)
-            .assert_stderr_contains("stays as it is");
+            .assert_stderr_contains("is kept in the volume");
         assert_eq!(state().0, before.0);
-        // The present data is in the new volume.
         site.shell("echo three >/db/file");
         site.mcpp("restore b.tar.gz --force --keep-data").output().assert_code(0);
         assert_eq!(site.shell("cat /db/file"), "three");
+    }
+}
+
+/// A site whose only deployment has the volume `SITE`, with a backup and with other data since.
+fn with_damaged_volume(engine: Engine) -> (Site, String) {
+    let site = Site::guarded(engine);
+    site.mcpp("deploy SITE --name SITE -v SITE:/db").output().assert_code(0);
+    site.shell(&format!("cd /db && {FILL}"));
+    site.mcpp("backup SITE --include-data -o b.tar.gz").output().assert_code(0);
+    let saved = volume_files(&site, &site.name);
+    site.shell("cd /db && echo damaged >blob && echo new >.hidden && rm far && chmod 700 .");
+    (site, saved)
+}
+
+fn volume_files(site: &Site, volume: &str) -> String {
+    let script =
+        "cd /db; { find . -exec stat -c '%N %A %u %g' {} +; find . -type f -exec md5sum {} +; } | sort";
+    site.engine.cli([
+        "run",
+        "--rm",
+        "--network=none",
+        "-v",
+        &format!("{volume}:/db"),
+        BUSYBOX,
+        "sh",
+        "-c",
+        script,
+    ])
+}
+
+fn volumes_with(site: &Site, infix: &str) -> Vec<String> {
+    let all = site.engine.cli(["volume", "ls", "-q"]);
+    all.lines()
+        .filter(|name| name.starts_with(&format!("{}-{infix}-", site.name)))
+        .map(str::to_owned)
+        .collect()
+}
+
+#[test]
+#[ignore = "needs docker, podman"]
+fn a_volume_is_restored_under_its_name_and_its_other_users_are_asked_for() {
+    for engine in [docker(), podman()] {
+        let (site, saved) = with_damaged_volume(engine);
+        let name = &site.name;
+        let damaged = volume_files(&site, name);
+        let reader = format!(
+            "run -d --stop-signal=KILL --name={name}-b --label=site={name} --network=none -v {name}:/db:ro"
+        );
+        site.engine.cli(reader.split(' ').chain([BUSYBOX, "sleep", "999"]));
+
+        let refused = site.mcpp("restore b.tar.gz --force").output().assert_code(1);
+        refused.assert_stderr_contains(&format!("would also change the data of {name}-b;"));
+        assert_eq!(volume_files(&site, name), damaged);
+
+        site.mcpp("restore b.tar.gz --force --allow-shared").output().assert_code(0);
+        assert_eq!(volume_files(&site, name), saved);
+        let copies = volumes_with(&site, "before-restore");
+        assert_eq!(Vec::from_iter(copies.iter().map(|copy| volume_files(&site, copy))), [damaged]);
+        assert!(site.containers().values().all(|one| one["State"]["Running"] == true));
+    }
+}
+
+#[test]
+#[ignore = "slow; needs docker, podman"]
+fn a_volume_has_its_old_data_or_the_backups_after_a_kill_at_any_step() {
+    require_failpoints();
+    for engine in [docker(), podman()] {
+        let (site, saved) = with_damaged_volume(engine);
+        let damaged = volume_files(&site, &site.name);
+        let restore = |point, count| site.mcpp("restore b.tar.gz --force").failpoint(point, count);
+        let assert_undone = |context: &str| {
+            assert_eq!(site.container()["State"]["Running"], true, "{context}");
+            assert_eq!(volume_files(&site, &site.name), damaged, "{context}");
+            assert_eq!(volumes_with(&site, "before-restore"), [""; 0], "{context}");
+        };
+
+        restore("volume-emptied", 1).env("MCPP_FAULT_HANGUP", "1").output().assert_code(130);
+        assert_undone("a hangup");
+        assert_eq!(volumes_with(&site, "restored"), [""; 0]);
+
+        // The recovery is killed too, and a container has written to the volume meanwhile.
+        restore("volume-emptied", 1).output().assert_aborted_at("the empty volume");
+        site.engine.cli([
+            "run",
+            "--rm",
+            "--network=none",
+            "-v",
+            &format!("{}:/db", site.name),
+            BUSYBOX,
+            "touch",
+            "/db/late",
+        ]);
+        site.mcpp("start SITE").failpoint("transaction-step", 3).output().assert_aborted_at("a step");
+        site.mcpp("start SITE").output().assert_code(0);
+        assert_undone("two kills");
+        assert!(
+            volumes_with(&site, "restored").iter().any(|kept| volume_files(&site, kept).contains("late"))
+        );
+
+        for count in 1.. {
+            restore("transaction-step", count).output().assert_aborted_at("a step");
+            if site.mcpp("start SITE").output().assert_code(0).stderr.contains("completing") {
+                assert!(count > 10, "{count}");
+                break;
+            }
+            assert_undone(&format!("step {count}"));
+        }
+        assert_eq!(volume_files(&site, &site.name), saved);
     }
 }
 

@@ -136,13 +136,13 @@ fn run(site: &Site, line: &str) -> ProcessOutput {
 }
 
 /// The names of the running replicas.
-fn replicas(site: &Site) -> Vec<String> {
+pub fn replicas(site: &Site) -> Vec<String> {
     let all = site.containers().into_iter();
     let running = all.filter(|(name, one)| one["State"]["Running"] == true && !name.ends_with("-balancer"));
     running.map(|(name, _)| name.replace("SITE", &site.name)).collect()
 }
 
-fn monitor(site: &Site) -> Process {
+pub fn monitor(site: &Site) -> Process {
     write_file(site.dir.path(), "alerts.yaml", "evaluation_interval: 2s\n");
     site.mcpp("monitor SITE --alerts alerts.yaml").start()
 }

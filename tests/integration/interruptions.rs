@@ -2,27 +2,29 @@
 
 use std::os::unix::process::ExitStatusExt as _;
 
-use crate::groups::serving;
+use crate::groups::{replicas, serving};
 use crate::harness::services::{BUSYBOX, Engine, docker, podman};
 use crate::harness::site::Site;
 use crate::harness::{require_failpoints, write_file};
 
-const COMMANDS: [&str; 8] = [
+const COMMANDS: [&str; 9] = [
     "deploy SITE --strategy rolling --timeout 4m --env VERSION=NEXT",
     "deploy SITE --strategy recreate --timeout 4m --env VERSION=NEXT",
     "deploy SITE --strategy rolling --timeout 4m --env VERSION=NEXT --env FAULT=exit",
     "rollback SITE --timeout 4m",
     "backup SITE --include-data --pause --output b.tar.gz",
     "restore first.tar.gz --force --keep-data --timeout 4m",
+    "restore first.tar.gz --force --timeout 4m",
     "restart SITE --timeout 4m",
     "stop SITE",
 ];
 
 /// The failpoints, each with the number of times that a command may reach it.
-const FAILPOINTS: [(&str, u64); 6] = [
+const FAILPOINTS: [(&str, u64); 7] = [
     ("transaction-step", 3),
     ("transaction-step", 6),
     ("transaction-step", 12),
+    ("volume-emptied", 1),
     ("transaction-worked", 1),
     ("transaction-committed", 1),
     ("transaction-saved", 2),
@@ -31,9 +33,12 @@ const FAILPOINTS: [(&str, u64); 6] = [
 fn run_sequence(engine: Engine, seed: u64, steps: u64) {
     require_failpoints();
     let site = Site::replicas(engine);
-    site.mcpp("deploy SITE --instances 1 --timeout 4m").output().assert_code(0);
-    site.mcpp("backup SITE --output first.tar.gz").output().assert_code(0);
     let (name, data) = (&site.name, site.home().join("mcp-data"));
+    site.mcpp("deploy SITE --instances 1 -v SITE-data:/data --timeout 4m").output().assert_code(0);
+    let in_replica = |script: &str| site.engine.cli(["exec", &replicas(&site)[0], "sh", "-c", script]);
+    in_replica("echo own >/data/file");
+    site.mcpp("backup SITE --include-data --output first.tar.gz").output().assert_code(0);
+    std::fs::create_dir_all(&data).unwrap();
     write_file(&data, "orders", "kept");
     let bystander = format!(
         "run -d --stop-signal=KILL --name={name}-other --label=site={name} --network=none -v {name}:/db -v {}:/data {BUSYBOX} sh -c",
@@ -81,6 +86,7 @@ fn run_sequence(engine: Engine, seed: u64, steps: u64) {
             start.stderr
         );
         reported = served;
+        assert_eq!(in_replica("cat /data/file"), "own", "{context}");
         assert_eq!(site.containers()["SITE-other"]["State"]["StartedAt"], started, "{context}");
         assert_eq!(
             site.engine.cli(["exec", &id, "cat", "/db/file", "/data/orders"]),

@@ -104,6 +104,7 @@ mod tls;
 mod tool_records;
 mod tools;
 mod tuning;
+mod updates;
 mod watch;
 mod web;
 mod wrap;

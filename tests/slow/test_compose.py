@@ -1,4 +1,4 @@
-"""Runs the compose files of packaging/ with Docker Compose. Only their images are replaced, by local ones."""
+"""Runs Docker Compose: on the files of packaging/, whose images are replaced by local ones, and around mcpp's changes."""
 
 import json
 import re
@@ -100,3 +100,47 @@ class ShippedCompose(Case):
 
         self.assertEqual(until("a counted failure", lambda: tools("mcp_tool_errors_total")), {"charge_card"})
         self.assertEqual(tools("mcp_tool_calls_total"), {"search", "get_price", "charge_card"})
+
+
+class ComposeProject(Case):
+    def compose(self, *arguments: object) -> str:
+        file = self.dir / "compose.yaml"
+        return run(conda_program("docker-compose"), "--project-name", self.name, "--file", file, *arguments, env=self.env)
+
+    def test_up_after_a_restore_has_the_restored_data(self) -> None:
+        # The image has no tools, so the balancer's copies the volume.
+        image = self.build_image("bare", f"FROM {BUSYBOX}\nRUN rm /bin/find /bin/cp\n")
+        service = {"image": image, "command": ["sleep", "999"], "stop_signal": "SIGKILL", "network_mode": "none"}
+        project = {"services": {"notes": {**service, "volumes": ["state:/state"]}}, "volumes": {"state": {}}}
+        self.write("compose.yaml", json.dumps(project))
+        copies = ("docker", "volume", "ls", "--quiet", "--filter", f"name={self.name}_state-before-restore")
+        self.addCleanup(lambda: run("docker", "volume", "rm", *run(*copies).split()))
+        self.addCleanup(self.compose, "down", "--volumes")
+
+        def add_note(text: str) -> list[str]:
+            return self.compose("exec", "-T", "notes", "sh", "-c", f"echo {text} >>/state/notes; cat /state/notes").split()
+
+        self.compose("up", "--detach", "--pull", "never")
+        add_note("good")
+        self.mcpp("backup", "--project", self.name, "--include-data", "--output", self.dir / "backup.tar.gz")
+        add_note("damaged")
+        self.mcpp("restore", self.dir / "backup.tar.gz", "--force")
+
+        self.compose("up", "--detach", "--pull", "never")
+        self.assertEqual(add_note("later"), ["good", "later"])
+        self.compose("down")
+        self.compose("up", "--detach", "--pull", "never")
+        self.assertEqual(add_note("last"), ["good", "later", "last"])
+
+    def test_a_rendered_file_has_the_networks_user_labels_and_volumes(self) -> None:
+        run("docker", "network", "create", "--internal", self.network)
+        self.addCleanup(run, "docker", "network", "rm", self.network)
+        flags = ("--network", self.network, "--user", "7:8", "--label", "team=search", "-v", f"{self.name}-db:/db")
+        self.write("compose.yaml", self.mcpp("deploy", "--image", BUSYBOX, "--name", self.name, *flags, "--render", "compose"))
+        self.addCleanup(self.compose, "down", "--volumes")
+        self.compose("create", "--pull", "never")
+
+        [container] = json.loads(run("docker", "container", "inspect", self.name))
+        self.assertEqual((container["Config"]["User"], container["Config"]["Labels"]["team"]), ("7:8", "search"))
+        self.assertEqual(list(container["NetworkSettings"]["Networks"]), [self.network])
+        self.assertIn(f"{self.name}-db", [mount.get("Name") for mount in container["Mounts"]])

@@ -6,9 +6,7 @@ use std::time::Duration;
 use crate::checkpoint::data_dir::create_private_dir;
 use crate::deploy::engine_state::{EngineState, ExistingContainer};
 use crate::deploy::group_lock::GroupLock;
-use crate::deploy::host::resolve_links;
 use crate::deploy::manifest::Manifest;
-use crate::deploy::spec::MountSource;
 use crate::deploy::transaction::Transaction;
 use crate::deploy::{DeployError, Deployer};
 use crate::platform::deployment::ContainerState;
@@ -46,21 +44,11 @@ impl Deployer {
 
     /// The running containers that mount any of the data, or a directory above it.
     async fn users_of(&self, manifest: &Manifest) -> Result<Vec<ExistingContainer>, DeployError> {
-        let resolved = |source: &MountSource| match source {
-            MountSource::Path(path) if self.host.is_local => MountSource::Path(resolve_links(path)),
-            other => other.clone(),
-        };
-        let is_used = |mount: &MountSource| {
-            let is_shared = matches!(mount, MountSource::Path(path) if self.host.is_system_path(path));
-            let mount = resolved(mount);
-            manifest
-                .mounts()
-                .map(resolved)
-                .any(|data| data.contains(&mount) || !is_shared && mount.contains(&data))
-        };
         let mut all = EngineState::read(&self.client).await?.containers;
         all.retain(|one| {
-            one.is_running && !self_container::is_own(&one.id) && one.mounts.iter().any(is_used)
+            one.is_running
+                && !self_container::is_own(&one.id)
+                && manifest.mounts().any(|data| one.uses(data, &self.host))
         });
         Ok(all)
     }

@@ -5,9 +5,8 @@
 
 use serde_json::json;
 
-use crate::deploy::spec::{
-    ContainerSpec, ImageSpec, NetworkAttachment, PortSpec, Readiness, object, platform_labels,
-};
+use super::adoption::ServerAddress;
+use crate::deploy::spec::{ContainerSpec, ImageSpec, PortSpec, Readiness, object, platform_labels};
 use crate::event::ErrorClass;
 use crate::event::partition::BALANCER;
 use crate::platform::group::{
@@ -19,11 +18,20 @@ use crate::platform::probe;
 /// The port on which HAProxy listens in its container.
 pub const PORT: u16 = 8080;
 
+/// The port on which it passes its sessions to the next process.
+const PEER_PORT: u16 = 8081;
+
 /// The file whose first line is the state.
 pub const CONFIG: &str = "haproxy.cfg";
 
 /// Counts the changes to `haproxy.cfg` and `outcome.lua` that running balancers should load.
 const GENERATION: u32 = 2;
+
+/// The image of new balancers: `MCPP_BALANCER_IMAGE`, or else the official one.
+pub fn balancer_image() -> String {
+    let named = std::env::var("MCPP_BALANCER_IMAGE").ok().filter(|image| !image.is_empty());
+    named.unwrap_or_else(|| "docker.io/library/haproxy:3.0".to_owned())
+}
 
 /// The use of a balancer's files.
 #[derive(Clone, Copy)]
@@ -70,8 +78,12 @@ fn outcome_filter() -> String {
 
 /// The balancer's files by name, [`CONFIG`] last.
 pub fn files(group: &str, state: &GroupState, purpose: Purpose<'_>) -> [(&'static str, String); 3] {
-    let template =
-        include_str!("haproxy.cfg").replace("{dir}", BALANCER_DIR).replace("{port}", &PORT.to_string());
+    let adopted = state.adopted_port.filter(|port| *port != PORT).map(|port| format!(",:{port}"));
+    let peer_port = if state.adopted_port == Some(PEER_PORT) { PEER_PORT + 1 } else { PEER_PORT };
+    let template = include_str!("haproxy.cfg")
+        .replace("{dir}", BALANCER_DIR)
+        .replace("{port}", &format!("{PORT}{}", adopted.unwrap_or_default()))
+        .replace("{peer_port}", &peer_port.to_string());
     let mut config = settings(state).iter().fold(template, |text, (name, value)| text.replace(name, value));
     let (mut names, is_managed) = (String::new(), !matches!(purpose, Purpose::Compose));
     for slot in 1..=GroupState::SLOTS {
@@ -141,26 +153,32 @@ pub fn name_commands(state: &GroupState) -> impl Iterator<Item = String> {
     state.members.iter().map(|one| format!("set map {BALANCER_DIR}/names.map s{} {}", one.slot, one.name))
 }
 
-/// The balancer in front of servers like `server`, published as its first port.
+/// The balancer in front of servers like `server`, in its networks and published as its first port.
 pub fn container(group: &str, template: &str, image: &str, server: &ContainerSpec) -> ContainerSpec {
+    let address =
+        ServerAddress { ports: server.ports.iter().take(1).cloned().collect(), networks: Vec::new() };
+    container_at(address, group, template, image, server)
+}
+
+/// Like [`container`], with these ports and further host names.
+pub(super) fn container_at(
+    address: ServerAddress,
+    group: &str,
+    template: &str,
+    image: &str,
+    server: &ContainerSpec,
+) -> ContainerSpec {
     let mut labels = platform_labels(template);
     labels
         .extend([(GROUP, group), (BALANCER, "true")].map(|(key, value)| (key.to_owned(), value.to_owned())));
     labels.extend(server.labels.get_key_value(probe::LABEL).map(|(key, path)| (key.clone(), path.clone())));
-    let network =
-        |own: &NetworkAttachment| NetworkAttachment { aliases: vec![balancer_host(group)], ..own.clone() };
-    ContainerSpec {
+    let mut spec = ContainerSpec {
         name: balancer_name(group),
         image: ImageSpec { reference: image.to_owned(), ..ImageSpec::default() },
         arguments: ["-W", "-db", "-f", &format!("{BALANCER_DIR}/{CONFIG}")].map(str::to_owned).to_vec(),
         labels,
-        ports: server
-            .ports
-            .iter()
-            .take(1)
-            .map(|port| PortSpec { container_port: PORT, ..port.clone() })
-            .collect(),
-        networks: server.networks.iter().take(1).map(network).collect(),
+        ports: address.ports.into_iter().map(|port| PortSpec { container_port: PORT, ..port }).collect(),
+        networks: address.networks,
         readiness: Readiness::Runs,
         // The official image's stop signal would wait for open streams.
         settings: object(&json!({
@@ -170,5 +188,9 @@ pub fn container(group: &str, template: &str, image: &str, server: &ContainerSpe
             "HostConfig": { "RestartPolicy": { "Name": "unless-stopped" } },
         })),
         ..ContainerSpec::default()
-    }
+    };
+
+    server.networks.iter().filter(|network| network.has_dns()).for_each(|network| spec.join(&network.name));
+    spec.networks.iter_mut().for_each(|network| network.aliases.push(balancer_host(group)));
+    spec
 }

@@ -4,16 +4,19 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::replica::into_standby;
+use super::adoption::{ServerAddress, find_adopted, find_left_behind};
+use super::replica::{into_standby, split};
+use super::succession::{OnLoss, Predecessor, Succession};
 use super::tool_changes::ToolCheck;
 use super::{Group, Rollout, haproxy, has_running_replica};
 use crate::deploy::engine_state::EngineState;
+use crate::deploy::holdings::Holdings;
 use crate::deploy::image::{self, Pull};
 use crate::deploy::new_deployment::DeployRequest;
-use crate::deploy::spec::{ContainerSpec, Readiness, object};
+use crate::deploy::spec::{ContainerSpec, PortSpec, Readiness, object};
 use crate::deploy::{DeployError, Deployer};
 use crate::event::unix_now;
-use crate::platform::group::{Canary, GroupState, Policy, Role, balancer_name};
+use crate::platform::group::{Canary, GroupState, Policy, Role, SLOT, balancer_name};
 use crate::platform::{Deployment, EngineProduct, probe};
 
 /// The label with a hash of a canary's settings and image.
@@ -50,6 +53,8 @@ pub struct GroupRequest {
     pub is_exclusive: Option<bool>,
     /// Whether the settings of the live version are carried over.
     pub inherits: bool,
+    /// What happens if the new replicas cannot take over data or addresses.
+    pub on_loss: OnLoss,
     /// How long a version that replaces another is watched.
     pub watch: Duration,
 }
@@ -79,27 +84,12 @@ impl Strategy {
     }
 }
 
-/// The plain deployment that a new group takes the place of: the one with its name, or else the template's only
-/// one, unless the group gets another port.
-fn find_adopted<'a>(
-    request: &DeployRequest,
-    wanted: &GroupRequest,
-    all: &'a [Deployment],
-) -> Option<&'a Deployment> {
-    let mut plain = all.iter().filter(|one| {
-        one.label("managed-by") == Some("mcp-template")
-            && (one.template.as_ref() == Some(&request.template_name) || request.template_name == one.name)
-            && one.group().is_none()
-            && one.project.is_none()
-            && one.has_processes()
-            && one.ports.iter().any(|port| port.published.is_some())
-            && request.name.as_ref().is_none_or(|name| one.name == *name)
-    });
-    let only =
-        plain.next().filter(|_| plain.next().is_none() && !matches!(wanted.strategy, Strategy::Colour(_)))?;
-    let mut ports = only.ports.iter().filter_map(|port| Some(port.published.as_ref()?.1));
-    (request.name.is_some() || request.port.is_none_or(|wanted| ports.any(|port| port == wanted)))
-        .then_some(only)
+/// The one address on which all these containers publish their ports, unless that stands for all addresses.
+fn common_address(containers: &[Deployment]) -> Option<String> {
+    let mut all =
+        containers.iter().flat_map(|one| &one.ports).filter_map(|port| Some(&port.published.as_ref()?.0));
+    let first = all.next().filter(|address| !matches!(address.as_str(), "" | "0.0.0.0" | "::"))?;
+    all.all(|other| other == first).then(|| first.clone())
 }
 
 /// Refuses a server whose sessions no balancer can follow.
@@ -120,89 +110,79 @@ impl Deployer {
         wanted: &GroupRequest,
         group: Option<&Group>,
     ) -> Result<Rollout, DeployError> {
-        let (all, name, template) =
-            (self.client.containers(false).await?, &wanted.name, &request.template_name);
-        let mut rollout =
-            group.map_or_else(|| Rollout { name: name.clone(), ..Rollout::default() }, Rollout::of);
-        if rollout.after.live.is_none() {
-            rollout.after.template.clone_from(template);
-            rollout.adopted = find_adopted(request, wanted, &all).cloned();
-            // The replicas of a balancer that was removed stay until the new ones serve.
-            let known = all.iter().filter(|one| one.group() == Some(name)).filter_map(Deployment::revision);
-            rollout.after.last_revision = known.max().unwrap_or(0);
-            if rollout.after.last_revision > 0 && group.is_none() && !wanted.has_address {
-                return Err(DeployError::refused(format!(
-                    "the balancer of {name} was removed, with the group's address and policy; give --host, and as needed \
-                     --port, --instances or --ha-config"
-                )));
-            }
-        } else if rollout.after.template != *template {
-            let own = &rollout.after.template;
-            return Err(DeployError::refused(format!(
-                "the group {name} runs the template {own}; choose another --name"
-            )));
-        }
-        let holder = rollout.adopted.as_ref().or(group.map(|group| &group.balancer)).cloned();
-        let present = match &holder {
-            Some(holder) => Some(self.copy_of(holder).await?),
-            None => None,
-        };
-        rollout.after.is_exclusive = wanted.is_exclusive.unwrap_or(rollout.after.is_exclusive);
-        if rollout.after.is_exclusive && !matches!(wanted.strategy, Strategy::Rolling { .. }) {
-            return Err(DeployError::refused(format!(
-                "{name} runs one version at a time; use --strategy recreate, or end that with --strategy rolling"
-            )));
-        }
+        let all = self.client.containers(false).await?;
+        let name = &wanted.name;
+        let mut rollout = Rollout::begin(request, wanted, group, &all)?;
+        let mut notes = Vec::new();
+
         // After the removal of its balancer, a group's newest revision stands for the live one.
-        let live = match group {
-            Some(group) => rollout.after.live.and_then(|revision| group.source_of(revision)),
-            None => all.iter().filter(|one| one.group() == Some(name)).max_by_key(|one| one.revision()),
+        let orphan = all
+            .iter()
+            .filter(|one| one.group() == Some(name))
+            .max_by_key(|one| (one.revision(), !one.is_standby()));
+        let (live, address, predecessors) = match (&rollout.adopted, group) {
+            (Some(container), _) => {
+                let (spec, address) =
+                    self.read_adopted(container, request, wanted.on_loss, &mut notes).await?;
+                let holdings = split(spec.clone()).1;
+                (Some(spec), Some(address), vec![Predecessor { container: container.clone(), holdings }])
+            }
+            (None, Some(group)) => {
+                let ContainerSpec { ports, networks, .. } = self.copy_of(&group.balancer).await?;
+                let source = rollout.after.live.and_then(|revision| group.source_of(revision));
+                let predecessors = self.predecessors(&group.live_sources()).await?;
+                (self.spec_of_any(source).await?, Some(ServerAddress { ports, networks }), predecessors)
+            }
+            (None, None) => {
+                (self.spec_of_any(orphan).await?, None, self.predecessors(orphan.as_slice()).await?)
+            }
         };
-        let previous = match rollout.adopted.as_ref().or(live) {
-            Some(container) => Some(self.previous_version(container).await?),
+        let live = live.map(split);
+        let previous = match live.clone() {
+            Some((spec, holdings)) => Some(self.previous_version(spec, holdings).await?),
             None => None,
         };
-        let replaced =
-            [balancer_name(name)].into_iter().chain(rollout.adopted.iter().map(|one| one.name.clone()));
-        let mut request =
-            DeployRequest { name: None, balancer_replaces: Some(replaced.collect()), ..request.clone() };
+
+        let keeps_ports = address.is_some() && request.port.is_none() && !wanted.has_address;
+        let mut request = rollout.to_replica_request(request, wanted, address.as_ref());
         request.previous = previous.clone().filter(|_| wanted.inherits);
-        if let Some(present) = &present {
-            let inside = present.endpoint().map(|(port, _)| port);
-            if let Some(port) = present.ports.iter().find(|port| Some(port.container_port) == inside) {
-                request.port = request.port.or(Some(port.host_port));
-                request.address = if wanted.has_address { request.address } else { port.address.clone() };
-            }
-            request.network =
-                present.networks.first().map_or(request.network, |network| network.name.clone());
-        }
         rollout.changes = self.plan_deployment(&request).await?;
+        rollout.changes.notes.extend(notes);
+
         let mut server = rollout.changes.containers.remove(0);
         check_transport(&server)?;
+        let mut address = address.unwrap_or_default();
+        if !keeps_ports {
+            address.ports = server.ports.iter().take(1).cloned().collect();
+        }
+        if server.networks.iter().all(|own| address.networks.iter().all(|other| other.name != own.name)) {
+            address.networks.iter().take(1).for_each(|network| server.join(&network.name));
+        }
         let image = image::describe(&self.client, &server.image.reference).await?.unwrap_or_default();
         server.image.id = image["Id"].as_str().map(str::to_owned);
-        rollout.changes.notes.extend(previous.iter().flat_map(|previous| previous.compare(&server)));
-        let volumes = object(&image["Config"]["Volumes"]);
-        let own = volumes
-            .keys()
-            .filter(|path| server.mounts.iter().all(|mount| mount.target != path.trim_end_matches('/')));
-        rollout.changes.notes.extend(
-            own.map(|path| format!("{path} starts empty in each replica; share data with --volumes")),
-        );
+        rollout
+            .changes
+            .notes
+            .extend(previous.iter().flat_map(|old| old.compare(&server, image.get("Config"))));
 
-        let balancer = haproxy::container(name, template, &wanted.balancer_image, &server);
-        let is_same = |old: &ContainerSpec| {
+        if rollout.adopted.is_some() && !address.networks.is_empty() {
+            rollout.after.adopted_port = live.as_ref().and_then(|(old, _)| Some(old.endpoint()?.0));
+        }
+        let balancer =
+            haproxy::container_at(address, name, &request.template_name, &wanted.balancer_image, &server);
+        let is_stopped =
+            group.is_some_and(|group| !group.balancer.has_processes() && !has_running_replica(name, &all));
+        let is_same = self.spec_of_any(group.map(|group| &group.balancer)).await?.is_some_and(|old| {
             let keeps_path = !matches!(wanted.strategy, Strategy::Rolling { .. })
                 || old.labels.get(probe::LABEL) == balancer.labels.get(probe::LABEL);
             old.ports == balancer.ports && keeps_path
-        };
-        let is_stopped =
-            group.is_some_and(|group| !group.balancer.has_processes() && !has_running_replica(name, &all));
-        if rollout.after.live.is_none() || is_stopped || !present.as_ref().is_some_and(is_same) {
+        });
+        if rollout.after.live.is_none() || is_stopped || !is_same {
             self.plan_balancer(&mut rollout, balancer, request.may_pull).await?;
         }
-        if let Some(old) = present.as_ref().filter(|_| rollout.adopted.is_some()) {
-            rollout.adopt(old, &wanted.strategy)?;
+
+        if let Some((old, holdings)) = live.filter(|_| rollout.adopted.is_some()) {
+            rollout.adopt(self.with_same_build(old).await?, holdings, &wanted.strategy)?;
         }
         if let Strategy::Colour(colour) = &wanted.strategy
             && let Some(other) =
@@ -217,8 +197,38 @@ impl Deployer {
             rollout.watch = wanted.watch;
         }
         rollout.after.is_rolling_back = false;
-        rollout.add_version(server, &wanted.strategy)?;
+        rollout.checks_health = server.checks_health;
+        rollout.add_version(server.clone(), &wanted.strategy)?;
+
+        if !rollout.changes.containers.is_empty() {
+            let GroupRequest { inherits, on_loss, .. } = *wanted;
+            self.pass_on(
+                &mut rollout,
+                Succession { predecessors, server: &server, standby: None, inherits, on_loss },
+            )
+            .await?;
+        }
+        if let Some(replica) = rollout.changes.containers.iter().rfind(|spec| spec.labels.contains_key(SLOT))
+        {
+            let own = object(&image["Config"]["Volumes"])
+                .into_iter()
+                .filter(|(path, _)| replica.mount_at(path).is_none());
+            let notes = own.map(|(path, _)| {
+                format!("{path} starts empty in each replica; share data with --volumes NAME:{path}")
+            });
+            rollout.changes.notes.extend(notes);
+        }
         Ok(rollout)
+    }
+
+    async fn spec_of_any(
+        &self,
+        container: Option<&Deployment>,
+    ) -> Result<Option<ContainerSpec>, DeployError> {
+        match container {
+            Some(container) => self.spec_of(container).await.map(Some),
+            None => Ok(None),
+        }
     }
 
     async fn plan_balancer(
@@ -251,6 +261,10 @@ impl Deployer {
             spec.settings["HostConfig"]["DnsOptions"] = json!(["ndots:1"]);
             spec.variables.insert("HOLD_WITHOUT_DNS".to_owned(), "24h".to_owned());
         }
+        if rollout.after.adopted_port.is_some_and(|port| port < 1024) {
+            // HAProxy does not run as root.
+            spec.settings["HostConfig"]["Sysctls"] = json!({ "net.ipv4.ip_unprivileged_port_start": "0" });
+        }
         spec.rotate_log(&EngineState::read(&self.client).await?.log_driver);
         if rollout.has_live_replica() && rollout.adopted.is_none() {
             rollout
@@ -264,18 +278,96 @@ impl Deployer {
 }
 
 impl Rollout {
+    /// Starts the plan of a new version, or refuses one that does not fit the group.
+    fn begin(
+        request: &DeployRequest,
+        wanted: &GroupRequest,
+        group: Option<&Group>,
+        all: &[Deployment],
+    ) -> Result<Rollout, DeployError> {
+        let (name, template) = (&wanted.name, &request.template_name);
+        let mut rollout =
+            group.map_or_else(|| Rollout { name: name.clone(), ..Rollout::default() }, Rollout::of);
+        if rollout.after.live.is_none() {
+            rollout.after.template.clone_from(template);
+            rollout.adopted = find_adopted(request, wanted, all)?.cloned();
+            // The replicas of a balancer that was removed stay until the new ones serve.
+            let known = all.iter().filter(|one| one.group() == Some(name)).filter_map(Deployment::revision);
+            rollout.after.last_revision = known.max().unwrap_or(0);
+            if rollout.after.last_revision > 0 && group.is_none() && !wanted.has_address {
+                return Err(DeployError::refused(format!(
+                    "the balancer of {name} was removed, with the group's address and policy; give --host, and as needed \
+                     --port, --instances or --ha-config"
+                )));
+            }
+        } else if rollout.after.template != *template {
+            let own = &rollout.after.template;
+            return Err(DeployError::refused(format!(
+                "the group {name} runs the template {own}; choose another --name"
+            )));
+        }
+
+        rollout.after.is_exclusive = wanted.is_exclusive.unwrap_or(rollout.after.is_exclusive);
+        if rollout.after.is_exclusive && !matches!(wanted.strategy, Strategy::Rolling { .. }) {
+            return Err(DeployError::refused(format!(
+                "{name} runs one version at a time; use --strategy recreate, or end that with --strategy rolling"
+            )));
+        }
+
+        rollout.left_behind = find_left_behind(request, name, all);
+        rollout.left_behind.retain(|one| rollout.adopted.as_ref().is_none_or(|adopted| adopted.id != one.id));
+        Ok(rollout)
+    }
+
+    /// The request for one replica, at the present `address` as far as the user has named no other.
+    fn to_replica_request(
+        &self,
+        request: &DeployRequest,
+        wanted: &GroupRequest,
+        address: Option<&ServerAddress>,
+    ) -> DeployRequest {
+        let replaced =
+            [balancer_name(&self.name)].into_iter().chain(self.adopted.iter().map(|one| one.name.clone()));
+        let mut request =
+            DeployRequest { name: None, balancer_replaces: Some(replaced.collect()), ..request.clone() };
+
+        let present = match address.map(|address| address.ports.first()) {
+            Some(Some(PortSpec { address, host_port, .. })) => {
+                request.port = request.port.or(Some(*host_port));
+                Some(address.clone())
+            }
+            // The port is not published, so it cannot be busy.
+            Some(None) if !wanted.has_address => {
+                request.port = request.port.or(Some(0));
+                None
+            }
+            Some(None) => None,
+            None => common_address(&self.left_behind),
+        };
+        request.address = present.filter(|_| !wanted.has_address).unwrap_or(request.address);
+        if let Some(network) = address.and_then(|address| address.networks.first()) {
+            request.network.clone_from(&network.name);
+        }
+        request
+    }
+
     /// Makes a plain deployment the group's first revision.
-    fn adopt(&mut self, old: &ContainerSpec, strategy: &Strategy) -> Result<(), DeployError> {
+    fn adopt(
+        &mut self,
+        old: ContainerSpec,
+        holdings: Holdings,
+        strategy: &Strategy,
+    ) -> Result<(), DeployError> {
         let revision = self.next_revision();
         self.go_live(revision, 1);
         self.changes.notes.push(format!(
             "the group {} takes the place of {}; its port changes hands once, which ends its sessions",
             self.name, old.name
         ));
-        self.changes.hide_settings_of(old);
+        self.changes.hide_settings_of(&old);
         match strategy {
-            Strategy::Canary(_) => drop(self.add(old, revision, Role::Live, None)?),
-            _ => self.changes.containers.push(into_standby(old.clone(), &self.name, revision)),
+            Strategy::Canary(_) => drop(self.add(&old, revision, Role::Live, None)?),
+            _ => self.changes.containers.push(into_standby(old, holdings, &self.name, revision)),
         }
         Ok(())
     }
@@ -346,7 +438,7 @@ impl Rollout {
         let members = self.group.iter().flat_map(|group| {
             group.status.state.with_role(Role::Live).filter_map(move |member| group.container(member))
         });
-        members.filter(|one| one.has_processes()).chain(&self.adopted)
+        members.chain(&self.adopted).filter(|one| one.has_processes())
     }
 
     fn has_live_replica(&self) -> bool {

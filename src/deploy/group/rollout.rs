@@ -1,6 +1,7 @@
 //! A planned change of a group, and its executor.
 //!
-//! The running version is not touched before every new replica is ready and in rotation, unless the group is exclusive.
+//! The running version is not touched before every new replica is ready and in rotation, unless the group is exclusive
+//! or the new replica takes over the old one's holdings.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use crate::deploy::transaction::Transaction;
 use crate::deploy::{DeployError, Deployer, random_suffix};
 use crate::event::{Nanos, nanos, unix_now};
 use crate::platform::Deployment;
-use crate::platform::group::{GroupState, Member, Role, balancer_name};
+use crate::platform::group::{GroupState, Member, Role, balancer_name, is_group_host};
 use crate::telemetry::failpoint;
 
 /// The least time that the balancer gets to put a ready replica in rotation.
@@ -49,6 +50,12 @@ pub struct Rollout {
     /// Replicas whose names new ones take, each with its next name.
     pub(super) renamed: Vec<(Deployment, String)>,
     pub(super) tool_check: Option<ToolCheck>,
+    /// Whether the old replica stops first although the group is not exclusive, because its successor takes its holdings.
+    pub(super) stops_first: bool,
+    /// Whether the replicas that get traffic must pass their health checks.
+    pub(super) checks_health: bool,
+    /// Plain containers of the same server, whose clients do not get the new version.
+    pub left_behind: Vec<Deployment>,
 }
 
 /// How a rollout is carried out.
@@ -130,6 +137,7 @@ impl Rollout {
         }
         let member = Member { slot, revision, name: name.clone(), port, role };
         let mut spec = into_replica(server.clone(), &self.name, &self.after.template, &member);
+        spec.checks_health = self.checks_health;
         if role == Role::Idle {
             let address = "127.0.0.1".to_owned();
             spec.ports.push(PortSpec { address, host_port: 0, container_port: port, protocol: "tcp".into() });
@@ -140,9 +148,14 @@ impl Rollout {
         Ok(name)
     }
 
+    /// What the existing replica with this name has to reach.
+    pub(super) fn to_checked(&self, name: &str) -> ContainerSpec {
+        ContainerSpec { name: name.to_owned(), checks_health: self.checks_health, ..ContainerSpec::default() }
+    }
+
     /// The containers that stop before the new ones start.
     fn stopped_first(&self) -> Vec<&Deployment> {
-        if !self.after.is_exclusive || self.changes.containers.is_empty() {
+        if !(self.after.is_exclusive || self.stops_first) || self.changes.containers.is_empty() {
             return Vec::new();
         }
         let leaving = self.after.members.iter().filter(|one| one.role != Role::Live);
@@ -216,9 +229,13 @@ impl Deployer {
                     || DeployError::refused(format!("the group {name} is stopped; deploy it again"));
                 let mut first = replacement.take().ok_or_else(stopped)?;
                 if rollout.adopted.is_some() {
-                    // The port is still the adopted deployment's, but the checks may need a way to the replicas.
+                    // The address is still the adopted deployment's, but the checks may need a way to the replicas.
                     replacement = Some(first.clone());
                     first.ports.clear();
+                    first
+                        .networks
+                        .iter_mut()
+                        .for_each(|network| network.aliases.retain(|name| is_group_host(name)));
                 }
                 if let Some(group) = &rollout.group {
                     transaction.set_aside(&ExistingContainer::of(&group.balancer)).await?;
@@ -256,7 +273,7 @@ impl Deployer {
         });
         let staged = staged.await;
         // No signal interrupts the rest, which is short.
-        let steady = Deployer { stop: tokio::sync::watch::channel(false).1, ..self.clone() };
+        let steady = self.steady();
         if let Some(lock) =
             lock.as_ref().filter(|lock| staged.is_err() && rollout.balancer.is_none() && lock.check().is_ok())
             && let Err(error) = steady.tidy(name, lock).await
@@ -321,7 +338,7 @@ impl Deployer {
         {
             let Some(mut container) = group.container(member).cloned() else { continue };
             self.client.inspect_into(&mut container, false).await?;
-            let spec = ContainerSpec { name: container.name.clone(), ..ContainerSpec::default() };
+            let spec = rollout.to_checked(&container.name);
             launched.push(
                 self.interruptible(wait_until_ready(&self.client, &spec, Some(&container), timeout)).await?,
             );

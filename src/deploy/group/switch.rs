@@ -1,6 +1,7 @@
 //! Plans `promote` and `rollback`, which make an existing revision the live one.
 
-use super::{Group, Rollout};
+use super::succession::Succession;
+use super::{Group, OnLoss, Rollout};
 use crate::deploy::spec::ContainerSpec;
 use crate::deploy::{DeployError, Deployer};
 use crate::platform::group::{Member, Role};
@@ -22,10 +23,16 @@ impl Group {
 }
 
 impl Deployer {
-    /// Plans to give all traffic to the revision of a canary or an idle replica.
-    pub async fn plan_promotion(&self, group: &Group, revision: u32) -> Result<Rollout, DeployError> {
-        let mut rollout = Rollout::of(group);
-        let candidate = rollout.switch_to(group, revision, &self.copy_of_revision(group, revision).await?)?;
+    /// Plans to give all traffic to the revision of a canary or an idle replica. `force` accepts an unhealthy one.
+    pub async fn plan_promotion(
+        &self,
+        group: &Group,
+        revision: u32,
+        force: bool,
+        on_loss: OnLoss,
+    ) -> Result<Rollout, DeployError> {
+        let mut rollout = Rollout { checks_health: !force, ..Rollout::of(group) };
+        let candidate = self.plan_switch(&mut rollout, group, revision, on_loss).await?;
         rollout.compare_tools(candidate, true, false);
         Ok(rollout)
     }
@@ -57,11 +64,29 @@ impl Deployer {
                 None => format!("{name} has no canary and no previous version"),
             })
         })?;
-        let candidate = rollout.switch_to(group, revision, &self.copy_of_revision(group, revision).await?)?;
+        let candidate = self.plan_switch(&mut rollout, group, revision, OnLoss::StopFirst).await?;
         // A rollback is urgent, so it only reports removed tools.
         rollout.compare_tools(candidate, false, false);
         rollout.after.is_rolling_back = true;
         Ok(rollout)
+    }
+
+    /// Makes an existing revision the live one, with the holdings of the present one. Returns the name of a replica.
+    pub(super) async fn plan_switch(
+        &self,
+        rollout: &mut Rollout,
+        group: &Group,
+        revision: u32,
+        on_loss: OnLoss,
+    ) -> Result<String, DeployError> {
+        let server = self.copy_of_revision(group, revision).await?;
+        let candidate = rollout.switch_to(group, revision, &server)?;
+
+        let predecessors = self.predecessors(&group.live_sources()).await?;
+        let standby = group.standby_of(revision);
+        self.pass_on(rollout, Succession { predecessors, server: &server, standby, inherits: true, on_loss })
+            .await?;
+        Ok(candidate)
     }
 
     /// Records that a rollback has ended, unless a signal has arrived or another command has the group.

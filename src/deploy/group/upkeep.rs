@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Group, Rollout, RolloutOptions, has_running_replica, split_colour};
+use super::succession::Succession;
+use super::{Group, OnLoss, Rollout, RolloutOptions, has_running_replica, split_colour};
 use crate::config::Interval;
 use crate::deploy::{DeployError, Deployer};
 use crate::event::Nanos;
@@ -176,6 +177,17 @@ impl Deployer {
             for _ in 0..repairs.missing {
                 rollout.add(&server, revision, Role::Live, colours.next())?;
             }
+
+            let broken = Vec::from_iter(repairs.broken.iter().filter_map(|member| group.container(member)));
+            let succession = Succession {
+                predecessors: self.predecessors(&broken).await?,
+                server: &server,
+                standby: group.standby_of(revision).filter(|_| broken.is_empty()),
+                inherits: true,
+                on_loss: OnLoss::StopFirst,
+            };
+            self.pass_on(&mut rollout, succession).await?;
+            rollout.changes.notes.iter().for_each(|note| self.reporter.notice(note));
         }
         let options = RolloutOptions { timeout: READY_TIMEOUT, drain: None, force: false };
         // The version stays the same, so no tools are compared.

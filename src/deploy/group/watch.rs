@@ -9,11 +9,10 @@ use tokio::time::Instant;
 use url::Url;
 
 use super::rollout::MIN_JOIN_TIME;
-use super::{Rollout, RolloutOptions};
+use super::{OnLoss, Rollout, RolloutOptions};
 use crate::config::Interval;
 use crate::deploy::readiness::{describe_exit, wait_until_ready};
-use crate::deploy::spec::ContainerSpec;
-use crate::deploy::{DeployError, Deployer};
+use crate::deploy::{DeployError, Deployer, health_check};
 use crate::platform::group::{GroupState, Role, balancer_name};
 use crate::platform::mcp::McpError;
 use crate::platform::probe::{ProbeError, Prober};
@@ -60,6 +59,9 @@ impl Deployer {
     async fn check_published_port(&self, group: &str) -> Result<(), DeployError> {
         let (name, began) = (balancer_name(group), Instant::now());
         let balancer = Deployment { addresses: Vec::new(), ..self.find_container(&name).await? };
+        if balancer.details.as_ref().is_some_and(|details| !details.publishes_ports) {
+            return Ok(());
+        }
         let prober = Prober::for_engine(&self.client, PROBE_TIMEOUT)
             .map_err(|error| DeployError::Failed(error.to_string()))?;
         let has_route = self.client.address().is_local() && !self_container::is_inside();
@@ -102,7 +104,7 @@ impl Deployer {
         }
     }
 
-    /// Fails if a live replica exits before the watch ends, or does not answer then.
+    /// Fails if a live replica exits or turns unhealthy before the watch ends, or does not answer then.
     async fn watch_replicas(
         &self,
         rollout: &Rollout,
@@ -126,8 +128,11 @@ impl Deployer {
                         .with_log(&container.id, format!("{} {how} after it was ready", member.name))
                         .await);
                 }
+                if let Some(how) = health_check::verdict(&container).filter(|_| rollout.checks_health) {
+                    return Err(self.with_log(&container.id, format!("{} {how}", member.name)).await);
+                }
                 if began.elapsed() >= rollout.watch {
-                    let spec = ContainerSpec { name: member.name.clone(), ..ContainerSpec::default() };
+                    let spec = rollout.to_checked(&member.name);
                     let container = self.find_container(&container.id).await?;
                     return wait_until_ready(&self.client, &spec, Some(&container), timeout).await;
                 }
@@ -155,7 +160,8 @@ impl Deployer {
         let GroupState { policy, instances, previous, is_exclusive, .. } = before;
         rollout.after.is_exclusive |= is_exclusive;
         (rollout.after.policy, rollout.after.instances) = (policy, instances);
-        rollout.switch_to(&group, revision, &self.copy_of_revision(&group, revision).await?)?;
+        self.plan_switch(&mut rollout, &group, revision, OnLoss::StopFirst).await?;
+        rollout.changes.notes.iter().for_each(|note| self.reporter.notice(note));
         rollout.after.previous = previous.filter(|previous| group.source_of(*previous).is_some());
         let no_calls = async |_: &str, _| Ok(Default::default());
         let options = RolloutOptions { drain: Some(Duration::ZERO), ..options };

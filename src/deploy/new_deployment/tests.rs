@@ -184,7 +184,7 @@ fn a_value_that_breaks_the_schema_is_named_but_not_quoted() {
 fn settings_become_mounts_and_arguments() {
     let mut request =
         request(json!(null), "roots=/srv/a ~/b:/b:ro;extra=-x y;key_file=/srv/x/../key.json", "");
-    request.volumes = pairs("/own=/data/");
+    request.volumes = vec![(MountSource::Path("/own".into()), "/data/".into())];
     let body = plan(&request).unwrap().containers[0].to_create_body();
     let binds = [
         "/home/a/.mcp/logs:/logs",
@@ -261,7 +261,7 @@ fn an_update_keeps_a_given_command_and_image_or_is_refused() {
         ..request(json!(null), config, "")
     };
     let update = |spec: &ContainerSpec, request: DeployRequest| {
-        let previous = Some(PreviousVersion { spec: spec.clone(), own_volumes: Vec::new() });
+        let previous = Some(PreviousVersion { spec: spec.clone(), ..PreviousVersion::default() });
         plan(&DeployRequest { previous, ..request }).map(|mut plan| plan.containers.remove(0))
     };
     let first =

@@ -11,6 +11,9 @@ use crate::deploy::limits::format_cpus;
 use crate::deploy::spec::{ContainerSpec, MountSpec, PortSpec};
 use crate::platform::group::{BALANCER_DIR, GroupState, Member, Role};
 
+/// The network that Compose makes for a project.
+pub(super) const DEFAULT_NETWORK: &str = "default";
+
 pub(super) fn file(workload: &Workload<'_>, group: Option<&GroupRequest>, notes: &mut Vec<String>) -> Value {
     let Workload { name, template, server, secrets, .. } = workload;
     let project = name.to_lowercase().replace('.', "-");
@@ -22,7 +25,10 @@ pub(super) fn file(workload: &Workload<'_>, group: Option<&GroupRequest>, notes:
     }
     let Some(group) = group else {
         let server = ContainerSpec { name: (*name).to_owned(), ..server.clone() };
-        return json!({ "name": project, "services": { *name: service(&server, secrets) } });
+        return with_outside_parts(
+            json!({ "name": project, "services": { *name: service(&server, secrets) } }),
+            &server,
+        );
     };
     let port = server.ports[0].container_port;
     let member = |slot| Member { slot, revision: 1, name: format!("{name}-{slot}"), port, role: Role::Live };
@@ -47,7 +53,21 @@ pub(super) fn file(workload: &Workload<'_>, group: Option<&GroupRequest>, notes:
     ));
     let configs =
         files.iter().map(|(file, text)| ((*file).to_owned(), json!({ "content": escape_dollars(text) })));
-    json!({ "name": project, "services": services, "configs": Map::from_iter(configs) })
+    with_outside_parts(
+        json!({ "name": project, "services": services, "configs": Map::from_iter(configs) }),
+        server,
+    )
+}
+
+/// Declares the server's named volumes and networks, which Compose would otherwise prefix with the project's name.
+fn with_outside_parts(mut file: Value, server: &ContainerSpec) -> Value {
+    for volume in server.mounts.iter().filter_map(|mount| mount.source.volume_name()) {
+        file["volumes"][volume] = json!({ "name": volume });
+    }
+    for network in server.networks.iter().filter(|network| network.name != DEFAULT_NETWORK) {
+        file["networks"][&network.name] = json!({ "external": true });
+    }
+    file
 }
 
 fn service(spec: &ContainerSpec, secrets: &[String]) -> Value {
@@ -64,15 +84,19 @@ fn service(spec: &ContainerSpec, secrets: &[String]) -> Value {
     };
     let mount = |mount: &MountSpec| {
         let selinux = mount.options.iter().find(|option| option.eq_ignore_ascii_case("z"));
+        let volume = mount.source.volume_name();
         json!({
-            "type": "bind",
-            "source": escape_dollars(&mount.source.to_string()),
+            "type": if volume.is_some() { "volume" } else { "bind" },
+            "source": volume.map_or_else(|| escape_dollars(&mount.source.to_string()), str::to_owned),
             "target": escape_dollars(&mount.target),
-            "read_only": mount.options.iter().any(|option| option == "ro").then_some(true),
-            "bind": { "create_host_path": true, "selinux": selinux },
+            "read_only": mount.is_read_only().then_some(true),
+            "bind": volume.is_none().then(|| json!({ "create_host_path": true, "selinux": selinux })),
         })
     };
-    let aliases = spec.networks.first().map(|network| &network.aliases).filter(|aliases| !aliases.is_empty());
+    let networks =
+        spec.networks.iter().map(|network| (network.name.clone(), json!({ "aliases": network.aliases })));
+    let is_usual =
+        spec.networks.iter().all(|network| network.name == DEFAULT_NETWORK && network.aliases.is_empty());
     json!({
         "container_name": spec.name,
         "image": spec.image.reference,
@@ -82,7 +106,8 @@ fn service(spec: &ContainerSpec, secrets: &[String]) -> Value {
         "labels": escaped(&spec.labels),
         "ports": Value::from_iter(spec.ports.iter().map(port)),
         "volumes": Value::from_iter(spec.mounts.iter().map(mount)),
-        "networks": aliases.map(|aliases| json!({ "default": { "aliases": aliases } })),
+        "networks": (!is_usual).then(|| Map::from_iter(networks)),
+        "user": spec.settings.get("User").and_then(Value::as_str).map(escape_dollars),
         "mem_limit": spec.limits.memory,
         "memswap_limit": spec.limits.memory,
         "cpus": spec.limits.nano_cpus.map(format_cpus),

@@ -16,17 +16,20 @@ use crate::deploy::plan::{DataRestore, Plan};
 use crate::deploy::spec::{ContainerSpec, MountSource, Readiness, text};
 use crate::deploy::{DeployError, Deployer, secrets};
 use crate::platform::group::balancer_name;
+use crate::platform::self_container;
 
-/// The time in the names of replaced data and of new volumes.
+/// The time in the names of replaced data.
 const STAMP_FORMAT: &str = "%Y%m%d-%H%M%S";
 
 /// How to restore.
 #[derive(Clone, Debug, Default)]
 pub struct RestoreOptions {
-    /// The deployments to restore; all if empty.
+    /// The deployments to restore; all if empty. Others that share their data may be among them.
     pub names: Vec<String>,
     /// Replace containers and data.
     pub force: bool,
+    /// Also replace data that other containers use.
+    pub allows_shared: bool,
     /// Leave existing data in place.
     pub keeps_data: bool,
     /// Leave running containers in place, and existing data unless `force` is set.
@@ -86,7 +89,7 @@ struct Planner<'a> {
     state: EngineState,
     /// The local time, which names replaced data.
     stamp: String,
-    /// For volumes of the backup: the volume that an earlier restore has put in its place.
+    /// For volumes of the backup: the volume `NAME-TIME` that an earlier release has restored in its place.
     successors: BTreeMap<String, String>,
 }
 
@@ -116,6 +119,11 @@ impl Deployer {
         let mut plan = RestorePlan { data: Plan::default(), data_problems: Vec::new(), deployments };
         planner.add_data(&specs, &mut plan);
         for container in std::mem::take(&mut plan.data.restarted) {
+            let overwritten = plan
+                .data
+                .data
+                .iter()
+                .find(|data| data.safety_copy.is_some() && container.mounts.contains(&data.target));
             // Stopping would remove it.
             if self
                 .client
@@ -124,6 +132,11 @@ impl Deployer {
                 .is_ok_and(|one| one.details.is_some_and(|details| !details.auto_remove))
             {
                 plan.data.restarted.push(container);
+            } else if let Some(data) = overwritten {
+                plan.data_problems.push(format!(
+                    "{} uses the {}, and has --rm, so it could not start again; stop it first",
+                    container.name, data.target
+                ));
             } else {
                 plan.data.notes.push(format!("{} sees the previous data until it exits", container.name));
             }
@@ -236,10 +249,7 @@ impl Planner<'_> {
 
     /// Finds the volumes that the present containers use in place of those in `specs`. They have the present data.
     fn find_successors(&self, specs: &[ContainerSpec]) -> BTreeMap<String, String> {
-        let volume = |source: &MountSource| match source {
-            MountSource::Volume(name) => Some(name.clone()),
-            MountSource::Path(_) => None,
-        };
+        let volume = |source: &MountSource| source.volume_name().map(str::to_owned);
         let present = self.state.containers.iter().filter(|one| {
             specs.iter().any(|spec| {
                 spec.name == one.name || spec.group().is_some() && spec.group() == one.group.as_deref()
@@ -263,7 +273,17 @@ impl Planner<'_> {
     fn selected(&mut self) -> Result<Vec<ContainerSpec>, DeployError> {
         let (mut specs, names) = (self.archive.manifest.containers.clone(), &self.options.names);
         let is_named = |spec: &ContainerSpec, name: &String| spec.name == *name || spec.group() == Some(name);
-        if let Some(name) = names.iter().find(|name| !specs.iter().any(|spec| is_named(spec, name))) {
+        let chosen = specs.iter().filter(|spec| names.iter().any(|name| is_named(spec, name)));
+        let data =
+            Vec::from_iter(chosen.flat_map(|spec| &spec.mounts).map(|mount| self.map_source(&mount.source)));
+        let shares_data = |name: &String| {
+            let mut own =
+                self.state.containers.iter().filter(|one| one.name == *name || one.deployment() == name);
+            own.any(|one| data.iter().any(|source| one.uses(source, self.host)))
+        };
+        if let Some(name) =
+            names.iter().find(|name| !specs.iter().any(|spec| is_named(spec, name)) && !shares_data(name))
+        {
             let help = suggest::help(name, specs.iter().map(|spec| spec.name.as_str())).unwrap_or_default();
             return Err(DeployError::refused(format!("the backup has no deployment '{name}'; {help}")));
         }
@@ -276,7 +296,9 @@ impl Planner<'_> {
         self.successors = self.find_successors(&specs);
         for spec in &mut specs {
             spec.mounts.iter_mut().for_each(|mount| mount.source = self.map_source(&mount.source));
-            spec.rotate_log(&self.state.log_driver);
+            if self.state.hides_log_limits {
+                spec.rotate_log(&self.state.log_driver);
+            }
             secrets::register_container(spec);
         }
         Ok(specs)
@@ -424,11 +446,12 @@ impl Planner<'_> {
                 section: index,
                 summary: *summary,
                 target,
+                safety_copy: None,
                 previous: None,
                 replaces_data: false,
                 image,
             };
-            match self.decide_data(data, &mut plan.data) {
+            match self.decide_data(data, specs, &mut plan.data) {
                 Ok(None) => {}
                 Ok(Some(volume)) => {
                     let specs = users.into_iter().flat_map(|decision| match decision {
@@ -449,8 +472,36 @@ impl Planner<'_> {
         }
     }
 
+    /// The names of the deployments that use `data`, and that the user has neither chosen nor allowed to change.
+    fn bystanders(&self, data: &MountSource, specs: &[ContainerSpec]) -> Vec<&str> {
+        let is_chosen = |one: &ExistingContainer| {
+            self.options.names.iter().any(|name| *name == one.name || name == one.deployment())
+                || specs.iter().any(|spec| {
+                    spec.name == one.name || spec.group().is_some() && spec.group() == one.group.as_deref()
+                })
+        };
+        let users = self
+            .state
+            .containers
+            .iter()
+            .filter(|one| one.uses(data, self.host) && !self_container::is_own(&one.id));
+        let others = users.filter(|one| !self.options.allows_shared && !is_chosen(one));
+        Vec::from_iter(BTreeSet::from_iter(others.map(ExistingContainer::deployment)))
+    }
+
+    /// The running containers that mount `data` or a part of it.
+    fn running_on(&self, data: &MountSource) -> Vec<ExistingContainer> {
+        let mounts = |one: &ExistingContainer| one.mounts.iter().any(|mount| data.contains(&resolved(mount)));
+        self.state.containers.iter().filter(|one| one.is_running && mounts(one)).cloned().collect()
+    }
+
     /// Adds a section to `plan`, unless existing data stays. Returns the volume that receives it, if any.
-    fn decide_data(&self, mut data: DataRestore, plan: &mut Plan) -> Result<Option<String>, String> {
+    fn decide_data(
+        &self,
+        mut data: DataRestore,
+        specs: &[ContainerSpec],
+        plan: &mut Plan,
+    ) -> Result<Option<String>, String> {
         let RestoreOptions { force, keeps_data, is_disaster_recovery, .. } = *self.options;
         let target = data.target.clone();
         let (exists, is_occupied) = match &target {
@@ -467,10 +518,7 @@ impl Planner<'_> {
                 (self.state.volumes.contains(name), self.state.volumes.contains(name))
             }
         };
-        let users = self.state.containers.iter().filter(|container| {
-            container.is_running && container.mounts.iter().any(|mount| target.contains(&resolved(mount)))
-        });
-        let is_in_use = users.clone().next().is_some();
+        let is_in_use = !self.running_on(&target).is_empty();
         if exists && !data.summary.has_data() && !(force && is_occupied) {
             return Ok(None);
         }
@@ -481,7 +529,30 @@ impl Planner<'_> {
         if is_occupied && !force {
             return Err(format!("{target} has data; add --force to replace it, or --keep-data to use it"));
         }
-        let volume = match &target {
+
+        let saved =
+            self.successors.iter().find(|(_, present)| Some(present.as_str()) == target.volume_name());
+        if let Some((saved, _)) = saved {
+            plan.notes.push(format!(
+                "{target} stays as it is, and the restored deployments use the volume {saved}"
+            ));
+            data.target = MountSource::Volume(saved.clone());
+        }
+        let others = self.bystanders(&data.target, specs).join(", ");
+        if is_occupied && !others.is_empty() {
+            // The platform mounts it in every deployment, and it has no state.
+            if data.target == resolved(&MountSource::Path(self.host.logs_dir())) {
+                plan.notes.push(format!("{target} keeps its present data, which {others} shares"));
+                return Ok(None);
+            }
+            return Err(format!(
+                "restoring {} would also change the data of {others}; to allow that, name them too or add --allow-shared, \
+                 or leave the data with --keep-data",
+                data.target
+            ));
+        }
+
+        match &data.target {
             MountSource::Path(path) => {
                 self.check_replaceable(path)?;
                 let mut previous = path.clone().into_os_string();
@@ -490,30 +561,26 @@ impl Planner<'_> {
                 if let Some(previous) = data.previous.as_ref().filter(|_| is_occupied) {
                     plan.notes.push(format!("the present data of {target} moves to {}", previous.display()));
                 }
-                // A running container would keep the old directory.
-                let known = plan.restarted.clone();
-                plan.restarted.extend(users.filter(|container| !known.contains(container)).cloned());
-                None
             }
-            MountSource::Volume(present) => {
-                let name = self
-                    .successors
-                    .iter()
-                    .find(|(_, other)| *other == present)
-                    .map_or(present, |(saved, _)| saved);
-                let new = if exists { format!("{name}-{}", self.stamp) } else { name.clone() };
-                if exists {
-                    plan.notes
-                        .push(format!("{target} stays as it is, and the restored deployments use {new}"));
-                }
+            MountSource::Volume(name) if self.state.volumes.contains(name) => {
+                let copy = format!("{name}-before-restore-{}", self.stamp);
+                plan.notes
+                    .push(format!("the present data of the volume {name} is kept in the volume {copy}"));
+                data.safety_copy = Some(copy);
+            }
+            MountSource::Volume(name) => {
                 plan.volumes.insert(
-                    new.clone(),
+                    name.clone(),
                     self.archive.manifest.volumes.get(name).cloned().unwrap_or_default(),
                 );
-                data.target = MountSource::Volume(new.clone());
-                Some(new)
             }
-        };
+        }
+        // A running container would keep the old directory, or see its volume change.
+        let mut users = self.running_on(&data.target);
+        users.retain(|container| !plan.restarted.contains(container));
+        plan.restarted.extend(users);
+
+        let volume = data.target.volume_name().map(str::to_owned);
         if data.image.is_none() && self.options.templates_dir.is_none() {
             plan.notes.push(format!("set MCP_CUSTOM_TEMPLATES_DIR={target} to use the templates"));
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bollard::Docker;
 use bollard::errors::Error;
-use bollard::models::VolumeCreateRequest;
+use bollard::models::{ContainerCreateBody, VolumeCreateRequest};
 use bollard::query_parameters::{
     CreateContainerOptions, RemoveContainerOptions, RemoveVolumeOptions, RenameContainerOptions,
     RestartContainerOptions, StopContainerOptions, TagImageOptions,
@@ -21,9 +21,11 @@ impl Client {
     /// Creates a container and returns its id.
     pub async fn create(&self, name: &str, body: Value) -> Result<String, ClientError> {
         let options = CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
-        let create =
-            async |docker: Docker, _: &str| docker.create_container(Some(options), from_value(body)?).await;
-        Ok(self.act("containers", "create", "", create).await?.id)
+        let create = async |docker: Docker| {
+            docker.create_container(Some(options), ContainerCreateBody::default()).await
+        };
+        let client = self.waiting(self.timeouts.read.max(ACTION_TIMEOUT));
+        Ok(client.with_body("/containers/create", Some(body.to_string()), create).await?.id)
     }
 
     /// Starts the container. Succeeds if it already runs.

@@ -26,8 +26,19 @@ impl Client {
         path: &str,
         request: impl AsyncFnOnce(Docker) -> Result<T, Error>,
     ) -> Result<T, ClientError> {
+        self.with_body(path, None, request).await
+    }
+
+    /// Like [`Client::with_bollard`], but sends `body` in place of the request's. bollard's types drop the settings that
+    /// its version of the API lacks.
+    pub(super) async fn with_body<T>(
+        &self,
+        path: &str,
+        body: Option<String>,
+        request: impl AsyncFnOnce(Docker) -> Result<T, Error>,
+    ) -> Result<T, ClientError> {
         let (host, resource, after) = (self.address().to_string(), path.to_owned(), self.timeouts.read);
-        let exchange = tokio::time::timeout(after, self.exchange(path, MAX_RESPONSE_BYTES, request));
+        let exchange = tokio::time::timeout(after, self.exchange(path, MAX_RESPONSE_BYTES, body, request));
         exchange.await.unwrap_or(Err(ClientError::Timeout { host, resource, after }))
     }
 
@@ -37,13 +48,14 @@ impl Client {
         path: &str,
         request: impl AsyncFnOnce(Docker) -> Result<T, Error>,
     ) -> Result<T, ClientError> {
-        self.exchange(path, u64::MAX, request).await
+        self.exchange(path, u64::MAX, None, request).await
     }
 
     async fn exchange<T>(
         &self,
         path: &str,
         limit: u64,
+        body: Option<String>,
         request: impl AsyncFnOnce(Docker) -> Result<T, Error>,
     ) -> Result<T, ClientError> {
         let socket: Box<dyn Socket> = match self.inner.dialer.dial(self.timeouts.connect).await? {
@@ -51,7 +63,7 @@ impl Client {
             EngineConnection::Tcp(stream) => Box::new(stream),
             EngineConnection::Tls(stream) => stream,
         };
-        let result = async { request(self.bollard_over(socket, limit).await?).await }.await;
+        let result = async { request(self.bollard_over(socket, limit, body).await?).await }.await;
         let (host, resource) = (self.address().to_string(), path.to_owned());
         result.map_err(|error| match error {
             Error::DockerResponseServerError { status_code, message } => {
@@ -66,7 +78,12 @@ impl Client {
         })
     }
 
-    async fn bollard_over(&self, socket: Box<dyn Socket>, limit: u64) -> Result<Docker, Error> {
+    async fn bollard_over(
+        &self,
+        socket: Box<dyn Socket>,
+        limit: u64,
+        body: Option<String>,
+    ) -> Result<Docker, Error> {
         let (reader, writer) = tokio::io::split(socket);
         let socket = TokioIo::new(tokio::io::join(reader.take(limit), writer));
         let (sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
@@ -78,6 +95,9 @@ impl Client {
             let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
             *request.uri_mut() = format!("/v{api}{path}").parse().expect("a prefix keeps a path valid");
             request.headers_mut().insert(HOST, HeaderValue::from_static("engine"));
+            if let Some(body) = &body {
+                *request.body_mut() = bollard::body_full(body.clone().into());
+            }
             let response = sender.lock().expect("sending does not panic").send_request(request);
             async { Ok(response.await?) }
         };

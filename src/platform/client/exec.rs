@@ -19,11 +19,17 @@ const MAX_OUTPUT_BYTES: usize = 32 << 20;
 
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
 
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 /// Ends the output of a script that succeeds.
 const SUCCESS: &str = "\nsucceeded\n";
 
+/// Size limit for the kept output of a command that fails.
+const MAX_FAILURE_BYTES: usize = 4 << 10;
+
 /// A running command. Dropping it closes its standard input.
 pub struct Exec {
+    id: String,
     /// Its standard input.
     pub input: Pin<Box<dyn AsyncWrite + Send>>,
     /// Its standard output and error.
@@ -47,10 +53,32 @@ impl Client {
         let path = format!("/containers/{id}/exec");
         let exec = self.with_bollard(&path, async |docker| docker.create_exec(&id, config).await).await?;
         self.stream_with_bollard(&path, async |docker| match docker.start_exec(&exec.id, None).await? {
-            StartExecResults::Attached { input, output } => Ok(Exec { input, output }),
+            StartExecResults::Attached { input, output } => Ok(Exec { id: exec.id.clone(), input, output }),
             StartExecResults::Detached => Err(io::Error::other("the command is not attached").into()),
         })
         .await
+    }
+
+    /// Runs a command in a running container. Returns the start of its output if its exit code is not 0.
+    pub async fn failure_of(&self, id: &str, command: Vec<String>) -> Result<Option<String>, ClientError> {
+        let mut exec = self.exec(id, command).await?;
+        let mut output = Vec::new();
+        while let Some(Ok(piece)) = exec.output.next().await {
+            output.extend(piece.into_bytes());
+            output.truncate(MAX_FAILURE_BYTES);
+        }
+
+        // The engine may end the output before it has recorded the exit.
+        let path = format!("/exec/{}/json", percent_encode(&exec.id));
+        loop {
+            let described = self.describe(&path).await?.unwrap_or_default();
+            if described["Running"] != true {
+                return Ok(
+                    (described["ExitCode"] != 0).then(|| String::from_utf8_lossy(&output).into_owned())
+                );
+            }
+            tokio::time::sleep(EXIT_POLL_INTERVAL).await;
+        }
     }
 
     /// Starts a shell in a running container.

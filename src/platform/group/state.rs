@@ -51,6 +51,9 @@ pub struct GroupState {
     /// Whether a rollback has made this state, and has not reported its end.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rolling_back: bool,
+    /// The port at which other containers called the deployment that the group has adopted. The balancer listens there too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adopted_port: Option<u16>,
 }
 
 /// A replica.
