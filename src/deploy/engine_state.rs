@@ -36,7 +36,10 @@ pub struct ExistingContainer {
     pub(super) image_id: String,
     /// The id of the container whose network it shares.
     pub(super) network_owner: Option<String>,
+    /// The names of the containers that have a `--link` to it.
+    linked_by: Vec<String>,
     ports: Vec<PortSpec>,
+    /// Its mounts, and the directories behind those of its volumes that only bind one.
     pub(super) mounts: Vec<MountSource>,
 }
 
@@ -51,14 +54,44 @@ impl EngineState {
             client.info()
         )?;
         let names = |all: &Value| elements(all).iter().map(|one| text(&one["Name"])).collect::<BTreeSet<_>>();
+        let mut containers = Vec::from_iter(elements(&containers).iter().map(ExistingContainer::from_engine));
+        for volume in elements(&volumes["Volumes"]) {
+            let options = &volume["Options"];
+            if text(&options["o"]).split(',').any(|option| matches!(option, "bind" | "rbind")) {
+                let source = MountSource::Volume(text(&volume["Name"]));
+                let users = containers.iter_mut().filter(|one| one.mounts.contains(&source));
+                users.for_each(|one| one.mounts.push(MountSource::Path(text(&options["device"]).into())));
+            }
+        }
+
         Ok(EngineState {
-            containers: elements(&containers).iter().map(ExistingContainer::from_engine).collect(),
+            containers,
             networks: names(&networks).into_iter().chain([DEFAULT_BRIDGE.to_owned()]).collect(),
             volumes: names(&volumes["Volumes"]),
             cpus: info.cpus.and_then(|count| u64::try_from(count).ok()).filter(|count| *count > 0),
             log_driver: info.log_driver.unwrap_or_default(),
             hides_log_limits: client.product() == EngineProduct::Podman,
         })
+    }
+
+    /// Like [`EngineState::read`], and also finds the sidecars on Podman, whose list does not show them.
+    pub(super) async fn read_with_dependants(client: &Client) -> Result<EngineState, ClientError> {
+        let mut state = EngineState::read(client).await?;
+        for container in state.containers.iter_mut().filter(|_| client.product() == EngineProduct::Podman) {
+            // It may fail for a container that is being removed.
+            if let Ok(Some(described)) = client.describe(&format!("/containers/{}/json", container.id)).await
+            {
+                container.network_owner = network_owner(&described);
+            }
+        }
+        Ok(state)
+    }
+
+    /// The containers that cannot start without the one with this id, each with the reason, which completes "NAME … OTHER".
+    pub(super) fn dependants_of(&self, id: &str) -> Vec<(&ExistingContainer, &'static str)> {
+        let linked = self.containers.iter().filter(|one| one.id == id).flat_map(|one| &one.linked_by);
+        let linked = linked.filter_map(|name| Some((self.container(name)?, "has a --link to")));
+        self.sidecars_of(id).map(|one| (one, "shares the network of")).chain(linked).collect()
     }
 
     pub(super) fn container(&self, name: &str) -> Option<&ExistingContainer> {
@@ -80,11 +113,9 @@ impl EngineState {
         if port.host_port == 0 {
             return None;
         }
-        match self
-            .containers
-            .iter()
-            .find(|container| container.is_running && container.ports.iter().any(overlaps))
-        {
+        // Podman lists a port for every container that shares the network.
+        let holders = self.containers.iter().filter(|one| one.is_running && one.ports.iter().any(overlaps));
+        match holders.max_by_key(|one| leaving.contains(&one.name.as_str())) {
             Some(container) => (!leaving.contains(&container.name.as_str())).then(|| container.name.clone()),
             None => (port.protocol == "tcp" && host.is_listening(&port.address, port.host_port))
                 .then(|| "another program".to_owned()),
@@ -139,11 +170,17 @@ impl ExistingContainer {
             group: listed["Labels"][GROUP].as_str().map(str::to_owned),
             is_replica: listed["Labels"][SLOT].is_string(),
             image_id: text(&listed["ImageID"]),
-            network_owner: text(&listed["HostConfig"]["NetworkMode"])
-                .strip_prefix("container:")
-                .map(str::to_owned),
+            network_owner: network_owner(listed),
+            linked_by: names
+                .iter()
+                .filter_map(|name| Some(name.trim_start_matches('/').split_once('/')?.0.to_owned()))
+                .collect(),
             ports: elements(&listed["Ports"]).iter().filter_map(port).collect(),
             mounts: elements(&listed["Mounts"]).iter().filter_map(MountSource::from_engine).collect(),
         }
     }
+}
+
+fn network_owner(container: &Value) -> Option<String> {
+    text(&container["HostConfig"]["NetworkMode"]).strip_prefix("container:").map(str::to_owned)
 }

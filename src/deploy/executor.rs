@@ -214,7 +214,8 @@ impl Deployer {
                     transaction.locks.push(self.lock_group(group).await?);
                 }
             }
-            for container in &plan.replaced {
+            // Undoing then starts a container before those that need it.
+            for container in plan.replaced.iter().rev() {
                 transaction.set_aside(container).await?;
             }
             for container in &plan.restarted {

@@ -61,6 +61,19 @@ pub(super) async fn describe(client: &Client, reference: &str) -> Result<Option<
     client.describe(&format!("/images/{reference}/json")).await
 }
 
+/// The settings that a container takes from an image: its `Config`.
+pub(super) async fn defaults(client: &Client, reference: &str) -> Result<Value, ClientError> {
+    let mut config = describe(client, reference).await?.unwrap_or_default()["Config"].take();
+    // Only Podman's own API has the health check.
+    if client.product() == EngineProduct::Podman
+        && config["Healthcheck"].is_null()
+        && let Some(mut own) = client.describe(&format!("/libpod/images/{reference}/json")).await?
+    {
+        config["Healthcheck"] = own["Healthcheck"].take();
+    }
+    Ok(config)
+}
+
 impl Deployer {
     pub(super) async fn pull(&self, Pull { reference, tag_as }: &Pull) -> Result<(), DeployError> {
         self.reporter.notice(&format!("pulling {reference}"));

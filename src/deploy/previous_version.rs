@@ -56,7 +56,7 @@ impl Deployer {
         holdings: Holdings,
     ) -> Result<PreviousVersion, DeployError> {
         let id = spec.image.id.clone().unwrap_or_default();
-        let image = image::describe(&self.client, &id).await?.unwrap_or_default()["Config"].take();
+        let image = image::defaults(&self.client, &id).await?;
         let defaults = match self.client.product() {
             EngineProduct::Podman => with_podman_defaults(&image, &spec),
             _ => image.clone(),

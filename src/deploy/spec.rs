@@ -17,6 +17,9 @@ use crate::platform::probe;
 /// The container engine's own network, which always exists.
 pub(super) const DEFAULT_BRIDGE: &str = "bridge";
 
+/// Podman's name for it.
+pub(super) const PODMAN_BRIDGE: &str = "podman";
+
 /// A container.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ContainerSpec {
@@ -283,6 +286,20 @@ impl ContainerSpec {
         ["NetworkMode", "PidMode", "IpcMode", "UTSMode"].into_iter().filter_map(other).collect()
     }
 
+    /// The names or ids of the containers that must run before it: those whose namespaces it joins, or that it links to.
+    pub(super) fn dependencies(&self) -> Vec<String> {
+        let links = self.settings.get("HostConfig").map(|host| texts(&host["Links"])).unwrap_or_default();
+        let linked = links.iter().map(|link| link_target(link).to_owned());
+        self.shared_namespaces().into_iter().map(|(_, other)| other).chain(linked).collect()
+    }
+
+    /// Removes the links to containers that do not `exist`, and returns their names.
+    pub(super) fn drop_dead_links(&mut self, exists: impl Fn(&str) -> bool) -> Vec<String> {
+        let Some(Value::Array(links)) = self.host_settings().get_mut("Links") else { return Vec::new() };
+        let dead = links.extract_if(.., |link| !exists(link_target(&text(link))));
+        dead.map(|link| link_target(&text(&link)).to_owned()).collect()
+    }
+
     /// The port on which its server listens, and its path if that is not the default.
     pub(super) fn endpoint(&self) -> Option<(u16, &str)> {
         let label = self.labels.get(probe::LABEL).map_or("", String::as_str);
@@ -383,7 +400,7 @@ impl ContainerSpec {
         let mode = text(&described["HostConfig"]["NetworkMode"]);
         if !matches!(mode.as_str(), "host" | "none") && !mode.starts_with("container:") {
             for (name, endpoint) in object(&described["NetworkSettings"]["Networks"]) {
-                let name = if name == "podman" { DEFAULT_BRIDGE.to_owned() } else { name };
+                let name = if name == PODMAN_BRIDGE { DEFAULT_BRIDGE.to_owned() } else { name };
                 let mut aliases = texts(&endpoint["Aliases"]);
                 aliases.retain(|alias| !is_own_id(alias) && name != DEFAULT_BRIDGE);
                 let mut addresses = object(&endpoint["IPAMConfig"]);
@@ -408,6 +425,11 @@ impl ContainerSpec {
         config.insert("HostConfig".into(), portable_host_settings(host, spec.limits));
         ContainerSpec { settings: config, ..spec }
     }
+}
+
+/// The container in `CONTAINER:ALIAS`.
+fn link_target(link: &str) -> &str {
+    link.split(':').next().unwrap_or(link)
 }
 
 fn ports_from_engine(bindings: &Value) -> Vec<PortSpec> {

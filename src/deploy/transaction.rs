@@ -10,11 +10,12 @@ use super::engine_state::ExistingContainer;
 use super::group_lock::GroupLock;
 use super::journal::{Journal, TRANSACTION_LABEL, Undo, rename_to_new};
 use super::manifest::{NetworkSpec, VolumeSpec};
-use super::spec::{ContainerSpec, MountSource};
+use super::spec::{ContainerSpec, MountSource, PODMAN_BRIDGE};
 use super::volume_copy::SafetyCopy;
 use super::{DeployError, Deployer, subnets};
 
 use crate::lexer::percent::percent_encode;
+use crate::platform::EngineProduct;
 use crate::telemetry::failpoint;
 
 /// Makes changes, and records how to undo each.
@@ -181,6 +182,12 @@ impl Transaction<'_> {
 
     /// Creates a container in all its networks, and returns its id.
     pub async fn create(&mut self, spec: &ContainerSpec) -> Result<String, DeployError> {
+        let mut spec = spec.clone();
+        if self.deployer.client.product() == EngineProduct::Podman {
+            let default = spec.networks.iter_mut().filter(|network| !network.has_dns());
+            default.for_each(|network| PODMAN_BRIDGE.clone_into(&mut network.name));
+        }
+
         // Podman would also remove an existing anonymous volume that is mounted by its name.
         let with_volumes = !spec.mounts.iter().any(|mount| matches!(mount.source, MountSource::Volume(_)));
         let id = self.create_unnamed(&spec.name, spec.to_create_body(), with_volumes).await?;
@@ -202,7 +209,9 @@ impl Transaction<'_> {
 
     /// Announces that only these containers remain to be started.
     pub fn launch<'i>(&mut self, ids: impl Iterator<Item = &'i String>) -> Result<(), DeployError> {
-        let starts = ids.map(|id| Undo::Start { id: id.clone() });
+        let mut starts = Vec::from_iter(ids.map(|id| Undo::Start { id: id.clone() }));
+        // The steps are taken last first, and a container may need an earlier one.
+        starts.reverse();
         self.journal.launch(self.cleanup.iter().cloned().chain(starts).collect())
     }
 
@@ -237,7 +246,8 @@ impl Transaction<'_> {
     pub async fn set_aside(&mut self, container: &ExistingContainer) -> Result<(), DeployError> {
         let ExistingContainer { id, name, .. } = container;
         self.stop(container).await?;
-        self.cleanup.push(Undo::RemoveContainer { id: id.clone(), with_volumes: false });
+        // The steps are taken last first, and Podman removes a container only after those that need it.
+        self.cleanup.insert(0, Undo::RemoveContainer { id: id.clone(), with_volumes: false });
         self.rename(id, name, &format!("{name}.replaced-{}", self.journal.id)).await
     }
 

@@ -471,6 +471,21 @@ fn a_volume_is_restored_under_its_name_and_its_other_users_are_asked_for() {
 }
 
 #[test]
+#[ignore = "needs docker"]
+fn a_directory_is_shared_also_while_it_is_empty_or_through_a_volume() {
+    let site = backed_up(docker());
+    site.shell("rm -r /data/*");
+    let name = &site.name;
+    let device = format!("--opt=device={}", site.home().join("mcp-data").display());
+    site.engine.cli(["volume", "create", "--opt=type=none", "--opt=o=bind", &device, name]);
+    let other = format!("create --name={name}-b --label=site={name} -v {name}:/db {BUSYBOX}");
+    site.engine.cli(other.split(' '));
+
+    let refused = site.mcpp("restore b.tar.gz --force").output().assert_code(1);
+    refused.assert_stderr_contains(&format!("would also change the data of {name}-b;"));
+}
+
+#[test]
 #[ignore = "slow; needs docker, podman"]
 fn a_volume_has_its_old_data_or_the_backups_after_a_kill_at_any_step() {
     require_failpoints();

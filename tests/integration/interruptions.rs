@@ -33,12 +33,12 @@ const FAILPOINTS: [(&str, u64); 7] = [
 fn run_sequence(engine: Engine, seed: u64, steps: u64) {
     require_failpoints();
     let site = Site::replicas(engine);
-    let (name, data) = (&site.name, site.home().join("mcp-data"));
+    let (name, data) = (&site.name, site.home().join(".mcp/logs"));
     site.mcpp("deploy SITE --instances 1 -v SITE-data:/data --timeout 4m").output().assert_code(0);
-    let in_replica = |script: &str| site.engine.cli(["exec", &replicas(&site)[0], "sh", "-c", script]);
+    let in_replica =
+        |script: &str| site.engine.cli(["exec", &replicas(&site).pop().unwrap(), "sh", "-c", script]);
     in_replica("echo own >/data/file");
     site.mcpp("backup SITE --include-data --output first.tar.gz").output().assert_code(0);
-    std::fs::create_dir_all(&data).unwrap();
     write_file(&data, "orders", "kept");
     let bystander = format!(
         "run -d --stop-signal=KILL --name={name}-other --label=site={name} --network=none -v {name}:/db -v {}:/data {BUSYBOX} sh -c",

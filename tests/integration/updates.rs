@@ -87,13 +87,16 @@ impl Versions {
         let site = Site::replicas(engine);
         let context = test_dir();
         for (version, more) in [(1, ""), (2, second)] {
-            let settings =
-                format!("ENV VERSION={version} MCP_PORT=7071\nLABEL build=v{version}\nVOLUME /state\n{more}");
+            let settings = format!(
+                "ENV VERSION={version} MCP_PORT=7071\nLABEL build=v{version}\nVOLUME /state\nHEALTHCHECK CMD echo VERSION={version}\n{more}"
+            );
             write_file(context.path(), "Dockerfile", format!("FROM {}\n{settings}\n", site.image()));
             let tag = format!("localhost/{}:{version}", site.name);
             site.engine.cli(["build", "--quiet", "--tag", &tag, context.path().to_str().unwrap()]);
         }
-        site.engine.cli(["network", "create", &format!("{}-back", site.name)]);
+        // Podman's internal networks have no DNS.
+        let kind = if site.engine.host() == docker().host() { "--internal" } else { "--driver=bridge" };
+        site.engine.cli(["network", "create", kind, &format!("{}-back", site.name)]);
         Versions(site)
     }
 
@@ -148,6 +151,12 @@ impl Versions {
                 members.remove(&key.replace("~1", "/"));
             }
         }
+        if whole["HostConfig"]["NetworkMode"] == "default" {
+            whole["HostConfig"]["NetworkMode"] = json!("bridge");
+        }
+        // Podman shows the default only for a check that was passed to it.
+        let retries = &mut whole["Config"]["Healthcheck"]["Retries"];
+        *retries = json!(retries.as_u64().unwrap_or(3));
         // Docker shows `z` for a volume unless its options say something else.
         whole["Mounts"].as_array_mut().unwrap().iter_mut().for_each(|mount| drop(mount["Mode"].take()));
         pruned(whole)
@@ -202,7 +211,8 @@ fn assert_settings_and_data_stay(engine: Engine, seed: u64) {
     let options = Vec::from_iter(OPTIONS.into_iter().filter(|option| is_chosen(option))).join(" ");
     let versions = Versions::new(engine, "");
     let site = &versions.0;
-    versions.run(&format!("--network SITE {options}"));
+    let network = if is_chosen("a network") { "--network SITE" } else { "" };
+    versions.run(&format!("{network} {options}"));
     if is_chosen("a second network") {
         versions.engine("network connect SITE-back SITE");
     }
@@ -220,7 +230,12 @@ fn assert_settings_and_data_stay(engine: Engine, seed: u64) {
         site.mcpp("restore b.tar.gz --force --timeout 4m").output().assert_code(0);
     };
     let plain = versions.inspection(&[]);
-    let first = versions.inspection(&OF_A_REPLICA);
+    let mut first = versions.inspection(&OF_A_REPLICA);
+    if first["Networks"].as_array().unwrap().len() == 1 && network.is_empty() {
+        // The default bridge has no DNS.
+        first["Networks"].as_array_mut().unwrap().push(json!([site.name, null]));
+        first = pruned(first);
+    }
     let second = first.to_string().replace("VERSION=1", "VERSION=2").replace("\"v1\"", "\"v2\"");
 
     restore();
@@ -370,6 +385,9 @@ fn the_flags_for_networks_users_labels_and_volumes_last_through_updates() {
         let flags = "--network SITE --user 1000 --label team=search -v SITE-db:/state --env VERSION=1";
         site.mcpp(&format!("deploy SITE --instances 1 --timeout 4m {flags}")).output().assert_code(0);
         versions.engine(&format!("network connect SITE-back {}", versions.server()));
+        if site.engine.host() == docker().host() {
+            versions.engine(&format!("update --cpu-shares 300 --pids-limit 77 {}", versions.server()));
+        }
         let before = versions.inspection(&OF_A_REPLICA);
         assert_eq!(
             json!([before["Config"]["User"], before["Config"]["Labels"]["team"]]),
@@ -380,5 +398,33 @@ fn the_flags_for_networks_users_labels_and_volumes_last_through_updates() {
             site.mcpp(&format!("{line} --timeout 4m")).output().assert_code(0);
             assert_eq!(differences(line, &versions.inspection(&OF_A_REPLICA), &before), [""; 0]);
         }
+    }
+}
+
+#[test]
+#[ignore = "slow; needs docker, podman, python"]
+fn a_container_that_needs_the_old_one_is_not_broken_unasked() {
+    for (engine, option, reason) in [
+        (docker(), "--link SITE:search", "has a --link to"),
+        (docker(), "--network container:SITE", "shares the network of"),
+        (podman(), "--network container:SITE", "shares the network of"),
+    ] {
+        let versions = Versions::new(engine, "");
+        let site = &versions.0;
+        versions.run("");
+        // Its name sorts first, but it has to start last.
+        versions.engine(&format!("run -d --name a-SITE --label mcpp.collect=true --stop-signal KILL {option} localhost/SITE:1 sleep 999"));
+        versions.update("--strategy rolling").assert_code(1).assert_stderr_contains(reason);
+
+        site.mcpp("backup SITE a-SITE -o b.tar.gz").output().assert_code(0);
+        site.mcpp("restore b.tar.gz SITE --force").output().assert_code(1).assert_stderr_contains(reason);
+        site.mcpp("restore b.tar.gz --force --timeout 4m").output().assert_code(0);
+        let all = site.containers();
+        assert!(
+            all.len() == 2 && all.values().all(|one| one["State"]["Running"] == true),
+            "{:?}",
+            all.keys()
+        );
+        versions.engine("rm --force --volumes a-SITE");
     }
 }

@@ -8,8 +8,6 @@ use std::time::Duration;
 use url::Url;
 
 use super::new_version::{GroupRequest, Strategy};
-use super::succession::OnLoss;
-use crate::deploy::engine_state::EngineState;
 use crate::deploy::image::split_reference;
 use crate::deploy::new_deployment::DeployRequest;
 use crate::deploy::spec::{ContainerSpec, NetworkAttachment, PortSpec, object};
@@ -133,7 +131,6 @@ impl Deployer {
         &self,
         container: &Deployment,
         request: &DeployRequest,
-        on_loss: OnLoss,
         notes: &mut Vec<String>,
     ) -> Result<(ContainerSpec, ServerAddress), DeployError> {
         let name = &container.name;
@@ -149,13 +146,6 @@ impl Deployer {
                 "{name} has no network of its own, which a balancer needs; {anew}"
             )));
         }
-        for sidecar in EngineState::read(&self.client).await?.sidecars_of(&container.id) {
-            let loss = format!("{} shares the network of {name}, and cannot start without it", sidecar.name);
-            if on_loss == OnLoss::Refuse {
-                return Err(DeployError::refused(format!("{loss}; remove it, or add --allow-loss")));
-            }
-            notes.push(loss);
-        }
         if self.client.product() == EngineProduct::Podman && container.label("managed-by").is_none() {
             notes.push(format!("Podman may not report fixed addresses, sysctls and secrets; any that {name} has are then not copied"));
         }
@@ -164,6 +154,10 @@ impl Deployer {
         let (port, path) = self.find_endpoint(container, &spec, request).await?;
         spec.labels.insert(probe::LABEL.to_owned(), format!(":{port}{path}"));
         let ports = spec.ports.iter().filter(|one| one.container_port == port && one.protocol == "tcp");
+        // The engine publishes no port of a container that is only in internal networks.
+        let is_published =
+            !container.has_processes() || container.ports.iter().any(|one| one.published.is_some());
+        let ports = ports.filter(|_| is_published);
         let mut address = ServerAddress { ports: ports.cloned().collect(), networks: Vec::new() };
 
         for network in spec.networks.iter_mut().filter(|network| network.has_dns()) {

@@ -191,6 +191,11 @@ pub(super) fn container_at(
     };
 
     server.networks.iter().filter(|network| network.has_dns()).for_each(|network| spec.join(&network.name));
-    spec.networks.iter_mut().for_each(|network| network.aliases.push(balancer_host(group)));
+    spec.networks
+        .iter_mut()
+        .filter(|one| one.has_dns())
+        .for_each(|one| one.aliases.push(balancer_host(group)));
+    // The others may be internal, and the port is then published through the default bridge.
+    server.networks.iter().for_each(|network| spec.join(&network.name));
     spec
 }

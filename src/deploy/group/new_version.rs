@@ -122,8 +122,7 @@ impl Deployer {
             .max_by_key(|one| (one.revision(), !one.is_standby()));
         let (live, address, predecessors) = match (&rollout.adopted, group) {
             (Some(container), _) => {
-                let (spec, address) =
-                    self.read_adopted(container, request, wanted.on_loss, &mut notes).await?;
+                let (spec, address) = self.read_adopted(container, request, &mut notes).await?;
                 let holdings = split(spec.clone()).1;
                 (Some(spec), Some(address), vec![Predecessor { container: container.clone(), holdings }])
             }
@@ -155,7 +154,8 @@ impl Deployer {
         if !keeps_ports {
             address.ports = server.ports.iter().take(1).cloned().collect();
         }
-        if server.networks.iter().all(|own| address.networks.iter().all(|other| other.name != own.name)) {
+        let mut named = server.networks.iter().filter(|own| own.has_dns());
+        if named.all(|own| address.networks.iter().all(|other| other.name != own.name)) {
             address.networks.iter().take(1).for_each(|network| server.join(&network.name));
         }
         let image = image::describe(&self.client, &server.image.reference).await?.unwrap_or_default();

@@ -264,9 +264,15 @@ impl Deployer {
                 for container in rollout.adopted.iter().chain([&self.client.inspect(&balancer.name).await?]) {
                     transaction.set_aside(&ExistingContainer::of(container)).await?;
                 }
+                let has_port = !balancer.ports.is_empty();
                 let id = self.create_balancer(transaction, name, balancer, &next_state()).await?;
                 transaction.hand_over(&id)?;
                 lock = Some(self.start_balancer(transaction, name, &id).await?);
+                if has_port && self.find_container(&id).await?.ports.iter().all(|port| port.published.is_none()) {
+                    return Err(DeployError::Failed(format!(
+                        "the engine does not publish the port of {name}; add a network that is not internal with --network"
+                    )));
+                }
                 self.wait_for_rotation(name, &joining, patience).await?;
             }
             Ok(launched)

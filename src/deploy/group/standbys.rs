@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::{Map, Value, json};
+
 use super::Group;
 use super::replica::{into_standby, split};
 use crate::deploy::engine_state::ExistingContainer;
 use crate::deploy::holdings::Holdings;
-use crate::deploy::spec::ContainerSpec;
+use crate::deploy::spec::{ContainerSpec, object};
 use crate::deploy::{DeployError, Deployer};
 
 /// Whether two containers agree in all that can differ within a revision.
@@ -15,13 +17,18 @@ fn is_same((a, a_holdings): &(ContainerSpec, Holdings), (b, b_holdings): &(Conta
         |spec: &ContainerSpec| BTreeSet::from_iter(spec.networks.iter().map(|one| one.name.clone()));
     let volumes =
         |holdings: &Holdings| BTreeSet::from_iter(holdings.volumes.iter().map(|one| one.source.clone()));
-    let restart_policy =
-        |spec: &ContainerSpec| spec.settings.get("HostConfig").map(|host| host["RestartPolicy"].clone());
 
     networks(a) == networks(b)
         && a.limits == b.limits
-        && restart_policy(a) == restart_policy(b)
+        && host_settings(a) == host_settings(b)
         && volumes(a_holdings) == volumes(b_holdings)
+}
+
+/// A container's `HostConfig`, without the empty values that an engine fills in at its first start.
+fn host_settings(spec: &ContainerSpec) -> Map<String, Value> {
+    let mut host = spec.settings.get("HostConfig").map(object).unwrap_or_default();
+    host.retain(|_, value| *value != json!([]) && *value != json!({}) && *value != false);
+    host
 }
 
 impl Deployer {

@@ -2,9 +2,11 @@
 //!
 //! * They pass only from one container to one other, which starts after the first has stopped.
 //! * A volume without files is no loss.
+//! * Containers that share the old one's network or link to it cannot pass to any successor.
 
 use super::replica::split;
 use super::{Group, Rollout};
+use crate::deploy::engine_state::EngineState;
 use crate::deploy::holdings::Holdings;
 use crate::deploy::spec::ContainerSpec;
 use crate::deploy::{DeployError, Deployer, mount_data};
@@ -87,6 +89,37 @@ impl Deployer {
         kept
     }
 
+    /// Refuses or names the containers that need one which the rollout removes.
+    async fn check_dependants(
+        &self,
+        rollout: &mut Rollout,
+        all: &[Predecessor],
+        on_loss: OnLoss,
+    ) -> Result<(), DeployError> {
+        let stays = |one: &Deployment| {
+            rollout.after.member(one).is_some_and(|member| !matches!(member.role, Role::Draining { .. }))
+        };
+        let leaving = Vec::from_iter(all.iter().map(|old| &old.container).filter(|one| !stays(one)));
+        if leaving.is_empty() {
+            return Ok(());
+        }
+
+        let state = EngineState::read_with_dependants(&self.client).await?;
+        let mut broken = Vec::new();
+        for old in leaving {
+            let dependants = state.dependants_of(&old.id).into_iter();
+            broken.extend(dependants.map(|(one, reason)| {
+                format!("{} {reason} {}, and cannot start without it", one.name, old.name)
+            }));
+        }
+        if on_loss == OnLoss::Refuse && !broken.is_empty() {
+            broken.push("remove those containers, and connect them through a --network afterwards, or add --allow-loss".to_owned());
+            return Err(DeployError::Refused(broken));
+        }
+        rollout.changes.notes.extend(broken);
+        Ok(())
+    }
+
     /// Completes a rollout whose replicas are planned.
     pub(super) async fn pass_on(
         &self,
@@ -94,6 +127,11 @@ impl Deployer {
         succession: Succession<'_>,
     ) -> Result<(), DeployError> {
         let Succession { predecessors, server, standby, inherits, on_loss } = succession;
+        self.check_dependants(rollout, &predecessors, on_loss).await?;
+
+        // The live copy of an adopted container starts beside it, and no rollback could bring its holdings back.
+        let is_adopted_by_canary = rollout.adopted.is_some() && rollout.after.canary.is_some();
+        let on_loss = if is_adopted_by_canary { OnLoss::Refuse } else { on_loss };
         let is_exclusive = rollout.after.is_exclusive;
         let may_pass = inherits && predecessors.len() <= 1 && (is_exclusive || on_loss == OnLoss::StopFirst);
 
@@ -134,8 +172,13 @@ impl Deployer {
             [_] => "deploy with --strategy recreate --instances 1",
             _ => "copy the files to one volume, and mount that with --volumes NAME:/PATH",
         };
+        let accepting = if is_adopted_by_canary {
+            "first with --strategy rolling --allow-loss"
+        } else {
+            "add --allow-loss"
+        };
         losses.push(format!(
-            "replicas that run side by side cannot take that over; {keeping} to keep it, or add --allow-loss"
+            "replicas that run side by side cannot take that over; {keeping} to keep it, or {accepting}"
         ));
         Err(DeployError::Refused(losses))
     }

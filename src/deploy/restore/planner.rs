@@ -101,8 +101,10 @@ impl Deployer {
         options: &RestoreOptions,
         failed_pulls: &[(String, String)],
     ) -> Result<RestorePlan, DeployError> {
-        let (state, stamp) =
-            (EngineState::read(&self.client).await?, chrono::Local::now().format(STAMP_FORMAT).to_string());
+        let (state, stamp) = (
+            EngineState::read_with_dependants(&self.client).await?,
+            chrono::Local::now().format(STAMP_FORMAT).to_string(),
+        );
         let mut planner =
             Planner { archive, options, host: &self.host, state, stamp, successors: BTreeMap::new() };
         let (specs, mut deployments) = (planner.selected()?, Vec::new());
@@ -222,6 +224,22 @@ impl Deployer {
     }
 }
 
+/// Puts each container after those that must run before it, and otherwise keeps the order.
+fn in_starting_order(mut pending: Vec<ContainerSpec>) -> Vec<ContainerSpec> {
+    let mut ordered = Vec::new();
+    while !pending.is_empty() {
+        let names = BTreeSet::from_iter(pending.iter().map(|spec| spec.name.clone()));
+        let before = ordered.len();
+        ordered.extend(
+            pending.extract_if(.., |spec| spec.dependencies().iter().all(|other| !names.contains(other))),
+        );
+        if ordered.len() == before {
+            ordered.append(&mut pending);
+        }
+    }
+    ordered
+}
+
 /// Follows links, so that data lands where a link points to.
 fn resolved(source: &MountSource) -> MountSource {
     match source {
@@ -291,8 +309,7 @@ impl Planner<'_> {
         let groups: BTreeSet<String> = named.filter_map(ContainerSpec::group).map(str::to_owned).collect();
         let is_in_group = |spec: &ContainerSpec| spec.group().is_some_and(|group| groups.contains(group));
         specs.retain(|spec| names.is_empty() || names.contains(&spec.name) || is_in_group(spec));
-        // A container has to run before another can join its namespaces.
-        specs.sort_by_key(|spec| !spec.shared_namespaces().is_empty());
+        let mut specs = in_starting_order(specs);
         self.successors = self.find_successors(&specs);
         for spec in &mut specs {
             spec.mounts.iter_mut().for_each(|mount| mount.source = self.map_source(&mount.source));
@@ -357,21 +374,26 @@ impl Planner<'_> {
             Some(_) => problems.push(format!("a container {name} exists; add --force to replace it")),
             None => {}
         }
-        let sidecars = plan.replaced.iter().flat_map(|old| self.state.sidecars_of(&old.id));
-        problems.extend(sidecars.filter(|one| !all.contains(&one.name.as_str())).map(|one| {
-            format!(
-                "{} shares the network of {name}, and could not start again; restore it too, or remove it",
-                one.name
-            )
-        }));
+        let dependants = plan.replaced.iter().flat_map(|old| self.state.dependants_of(&old.id));
+        problems.extend(dependants.filter(|(one, _)| !all.contains(&one.name.as_str())).map(
+            |(one, reason)| {
+                format!(
+                    "{} {reason} {name}, and could not start again; restore it too, or remove it",
+                    one.name
+                )
+            },
+        ));
         let mut leaving = if is_disaster_recovery { Vec::new() } else { all.to_vec() };
         leaving.extend(present.iter().filter(|_| replaces_group).map(|one| one.name.as_str()));
         for port in spec.ports.iter().filter(|_| spec.readiness != Readiness::Created) {
             if let Some(holder) = self.state.port_holder(port, self.host, &leaving) {
-                problems.push(format!(
-                    "{name} needs port {}, which {holder} uses; stop that first",
-                    port.host_port
-                ));
+                let remedy = match holder == balancer_name(name) {
+                    true => format!(
+                        "it has become a group since the backup, so run `mcpp stop --remove {name}` first"
+                    ),
+                    false => "stop that first".to_owned(),
+                };
+                problems.push(format!("{name} needs port {}, which {holder} uses; {remedy}", port.host_port));
             }
         }
         for network in spec.networks.iter().filter(|network| !self.state.networks.contains(&network.name)) {
@@ -391,8 +413,14 @@ impl Planner<'_> {
                     .insert(volume.clone(), manifest.volumes.get(volume).cloned().unwrap_or_default());
             }
         }
-        plan.hide_settings_of(spec);
-        plan.containers.push(spec.clone());
+        let mut spec = spec.clone();
+        let dead =
+            spec.drop_dead_links(|other| all.contains(&other) || self.state.container(other).is_some());
+        plan.notes.extend(
+            dead.iter().map(|other| format!("{name} loses its --link to {other}, which does not exist")),
+        );
+        plan.hide_settings_of(&spec);
+        plan.containers.push(spec);
         if problems.is_empty() { Decision::Apply(Box::new(plan)) } else { Decision::Refuse(problems) }
     }
 
@@ -522,7 +550,10 @@ impl Planner<'_> {
         if exists && !data.summary.has_data() && !(force && is_occupied) {
             return Ok(None);
         }
-        if is_occupied && (keeps_data || is_disaster_recovery && (is_in_use || !force)) {
+        let is_shared = || !self.bystanders(&target, specs).is_empty();
+        if keeps_data && exists && is_shared()
+            || is_occupied && (keeps_data || is_disaster_recovery && (is_in_use || !force))
+        {
             plan.notes.push(format!("{target} keeps its present data"));
             return Ok(None);
         }
@@ -539,7 +570,8 @@ impl Planner<'_> {
             data.target = MountSource::Volume(saved.clone());
         }
         let others = self.bystanders(&data.target, specs).join(", ");
-        if is_occupied && !others.is_empty() {
+        // A recovery may fill an empty directory, which loses nothing.
+        if (is_occupied || exists && !is_disaster_recovery) && !others.is_empty() {
             // The platform mounts it in every deployment, and it has no state.
             if data.target == resolved(&MountSource::Path(self.host.logs_dir())) {
                 plan.notes.push(format!("{target} keeps its present data, which {others} shares"));
