@@ -1,14 +1,22 @@
 //! What exists in the container engine when a plan is made.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use serde_json::Value;
 
 use super::host::{Host, resolve_links};
-use super::spec::{DEFAULT_BRIDGE, MountSource, PortSpec, elements, text, texts};
+use super::spec::{DEFAULT_BRIDGE, MountSource, NAMESPACE_MODES, PortSpec, elements, text, texts};
 use crate::platform::deployment::ContainerState;
 use crate::platform::group::{GROUP, SLOT};
 use crate::platform::{Client, ClientError, Deployment, EngineProduct};
+
+/// The number of containers that are inspected at once.
+const CONCURRENCY: usize = 8;
+
+/// Docker does not describe a container while it is copied from.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The containers, networks and volumes of an engine, and its defaults.
 #[derive(Clone, Debug, Default)]
@@ -36,11 +44,15 @@ pub struct ExistingContainer {
     pub(super) image_id: String,
     /// The id of the container whose network it shares.
     pub(super) network_owner: Option<String>,
+    /// The ids of the containers whose other namespaces it shares.
+    namespace_owners: Vec<String>,
     /// The names of the containers that have a `--link` to it.
     linked_by: Vec<String>,
     ports: Vec<PortSpec>,
-    /// Its mounts, and the directories behind those of its volumes that only bind one.
+    /// Its mounts, also under their other names: a volume may bind a directory, and a directory may be a volume's.
     pub(super) mounts: Vec<MountSource>,
+    /// The names of its volumes, by their paths inside.
+    pub(super) volumes: BTreeMap<String, String>,
 }
 
 impl EngineState {
@@ -55,13 +67,11 @@ impl EngineState {
         )?;
         let names = |all: &Value| elements(all).iter().map(|one| text(&one["Name"])).collect::<BTreeSet<_>>();
         let mut containers = Vec::from_iter(elements(&containers).iter().map(ExistingContainer::from_engine));
-        for volume in elements(&volumes["Volumes"]) {
-            let options = &volume["Options"];
-            if text(&options["o"]).split(',').any(|option| matches!(option, "bind" | "rbind")) {
-                let source = MountSource::Volume(text(&volume["Name"]));
-                let users = containers.iter_mut().filter(|one| one.mounts.contains(&source));
-                users.for_each(|one| one.mounts.push(MountSource::Path(text(&options["device"]).into())));
-            }
+        for container in &mut containers {
+            let others = elements(&volumes["Volumes"])
+                .iter()
+                .filter_map(|volume| other_name(&container.mounts, volume));
+            container.mounts.extend(Vec::from_iter(others));
         }
 
         Ok(EngineState {
@@ -74,16 +84,21 @@ impl EngineState {
         })
     }
 
-    /// Like [`EngineState::read`], and also finds the sidecars on Podman, whose list does not show them.
+    /// Like [`EngineState::read`], and also finds the shared namespaces that the engine's list does not show.
     pub(super) async fn read_with_dependants(client: &Client) -> Result<EngineState, ClientError> {
         let mut state = EngineState::read(client).await?;
-        for container in state.containers.iter_mut().filter(|_| client.product() == EngineProduct::Podman) {
-            // It may fail for a container that is being removed.
-            if let Ok(Some(described)) = client.describe(&format!("/containers/{}/json", container.id)).await
+        let inspect = async |container: &mut ExistingContainer| {
+            let path = format!("/containers/{}/json", container.id);
+            // It fails for a container that is being removed.
+            if let Ok(Ok(Some(described))) =
+                tokio::time::timeout(INSPECT_TIMEOUT, client.describe(&path)).await
             {
-                container.network_owner = network_owner(&described);
+                container.network_owner = owner(&described, "NetworkMode");
+                container.namespace_owners =
+                    NAMESPACE_MODES.iter().filter_map(|mode| owner(&described, mode)).collect();
             }
-        }
+        };
+        futures_util::stream::iter(&mut state.containers).for_each_concurrent(CONCURRENCY, inspect).await;
         Ok(state)
     }
 
@@ -91,7 +106,16 @@ impl EngineState {
     pub(super) fn dependants_of(&self, id: &str) -> Vec<(&ExistingContainer, &'static str)> {
         let linked = self.containers.iter().filter(|one| one.id == id).flat_map(|one| &one.linked_by);
         let linked = linked.filter_map(|name| Some((self.container(name)?, "has a --link to")));
-        self.sidecars_of(id).map(|one| (one, "shares the network of")).chain(linked).collect()
+        let sharing =
+            self.containers.iter().filter_map(|one| match one.network_owner.as_deref() == Some(id) {
+                true => Some((one, "shares the network of")),
+                false => one
+                    .namespace_owners
+                    .iter()
+                    .any(|owner| owner == id)
+                    .then_some((one, "shares a namespace of")),
+            });
+        sharing.chain(linked).collect()
     }
 
     pub(super) fn container(&self, name: &str) -> Option<&ExistingContainer> {
@@ -170,7 +194,13 @@ impl ExistingContainer {
             group: listed["Labels"][GROUP].as_str().map(str::to_owned),
             is_replica: listed["Labels"][SLOT].is_string(),
             image_id: text(&listed["ImageID"]),
-            network_owner: network_owner(listed),
+            network_owner: owner(listed, "NetworkMode"),
+            namespace_owners: Vec::new(),
+            volumes: elements(&listed["Mounts"])
+                .iter()
+                .filter(|mount| mount["Type"] == "volume")
+                .map(|mount| (text(&mount["Destination"]), text(&mount["Name"])))
+                .collect(),
             linked_by: names
                 .iter()
                 .filter_map(|name| Some(name.trim_start_matches('/').split_once('/')?.0.to_owned()))
@@ -181,6 +211,19 @@ impl ExistingContainer {
     }
 }
 
-fn network_owner(container: &Value) -> Option<String> {
-    text(&container["HostConfig"]["NetworkMode"]).strip_prefix("container:").map(str::to_owned)
+/// The id of the container whose namespace this setting of `HostConfig` joins.
+fn owner(container: &Value, mode: &str) -> Option<String> {
+    text(&container["HostConfig"][mode]).strip_prefix("container:").map(str::to_owned)
+}
+
+/// The directory that a volume among `mounts` binds, or the volume if a part of its own directory is among them.
+fn other_name(mounts: &[MountSource], volume: &Value) -> Option<MountSource> {
+    let source = MountSource::Volume(text(&volume["Name"]));
+    if mounts.contains(&source) {
+        let options = &volume["Options"];
+        let binds = text(&options["o"]).split(',').any(|option| matches!(option, "bind" | "rbind"));
+        return binds.then(|| MountSource::Path(text(&options["device"]).into()));
+    }
+    let directory = MountSource::Path(volume["Mountpoint"].as_str().filter(|path| !path.is_empty())?.into());
+    mounts.iter().any(|mount| directory.contains(mount)).then_some(source)
 }

@@ -12,11 +12,11 @@ use tokio::time::Instant;
 
 use super::archive::Archive;
 use super::engine_state::ExistingContainer;
+use super::journal::SafetyCopy;
 use super::plan::{DataRestore, Plan};
 use super::readiness::{Launched, wait_until_ready};
 use super::spec::{ContainerSpec, Readiness};
 use super::transaction::Transaction;
-use super::volume_copy::SafetyCopy;
 use super::{DeployError, Deployer, mount_data};
 use crate::config::Interval;
 use crate::platform::deployment::ContainerState;

@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::spec::{MountSource, elements, text};
-use super::volume_copy::SafetyCopy;
 use super::{DeployError, Deployer, Intent, random_suffix};
 use crate::checkpoint::data_dir::create_private_dir;
 use crate::lexer::percent::percent_encode;
@@ -83,6 +82,16 @@ pub(super) enum Undo {
         to: PathBuf,
         inode: u64,
     },
+}
+
+/// A volume whose data is in another one.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct SafetyCopy {
+    pub volume: String,
+    /// The volume with the copy.
+    pub copy: String,
+    /// An image with a shell.
+    pub image: String,
 }
 
 /// A line of the journal.

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::DeployError;
+use super::container_health::{self, describe_exit};
 use super::spec::{ContainerSpec, Readiness};
-use super::{DeployError, health_check};
 use crate::config::units::Interval;
-use crate::platform::deployment::ContainerState;
 use crate::platform::mcp::{McpError, ToolListing};
 use crate::platform::probe::{ProbeError, Prober};
 use crate::platform::{Client, ClientError, Deployment};
@@ -55,7 +55,8 @@ pub(super) async fn wait_until_ready(
     let launched = wait_until_serving(client, spec, listed, timeout).await?;
     if let Some(container) = listed.filter(|_| spec.checks_health && spec.readiness != Readiness::Created)
         && let Some(why) =
-            health_check::wait(client, &container.id, timeout.saturating_sub(began.elapsed())).await?
+            container_health::wait_for_check(client, &container.id, timeout.saturating_sub(began.elapsed()))
+                .await?
     {
         let log = client.last_lines(&container.id, LOG_LINES).await;
         return Err(DeployError::NotReady { why: format!("{} {why}", spec.name), log });
@@ -165,17 +166,4 @@ async fn wait_until_serving(
         tokio::time::sleep(POLL_INTERVAL).await;
     };
     Err(DeployError::NotReady { why, log: client.last_lines(&container.id, LOG_LINES).await })
-}
-
-/// Says how a container has ended, even if its restart policy has started it again.
-pub(super) fn describe_exit(container: &Deployment, earlier_restarts: u64) -> Option<String> {
-    let details = container.details.as_deref()?;
-    if container.state == ContainerState::Running && details.restarts.unwrap_or(0) <= earlier_restarts {
-        return None;
-    }
-    Some(match container.exit_code.filter(|code| *code != 0) {
-        _ if details.out_of_memory => "ran out of memory; raise --memory".to_owned(),
-        Some(code) => format!("exited with code {code}"),
-        None => "exited".to_owned(),
-    })
 }

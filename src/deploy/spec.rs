@@ -20,6 +20,9 @@ pub(super) const DEFAULT_BRIDGE: &str = "bridge";
 /// Podman's name for it.
 pub(super) const PODMAN_BRIDGE: &str = "podman";
 
+/// The settings of `HostConfig` that may be `container:ID`.
+pub(super) const NAMESPACE_MODES: [&str; 4] = ["NetworkMode", "PidMode", "IpcMode", "UTSMode"];
+
 /// A container.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ContainerSpec {
@@ -283,7 +286,7 @@ impl ContainerSpec {
                 self.settings.get("HostConfig")?[key].as_str()?.strip_prefix("container:")?.to_owned(),
             ))
         };
-        ["NetworkMode", "PidMode", "IpcMode", "UTSMode"].into_iter().filter_map(other).collect()
+        NAMESPACE_MODES.into_iter().filter_map(other).collect()
     }
 
     /// The names or ids of the containers that must run before it: those whose namespaces it joins, or that it links to.
@@ -492,6 +495,12 @@ fn portable_host_settings(mut host: Map<String, Value>, limits: Limits) -> Value
     });
     if let Some(Value::Array(mounts)) = host.get_mut("Mounts") {
         mounts.retain(|mount| mount["Type"] != "bind" && mount["Type"] != "volume");
+    }
+    // Podman reports no permissions, and refuses a device without them.
+    for device in host.get_mut("Devices").and_then(Value::as_array_mut).into_iter().flatten() {
+        if device["CgroupPermissions"] == "" {
+            device["CgroupPermissions"] = json!("rwm");
+        }
     }
     // The engine reports `--link db:alias` as `/db:/NAME/alias`.
     for link in host.get_mut("Links").and_then(Value::as_array_mut).into_iter().flatten() {

@@ -8,10 +8,9 @@ use serde_json::{Value, json};
 
 use super::engine_state::ExistingContainer;
 use super::group_lock::GroupLock;
-use super::journal::{Journal, TRANSACTION_LABEL, Undo, rename_to_new};
+use super::journal::{Journal, SafetyCopy, TRANSACTION_LABEL, Undo, rename_to_new};
 use super::manifest::{NetworkSpec, VolumeSpec};
 use super::spec::{ContainerSpec, MountSource, PODMAN_BRIDGE};
-use super::volume_copy::SafetyCopy;
 use super::{DeployError, Deployer, subnets};
 
 use crate::lexer::percent::percent_encode;

@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::mpsc;
 
 use super::engine_state::{EngineState, ExistingContainer};
 use super::group::balancer_image;
 use super::image::{self, Pull};
+use super::journal::SafetyCopy;
 use super::manifest::VolumeSpec;
 use super::spec::MountSource;
 use super::transaction::Transaction;
@@ -37,16 +37,6 @@ summary() {
 cp -a /mcpp-from/. /mcpp-to/
 sync -f /mcpp-to 2>/dev/null || sync
 [ "$(summary /mcpp-from)" = "$(summary /mcpp-to)" ] || { echo "the copy differs" >&2; exit 1; }"#;
-
-/// A volume whose data is in another one. Its JSON form is part of the journal.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct SafetyCopy {
-    pub volume: String,
-    /// The volume with the copy.
-    pub copy: String,
-    /// An image with a shell.
-    pub image: String,
-}
 
 impl Transaction<'_> {
     /// Finds an image that can copy volumes: one of `candidates`, or else the balancer's, which it pulls if need be.

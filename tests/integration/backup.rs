@@ -486,6 +486,20 @@ fn a_directory_is_shared_also_while_it_is_empty_or_through_a_volume() {
 }
 
 #[test]
+#[ignore = "needs docker"]
+fn a_volume_is_shared_also_through_its_directory() {
+    let (site, _) = with_damaged_volume(docker());
+    let name = &site.name;
+    let directory = site.engine.cli(["volume", "inspect", "--format={{.Mountpoint}}", name]);
+    site.engine.cli(
+        format!("create --name={name}-b --label=site={name} -v {directory}/db:/db {BUSYBOX}").split(' '),
+    );
+
+    let refused = site.mcpp("restore b.tar.gz --force").output().assert_code(1);
+    refused.assert_stderr_contains(&format!("would also change the data of {name}-b;"));
+}
+
+#[test]
 #[ignore = "slow; needs docker, podman"]
 fn a_volume_has_its_old_data_or_the_backups_after_a_kill_at_any_step() {
     require_failpoints();

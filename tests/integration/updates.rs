@@ -407,6 +407,7 @@ fn a_container_that_needs_the_old_one_is_not_broken_unasked() {
     for (engine, option, reason) in [
         (docker(), "--link SITE:search", "has a --link to"),
         (docker(), "--network container:SITE", "shares the network of"),
+        (docker(), "--pid container:SITE", "shares a namespace of"),
         (podman(), "--network container:SITE", "shares the network of"),
     ] {
         let versions = Versions::new(engine, "");
@@ -426,5 +427,32 @@ fn a_container_that_needs_the_old_one_is_not_broken_unasked() {
             all.keys()
         );
         versions.engine("rm --force --volumes a-SITE");
+    }
+}
+
+#[test]
+#[ignore = "slow; needs docker, podman, python"]
+fn a_restore_finds_the_data_of_a_container_that_was_created_again() {
+    for engine in [docker(), podman()] {
+        let versions = Versions::new(engine, "");
+        let site = &versions.0;
+        let start = |text: &str| {
+            versions.run("--network SITE --device /dev/null:/dev/sink");
+            versions.shell(&format!("echo {text} >/state/file"));
+        };
+        start("saved");
+        site.mcpp("backup SITE --include-data -o b.tar.gz").output().assert_code(0);
+        versions.engine("rm --force --volumes SITE");
+        start("present");
+
+        for (flag, expected) in [("--keep-data", "present"), ("", "saved")] {
+            site.mcpp(&format!("restore b.tar.gz --force --timeout 4m {flag}")).output().assert_code(0);
+            assert_eq!(versions.shell("test -c /dev/sink && cat /state/file"), expected);
+        }
+        versions.update("--strategy recreate").assert_code(0);
+        site.mcpp("restore b.tar.gz --force")
+            .output()
+            .assert_code(1)
+            .assert_stderr_contains("has become a group");
     }
 }

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use url::Url;
 
-use super::new_version::{GroupRequest, Strategy};
+use super::haproxy::ServerAddress;
+use super::succession::OnLoss;
 use crate::deploy::image::split_reference;
 use crate::deploy::new_deployment::DeployRequest;
-use crate::deploy::spec::{ContainerSpec, NetworkAttachment, PortSpec, object};
+use crate::deploy::spec::{ContainerSpec, NetworkAttachment, PortSpec, object, texts};
 use crate::deploy::{DeployError, Deployer};
 use crate::platform::mcp::ProbeMode;
 use crate::platform::probe::{self, Prober};
@@ -19,13 +20,19 @@ use crate::wording::shell_word;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where clients reach a server.
-#[derive(Clone, Debug, Default)]
-pub(super) struct ServerAddress {
-    pub ports: Vec<PortSpec>,
-    /// The networks in which containers find it by name, with those names.
-    pub networks: Vec<NetworkAttachment>,
-}
+/// Options of `podman run` that its Docker-compatible API does not report.
+const UNREPORTED_OPTIONS: [&str; 10] = [
+    "--gidmap",
+    "--ip",
+    "--ip6",
+    "--mac-address",
+    "--secret",
+    "--sysctl",
+    "--tz",
+    "--uidmap",
+    "--umask",
+    "--userns",
+];
 
 /// The command that updates a container, if Compose owns it.
 pub fn compose_command(container: &Deployment) -> Option<String> {
@@ -52,11 +59,9 @@ fn is_service(one: &Deployment, name: &str, request: &DeployRequest) -> bool {
 /// deployment, unless the group gets another port.
 pub(super) fn find_adopted<'a>(
     request: &DeployRequest,
-    wanted: &GroupRequest,
     all: &'a [Deployment],
 ) -> Result<Option<&'a Deployment>, DeployError> {
-    let plain =
-        all.iter().filter(|one| one.group().is_none() && !matches!(wanted.strategy, Strategy::Colour(_)));
+    let plain = all.iter().filter(|one| one.group().is_none());
     let Some(name) = &request.name else {
         let mut own = plain.filter(|one| {
             one.label("managed-by") == Some("mcp-template")
@@ -131,6 +136,7 @@ impl Deployer {
         &self,
         container: &Deployment,
         request: &DeployRequest,
+        on_loss: OnLoss,
         notes: &mut Vec<String>,
     ) -> Result<(ContainerSpec, ServerAddress), DeployError> {
         let name = &container.name;
@@ -147,7 +153,13 @@ impl Deployer {
             )));
         }
         if self.client.product() == EngineProduct::Podman && container.label("managed-by").is_none() {
-            notes.push(format!("Podman may not report fixed addresses, sysctls and secrets; any that {name} has are then not copied"));
+            notes.push(format!("Podman does not report all settings; the new version lacks those of {name} that `docker inspect` omits"));
+            let lost = self.unreported_options(container, &spec).await?.join(", ");
+            if on_loss == OnLoss::Refuse && !lost.is_empty() {
+                return Err(DeployError::refused(format!(
+                    "{name} would lose {lost}, which Podman's API cannot copy; to keep that, repeat its `podman run` with the new image, or add --allow-loss"
+                )));
+            }
         }
 
         fix_ports(&mut spec, container);
@@ -175,6 +187,19 @@ impl Deployer {
             spec.join(&request.network);
         }
         Ok((spec, address))
+    }
+
+    /// The [`UNREPORTED_OPTIONS`] in the command that has created a container on Podman.
+    async fn unreported_options(
+        &self,
+        container: &Deployment,
+        spec: &ContainerSpec,
+    ) -> Result<Vec<&'static str>, DeployError> {
+        let described = self.client.describe(&format!("/libpod/containers/{}/json", container.id)).await?;
+        let words = texts(&described.unwrap_or_default()["Config"]["CreateCommand"]);
+        let words = words.strip_suffix(&spec.arguments[..]).unwrap_or(&words);
+        let is_given = |option: &&str| words.iter().any(|word| word.split('=').next() == Some(option));
+        Ok(UNREPORTED_OPTIONS.into_iter().filter(is_given).collect())
     }
 
     /// The port on which a container's server listens, and its path if that is not the default.

@@ -5,8 +5,9 @@
 
 use serde_json::json;
 
-use super::adoption::ServerAddress;
-use crate::deploy::spec::{ContainerSpec, ImageSpec, PortSpec, Readiness, object, platform_labels};
+use crate::deploy::spec::{
+    ContainerSpec, ImageSpec, NetworkAttachment, PortSpec, Readiness, object, platform_labels,
+};
 use crate::event::ErrorClass;
 use crate::event::partition::BALANCER;
 use crate::platform::group::{
@@ -31,6 +32,14 @@ const GENERATION: u32 = 2;
 pub fn balancer_image() -> String {
     let named = std::env::var("MCPP_BALANCER_IMAGE").ok().filter(|image| !image.is_empty());
     named.unwrap_or_else(|| "docker.io/library/haproxy:3.0".to_owned())
+}
+
+/// Where clients reach a server.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ServerAddress {
+    pub ports: Vec<PortSpec>,
+    /// The networks in which containers find it by name, with those names.
+    pub networks: Vec<NetworkAttachment>,
 }
 
 /// The use of a balancer's files.

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::adoption::{ServerAddress, find_adopted, find_left_behind};
+use super::adoption::{find_adopted, find_left_behind};
+use super::haproxy::ServerAddress;
 use super::replica::{into_standby, split};
 use super::succession::{OnLoss, Predecessor, Succession};
 use super::tool_changes::ToolCheck;
@@ -122,7 +123,8 @@ impl Deployer {
             .max_by_key(|one| (one.revision(), !one.is_standby()));
         let (live, address, predecessors) = match (&rollout.adopted, group) {
             (Some(container), _) => {
-                let (spec, address) = self.read_adopted(container, request, &mut notes).await?;
+                let (spec, address) =
+                    self.read_adopted(container, request, wanted.on_loss, &mut notes).await?;
                 let holdings = split(spec.clone()).1;
                 (Some(spec), Some(address), vec![Predecessor { container: container.clone(), holdings }])
             }
@@ -142,7 +144,8 @@ impl Deployer {
             None => None,
         };
 
-        let keeps_ports = address.is_some() && request.port.is_none() && !wanted.has_address;
+        let named_port = request.port;
+        let keeps_ports = address.is_some() && named_port.is_none() && !wanted.has_address;
         let mut request = rollout.to_replica_request(request, wanted, address.as_ref());
         request.previous = previous.clone().filter(|_| wanted.inherits);
         rollout.changes = self.plan_deployment(&request).await?;
@@ -151,7 +154,10 @@ impl Deployer {
         let mut server = rollout.changes.containers.remove(0);
         check_transport(&server)?;
         let mut address = address.unwrap_or_default();
-        if !keeps_ports {
+        if let Some(port) = named_port.filter(|_| !wanted.has_address && !address.ports.is_empty()) {
+            address.ports.iter_mut().for_each(|own| own.host_port = port);
+            address.ports.dedup();
+        } else if !keeps_ports {
             address.ports = server.ports.iter().take(1).cloned().collect();
         }
         let mut named = server.networks.iter().filter(|own| own.has_dns());
@@ -290,7 +296,9 @@ impl Rollout {
             group.map_or_else(|| Rollout { name: name.clone(), ..Rollout::default() }, Rollout::of);
         if rollout.after.live.is_none() {
             rollout.after.template.clone_from(template);
-            rollout.adopted = find_adopted(request, wanted, all)?.cloned();
+            if !matches!(wanted.strategy, Strategy::Colour(_)) {
+                rollout.adopted = find_adopted(request, all)?.cloned();
+            }
             // The replicas of a balancer that was removed stay until the new ones serve.
             let known = all.iter().filter(|one| one.group() == Some(name)).filter_map(Deployment::revision);
             rollout.after.last_revision = known.max().unwrap_or(0);

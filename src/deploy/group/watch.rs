@@ -11,8 +11,9 @@ use url::Url;
 use super::rollout::MIN_JOIN_TIME;
 use super::{OnLoss, Rollout, RolloutOptions};
 use crate::config::Interval;
-use crate::deploy::readiness::{describe_exit, wait_until_ready};
-use crate::deploy::{DeployError, Deployer, health_check};
+use crate::deploy::container_health::{describe_exit, describe_failed_check};
+use crate::deploy::readiness::wait_until_ready;
+use crate::deploy::{DeployError, Deployer};
 use crate::platform::group::{GroupState, Role, balancer_name};
 use crate::platform::mcp::McpError;
 use crate::platform::probe::{ProbeError, Prober};
@@ -128,7 +129,7 @@ impl Deployer {
                         .with_log(&container.id, format!("{} {how} after it was ready", member.name))
                         .await);
                 }
-                if let Some(how) = health_check::verdict(&container).filter(|_| rollout.checks_health) {
+                if let Some(how) = describe_failed_check(&container).filter(|_| rollout.checks_health) {
                     return Err(self.with_log(&container.id, format!("{} {how}", member.name)).await);
                 }
                 if began.elapsed() >= rollout.watch {

@@ -15,7 +15,7 @@ use crate::deploy::manifest::{NetworkSpec, Section};
 use crate::deploy::plan::{DataRestore, Plan};
 use crate::deploy::spec::{ContainerSpec, MountSource, Readiness, text};
 use crate::deploy::{DeployError, Deployer, secrets};
-use crate::platform::group::balancer_name;
+use crate::platform::group::{SLOT, balancer_name};
 use crate::platform::self_container;
 
 /// The time in the names of replaced data.
@@ -89,7 +89,8 @@ struct Planner<'a> {
     state: EngineState,
     /// The local time, which names replaced data.
     stamp: String,
-    /// For volumes of the backup: the volume `NAME-TIME` that an earlier release has restored in its place.
+    /// For volumes of the backup: the one that is in its place. That is the anonymous volume of a container that was created
+    /// again, or the volume `NAME-TIME` that an earlier release has restored.
     successors: BTreeMap<String, String>,
 }
 
@@ -273,7 +274,8 @@ impl Planner<'_> {
                 spec.name == one.name || spec.group().is_some() && spec.group() == one.group.as_deref()
             })
         });
-        let in_use: BTreeSet<String> = present.flat_map(|one| &one.mounts).filter_map(volume).collect();
+        let in_use: BTreeSet<String> =
+            present.clone().flat_map(|one| &one.mounts).filter_map(volume).collect();
         let saved = specs.iter().flat_map(|spec| &spec.mounts).filter_map(|mount| volume(&mount.source));
         let successor = |name: &String| {
             let is_stamped = |other: &&String| {
@@ -284,7 +286,25 @@ impl Planner<'_> {
             };
             Some((name.clone(), in_use.iter().rfind(is_stamped)?.clone()))
         };
-        saved.filter(|name| !in_use.contains(name)).filter_map(|name| successor(&name)).collect()
+        let mut all = BTreeMap::from_iter(
+            saved.filter(|name| !in_use.contains(name)).filter_map(|name| successor(&name)),
+        );
+
+        for spec in specs.iter().filter(|spec| spec.group().is_none() || spec.labels.contains_key(SLOT)) {
+            let own = present.clone().filter(|one| {
+                one.name == spec.name || one.is_replica && one.group.as_deref() == spec.group()
+            });
+            for mount in spec.mounts.iter().filter(|mount| mount.is_anonymous()) {
+                let Some(saved) = volume(&mount.source).filter(|name| !in_use.contains(name)) else {
+                    continue;
+                };
+                let mut candidates = own.clone().filter_map(|one| one.volumes.get(&mount.target));
+                if let Some(name) = candidates.find(|name| all.values().all(|taken| taken != *name)) {
+                    all.insert(saved, name.clone());
+                }
+            }
+        }
+        all
     }
 
     /// The containers to restore, adapted to this machine.
@@ -372,6 +392,14 @@ impl Planner<'_> {
                 return Decision::Apply(Box::new(Plan { restarted: vec![existing.clone()], ..plan }));
             }
             Some(_) => problems.push(format!("a container {name} exists; add --force to replace it")),
+            None if self.state.container(&balancer_name(name)).is_some()
+                && !all.contains(&&*balancer_name(name)) =>
+            {
+                let remedy = format!("run `mcpp stop --remove {name}` first");
+                return Decision::Refuse(vec![format!(
+                    "{name} has become a group since the backup; {remedy}"
+                )]);
+            }
             None => {}
         }
         let dependants = plan.replaced.iter().flat_map(|old| self.state.dependants_of(&old.id));
@@ -387,13 +415,10 @@ impl Planner<'_> {
         leaving.extend(present.iter().filter(|_| replaces_group).map(|one| one.name.as_str()));
         for port in spec.ports.iter().filter(|_| spec.readiness != Readiness::Created) {
             if let Some(holder) = self.state.port_holder(port, self.host, &leaving) {
-                let remedy = match holder == balancer_name(name) {
-                    true => format!(
-                        "it has become a group since the backup, so run `mcpp stop --remove {name}` first"
-                    ),
-                    false => "stop that first".to_owned(),
-                };
-                problems.push(format!("{name} needs port {}, which {holder} uses; {remedy}", port.host_port));
+                problems.push(format!(
+                    "{name} needs port {}, which {holder} uses; stop that first",
+                    port.host_port
+                ));
             }
         }
         for network in spec.networks.iter().filter(|network| !self.state.networks.contains(&network.name)) {

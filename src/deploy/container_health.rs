@@ -1,4 +1,4 @@
-//! Waits for a container's own health check, its `HEALTHCHECK`.
+//! Judges a started container by its exits and by its own health check, its `HEALTHCHECK`.
 //!
 //! mcpp runs the check's command itself. By default the engine has its first result after 30 seconds and calls a container
 //! unhealthy after 90, and Podman without systemd runs no check at all.
@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::readiness::describe_exit;
 use super::secrets::mask_value;
 use super::spec::texts;
 use crate::lexer::percent::percent_encode;
-use crate::platform::deployment::HealthCheck;
+use crate::platform::deployment::{ContainerState, HealthCheck};
 use crate::platform::{Client, ClientError, Deployment};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,8 +18,21 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The engines' timeout for a check that names none.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Says how a container has ended, even if its restart policy has started it again.
+pub(super) fn describe_exit(container: &Deployment, earlier_restarts: u64) -> Option<String> {
+    let details = container.details.as_deref()?;
+    if container.state == ContainerState::Running && details.restarts.unwrap_or(0) <= earlier_restarts {
+        return None;
+    }
+    Some(match container.exit_code.filter(|code| *code != 0) {
+        _ if details.out_of_memory => "ran out of memory; raise --memory".to_owned(),
+        Some(code) => format!("exited with code {code}"),
+        None => "exited".to_owned(),
+    })
+}
+
 /// Waits up to `patience` for the check to pass. Returns why it does not, which completes "NAME …".
-pub(super) async fn wait(
+pub(super) async fn wait_for_check(
     client: &Client,
     id: &str,
     patience: Duration,
@@ -50,7 +62,7 @@ pub(super) async fn wait(
 }
 
 /// Says how an inspected container fails its check, if the engine has come to that verdict.
-pub(super) fn verdict(container: &Deployment) -> Option<String> {
+pub(super) fn describe_failed_check(container: &Deployment) -> Option<String> {
     let output = container.details.as_ref().and_then(|details| details.checks.last());
     is_unhealthy(container).then(|| describe_failure(output.map_or("", String::as_str)))
 }
