@@ -83,7 +83,7 @@ impl Transaction<'_> {
         self.announce_overwrite(safety)?;
         self.run_script(image, vec![mount(volume, TARGET)], EMPTY, &format!("empty the volume {volume}"))
             .await?;
-        failpoint::point("volume-emptied");
+        failpoint::point("transaction-emptied");
         Ok(())
     }
 

@@ -513,12 +513,12 @@ fn a_volume_has_its_old_data_or_the_backups_after_a_kill_at_any_step() {
             assert_eq!(volumes_with(&site, "before-restore"), [""; 0], "{context}");
         };
 
-        restore("volume-emptied", 1).env("MCPP_FAULT_HANGUP", "1").output().assert_code(130);
+        restore("transaction-emptied", 1).env("MCPP_FAULT_HANGUP", "1").output().assert_code(130);
         assert_undone("a hangup");
         assert_eq!(volumes_with(&site, "restored"), [""; 0]);
 
         // The recovery is killed too, and a container has written to the volume meanwhile.
-        restore("volume-emptied", 1).output().assert_aborted_at("the empty volume");
+        restore("transaction-emptied", 1).output().assert_aborted_at("the empty volume");
         site.engine.cli([
             "run",
             "--rm",

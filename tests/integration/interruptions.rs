@@ -24,7 +24,7 @@ const FAILPOINTS: [(&str, u64); 7] = [
     ("transaction-step", 3),
     ("transaction-step", 6),
     ("transaction-step", 12),
-    ("volume-emptied", 1),
+    ("transaction-emptied", 1),
     ("transaction-worked", 1),
     ("transaction-committed", 1),
     ("transaction-saved", 2),
