@@ -550,3 +550,32 @@ pub fn check_name(name: &str) -> Result<String, String> {
     let rule = "use up to 200 letters, digits, `_`, `.` and `-`, and start with a letter or digit";
     if is_valid { Ok(name.to_owned()) } else { Err(format!("'{name:.200}' is not a valid name; {rule}")) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reported_settings_are_sent_as_the_engines_accept_them() {
+        let host = json!({
+            "Devices": [{ "PathOnHost": "/dev/null", "CgroupPermissions": "" }],
+            "Links": ["/db:/web/store"],
+            "MaskedPaths": [],
+            "ReadonlyPaths": ["/proc/sys"],
+        });
+        let described = json!({ "Config": { "MacAddress": "02:42:00:00:00:01" }, "HostConfig": host });
+        let body = ContainerSpec::from_engine(&described, &Value::Null, Readiness::Runs).to_create_body();
+
+        let host = &body["HostConfig"];
+        assert_eq!(
+            json!([
+                host["Devices"][0]["CgroupPermissions"],
+                host["Links"],
+                host["MaskedPaths"],
+                host["ReadonlyPaths"]
+            ]),
+            json!(["rwm", ["db:store"], [], null])
+        );
+        assert_eq!(body["MacAddress"], "02:42:00:00:00:01");
+    }
+}

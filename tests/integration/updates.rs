@@ -437,7 +437,7 @@ fn a_restore_finds_the_data_of_a_container_that_was_created_again() {
         let versions = Versions::new(engine, "");
         let site = &versions.0;
         let start = |text: &str| {
-            versions.run("--network SITE --device /dev/null:/dev/sink");
+            versions.run("--network SITE");
             versions.shell(&format!("echo {text} >/state/file"));
         };
         start("saved");
@@ -447,7 +447,7 @@ fn a_restore_finds_the_data_of_a_container_that_was_created_again() {
 
         for (flag, expected) in [("--keep-data", "present"), ("", "saved")] {
             site.mcpp(&format!("restore b.tar.gz --force --timeout 4m {flag}")).output().assert_code(0);
-            assert_eq!(versions.shell("test -c /dev/sink && cat /state/file"), expected);
+            assert_eq!(versions.shell("cat /state/file"), expected);
         }
         versions.update("--strategy recreate").assert_code(0);
         site.mcpp("restore b.tar.gz --force")
