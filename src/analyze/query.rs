@@ -160,6 +160,14 @@ impl Query {
         ((!report.has_errors()).then_some(query), report)
     }
 
+    /// Shows the times of tables and bars in this zone. Buckets and the formats for programs stay as they are.
+    pub fn shown_in(self, zone: Option<DefaultZone>) -> Query {
+        match self.format {
+            QueryFormat::Table | QueryFormat::Bars => Query { zone, ..self },
+            QueryFormat::Json | QueryFormat::Csv | QueryFormat::Cells => self,
+        }
+    }
+
     /// The names of the printed columns.
     pub fn columns(&self) -> &[String] {
         &self.columns

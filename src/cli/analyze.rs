@@ -195,7 +195,11 @@ pub fn run(args: &AnalyzeArgs) -> CommandResult {
     };
     let (totals, earlier) = analysis.read_all(unix_now())?;
     let mut report = to_report(totals, args.compare.as_deref().zip(earlier));
-    (report.zone, report.not_understood) = (args.input.zone, Vec::from_iter(analysis.unknown_logs));
+    report.zone = match args.format {
+        ReportFormat::Json | ReportFormat::Csv => args.input.zone,
+        ReportFormat::Table | ReportFormat::Markdown | ReportFormat::Html => args.input.shown_zone(),
+    };
+    report.not_understood = Vec::from_iter(analysis.unknown_logs);
     report.partial = analysis.code != DONE || analysis.is_incomplete;
     // The gaps of containers are also records.
     report.gaps = report.gaps.max(analysis.gaps);

@@ -44,7 +44,7 @@ pub struct InputFlags {
     /// Read records up to this time.
     #[arg(long, value_name = "TIME")]
     pub until: Option<String>,
-    /// Read --since and --until in UTC instead of local time.
+    /// Read --since and --until, and show times, in UTC instead of local time.
     #[arg(long)]
     pub utc: bool,
     /// Use this deployment name for lines that have none.
@@ -59,7 +59,7 @@ pub struct InputFlags {
     /// Read a log service's export as it is, instead of the lines in it.
     #[arg(long, hide_short_help = true)]
     pub no_unwrap: bool,
-    /// Show times, and start days, in this time zone instead of UTC: local, +02:00, Europe/Berlin.
+    /// Show times in this time zone, and start days there instead of in UTC: local, +02:00, Europe/Berlin.
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true, value_parser = parse_zone)]
     pub zone: Option<DefaultZone>,
     /// Parse on this many threads. Default: one per core.
@@ -81,6 +81,11 @@ impl InputFlags {
             .to_period(LogsEnvironment { now, terminal: false })
             .map_err(|message| usage(&message))?;
         Ok(self.to_logs_args().bounds(now))
+    }
+
+    /// The zone of the times that people read: that of `--zone`, or else the one in which `--since` is read.
+    pub(super) fn shown_zone(&self) -> Option<DefaultZone> {
+        self.zone.or_else(|| (!self.utc).then(DefaultZone::local))
     }
 
     /// Whether containers are read.

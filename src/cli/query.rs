@@ -44,7 +44,7 @@ pub fn run(args: &QueryArgs) -> CommandResult {
     crate::expr::set_now(unix_now());
     let (query, report) = Query::parse(&args.query, args.format, args.input.zone);
     check::print_report(&report);
-    let query = query.ok_or_else(|| CommandError::reported(USAGE))?;
+    let query = query.ok_or_else(|| CommandError::reported(USAGE))?.shown_in(args.input.shown_zone());
     let period = args.input.period(unix_now())?;
     let mut inputs = args.input.request("query", period)?;
     inputs.fields = query.record_fields().to_vec();

@@ -418,3 +418,21 @@ fn error_text_of_a_rule_is_the_reason_also_in_an_export() {
         assert_eq!([&found["error_groups"][0]["pattern"], &found["tools"][0]["last_error"]], ["no stock"; 2]);
     }
 }
+
+#[test]
+fn people_read_times_in_the_zone_of_since_and_programs_in_utc() {
+    let log = r#"{"time":"2026-03-10T12:30:00Z","level":"ERROR","message":"the ledger is locked"}"#;
+    for (line, expected) in [
+        ("analyze -", "13:30"),
+        ("analyze - --utc", "12:30"),
+        ("analyze - --zone +05:00", "17:30"),
+        ("analyze - --format json", "12:30"),
+        ("query fields|timestamp -", "13:30:00+01:00"),
+        ("query stats|count()|by|1d -", "01:00:00+01:00"),
+        ("query fields|timestamp - --format csv", "12:30"),
+    ] {
+        let words = line.split(' ').map(|word| word.replace('|', " "));
+        let output = mcpp(words).env("TZ", "Europe/Berlin").stdin(log).output().assert_code(0);
+        assert!(output.text().contains(expected), "{line}: {}", output.text());
+    }
+}
