@@ -502,7 +502,8 @@ impl LogsArgs {
     /// counted later.
     fn hides_call_events(&self, env: LogsEnvironment) -> bool {
         let mentions_tools = |expression: &Option<String>| {
-            expression.as_ref().is_some_and(|text| text.contains("tool.") || text.contains("event.kind"))
+            let names = super::run_report::fields_of(expression.as_deref());
+            names.iter().any(|name| name.starts_with("tool.") || name == "event.kind")
         };
         let exports = self.to.is_some() || self.format == LogFormat::Json && self.tail_limit(env).is_none();
         !(exports
