@@ -4,19 +4,20 @@
 //! * Control characters are removed from text supplied by the container engine.
 
 pub(super) mod engines;
+pub(super) mod hints;
 pub(super) mod humanize;
 pub(super) mod json_output;
 pub mod selection;
 
-use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::ValueEnum;
 
 use super::{CommandError, FAILED, fail};
 use crate::platform::probe::Prober;
-use crate::platform::select::{ResolvedSelection, Selection, is_mcp};
-use crate::platform::{Deployment, SharedBackend};
+use crate::platform::select::{ResolvedSelection, Selection};
+use crate::platform::{Deployment, SharedBackend, mcp_detection};
+use engines::{ListedEngine, all_containers};
 use selection::SelectionFlags;
 
 /// Output format for deployments.
@@ -51,11 +52,25 @@ pub(super) async fn select_by(
 
 /// Resolves a selection against existing containers, and reports targets without a match.
 pub(super) fn resolve(selection: &Selection, all: &[Deployment]) -> Result<ResolvedSelection, CommandError> {
-    let choice = selection.resolve(all).map_err(|misses| CommandError::new(FAILED, misses))?;
-    if !all.iter().any(|one| choice.matches(one)) && std::io::stderr().is_terminal() {
-        eprintln!("{}", no_deployments_hint(all));
-    }
+    selection.resolve(all).map_err(|misses| CommandError::new(FAILED, misses))
+}
+
+/// Like [`resolve`] on several engines. If nothing matches, it says how to select what is there with `command`.
+pub(super) async fn resolve_on(
+    engines: &[ListedEngine],
+    selection: &Selection,
+    command: &'static str,
+) -> Result<ResolvedSelection, CommandError> {
+    let choice = resolve(selection, &all_containers(engines))?;
+    hints::explain_if_empty(engines, &choice, command).await;
     Ok(choice)
+}
+
+/// Prints what runs on a backend on which nothing is selected, and how to select it with `command`.
+pub(super) async fn explain_empty(backend: &SharedBackend, command: &'static str) {
+    let all = backend.list().await.unwrap_or_default();
+    let rows = mcp_detection::classify(&all, |_| backend.engine()).await;
+    eprint!("mcpp: no MCP deployment is selected; {}", hints::table(&rows, hints::Suggestion::Show(command)));
 }
 
 /// Returns the deployments that match the selection, sorted by name.
@@ -71,22 +86,4 @@ pub(super) fn prober(
     timeout: Option<Duration>,
 ) -> Result<Option<Prober>, CommandError> {
     timeout.map(|timeout| Prober::new(backend, timeout)).transpose().map_err(|error| fail(&error.to_string()))
-}
-
-/// Returns the hint printed if there are no MCP deployments.
-fn no_deployments_hint(all: &[Deployment]) -> String {
-    let unit = if all.iter().any(|one| one.replica.is_some()) { "pods" } else { "containers" };
-    let Some(first) = all.iter().find(|one| !is_mcp(one)).map(Deployment::to_arguments) else {
-        return "mcpp: no containers found".to_owned();
-    };
-    let mut others: Vec<&str> = all.iter().filter(|one| !is_mcp(one)).map(|one| one.name.as_str()).collect();
-    others.dedup();
-    others.truncate(3);
-    format!(
-        "mcpp: no MCP deployments among {} {unit} ({}{}); select one by name: mcpp status {first}; \
-         to always include it, add the label mcpp.collect=true",
-        all.len(),
-        others.join(", "),
-        if all.len() > others.len() { ", …" } else { "" },
-    )
 }

@@ -1,23 +1,25 @@
 //! `mcpp doctor`: reports which tool call signals deployments log, and how to enable the missing ones.
 
-use chrono::DateTime;
 use clap::Args;
 use futures_util::future::join_all;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::deployments::selection::SelectionFlags;
 use super::deployments::{self, DeploymentFormat};
 use super::engine_flags::{self, BackendFlags};
+use super::input_paths::{is_path, take_log_paths};
+use super::inputs::{InputFlags, InputReader};
 use super::terminal::{ColorFlag, has_colour};
-use super::{CommandError, CommandResult, fail, print, usage};
+use super::{CommandError, CommandResult, DONE, fail, print, print_notice, usage};
 use crate::config::units;
 use crate::coverage::{Diagnosis, Evidence, Installation, SIGNALS, SignalCoverage, diagnose, rules};
+use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, SECOND, time, unix_now};
 use crate::fleet::client_access::{self, ClientAccess};
-use crate::fleet::evidence::{installation, installation_for, relay_of};
-use crate::fleet::log_reader::backend_source;
+use crate::fleet::evidence::{EvidenceSink, installation, installation_for, relay_of};
+use crate::fleet::log_reader::{Period, backend_source};
 use crate::fleet::watch::ProbeSettings;
-use crate::platform::Deployment;
+use crate::platform::{Deployment, SharedBackend, mcp_detection};
 use crate::text::human;
 use crate::text::human::table::Colour;
 use crate::text::json_yaml::{Members, object, to_json};
@@ -32,7 +34,7 @@ const EXAMPLES: &str = "\
 Examples:
   mcpp doctor
   mcpp doctor filesystem-prod --since 24h
-  mcpp doctor --file server.log
+  mcpp doctor server.log
   mcpp doctor --format json | jq -r '.deployments[] | select(.durations.shown | not) | .deployment'
 
 A signal missing from a log is unknown and never counted as zero. A deployment that received no calls in the period
@@ -43,12 +45,13 @@ that a client gets through. That session can break a server that has only one.";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct DoctorArgs {
-    /// Deployment names, patterns, ids, templates or groups; `-` reads standard input. Default: all MCP deployments.
+    /// Deployment names, patterns, ids, templates or groups, or else files or directories; `-` reads standard input.
+    /// Default: all MCP deployments, or without any the containers that look like one.
     #[arg(value_name = "DEPLOYMENT")]
     pub names: Vec<String>,
     #[command(flatten)]
     selection: SelectionFlags,
-    /// Read these files instead of deployments, in the formats of `mcpp logs`. Quote globs.
+    /// Read these files, directories or s3://BUCKET/PREFIX instead of deployments, in the formats of `mcpp logs`. Quote globs.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub file: Vec<String>,
     /// Print the changed entries that record every call of the servers of Claude Desktop, Claude Code, Cursor and VS Code.
@@ -77,40 +80,50 @@ pub fn run(args: &DoctorArgs) -> CommandResult {
     if args.desktop {
         return desktop::show(args.format, &installation(false));
     }
-    engine_flags::block_on(show(args))
+
+    let mut names = args.names.clone();
+    let mut paths =
+        take_log_paths(&mut names, args.engine.to_choice().is_ok_and(|engine| engine.is_cluster()));
+    paths.extend(
+        args.file.iter().map(|path| if is_path(path, false) { path.clone() } else { format!("./{path}") }),
+    );
+    paths.extend(names.extract_if(.., |name| name == "-"));
+    if paths.is_empty() {
+        return engine_flags::block_on(async { show(args, &diagnose_deployments(args).await?, DONE) });
+    }
+    if !names.is_empty()
+        || !args.selection.is_empty()
+        || paths.len() > 1 && paths.iter().any(|path| path == "-")
+    {
+        return Err(usage("deployments, `-` and --file cannot be read together; name only one kind"));
+    }
+    let (reports, code) = diagnose_text(paths, args)?;
+    show(args, &reports, code)
 }
 
-async fn show(args: &DoctorArgs) -> CommandResult {
-    let reads_stdin = args.names.iter().any(|name| name == "-");
-    let reports = match (args.names.len() + usize::from(!args.selection.is_empty()), args.file.is_empty()) {
-        (1, true) if reads_stdin => diagnose_text(json!({ "stdin": {} }), "stdin", args).await?,
-        (0, false) => {
-            let source = json!({ "file": { "paths": args.file, "follow": false } });
-            diagnose_text(source, &args.file.join(", "), args).await?
-        }
-        (_, true) if !reads_stdin => diagnose_deployments(args).await?,
-        _ => {
-            return Err(usage("deployments, `-` and --file cannot be read together; name only one kind"));
-        }
-    };
+fn show(args: &DoctorArgs, reports: &[DoctorReport], code: u8) -> CommandResult {
     Ok(print(&match args.format {
-        DeploymentFormat::Json => to_output(&reports),
+        DeploymentFormat::Json => to_output(reports),
         DeploymentFormat::Table => {
             let colours = has_colour(args.color);
             let texts: Vec<String> = reports.iter().map(|report| report.to_text(colours)).collect();
             texts.join("\n")
         }
-    }))
+    })
+    .max(code))
 }
 
 /// Reads files or standard input. Each file, or each deployment that its lines name, gets a report. Input without
-/// records gets one under `name`.
-async fn diagnose_text(
-    source: Value,
-    name: &str,
-    args: &DoctorArgs,
-) -> Result<Vec<DoctorReport>, CommandError> {
-    let mut found = Vec::from_iter(evidence::read(source, args.since).await?);
+/// records gets one too. Also returns the exit code.
+fn diagnose_text(paths: Vec<String>, args: &DoctorArgs) -> Result<(Vec<DoctorReport>, u8), CommandError> {
+    let name = if paths == ["-"] { "stdin".to_owned() } else { paths.join(", ") };
+    let flags = InputFlags { inputs: paths, quiet: true, ..InputFlags::default() };
+    let sink = EvidenceSink::default();
+    let mut inputs = flags.request("doctor", Period { since: args.since, until: None })?;
+    inputs.request = inputs.request.since(args.since).reduce(sink.clone());
+    let outcome = InputReader::new(&flags)?.read(inputs)?;
+
+    let mut found = Vec::from_iter(sink.take());
     if found.is_empty() {
         found.push((name.into(), Evidence::default()));
     }
@@ -120,13 +133,34 @@ async fn diagnose_text(
         let deployment = Deployment { name: name.into(), ..Deployment::default() };
         DoctorReport::new(deployment, args.since, &evidence, &installation)
     };
-    Ok(found.into_iter().map(report).collect())
+    Ok((found.into_iter().map(report).collect(), outcome.code))
+}
+
+/// The running containers that look like MCP servers, for a backend on which none is labelled.
+async fn guess_servers(backend: &SharedBackend) -> Result<Vec<Deployment>, CommandError> {
+    let all = backend.list().await.map_err(|error| fail(&error.to_string()))?;
+    let classified = mcp_detection::classify(&all, |_| backend.engine()).await;
+    let likely = Vec::from_iter(
+        classified.into_iter().filter(|(_, is_likely)| *is_likely).map(|(one, _)| one.clone()),
+    );
+    if !likely.is_empty() {
+        print_notice(
+            "no container has the label mcpp.collect=true, so these are the ones that look like MCP servers",
+        );
+    }
+    Ok(likely)
 }
 
 /// Inspects the selected deployments and reads their logs.
 async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, CommandError> {
     let (engine, backend) = (args.engine.to_choice()?, args.engine.connect().await?);
     let mut chosen = deployments::select_by(&backend, &args.selection.to_selection(&args.names)).await?.1;
+    if chosen.is_empty() && args.names.is_empty() && args.selection.is_empty() {
+        chosen = guess_servers(&backend).await?;
+    }
+    if chosen.is_empty() {
+        deployments::explain_empty(&backend, "doctor").await;
+    }
     // A balancer's calls count for its replicas.
     let groups: Vec<String> = chosen
         .iter()
@@ -156,7 +190,7 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, Co
         }
         let targets: Vec<_> = silent.iter().map(|(one, ..)| one.row_id()).collect();
         let source = backend_source(&engine, Some(since), json!({ "targets": targets }));
-        let found = evidence::read(source, None).await?;
+        let found = evidence::read(source).await?;
         for (one, start, evidence) in silent {
             (*start, *evidence) = (since, found.get(one.row_id().as_str()).copied().unwrap_or_default());
         }
@@ -202,8 +236,8 @@ impl DoctorReport {
 
     fn to_text(&self, colours: bool) -> String {
         let Diagnosis { library, program, signals, fixes } = &self.diagnosis;
-        let format =
-            |since| DateTime::from_timestamp_nanos(since).format(" since %Y-%m-%d %H:%M UTC").to_string();
+        let zone = DefaultZone::local();
+        let format = |since| format!(" since {} {zone}", zone.show(since).format("%Y-%m-%d %H:%M"));
         let since = self.since.map(format).unwrap_or_default();
         let server: String =
             program.iter().chain(library).map(|one| human::blank_controls(&one.name) + ", ").collect();

@@ -4,7 +4,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 
-use super::deployments::engines::{EngineSetFlags, ListedEngine, all_containers, print_result};
+use super::deployments::engines::{EngineSetFlags, ListedEngine, print_result};
 use super::deployments::json_output::{DetailLevel, EngineStatuses, Listed};
 use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
 use super::deployments::{self, DeploymentFormat, json_output};
@@ -99,7 +99,7 @@ async fn to_rows(backend: &SharedBackend, mut all: Vec<Deployment>) -> Vec<Liste
 async fn list(args: &ListArgs) -> CommandResult {
     let engines = args.engine.list().await?;
     let choice =
-        deployments::resolve(&args.selection.to_selection(&args.targets), &all_containers(&engines))?;
+        deployments::resolve_on(&engines, &args.selection.to_selection(&args.targets), "list").await?;
     if args.status {
         return Ok(print_result(&render_statuses(args, &engines, &choice).await, &engines));
     }

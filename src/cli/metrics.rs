@@ -125,6 +125,9 @@ async fn serve(args: &MetricsArgs, listen: SocketAddr) -> CommandResult {
     let (engine, wanted) = (args.engine.to_choice()?, args.to_selection());
     let backend = args.engine.connect().await?;
     let (selection, existing) = deployments::select_by(&backend, &wanted).await?;
+    if existing.is_empty() {
+        deployments::explain_empty(&backend, "metrics").await;
+    }
     let settings = args.selection.to_source(&selection.to_targets());
     let (source, probes) =
         (backend_source(&engine, Some(since), settings), args.probe.then(ProbeSettings::default));
@@ -150,6 +153,9 @@ async fn show(args: &MetricsArgs) -> CommandResult {
     all.extend(counted_stand_ins(&pipelines));
     let choice = deployments::resolve(&args.to_selection(), &all)?;
     let chosen = deployments::filter_selected(all, &choice);
+    if chosen.is_empty() {
+        deployments::explain_empty(&backend, "metrics").await;
+    }
     let mut tracker = HealthTracker::read(&args.engine.to_choice()?, &chosen, Thresholds::default(), None)
         .with_data_dir(args.data_dir.as_deref());
     let collector = StatusCollector::start(&backend).await;

@@ -3,7 +3,7 @@
 use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::{self, EngineChoice, Environment, FailedCandidate, NotFound};
 use crate::platform::select::is_mcp;
-use crate::platform::{Client, Deployment};
+use crate::platform::{Client, Deployment, mcp_detection};
 
 use super::terminal::terminal_width;
 use super::{CommandResult, engine_flags, print};
@@ -14,11 +14,11 @@ pub fn run() -> CommandResult {
     let runtime = engine_flags::runtime()?;
     let found = runtime.block_on(async {
         let client = discovery::find(&EngineChoice::default(), &environment).await?;
-        let listed = client.containers(false).await.map_err(|cause| cause.to_string());
-        Ok(HostSummary {
-            engine: describe_engine(&client),
-            deployments: listed.map_or_else(|cause| cause, |all| count(&all)),
-        })
+        let deployments = match client.containers(false).await {
+            Ok(all) => count(&all, &mcp_detection::classify(&all, |_| Some(&client)).await),
+            Err(cause) => cause.to_string(),
+        };
+        Ok(HostSummary { engine: describe_engine(&client), deployments })
     });
     let fixture = std::path::Path::new("pipelines/quickstart.yaml").exists();
     Ok(print(&screen(&found, fixture)))
@@ -34,11 +34,16 @@ struct HostSummary {
     deployments: String,
 }
 
-/// Summarises the containers: `3 MCP servers, 2 running, among 7 containers`.
-fn count(all: &[Deployment]) -> String {
+/// Summarises the containers: `3 MCP servers, 2 running, among 7 containers`. `classified` has those that look like one.
+fn count(all: &[Deployment], classified: &[(&Deployment, bool)]) -> String {
+    let unlabelled = classified.iter().filter(|(one, is_likely)| *is_likely && !is_mcp(one)).count();
     let ours: Vec<&Deployment> = all.iter().filter(|one| is_mcp(one)).collect();
     let running = ours.iter().filter(|one| one.state == ContainerState::Running).count();
     match ours.len() {
+        0 if unlabelled > 0 => format!(
+            "{unlabelled} of {} containers may be MCP servers, but none is labelled; see `mcpp status`",
+            all.len()
+        ),
         0 => format!("no MCP servers among {} containers", all.len()),
         total => format!("{total} MCP servers, {running} running, among {} containers", all.len()),
     }
@@ -113,9 +118,10 @@ mod tests {
             deployment("template", ContainerState::Exited),
             deployment("other", ContainerState::Running),
         ];
-        let deployments = count(&all);
+        let deployments = count(&all, &[]);
         assert_eq!(deployments, "2 MCP servers, 1 running, among 3 containers");
-        assert_eq!(count(&all[2..]), "no MCP servers among 1 containers");
+        assert_eq!(count(&all[2..], &[]), "no MCP servers among 1 containers");
+        assert!(count(&all[2..], &[(&all[2], true)]).starts_with("1 of 1 containers may be MCP servers"));
         let with = screen(&Ok(HostSummary { engine: line.to_owned(), deployments }), false);
         assert!(with.contains(line) && with.contains("\ndeployments   2 MCP servers"), "{with}");
         for text in [without, with] {

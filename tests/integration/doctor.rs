@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::harness::calls::call;
+use crate::harness::mock_engine::{MockEngine, Reply, to_bytes};
 use crate::harness::{mcpp, services, test_dir, wait_for, write_file};
 
 #[test]
@@ -29,7 +30,7 @@ fn advice_repeats_the_command_of_a_real_container_without_secrets() {
 fn files_and_standard_input_get_a_report_each() {
     let dir = test_dir();
     let calls = "2026-01-27T10:00:00Z INFO tool_call: a\n2026-01-28T10:00:00Z INFO tool_call: b\n";
-    let files = [("a.log", calls), ("b.log", "running on stdio\n")];
+    let files = [("a.log", calls), ("b.log", "INFO running on stdio\n")];
     let files = files.map(|(name, text)| write_file(dir.path(), name, text));
     let report = |args: &[&str], stdin: &str| -> Value {
         let output = mcpp(["doctor", "--format", "json"]).args(args).stdin(stdin).output();
@@ -40,6 +41,29 @@ fn files_and_standard_input_get_a_report_each() {
     assert_eq!(both[1]["fixes"][0]["id"], "relay_client");
     assert_eq!(report(&["-", "--since", "2026-01-28T00:00Z"], calls)[0]["calls"]["count"], 1);
     assert_eq!(report(&["-"], "")[0]["records"], 0);
+}
+
+#[test]
+fn without_labels_each_command_names_the_likely_servers() {
+    let container = |name: &str| json!({ "Id": name, "Names": [format!("/{name}")], "Image": "app:1", "State": "running" });
+    let engine = MockEngine::with_containers(json!([container("shop"), container("db")]), |path| {
+        let is_servers_log = path.starts_with("/containers/shop/logs") && path.ends_with("tail=50");
+        is_servers_log.then(|| Reply::Bytes(to_bytes(200, &json!("Starting MCP server"))))
+    });
+    let run = |words: &[&str]| mcpp(words).env("DOCKER_HOST", &engine.host()).output();
+
+    for command in ["status", "list", "metrics"] {
+        run(&[command]).assert_stderr_contains(&format!(
+            "select them: mcpp {command} shop; the label mcpp.collect=true"
+        ));
+    }
+    assert!(run(&[]).text().contains("1 of 2 containers may be MCP servers"));
+    let report =
+        run(&["doctor", "--format", "json"]).assert_stderr_contains("look like MCP servers").json_document();
+    assert_eq!(
+        Vec::from_iter(report["deployments"].as_array().unwrap().iter().map(|one| &one["deployment"])),
+        ["shop"]
+    );
 }
 
 #[test]

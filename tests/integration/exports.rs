@@ -48,6 +48,11 @@ fn every_form_of_one_log_gives_its_calls_servers_and_traceback() {
             json!([truth["calls"], truth["failures"]]),
             "{name}"
         );
+        let doctor = mcpp(["doctor", "--format=json", &format!("./{name}")]).current_dir(dir.path()).output();
+        let doctor = doctor.assert_code(0).json_document();
+        let counts =
+            doctor["deployments"].as_array().unwrap().iter().filter_map(|one| one["calls"]["count"].as_u64());
+        assert_eq!(json!(counts.sum::<u64>()), truth["calls"], "{name}");
         assert_eq!(report["first"].as_str().unwrap()[..19], truth["first"].as_str().unwrap()[..19], "{name}");
         let servers = match name {
             "docker-compose.log" => json!([["files-1"], ["shop-1"]]),

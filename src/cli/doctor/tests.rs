@@ -19,7 +19,7 @@ fn samples() -> PathBuf {
 }
 
 fn read_files(paths: &[PathBuf]) -> EvidenceByContainer {
-    let found = read(json!({ "file": { "paths": paths, "follow": false } }), None);
+    let found = read(json!({ "file": { "paths": paths, "follow": false } }));
     crate::cli::engine_flags::runtime().unwrap().block_on(found).expect("files can be read")
 }
 

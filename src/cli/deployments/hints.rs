@@ -1,0 +1,112 @@
+//! Says what runs, and how to select it, when a selection is empty.
+
+use super::engines::{ListedEngine, all_containers};
+use crate::platform::select::{self, ResolvedSelection};
+use crate::platform::{Deployment, mcp_detection};
+use crate::text::human::table::pairs;
+
+/// Maximum number of deployments listed in a hint.
+pub(in crate::cli) const MAX_LISTED: usize = 30;
+
+/// The command with which a hint ends.
+#[derive(Clone, Copy)]
+pub(in crate::cli) enum Suggestion {
+    /// `mcpp logs --follow`
+    Follow,
+    /// The command of this name.
+    Show(&'static str),
+}
+
+/// Prints a hint if `selection` matches no container of a reachable engine.
+pub(in crate::cli) async fn explain_if_empty(
+    engines: &[ListedEngine],
+    selection: &ResolvedSelection,
+    command: &'static str,
+) {
+    let is_reachable = engines.iter().any(|engine| engine.backend().is_some());
+    if is_reachable && !engines.iter().flat_map(ListedEngine::containers).any(|one| selection.matches(one)) {
+        eprint!(
+            "mcpp: no MCP deployment is selected; {}",
+            running_here(engines, Suggestion::Show(command)).await
+        );
+    }
+}
+
+/// Lists the running containers, marks likely MCP servers and suggests a command for them.
+pub(in crate::cli) async fn running_here(engines: &[ListedEngine], suggestion: Suggestion) -> String {
+    let all = all_containers(engines);
+    let engine_of =
+        |one: &Deployment| engines.iter().find(|engine| engine.name == one.host)?.backend()?.engine();
+    table(&mcp_detection::classify(&all, engine_of).await, suggestion)
+}
+
+/// The text of a hint, for containers as [`mcp_detection::classify`] returns them.
+pub(in crate::cli) fn table(rows: &[(&Deployment, bool)], suggestion: Suggestion) -> String {
+    if rows.is_empty() {
+        return "no running containers\n".to_owned();
+    }
+    let mut rows = rows.to_vec();
+    rows.sort_by_key(|(deployment, alike)| (!alike, deployment.scoped_name()));
+    rows.dedup_by_key(|(deployment, _)| deployment.row_id());
+    let backend =
+        if rows.iter().any(|(one, _)| one.replica.is_some()) { " --backend kubernetes" } else { "" };
+    let mut text = "running here (* looks like an MCP server):\n".to_owned();
+    let shown = rows.iter().take(MAX_LISTED).map(|(one, alike)| {
+        (
+            format!("{} {}", if *alike { '*' } else { ' ' }, one.scoped_name()),
+            one.image.as_deref().unwrap_or(""),
+        )
+    });
+    text += &pairs(shown, "  ");
+    if rows.len() > MAX_LISTED {
+        text += &format!("    and {} more\n", rows.len() - MAX_LISTED);
+    }
+    let mcp: Vec<&Deployment> = rows.iter().filter(|(_, alike)| *alike).map(|(d, _)| *d).collect();
+    let is_labelled = !mcp.is_empty() && mcp.iter().all(|one| select::is_mcp(one));
+    let targets = match (&mcp[..], is_labelled) {
+        ([], _) => "NAME".to_owned(),
+        (_, true) => "--all".to_owned(),
+        (_, false) => Vec::from_iter(mcp.iter().take(5).map(|one| one.scoped_name())).join(" "),
+    };
+    match suggestion {
+        Suggestion::Follow => text + &format!("follow them: mcpp logs {targets} --follow{backend}\n"),
+        Suggestion::Show(command) => {
+            let label =
+                if is_labelled { "" } else { "; the label mcpp.collect=true selects a container by default" };
+            text + &format!("select them: mcpp {command} {targets}{backend}{label}\n")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::platform::deployment::ContainerState;
+
+    fn deployment(name: &str, label: Option<&str>) -> Deployment {
+        Deployment {
+            id: format!("{name:0<64}"),
+            name: name.to_owned(),
+            image: Some("image:1".to_owned()),
+            labels: label.map(|key| (key.to_owned(), "mcp-template".to_owned())).into_iter().collect(),
+            state: ContainerState::Running,
+            ..Deployment::default()
+        }
+    }
+
+    #[test]
+    fn the_hint_marks_mcp_servers_and_ends_in_a_command() {
+        let (mcp, other) = (deployment("mcp-a", Some("managed-by")), deployment("db", None));
+        let text = table(&[(&other, false), (&mcp, true)], Suggestion::Follow);
+        assert_eq!(
+            text,
+            "running here (* looks like an MCP server):\n  * mcp-a  image:1\n    db     image:1\nfollow them: mcpp logs --all --follow\n"
+        );
+        let text = table(&[(&other, true), (&mcp, true)], Suggestion::Follow);
+        assert!(text.ends_with("follow them: mcpp logs db mcp-a --follow\n"), "{text}");
+        let text = table(&[(&other, false)], Suggestion::Follow);
+        assert!(text.ends_with("follow them: mcpp logs NAME --follow\n"), "{text}");
+        let text = table(&[(&other, true)], Suggestion::Show("status"));
+        assert!(text.contains("select them: mcpp status db; the label mcpp.collect=true"), "{text}");
+    }
+}
