@@ -125,7 +125,7 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
 async fn to_scope(args: &DashboardArgs, config: &AlertsConfig) -> Result<FleetScope, CommandError> {
     let engines = args.engine.list().await?;
     let selection = Selection { allow_unmatched_globs: true, ..args.selection.to_selection(&args.targets) };
-    let resolved = deployments::resolve_on(&engines, &selection, "dashboard").await?;
+    let resolved = deployments::resolve_on(&engines, &selection, "dashboard", false).await?;
     let source = args.selection.to_source(&resolved.to_targets());
     let engines = engines.into_iter().map(|one| EngineScope {
         sources: vec![(backend_source(&one.choice, None, source.clone()), resolved.clone())],

@@ -16,7 +16,7 @@ use clap::ValueEnum;
 use super::{CommandError, FAILED, fail};
 use crate::platform::probe::Prober;
 use crate::platform::select::{ResolvedSelection, Selection};
-use crate::platform::{Deployment, SharedBackend, mcp_detection};
+use crate::platform::{Deployment, SharedBackend};
 use engines::{ListedEngine, all_containers};
 use selection::SelectionFlags;
 
@@ -60,17 +60,11 @@ pub(super) async fn resolve_on(
     engines: &[ListedEngine],
     selection: &Selection,
     command: &'static str,
+    is_table: bool,
 ) -> Result<ResolvedSelection, CommandError> {
     let choice = resolve(selection, &all_containers(engines))?;
-    hints::explain_if_empty(engines, &choice, command).await;
+    hints::explain_if_empty(engines, &choice, command, is_table).await;
     Ok(choice)
-}
-
-/// Prints what runs on a backend on which nothing is selected, and how to select it with `command`.
-pub(super) async fn explain_empty(backend: &SharedBackend, command: &'static str) {
-    let all = backend.list().await.unwrap_or_default();
-    let rows = mcp_detection::classify(&all, |_| backend.engine()).await;
-    eprint!("mcpp: no MCP deployment is selected; {}", hints::table(&rows, hints::Suggestion::Show(command)));
 }
 
 /// Returns the deployments that match the selection, sorted by name.

@@ -159,7 +159,7 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, Co
         chosen = guess_servers(&backend).await?;
     }
     if chosen.is_empty() {
-        deployments::explain_empty(&backend, "doctor").await;
+        deployments::hints::explain_empty(&backend, "doctor", args.format == DeploymentFormat::Table).await;
     }
     // A balancer's calls count for its replicas.
     let groups: Vec<String> = chosen

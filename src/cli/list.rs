@@ -98,8 +98,13 @@ async fn to_rows(backend: &SharedBackend, mut all: Vec<Deployment>) -> Vec<Liste
 
 async fn list(args: &ListArgs) -> CommandResult {
     let engines = args.engine.list().await?;
-    let choice =
-        deployments::resolve_on(&engines, &args.selection.to_selection(&args.targets), "list").await?;
+    let choice = deployments::resolve_on(
+        &engines,
+        &args.selection.to_selection(&args.targets),
+        "list",
+        args.format == DeploymentFormat::Table,
+    )
+    .await?;
     if args.status {
         return Ok(print_result(&render_statuses(args, &engines, &choice).await, &engines));
     }

@@ -126,7 +126,8 @@ async fn serve(args: &MetricsArgs, listen: SocketAddr) -> CommandResult {
     let backend = args.engine.connect().await?;
     let (selection, existing) = deployments::select_by(&backend, &wanted).await?;
     if existing.is_empty() {
-        deployments::explain_empty(&backend, "metrics").await;
+        deployments::hints::explain_empty(&backend, "metrics", args.format == Some(MetricsOutput::Table))
+            .await;
     }
     let settings = args.selection.to_source(&selection.to_targets());
     let (source, probes) =
@@ -154,7 +155,8 @@ async fn show(args: &MetricsArgs) -> CommandResult {
     let choice = deployments::resolve(&args.to_selection(), &all)?;
     let chosen = deployments::filter_selected(all, &choice);
     if chosen.is_empty() {
-        deployments::explain_empty(&backend, "metrics").await;
+        deployments::hints::explain_empty(&backend, "metrics", args.format == Some(MetricsOutput::Table))
+            .await;
     }
     let mut tracker = HealthTracker::read(&args.engine.to_choice()?, &chosen, Thresholds::default(), None)
         .with_data_dir(args.data_dir.as_deref());

@@ -198,7 +198,8 @@ pub fn run(args: &StatusArgs) -> CommandResult {
 async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
     let mut engines = args.engine.list().await?;
     let selection = args.selection.to_selection(&args.names);
-    let choice = deployments::resolve_on(&engines, &selection, "status").await?;
+    let choice =
+        deployments::resolve_on(&engines, &selection, "status", args.format == StatusFormat::Table).await?;
     let mut calls: Vec<EngineCalls> = engines.iter().map(|_| EngineCalls::default()).collect();
     if !args.watch {
         let polls =

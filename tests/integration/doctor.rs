@@ -53,10 +53,11 @@ fn without_labels_each_command_names_the_likely_servers() {
     let run = |words: &[&str]| mcpp(words).env("DOCKER_HOST", &engine.host()).output();
 
     for command in ["status", "list", "metrics"] {
-        run(&[command]).assert_stderr_contains(&format!(
+        run(&[command, "--format", "table"]).assert_stderr_contains(&format!(
             "select them: mcpp {command} shop; the label mcpp.collect=true"
         ));
     }
+    run(&["list", "--format", "json"]).assert_no_stderr();
     assert!(run(&[]).text().contains("1 of 2 containers may be MCP servers"));
     let report =
         run(&["doctor", "--format", "json"]).assert_stderr_contains("look like MCP servers").json_document();

@@ -1,8 +1,10 @@
 //! Says what runs, and how to select it, when a selection is empty.
 
+use std::io::IsTerminal as _;
+
 use super::engines::{ListedEngine, all_containers};
 use crate::platform::select::{self, ResolvedSelection};
-use crate::platform::{Deployment, mcp_detection};
+use crate::platform::{Deployment, SharedBackend, mcp_detection};
 use crate::text::human::table::pairs;
 
 /// Maximum number of deployments listed in a hint.
@@ -17,31 +19,52 @@ pub(in crate::cli) enum Suggestion {
     Show(&'static str),
 }
 
-/// Prints a hint if `selection` matches no container of a reachable engine.
+/// Whether a person reads the output. A script that asks for a format for programs gets no hint.
+fn has_reader(is_table: bool) -> bool {
+    is_table || std::io::stderr().is_terminal()
+}
+
+fn print_for_empty(rows: &[(&Deployment, bool)], command: &'static str) {
+    if has_reader(!rows.is_empty()) {
+        eprint!("mcpp: no MCP deployment is selected; {}", table(rows, Suggestion::Show(command)));
+    }
+}
+
+/// Prints a hint if `selection` matches no container of a reachable engine. `is_table` describes the command's output.
 pub(in crate::cli) async fn explain_if_empty(
     engines: &[ListedEngine],
     selection: &ResolvedSelection,
     command: &'static str,
+    is_table: bool,
 ) {
+    let all = all_containers(engines);
     let is_reachable = engines.iter().any(|engine| engine.backend().is_some());
-    if is_reachable && !engines.iter().flat_map(ListedEngine::containers).any(|one| selection.matches(one)) {
-        eprint!(
-            "mcpp: no MCP deployment is selected; {}",
-            running_here(engines, Suggestion::Show(command)).await
-        );
+    if has_reader(is_table) && is_reachable && !all.iter().any(|one| selection.matches(one)) {
+        print_for_empty(&classify(engines, &all).await, command);
+    }
+}
+
+/// Like [`explain_if_empty`], for one backend on which nothing is selected.
+pub(in crate::cli) async fn explain_empty(backend: &SharedBackend, command: &'static str, is_table: bool) {
+    if has_reader(is_table)
+        && let Ok(all) = backend.list().await
+    {
+        print_for_empty(&mcp_detection::classify(&all, |_| backend.engine()).await, command);
     }
 }
 
 /// Lists the running containers, marks likely MCP servers and suggests a command for them.
 pub(in crate::cli) async fn running_here(engines: &[ListedEngine], suggestion: Suggestion) -> String {
-    let all = all_containers(engines);
-    let engine_of =
-        |one: &Deployment| engines.iter().find(|engine| engine.name == one.host)?.backend()?.engine();
-    table(&mcp_detection::classify(&all, engine_of).await, suggestion)
+    table(&classify(engines, &all_containers(engines)).await, suggestion)
 }
 
-/// The text of a hint, for containers as [`mcp_detection::classify`] returns them.
-pub(in crate::cli) fn table(rows: &[(&Deployment, bool)], suggestion: Suggestion) -> String {
+async fn classify<'a>(engines: &[ListedEngine], all: &'a [Deployment]) -> Vec<(&'a Deployment, bool)> {
+    let engine_of =
+        |one: &Deployment| engines.iter().find(|engine| engine.name == one.host)?.backend()?.engine();
+    mcp_detection::classify(all, engine_of).await
+}
+
+fn table(rows: &[(&Deployment, bool)], suggestion: Suggestion) -> String {
     if rows.is_empty() {
         return "no running containers\n".to_owned();
     }
