@@ -2,7 +2,7 @@
 //!
 //! * The engine reads and writes the files, through a *copy container* with only that mount. Owners are thus kept
 //!   without root, and the deployment's own container is not locked.
-//! * It is started only to read on Podman, whose API loses owners, and for a [copy of a volume](super::volume_copy).
+//! * It is started only on Podman, which would lose owners otherwise, and for a [copy of a volume](super::volume_copy).
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -381,6 +381,14 @@ impl Upload {
                 .map_err(|cause| DeployError::from_file("write in", &self.dir, &cause));
         };
         let id = create_copy_container(transaction, &image, mount).await?;
+        if deployer.client.product() == EngineProduct::Podman && target.volume_name().is_some() {
+            // Podman gives a new volume to the user of the first container that starts on it.
+            let (sender, mut output) = mpsc::channel(QUEUE_LENGTH);
+            let discard = async { while output.recv().await.is_some() {} };
+            if let (Err(error), ()) = tokio::join!(deployer.client.run_attached(&id, sender), discard) {
+                deployer.reporter.notice(&format!("the root of {target} may get another owner: {error}"));
+            }
+        }
         // Not cancelled: at a signal the thread ends the stream, and the answer shows that the engine has stopped writing.
         let uploaded = deployer.client.upload(&id, &dir.to_string_lossy(), receiver).await;
         uploaded.map_err(|error| DeployError::from_engine(&format!("restore {target}"), &error))?;

@@ -185,6 +185,10 @@ impl Transaction<'_> {
         if self.deployer.client.product() == EngineProduct::Podman {
             let default = spec.networks.iter_mut().filter(|network| !network.has_dns());
             default.for_each(|network| PODMAN_BRIDGE.clone_into(&mut network.name));
+            // A balancer from Docker's backup names a resolver that only Docker's DNS stands in for.
+            if spec.group_state.is_some() {
+                spec.host_settings().retain(|key, _| !matches!(key.as_str(), "Dns" | "DnsOptions"));
+            }
         }
 
         // Podman would also remove an existing anonymous volume that is mounted by its name.

@@ -467,6 +467,10 @@ fn a_volume_is_restored_under_its_name_and_its_other_users_are_asked_for() {
         let copies = volumes_with(&site, "before-restore");
         assert_eq!(Vec::from_iter(copies.iter().map(|copy| volume_files(&site, copy))), [damaged]);
         assert!(site.containers().values().all(|one| one["State"]["Running"] == true));
+
+        site.wipe();
+        site.mcpp("restore b.tar.gz").output().assert_code(0);
+        assert_eq!(volume_files(&site, name), saved);
     }
 }
 
