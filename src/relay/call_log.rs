@@ -187,7 +187,8 @@ impl CallLog {
 
     /// Writes the changes and then the list, all with one time, by which a reader finds the parts of a long list.
     fn report_list(&mut self, request: &Call, list: &ToolList, changes: &[ToolChange]) {
-        let (time, client) = (self.now(), request.peer.client.as_deref().unwrap_or_default());
+        let time = self.now();
+        let client = request.peer.client.as_deref().unwrap_or_default();
         for change in changes {
             let level = if change.kind == ChangeKind::Changed { "warn" } else { "info" };
             let mut line = self.line_at(time, level, &format!("tool {}", change.kind.as_str()));

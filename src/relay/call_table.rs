@@ -594,7 +594,8 @@ impl<R: Reporter> CallTable<R> {
                 (_, ExchangeEnd::Broken | ExchangeEnd::StreamClosed, _)
                     if status.is_some() && self.calls[&serial].is_handshake() =>
                 {
-                    let (error, problem) = (Some(ErrorClass::Lost), Some(ProblemKind::Handshake));
+                    let error = Some(ErrorClass::Lost);
+                    let problem = Some(ProblemKind::Handshake);
                     self.end(serial, CallEnd { error, status, problem, ..CallEnd::default() }, Some(now))
                 }
                 _ => self.fail(serial, ErrorClass::Lost, status, now),

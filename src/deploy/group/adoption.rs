@@ -141,15 +141,15 @@ impl Deployer {
     ) -> Result<(ContainerSpec, ServerAddress), DeployError> {
         let name = &container.name;
         let mut spec = self.spec_of(container).await?;
-        let anew = format!("run `mcpp stop --remove {name}`, and deploy it with all its settings");
+        let remedy = format!("run `mcpp stop --remove {name}`, and deploy it with all its settings");
         if spec.host_settings().get("AutoRemove").is_some_and(|flag| *flag == true) {
             return Err(DeployError::refused(format!(
-                "{name} has --rm, so it could not return if the update failed; {anew}"
+                "{name} has --rm, so it could not return if the update failed; {remedy}"
             )));
         }
         if spec.networks.is_empty() {
             return Err(DeployError::refused(format!(
-                "{name} has no network of its own, which a balancer needs; {anew}"
+                "{name} has no network of its own, which a balancer needs; {remedy}"
             )));
         }
         if self.client.product() == EngineProduct::Podman && container.label("managed-by").is_none() {

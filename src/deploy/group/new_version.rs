@@ -291,7 +291,8 @@ impl Rollout {
         group: Option<&Group>,
         all: &[Deployment],
     ) -> Result<Rollout, DeployError> {
-        let (name, template) = (&wanted.name, &request.template_name);
+        let name = &wanted.name;
+        let template = &request.template_name;
         let mut rollout =
             group.map_or_else(|| Rollout { name: name.clone(), ..Rollout::default() }, Rollout::of);
         if rollout.after.live.is_none() {

@@ -102,10 +102,8 @@ impl Deployer {
         options: &RestoreOptions,
         failed_pulls: &[(String, String)],
     ) -> Result<RestorePlan, DeployError> {
-        let (state, stamp) = (
-            EngineState::read_with_dependants(&self.client).await?,
-            chrono::Local::now().format(STAMP_FORMAT).to_string(),
-        );
+        let state = EngineState::read_with_dependants(&self.client).await?;
+        let stamp = chrono::Local::now().format(STAMP_FORMAT).to_string();
         let mut planner =
             Planner { archive, options, host: &self.host, state, stamp, successors: BTreeMap::new() };
         let (specs, mut deployments) = (planner.selected()?, Vec::new());
