@@ -2,7 +2,7 @@
 //!
 //! * A plan with alerts has one more branch, `@alerts`: `redact`, then the aggregator `log_counter`, which counts
 //!   events in windows of their own time.
-//! * The counts reach the monitor (`fleet/monitor.rs`) in numbered *parcels*; see `handoff`. A stalled checkpoint
+//! * The counts reach the monitor (`monitor.rs`) in numbered *parcels*; see `handoff`. A stalled checkpoint
 //!   delays only the rules about logs.
 //! * The monitor feeds these counts and its container polls to the `evaluator`, saves its state, then notifies and
 //!   restarts. `backtest` feeds the evaluator a recording.

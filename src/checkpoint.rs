@@ -11,6 +11,7 @@
 //! `engine/checkpointer.rs` writes the checkpoint, and `engine/replay_filter.rs` explains the replay after a restart.
 
 pub mod data_dir;
+pub mod locations;
 pub mod machine_id;
 pub mod notifier;
 mod raw_json;

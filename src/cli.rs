@@ -56,7 +56,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::fleet::data_dirs;
+use crate::checkpoint::locations;
 use crate::relay::child;
 use crate::telemetry::follow_status::clear_status_line;
 use error::{CommandError, CommandResult, fail, usage};
@@ -375,7 +375,7 @@ fn existing_data_dir(named: Option<&Path>) -> Result<PathBuf, CommandError> {
 
 /// Returns the named data directory, or the default one.
 fn required_data_dir(named: Option<&Path>) -> Result<PathBuf, CommandError> {
-    data_dirs::data_dir(named)
+    locations::data_dir(named)
         .ok_or_else(|| fail("no data directory: HOME is not set; name one with --data-dir"))
 }
 

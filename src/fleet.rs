@@ -1,4 +1,4 @@
-//! The running parts behind the commands: they watch container engines and read logs, and never print.
+//! The present state of the servers: polls of container engines, and the counts in their logs. Nothing here prints.
 //!
 //! `snapshot` supplies both dashboards:
 //!
@@ -7,22 +7,11 @@
 //! * Twice a second, a snapshot applies the new counts and the latest poll, and sorts the findings and the monitors'
 //!   alerts into rows. Durations are merged only for the selected server.
 
-pub mod benchmark;
 pub mod client_access;
-pub mod command_flags;
-pub mod data_dirs;
 pub(crate) mod evidence;
-pub mod exporter;
-pub mod group_calls;
 pub mod health_tracker;
-pub mod host_metrics;
-pub mod log_reader;
-pub mod monitor;
 pub(crate) mod monitors;
 pub(crate) mod snapshot;
-pub(crate) mod status_text;
 pub mod tool_counts;
 pub mod tool_metrics;
-pub mod trends;
 pub mod watch;
-pub mod worker;

@@ -32,6 +32,7 @@ pub mod scaling;
 mod settings;
 pub mod slowdown;
 mod state;
+pub(crate) mod status_text;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod thresholds;

@@ -9,6 +9,7 @@ pub mod otlp;
 pub mod server_tls;
 pub mod tls;
 pub mod web_config;
+pub mod worker;
 
 /// Builds a runtime that runs its tasks on the calling thread.
 pub fn local_runtime() -> std::io::Result<tokio::runtime::Runtime> {

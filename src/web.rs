@@ -35,11 +35,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::engine::tap::BatchObserver;
-use crate::fleet::log_reader::LogReadError;
 use crate::fleet::snapshot::scope::FleetScope;
-use crate::fleet::worker::Worker;
 use crate::net::http_server::HttpServer;
 use crate::net::web_config::WebConfig;
+use crate::net::worker::Worker;
+use crate::reading::request::LogReadError;
 use access::Access;
 pub(crate) use host_pipeline::HostPipeline;
 use routes::Routes;

@@ -8,8 +8,21 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// The top-level modules of the base, by layer. A module imports only from later layers.
-const BASE: &[&[&str]] = &[
+/// The top-level modules by layer. A module imports only from later layers.
+const LAYERS: &[&[&str]] = &[
+    &["cli"],
+    &["web"],
+    &["analyze", "benchmark", "exporter", "monitor"],
+    &["trends"],
+    &["fleet"],
+    &["reading"],
+    &["engine"],
+    &["plan"],
+    &["alerts", "coverage"],
+    &["sources", "stages", "sinks"],
+    &["expr", "input"],
+    &["output"],
+    &["deploy", "health", "relay"],
     &["activity"],
     &["checkpoint", "masking", "metrics", "platform", "text"],
     &["net"],
@@ -17,22 +30,8 @@ const BASE: &[&[&str]] = &[
     &["lexer", "telemetry", "wording"],
 ];
 
-/// The wings, each with its modules by layer. They import from the base, and only `cli` from all of them.
-const WINGS: [&[&[&str]]; 3] = [
-    &[&["engine"], &["plan"], &["sources", "stages", "sinks"], &["expr", "input"], &["output"]],
-    &[&["web"], &["analyze"], &["fleet"], &["alerts"], &["coverage", "health", "relay"]],
-    &[&["deploy"]],
-];
-
-/// The only imports between wings. `docs/architecture.md` gives the reasons.
-const TIES: &[(&str, &[&str])] = &[
-    ("alerts", &["expr", "output", "stages"]),
-    ("analyze", &["expr", "output", "stages"]),
-    ("coverage", &["stages"]),
-    ("fleet", &["deploy", "engine", "input", "output", "plan", "stages"]),
-    ("plan", &["alerts"]),
-    ("web", &["engine", "expr", "output", "plan", "sinks", "stages"]),
-];
+/// The modules beside the pipeline, each with the lowest module that may import it.
+const BESIDE: [(&str, &str); 3] = [("deploy", "trends"), ("health", "alerts"), ("relay", "cli")];
 
 /// The grammar of log headers is recursive: a format may embed another one.
 const RECURSIVE: &str = "stages::parse::formats";
@@ -198,23 +197,19 @@ static SIBLING_IMPORTS: LazyLock<BTreeSet<(String, String)>> = LazyLock::new(|| 
 });
 
 #[test]
-fn modules_import_only_from_the_base_and_lower_layers_of_their_wing() {
-    // The index of the wing, or `None` for the base, and the layer in it.
-    let place = |name: &str| {
-        let layer = |layers: &[&[&str]]| layers.iter().position(|layer| layer.contains(&name));
-        let in_wing = WINGS.iter().enumerate().find_map(|(at, wing)| Some((Some(at), layer(wing)?)));
-        in_wing.or(layer(BASE).map(|layer| (None, layer))).unwrap_or_else(|| panic!("{name} has no layer"))
+fn modules_import_only_from_lower_layers() {
+    let layer = |name: &str| {
+        LAYERS.iter().position(|layer| layer.contains(&name)).unwrap_or_else(|| panic!("{name} has no layer"))
     };
+    let may_import = |from: &str, to: &str| match BESIDE.iter().find(|(name, _)| *name == to) {
+        Some((_, lowest)) => layer(from) <= layer(lowest),
+        None => layer(from) < layer(to),
+    };
+
     let mut edges = SIBLING_IMPORTS.clone();
     assert!(edges.contains(&("stages".into(), "event".into())), "the scan finds nothing");
-    edges.retain(|(from, _)| !from.contains("::") && from != "cli");
-    edges.retain(|(from, to)| match (place(from), place(to)) {
-        ((wing, upper), (other, lower)) if wing == other => upper >= lower,
-        (_, (other, _)) => other.is_some(),
-    });
-    let ties =
-        TIES.iter().flat_map(|(from, all)| all.iter().map(|to| ((*from).to_owned(), (*to).to_owned())));
-    assert_eq!(edges, ties.collect());
+    edges.retain(|(from, to)| !from.contains("::") && !may_import(from, to));
+    assert_eq!(edges, BTreeSet::new());
 }
 
 #[test]

@@ -15,7 +15,6 @@ use crate::activity::history::ToolHistory;
 use crate::config::Interval;
 use crate::event::ServerId;
 use crate::event::{Nanos, SECOND};
-use crate::fleet::trends::sample::TrendSample;
 use crate::health::phrases::tool_name;
 use crate::health::phrases::{argument, past_time};
 use crate::health::slowdown::Slowdown;
@@ -26,6 +25,7 @@ use crate::platform::deployment::Details;
 use crate::platform::replica::Workload;
 use crate::platform::resource_usage::{Throttling, memory_limit};
 use crate::text::human::{bytes, duration, percent};
+use crate::trends::sample::TrendSample;
 use crate::wording::count;
 use crate::wording::shell_word;
 

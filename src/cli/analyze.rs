@@ -21,7 +21,7 @@ use crate::analyze::report::Report;
 use crate::analyze::text::{self, TextStyle};
 use crate::analyze::totals::Totals;
 use crate::event::{Nanos, unix_now};
-use crate::fleet::log_reader::Period;
+use crate::reading::request::Period;
 use crate::text::json_yaml::to_json;
 use crate::wording::count;
 

@@ -12,23 +12,23 @@ use super::terminal::terminal_width;
 use super::{CommandResult, FAILED, existing_data_dir, fail, print, usage};
 use crate::analyze::performance::{Observations, PerformanceReport};
 use crate::analyze::report::Timestamp;
+use crate::checkpoint::locations::pipeline_dirs;
 use crate::config::units;
 use crate::event::{Nanos, SECOND, unix_now};
-use crate::fleet::data_dirs::pipeline_dirs;
 use crate::fleet::health_tracker::{HealthTracker, SharedCounts};
-use crate::fleet::log_reader::{LogRequest, backend_source};
-use crate::fleet::trends::sample::TrendSample;
-use crate::fleet::trends::store;
 use crate::health::phrases::past_time;
 use crate::health::phrases::tool_name;
 use crate::health::{DeploymentHealth, HealthSettings, HealthState};
 use crate::platform::Deployment;
 use crate::platform::deployment::log_target;
 use crate::platform::status_collector::StatusCollector;
+use crate::reading::request::{LogRequest, backend_source};
 use crate::telemetry::error_chain;
 use crate::text::human::table::{TableCell, framed, pairs, wrap};
 use crate::text::human::{self, blank_controls};
 use crate::text::json_yaml::{decimal, non_empty, object, to_json};
+use crate::trends::sample::TrendSample;
+use crate::trends::store;
 use crate::wording::grouped;
 
 const EXAMPLES: &str = "\

@@ -5,7 +5,7 @@ use tokio::sync::watch;
 
 use super::{CommandError, INTERRUPTED, fail, print_notice, progress, signals};
 use crate::event::Nanos;
-use crate::fleet::log_reader::Period;
+use crate::reading::request::Period;
 use crate::sinks::s3::download::{Download, SCHEME, download};
 
 /// Whether an input is the address of an archive.

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 use super::{BAD_FILE, CommandError, CommandResult, FAILED, USAGE, fail};
 use crate::config::report::{Report, ReportStyle};
-use crate::fleet::log_reader::LogReadError;
 use crate::plan::{CheckOptions, LoadError, Plan};
+use crate::reading::request::LogReadError;
 use crate::telemetry::error_chain;
 use crate::telemetry::follow_status::clear_status_line;
 

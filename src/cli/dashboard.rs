@@ -22,15 +22,15 @@ use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
 use super::status::{parse_interval, parse_refresh};
 use super::terminal::{ColorFlag, has_colour};
 use super::web::WebFlags;
-use super::{CommandError, CommandResult, data_dirs, deployments, engine_flags, fail, usage};
+use super::{CommandError, CommandResult, deployments, engine_flags, fail, locations, usage};
 use crate::alerts::config::AlertsConfig;
-use crate::fleet::log_reader::backend_source;
 use crate::fleet::snapshot::live::{ChangeError, LiveFleet, TICK};
 use crate::fleet::snapshot::log_excerpt::ExcerptReader;
 use crate::fleet::snapshot::scope::{EngineScope, FleetScope};
 use crate::plan::web::SharedStages;
 use crate::platform::mcp::ProbeMode;
 use crate::platform::select::Selection;
+use crate::reading::request::backend_source;
 use controls::{Controls, Effect, Notice, SortOrder};
 use screen::{Screen, ScreenEvent};
 
@@ -140,7 +140,7 @@ async fn to_scope(args: &DashboardArgs, config: &AlertsConfig) -> Result<FleetSc
         refresh: args.refresh,
         history: args.history,
         probes: (!args.no_probe).then(|| if args.probe { ProbeMode::Handshake } else { config.probe_mode() }),
-        data_dir: data_dirs::data_dir(args.data_dir.as_deref()),
+        data_dir: locations::data_dir(args.data_dir.as_deref()),
     })
 }
 

@@ -27,10 +27,10 @@ use crate::deploy::secrets::mask;
 use crate::deploy::spec::{Limits, MountSource, check_name};
 use crate::deploy::template::TemplateDirs;
 use crate::deploy::{Deployer, Intent};
-use crate::fleet::trends;
 use crate::plan::files::read_file;
 use crate::platform::deployment::parse_size;
 use crate::text::human::blank_controls;
+use crate::trends;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -19,7 +19,7 @@ use crate::engine::input_watch::InputWatch;
 use crate::engine::{self, EngineOptions};
 use crate::event::Nanos;
 use crate::event::time_resolution::DefaultZone;
-use crate::fleet::log_reader::{LogReadError, LogRequest, Period};
+use crate::reading::request::{LogReadError, LogRequest, Period};
 use crate::sinks::s3::download::Download;
 use crate::telemetry::{Progress, error_chain};
 

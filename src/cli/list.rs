@@ -12,7 +12,7 @@ use super::engine_flags::{self, BackendFlags};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandResult, print, status};
 use crate::fleet::health_tracker::HealthTracker;
-use crate::fleet::status_text;
+use crate::health::status_text;
 use crate::health::{HealthLevel, Thresholds, listed_levels};
 use crate::platform::deployment::{ContainerState, Deployment, has_several_namespaces};
 use crate::platform::select::ResolvedSelection;

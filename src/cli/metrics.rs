@@ -17,9 +17,8 @@ use super::status::parse_interval;
 use super::{CommandError, CommandResult, FAILED, deployments, fail, print, print_notice, usage};
 use crate::config::units;
 use crate::event::{Nanos, unix_now};
-use crate::fleet::exporter::Exporter;
+use crate::exporter::Exporter;
 use crate::fleet::health_tracker::HealthTracker;
-use crate::fleet::log_reader::backend_source;
 use crate::fleet::tool_counts::counted_stand_ins;
 use crate::fleet::tool_metrics::ToolsByDeployment;
 use crate::fleet::watch::ProbeSettings;
@@ -27,6 +26,7 @@ use crate::health::{Thresholds, container_metrics};
 use crate::metrics::ExpositionFormat;
 use crate::platform::select::Selection;
 use crate::platform::status_collector::StatusCollector;
+use crate::reading::request::backend_source;
 use render::MetricsView;
 
 mod counting;
@@ -174,7 +174,7 @@ async fn show(args: &MetricsArgs) -> CommandResult {
             let mut all = container_metrics::snapshot(&statuses);
             all.merge(tools);
             if backend.has_unix_socket() {
-                all.families.extend(crate::fleet::host_metrics::measure(&statuses));
+                all.families.extend(crate::exporter::host_metrics::measure(&statuses));
             }
             String::from_utf8_lossy(&ExpositionFormat::Text.encode(&all)).into_owned()
         }

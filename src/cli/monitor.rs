@@ -19,12 +19,12 @@ use super::signals::{self, RunSignal};
 use super::timeline::TimelineFormat;
 use super::{CommandError, CommandResult, FAILED, fail, in_background, required_data_dir, web};
 use crate::engine::{self, EngineOptions};
-use crate::fleet::log_reader::backend_source;
-use crate::fleet::monitor::{self, MonitorOptions};
-use crate::fleet::trends::recorder::TrendRecorder;
+use crate::monitor::{self, MonitorOptions};
 use crate::plan::Plan;
 use crate::plan::web::{PlannedWeb, SharedStages};
+use crate::reading::request::backend_source;
 use crate::telemetry::{Progress, error_chain};
+use crate::trends::recorder::TrendRecorder;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -15,9 +15,9 @@ use crate::deploy::group::{Group, OnLoss, Rollout, RolloutOptions, compose_comma
 use crate::deploy::group_lock::GroupLock;
 use crate::deploy::spec::check_name;
 use crate::deploy::{Deployer, Intent};
-use crate::fleet::group_calls::{self, CanaryWatch};
 use crate::health::canary::{CanaryTrial, Verdict, p95};
 use crate::health::phrases::tool_name;
+use crate::monitor::group_calls::{self, CanaryWatch};
 use crate::platform::Deployment;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::group::{Role, managed_groups};

@@ -9,7 +9,7 @@ use crate::engine::RunOutcome;
 use crate::engine::input_watch::InputWatch;
 use crate::event::MINUTE;
 use crate::expr::Expr;
-use crate::fleet::command_flags::data_dir_flag;
+use crate::monitor::command_flags::data_dir_flag;
 use crate::telemetry::Progress;
 use crate::telemetry::account::{Account, Component, LossCause};
 
@@ -166,7 +166,7 @@ mod tests {
         let location = DlqLocation { data_dir: "/srv/a b".into(), pipeline: "web".to_owned() };
         assert_eq!(location.show_command("out"), "mcpp dlq show out --pipeline web --data-dir '/srv/a b'");
         assert_eq!(location.show_command("-x"), "mcpp dlq show --pipeline web --data-dir '/srv/a b' -- -x");
-        let Some(data_dir) = crate::fleet::data_dirs::data_dir(None) else { return };
+        let Some(data_dir) = crate::checkpoint::locations::data_dir(None) else { return };
         let usual = DlqLocation { data_dir, pipeline: "web".to_owned() };
         assert_eq!(usual.show_command("out"), "mcpp dlq show out --pipeline web");
     }

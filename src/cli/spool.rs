@@ -9,7 +9,7 @@ use crate::event::Nanos;
 use crate::output::delivery::spool::{Spool, SpoolInfo};
 use crate::telemetry::error_chain;
 
-use super::data_dirs::pipeline_dirs;
+use super::locations::pipeline_dirs;
 use super::{CommandResult, DONE, existing_data_dir, fail, print};
 
 const EXAMPLES: &str = "\

@@ -20,10 +20,10 @@ use super::{CommandError, CommandResult, DONE, engine_flags, fail, print_notice}
 use crate::config::units::Interval;
 use crate::event::nanos;
 use crate::fleet::health_tracker::{CallVisibility, HealthTracker};
-use crate::fleet::status_text::{
+use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
+use crate::health::status_text::{
     clients, group, open_sessions, pods, recent_calls, to_facts, tools, traffic,
 };
-use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::health::thresholds::{CrashLoop, NotAnswering};
 use crate::health::{DeploymentHealth, HealthLevel, Rule, Severity, Thresholds};
 use crate::platform::deployment::has_several_namespaces;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::data_dirs::pipeline_dirs;
+use super::locations::pipeline_dirs;
 use super::{CommandResult, DONE, existing_data_dir, fail, print, print_notice, usage};
 use crate::config::suggest;
 use crate::engine::tap::protocol::{CONTROL, MAX_REQUEST_BYTES, TapReply, TapRequest, with_socket_path};

@@ -10,7 +10,7 @@ use super::{fail, print, print_notice};
 use crate::alerts::Transition;
 use crate::alerts::notify::{Notification, details};
 use crate::event::{Nanos, time};
-use crate::fleet::monitor::{MonitorEvent, MonitorReporter};
+use crate::monitor::{MonitorEvent, MonitorReporter};
 use crate::text::human::clean;
 
 /// The format of a timeline.

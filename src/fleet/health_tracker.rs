@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::log_reader::{LogReader, LogRequest, backend_source};
-use super::{data_dirs, monitors};
+use super::monitors;
 use crate::activity::counter::ActivityCounter;
 use crate::activity::deployments::WindowRetention;
 use crate::activity::log_counts::LogCounts;
+use crate::checkpoint::locations;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::{Batch, HOUR, Nanos, SECOND, Schema, unix_now};
@@ -26,6 +26,7 @@ use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::probe::Prober;
 use crate::platform::status_collector::{DeploymentStatus, StatusCollector};
+use crate::reading::request::{LogReader, LogRequest, backend_source};
 
 /// How long a command waits for the logs to be read.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(4);
@@ -160,7 +161,7 @@ impl HealthTracker {
             patience: READ_TIMEOUT,
             _follower: None,
             has_read: false,
-            data_dir: data_dirs::data_dir(std::env::var_os("MCPP_DATA_DIR").as_deref().map(Path::new)),
+            data_dir: locations::data_dir(std::env::var_os("MCPP_DATA_DIR").as_deref().map(Path::new)),
         }
     }
 

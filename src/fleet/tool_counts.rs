@@ -17,9 +17,9 @@ use crate::platform::deployment::TEMPLATE;
 use crate::stages::metrics::{saved_templates, saved_tools};
 use crate::telemetry::error_chain;
 
-use super::log_reader::{LastMetrics, LogRequest, backend_source};
 use super::tool_metrics::deployment_of;
 use crate::platform::discovery::EngineChoice;
+use crate::reading::request::{LastMetrics, LogRequest, backend_source};
 
 /// Requests the logs of these deployments from `since`, to count their tool calls in `last`.
 pub fn request_logs(

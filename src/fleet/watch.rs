@@ -7,7 +7,7 @@
 //! [`StatusCollector`] instead queries everything once.
 
 mod event_log;
-pub(super) mod log_disk;
+pub(crate) mod log_disk;
 mod tracker;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};

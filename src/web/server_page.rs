@@ -12,17 +12,18 @@ use super::rows;
 use super::search::Search;
 use super::state::WebState;
 use crate::analyze::report::Timestamp;
+use crate::checkpoint::locations;
 use crate::coverage::{Evidence, SIGNALS, SignalCoverage, diagnose, rules};
 use crate::event::{DAY, NO_TIME, SECOND, unix_now};
 use crate::fleet::evidence::{EvidenceSink, installation_for, relay_of};
 use crate::fleet::health_tracker::LOOKBACK;
 use crate::fleet::snapshot::calls::to_rows;
-use crate::fleet::trends::store;
-use crate::fleet::{data_dirs, status_text};
+use crate::health::status_text;
 use crate::lexer::percent::percent_encode;
 use crate::masking::mask_text;
 use crate::platform::Deployment;
 use crate::text::json_yaml::object;
+use crate::trends::store;
 
 /// Steps of a usage chart.
 const MAX_STEPS: i64 = 400;
@@ -79,7 +80,7 @@ pub(super) async fn usage(state: &WebState, key: &str, params: &Params) -> ApiRe
     let step = ((to - from) / MAX_STEPS / store::STEP + 1) * store::STEP;
     let read = move |stop: &Stop| {
         let mut highest: BTreeMap<i64, [Option<f64>; 2]> = BTreeMap::new();
-        for (_, home) in dir.iter().flat_map(|dir| data_dirs::pipeline_dirs(dir)) {
+        for (_, home) in dir.iter().flat_map(|dir| locations::pipeline_dirs(dir)) {
             let samples =
                 store::read(&home, from, to).take_while(|_| !*stop.borrow()).filter_map(|(_, sample)| sample);
             for sample in samples.filter(|sample| sample.deployment == name) {

@@ -13,10 +13,10 @@ use super::read_queue::ReadQueue;
 use super::rows::RowSet;
 use crate::engine::tap::BatchObserver;
 use crate::event::unix_now;
-use crate::fleet::log_reader::LogReadError;
 use crate::fleet::snapshot::live::{LiveFleet, TICK};
 use crate::fleet::snapshot::scope::{EngineScope, FleetScope};
 use crate::health::HealthState;
+use crate::reading::request::LogReadError;
 
 /// Time between two searches for rotated files of the archive.
 const INDEX_INTERVAL: Duration = Duration::from_secs(300);

@@ -5,11 +5,11 @@ use super::*;
 use crate::activity::counts::{DurationSummary as _, Emitter};
 use crate::activity::log_counts::LogCounts;
 use crate::event::{DAY, HOUR, MINUTE};
-use crate::fleet::trends::sample::format_time;
 use crate::health::testing::{NOW, event, running};
 use crate::health::{EnginePoll, Facts, HealthLevel, HealthSettings};
 use crate::platform::resource_usage::{Machine, Usage, UsageSample};
 use crate::platform::status_collector::DeploymentStatus;
+use crate::trends::sample::format_time;
 
 const MIB: u64 = 1 << 20;
 const MACHINE: Machine = Machine { cpus: Some(4), memory: Some(4096 * MIB) };

@@ -14,7 +14,7 @@ use serde::Serialize;
 use crate::activity::deployments::RecentCalls;
 use crate::event::pod::NODE_LABEL;
 use crate::event::{Nanos, SECOND, time};
-use crate::fleet::status_text;
+use crate::health::status_text;
 use crate::health::{DeploymentHealth, Health, HealthLevel};
 use crate::platform::EngineProduct;
 use crate::platform::deployment::{ContainerState, Deployment, HealthCheck};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::super::data_dirs::pipeline_dirs;
+use super::super::locations::pipeline_dirs;
 use super::super::{BAD_FILE, CommandError, check, existing_data_dir, fail};
 use crate::engine;
 use crate::output::dead_letter::files;

@@ -5,7 +5,7 @@ use serde_json::Value as Json;
 use crate::cli::{CommandError, FAILED};
 use crate::coverage::EvidenceByContainer;
 use crate::fleet::evidence::EvidenceSink;
-use crate::fleet::log_reader::LogRequest;
+use crate::reading::request::LogRequest;
 
 /// Reads a source to its current end.
 pub(super) async fn read(source: Json) -> Result<EvidenceByContainer, CommandError> {

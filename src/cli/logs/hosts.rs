@@ -5,8 +5,8 @@ use serde_json::Value;
 use super::{LogFormat, LogInput, LogsArgs, OUTPUT};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Column, Constant, Field, Schema, template_of};
-use crate::fleet::log_reader::backend_source;
 use crate::plan::{Plan, PlannedStage};
+use crate::reading::request::backend_source;
 use crate::stages::{Map, Stage};
 
 fn source_name(index: usize) -> String {

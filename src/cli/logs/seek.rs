@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 
 use crate::config::units;
 use crate::event::{Identity, NO_TIME, Nanos};
-use crate::fleet::log_reader::trial_stages;
 use crate::input::backlog_limit::{
     BacklogLimit, FIRST_WINDOW, SinceLimit, TailLimit, Trial, TrialEvent, TrialStages,
 };
 use crate::input::{DynDecoder, Shutdown};
+use crate::reading::request::trial_stages;
 use crate::telemetry::{Progress, TimeExtent};
 
 use super::{LogsArgs, LogsEnvironment};

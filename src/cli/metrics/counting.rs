@@ -6,16 +6,16 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::MetricsArgs;
+use crate::checkpoint::locations::{data_dir, pipeline_dirs};
 use crate::cli::run_report::report;
 use crate::cli::{CommandError, DONE, FAILED, existing_data_dir};
 use crate::event::pod::scoped_name;
 use crate::event::{Nanos, time};
-use crate::fleet::data_dirs::{data_dir, pipeline_dirs};
-use crate::fleet::log_reader::LastMetrics;
 use crate::fleet::tool_counts::{SavedCounts, request_logs};
 use crate::fleet::tool_metrics::deployment_of;
 use crate::metrics::MetricsSnapshot;
 use crate::platform::Deployment;
+use crate::reading::request::LastMetrics;
 
 /// Tool call counts for a set of deployments.
 pub(super) struct CountedCalls {

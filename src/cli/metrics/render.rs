@@ -10,8 +10,8 @@ use crate::text::json_yaml::{Members, decimal, exact, non_empty, object, to_json
 use super::super::deployments::humanize;
 use super::super::terminal::terminal_width;
 use crate::fleet::tool_metrics::{DeploymentToolMetrics, ToolMetrics, ToolsByDeployment};
-use crate::fleet::trends::sample::{TrendSample, csv_header, format_time, now, to_csv};
 use crate::health::container_metrics::container_metrics;
+use crate::trends::sample::{TrendSample, csv_header, format_time, now, to_csv};
 
 /// The container and tool metrics to render.
 pub(super) struct MetricsView<'a> {

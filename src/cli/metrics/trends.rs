@@ -15,9 +15,9 @@ use crate::text::human::table::{TableCell, framed};
 use super::super::terminal::terminal_width;
 use super::super::{CommandError, CommandResult, FAILED, existing_data_dir, print, usage};
 use super::{MetricsArgs, MetricsOutput};
-use crate::fleet::data_dirs::pipeline_dirs;
-use crate::fleet::trends::sample::{self, TrendSample, csv_header, format_time, to_csv};
-use crate::fleet::trends::store::{self, STEP};
+use crate::checkpoint::locations::pipeline_dirs;
+use crate::trends::sample::{self, TrendSample, csv_header, format_time, to_csv};
+use crate::trends::store::{self, STEP};
 
 /// Maximum number of gaps listed on stderr.
 const MAX_LISTED_GAPS: usize = 3;

@@ -13,14 +13,14 @@ use crate::cli::signals::RunSignal;
 use crate::cli::timeline::TimelineFormat;
 use crate::cli::{CommandError, DONE, fail, print_notice, progress, web};
 use crate::engine::{self, EngineOptions, RunOutcome, StartError};
-use crate::fleet::monitor::{self, MonitorOptions};
-use crate::fleet::trends::recorder::TrendRecorder;
-use crate::fleet::worker::Worker;
 use crate::input::Source;
 use crate::metrics::self_metrics::ObservedPipeline;
+use crate::monitor::{self, MonitorOptions};
+use crate::net::worker::Worker;
 use crate::plan::Plan;
 use crate::telemetry::Progress;
 use crate::telemetry::error_chain;
+use crate::trends::recorder::TrendRecorder;
 use crate::web::WebServer;
 
 use super::super::run_report::{DlqLocation, report_losses, report_with, strict_code};

@@ -13,11 +13,11 @@ use crate::alerts::notify::{Silence, SilenceStore, SilenceTarget};
 use crate::engine::tap::BatchObserver;
 use crate::event::{BoxFuture, Nanos, nanos, unix_now};
 use crate::fleet::health_tracker::SharedCounts;
-use crate::fleet::log_reader::LogReadError;
 use crate::fleet::monitors;
 use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::health::{DeploymentHealth, Facts, HealthSettings, HealthState};
 use crate::masking::mask_text;
+use crate::reading::request::LogReadError;
 
 /// Time between two snapshots.
 pub(crate) const TICK: Duration = Duration::from_millis(500);

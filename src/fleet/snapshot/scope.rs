@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use crate::alerts::alert::Alert;
 use crate::event::{Nanos, time};
-use crate::fleet::log_reader::LogRequest;
 use crate::health::HealthSettings;
 use crate::plan::Plan;
 use crate::plan::web::{PlannedWeb, SharedStages};
@@ -16,6 +15,7 @@ use crate::platform::deployment::log_target;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::mcp::ProbeMode;
 use crate::platform::select::{LabelFilter, ResolvedSelection, Selection};
+use crate::reading::request::LogRequest;
 
 /// The servers and the data that the snapshots cover.
 #[derive(Default)]

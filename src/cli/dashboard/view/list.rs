@@ -14,7 +14,7 @@ use super::pane::{
 };
 use crate::cli::dashboard::controls::{ClickTarget, Controls, ListRow, SortOrder};
 use crate::fleet::snapshot::{EntryState, FeedLine, Fleet, FleetEntry, ServerSummary};
-use crate::fleet::status_text::group;
+use crate::health::status_text::group;
 use crate::text::human::{self, UNKNOWN};
 use crate::wording::count;
 

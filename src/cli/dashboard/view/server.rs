@@ -11,7 +11,7 @@ use crate::cli::dashboard::controls::Controls;
 use crate::event::{Nanos, SECOND};
 use crate::fleet::snapshot::calls::ToolRow;
 use crate::fleet::snapshot::{EntryState, Fleet, FleetEntry, ServerSummary};
-use crate::fleet::status_text::to_facts;
+use crate::health::status_text::to_facts;
 use crate::masking::mask_text;
 use crate::text::human::{self, UNKNOWN, duration};
 use crate::wording::count;

@@ -7,9 +7,9 @@ use std::path::Path;
 
 use url::Url;
 
-use super::data_dirs::data_dir;
 use crate::alerts::alert::Alert;
 use crate::alerts::notify::SilenceTarget;
+use crate::checkpoint::locations::data_dir;
 use crate::platform::discovery::EngineChoice;
 use crate::wording::shell_word;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use super::watch::log_disk::file_system;
+use crate::fleet::watch::log_disk::file_system;
 use crate::health::DeploymentHealth;
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue, Series};

@@ -2,6 +2,8 @@
 //!
 //! A full disk or a stalled pipeline does not stop it, because it has to report them.
 
+pub mod command_flags;
+pub mod group_calls;
 mod keeper;
 mod poller;
 
@@ -15,8 +17,6 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
 
-use super::command_flags::CommandFlags;
-use super::worker::Worker;
 use crate::alerts::Transition;
 use crate::alerts::alert::Alert;
 use crate::alerts::config::AlertsConfig;
@@ -28,11 +28,13 @@ use crate::alerts::settings::FailureAction;
 use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
 use crate::event::{Nanos, unix_now};
 use crate::metrics::self_metrics::{self, ObservedPipeline};
+use crate::net::worker::Worker;
 use crate::plan::Plan;
 use crate::plan::alerting::PlannedAlerts;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::select::ResolvedSelection;
 use crate::telemetry::Progress;
+use command_flags::CommandFlags;
 use poller::Poller;
 
 /// How long an evaluation waits for the pipeline's next checkpoint.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::{sample, store};
+use crate::checkpoint::locations::pipeline_dirs;
 use crate::deploy::limits::RecordedUsage;
-use crate::fleet::data_dirs::pipeline_dirs;
 
 /// Older samples are ignored.
 const PERIOD_SECONDS: i64 = 30 * 24 * 3600;

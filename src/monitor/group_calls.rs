@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::health_tracker::SharedCounts;
-use super::log_reader::{LogRequest, backend_source};
 use crate::activity::counts::{Merge as _, ToolCounts};
 use crate::deploy::group::{CallsByTool, Group};
 use crate::event::{DAY, Nanos};
+use crate::fleet::health_tracker::SharedCounts;
 use crate::health::HealthSettings;
 use crate::health::canary::CanaryTrial;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::group::Role;
+use crate::reading::request::{LogRequest, backend_source};
 use crate::telemetry::error_chain;
 
 /// The calls in a container's log by deployment and tool, from `since` to before `until`.

@@ -6,6 +6,7 @@
 //! * An unreachable container engine is retried and reported by `mcpp_engine_up`. Meanwhile call counts remain and
 //!   container metrics are absent.
 
+pub mod host_metrics;
 mod known_tools;
 
 use std::convert::Infallible;
@@ -16,11 +17,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::health_tracker::HealthTracker;
-use super::log_reader::{LogReadError, LogRequest};
-use super::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::engine::RunOutcome;
 use crate::event::{BoxFuture, Nanos};
+use crate::fleet::health_tracker::HealthTracker;
+use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::health::container_metrics;
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
@@ -29,6 +29,7 @@ use crate::output::metric_sink::MetricSink;
 use crate::platform::Deployment;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::select::ResolvedSelection;
+use crate::reading::request::{LogReadError, LogRequest};
 use known_tools::{EarlierLogs, KnownTools};
 
 /// Interval between container polls.
@@ -99,7 +100,7 @@ async fn publish_polls(
         let mut metrics =
             with_engine_up(poll.error.is_none().then(|| container_metrics::snapshot(&deployments)));
         if is_local {
-            metrics.families.extend(super::host_metrics::measure(&deployments));
+            metrics.families.extend(host_metrics::measure(&deployments));
         }
         if let Some(error) = poll.error.as_ref().filter(|_| !is_unreachable) {
             (page.notify)(&format!("{error}; waiting for it"));

@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::event::{Nanos, unix_now};
 use crate::fleet::health_tracker::{LOOKBACK, READ_TIMEOUT};
-use crate::fleet::log_reader::{LastMetrics, LogReadError, LogReader};
 use crate::fleet::tool_counts::request_logs;
 use crate::fleet::tool_metrics::deployment_of;
 use crate::metrics::{MetricLabel, MetricValue, MetricsSnapshot, Series};
 use crate::platform::Deployment;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::status_collector::DeploymentStatus;
+use crate::reading::request::{LastMetrics, LogReadError, LogReader};
 
 const COVERAGE: &str = "mcpp_extract_coverage";
 

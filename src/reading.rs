@@ -1,0 +1,3 @@
+//! The only way from commands and views to logs.
+
+pub mod request;
