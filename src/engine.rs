@@ -7,7 +7,7 @@
 mod aggregate_queue;
 mod aggregate_state;
 mod checkpointer;
-mod dlq_replay;
+pub mod dlq_replay;
 mod dry_run;
 mod external_commits;
 pub mod input_watch;
@@ -46,7 +46,6 @@ use crate::telemetry::error_chain;
 use crate::telemetry::health::SinkHealth;
 use crate::telemetry::{BranchCounters, Progress};
 
-pub use dlq_replay::{ReplayResult, resend};
 pub use record_filter::RecordFilter;
 pub use run::run;
 pub use state_dir::{claim_pipeline_dir, has_checkpoint, pipeline_dir};

@@ -55,8 +55,10 @@ pub mod sinks;
 pub mod sources;
 pub mod stages;
 pub mod telemetry;
+mod test_runner;
 pub mod text;
 pub mod trends;
+mod tui;
 pub mod web;
 pub mod wording;
 

@@ -1,3 +1,4 @@
 //! The only way from commands and views to logs.
 
 pub mod request;
+pub mod s3;

@@ -11,8 +11,8 @@ use regex::Regex;
 /// The top-level modules by layer. A module imports only from later layers.
 const LAYERS: &[&[&str]] = &[
     &["cli"],
-    &["web"],
-    &["analyze", "benchmark", "exporter", "monitor"],
+    &["tui", "web"],
+    &["analyze", "benchmark", "exporter", "monitor", "test_runner"],
     &["trends"],
     &["fleet"],
     &["reading"],

@@ -6,7 +6,7 @@ use tokio::sync::watch;
 use super::{CommandError, INTERRUPTED, fail, print_notice, progress, signals};
 use crate::event::Nanos;
 use crate::reading::request::Period;
-use crate::sinks::s3::download::{Download, SCHEME, download};
+use crate::reading::s3::{Download, SCHEME, download};
 
 /// Whether an input is the address of an archive.
 pub(super) fn is_archive(input: &str) -> bool {

@@ -1,20 +1,10 @@
 //! `mcpp dashboard`: a view of all deployments, worst first, in the terminal or the browser.
-//!
-//! A [`LiveFleet`] collects in the background. Each tick takes a snapshot of its data with the health rules' findings
-//! and the firing alerts. [`controls`] applies the user's input, and [`view`] draws. Input never waits for a container
-//! engine.
-
-mod controls;
-mod screen;
-mod view;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use tokio::task::JoinSet;
-use tokio::time::MissedTickBehavior;
 
 use super::alert_files::AlertFiles;
 use super::deployments::engines::EngineSetFlags;
@@ -22,17 +12,17 @@ use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
 use super::status::{parse_interval, parse_refresh};
 use super::terminal::{ColorFlag, has_colour};
 use super::web::WebFlags;
-use super::{CommandError, CommandResult, deployments, engine_flags, fail, locations, usage};
+use super::{
+    CommandError, CommandResult, DONE, FAILED, INTERRUPTED, deployments, engine_flags, fail, locations, usage,
+};
 use crate::alerts::config::AlertsConfig;
-use crate::fleet::snapshot::live::{ChangeError, LiveFleet, TICK};
-use crate::fleet::snapshot::log_excerpt::ExcerptReader;
+use crate::fleet::snapshot::live::LiveFleet;
 use crate::fleet::snapshot::scope::{EngineScope, FleetScope};
 use crate::plan::web::SharedStages;
 use crate::platform::mcp::ProbeMode;
 use crate::platform::select::Selection;
 use crate::reading::request::backend_source;
-use controls::{Controls, Effect, Notice, SortOrder};
-use screen::{Screen, ScreenEvent};
+use crate::tui::{Dashboard, Ending, SortOrder};
 
 /// States the default itself, because one given to clap would override the files.
 const TEAM_LABEL_HELP: &str =
@@ -113,8 +103,13 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
     }
     let runtime = engine_flags::runtime()?;
     let ended = runtime.block_on(async {
-        let shown = Dashboard::start(args, &config).await?.show().await;
-        shown.map_err(|error| fail(&format!("cannot use the terminal: {error}")))
+        let live = LiveFleet::start(to_scope(args, &config).await?, |_| None)?;
+        match Dashboard::new(live, args.read_only, args.sort).show(has_colour(args.color)).await {
+            Ok(Ending::Quit) => Ok(DONE),
+            Ok(Ending::Interrupted) => Ok(INTERRUPTED),
+            Ok(Ending::TerminalClosed) => Ok(FAILED),
+            Err(error) => Err(fail(&format!("cannot use the terminal: {error}"))),
+        }
     });
     // A pending name lookup must not delay the exit.
     runtime.shutdown_background();
@@ -143,97 +138,3 @@ async fn to_scope(args: &DashboardArgs, config: &AlertsConfig) -> Result<FleetSc
         data_dir: locations::data_dir(args.data_dir.as_deref()),
     })
 }
-
-fn to_notice(result: Result<String, ChangeError>) -> Option<Notice> {
-    Some(result.map_or_else(|error| Notice::error(error.to_string()), Notice::info))
-}
-
-/// A running dashboard.
-struct Dashboard<'a> {
-    args: &'a DashboardArgs,
-    live: LiveFleet,
-    controls: Controls,
-    /// Reads the selected server's log while it is on the screen.
-    excerpt: Option<ExcerptReader>,
-    /// Restarts and stops in progress.
-    requests: JoinSet<Result<String, ChangeError>>,
-}
-
-impl<'a> Dashboard<'a> {
-    async fn start(args: &'a DashboardArgs, config: &AlertsConfig) -> Result<Dashboard<'a>, CommandError> {
-        Ok(Dashboard {
-            args,
-            live: LiveFleet::start(to_scope(args, config).await?, |_| None)?,
-            controls: Controls::new(args.read_only, args.sort),
-            excerpt: None,
-            requests: JoinSet::new(),
-        })
-    }
-
-    /// Runs until the user quits, and returns the exit code.
-    async fn show(mut self) -> io::Result<u8> {
-        let mut screen = Screen::open(has_colour(self.args.color))?;
-        let mut ticks = tokio::time::interval(TICK);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            tokio::select! {
-                _ = ticks.tick() => self.update(),
-                Some(Ok(result)) = self.requests.join_next() => self.controls.notice = to_notice(result),
-                event = screen.next_event() => {
-                    let effect = match event {
-                        ScreenEvent::Input(input) => self.controls.handle(input, &self.live.fleet),
-                        ScreenEvent::Ended(code) => Some(Effect::Quit(code)),
-                    };
-                    match effect {
-                        Some(Effect::Quit(code)) => return Ok(code),
-                        Some(Effect::Repaint) => screen.clear()?,
-                        Some(Effect::Refresh) => self.live.engines.iter().for_each(|engine| engine.watch.refresh()),
-                        Some(Effect::Container(request)) => {
-                            let text = format!("waiting for {} to {}", request.name, request.operation.verb());
-                            self.controls.notice = Some(Notice::info(text));
-                            self.requests.spawn(self.live.send(request));
-                        }
-                        Some(Effect::Silence(target, duration)) => {
-                            self.controls.notice = to_notice(self.live.set_silence(&target, duration, None));
-                            self.update();
-                        }
-                        None => {}
-                    }
-                }
-            }
-            self.draw(&mut screen)?;
-        }
-    }
-
-    fn update(&mut self) {
-        self.live.update();
-        let now = self.live.fleet.now;
-        self.controls.keep_selection(&self.live.fleet);
-        let entry = self.controls.entry(&self.live.fleet).filter(|_| self.controls.layout.shows_log);
-        let wanted = entry.and_then(|entry| Some((entry.engine, entry.excerpt_range(now)?)));
-        self.excerpt = wanted.and_then(|(engine, range)| {
-            let current = self.excerpt.take().filter(|reader| reader.serves(&range));
-            current.or_else(|| ExcerptReader::start(&self.live.scope.engines[engine].choice, range))
-        });
-    }
-
-    fn draw(&mut self, screen: &mut Screen) -> io::Result<()> {
-        let entry = self.controls.entry(&self.live.fleet);
-        let id = entry.and_then(|entry| entry.id());
-        let tools =
-            entry.zip(id).map(|(entry, id)| self.live.engines[entry.engine].report(id, self.live.fleet.now));
-        screen.draw(|buffer| {
-            let log = self.excerpt.as_ref().zip(id).and_then(|(reader, id)| reader.lock_for(id));
-            let scene = view::Scene {
-                fleet: &self.live.fleet,
-                tools: tools.unwrap_or_default(),
-                log: log.as_deref(),
-                refresh: self.args.refresh,
-            };
-            view::draw(&scene, &mut self.controls, buffer);
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests;

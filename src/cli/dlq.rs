@@ -10,9 +10,9 @@ use serde_json::json;
 
 use crate::config::Interval;
 use crate::config::flag_sources::FlagSources;
-use crate::engine::{self, RecordFilter, ReplayResult};
+use crate::engine::RecordFilter;
+use crate::engine::dlq_replay::{Replay, ReplayCounts, ReplayError, matches_filter};
 use crate::output::dead_letter::files::{self, StoredLetter};
-use crate::output::dead_letter::to_line;
 use crate::plan::{CheckOptions, Plan};
 use crate::telemetry::error_chain;
 
@@ -266,60 +266,20 @@ fn replay(args: &DlqReplayArgs) -> CommandResult {
     };
     let cancelled = Arc::new(AtomicBool::new(false));
     cancel_on_signal(&cancelled)?;
-    let (mut delivered, mut rejected, mut left, mut unsendable) = (0, 0, 0, 0);
+    let mut replay = Replay::new(&branch, filter.as_ref(), &cancelled);
     let dir = directory_of(&args.place, pipeline)?.path;
     files::rotate(&dir, &args.sink).map_err(report_io_error(&dir))?;
     for file in files::files(&dir, &args.sink).map_err(report_io_error(&dir))? {
-        let mut chunks = Vec::new();
-        // The chunk index of each line.
-        let mut sent: Vec<Option<usize>> = Vec::new();
-        let each = |line: &[u8]| {
-            let chunk = match StoredLetter::parse(line) {
-                Ok(letter) if matches_filter(line, filter.as_ref()) => letter.frame(chunks.len() as u64),
-                Ok(_) => return sent.push(None),
-                Err(why) => Err(why),
-            };
-            match chunk {
-                Ok(chunk) => {
-                    sent.push(Some(chunks.len()));
-                    chunks.push(chunk);
-                }
-                Err(why) => {
-                    unsendable += 1;
-                    sent.push(None);
-                    eprintln!("mcpp: {}: cannot replay dead letter {}: {why}", file.display(), sent.len());
-                }
-            }
+        let on_unsendable = |number, why| {
+            eprintln!("mcpp: {}: cannot replay dead letter {number}: {why}", file.display());
         };
-        files::for_each_line(&file, each).map_err(report_io_error(&file))?;
-        let mut rejected_lines: BTreeMap<usize, Vec<u8>> = BTreeMap::new();
-        let mut on_rejected = |at: usize, letter: &crate::output::dead_letter::DeadLetter<'_>| {
-            rejected_lines.insert(at, to_line(letter));
-        };
-        let outcome = engine::resend(&branch, chunks, &mut on_rejected, &cancelled)
-            .map_err(|error| fail(&error_chain(&error)))?;
-        let mut number = 0;
-        let keep = |line: &[u8]| {
-            let chunk = sent.get(number).copied().flatten();
-            number += 1;
-            match chunk.map(|at| (at, outcome[at])) {
-                Some((_, ReplayResult::Stored)) => {
-                    delivered += 1;
-                    None
-                }
-                Some((at, ReplayResult::Rejected)) => {
-                    rejected += 1;
-                    Some(rejected_lines.remove(&at).unwrap_or_else(|| line.to_vec()))
-                }
-                Some((_, ReplayResult::Undelivered)) => {
-                    left += 1;
-                    Some(line.to_vec())
-                }
-                None => Some(line.to_vec()),
-            }
-        };
-        files::rewrite(&file, keep).map_err(report_io_error(&file))?;
+        replay.resend_file(&file, on_unsendable).map_err(|error| match error {
+            ReplayError::File(cause) => report_io_error(&file)(cause),
+            ReplayError::Sink(cause) => fail(&error_chain(&cause)),
+        })?;
     }
+
+    let ReplayCounts { delivered, rejected, left, unsendable } = replay.counts;
     let code = print(&format!("{delivered} delivered, {rejected} rejected again, {left} not sent\n"));
     Ok(match (left, rejected + unsendable) {
         (0, 0) => code,
@@ -383,11 +343,6 @@ fn purge(args: &DlqPurgeArgs) -> CommandResult {
         true => format!("{count} dead letters removed\n"),
         false => format!("{count} dead letters would be removed permanently; pass --yes to confirm\n"),
     }))
-}
-
-/// Whether a dead letter's event passes the filter. An unreadable line fails every filter.
-fn matches_filter(line: &[u8], filter: Option<&RecordFilter>) -> bool {
-    filter.is_none_or(|sieve| StoredLetter::parse(line).is_ok_and(|letter| sieve.passes(&letter.text())))
 }
 
 /// Compiles the `--where` expression like a pipeline's filter.

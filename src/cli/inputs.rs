@@ -20,7 +20,7 @@ use crate::engine::{self, EngineOptions};
 use crate::event::Nanos;
 use crate::event::time_resolution::DefaultZone;
 use crate::reading::request::{LogReadError, LogRequest, Period};
-use crate::sinks::s3::download::Download;
+use crate::reading::s3::Download;
 use crate::telemetry::{Progress, error_chain};
 
 /// Flags that select recorded logs.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 
 use super::check::{describe, print_report};
-use super::{BAD_FILE, CommandError, fail, test};
+use super::{BAD_FILE, CommandError, fail};
 use crate::config::document::{self, Node};
 use crate::config::expand::Secrets;
 use crate::config::report::Report;
@@ -15,6 +15,7 @@ use crate::config::{Diags, Settings};
 use crate::plan::PipelineText;
 use crate::plan::files::{read_file, yaml_files};
 use crate::stages::extract::program_catalog::{self, CatalogFile, Program, Sample};
+use crate::test_runner;
 
 /// A parsed rules file.
 struct RulesFile {
@@ -124,7 +125,7 @@ fn check_samples(node: &Node, diags: &mut Diags) {
 /// Counts the calls, errors and durations in a log.
 fn count(log: &str) -> Result<Sample, String> {
     let mut found = Sample::default();
-    for event in test::extract_events(log)? {
+    for event in test_runner::extract_events(log)? {
         let text = |key: &str| event.get(key).and_then(|value| value.as_str()).map(str::to_owned);
         let tool = || text("tool").unwrap_or_else(|| "?".to_owned());
         if event.get("tool_call").is_some_and(|value| value == true) {

@@ -1,21 +1,127 @@
 //! Resends dead letters unchanged to a sink, outside a pipeline run.
 
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use crate::checkpoint::AckTracker;
-use crate::output::dead_letter::DeadLetter;
+use crate::output::dead_letter::files::{self, StoredLetter};
+use crate::output::dead_letter::{DeadLetter, to_line};
 use crate::output::delivery::{self, Delivered, DeliveryContext, DeliveryStorage, EncodedBatch};
 use crate::output::{AnySink, Chunk};
 use crate::plan::Branch;
 use crate::telemetry::BranchCounters;
 use crate::telemetry::health::SinkHealth;
 
-use super::StartError;
+use super::{RecordFilter, StartError};
+
+/// Why a file's dead letters were not replayed.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplayError {
+    /// The file cannot be read or rewritten.
+    #[error(transparent)]
+    File(#[from] std::io::Error),
+    /// The sink cannot be used.
+    #[error(transparent)]
+    Sink(#[from] StartError),
+}
+
+/// The selected dead letters by their result.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReplayCounts {
+    /// Stored by the destination, and removed from their file.
+    pub delivered: u64,
+    /// Rejected again.
+    pub rejected: u64,
+    /// Still undelivered when the replay stopped.
+    pub left: u64,
+    /// Unreadable, or without an encoded event.
+    pub unsendable: u64,
+}
+
+/// The replay of one sink's dead letters.
+pub struct Replay<'a> {
+    branch: &'a Branch,
+    filter: Option<&'a RecordFilter>,
+    cancelled: &'a AtomicBool,
+    /// The results so far.
+    pub counts: ReplayCounts,
+}
+
+impl<'a> Replay<'a> {
+    /// Prepares to resend the dead letters that pass `filter`, until `cancelled` is set.
+    pub fn new(
+        branch: &'a Branch,
+        filter: Option<&'a RecordFilter>,
+        cancelled: &'a AtomicBool,
+    ) -> Replay<'a> {
+        Replay { branch, filter, cancelled, counts: ReplayCounts::default() }
+    }
+
+    /// Resends a rotated file's dead letters, and removes the delivered ones from it. Calls `on_unsendable` with the
+    /// number of each line that cannot be sent, and the reason.
+    pub fn resend_file(
+        &mut self,
+        file: &Path,
+        mut on_unsendable: impl FnMut(usize, String),
+    ) -> Result<(), ReplayError> {
+        let mut chunks = Vec::new();
+        // The chunk index of each line.
+        let mut sent: Vec<Option<usize>> = Vec::new();
+        files::for_each_line(file, |line| {
+            let chunk = match StoredLetter::parse(line) {
+                Ok(letter) if matches_filter(line, self.filter) => letter.frame(chunks.len() as u64),
+                Ok(_) => return sent.push(None),
+                Err(why) => Err(why),
+            };
+            match chunk {
+                Ok(chunk) => {
+                    sent.push(Some(chunks.len()));
+                    chunks.push(chunk);
+                }
+                Err(why) => {
+                    self.counts.unsendable += 1;
+                    sent.push(None);
+                    on_unsendable(sent.len(), why);
+                }
+            }
+        })?;
+
+        let mut rejected_lines: BTreeMap<usize, Vec<u8>> = BTreeMap::new();
+        let mut on_rejected = |at: usize, letter: &DeadLetter<'_>| {
+            rejected_lines.insert(at, to_line(letter));
+        };
+        let results = resend(self.branch, chunks, &mut on_rejected, self.cancelled)?;
+
+        let mut sent = sent.into_iter();
+        files::rewrite(file, |line| match sent.next().flatten().map(|at| (at, results[at])) {
+            Some((_, ReplayResult::Stored)) => {
+                self.counts.delivered += 1;
+                None
+            }
+            Some((at, ReplayResult::Rejected)) => {
+                self.counts.rejected += 1;
+                Some(rejected_lines.remove(&at).unwrap_or_else(|| line.to_vec()))
+            }
+            Some((_, ReplayResult::Undelivered)) => {
+                self.counts.left += 1;
+                Some(line.to_vec())
+            }
+            None => Some(line.to_vec()),
+        })?;
+        Ok(())
+    }
+}
+
+/// Whether a dead letter's event passes the filter. An unreadable line fails every filter.
+pub fn matches_filter(line: &[u8], filter: Option<&RecordFilter>) -> bool {
+    filter.is_none_or(|filter| StoredLetter::parse(line).is_ok_and(|letter| filter.passes(&letter.text())))
+}
 
 /// The result of replaying one dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReplayResult {
+enum ReplayResult {
     /// Stored by the destination.
     Stored,
     /// Rejected again.
@@ -30,7 +136,7 @@ pub enum ReplayResult {
 /// # Errors
 ///
 /// The sink cannot be opened or is not a network sink.
-pub fn resend(
+fn resend(
     branch: &Branch,
     chunks: Vec<Chunk>,
     on_rejected: &mut (dyn FnMut(usize, &DeadLetter<'_>) + Send),

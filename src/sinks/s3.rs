@@ -4,7 +4,7 @@
 //! * An event's group is its rendered prefix, and its frame has the time that the prefix was rendered from.
 //! * An object's [name](object_name) depends only on its events, so a retry replaces the first copy.
 //!
-//! [`download`] reads an archive back.
+//! `reading/s3.rs` reads an archive back.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,11 +28,8 @@ use crate::text::event_fields::time_or_fallback;
 use crate::text::ndjson;
 use crate::text::template::check_fields;
 
-mod bucket;
-pub mod download;
-mod object_name;
-
-use bucket::{Bucket, BucketSettings};
+use crate::output::s3::bucket::{Bucket, BucketSettings};
+use crate::output::s3::object_name;
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {

@@ -18,6 +18,7 @@ mod java;
 mod key_values;
 mod level_first;
 pub(super) mod logfmt;
+mod message;
 mod node;
 mod registry;
 mod rust;

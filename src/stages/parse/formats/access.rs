@@ -6,8 +6,8 @@
 use std::ops::Range;
 
 use super::FieldValue;
+use super::message::trimmed;
 use super::scanner::{LineScanner, word_end};
-use super::time_first::trimmed;
 use crate::lexer::key_value::{closing_quote, quoted_value, unquoted_value};
 use crate::lexer::timestamp::{self, TimeFormat};
 

@@ -3,8 +3,9 @@
 use std::ops::Range;
 
 use super::delimited::is_thread_name;
+use super::message::{KeyValuePolicy, MAX_HEADER_BYTES, finish, trimmed};
 use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_logger, is_name, level_at};
-use super::time_first::{KeyValuePolicy, MAX_HEADER_BYTES, finish, logger_and_message, trimmed};
+use super::time_first::logger_and_message;
 use super::{key_values, trailing_json};
 use crate::lexer::key_value::unquoted_value;
 use crate::lexer::timestamp;

@@ -1,8 +1,9 @@
 //! Lines that begin with a bracket.
 
 use super::bracket_groups::{self, parse_level};
+use super::message::{KeyValuePolicy, finish, trimmed};
 use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at};
-use super::time_first::{self, KeyValuePolicy, after_level, finish, trimmed};
+use super::time_first::{self, after_level};
 use super::{LineTime, access, go, node, rust, single_programs};
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Level, Nanos};

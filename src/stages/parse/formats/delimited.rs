@@ -6,10 +6,9 @@
 
 use std::ops::Range;
 
+use super::message::{KeyValuePolicy, MAX_HEADER_BYTES, finish, trimmed};
 use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_name, level_at};
-use super::time_first::{
-    KeyValuePolicy, MAX_HEADER_BYTES, after_level_colon, after_level_generic, finish, name_at, trimmed,
-};
+use super::time_first::{after_level_colon, after_level_generic, name_at};
 
 /// Parses pipe-delimited segments.
 pub(super) fn pipes(f: &mut LineScanner, at: usize) -> bool {

@@ -1,7 +1,7 @@
 //! Go: `log`, slog's default handler, zap's console, logrus on a terminal, zerolog's console, klog.
 
+use super::message::{KeyValuePolicy, finish};
 use super::scanner::{LetterCase, LineScanner, code_location, level_at};
-use super::time_first::{KeyValuePolicy, finish};
 use super::{access, bracket_groups, trailing_json};
 use crate::lexer::timestamp;
 

@@ -1,8 +1,8 @@
 //! Java: Spring Boot, GlassFish and two-line `java.util.logging`. Logback, log4j2 and slf4j-simple use the shared
 //! layouts in [`time_first`](super::time_first).
 
+use super::message::{KeyValuePolicy, finish, trimmed};
 use super::scanner::{LineScanner, level_at};
-use super::time_first::{KeyValuePolicy, finish, trimmed};
 use crate::lexer::timestamp::{self, TimeFormat};
 
 /// Parses Spring Boot's layout after the level: `PID --- [app] [thread] logger : text`. Returns the message offset.

@@ -5,8 +5,9 @@
 
 use fearless_simd::{dispatch, prelude::*, u8x16};
 
+use super::message::{KeyValuePolicy, finish, trimmed};
 use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_name, level_at};
-use super::time_first::{self, KeyValuePolicy, after_level, after_level_colon, finish, trimmed};
+use super::time_first::{self, after_level, after_level_colon};
 use super::{FieldValue, LineTime, bracket_groups, delimited, go, rust, trailing_json};
 use crate::event::Level;
 use crate::lexer::timestamp::{self, ParsedTime, TimeFormat};

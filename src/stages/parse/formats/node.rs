@@ -1,7 +1,7 @@
 //! Node: `debug`, pino-pretty, bunyan's viewer, Nest. winston shares its layouts with others.
 
+use super::message::{KeyValuePolicy, trimmed};
 use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_name, level_at};
-use super::time_first::{KeyValuePolicy, trimmed};
 use super::trailing_json;
 use crate::lexer::timestamp::{self, ParsedTime};
 

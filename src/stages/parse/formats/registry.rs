@@ -3,8 +3,8 @@
 //! * A named format rejects lines in other formats, which [`parse_line`](super::parse_line) would detect.
 //! * The name resolves ambiguous lines (`tracing` with a local time, `access` after a host name).
 
+use super::message::{KeyValuePolicy, finish};
 use super::scanner::{LineScanner, level_at};
-use super::time_first::{KeyValuePolicy, finish};
 use super::{ParsedLine, access, dispatch, go, java, level_first, rust, syslog};
 use crate::lexer::timestamp;
 

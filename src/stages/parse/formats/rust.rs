@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use super::bracket_groups;
 use super::key_values;
+use super::message::{KeyValuePolicy, finish, trimmed};
 use super::scanner::{LineScanner, code_location, is_tool_word, level_at};
-use super::time_first::{self, trimmed};
 use crate::lexer::key_value::closing_bracket;
 use crate::lexer::timestamp::{self, ParsedTime, TimeFormat};
 
@@ -26,7 +26,7 @@ pub(super) fn tracing(f: &mut LineScanner, at: usize, default_timer: bool) -> bo
     }
     let threaded = start != at;
     let Some(first) = context(f.line, start) else {
-        return threaded && time_first::finish(f, "tracing", start, time_first::KeyValuePolicy::Strip);
+        return threaded && finish(f, "tracing", start, KeyValuePolicy::Strip);
     };
     if code_location(f.line, start..first.end).is_some() {
         return false;
@@ -172,7 +172,7 @@ pub(super) fn untimed(f: &mut LineScanner) -> bool {
     let end = f.word_end(start);
     if at == 1 && f.starts(end, b" > ") && is_path(&f.line[start..end]) {
         f.set_logger(start..end); // pretty_env_logger
-        return time_first::finish(f, "env_logger", end + 3, time_first::KeyValuePolicy::Keep);
+        return finish(f, "env_logger", end + 3, KeyValuePolicy::Keep);
     }
     tracing(f, 6, at == 1)
 }
@@ -195,7 +195,7 @@ pub(super) fn env_logger(f: &mut LineScanner, stamp: &ParsedTime) -> bool {
         _ if stamp.t_separator => "env_logger",
         _ => "brackets",
     };
-    time_first::finish(f, format, at, time_first::KeyValuePolicy::Keep)
+    finish(f, format, at, KeyValuePolicy::Keep)
 }
 
 /// `   0.001234567s  INFO target: text`: tracing with the time since the start.

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use super::go;
+use super::message::{KeyValuePolicy, finish};
 use super::scanner::{LineScanner, code_location, level_at};
-use super::time_first::{KeyValuePolicy, finish};
 use crate::event::Level;
 
 /// AWS Lambda's runtime for Node: `TIME\tREQUEST\tLEVEL\ttext`.

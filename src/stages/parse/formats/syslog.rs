@@ -6,8 +6,8 @@
 use std::ops::Range;
 
 use super::logfmt;
+use super::message::{KeyValuePolicy, finish};
 use super::scanner::{LineScanner, is_name, level_at, word_end};
-use super::time_first::{KeyValuePolicy, finish};
 use super::{FieldValue, LineTime, ParsedLine, key_values, own_level, parse_nested};
 use crate::event::Level;
 use crate::lexer::key_value::{closing_quote, quoted_value};

@@ -6,25 +6,14 @@
 use std::ops::Range;
 
 use super::delimited::{dashes, pipes, thread_end};
+use super::message::{KeyValuePolicy, MAX_HEADER_BYTES, finish, trimmed};
 use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_logger, is_name, level_at};
 use super::{
-    LineTime, access, bracket_groups, go, java, key_values, level_first, node, rust, single_programs, syslog,
+    LineTime, access, bracket_groups, go, java, level_first, node, rust, single_programs, syslog,
     trailing_json,
 };
 use crate::event::Level;
 use crate::lexer::timestamp::{self, ParsedTime, TimeFormat};
-
-/// Search limit for the end of a header part.
-pub(super) const MAX_HEADER_BYTES: usize = 240;
-
-/// How to treat trailing `key=value` pairs.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum KeyValuePolicy {
-    /// Extract them and remove them from the message, because the logger appended them.
-    Strip,
-    /// Extract them and keep them in the message, because the application wrote them.
-    Keep,
-}
 
 /// Parses the text after a leading timestamp.
 pub(super) fn parse(f: &mut LineScanner, stamp: ParsedTime) -> bool {
@@ -460,34 +449,4 @@ pub(super) fn after_level_colon(f: &mut LineScanner, format: &'static str, at: u
         return finish(f, format, colon + 1, KeyValuePolicy::Keep);
     }
     finish(f, format, at, KeyValuePolicy::Keep)
-}
-
-/// Starts the message at `at` and extracts its trailing `key=value` pairs.
-pub(super) fn finish(f: &mut LineScanner, format: &'static str, at: usize, policy: KeyValuePolicy) -> bool {
-    f.done(format, at);
-    if !f.extract_fields {
-        return true;
-    }
-    let message = f.out.message.clone();
-    access::message(f, message.start);
-    let end = memchr::memchr(b'\n', &f.line[message.clone()]).map_or(message.end, |n| message.start + n);
-    if let Some(start) = key_values::parse_strict(f.line, message.start, end, &mut f.out.fields)
-        && policy == KeyValuePolicy::Strip
-        && start > message.start
-    {
-        f.out.message = trimmed(f.line, message.start..start);
-    }
-    true
-}
-
-/// Trims spaces and tabs from both ends of a range.
-pub(super) fn trimmed(b: &[u8], range: Range<usize>) -> Range<usize> {
-    let (mut start, mut end) = (range.start, range.end.max(range.start));
-    while start < end && matches!(b[start], b' ' | b'\t') {
-        start += 1;
-    }
-    while end > start && matches!(b[end - 1], b' ' | b'\t') {
-        end -= 1;
-    }
-    start..end
 }

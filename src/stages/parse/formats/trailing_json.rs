@@ -8,8 +8,8 @@ use std::ops::Range;
 
 use super::FieldValue;
 use super::key_values::MAX_FIELDS;
+use super::message::{KeyValuePolicy, trimmed};
 use super::scanner::LineScanner;
-use super::time_first::{KeyValuePolicy, trimmed};
 use crate::lexer::key_value::{closing_bracket, closing_quote, quoted_value};
 use crate::lexer::timestamp;
 
@@ -26,7 +26,7 @@ pub(super) fn finish(f: &mut LineScanner, format: &'static str, at: usize, polic
         end = trimmed(f.line, message.start..end - 3).end;
     }
     if end == message.start || f.line[end - 1] != b'}' {
-        return super::time_first::finish(f, format, at, KeyValuePolicy::Keep);
+        return super::message::finish(f, format, at, KeyValuePolicy::Keep);
     }
     let Some(start) = object_start(f.line, message.start, end) else { return true };
     if start == message.start {

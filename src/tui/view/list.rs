@@ -12,10 +12,10 @@ use super::pane::{
     Pane, alert_mark, alert_state, call_columns, clock, column, justify, running_state, short_time, state,
     widest,
 };
-use crate::cli::dashboard::controls::{ClickTarget, Controls, ListRow, SortOrder};
 use crate::fleet::snapshot::{EntryState, FeedLine, Fleet, FleetEntry, ServerSummary};
 use crate::health::status_text::group;
 use crate::text::human::{self, UNKNOWN};
+use crate::tui::controls::{ClickTarget, Controls, ListRow, SortOrder};
 use crate::wording::count;
 
 /// The figures' columns, each with its title and width.

@@ -19,7 +19,7 @@ const MAX_PAGE_BYTES: usize = 8 << 20;
 
 /// Where a bucket is.
 #[derive(Clone, Debug, Deserialize, schemars::JsonSchema)]
-pub(super) struct BucketSettings {
+pub(crate) struct BucketSettings {
     /// The name of an existing bucket.
     bucket: String,
     /// The bucket's region. Default: that of `auth.aws`, else `us-east-1`.
@@ -37,7 +37,7 @@ pub(super) struct BucketSettings {
 }
 
 /// A client of one bucket.
-pub(super) struct Bucket {
+pub(crate) struct Bucket {
     pub client: HttpClient,
     url: Url,
     pub display_url: String,
@@ -46,7 +46,7 @@ pub(super) struct Bucket {
 /// One page of `ListObjectsV2`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct ListingPage {
+pub(crate) struct ListingPage {
     #[serde(default)]
     pub contents: Vec<StoredObject>,
     pub is_truncated: bool,
@@ -56,7 +56,7 @@ pub(super) struct ListingPage {
 /// An entry of a listing.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct StoredObject {
+pub(crate) struct StoredObject {
     pub key: String,
     pub size: u64,
     pub last_modified: String,

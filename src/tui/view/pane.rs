@@ -8,12 +8,12 @@ use ratatui::text::{Line, Span};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 use crate::activity::deployments::RecentCalls;
-use crate::cli::dashboard::controls::Controls;
 use crate::event::{Nanos, SECOND};
 use crate::fleet::snapshot::EntryState;
 use crate::health::Severity;
 use crate::text::human::table::truncate_middle;
 use crate::text::human::{UNKNOWN, clean};
+use crate::tui::controls::Controls;
 
 /// An area with a margin of one column on each side. Lines beyond its end are dropped.
 pub(super) struct Pane<'a> {

@@ -12,9 +12,9 @@ use ratatui::crossterm::event::{
 };
 use ratatui::layout::{Position, Rect};
 
+use super::screen::Ending;
 use crate::alerts::notify::SilenceTarget;
-use crate::cli::status::parse_interval;
-use crate::cli::{DONE, INTERRUPTED};
+use crate::config::Interval;
 use crate::event::{Nanos, nanos};
 use crate::fleet::snapshot::live::{ContainerRequest, Operation};
 use crate::fleet::snapshot::log_excerpt::LineKey;
@@ -39,7 +39,7 @@ pub(super) enum Page {
 
 /// The order of the list. Figures sort from the highest, with unknown values last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub(super) enum SortOrder {
+pub(crate) enum SortOrder {
     #[default]
     Worst,
     Cpu,
@@ -69,7 +69,7 @@ impl SortOrder {
 /// Work that the input asks of the dashboard.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Effect {
-    Quit(u8),
+    Quit(Ending),
     Repaint,
     Refresh,
     Container(ContainerRequest),
@@ -254,7 +254,7 @@ impl Controls {
     fn on_key(&mut self, key: KeyEvent, fleet: &Fleet) -> Option<Effect> {
         self.notice = None;
         match (key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
-            (KeyCode::Char('c'), true) => Some(Effect::Quit(INTERRUPTED)),
+            (KeyCode::Char('c'), true) => Some(Effect::Quit(Ending::Interrupted)),
             (KeyCode::Char('l'), true) => Some(Effect::Repaint),
             // Some terminals send this for Backspace.
             (KeyCode::Char('h'), true) => self.on_prompt_key(KeyCode::Backspace),
@@ -267,7 +267,7 @@ impl Controls {
     fn on_command_key(&mut self, code: KeyCode, fleet: &Fleet) -> Option<Effect> {
         let (page, is_list) = (self.layout.page_rows.max(1) as isize, self.page == Page::List);
         match code {
-            KeyCode::Char('q') => return Some(Effect::Quit(DONE)),
+            KeyCode::Char('q') => return Some(Effect::Quit(Ending::Quit)),
             KeyCode::Char('r') => {
                 self.notice = Some(Notice::info("refreshing"));
                 return Some(Effect::Refresh);
@@ -308,7 +308,9 @@ impl Controls {
             | (_, KeyCode::Esc)
             | (Prompt::Filter, KeyCode::Enter | KeyCode::Up | KeyCode::Down) => {}
             (Prompt::Silence(target, text), KeyCode::Enter) => {
-                match parse_interval(if text.is_empty() { DEFAULT_SILENCE } else { &text }) {
+                match Interval::parse(if text.is_empty() { DEFAULT_SILENCE } else { &text })
+                    .map(|interval| interval.0)
+                {
                     Ok(time) if !time.is_zero() => return Some(Effect::Silence(target, Some(nanos(time)))),
                     _ => {
                         self.notice =

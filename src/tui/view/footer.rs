@@ -8,8 +8,8 @@ use ratatui::text::Line;
 use ratatui::widgets::{Clear, Widget as _};
 
 use super::pane::{Pane, column, hanging};
-use crate::cli::dashboard::controls::{ClickTarget, Controls, DEFAULT_SILENCE, Page, Prompt};
 use crate::text::human::table::truncate_middle;
+use crate::tui::controls::{ClickTarget, Controls, DEFAULT_SILENCE, Page, Prompt};
 
 /// The width that a question leaves to its answer.
 const ANSWER_COLUMNS: usize = 8;

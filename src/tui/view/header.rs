@@ -6,10 +6,10 @@ use ratatui::text::{Line, Span};
 
 use super::Scene;
 use super::pane::{Pane, clock, justify, style_of};
-use crate::cli::dashboard::controls::SortOrder;
 use crate::fleet::snapshot::{EntryState, Fleet, ServerSummary};
 use crate::health::Severity;
 use crate::text::human::{self, UNKNOWN};
+use crate::tui::controls::SortOrder;
 use crate::wording::count;
 
 pub(super) fn draw(scene: &Scene<'_>, order: SortOrder, pane: &mut Pane<'_>) {

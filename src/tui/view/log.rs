@@ -5,12 +5,12 @@ use ratatui::text::{Line, Span};
 
 use super::Scene;
 use super::pane::{Pane, clock, hanging};
-use crate::cli::dashboard::controls::{Controls, LogPosition, matches_filter};
 use crate::event::Level;
 use crate::fleet::snapshot::FleetEntry;
 use crate::fleet::snapshot::log_excerpt::{LineKey, LogExcerpt};
 use crate::fleet::snapshot::log_line::{LineKind, LogLine};
 use crate::health::Rule;
+use crate::tui::controls::{Controls, LogPosition, matches_filter};
 
 /// The level of a record, or the symbol of a container event.
 pub(super) fn label(line: &LogLine) -> Option<Span<'static>> {

@@ -17,8 +17,6 @@ use reqwest::Method;
 use reqwest::header::{IF_MATCH, RANGE};
 use tempfile::TempDir;
 
-use super::bucket::{Bucket, StoredObject};
-use super::object_name;
 use crate::config::flag_sources::FlagSources;
 use crate::config::{Diags, Settings};
 use crate::event::time::DAY;
@@ -27,6 +25,8 @@ use crate::input::file_reader::decode_stream;
 use crate::lexer::timestamp::parse_rfc3339;
 use crate::output::delivery::DeliveryOptions;
 use crate::output::network_sink::RequestError;
+use crate::output::s3::bucket::{Bucket, StoredObject};
+use crate::output::s3::object_name;
 use crate::output::time_merge::external_sort::{ExternalSort, SortLimits};
 
 /// The start of an archive's address.

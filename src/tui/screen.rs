@@ -14,8 +14,6 @@ use ratatui::style::Color;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use crate::cli::{DONE, FAILED, INTERRUPTED, in_background};
-
 /// Enables the alternate screen, mouse buttons and bracketed paste, and disables line wrapping. crossterm's mouse mode
 /// would also report every movement.
 const ENTER: &str = "\x1b[?1049h\x1b[?1000h\x1b[?1006h\x1b[?2004h\x1b[?7l";
@@ -26,11 +24,20 @@ const LEAVE: &str = "\x1b[0m\x1b[?7h\x1b[?2004l\x1b[?1006l\x1b[?1000l\x1b[?1049l
 /// Holds a whole frame, so that the terminal receives it in one write.
 const OUTPUT_BUFFER_BYTES: usize = 64 << 10;
 
+/// Why the dashboard ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// The user's key, or a termination signal.
+    Quit,
+    /// Ctrl-C.
+    Interrupted,
+    TerminalClosed,
+}
+
 /// Input or the end of the terminal.
 pub(super) enum ScreenEvent {
     Input(event::Event),
-    /// A signal or a closed terminal ends the command with this exit code.
-    Ended(u8),
+    Ended(Ending),
 }
 
 /// Owns the terminal until dropped.
@@ -54,16 +61,17 @@ impl Screen {
         terminal::enable_raw_mode()?;
         io::stdout().write_all(ENTER.as_bytes())?;
         screen.clear()?;
-        in_background(move || {
-            let read = || event::read().map_or(ScreenEvent::Ended(FAILED), ScreenEvent::Input);
+        std::thread::Builder::new().spawn(move || {
+            let read =
+                || event::read().map_or(ScreenEvent::Ended(Ending::TerminalClosed), ScreenEvent::Input);
             while sender.blocking_send(read()).is_ok() {}
-        });
+        })?;
         Ok(screen)
     }
 
     /// Waits for input or a signal. Cancel safe.
     pub(super) async fn next_event(&mut self) -> ScreenEvent {
-        self.events.recv().await.unwrap_or(ScreenEvent::Ended(FAILED))
+        self.events.recv().await.unwrap_or(ScreenEvent::Ended(Ending::TerminalClosed))
     }
 
     /// Shows the frame that `draw` produces.
@@ -100,10 +108,10 @@ fn restore() {
 fn forward_signals(sender: &mpsc::Sender<ScreenEvent>) -> io::Result<()> {
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()] {
         let (mut signals, sender) = (signal(kind)?, sender.clone());
-        let code = if kind == SignalKind::interrupt() { INTERRUPTED } else { DONE };
+        let ending = if kind == SignalKind::interrupt() { Ending::Interrupted } else { Ending::Quit };
         tokio::spawn(async move {
             signals.recv().await;
-            drop(sender.send(ScreenEvent::Ended(code)).await);
+            drop(sender.send(ScreenEvent::Ended(ending)).await);
         });
     }
     Ok(())
@@ -116,7 +124,7 @@ fn restore_on_panic() {
         if std::thread::current().id() == own {
             restore();
             report(panic);
-            std::process::exit(i32::from(FAILED));
+            std::process::exit(1);
         }
     }));
 }

@@ -6,29 +6,29 @@ use crate::config::report::{Report, ReportStyle};
 use crate::text::human::clean;
 
 /// The results of one file.
-pub(super) struct FileResult {
-    pub(super) name: String,
-    pub(super) tests: Vec<TestResult>,
+pub(crate) struct FileResult {
+    pub(crate) name: String,
+    pub(crate) tests: Vec<TestResult>,
     /// The errors that kept the remaining tests from running.
-    pub(super) invalid: Option<Report>,
+    pub(crate) invalid: Option<Report>,
 }
 
-pub(super) struct TestResult {
-    pub(super) name: String,
-    pub(super) line: usize,
-    pub(super) elapsed: Duration,
+pub(crate) struct TestResult {
+    pub(crate) name: String,
+    pub(crate) line: usize,
+    pub(crate) elapsed: Duration,
     /// Each starts with `FILE:LINE: `.
-    pub(super) failures: Vec<String>,
+    pub(crate) failures: Vec<String>,
 }
 
 impl FileResult {
     /// The number of failed tests.
-    pub(super) fn failed(&self) -> usize {
+    pub(crate) fn failed(&self) -> usize {
         self.tests.iter().filter(|test| !test.failures.is_empty()).count()
     }
 }
 
-pub(super) fn to_text(files: &[FileResult]) -> String {
+pub(crate) fn to_text(files: &[FileResult]) -> String {
     let mut out = String::new();
     for file in files {
         for test in &file.tests {
@@ -48,7 +48,7 @@ pub(super) fn to_text(files: &[FileResult]) -> String {
     clean(out.as_bytes(), false).into_owned()
 }
 
-pub(super) fn to_junit(files: &[FileResult]) -> String {
+pub(crate) fn to_junit(files: &[FileResult]) -> String {
     let suites: String = files.iter().map(to_suite).collect();
     format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites name=\"mcpp test\">\n{suites}</testsuites>\n"

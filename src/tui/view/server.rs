@@ -7,13 +7,13 @@ use super::pane::{
     Pane, alert_mark, alert_state, call_columns, column, hanging, running_state, short_time, state, widest,
 };
 use super::{Scene, chart, log};
-use crate::cli::dashboard::controls::Controls;
 use crate::event::{Nanos, SECOND};
 use crate::fleet::snapshot::calls::ToolRow;
 use crate::fleet::snapshot::{EntryState, Fleet, FleetEntry, ServerSummary};
 use crate::health::status_text::to_facts;
 use crate::masking::mask_text;
 use crate::text::human::{self, UNKNOWN, duration};
+use crate::tui::controls::Controls;
 use crate::wording::count;
 
 const WINDOW_NOTE: &str = "last 15 minutes";

@@ -15,7 +15,7 @@ const TIME_LEN: usize = 16;
 const MARKER: &str = "_mcpp1_";
 
 /// The name for events of these times, whose object has this SHA-256 in hex digits.
-pub(super) fn new(times: impl Iterator<Item = Nanos>, sha256: &str) -> String {
+pub(crate) fn new(times: impl Iterator<Item = Nanos>, sha256: &str) -> String {
     let bounds =
         times.fold([Nanos::MAX, Nanos::MIN], |[first, last], time| [first.min(time), last.max(time)]);
     let [first, last] = bounds.map(|time| DateTime::from_timestamp_nanos(time).format(TIME_FORMAT));
@@ -23,7 +23,7 @@ pub(super) fn new(times: impl Iterator<Item = Nanos>, sha256: &str) -> String {
 }
 
 /// The times that an object's events may have; `None` if the sink did not name it.
-pub(super) fn times(key: &str) -> Option<RangeInclusive<Nanos>> {
+pub(crate) fn times(key: &str) -> Option<RangeInclusive<Nanos>> {
     let (before, last) = key.rsplit('/').next()?.rsplit_once(MARKER)?.0.rsplit_once('_')?;
     let first = before.get(before.len().checked_sub(TIME_LEN)?..)?;
     let parse = |text| NaiveDateTime::parse_from_str(text, TIME_FORMAT).ok()?.and_utc().timestamp_nanos_opt();
