@@ -6,10 +6,12 @@
 
 pub mod ansi;
 pub mod client_entry;
+pub mod csv;
 pub mod date_order;
 pub mod escape;
 pub mod export_line;
 pub mod json;
+pub mod json_nesting;
 pub mod json_repair;
 pub mod json_string;
 pub mod key_value;

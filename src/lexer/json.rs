@@ -63,6 +63,27 @@ fn skip_whitespace(s: &[u8], mut at: usize) -> usize {
 
 #[inline(always)]
 fn object(s: &[u8], at: usize, depth: usize, f: &mut impl FnMut(JsonMember)) -> Option<usize> {
+    object_with(s, at, depth, |_| None, f)
+}
+
+/// Like [`members`], for an object whose values may be invalid. `recover` gets the start of such a value, and returns
+/// its end. Its member has the kind [`JsonType::String`], with or without quotes.
+pub fn lenient_members(
+    s: &[u8],
+    recover: impl Fn(usize) -> Option<usize>,
+    mut f: impl FnMut(JsonMember),
+) -> Option<usize> {
+    object_with(s, skip_whitespace(s, 0), MAX_DEPTH, recover, &mut f)
+}
+
+#[inline(always)]
+fn object_with(
+    s: &[u8],
+    at: usize,
+    depth: usize,
+    recover: impl Fn(usize) -> Option<usize>,
+    f: &mut impl FnMut(JsonMember),
+) -> Option<usize> {
     if s.get(at) != Some(&b'{') || depth == 0 {
         return None;
     }
@@ -78,7 +99,10 @@ fn object(s: &[u8], at: usize, depth: usize, f: &mut impl FnMut(JsonMember)) -> 
             return None;
         }
         at = skip_whitespace(s, at + 1);
-        let (end, kind) = inlined_value(s, at, depth - 1)?;
+        let (end, kind) = match inlined_value(s, at, depth - 1) {
+            Some(found) => found,
+            None => (recover(at)?, JsonType::String),
+        };
         f(JsonMember { key, value: (at, end), kind });
         at = skip_whitespace(s, end);
         match s.get(at)? {

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::layouts::{Fields, Layout};
 use super::pieces::{MAX_RECORD, Piece, PieceSink, decode_text, read_line, too_long};
+use crate::lexer::json_nesting::{ByteRole, Nesting};
 use crate::lexer::json_repair::repair;
 
 /// Records wait for the context that may follow their list, up to this many bytes.
@@ -216,9 +217,7 @@ impl Walk<'_> {
 /// Finds the end of a value that arrives in parts.
 #[derive(Default)]
 struct ValueEnd {
-    depth: usize,
-    in_string: bool,
-    is_escaped: bool,
+    nesting: Nesting,
     lines: usize,
     previous: u8,
 }
@@ -228,21 +227,16 @@ impl ValueEnd {
     fn find(&mut self, bytes: &[u8]) -> (usize, Option<bool>) {
         for (at, &byte) in bytes.iter().enumerate() {
             let previous = std::mem::replace(&mut self.previous, byte);
-            match byte {
-                b'\n' if self.in_string => return (at, Some(false)),
-                _ if std::mem::take(&mut self.is_escaped) => continue,
-                b'"' => self.in_string = !self.in_string,
-                _ if self.in_string => self.is_escaped = byte == b'\\',
-                // The next document, after a line that was cut.
-                b'{' if previous == b'\n' && self.lines == 1 => return (at, Some(false)),
-                b'{' | b'[' => self.depth += 1,
-                b',' | b'}' | b']' | b'\n' if self.depth == 0 => return (at, Some(true)),
-                b'}' | b']' => self.depth -= 1,
-                b'\n' => self.lines += 1,
-                _ => {}
+            // A cut line ends in a string, or is followed by the next document.
+            let is_next = byte == b'{' && previous == b'\n' && self.lines == 1;
+            if is_next || byte == b'\n' && self.nesting.is_in_string() {
+                return (at, Some(false));
             }
-            if self.depth == 0 && !self.in_string && matches!(byte, b'"' | b'}' | b']') {
-                return (at + 1, Some(true));
+            match (self.nesting.step(byte), byte) {
+                (ByteRole::Last, _) => return (at + 1, Some(true)),
+                (ByteRole::Outside, b',' | b'}' | b']' | b'\n') => return (at, Some(true)),
+                (_, b'\n') => self.lines += 1,
+                _ => {}
             }
         }
         (bytes.len(), None)

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::layouts::{CATALOG, Fields, Layout, Part};
 use super::pieces::{MAX_RECORD, Piece, PieceSink, decode_text, too_long};
 use crate::event::Level;
+use crate::lexer::csv::{Blanks, RowEnd, RowReader};
 
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
@@ -35,7 +36,9 @@ pub(super) fn headers(head: &[u8]) -> Vec<(Header, Fields)> {
             break;
         }
         for separator in SEPARATORS.into_iter().filter(|separator| line.contains(separator)) {
-            if let Ok(Some((names, true))) = read_row(&mut &*line, separator, false) {
+            if let Ok(Some((names, true))) =
+                read_row(&mut &*line, &mut RowReader::new(separator, Blanks::Keep))
+            {
                 let names = names.iter().map(|name| (column_name(name), Value::Bool(true)));
                 all.push((Header { offset, separator }, names.collect()));
             }
@@ -68,12 +71,15 @@ pub(super) fn read(
     sink: PieceSink<'_>,
 ) -> io::Result<()> {
     input.read_exact(&mut vec![0; header.offset])?;
-    let (first, _) = read_row(input, header.separator, false)?.unwrap_or_default();
+    let mut rows = RowReader::new(header.separator, Blanks::Keep);
+    let (first, _) = read_row(input, &mut rows)?.unwrap_or_default();
     let mut names = Vec::from_iter(first.iter().map(|name| column_name(name)));
     names.truncate(names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1));
-    let is_spaced = first.iter().skip(1).any(|name| name.starts_with(' '));
+    if first.iter().skip(1).any(|name| name.starts_with(' ')) {
+        rows.blanks = Blanks::SkipFirst;
+    }
     let ends_in_line = names.last().is_some_and(|last| layout.names(Part::Line).any(|name| name == last));
-    while let Some((mut cells, is_whole)) = read_row(input, header.separator, is_spaced)? {
+    while let Some((mut cells, is_whole)) = read_row(input, &mut rows)? {
         let is_blank = |cells: &[String]| cells.iter().all(|cell| cell.trim().is_empty());
         // Joined files repeat the header.
         if is_blank(&cells)
@@ -119,53 +125,10 @@ pub(super) fn read(
 }
 
 /// Reads the cells of a row, and whether its quotes are closed. Unlike a lookup table's, cells keep their blanks, which
-/// indent a traceback. If it `is_spaced`, the first belongs to the separator.
-fn read_row(
-    input: &mut dyn BufRead,
-    separator: u8,
-    is_spaced: bool,
-) -> io::Result<Option<(Vec<String>, bool)>> {
-    let (mut cells, mut cell, mut size) = (Vec::new(), Vec::new(), 0);
-    let (mut is_quoted, mut in_quotes, mut has_ended) = (false, false, false);
-    let mut previous = 0;
-    while !has_ended {
-        let (bytes, mut used) = (input.fill_buf()?, 0);
-        has_ended = bytes.is_empty();
-        for &byte in bytes {
-            used += 1;
-            let follows_separator = std::mem::replace(&mut previous, byte) == separator && !in_quotes;
-            match byte {
-                b' ' if is_spaced && follows_separator => {}
-                b'"' if in_quotes => in_quotes = false,
-                b'"' if is_quoted => {
-                    cell.push(byte);
-                    in_quotes = true;
-                }
-                b'"' if cell.len() < 4 && cell.trim_ascii().is_empty() => {
-                    cell.clear();
-                    (is_quoted, in_quotes) = (true, true);
-                }
-                _ if in_quotes => cell.push(byte),
-                b'\n' | b'\r' => {
-                    has_ended = true;
-                    break;
-                }
-                _ if byte == separator => {
-                    cells.push(decode_text(&std::mem::take(&mut cell)));
-                    is_quoted = false;
-                }
-                _ => {
-                    cell.push(byte);
-                    is_quoted = false;
-                }
-            }
-        }
-        input.consume(used);
-        size += used;
-        if size + size_of_val(&*cells) > MAX_RECORD {
-            return Err(too_long());
-        }
+/// indent a traceback.
+fn read_row(input: &mut dyn BufRead, rows: &mut RowReader) -> io::Result<Option<(Vec<String>, bool)>> {
+    match rows.read(input, MAX_RECORD)? {
+        Some(RowEnd::TooLong) => Err(too_long()),
+        end => Ok(end.map(|end| (rows.cells().map(decode_text).collect(), end == RowEnd::Whole))),
     }
-    cells.push(decode_text(&cell));
-    Ok((size > 0).then_some((cells, !in_quotes)))
 }

@@ -10,6 +10,7 @@
 use std::io::{self, Read};
 
 use crate::input::decode::strip_bom;
+use crate::lexer::json_nesting::{ByteRole, Nesting};
 
 /// Maximum number of bytes to wait for when detecting an array.
 const SNIFF_BYTES: usize = 512;
@@ -18,8 +19,8 @@ const SNIFF_BYTES: usize = 512;
 pub(crate) struct ArrayReader<R> {
     inner: R,
     state: ArrayState,
-    /// Open brackets, that of the array included.
-    depth: u64,
+    /// The place within the current element.
+    nesting: Nesting,
     /// Input read but not yet converted.
     input: Vec<u8>,
     input_pos: usize,
@@ -38,10 +39,6 @@ enum ArrayState {
     Between,
     /// In an element.
     Element,
-    /// In a string of an element.
-    String,
-    /// After a backslash.
-    Escape,
     /// After the closing bracket.
     Closed,
     /// Pass-through: not an array, or text after it.
@@ -70,7 +67,7 @@ impl<R: Read> ArrayReader<R> {
         ArrayReader {
             inner,
             state: ArrayState::Start,
-            depth: 0,
+            nesting: Nesting::default(),
             input: Vec::new(),
             input_pos: 0,
             out: Vec::new(),
@@ -93,7 +90,8 @@ impl<R: Read> ArrayReader<R> {
     /// back by the given number of ASCII bytes and returns whether it succeeded.
     pub(super) fn reopen(&mut self, rewind: impl FnOnce(&mut R, u64) -> bool) {
         if self.is_between() && self.trailing > 0 && rewind(&mut self.inner, self.trailing) {
-            (self.state, self.depth, self.trailing) = (ArrayState::Between, 1, 0);
+            self.state = ArrayState::Between;
+            self.trailing = 0;
         }
     }
 
@@ -120,7 +118,6 @@ impl<R: Read> ArrayReader<R> {
         self.state = if is_array(&self.input) { ArrayState::Between } else { ArrayState::Plain };
         if self.state == ArrayState::Between {
             self.input_pos = self.input.iter().position(|&b| b == b'[').map_or(0, |at| at + 1);
-            self.depth = 1;
         }
         Ok(())
     }
@@ -139,28 +136,13 @@ impl<R: Read> ArrayReader<R> {
                 }
                 ArrayState::Between => match byte {
                     b' ' | b'\t' | b'\n' | b'\r' | b',' => {}
-                    b']' => {
-                        self.state = ArrayState::Closed;
-                        self.depth = 0;
-                    }
+                    b']' => self.state = ArrayState::Closed,
                     _ => {
                         self.state = ArrayState::Element;
                         end = self.element(byte, at).or(end);
                     }
                 },
                 ArrayState::Element => end = self.element(byte, at).or(end),
-                ArrayState::String => {
-                    self.out.push(byte);
-                    match byte {
-                        b'\\' => self.state = ArrayState::Escape,
-                        b'"' => self.state = ArrayState::Element,
-                        _ => {}
-                    }
-                }
-                ArrayState::Escape => {
-                    self.out.push(byte);
-                    self.state = ArrayState::String;
-                }
             }
         }
         self.trailing = match end {
@@ -170,30 +152,23 @@ impl<R: Read> ArrayReader<R> {
         self.input_pos = self.input.len();
     }
 
-    /// Handles the element byte at offset `at`, outside strings. Returns the element's end offset if it ends here.
+    /// Handles the element byte at offset `at`. Returns the element's end offset if it ends here.
     fn element(&mut self, byte: u8, at: usize) -> Option<usize> {
-        match byte {
-            b',' | b']' if self.depth == 1 => {
+        match (self.nesting.step(byte), byte) {
+            (ByteRole::Outside, b',' | b']') => {
                 self.out.push(b'\n');
-                let is_last = byte == b']';
-                self.state = if is_last { ArrayState::Closed } else { ArrayState::Between };
-                self.depth -= u64::from(is_last);
+                self.state = if byte == b']' { ArrayState::Closed } else { ArrayState::Between };
                 return Some(at);
             }
-            b' ' | b'\t' | b'\n' | b'\r' if self.depth == 1 => return None,
-            b'{' | b'[' => self.depth += 1,
-            b'}' | b']' if self.depth > 1 => {
-                self.depth -= 1;
-                if self.depth == 1 {
-                    self.out.extend_from_slice(&[byte, b'\n']);
-                    self.state = ArrayState::Between;
-                    return Some(at + 1);
-                }
+            (ByteRole::Last, b'}' | b']') => {
+                self.out.extend_from_slice(&[byte, b'\n']);
+                self.state = ArrayState::Between;
+                return Some(at + 1);
             }
-            b'"' => self.state = ArrayState::String,
-            _ => {}
+            (ByteRole::Outside, b' ' | b'\t' | b'\n' | b'\r') => {}
+            (ByteRole::Nested, b'\n' | b'\r') => self.out.push(b' '),
+            _ => self.out.push(byte),
         }
-        self.out.push(if matches!(byte, b'\n' | b'\r') { b' ' } else { byte });
         None
     }
 }

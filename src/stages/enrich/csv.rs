@@ -3,8 +3,10 @@
 //! * The separator is a comma, semicolon or tab, whichever fits best, or the one in Excel's `sep=` line.
 //! * Quoting follows RFC 4180. Spaces around unquoted values, blank rows and titles above the header are ignored.
 
-use std::borrow::Cow;
+use std::cell::RefCell;
 use std::cmp::Reverse;
+
+use crate::lexer::csv::{Blanks, RowEnd, RowReader};
 
 /// The last of equally fitting separators wins, because commas also occur in names and numbers.
 const SEPARATORS: [char; 3] = [',', ';', '\t'];
@@ -12,7 +14,10 @@ const SEPARATORS: [char; 3] = [',', ';', '\t'];
 /// Number of records that decide the separator and the header.
 const SAMPLE_RECORDS: usize = 1000;
 
-type Record<'a> = Vec<Cow<'a, str>>;
+/// Stands for a separator that is not ASCII while a record is split.
+const STAND_IN: char = '\x1f';
+
+type Record = Vec<String>;
 
 /// The structure of a valid CSV text.
 #[derive(Debug)]
@@ -30,7 +35,9 @@ pub(super) fn scan<'a>(
 ) -> Result<CsvLayout, String> {
     let mut declared = text.strip_prefix("sep=").unwrap_or_default().chars();
     let (mut rest, separator) = match declared.next() {
-        Some(separator) if declared.as_str().starts_with(['\r', '\n']) => (declared.as_str(), separator),
+        Some(separator) if !"\"\r\n".contains(separator) && declared.as_str().starts_with(['\r', '\n']) => {
+            (declared.as_str(), separator)
+        }
         _ => {
             let best =
                 SEPARATORS.into_iter().max_by_key(|separator| fit(&sample(text, *separator), key_column));
@@ -48,7 +55,7 @@ pub(super) fn scan<'a>(
             continue;
         }
         if header.is_empty() {
-            header = record.into_iter().map(Cow::into_owned).collect();
+            header = record;
         } else if record.len() == header.len() {
             on_row(start);
         } else {
@@ -65,18 +72,18 @@ pub(super) fn scan<'a>(
     Ok(CsvLayout { separator, header })
 }
 
-fn sample(mut text: &str, separator: char) -> Vec<Record<'_>> {
+fn sample(mut text: &str, separator: char) -> Vec<Record> {
     let next = || if text.is_empty() { None } else { take_record(&mut text, separator) };
     std::iter::from_fn(next).take(SAMPLE_RECORDS).collect()
 }
 
 /// Number of non-empty values.
-fn filled(record: &[Cow<'_, str>]) -> usize {
+fn filled(record: &[String]) -> usize {
     record.iter().filter(|value| !value.is_empty()).count()
 }
 
 /// The record that names the key column and is fuller than all before it, else the first with a value after its first.
-fn find_header(records: &[Record<'_>], key_column: &str) -> Option<usize> {
+fn find_header(records: &[Record], key_column: &str) -> Option<usize> {
     let named =
         records.iter().position(|record| filled(record) > 1 && record.iter().any(|name| name == key_column));
     let is_fullest =
@@ -85,7 +92,7 @@ fn find_header(records: &[Record<'_>], key_column: &str) -> Option<usize> {
 }
 
 /// Ranks the result of a separator: a named key column, an early header, equal widths, many columns.
-fn fit(records: &[Record<'_>], key_column: &str) -> Option<(bool, Reverse<usize>, bool, usize)> {
+fn fit(records: &[Record], key_column: &str) -> Option<(bool, Reverse<usize>, bool, usize)> {
     let at = find_header(records, key_column)?;
     let header = &records[at];
     let is_regular = records[at..].iter().all(|record| record.len() == header.len() || filled(record) == 0);
@@ -93,33 +100,64 @@ fn fit(records: &[Record<'_>], key_column: &str) -> Option<(bool, Reverse<usize>
 }
 
 /// Removes the first record, which has at least one value. Returns `None` if a quote is not closed.
-pub(super) fn take_record<'a>(text: &mut &'a str, separator: char) -> Option<Record<'a>> {
-    let mut record = Vec::new();
-    loop {
-        record.push(take_value(text, separator)?);
-        let Some(rest) = text.strip_prefix(separator) else { break };
-        *text = rest;
+pub(super) fn take_record(text: &mut &str, separator: char) -> Option<Record> {
+    if text.starts_with(['\r', '\n']) {
+        skip_line_end(text);
+        return Some(vec![String::new()]);
     }
-    *text = text.strip_prefix("\r\n").or_else(|| text.get(1..)).unwrap_or(text);
+
+    let (record, length) = match u8::try_from(separator).ok().filter(u8::is_ascii) {
+        Some(separator) => split(text, separator)?,
+        None => split_at_wide(text, separator)?,
+    };
+    let (row, rest) = text.split_at(length);
+    *text = if row.ends_with('\r') { rest.strip_prefix('\n').unwrap_or(rest) } else { rest };
     Some(record)
 }
 
-/// Removes the text before the next unquoted separator or line end.
-fn take_value<'a>(text: &mut &'a str, separator: char) -> Option<Cow<'a, str>> {
-    let ends_value = |c: char| c == separator || c == '\r' || c == '\n';
-    let mut rest = text.trim_start_matches(|c: char| c.is_whitespace() && !ends_value(c));
-    let mut value = Cow::Borrowed("");
-    if let Some(quoted) = rest.strip_prefix('"') {
-        let mut end = quoted.find('"')?;
-        while quoted[end..].starts_with("\"\"") {
-            end += 2 + quoted[end + 2..].find('"')?;
-        }
-        value = quoted[..end].replace("\"\"", "\"").into();
-        rest = &quoted[end + 1..];
+fn skip_line_end(text: &mut &str) {
+    *text = text.strip_prefix("\r\n").unwrap_or(&text[1..]);
+}
+
+/// Returns the first record and the length of its text.
+fn split(text: &str, separator: u8) -> Option<(Record, usize)> {
+    thread_local! {
+        static READER: RefCell<RowReader> = RefCell::new(RowReader::new(b',', Blanks::Trim));
     }
-    let (unquoted, rest) = rest.split_at(rest.find(ends_value).unwrap_or(rest.len()));
-    *text = rest;
-    Some(value + unquoted.trim_end())
+
+    READER.with_borrow_mut(|reader| {
+        if reader.separator() != separator {
+            *reader = RowReader::new(separator, Blanks::Trim);
+        }
+        let mut rest = text.as_bytes();
+        reader.read(&mut rest, usize::MAX).ok()?.filter(|end| *end == RowEnd::Whole)?;
+
+        // Spreadsheets also pad with spaces that are not ASCII.
+        let is_wide_space = |c: char| c.is_whitespace() && !c.is_ascii();
+        let record =
+            reader.cells().map(|cell| String::from_utf8_lossy(cell).trim_matches(is_wide_space).to_owned());
+        Some((record.collect(), text.len() - rest.len()))
+    })
+}
+
+/// Like [`split`], for a separator of several bytes. A record may span lines, so the part that is split doubles.
+fn split_at_wide(text: &str, separator: char) -> Option<(Record, usize)> {
+    let mut size = 256;
+    loop {
+        let part = &text[..text.floor_char_boundary(size)];
+        let narrow = part.replace(separator, &STAND_IN.to_string());
+        let found =
+            split(&narrow, STAND_IN as u8).filter(|(_, length)| *length < narrow.len() || part == text);
+        if let Some((record, length)) = found {
+            let extra = narrow[..length].matches(STAND_IN).count() * (separator.len_utf8() - 1);
+            let record = record.iter().map(|value| value.replace(STAND_IN, &separator.to_string()));
+            return Some((record.collect(), text.floor_char_boundary(length + extra)));
+        }
+        if part == text {
+            return None;
+        }
+        size *= 2;
+    }
 }
 
 #[cfg(test)]
@@ -131,8 +169,7 @@ mod tests {
     fn read(text: &str, key_column: &str) -> Result<(Vec<String>, Vec<Vec<String>>), String> {
         let mut rows = Vec::new();
         let CsvLayout { separator, header } = scan(text, key_column, |row| rows.push(row))?;
-        let split =
-            |mut row| take_record(&mut row, separator).unwrap().into_iter().map(Cow::into_owned).collect();
+        let split = |mut row| take_record(&mut row, separator).unwrap();
         Ok((header, rows.into_iter().map(split).collect()))
     }
 
@@ -143,6 +180,7 @@ mod tests {
             "app;rate\r\nwiki;1,5\r\n;\r\n",
             "app\trate\rwiki\t1,5\r",
             "sep=|\napp|rate\nwiki|1,5\n",
+            "sep=¦\napp¦rate\nwiki¦1,5\n",
             "Rates;\n;\napp;rate\nwiki;1,5\n",
             "app , rate\n  \nwiki, \"1,5\" \n",
         ] {

@@ -10,6 +10,7 @@ use super::FieldValue;
 use super::key_values::MAX_FIELDS;
 use super::message::{KeyValuePolicy, trimmed};
 use super::scanner::LineScanner;
+use crate::lexer::json::{self, JsonType};
 use crate::lexer::key_value::{closing_bracket, closing_quote, quoted_value};
 use crate::lexer::timestamp;
 
@@ -77,75 +78,33 @@ fn object_start(b: &[u8], from: usize, end: usize) -> Option<usize> {
 
 /// Appends the members of the object in `range` to `out`. Returns `false` if it is invalid.
 fn parse_object(b: &[u8], range: Range<usize>, out: &mut Vec<(Range<usize>, FieldValue)>) -> bool {
-    let end = range.end - 1;
-    let mut at = skip_spaces(b, range.start + 1, end);
-    if at == end {
-        return true;
-    }
-    loop {
-        if b[at] != b'"' {
-            return false;
-        }
-        let Some(key_end) = closing_quote(b, at + 1, end, b'"') else { return false };
-        let key = at + 1..key_end;
-        at = skip_spaces(b, key_end + 1, end);
-        if at >= end || b[at] != b':' {
-            return false;
-        }
-        at = skip_spaces(b, at + 1, end);
-        if at >= end {
-            return false;
-        }
-        let value = match b[at] {
-            b'"' => {
-                let Some(close) = closing_quote(b, at + 1, end, b'"') else { return false };
-                let value = quoted_value(b, at + 1..close);
-                at = close + 1;
-                Some(value)
+    let object = &b[range.clone()];
+    let last = object.len() - 1;
+    // A string with other escapes, or brackets around something else, is stored as text.
+    let recover = |at: usize| match object.get(at)? {
+        b'"' => closing_quote(object, at + 1, last, b'"').map(|close| close + 1),
+        b'{' | b'[' => closing_bracket(object, at, last).map(|close| close + 1),
+        _ => None,
+    };
+
+    let place = |(start, end): (usize, usize)| range.start + start..range.start + end;
+    let end = json::lenient_members(object, recover, |member| {
+        let text = place(member.value);
+        let value = match member.kind {
+            JsonType::Null => return,
+            JsonType::String if b[text.start] == b'"' => quoted_value(b, text.start + 1..text.end - 1),
+            JsonType::String => FieldValue::Text(text),
+            JsonType::Number => {
+                let number = std::str::from_utf8(&b[text.clone()]).ok().and_then(number_value);
+                number.unwrap_or(FieldValue::Text(text))
             }
-            b'{' | b'[' => {
-                let Some(close) = closing_bracket(b, at, end) else { return false };
-                let value = at..close + 1;
-                at = close + 1;
-                // Invalid nested JSON is stored as text.
-                Some(if serde_json::from_slice::<serde::de::IgnoredAny>(&b[value.clone()]).is_ok() {
-                    FieldValue::Json(value)
-                } else {
-                    FieldValue::Text(value)
-                })
-            }
-            _ => {
-                let start = at;
-                while at < end && !matches!(b[at], b',' | b' ' | b'\t') {
-                    at += 1;
-                }
-                match &b[start..at] {
-                    b"null" => None,
-                    b"true" | b"false" => Some(FieldValue::Json(start..at)),
-                    number => match std::str::from_utf8(number).ok().and_then(number_value) {
-                        Some(number) => Some(number),
-                        None => return false,
-                    },
-                }
-            }
+            JsonType::Bool | JsonType::Object | JsonType::Array => FieldValue::Json(text),
         };
-        if let Some(value) = value
-            && out.len() < MAX_FIELDS
-        {
-            out.push((key, value));
+        if out.len() < MAX_FIELDS {
+            out.push((place(member.key), value));
         }
-        at = skip_spaces(b, at, end);
-        if at == end {
-            return true;
-        }
-        if b[at] != b',' {
-            return false;
-        }
-        at = skip_spaces(b, at + 1, end);
-        if at >= end {
-            return false;
-        }
-    }
+    });
+    end == Some(object.len())
 }
 
 fn number_value(text: &str) -> Option<FieldValue> {
@@ -153,12 +112,4 @@ fn number_value(text: &str) -> Option<FieldValue> {
         return Some(FieldValue::Int(number));
     }
     text.parse().ok().filter(|n: &f64| n.is_finite()).map(FieldValue::Float)
-}
-
-fn skip_spaces(b: &[u8], at: usize, end: usize) -> usize {
-    let mut at = at;
-    while at < end && matches!(b[at], b' ' | b'\t') {
-        at += 1;
-    }
-    at
 }
