@@ -40,9 +40,31 @@ pub struct Alert {
     pub starts_at: Nanos,
     /// When the alert resolved; `None` while it fires.
     pub ends_at: Option<Nanos>,
+    /// Its cause, as far as a decision depends on it. `None` if an earlier release has saved it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<AlertCause>,
+}
+
+/// The cause of an alert.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AlertCause {
+    /// A server has crashed, and its engine has removed the container.
+    RemovedAfterCrash,
+    /// Anything else.
+    #[default]
+    Other,
 }
 
 impl Alert {
+    /// Its cause. Releases up to 0.4.0 saved none, but had these words in the summary of a removed server.
+    pub fn cause(&self) -> AlertCause {
+        self.cause.unwrap_or_else(|| match self.annotation("summary") {
+            Some(summary) if summary.contains("was removed") => AlertCause::RemovedAfterCrash,
+            _ => AlertCause::Other,
+        })
+    }
+
     /// The value of a label.
     pub fn label(&self, name: &str) -> Option<&str> {
         self.labels.get(name).map(String::as_str)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::alert::{Alert, Labels};
+use super::alert::{Alert, AlertCause, Labels};
 use crate::activity::counts::Pairs;
 use crate::event::Nanos;
 use crate::health::Severity;
@@ -21,6 +21,7 @@ pub(super) struct Violation {
     pub since: Option<Nanos>,
     /// Keeps a firing alert from resolving, but starts none.
     pub only_sustains: bool,
+    pub cause: AlertCause,
 }
 
 impl Violation {
@@ -105,6 +106,7 @@ impl Instances {
             }
             let mut instance = known.unwrap_or_else(|| Instance::new(&violation, round));
             instance.alert.annotations = violation.annotations;
+            instance.alert.cause = Some(violation.cause);
             instance.clear_since = None;
             let is_due = round.may_fire && round.time - instance.active_since >= violation.pending_for;
             if is_due && !instance.is_firing && !(round.is_unknown)(&violation.labels) {
@@ -180,7 +182,7 @@ impl Instance {
         labels.insert("alertname".to_owned(), round.rule.to_owned());
         let starts_at = violation.since.map_or(round.time, |since| since.min(round.time));
         Instance {
-            alert: Alert { labels, annotations: BTreeMap::new(), starts_at, ends_at: None },
+            alert: Alert { labels, annotations: BTreeMap::new(), starts_at, ends_at: None, cause: None },
             is_firing: false,
             active_since: round.time,
             clear_since: None,

@@ -243,6 +243,7 @@ mod tests {
             let pairs = labels.split(' ').filter_map(|pair| pair.split_once('='));
             let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
             let alert = Alert {
+                cause: None,
                 labels: pairs.collect(),
                 annotations: BTreeMap::new(),
                 starts_at: NOW,

@@ -29,9 +29,6 @@ const MAX_EXIT_AGE: Nanos = 10 * MINUTE;
 /// An engine that shuts down stops its containers within this time, and reports each stop as a request.
 const SHUTDOWN_TIME: Nanos = 20 * SECOND;
 
-/// Part of every finding about a server that has crashed and was removed by the engine.
-pub const REMOVED_AFTER_CRASH: &str = "was removed";
-
 /// Why a container's latest run ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExitCause {
@@ -268,14 +265,11 @@ impl ContainerRecord {
                 }
                 Some(events) => events.exit_code.filter(|code| *code != 0 || self.has_served).map(|code| {
                     let is_oom = events.out_of_memory >= Some(now - MAX_EXIT_AGE);
-                    (
-                        *events.exits.last().unwrap_or(&now),
-                        describe_exit(code, is_oom) + " and " + REMOVED_AFTER_CRASH,
-                    )
+                    (*events.exits.last().unwrap_or(&now), describe_exit(code, is_oom) + " and was removed")
                 }),
                 // An engine that restarts removes such containers, and forgets its events.
                 None => (self.has_served && self.has_missed_polls)
-                    .then(|| (self.last_active, format!("{REMOVED_AFTER_CRASH} without a stop request"))),
+                    .then(|| (self.last_active, "was removed without a stop request".to_owned())),
             };
         }
         let Some((time, _)) = self.removal else { return false };

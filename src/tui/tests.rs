@@ -92,8 +92,10 @@ impl TestEngine {
     fn fire(&mut self, rule: &str, labels: &[(&str, &str)], is_selected: bool) {
         let labels =
             labels.iter().copied().chain([("alertname", rule)]).map(|(k, v)| (k.into(), v.into())).collect();
-        self.alerts
-            .push((Alert { labels, annotations: [].into(), starts_at: NOW, ends_at: None }, is_selected));
+        self.alerts.push((
+            Alert { labels, annotations: [].into(), starts_at: NOW, ends_at: None, cause: None },
+            is_selected,
+        ));
     }
 
     /// Asserts that the screen after `keys` matches `pattern`, and returns it.

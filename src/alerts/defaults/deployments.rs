@@ -2,10 +2,10 @@
 
 use super::{DefaultRule, RuleFacts};
 use crate::activity::counts::labelled_server;
-use crate::alerts::alert::{Alert, Labels};
+use crate::alerts::alert::{Alert, AlertCause, Labels};
 use crate::alerts::instances::{Instance, Violation};
 use crate::event::{DAY, MINUTE, Nanos, nanos};
-use crate::health::containers::{Container, ExitCause, REMOVED_AFTER_CRASH, is_successor};
+use crate::health::containers::{Container, ExitCause, is_successor};
 use crate::health::phrases::{argument, past_time};
 use crate::health::{EnginePoll, Facts, Finding, Health, HealthLevel, Rule, Severity};
 use crate::platform::deployment::ContainerState;
@@ -24,12 +24,11 @@ pub(super) fn evaluate(rule: DefaultRule, facts: &RuleFacts<'_>) -> Vec<Violatio
         DefaultRule::NotAnswering(_) => {
             all = all.into_iter().flat_map(Violation::with_other_severity).collect()
         }
-        DefaultRule::Down(limits) => {
-            all.extend(facts.health.removed_servers().map(|finding| Violation {
-                pending_for: nanos(limits.pending_for.0),
-                ..down(&finding, facts)
-            }))
-        }
+        DefaultRule::Down(limits) => all.extend(facts.health.removed_servers().map(|finding| Violation {
+            pending_for: nanos(limits.pending_for.0),
+            cause: AlertCause::RemovedAfterCrash,
+            ..down(&finding, facts)
+        })),
         DefaultRule::HealthCritical | DefaultRule::HealthCheck => {
             // A template or a pattern may stand for stdio tools, which have containers only during a call.
             let is_expected = |target: &&String| match facts.health.state.activity.by_name(target) {
@@ -223,7 +222,7 @@ pub(super) fn is_still_down(alert: &Alert, facts: &Facts<'_>) -> bool {
         return own.all(|container| !container.is_running() && !container.is_stopped_by_request());
     }
     let template = alert.label("template").unwrap_or(name);
-    alert.annotation("summary").is_some_and(|text| text.contains(REMOVED_AFTER_CRASH))
+    alert.cause() == AlertCause::RemovedAfterCrash
         && facts.now - alert.starts_at < DAY
         && !facts
             .containers()

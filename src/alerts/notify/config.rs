@@ -508,6 +508,7 @@ fn test_alert() -> Alert {
             ("resolved", "The test alert from mcpp has ended."),
         ]),
         starts_at: unix_now(),
+        cause: None,
         ends_at: None,
     }
 }

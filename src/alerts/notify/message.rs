@@ -138,7 +138,13 @@ mod tests {
     use super::*;
 
     fn text(labels: &[(&str, &str)], annotations: &[(&str, &str)], ends_at: Option<Nanos>) -> String {
-        let alert = Alert { labels: pairs(labels), annotations: pairs(annotations), starts_at: 0, ends_at };
+        let alert = Alert {
+            labels: pairs(labels),
+            annotations: pairs(annotations),
+            starts_at: 0,
+            ends_at,
+            cause: None,
+        };
         Notification::of_alert("chat", alert).text()
     }
 

@@ -90,6 +90,19 @@ pub(super) struct RunPosition {
     pub is_done: bool,
 }
 
+impl RunPosition {
+    /// Decodes the saved position of the partition `key`. An undecodable one is reported, and its run is read like a
+    /// new one.
+    pub(super) fn decode(key: &str, saved: serde_json::Value) -> Option<RunPosition> {
+        let report = |error: &serde_json::Error| {
+            tracing::warn!(
+                "cannot decode the saved position of {key}: {error}; lines of that container may be sent again"
+            );
+        };
+        RunPosition::deserialize(saved).inspect_err(report).ok()
+    }
+}
+
 /// Shared by the readers of a source.
 pub(super) struct ReaderContext {
     pub cluster: Arc<Cluster>,
@@ -218,7 +231,8 @@ impl RunReader {
         has_ended_before: bool,
     ) -> RunReader {
         let saved = shared.sender.resume(&name.key());
-        let position = saved.as_ref().and_then(|saved| RunPosition::deserialize(saved.position.get()).ok());
+        let position =
+            saved.as_ref().and_then(|saved| RunPosition::decode(&name.key(), saved.position.get()));
         let (is_history, cursor) =
             (has_ended_before && position.is_none(), position.unwrap_or_default().cursor);
         let decoder: Arc<dyn DynDecoder> =

@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use serde::Deserialize as _;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
@@ -191,7 +190,10 @@ impl Supervisor {
     /// Opens the runs that exist, and ends the saved ones that are gone.
     fn start(&mut self, state: &ClusterState, selection_start: Option<SelectionStart>) {
         let sender = self.shared.sender.clone();
-        let saved = |key: &String| RunPosition::deserialize(sender.peek(key)?).ok();
+        // The source's other partitions, such as the start times, have no run.
+        let saved = |key: &String| {
+            RunPosition::decode(key, sender.peek(key).filter(|saved| saved.get("run").is_some())?)
+        };
         let saved = Vec::from_iter(sender.unclaimed().iter().filter_map(saved));
         self.read_until = saved.iter().filter_map(|position| position.cursor.latest).max();
         self.start_times = selection_start.map(|start| StartTimes::take(&sender, start, self.read_until));
@@ -348,8 +350,7 @@ impl Supervisor {
             );
             self.shared.report_gap(GapCause::Removal, &name, &origin, &text);
         }
-        let saved =
-            self.shared.sender.peek(&key).and_then(|position| RunPosition::deserialize(position).ok());
+        let saved = self.shared.sender.peek(&key).and_then(|position| RunPosition::decode(&key, position));
         let reached = saved.as_ref().map(|saved| saved.cursor.latest.unwrap_or(NO_TIME));
         let start_time = self.start_times.as_ref().filter(|_| is_old).and_then(|times| match self.version {
             0 => times.assign(&self.shared.sender, &key, reached, run.started),

@@ -52,7 +52,13 @@ impl BodyTemplate {
             BodyTemplate { template: Box::new(parsed.map_err(|cause| cause.to_string())?), max_text };
         let pairs: Labels = USUAL_KEYS.split(' ').map(|key| (key.to_owned(), key.to_owned())).collect();
         for ends_at in [None, Some(0)] {
-            let alert = Alert { labels: pairs.clone(), annotations: pairs.clone(), starts_at: 0, ends_at };
+            let alert = Alert {
+                labels: pairs.clone(),
+                annotations: pairs.clone(),
+                starts_at: 0,
+                ends_at,
+                cause: None,
+            };
             let mut sample = Notification::of_alert("sample", alert);
             template.render(&sample)?;
             // A second alert reveals a missing comma in a loop.

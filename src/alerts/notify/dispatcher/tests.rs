@@ -12,7 +12,7 @@ pub fn silence(target: &str, until_second: i64) -> Silence {
 
 pub fn down(deployment: &str) -> Alert {
     let labels = pairs(&[("alertname", "down"), ("severity", "critical"), ("deployment", deployment)]);
-    Alert { labels, annotations: Labels::new(), starts_at: 0, ends_at: None }
+    Alert { labels, annotations: Labels::new(), starts_at: 0, ends_at: None, cause: None }
 }
 
 fn dispatcher(settings: &str) -> Dispatcher {
