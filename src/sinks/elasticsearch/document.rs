@@ -4,7 +4,7 @@
 //!   built-in field's always goes into the `record` object, so that a name has the same meaning in every document.
 //! * `ecs`: nested per the Elastic Common Schema, using the names in the field table. Record fields go under
 //!   `mcp.fields`.
-//! * In both, an [`EcsName`] is written under its name instead.
+//! * In both, an [`EcsName`] is also written under its name.
 //! * Keys are unique, keys that an index would reject are rewritten, and dots in label names become `_`.
 //! * A built-in field has the same type in all documents.
 
@@ -196,7 +196,8 @@ impl<'a> DocumentWriter<'a> {
         for field in self.stage_fields() {
             let value = self.batch.assigned_value(self.event.index, field);
             if value != Value::Missing {
-                let name = DocumentField::new(sanitize_key(field.name()), DocumentFormat::Flat);
+                let mut name = DocumentField::new(sanitize_key(field.name()), DocumentFormat::Flat);
+                name.in_record |= self.is_ecs_name(field);
                 self.write_member(&name.key, value, if name.in_record { &mut record } else { &mut *out });
                 taken.push(name);
             }
@@ -225,7 +226,9 @@ impl<'a> DocumentWriter<'a> {
         }
         self.write_ecs_names(out);
         for field in self.stage_fields().filter(|field| is_allowed_at_top_level(field.name())) {
-            self.write_member(field.name(), self.batch.assigned_value(self.event.index, field), out);
+            if !self.is_ecs_name(field) {
+                self.write_member(field.name(), self.batch.assigned_value(self.event.index, field), out);
+            }
         }
         let object = begin_object("mcp", out);
         for part in schema().iter().filter(|part| part.key == "mcp").flat_map(|part| &part.children) {
@@ -251,12 +254,13 @@ impl<'a> DocumentWriter<'a> {
         end_object(object, out);
     }
 
-    /// The columns that are neither built in nor an [`EcsName`].
+    /// The columns that are not built in.
     fn stage_fields(&self) -> impl Iterator<Item = Field> + use<'a> {
-        let (fields, ecs_names) = (self.batch.columns().iter().map(|(field, _)| *field), self.ecs_names);
-        fields.filter(move |field| {
-            field.known().is_none() && ecs_names.iter().all(|other| other.field != *field)
-        })
+        self.batch.columns().iter().map(|(field, _)| *field).filter(|field| field.known().is_none())
+    }
+
+    fn is_ecs_name(&self, field: Field) -> bool {
+        self.ecs_names.iter().any(|named| named.field == field)
     }
 
     fn write_ecs_names(&mut self, out: &mut Vec<u8>) {
@@ -343,10 +347,7 @@ impl<'a> DocumentWriter<'a> {
         }
         let (DocumentCaches { times, names, .. }, text) = (&mut *self.caches, self.batch.text.view());
         for (at, pair) in self.batch.record_fields(self.row).iter().enumerate() {
-            let key = names.last_key(at).map(|id| &names[id]);
-            let key = key
-                .filter(|key| self.ecs_names.iter().all(|named| named.name != &*key.name))
-                .map(|key| &key.info);
+            let key = names.last_key(at).map(|id| &names[id].info);
             let Some(key) = key.filter(|key| self.used & key.built_in == 0) else { continue };
             let out = if key.in_record && format == DocumentFormat::Flat { &mut *record } else { &mut *out };
             if let Cell::Duration(nanos) = pair.value {
@@ -396,8 +397,7 @@ impl<'a> DocumentWriter<'a> {
         let mut names: HashSet<DocumentField<'_>> = HashSet::with_capacity(keys.len());
         for (pair, key) in pairs.iter().zip(&keys).rev() {
             let at = KNOWN.iter().position(|known| known.json == key);
-            let is_written = self.ecs_names.iter().any(|named| named.name == key);
-            if is_written || !seen.insert(key) || at.is_some_and(|at| self.used & (1 << at) != 0) {
+            if !seen.insert(key) || at.is_some_and(|at| self.used & (1 << at) != 0) {
                 continue;
             }
             let plain = sanitize_key(key);

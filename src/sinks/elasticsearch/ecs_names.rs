@@ -1,6 +1,6 @@
 //! Finds the fields that stages give a name from the Elastic Common Schema.
 //!
-//! A document has these under their names. Fields that a record brings along stay apart, so that log text cannot
+//! A document has these under their names, and also among the other fields. Fields that a record brings along stay apart, so that log text cannot
 //! pose as metadata.
 
 use super::document::{DocumentFormat, EcsName, is_path, overlap};
