@@ -4,7 +4,6 @@ mod alert_files;
 pub mod alerts;
 pub mod analyze;
 pub mod analyze_performance;
-mod archives;
 pub mod backup;
 pub mod benchmark;
 mod changes;
@@ -13,7 +12,7 @@ pub mod completions;
 pub mod dashboard;
 pub mod deploy;
 mod deployments;
-mod desktop;
+mod diagnostics;
 pub mod dlq;
 pub mod doctor;
 pub mod engine_flags;
@@ -23,7 +22,6 @@ pub mod healthcheck;
 mod help;
 pub mod import;
 pub mod init;
-mod input_paths;
 pub mod inputs;
 pub mod lifecycle;
 pub mod list;
@@ -120,7 +118,7 @@ enum CliCommand {
     Init(init::InitArgs),
     /// Run a pipeline file.
     Run(run::RunArgs),
-    /// Validate a pipeline file without running it.
+    /// Validate a pipeline, alerts or rules file without running it.
     Check(check::CheckArgs),
     /// Run the tests in a pipeline file.
     Test(test::TestArgs),
@@ -292,7 +290,7 @@ fn dispatch(cli: Cli) -> CommandResult {
         Some(CliCommand::Analyze(args)) => analyze::run(&args),
         Some(CliCommand::Query(args)) => query::run(&args),
         Some(CliCommand::Run(args)) => run::run(&args),
-        Some(CliCommand::Check(args)) => check::run(&args, &rules_files::check(&cli.global.rules)?),
+        Some(CliCommand::Check(args)) => check::run(&args, &cli.global.rules),
         Some(CliCommand::Test(args)) => test::run(&args),
         Some(CliCommand::Tap(args)) => tap::run(&args),
         Some(CliCommand::Init(args)) => init::run(&args),

@@ -1,5 +1,6 @@
 //! Decides which signals of tool calls a log shows, why it lacks the others, and which changes would add them.
 
+mod compose;
 mod diagnosis;
 mod evidence;
 mod quoting;

@@ -29,7 +29,7 @@ use crate::output::metric_sink::MetricSink;
 use crate::platform::Deployment;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::select::ResolvedSelection;
-use crate::reading::request::{LogReadError, LogRequest};
+use crate::reading::{LogReadError, LogRequest};
 use known_tools::{EarlierLogs, KnownTools};
 
 /// Interval between container polls.

@@ -97,6 +97,12 @@ impl Expr {
     }
 }
 
+/// The names of the fields that a condition reads; none if it is invalid.
+pub fn fields_of(condition: &str) -> Vec<String> {
+    let Ok(condition) = Expr::parse(condition) else { return Vec::new() };
+    condition.field_names().into_iter().map(|(name, _)| name.to_owned()).collect()
+}
+
 /// An expression that computes a value.
 #[derive(Clone, Debug)]
 pub struct ValueExpr {

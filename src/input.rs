@@ -85,13 +85,15 @@ pub struct RunMode {
     pub live: bool,
 }
 
-/// How to read the times that an export leaves open.
-#[derive(Clone, Copy, Debug, Default)]
+/// How to read an export.
+#[derive(Clone, Debug, Default)]
 pub struct ExportOptions {
     /// The zone of times without one.
     pub zone: Option<crate::event::time_resolution::DefaultZone>,
     /// The order of day, month and year.
     pub date_orders: Option<crate::lexer::date_order::DateOrders>,
+    /// The fields that the command reads. Those that unwrapping renames stay readable under the export's names.
+    pub fields: Vec<String>,
 }
 
 /// A failure of a whole source. Errors in a single partition are only logged and counted.

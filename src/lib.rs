@@ -1,6 +1,6 @@
 //! mcpp collects logs of containerised MCP servers, extracts tool calls, errors and durations, and forwards them.
 //!
-//! The commands ([`cli`]) use three wings on one base.
+//! The commands ([`cli`]) use a watcher on top of a pipeline, on one base.
 //!
 //! **The pipeline.** A command reads a pipeline file ([`config`]) and checks it into a [`plan`], which the [`engine`] runs:
 //!
@@ -11,14 +11,14 @@
 //! 3. [`sinks`] encode them; [`output`] batches, retries and spools the requests.
 //! 4. [`checkpoint`] tracks acknowledgements and saves the positions to resume from.
 //!
-//! **The watcher.** [`fleet`] watches the containers, and [`health`] judges them and their tool calls. [`alerts`]
-//! evaluates rules over both, and sends notifications. [`analyze`] answers questions about recorded logs. [`coverage`]
-//! explains why a log shows no calls, and [`relay`] logs them between a client and its server. [`web`] shows it all in a
-//! browser.
+//! **The watcher.** [`reading`] runs such pipelines for the commands. [`fleet`] watches the containers, and [`health`]
+//! judges them and their tool calls. [`monitor`] evaluates the rules of [`alerts`] over both, and sends notifications.
+//! [`analyze`] answers questions about recorded logs. [`coverage`] explains why a log shows no calls, and [`relay`] logs
+//! them between a client and its server. [`web`] shows it all in a browser.
 //!
 //! **The deployer.** [`deploy`] starts, updates, backs up and restores the servers.
 //!
-//! **The base** imports from no wing: [`activity`], [`checkpoint`], [`config`], [`event`], [`lexer`], [`masking`],
+//! **The base** imports from none of these: [`activity`], [`checkpoint`], [`config`], [`event`], [`lexer`], [`masking`],
 //! [`metrics`], [`net`], [`platform`], [`telemetry`], [`text`] and [`wording`].
 //!
 //! The modules are public only for the project's tests and benchmarks. They are not a library interface and may change

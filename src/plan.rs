@@ -6,6 +6,7 @@ pub mod build;
 mod examples;
 pub mod explain;
 mod file_conflicts;
+pub mod file_kind;
 mod filebeat;
 pub mod files;
 pub mod hinted_input;

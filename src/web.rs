@@ -39,7 +39,7 @@ use crate::fleet::snapshot::scope::FleetScope;
 use crate::net::http_server::HttpServer;
 use crate::net::web_config::WebConfig;
 use crate::net::worker::Worker;
-use crate::reading::request::LogReadError;
+use crate::reading::LogReadError;
 use access::Access;
 pub(crate) use host_pipeline::HostPipeline;
 use routes::Routes;

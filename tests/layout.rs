@@ -231,15 +231,25 @@ fn only_the_log_grammar_has_import_cycles() {
     assert!(others.is_empty(), "imports in a cycle:\n{}", others.join("\n"));
 }
 
+/// The [`IMPURE_NAMES`] in a file's code, however it groups its imports.
+fn impure_names(text: &str) -> impl Iterator<Item = &'static str> {
+    let code = code(text);
+    let imported = paths(&code).into_iter().map(|path| path.join("::"));
+    // Addresses are only values.
+    let imported = imported.filter(|path| !path.starts_with("std::net::") || !path.contains("Addr"));
+    let all = Vec::from_iter(imported).join(" ") + &code.replace("std::net::", "");
+    IMPURE_NAMES.iter().copied().filter(move |name| all.contains(name))
+}
+
 #[test]
 fn pure_modules_use_no_clocks_files_or_sockets() {
+    let grouped = impure_names("use std::{fs, net, time::{Duration, Instant}};");
+    assert_eq!(Vec::from_iter(grouped), ["std::fs", "std::net", "std::time::Instant"]);
+
     let mut wrong = Vec::new();
     let is_pure = |name: &str| PURE.iter().any(|module| name.starts_with(module));
     for (name, text) in sources().iter().filter(|(name, _)| is_pure(name)) {
-        let code = code(text);
-        wrong.extend(
-            IMPURE_NAMES.iter().filter(|w| code.contains(**w)).map(|w| format!("src/{name} names {w}")),
-        );
+        wrong.extend(impure_names(text).map(|word| format!("src/{name} names {word}")));
     }
     assert_eq!(wrong, Vec::<String>::new());
 }

@@ -72,6 +72,17 @@ impl Default for AlertsConfig {
 }
 
 impl AlertsConfig {
+    /// The fields of records that the rules read.
+    pub fn record_fields(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for rule in &self.rules {
+            let super::rule::Condition::Logs(condition) = &rule.condition else { continue };
+            names.extend(condition.filter.field_names().into_iter().map(|(name, _)| name.to_owned()));
+            names.extend(condition.by.iter().map(|by| by.name.clone()));
+        }
+        names
+    }
+
     /// The enabled default rules, and those that `actions` implies.
     pub(super) fn default_rules(&self) -> Vec<DefaultRule> {
         let mut rules = DefaultRule::enabled(self.defaults.get(), self.actions);
@@ -175,12 +186,12 @@ impl AlertsDocument {
 
     /// Whether the document consists of notification settings.
     pub fn is_notify_settings(&self) -> bool {
-        let has_key_of = |schema: schemars::Schema| {
-            let keys = schema.get("properties").and_then(|keys| keys.as_object());
-            keys.is_some_and(|keys| keys.keys().any(|key| self.node.get(key).is_some()))
-        };
-        has_key_of(schemars::schema_for!(NotifySettings))
-            && !has_key_of(schemars::schema_for!(AlertsSettings))
+        has_key_of::<NotifySettings>(&self.node) && !has_key_of::<AlertsSettings>(&self.node)
+    }
+
+    /// Whether a tree has a key of an alerts file or of notification settings.
+    pub fn has_known_key(root: &Node) -> bool {
+        has_key_of::<NotifySettings>(root) || has_key_of::<AlertsSettings>(root)
     }
 
     /// Removes these keys. `None` if the document consists of notification settings.
@@ -194,6 +205,12 @@ impl AlertsDocument {
     fn settings<'a>(&'a self, node: &'a Node) -> Settings<'a> {
         Settings { node, dir: &self.dir }
     }
+}
+
+fn has_key_of<T: schemars::JsonSchema>(root: &Node) -> bool {
+    let schema = schemars::schema_for!(T);
+    let keys = schema.get("properties").and_then(|keys| keys.as_object());
+    keys.is_some_and(|keys| keys.keys().any(|key| root.get(key).is_some()))
 }
 
 /// Builds an [`AlertsConfig`], and reports errors with their locations.

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::totals::Totals;
 use crate::config::units::{self, Interval};
 use crate::event::{DAY, Nanos, nanos};
-use crate::reading::request::Period;
+use crate::reading::Period;
 
 /// What an analysis is compared with.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -31,7 +31,7 @@ use crate::event::time_resolution::DefaultZone;
 use crate::event::{Batch, Field, FieldDemand, RowFlags, Schema};
 use crate::expr::{Expr, ValueExpr};
 use crate::output::{SendError, SummarySink};
-use crate::reading::request::{LogRequest, Period};
+use crate::reading::{LogRequest, Period};
 use crate::stages::filter::Filter;
 use crate::stages::{Map, set};
 use crate::wording::grouped;
@@ -163,7 +163,7 @@ impl Query {
     /// Shows the times of tables and bars in this zone. Buckets and the formats for programs stay as they are.
     pub fn shown_in(self, zone: Option<DefaultZone>) -> Query {
         match self.format {
-            QueryFormat::Table | QueryFormat::Bars => Query { zone, ..self },
+            QueryFormat::Text | QueryFormat::Bars => Query { zone, ..self },
             QueryFormat::Json | QueryFormat::Csv | QueryFormat::Cells => self,
         }
     }

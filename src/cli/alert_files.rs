@@ -1,17 +1,17 @@
-//! The flags that name alerts files, and the internal pipeline of `mcpp monitor` and `mcpp alerts test`.
+//! The flags that name alerts files, and the internal pipeline of `mcpp monitor`.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{BAD_FILE, CommandError, USAGE, check, fail};
+use super::{BAD_FILE, CommandError, USAGE, diagnostics, fail};
 use crate::alerts::config::{AlertsConfig, AlertsDocument, AlertsReader};
 use crate::config::flag_sources::FlagSources;
 use crate::config::report::Report;
-use crate::plan::alerting::read_documents;
+use crate::plan::alerting::{parse_documents, read_documents};
 use crate::plan::files::{LoadError, read_file};
-use crate::plan::{CheckOptions, Plan};
+use crate::plan::{CheckOptions, PipelineText, Plan};
 
 /// The files that configure alerting.
 #[derive(Clone, Debug, Default, Args)]
@@ -39,6 +39,13 @@ impl AlertFiles {
         self.check_with(|paths, reader| read_documents(paths, Path::new(""), reader))
     }
 
+    /// Checks files that are already read, as one monitor would read them together.
+    pub(super) fn check_texts(files: &[PipelineText]) -> Result<Report, CommandError> {
+        let (_, report) =
+            AlertFiles::default().check_with(|_, reader| parse_documents(files, Path::new(""), reader))?;
+        Ok(report)
+    }
+
     fn check_with(
         &self,
         read: impl FnOnce(&[PathBuf], &mut AlertsReader<'_>) -> Result<Vec<AlertsDocument>, LoadError>,
@@ -51,7 +58,7 @@ impl AlertFiles {
         let variables = CheckOptions::default().variables;
         let mut reader =
             AlertsReader { files: &mut files, secrets: &mut secrets, diags: &mut diags, variables };
-        let documents = read(&paths, &mut reader).map_err(|error| fail(&check::describe(&error)))?;
+        let documents = read(&paths, &mut reader).map_err(|error| fail(&diagnostics::describe(&error)))?;
         let config = reader.build(documents, &schema);
         if let Some((_, range)) = config.web.as_ref().and_then(|web| web.history.clone()) {
             let help = Some("`mcpp init web` prints a pipeline with an archive".into());
@@ -81,7 +88,7 @@ impl AlertFiles {
 }
 
 fn report((config, report): (AlertsConfig, Report)) -> Result<AlertsConfig, CommandError> {
-    check::print_report(&report);
+    diagnostics::print_report(&report);
     if report.has_errors() { Err(CommandError::reported(BAD_FILE)) } else { Ok(config) }
 }
 
@@ -95,7 +102,7 @@ pub(super) fn counting_plan(source: &Value) -> Result<Plan, CommandError> {
     let options = CheckOptions { pushdown: false, ..CheckOptions::default() };
     let checked = Plan::from_flags("monitor", &pipeline, FlagSources::default(), &options);
     let Some(plan) = checked.plan else {
-        check::print_report(&checked.report);
+        diagnostics::print_report(&checked.report);
         return Err(CommandError::reported(USAGE));
     };
     Ok(Plan { branches: Vec::new(), ..plan })

@@ -15,7 +15,7 @@ Examples:
   mcpp alerts
   mcpp alerts silence github/create_issue 1h
   mcpp alerts check alerts.yaml health-check.json
-  mcpp alerts test alerts.yaml --on export.ndjson
+  mcpp alerts test alerts.yaml export.ndjson
   mcpp alerts export alerts.yaml --dir prometheus";
 
 /// Arguments of `mcpp alerts`.
@@ -33,7 +33,7 @@ enum AlertsCommand {
     /// Validate alerts files without running them.
     Check(check::AlertCheckArgs),
     /// Show which alerts and messages recorded logs would have caused.
-    Test(backtest::BacktestArgs),
+    Test(Box<backtest::BacktestArgs>),
     /// Write the rules for Prometheus and the receivers for Alertmanager.
     Export(export::ExportArgs),
     /// Add, remove or list silences.

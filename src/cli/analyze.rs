@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use serde_json::json;
 
 use super::inputs::{InputFlags, InputReader};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{
-    CommandError, CommandResult, DONE, FAILED, INTERRUPTED, MATCHED, USAGE, check, fail, print, print_notice,
-    usage,
+    CommandError, CommandResult, DONE, FAILED, INTERRUPTED, MATCHED, USAGE, diagnostics, fail, print,
+    print_notice, usage,
 };
 use crate::analyze::assertion::Assertion;
 use crate::analyze::baseline::{Baseline, pair_servers, shifted};
@@ -21,7 +20,9 @@ use crate::analyze::report::Report;
 use crate::analyze::text::{self, TextStyle};
 use crate::analyze::totals::Totals;
 use crate::event::{Nanos, unix_now};
-use crate::reading::request::Period;
+use crate::reading::Period;
+use crate::reading::arguments::{Arguments, Subject};
+use crate::text::human::READABLE_ALIASES;
 use crate::text::json_yaml::to_json;
 use crate::wording::count;
 
@@ -39,9 +40,6 @@ pub struct AnalyzeArgs {
     /// The logs to read.
     #[command(flatten)]
     pub input: InputFlags,
-    /// Count only records that match this expression, such as 'template == "github"'.
-    #[arg(long = "where", value_name = "EXPR")]
-    pub where_: Option<String>,
     /// Show what is new, slower or gone against: yesterday; the same period a duration such as 7d earlier; a period as
     /// FROM..TO; or other files. Without --since, the last day or duration of the input is analysed.
     #[arg(long, value_name = "yesterday|PERIOD|FILE")]
@@ -50,9 +48,9 @@ pub struct AnalyzeArgs {
     #[arg(long, value_name = "EXPR")]
     pub assert: Option<String>,
     /// Output format.
-    #[arg(long, value_enum, default_value = "table")]
+    #[arg(long, value_enum, default_value = "text")]
     pub format: ReportFormat,
-    /// Show at most N rows per table, in the formats table and markdown.
+    /// Show at most N rows per table, in the formats text and markdown.
     #[arg(long, value_name = "N", default_value = "15")]
     pub top: usize,
     /// Write to this file instead of standard output.
@@ -67,7 +65,8 @@ pub struct AnalyzeArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ReportFormat {
     /// Tables for a terminal.
-    Table,
+    #[value(aliases = READABLE_ALIASES)]
+    Text,
     /// One object with all findings.
     Json,
     /// The tools.
@@ -81,6 +80,7 @@ pub enum ReportFormat {
 /// The runs of one command.
 struct Analysis<'a> {
     args: &'a AnalyzeArgs,
+    arguments: Arguments,
     reader: InputReader,
     /// The worst exit code of the runs.
     code: u8,
@@ -98,28 +98,26 @@ impl Analysis<'_> {
     ) -> Result<[Totals; N], CommandError> {
         let since = periods.iter().map(|period| period.since).min().flatten();
         let until = periods.iter().try_fold(Nanos::MIN, |last, period| Some(last.max(period.until?)));
-        let mut inputs = input.request("analyze", Period { since, until })?;
-        let filter = self.args.where_.as_ref().map(|text| {
-            inputs.request.flags().add("--where", text);
-            json!({ "filter": { "where": text } })
-        });
-        inputs.fields = super::run_report::fields_of(self.args.where_.as_deref());
+        let mut request =
+            input.request("analyze", &input.arguments(Subject::Files), Period { since, until })?;
         let is_html = self.args.format == ReportFormat::Html;
         let collectors: [_; N] = std::array::from_fn(|at| {
             Collector::new(Totals::new(is_html && at == 0), self.reader.stop.clone())
         });
         for ((name, period), collector) in ["period", "baseline"].into_iter().zip(periods).zip(&collectors) {
-            let stages = period.to_stage().into_iter().chain(filter.clone());
-            inputs.request = match N {
+            request = match N {
                 // Stages of a branch work on a copy of each batch.
-                1 => inputs.request.stages(stages).reduce(collector.clone()),
-                _ => inputs.request.reduce_after(name, stages, collector.clone()),
+                1 => request.within(period).reduce(collector.clone()),
+                _ => request.reduce_after(name, period.to_stage(), collector.clone()),
             };
         }
-        let outcome = self.reader.read(inputs)?;
-        (self.code, self.gaps) = (self.code.max(outcome.code), outcome.gaps);
-        self.unknown_logs.extend(outcome.unknown_logs);
-        self.is_incomplete |= outcome.is_incomplete;
+
+        let (outcome, code) = self.reader.read(input, input.check(request)?)?;
+        self.code = self.code.max(code);
+        self.gaps = outcome.gaps();
+        self.unknown_logs.extend(outcome.unknown_logs());
+        self.is_incomplete |= outcome.has_incomplete_export();
+
         let totals = collectors.map(|collector| collector.take());
         totals.iter().try_for_each(Totals::check).map_err(|error| fail(&error.to_string()))?;
         Ok(totals)
@@ -128,10 +126,10 @@ impl Analysis<'_> {
     /// The time at which the input ends. Files are read for it.
     fn end_of_input(&mut self, now: Nanos) -> Result<Nanos, CommandError> {
         let input = &self.args.input;
-        if input.reads_stdin() {
+        if self.arguments.has_stdin {
             return Err(usage("--compare needs --since or --until to read standard input"));
         }
-        if input.reads_deployments() {
+        if input.names_deployments(&self.arguments) {
             return Ok(now);
         }
         let [all] = self.read(input, [Period::default()])?;
@@ -166,7 +164,11 @@ impl Analysis<'_> {
                     (None, None) => self.end_of_input(now)?.saturating_sub(shift),
                 };
                 period.since = Some(since);
-                shifted(since, period.until.or(input.reads_deployments().then_some(now)), shift)
+                shifted(
+                    since,
+                    period.until.or(input.names_deployments(&self.arguments).then_some(now)),
+                    shift,
+                )
             }
         };
         self.read(input, [period, earlier]).map(|[totals, earlier]| (totals, Some(earlier)))
@@ -177,17 +179,19 @@ impl Analysis<'_> {
 pub fn run(args: &AnalyzeArgs) -> CommandResult {
     crate::expr::set_now(unix_now());
     let assertion = args.assert.as_deref().map(Assertion::parse).transpose().map_err(|findings| {
-        check::print_report(&findings);
+        diagnostics::print_report(&findings);
         CommandError::reported(USAGE)
     })?;
     let output = args.output.as_ref().and_then(|path| path.canonicalize().ok());
     let is_output = |input: &&String| output.is_some() && Path::new(input).canonicalize().ok() == output;
-    if let Some(input) = args.input.inputs.iter().chain(&args.compare).find(is_output) {
+    if let Some(input) = args.input.inputs.iter().chain(&args.input.file).chain(&args.compare).find(is_output)
+    {
         return Err(usage(&format!("--output would overwrite the input {input}; name another file")));
     }
     let mut analysis = Analysis {
         args,
-        reader: InputReader::new(&args.input)?,
+        arguments: args.input.arguments(Subject::Files),
+        reader: InputReader::new()?,
         code: DONE,
         gaps: 0,
         unknown_logs: BTreeSet::new(),
@@ -197,13 +201,13 @@ pub fn run(args: &AnalyzeArgs) -> CommandResult {
     let mut report = to_report(totals, args.compare.as_deref().zip(earlier));
     report.zone = match args.format {
         ReportFormat::Json | ReportFormat::Csv => args.input.zone,
-        ReportFormat::Table | ReportFormat::Markdown | ReportFormat::Html => args.input.shown_zone(),
+        ReportFormat::Text | ReportFormat::Markdown | ReportFormat::Html => args.input.shown_zone(),
     };
     report.not_understood = Vec::from_iter(analysis.unknown_logs);
     report.partial = analysis.code != DONE || analysis.is_incomplete;
     // The gaps of containers are also records.
     report.gaps = report.gaps.max(analysis.gaps);
-    let written = write(args, &report)?;
+    let written = write(args, &report, &args.input.describe(&analysis.arguments))?;
     Ok(match assertion {
         _ if analysis.code == INTERRUPTED => {
             print_notice("interrupted; the report is partial");
@@ -214,15 +218,15 @@ pub fn run(args: &AnalyzeArgs) -> CommandResult {
     })
 }
 
-fn write(args: &AnalyzeArgs, report: &Report) -> CommandResult {
+fn write(args: &AnalyzeArgs, report: &Report, title: &str) -> CommandResult {
     let is_stdout = args.output.is_none();
     let (width, colours) = (terminal_width().filter(|_| is_stdout), is_stdout && has_colour(args.color));
     let text = match args.format {
-        ReportFormat::Table => text::to_table(report, TextStyle { top: args.top, width, colours }),
+        ReportFormat::Text => text::to_table(report, TextStyle { top: args.top, width, colours }),
         ReportFormat::Json => to_json(report),
         ReportFormat::Csv => text::to_csv(report),
         ReportFormat::Markdown => text::to_markdown(report, args.top),
-        ReportFormat::Html => html::render(report, &args.input.describe()),
+        ReportFormat::Html => html::render(report, title),
     };
     let Some(path) = &args.output else { return Ok(print(&text)) };
     std::fs::write(path, text).map_err(|cause| fail(&format!("cannot write {}: {cause}", path.display())))?;

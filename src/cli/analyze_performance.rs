@@ -22,7 +22,7 @@ use crate::health::{DeploymentHealth, HealthSettings, HealthState};
 use crate::platform::Deployment;
 use crate::platform::deployment::log_target;
 use crate::platform::status_collector::StatusCollector;
-use crate::reading::request::{LogRequest, backend_source};
+use crate::reading::{LogRequest, backend_source};
 use crate::telemetry::error_chain;
 use crate::text::human::table::{TableCell, framed, pairs, wrap};
 use crate::text::human::{self, blank_controls};
@@ -52,7 +52,7 @@ pub struct PerformanceArgs {
     #[arg(long, value_name = "TIME", default_value = "24h")]
     pub since: String,
     /// Output format.
-    #[arg(long, value_enum, default_value = "table")]
+    #[arg(long, value_enum, default_value = "text")]
     pub format: DeploymentFormat,
     /// Data directory of `mcpp monitor` or `mcpp run`, which has the recorded trends.
     #[arg(long, value_name = "DIR")]
@@ -120,7 +120,7 @@ async fn analyze(args: &PerformanceArgs) -> CommandResult {
         .extend(is_partial.then(|| "a log could not be read; `mcpp logs` shows the reason".to_owned()));
     let code = print(&match args.format {
         DeploymentFormat::Json => to_json(&to_output(&seen, &report)),
-        DeploymentFormat::Table => to_text(&seen, &report, terminal_width()),
+        DeploymentFormat::Text => to_text(&seen, &report, terminal_width()),
     });
     Ok(if is_partial { FAILED } else { code })
 }

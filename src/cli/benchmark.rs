@@ -59,7 +59,7 @@ pub struct BenchmarkArgs {
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_interval)]
     pub timeout: Duration,
     /// Output format.
-    #[arg(long, value_enum, default_value = "table")]
+    #[arg(long, value_enum, default_value = "text")]
     pub format: DeploymentFormat,
     #[command(flatten)]
     engine: BackendFlags,
@@ -132,7 +132,7 @@ pub fn run(args: &BenchmarkArgs) -> CommandResult {
         let measured = benchmark::run(&load, &server.offer.endpoint, container, stopped).await;
         let code = print(&match args.format {
             DeploymentFormat::Json => to_json(&to_output(&server, &load, &measured, caught.any())),
-            DeploymentFormat::Table => to_table(&server, &load, &measured, caught.any()),
+            DeploymentFormat::Text => to_table(&server, &load, &measured, caught.any()),
         });
         if caught.any() {
             return Ok(INTERRUPTED);

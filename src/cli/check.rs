@@ -1,21 +1,22 @@
-//! `mcpp check`: validates pipeline files and rules files, and reports all errors and warnings.
+//! `mcpp check`: validates pipeline, alerts and rules files, and reports all errors and warnings.
 //!
 //! * It neither reads nor sends events. It checks that input files exist and output files can be written, and lists
 //!   the local container engine's containers.
 //! * Remote servers are contacted only with `--connect`.
 
-use std::io::{self, IsTerminal};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
-use super::{BAD_FILE, CommandError, CommandResult, FAILED, USAGE, fail};
-use crate::config::report::{Report, ReportStyle};
+use super::alert_files::AlertFiles;
+use super::diagnostics::print_report;
+use super::{BAD_FILE, CommandResult, FAILED, fail, rules_files};
+use crate::plan::file_kind::FileKind;
+use crate::plan::files::read_files;
 use crate::plan::{CheckOptions, LoadError, Plan};
-use crate::reading::request::LogReadError;
 use crate::telemetry::error_chain;
-use crate::telemetry::follow_status::clear_status_line;
+use crate::text::human::READABLE_ALIASES;
 
 pub(super) mod inputs;
 mod outputs;
@@ -28,13 +29,13 @@ Examples:
   mcpp check mcpp.yaml --explain
   mcpp check mcpp.yaml --connect
   mcpp check mcpp.yaml --format json
-  mcpp check --rules mcpp-rules.yaml";
+  mcpp check alerts.yaml health-check.json mcpp-rules.yaml";
 
 /// Arguments of `mcpp check`.
 #[derive(Clone, Debug, Default, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct CheckArgs {
-    /// Pipeline files, one pipeline each; `-` reads standard input. Default: ./mcpp.yaml, else /etc/mcpp/*.yaml.
+    /// Pipeline, Filebeat, alerts or rules files; `-` reads standard input. Default: ./mcpp.yaml, else /etc/mcpp/*.yaml.
     #[arg(value_name = "FILE")]
     pub files: Vec<PathBuf>,
     /// Also show the plan: the fields after each stage, and which filters are pushed down before parsing and why others
@@ -54,22 +55,42 @@ pub struct CheckArgs {
 pub enum CheckFormat {
     /// Findings on stderr, the plan on stdout.
     #[default]
+    #[value(aliases = READABLE_ALIASES)]
     Text,
     /// One JSON document on stdout.
     Json,
 }
 
 /// Checks the files and returns the exit code: 0 if all are valid, 78 if one is invalid, 1 if one is unreadable or a
-/// probe fails. `rules` has the findings of each rules file.
-pub fn run(args: &CheckArgs, rules: &[Report]) -> CommandResult {
-    let mut all = match Plan::load(&args.files, &CheckOptions::default()) {
-        Ok(all) => all,
+/// probe fails. `rules` has the paths of `--rules`.
+pub fn run(args: &CheckArgs, rules: &[PathBuf]) -> CommandResult {
+    let mut rules = rules_files::read(rules)?;
+    let named = match read_files(&args.files) {
+        Ok(named) => named,
         Err(LoadError::NotFound) if !rules.is_empty() => Vec::new(),
         Err(error) => return Err(error.into()),
     };
+
+    let mut pipelines = Vec::new();
+    let mut alerts = Vec::new();
+    for file in named {
+        match FileKind::detect(&file) {
+            Some(FileKind::Pipeline) | None => pipelines.push(file),
+            Some(FileKind::Alerts) => alerts.push(file),
+            // It may also be a default file.
+            Some(FileKind::Rules) if rules.iter().any(|other| other.text == file.text) => {}
+            Some(FileKind::Rules) => rules.push(file),
+        }
+    }
+    let mut reports = rules_files::check(&rules);
+    if !alerts.is_empty() {
+        reports.push(AlertFiles::check_texts(&alerts)?);
+    }
+    let mut all = Plan::build_all(&pipelines, &CheckOptions::default());
+
     let (mut out, mut files) = (String::new(), Vec::new());
     let (mut failed, mut unreachable) = (false, false);
-    for report in rules {
+    for report in &reports {
         failed |= report.has_errors();
         let name = report.files.all().first().map_or("", |file| file.name.as_str());
         if args.format == CheckFormat::Json {
@@ -80,7 +101,7 @@ pub fn run(args: &CheckArgs, rules: &[Report]) -> CommandResult {
         }
         print_report(report);
         if !report.has_errors() {
-            out.push_str(&format!("{name}: good\n"));
+            out.extend(report.files.all().iter().map(|file| format!("{}: good\n", file.name)));
         }
     }
     for checked in &mut all {
@@ -135,54 +156,4 @@ pub fn run(args: &CheckArgs, rules: &[Report]) -> CommandResult {
         (_, true) => FAILED,
         _ => printed,
     })
-}
-
-/// Prints the findings to stderr.
-pub fn print_report(report: &Report) {
-    let terminal = io::stderr().is_terminal();
-    let style = ReportStyle {
-        color: terminal && std::env::var_os("NO_COLOR").is_none(),
-        width: terminal
-            .then(|| terminal_size::terminal_size().map(|(width, _)| usize::from(width.0)))
-            .flatten(),
-    };
-    let _guard = clear_status_line();
-    eprint!("{}", report.to_text(style));
-}
-
-impl From<LoadError> for CommandError {
-    fn from(error: LoadError) -> CommandError {
-        CommandError::new(
-            if matches!(error, LoadError::NotFound) { BAD_FILE } else { FAILED },
-            [describe(&error)],
-        )
-    }
-}
-
-impl From<LogReadError> for CommandError {
-    fn from(error: LogReadError) -> CommandError {
-        match error {
-            LogReadError::Invalid(report) => {
-                print_report(&report);
-                CommandError::reported(USAGE)
-            }
-            LogReadError::Panicked => CommandError::reported(FAILED),
-            other => fail(&error_chain(&other)),
-        }
-    }
-}
-
-/// Formats a load error with a hint on how to fix it.
-pub(super) fn describe(error: &LoadError) -> String {
-    let LoadError::Unreadable { path, cause } = error else {
-        return format!("{error}; name one, or see `mcpp run --help`");
-    };
-    match cause.kind() {
-        io::ErrorKind::IsADirectory => format!("{error}: is a directory; specify a pipeline file in it"),
-        io::ErrorKind::NotFound => match inputs::similar_name(Path::new(path)) {
-            Some(near) => format!("{error}: no such file; did you mean `{near}`?"),
-            None => format!("{error}: no such file"),
-        },
-        _ => error_chain(error),
-    }
 }

@@ -21,7 +21,7 @@ use crate::fleet::snapshot::scope::{EngineScope, FleetScope};
 use crate::plan::web::SharedStages;
 use crate::platform::mcp::ProbeMode;
 use crate::platform::select::Selection;
-use crate::reading::request::backend_source;
+use crate::reading::backend_source;
 use crate::tui::{Dashboard, Ending, SortOrder};
 
 /// States the default itself, because one given to clap would override the files.

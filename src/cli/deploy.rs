@@ -12,7 +12,8 @@ use super::engine_flags::{EngineBackend, EngineFlags};
 use super::rollouts::{RolloutFlags, left_behind_text};
 use super::status::parse_seconds;
 use super::{
-    BAD_FILE, CommandError, CommandResult, DONE, check, fail, print, print_notice, required_data_dir, usage,
+    BAD_FILE, CommandError, CommandResult, DONE, diagnostics, fail, print, print_notice, required_data_dir,
+    usage,
 };
 use crate::alerts::scale_query;
 use crate::deploy::configuration::{self, ConfigValues};
@@ -413,9 +414,9 @@ impl DeployArgs {
 }
 
 fn read_ha_config(path: &Path) -> Result<HaConfig, CommandError> {
-    let file = read_file(path).map_err(|error| fail(&check::describe(&error)))?;
+    let file = read_file(path).map_err(|error| fail(&diagnostics::describe(&error)))?;
     let (config, report) = ha_config::parse(&file.name, &file.text, scale_query::check);
-    check::print_report(&report);
+    diagnostics::print_report(&report);
     config.ok_or(CommandError::reported(BAD_FILE))
 }
 

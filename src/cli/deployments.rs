@@ -17,6 +17,7 @@ use super::{CommandError, FAILED, fail};
 use crate::platform::probe::Prober;
 use crate::platform::select::{ResolvedSelection, Selection};
 use crate::platform::{Deployment, SharedBackend};
+use crate::text::human::READABLE_ALIASES;
 use engines::{ListedEngine, all_containers};
 use selection::SelectionFlags;
 
@@ -25,7 +26,8 @@ use selection::SelectionFlags;
 pub enum DeploymentFormat {
     /// Human-readable table.
     #[default]
-    Table,
+    #[value(aliases = READABLE_ALIASES)]
+    Text,
     /// JSON.
     Json,
 }

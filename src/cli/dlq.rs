@@ -15,9 +15,10 @@ use crate::engine::dlq_replay::{Replay, ReplayCounts, ReplayError, matches_filte
 use crate::output::dead_letter::files::{self, StoredLetter};
 use crate::plan::{CheckOptions, Plan};
 use crate::telemetry::error_chain;
+use crate::text::human::READABLE_ALIASES;
 
 use super::{
-    CommandError, CommandResult, DONE, FAILED, UNDELIVERED, USAGE, check, fail, print, signals, usage,
+    CommandError, CommandResult, DONE, FAILED, UNDELIVERED, USAGE, diagnostics, fail, print, signals, usage,
 };
 use locations::{
     DataDirFlag, DlqDirectory, DlqScope, directories, directory_of, load, report_io_error, warn_if_none,
@@ -57,14 +58,15 @@ struct DlqListArgs {
     #[command(flatten)]
     whose: DlqScope,
     /// Output format.
-    #[arg(long, value_enum, default_value = "table")]
+    #[arg(long, value_enum, default_value = "text")]
     format: DlqFormat,
 }
 
 /// Output format of `mcpp dlq list`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum DlqFormat {
-    Table,
+    #[value(aliases = READABLE_ALIASES)]
+    Text,
     Json,
 }
 
@@ -357,7 +359,7 @@ fn compile_filter(condition: Option<&str>) -> Result<Option<RecordFilter>, Comma
     let mut flags = FlagSources::default();
     flags.add("--where", condition);
     let checked = Plan::from_flags("letters", &pipeline, flags, &options);
-    check::print_report(&checked.report);
+    diagnostics::print_report(&checked.report);
     checked.plan.map(|plan| Some(RecordFilter::new(plan))).ok_or(CommandError::reported(USAGE))
 }
 

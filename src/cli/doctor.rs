@@ -1,25 +1,27 @@
 //! `mcpp doctor`: reports which tool call signals deployments log, and how to enable the missing ones.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use futures_util::future::join_all;
-use serde_json::json;
 
 use super::deployments::selection::SelectionFlags;
 use super::deployments::{self, DeploymentFormat};
-use super::engine_flags::{self, BackendFlags};
-use super::input_paths::{is_path, take_log_paths};
-use super::inputs::{InputFlags, InputReader};
+use super::engine_flags;
+use super::inputs::targets::{describe_misses, explain_paths};
+use super::inputs::{InputFlags, InputReader, one_host};
 use super::terminal::{ColorFlag, has_colour};
-use super::{CommandError, CommandResult, DONE, fail, print, print_notice, usage};
-use crate::config::units;
+use super::{CommandError, CommandResult, DONE, INTERRUPTED, fail, print, print_notice};
 use crate::coverage::{Diagnosis, Evidence, Installation, SIGNALS, SignalCoverage, diagnose, rules};
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, SECOND, time, unix_now};
 use crate::fleet::client_access::{self, ClientAccess};
 use crate::fleet::evidence::{EvidenceSink, installation, installation_for, relay_of};
 use crate::fleet::watch::ProbeSettings;
+use crate::platform::select::Selection;
 use crate::platform::{Deployment, SharedBackend, mcp_detection};
-use crate::reading::request::{Period, backend_source};
+use crate::reading::Period;
+use crate::reading::arguments::{Arguments, Subject};
 use crate::text::human;
 use crate::text::human::table::Colour;
 use crate::text::json_yaml::{Members, object, to_json};
@@ -41,72 +43,62 @@ A signal missing from a log is unknown and never counted as zero. A deployment t
 also shows no signals. Logs are never modified. A server behind `mcpp proxy` is asked for its tool list, to check
 that a client gets through. That session can break a server that has only one.";
 
+const INPUTS_HELP: &str = "Deployments, files, directories or s3://BUCKET/PREFIX; `-` reads standard input. Default: \
+                           all MCP deployments, or without any the containers that look like one";
+
+const SINCE_HELP: &str = "Read records since this time: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z. Default: 6h, or 7d \
+                          for deployments that logged nothing in 6h; all of a file";
+
+const DESKTOP_HELP: &str = "Print the changed entries that record every call of the servers of Claude Desktop, Claude \
+                            Code, Cursor and VS Code";
+
 /// Arguments of `mcpp doctor`.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, mut_arg("host", one_host))]
+#[command(mut_arg("inputs", |arg| arg.help(INPUTS_HELP)), mut_arg("since", |arg| arg.help(SINCE_HELP)))]
+#[command(mut_arg("desktop", |arg| arg.help(DESKTOP_HELP).conflicts_with_all(["inputs", "file", "all"])))]
 pub struct DoctorArgs {
-    /// Deployment names, patterns, ids, templates or groups, or else files or directories; `-` reads standard input.
-    /// Default: all MCP deployments, or without any the containers that look like one.
-    #[arg(value_name = "DEPLOYMENT")]
-    pub names: Vec<String>,
+    /// The logs to read.
     #[command(flatten)]
-    selection: SelectionFlags,
-    /// Read these files, directories or s3://BUCKET/PREFIX instead of deployments, in the formats of `mcpp logs`. Quote globs.
-    #[arg(long, value_name = "PATH", num_args = 1..)]
-    pub file: Vec<String>,
-    /// Print the changed entries that record every call of the servers of Claude Desktop, Claude Code, Cursor and VS Code.
-    #[arg(long, conflicts_with_all = ["names", "file", "all"])]
-    pub desktop: bool,
-    /// Read logs since this time: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z. Default: 6h, or 7d for deployments that
-    /// logged nothing in 6h; all of a file.
-    #[arg(long, value_name = "TIME", value_parser = parse_since)]
-    pub since: Option<Nanos>,
+    pub input: InputFlags,
     /// Output format.
-    #[arg(long, value_enum, default_value = "table")]
+    #[arg(long, value_enum, default_value = "text")]
     pub format: DeploymentFormat,
     /// When to use colours; auto checks the terminal, NO_COLOR and CLICOLOR_FORCE.
     #[arg(long, value_enum, default_value = "auto")]
     pub color: ColorFlag,
-    #[command(flatten)]
-    engine: BackendFlags,
-}
-
-fn parse_since(text: &str) -> Result<Nanos, String> {
-    units::parse_time_bound(text, unix_now(), false)
 }
 
 /// Runs the command and returns the exit code.
 pub fn run(args: &DoctorArgs) -> CommandResult {
-    if args.desktop {
+    let flags = &args.input;
+    if flags.desktop {
         return desktop::show(args.format, &installation(false));
     }
 
-    let mut names = args.names.clone();
-    let mut paths =
-        take_log_paths(&mut names, args.engine.to_choice().is_ok_and(|engine| engine.is_cluster()));
-    paths.extend(
-        args.file.iter().map(|path| if is_path(path, false) { path.clone() } else { format!("./{path}") }),
-    );
-    paths.extend(names.extract_if(.., |name| name == "-"));
-    if paths.is_empty() {
-        return engine_flags::block_on(async { show(args, &diagnose_deployments(args).await?, DONE) });
+    let period = flags.period(unix_now())?;
+    let arguments = flags.arguments(Subject::Deployments);
+    let mut reports = Vec::new();
+    let mut code = DONE;
+    if arguments.has_recordings() {
+        (reports, code) = diagnose_recordings(flags, &arguments, period)?;
+        if code == INTERRUPTED || !flags.names_deployments(&arguments) {
+            return show(args, &reports, code);
+        }
     }
-    if !names.is_empty()
-        || !args.selection.is_empty()
-        || paths.len() > 1 && paths.iter().any(|path| path == "-")
-    {
-        return Err(usage("deployments, `-` and --file cannot be read together; name only one kind"));
-    }
-    let (reports, code) = diagnose_text(paths, args)?;
-    show(args, &reports, code)
+    engine_flags::block_on(async {
+        reports.extend(diagnose_deployments(args, &arguments.targets, period).await?);
+        show(args, &reports, code)
+    })
 }
 
 fn show(args: &DoctorArgs, reports: &[DoctorReport], code: u8) -> CommandResult {
     Ok(print(&match args.format {
         DeploymentFormat::Json => to_output(reports),
-        DeploymentFormat::Table => {
+        DeploymentFormat::Text => {
             let colours = has_colour(args.color);
-            let texts: Vec<String> = reports.iter().map(|report| report.to_text(colours)).collect();
+            let zone = args.input.shown_zone().unwrap_or(DefaultZone::Fixed(0));
+            let texts: Vec<String> = reports.iter().map(|report| report.to_text(zone, colours)).collect();
             texts.join("\n")
         }
     })
@@ -115,13 +107,18 @@ fn show(args: &DoctorArgs, reports: &[DoctorReport], code: u8) -> CommandResult 
 
 /// Reads files or standard input. Each file, or each deployment that its lines name, gets a report. Input without
 /// records gets one too. Also returns the exit code.
-fn diagnose_text(paths: Vec<String>, args: &DoctorArgs) -> Result<(Vec<DoctorReport>, u8), CommandError> {
-    let name = if paths == ["-"] { "stdin".to_owned() } else { paths.join(", ") };
-    let flags = InputFlags { inputs: paths, quiet: true, ..InputFlags::default() };
+fn diagnose_recordings(
+    flags: &InputFlags,
+    arguments: &Arguments,
+    period: Period,
+) -> Result<(Vec<DoctorReport>, u8), CommandError> {
+    let flags = InputFlags { selection: SelectionFlags::default(), ..flags.clone() };
+    let arguments = Arguments { targets: Vec::new(), ..arguments.clone() };
+    let name = if arguments.has_stdin { "stdin".to_owned() } else { flags.describe(&arguments) };
+
     let sink = EvidenceSink::default();
-    let mut inputs = flags.request("doctor", Period { since: args.since, until: None })?;
-    inputs.request = inputs.request.since(args.since).reduce(sink.clone());
-    let outcome = InputReader::new(&flags)?.read(inputs)?;
+    let request = flags.request("doctor", &arguments, period)?.within(period).reduce(sink.clone());
+    let (_, code) = InputReader::new()?.read(&flags, flags.check(request)?)?;
 
     let mut found = Vec::from_iter(sink.take());
     if found.is_empty() {
@@ -131,36 +128,56 @@ fn diagnose_text(paths: Vec<String>, args: &DoctorArgs) -> Result<(Vec<DoctorRep
     let installation = installation(false);
     let report = |(name, evidence): (Box<str>, Evidence)| {
         let deployment = Deployment { name: name.into(), ..Deployment::default() };
-        DoctorReport::new(deployment, args.since, &evidence, &installation)
+        DoctorReport::new(deployment, period.since, &evidence, &installation)
     };
-    Ok((found.into_iter().map(report).collect(), outcome.code))
+    Ok((found.into_iter().map(report).collect(), code))
 }
 
-/// The running containers that look like MCP servers, for a backend on which none is labelled.
-async fn guess_servers(backend: &SharedBackend) -> Result<Vec<Deployment>, CommandError> {
-    let all = backend.list().await.map_err(|error| fail(&error.to_string()))?;
-    let classified = mcp_detection::classify(&all, |_| backend.engine()).await;
-    let likely = Vec::from_iter(
-        classified.into_iter().filter(|(_, is_likely)| *is_likely).map(|(one, _)| one.clone()),
-    );
-    if !likely.is_empty() {
-        print_notice(
-            "no container has the label mcpp.collect=true, so these are the ones that look like MCP servers",
-        );
+/// The ids of those among `containers` that are labelled as MCP servers or look like one.
+async fn likely_servers(backend: &SharedBackend, containers: &[Deployment]) -> BTreeSet<String> {
+    let classified = mcp_detection::classify(containers, |_| backend.engine()).await;
+    classified.into_iter().filter(|(_, is_likely)| *is_likely).map(|(one, _)| one.id.clone()).collect()
+}
+
+/// Selects the deployments. If none is named or labelled, these are the running containers that look like MCP servers.
+async fn select(
+    args: &DoctorArgs,
+    targets: &[String],
+    backend: &SharedBackend,
+) -> Result<Vec<Deployment>, CommandError> {
+    let selection = &args.input.selection;
+    let mut all = backend.list().await.map_err(|error| fail(&error.to_string()))?;
+    let choice = selection.to_selection(targets).resolve(&all).map_err(describe_misses)?;
+
+    if targets.is_empty() && selection.is_empty() && !all.iter().any(|one| choice.matches(one)) {
+        let likely = likely_servers(backend, &all).await;
+        all.retain(|one| likely.contains(&one.id));
+        if !all.is_empty() {
+            print_notice(
+                "no container has the label mcpp.collect=true, so these are the ones that look like MCP servers",
+            );
+        }
+    } else {
+        all = deployments::filter_selected(all, &choice);
     }
-    Ok(likely)
+    if all.is_empty() {
+        deployments::hints::explain_empty(backend, "doctor", args.format == DeploymentFormat::Text).await;
+    }
+    Ok(all)
 }
 
 /// Inspects the selected deployments and reads their logs.
-async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, CommandError> {
-    let (engine, backend) = (args.engine.to_choice()?, args.engine.connect().await?);
-    let mut chosen = deployments::select_by(&backend, &args.selection.to_selection(&args.names)).await?.1;
-    if chosen.is_empty() && args.names.is_empty() && args.selection.is_empty() {
-        chosen = guess_servers(&backend).await?;
-    }
-    if chosen.is_empty() {
-        deployments::hints::explain_empty(&backend, "doctor", args.format == DeploymentFormat::Table).await;
-    }
+async fn diagnose_deployments(
+    args: &DoctorArgs,
+    targets: &[String],
+    period: Period,
+) -> Result<Vec<DoctorReport>, CommandError> {
+    let flags = args.input.one_backend()?;
+    let engine = flags.to_choice()?;
+    let backend = flags.connect().await.map_err(|error| explain_paths(error, targets))?;
+    let mut chosen = select(args, targets, &backend).await?;
+    let likely = likely_servers(&backend, &chosen).await;
+
     // A balancer's calls count for its replicas.
     let groups: Vec<String> = chosen
         .iter()
@@ -180,17 +197,17 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, Co
             tracing::info!(container = %one.name, %error, "cannot inspect container");
         }
     }
-    let now = unix_now();
-    let starts = args.since.map_or_else(|| LOOKBACKS.map(|time| now - time).to_vec(), |since| vec![since]);
+    let now = period.until.unwrap_or_else(unix_now);
+    let starts = period.since.map_or_else(|| LOOKBACKS.map(|time| now - time).to_vec(), |since| vec![since]);
     let mut all: Vec<_> = chosen.into_iter().map(|one| (one, now, Evidence::default())).collect();
     for since in starts {
         let silent: Vec<_> = all.iter_mut().filter(|(_, _, evidence)| evidence.is_empty()).collect();
         if silent.is_empty() {
             break;
         }
-        let targets: Vec<_> = silent.iter().map(|(one, ..)| one.row_id()).collect();
-        let source = backend_source(&engine, Some(since), json!({ "targets": targets }));
-        let found = evidence::read(source).await?;
+        let ids: Vec<_> = silent.iter().map(|(one, ..)| one.row_id()).collect();
+        let found =
+            evidence::read(&args.input, &engine, &ids, Period { since: Some(since), ..period }).await?;
         for (one, start, evidence) in silent {
             (*start, *evidence) = (since, found.get(one.row_id().as_str()).copied().unwrap_or_default());
         }
@@ -208,9 +225,25 @@ async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, Co
             }
             None => None,
         };
-        DoctorReport { clients, ..DoctorReport::new(one, Some(since), &evidence, &installation) }
+        let is_named = targets.iter().any(|target| is_named_by(&one, target));
+        let is_server = likely.contains(&one.id) || mcp_detection::is_evident(&one) || evidence.shows_mcp();
+        let mut report = DoctorReport {
+            clients,
+            is_server,
+            ..DoctorReport::new(one, Some(since), &evidence, &installation)
+        };
+        if !is_server && !is_named {
+            report.diagnosis.fixes.clear();
+        }
+        report
     };
     Ok(join_all(all.into_iter().map(&report)).await)
+}
+
+/// Whether a target names this container or its server. A pattern may match any container of a project.
+fn is_named_by(one: &Deployment, target: &str) -> bool {
+    let selection = Selection { targets: vec![target.to_owned()], ..Selection::default() };
+    !target.contains(['*', '?', '[']) && selection.resolve(std::slice::from_ref(one)).is_ok()
 }
 
 /// The result for one deployment or file.
@@ -221,6 +254,8 @@ struct DoctorReport {
     diagnosis: Diagnosis,
     /// Whether a client gets its tools, if that is known.
     clients: Option<ClientAccess>,
+    /// Whether anything shows that it is an MCP server.
+    is_server: bool,
 }
 
 impl DoctorReport {
@@ -231,18 +266,31 @@ impl DoctorReport {
         installation: &Installation,
     ) -> DoctorReport {
         let diagnosis = diagnose(&deployment, evidence, installation);
-        DoctorReport { deployment, since, records: evidence.records, diagnosis, clients: None }
+        DoctorReport {
+            deployment,
+            since,
+            records: evidence.records,
+            diagnosis,
+            clients: None,
+            is_server: true,
+        }
     }
 
-    fn to_text(&self, colours: bool) -> String {
+    fn to_text(&self, zone: DefaultZone, colours: bool) -> String {
         let Diagnosis { library, program, signals, fixes } = &self.diagnosis;
-        let zone = DefaultZone::local();
         let format = |since| format!(" since {} {zone}", zone.show(since).format("%Y-%m-%d %H:%M"));
         let since = self.since.map(format).unwrap_or_default();
         let server: String =
             program.iter().chain(library).map(|one| human::blank_controls(&one.name) + ", ").collect();
         let name = human::blank_controls(&self.deployment.scoped_name());
         let mut text = format!("{name}: {server}{} records{since}\n", self.records);
+        if !self.is_server {
+            text += "  it does not look like an MCP server";
+            if fixes.is_empty() {
+                return format!("{text}; if it is one, `mcpp doctor {name}` has advice\n");
+            }
+            text += "; the advice applies only if it is one\n";
+        }
         for (name, signal) in SIGNALS.iter().zip(signals) {
             let (icon, colour, description) = match signal {
                 SignalCoverage::Missing(why) => ("❌", Colour::Red, why.clone()),

@@ -8,6 +8,7 @@
 //! * So have the selection flags of `list`, `status` and `doctor`, and `--all` and `--project` of `dashboard` and `monitor`:
 //!   a variable for `logs` must not change which servers these report.
 //! * So have `--allow-host` and `--insecure` of `dashboard`: a variable for another command must not expose the page.
+//! * So have the input flags in [`OWN_INPUT_FLAGS`]: `MCPP_WHERE` for `logs` must not change the counts of `metrics`.
 //! * A variable is ignored if it conflicts with the command line, or needs a flag that is missing there.
 //! * Booleans accept the usual spellings: `1`, `true`, `yes`, `on`.
 //! * Multiple values are separated by newlines, because other separators may occur in paths and headers.
@@ -18,6 +19,17 @@ use clap::builder::BoolishValueParser;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
+/// The shared input flags that have a command's own variable, by command.
+const OWN_INPUT_FLAGS: [(&str, &str); 7] = [
+    ("logs", "zone threads"),
+    ("analyze query", "file redact"),
+    ("query", "where"),
+    ("doctor metrics test", "until where redact utc zone as timezone date-order no-unwrap threads quiet"),
+    ("metrics test", "file desktop"),
+    ("test", "since all label project"),
+    ("test", "host backend namespace kube-context kubeconfig container max-streams"),
+];
+
 /// Binds an environment variable to every flag of a command and its subcommands.
 pub(super) fn bind(command: Command, prefix: &str) -> Command {
     let makes_changes = matches!(
@@ -26,12 +38,17 @@ pub(super) fn bind(command: Command, prefix: &str) -> Command {
     );
     let is_watch = matches!(command.get_name(), "dashboard" | "monitor");
     let lists_fleet = is_watch || matches!(command.get_name(), "list" | "status" | "doctor");
+    let own_input_flags = OWN_INPUT_FLAGS
+        .iter()
+        .filter(|(commands, _)| commands.split(' ').any(|name| name == command.get_name()));
+    let own_input_flags = Vec::from_iter(own_input_flags.flat_map(|(_, flags)| flags.split(' ')));
     let command = command.mut_args(|arg| match arg.get_long() {
         Some(long) if !matches!(long, "help" | "version") => {
             // The id of `deploy --engine` is `host`, like that of `--host` elsewhere.
             let is_shared = matches!(arg.get_id().as_str(), "host" | "backend" | "data_dir");
             let long = if is_shared && makes_changes { arg.get_id().as_str() } else { long };
             let is_own = long == "format"
+                || own_input_flags.contains(&long)
                 || is_watch && ["allow-host", "insecure"].contains(&long)
                 || makes_changes && !is_shared
                 || lists_fleet && ["all", "project"].contains(&long)

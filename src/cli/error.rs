@@ -42,11 +42,6 @@ impl CommandError {
         CommandError { text: String::new(), code }
     }
 
-    /// Replaces the exit code.
-    pub(super) fn with_code(self, code: u8) -> CommandError {
-        CommandError { code, ..self }
-    }
-
     /// Appends whole lines below the messages.
     pub(super) fn with_hint(self, lines: &str) -> CommandError {
         CommandError { text: self.text + lines, ..self }

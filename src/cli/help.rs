@@ -19,26 +19,27 @@ const TASKS: [(&str, &[&str]); 6] = [
 const OTHER: &str = "Other";
 
 /// The commands that also read a cluster.
-const OBSERVERS: &str = "logs analyze query list status dashboard tools metrics monitor doctor analyze-performance benchmark list-deployments";
+const OBSERVERS: &str = "logs analyze query list status dashboard tools metrics monitor doctor analyze-performance benchmark list-deployments test";
 
 /// The start of a help template.
 const INTRODUCTION: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
 
 /// The headings in their order: the commands that have one (all if none are named), its title, and its flags. A flag
 /// stands under the first heading that names it.
-const HEADINGS: [(&str, &str, &str); 15] = [
+const HEADINGS: [(&str, &str, &str); 16] = [
     (
-        "logs analyze query",
+        "logs analyze query doctor metrics test",
         "Input",
-        "file follow since until tail events as timezone date-order threads strict",
+        "file follow since until tail events as timezone date-order no-unwrap threads strict",
     ),
+    ("analyze query doctor metrics test", "Input", "desktop where redact"),
     (
         "logs",
         "Filters",
         "filter level where grep exclude tool tools after-context before-context context fail-on",
     ),
-    ("logs", "Output", "format output timestamps utc color no-color quiet redact to header"),
-    ("analyze", "Report", "where compare assert format output top color"),
+    ("logs", "Output", "format output timestamps utc zone color no-color quiet redact to header"),
+    ("analyze", "Report", "compare assert format output top color"),
     ("deploy", "Server", "image name config config-file env override volumes transport url pull no-pull"),
     ("deploy", "Port and limits", "port host memory cpu optimize data-dir"),
     ("deploy", "Groups", "strategy instances canary ha-config watch reset drain force"),
@@ -57,13 +58,14 @@ const HEADINGS: [(&str, &str, &str); 15] = [
 ];
 
 /// The flags that only `--help` shows, by command.
-const RARE: [(&str, &str); 5] = [
+const RARE: [(&str, &str); 6] = [
     ("", "log rules backend color no-color timezone threads kube-context kubeconfig container max-streams"),
     (
         "logs",
-        "as strict grep exclude tool after-context before-context timestamps utc quiet header project namespace",
+        "as strict grep exclude tool after-context before-context timestamps utc zone quiet header project namespace",
     ),
-    ("analyze query", "as utc quiet project top"),
+    ("analyze query", "as utc quiet project top file"),
+    ("doctor metrics test", "as utc zone quiet file redact"),
     ("deploy", "override transport url no-pull data-dir force engine drain watch reset namespace"),
     (
         "status",

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::check::{describe, print_report};
+use super::diagnostics::{describe, print_report};
 use super::{BAD_FILE, CommandResult, DONE, fail};
 use crate::config::report::Report;
 use crate::plan::CheckOptions;

@@ -1,34 +1,40 @@
-//! The logs that `analyze` and `query` read: files, directories, standard input and deployments, to their current end.
+//! The flags that every reading command shares: its inputs, period, zones, condition and masking.
 
 use std::io::IsTerminal;
 use std::sync::Arc;
 
-use clap::Args;
-use serde_json::{Map, Value, json};
+use clap::{Arg, Args};
 use tokio::sync::watch;
 
 use super::deployments::engines::EngineSetFlags;
 use super::deployments::selection::SelectionFlags;
-use super::input_paths::{is_path, to_pattern};
-use super::logs::{LogsArgs, LogsEnvironment};
-use super::run_report::{explain_empty_period, explain_input, report};
+use super::engine_flags::BackendFlags;
+use super::run_report::{explain_empty_period, report};
 use super::{
-    CommandError, DONE, FAILED, INTERRUPTED, USAGE, archives, check, desktop, fail, progress, signals, usage,
+    CommandError, DONE, FAILED, INTERRUPTED, diagnostics, fail, print_notice, progress, signals, usage,
 };
-use crate::engine::input_watch::InputWatch;
-use crate::engine::{self, EngineOptions};
 use crate::event::Nanos;
 use crate::event::time_resolution::DefaultZone;
-use crate::reading::request::{LogReadError, LogRequest, Period};
-use crate::reading::s3::Download;
+use crate::platform::desktop::{DesktopClient, DesktopLogs, UserFolders};
+use crate::reading::arguments::{Arguments, Subject};
+use crate::reading::inputs::{Input, Inputs, LineOptions};
+use crate::reading::{Completeness, Extent, LogRequest, Period, PlannedRead, ReadOptions, ReadOutcome};
 use crate::telemetry::{Progress, error_chain};
 
-/// Flags that select recorded logs.
+mod archives;
+pub(super) mod targets;
+
+/// Flags that select logs.
 #[derive(Clone, Debug, Default, Args)]
 pub struct InputFlags {
-    /// Files, directories, quoted globs, s3://BUCKET/PREFIX, deployment names or templates. `-` reads standard input.
-    #[arg(value_name = "FILE|DIR|NAME|-")]
+    /// Deployments, files, directories, quoted globs or s3://BUCKET/PREFIX; `-` reads standard input. A deployment is
+    /// a name, pattern, id, template, group or Compose service.
+    #[arg(value_name = "INPUT")]
     pub inputs: Vec<String>,
+    /// Read these inputs as files: text, NDJSON, container engine logs, exports of log services, zip or tar, also as
+    /// `.gz` or `.zst`.
+    #[arg(long, value_name = "PATH", num_args = 1..)]
+    pub file: Vec<String>,
     /// Read the logs of Claude Desktop, Claude Code, Cursor and VS Code on this computer.
     #[arg(long, conflicts_with = "name")]
     pub desktop: bool,
@@ -44,6 +50,12 @@ pub struct InputFlags {
     /// Read records up to this time.
     #[arg(long, value_name = "TIME")]
     pub until: Option<String>,
+    /// Read only records that match this expression, such as "level >= WARN and tool.duration > 1s".
+    #[arg(long = "where", value_name = "EXPR")]
+    pub where_: Option<String>,
+    /// Mask API keys, tokens and passwords with `*`, like the stage `redact: {}`. Conditions see the masked text.
+    #[arg(long)]
+    pub redact: bool,
     /// Read --since and --until, and show times, in UTC instead of local time.
     #[arg(long)]
     pub utc: bool,
@@ -65,7 +77,7 @@ pub struct InputFlags {
     /// Parse on this many threads. Default: one per core.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub threads: Option<u16>,
-    /// Suppress the progress bar.
+    /// Suppress the progress bar, the status line and notices about deployments.
     #[arg(long, short)]
     pub quiet: bool,
 }
@@ -74,53 +86,97 @@ fn parse_zone(text: &str) -> Result<DefaultZone, &'static str> {
     DefaultZone::parse(text).ok_or("unknown time zone; write local, +02:00 or a name such as Europe/Berlin")
 }
 
+/// Adapts the help of `--host` to a command that reads one backend.
+pub(super) fn one_host(arg: Arg) -> Arg {
+    arg.help(
+        "Container engine address: unix:///path, tcp://host:port or https://host:port. Default: DOCKER_HOST, the \
+         Docker context, CONTAINER_HOST, then the usual Docker and Podman sockets",
+    )
+}
+
+/// A command's needs that affect its inputs.
+pub(super) struct InputUse {
+    pub(super) extent: Extent,
+    /// Whether an empty selection is a failure. A check or a report that has read nothing must not pass.
+    pub(super) needs_records: bool,
+    /// Whether containers' starts and exits are records.
+    pub(super) has_events: bool,
+    /// The `read` setting of a `docker` source.
+    pub(super) read_mode: &'static str,
+}
+
+impl InputUse {
+    /// The needs of a command that reduces logs to a result.
+    const REPORT: InputUse =
+        InputUse { extent: Extent::ToEnd, needs_records: true, has_events: true, read_mode: "auto" };
+}
+
 impl InputFlags {
-    /// The period of `--since` and `--until`.
-    pub(super) fn period(&self, now: Nanos) -> Result<Period, CommandError> {
-        self.to_logs_args()
-            .to_period(LogsEnvironment { now, terminal: false })
-            .map_err(|message| usage(&message))?;
-        Ok(self.to_logs_args().bounds(now))
+    /// Sorts the arguments. A command about files reads a pipe or a redirected file if nothing is named.
+    pub(super) fn arguments(&self, subject: Subject) -> Arguments {
+        let mut arguments =
+            Arguments::classify(&self.inputs, &self.file, subject, self.engine.kind.is_cluster());
+        let is_unnamed = !self.names_recordings(&arguments) && !self.names_deployments(&arguments);
+        arguments.has_stdin |= subject == Subject::Files && is_unnamed && !std::io::stdin().is_terminal();
+        arguments
     }
 
-    /// The zone of the times that people read: that of `--zone`, or else the one in which `--since` is read.
+    /// Whether containers are read.
+    pub(super) fn names_deployments(&self, arguments: &Arguments) -> bool {
+        !self.selection.is_empty() || !arguments.targets.is_empty()
+    }
+
+    /// Whether anything but containers is read.
+    pub(super) fn names_recordings(&self, arguments: &Arguments) -> bool {
+        self.desktop || arguments.has_recordings()
+    }
+
+    /// The period of `--since` and `--until`. Says so if one of them is not read in the zone of `--zone`.
+    pub(super) fn period(&self, now: Nanos) -> Result<Period, CommandError> {
+        let period = Period::parse(self.since.as_deref(), self.until.as_deref(), now, self.utc);
+        let period = period.map_err(|message| usage(&message))?;
+
+        let own = if self.utc { DefaultZone::Fixed(0) } else { DefaultZone::local() };
+        for (flag, text, time) in
+            [("--since", &self.since, period.since), ("--until", &self.until, period.until)]
+        {
+            if let (Some(zone), Some(text), Some(time)) = (self.zone, text, time)
+                && zone.to_local(time) != own.to_local(time)
+                && is_time_without_zone(text)
+            {
+                let shown = zone.show(time).format("%Y-%m-%d %H:%M");
+                print_notice(&format!(
+                    "{flag} {text} is read in {own}, which is {shown} in {zone}; an offset after a date and time overrides that"
+                ));
+            }
+        }
+        Ok(period)
+    }
+
+    /// The zone of the times that people read: that of `--zone`, or else the one in which `--since` is read. `None`
+    /// is UTC.
     pub(super) fn shown_zone(&self) -> Option<DefaultZone> {
         self.zone.or_else(|| (!self.utc).then(DefaultZone::local))
     }
 
-    /// Whether containers are read.
-    pub(super) fn reads_deployments(&self) -> bool {
-        !self.selection.is_empty()
-            || self.inputs.iter().any(|input| input != "-" && !is_path(input, self.engine.kind.is_cluster()))
-    }
-
-    /// Whether standard input is read: if it is named, or is a pipe or file and nothing else is named.
-    pub(super) fn reads_stdin(&self) -> bool {
-        let is_default = self.inputs.is_empty() && !self.desktop && !self.reads_deployments();
-        self.inputs.iter().any(|input| input == "-") || is_default && !std::io::stdin().is_terminal()
-    }
-
     /// The inputs as the user has named them.
-    pub(super) fn describe(&self) -> String {
-        let named = self
-            .inputs
-            .iter()
-            .chain(&self.selection.label)
-            .chain(&self.selection.project)
-            .filter(|input| *input != "-");
+    pub(super) fn describe(&self, arguments: &Arguments) -> String {
+        let named =
+            self.inputs.iter().chain(&self.file).chain(&self.selection.label).chain(&self.selection.project);
         let others = [
             (self.selection.all, "all deployments"),
             (self.desktop, "desktop clients"),
-            (self.reads_stdin(), "standard input"),
+            (arguments.has_stdin, "standard input"),
         ];
         let others = others.into_iter().filter_map(|(is_read, name)| is_read.then_some(name));
-        Vec::from_iter(named.map(String::as_str).chain(others)).join(", ")
+        Vec::from_iter(named.map(String::as_str).filter(|input| *input != "-").chain(others)).join(", ")
     }
 
     /// Flags that read all of another path in the same way.
     pub(super) fn for_other_file(&self, path: String) -> InputFlags {
         InputFlags {
             inputs: vec![path],
+            file: Vec::new(),
             desktop: false,
             selection: SelectionFlags::default(),
             since: None,
@@ -129,148 +185,144 @@ impl InputFlags {
         }
     }
 
-    /// The flags of `mcpp logs` that apply to every input.
-    fn to_logs_args(&self) -> LogsArgs {
-        LogsArgs {
-            since: self.since.clone(),
-            until: self.until.clone(),
-            utc: self.utc,
+    /// The backend of a command that reads only one.
+    pub(super) fn one_backend(&self) -> Result<BackendFlags, CommandError> {
+        match &self.engine.host[..] {
+            [_, _, ..] => Err(usage("this command reads one container engine; give --host once")),
+            host => Ok(BackendFlags { host: host.first().cloned(), kind: self.engine.kind.clone() }),
+        }
+    }
+
+    pub(super) fn line_options(&self) -> LineOptions {
+        LineOptions {
             name: self.name.clone(),
             timezone: self.timezone.clone(),
             date_order: self.date_order.clone(),
-            no_unwrap: self.no_unwrap,
-            desktop: self.desktop,
-            ..LogsArgs::default()
+            keeps_envelopes: self.no_unwrap,
+            masks_secrets: self.redact,
         }
     }
 
-    /// Resolves the inputs. The request has no period; `period` only spares reading logs and objects outside it.
-    pub(super) fn request(&self, command: &'static str, period: Period) -> Result<Inputs, CommandError> {
-        let named = self.inputs.iter().filter(|input| *input != "-");
-        let (mut paths, targets): (Vec<_>, Vec<_>) =
-            named.cloned().partition(|input| is_path(input, self.engine.kind.is_cluster()));
-        let mut args = LogsArgs {
-            targets,
-            selection: self.selection.clone(),
-            engine: self.engine.clone(),
-            events: true,
-            strict: true,
-            ..self.to_logs_args()
-        };
-        let mut sources = Map::new();
-        if self.reads_deployments() {
-            sources = args.resolve_deployments(period.since)?;
+    /// Finds the deployments and desktop logs, and downloads the archives of `period`. If nothing is named, the error
+    /// lists the deployments.
+    pub(super) fn resolve(
+        &self,
+        arguments: &Arguments,
+        period: Period,
+        purpose: &InputUse,
+    ) -> Result<Inputs, CommandError> {
+        if purpose.extent == Extent::Follow && !arguments.archives.is_empty() {
+            return Err(usage("an archive in S3 cannot be followed; remove --follow"));
         }
-        let mut settings = self.name.as_ref().map_or(json!({}), |name| json!({ "deployment": name }));
-        if self.reads_stdin() {
-            sources.insert("stdin".to_owned(), json!({ "stdin": settings }));
+
+        let mut list = Vec::new();
+        if self.names_deployments(arguments) || !self.names_recordings(arguments) {
+            list = targets::resolve(self, &arguments.targets, purpose)?;
         }
-        let download = archives::fetch(&mut paths, period, self.quiet)?;
-        let of_clients = self.desktop.then(desktop::find_logs).transpose()?.unwrap_or_default();
-        paths.extend(of_clients.patterns.clone());
-        if !paths.is_empty() {
-            args.file = paths.iter().map(|path| to_pattern(path)).collect();
-            settings["paths"] = json!(args.file);
-            sources.insert("files".to_owned(), json!({ "file": settings }));
+        list.extend(self.resolve_recordings(arguments, period)?);
+        Ok(Inputs { list, lines: self.line_options() })
+    }
+
+    fn resolve_recordings(&self, arguments: &Arguments, period: Period) -> Result<Vec<Input>, CommandError> {
+        let mut list = Vec::from_iter(arguments.patterns.iter().cloned().map(Input::Files));
+        list.extend(arguments.has_stdin.then_some(Input::Stdin));
+        if self.desktop {
+            list.push(Input::Desktop(find_desktop_logs()?));
         }
-        if sources.is_empty() {
+        if !arguments.archives.is_empty() {
+            list.push(Input::Archive(archives::fetch(&arguments.archives, period, self.quiet)?));
+        }
+        Ok(list)
+    }
+
+    /// Requests the records that match `--where`, to the current end of the inputs. The request has no period;
+    /// `period` only spares reading logs and objects outside it.
+    pub(super) fn request(
+        &self,
+        command: &'static str,
+        arguments: &Arguments,
+        period: Period,
+    ) -> Result<LogRequest, CommandError> {
+        if !self.names_recordings(arguments) && !self.names_deployments(arguments) {
             return Err(usage("nothing to read; name a file, a directory or a deployment, or use --all"));
         }
-        let mut request = LogRequest::from_sources(command, Value::Object(sources), args.parse_settings())
-            .stages(desktop::to_stages(&of_clients, false));
-        args.add_flag_sources(request.flags());
-        Ok(Inputs {
-            request,
-            fields: Vec::new(),
-            lacks_engine: !args.skipped_engines.is_empty(),
-            _download: download,
-        })
+        Ok(self.to_request(self.resolve(arguments, period, &InputUse::REPORT)?, command, period))
+    }
+
+    /// Like [`InputFlags::request`], for resolved inputs.
+    pub(super) fn to_request(&self, inputs: Inputs, command: &'static str, period: Period) -> LogRequest {
+        let mut request = inputs.into_request(command, period.since, Extent::ToEnd);
+        self.engine.host.iter().for_each(|host| request.flags().add("--host", host));
+        request.matching(self.where_.as_deref())
+    }
+
+    /// Checks a request and prints its warnings. An invalid flag fails here, before anything is read.
+    pub(super) fn check(&self, request: LogRequest) -> Result<PlannedRead, CommandError> {
+        let mut read = request.check()?;
+        diagnostics::print_report(&read.warnings);
+        read.plan.run.lanes = self.threads.map(usize::from).or(read.plan.run.lanes);
+        Ok(read)
     }
 }
 
-/// Resolved inputs.
-pub(super) struct Inputs {
-    /// The pipeline, to which the command adds its stages and sinks.
-    pub(super) request: LogRequest,
-    /// The fields of records that the command reads.
-    pub(super) fields: Vec<String>,
-    /// Whether one of several container engines is unreachable.
-    lacks_engine: bool,
-    /// Keeps the files of archives until they are read.
-    _download: Option<Download>,
+/// Whether the value of `--since` or `--until` is a date or a time of day without a zone.
+fn is_time_without_zone(text: &str) -> bool {
+    let after_date = text.get("2026-01-27".len()..).unwrap_or_default();
+    text.contains([':', '-']) && !after_date.contains(['Z', 'z', '+', '-'])
 }
 
-/// How reading ended.
-#[derive(Clone, Debug)]
-pub(super) struct ReadOutcome {
-    /// The logs whose format was not understood.
-    pub(super) unknown_logs: Vec<String>,
-    /// [`DONE`]; [`FAILED`] if an input was not read to its end; or [`INTERRUPTED`].
-    pub(super) code: u8,
-    /// The gaps that the readers found.
-    pub(super) gaps: u64,
-    /// Whether an export is known to lack records.
-    pub(super) is_incomplete: bool,
+fn find_desktop_logs() -> Result<DesktopLogs, CommandError> {
+    let logs = UserFolders::current().logs();
+    if logs.patterns.is_empty() {
+        let clients = DesktopClient::NAMES;
+        return Err(fail(&format!("no logs of {clients} in this user's folders; name the files instead")));
+    }
+    Ok(logs)
 }
 
-/// Reads inputs with a progress bar. The first Ctrl-C ends the reading, and the second the process.
+/// Reads to the end with a progress bar, and prints the reasons why the result may be incomplete. The first Ctrl-C ends the
+/// reading, and the second the process.
 pub(super) struct InputReader {
     /// Ends the reading early.
     pub(super) stop: watch::Sender<bool>,
     caught: signals::CaughtSignal,
-    flags: InputFlags,
 }
 
 impl InputReader {
     /// Starts to listen for signals.
-    pub(super) fn new(flags: &InputFlags) -> Result<InputReader, CommandError> {
+    pub(super) fn new() -> Result<InputReader, CommandError> {
         let stop = watch::Sender::new(false);
-        Ok(InputReader { caught: signals::listen(stop.clone(), INTERRUPTED)?, stop, flags: flags.clone() })
+        Ok(InputReader { caught: signals::listen(stop.clone(), INTERRUPTED)?, stop })
     }
 
-    /// Runs the request to the end of its inputs. An invalid flag fails before anything is read.
-    pub(super) fn read(&self, inputs: Inputs) -> Result<ReadOutcome, CommandError> {
-        let (mut plan, warnings) = inputs.request.into_plan().map_err(|error| match error {
-            LogReadError::Invalid(findings) => {
-                check::print_report(&findings);
-                CommandError::reported(USAGE)
-            }
-            other => fail(&error_chain(&other)),
-        })?;
-        check::print_report(&warnings);
-        plan.run.lanes = self.flags.threads.map(usize::from);
+    /// Runs a read of the inputs in `flags`. Also returns [`DONE`]; [`FAILED`] if an input was not read to its end; or
+    /// [`INTERRUPTED`].
+    pub(super) fn read(
+        &self,
+        flags: &InputFlags,
+        read: PlannedRead,
+    ) -> Result<(ReadOutcome, u8), CommandError> {
+        let has_deployments = read.reads_deployments();
         let progress = Arc::new(Progress::default());
-        let bar = (!self.flags.quiet).then(|| progress::show(vec![progress.clone()]));
-        let watch = Arc::new(InputWatch::new(&inputs.fields));
-        let options = EngineOptions {
-            exports: self.flags.to_logs_args().export_options(),
-            input_watch: Some(watch.clone()),
-            once: true,
-            fail_fast: true,
-            splits_exports: true,
-            progress: progress.clone(),
-            ..EngineOptions::default()
-        };
-        let result = engine::run(plan, options, &self.stop);
+        let bar = (!flags.quiet).then(|| progress::show(vec![progress.clone()]));
+        let result =
+            read.run(ReadOptions { explains_input: true, progress, ..ReadOptions::default() }, &self.stop);
         drop(bar);
         let outcome = result.map_err(|error| fail(&error_chain(&error)))?;
-        if !self.caught.any() && !self.flags.reads_deployments() {
-            explain_empty_period(&progress, self.flags.since.as_deref(), self.flags.until.as_deref());
+
+        let mut code = INTERRUPTED;
+        if !self.caught.any() {
+            if !has_deployments {
+                explain_empty_period(&outcome.progress, flags.since.as_deref(), flags.until.as_deref());
+            }
+            report(&outcome.run);
+            code = if outcome.completeness() == Completeness::Whole { DONE } else { FAILED };
         }
-        let code = match self.caught.any() {
-            true => INTERRUPTED,
-            false if report(&outcome) != DONE || outcome.unreadable > 0 || inputs.lacks_engine => FAILED,
-            false => DONE,
-        };
-        if code == FAILED && progress.records.get() == 0 {
-            // A result would show an unknown count as 0.
+        if code == FAILED && outcome.is_empty() {
             return Err(CommandError::reported(FAILED));
         }
-        Ok(ReadOutcome {
-            unknown_logs: explain_input(&watch, &progress),
-            code,
-            gaps: progress.read.gaps.get(),
-            is_incomplete: progress.incomplete_exports.get() > 0,
-        })
+
+        outcome.notes().iter().for_each(|note| print_notice(note));
+        Ok((outcome, code))
     }
 }

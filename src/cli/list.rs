@@ -47,7 +47,7 @@ pub struct ListArgs {
     #[arg(long)]
     pub status: bool,
     /// Output format.
-    #[arg(long, value_enum, default_value = "table")]
+    #[arg(long, value_enum, default_value = "text")]
     pub format: DeploymentFormat,
     /// When to use colours; auto checks the terminal, NO_COLOR and CLICOLOR_FORCE.
     #[arg(long, value_enum, default_value = "auto")]
@@ -64,7 +64,7 @@ pub struct ListDeploymentsArgs {
     #[arg(long, hide = true)]
     pub all: bool,
     /// Output format.
-    #[arg(long, value_enum, default_value = "table")]
+    #[arg(long, value_enum, default_value = "text")]
     pub format: DeploymentFormat,
     #[command(flatten)]
     engine: BackendFlags,
@@ -102,7 +102,7 @@ async fn list(args: &ListArgs) -> CommandResult {
         &engines,
         &args.selection.to_selection(&args.targets),
         "list",
-        args.format == DeploymentFormat::Table,
+        args.format == DeploymentFormat::Text,
     )
     .await?;
     if args.status {
@@ -115,7 +115,7 @@ async fn list(args: &ListArgs) -> CommandResult {
     }
     let text = match args.format {
         DeploymentFormat::Json => to_json(&json_output::list(&all)),
-        DeploymentFormat::Table => to_table(&all, has_colour(args.color)),
+        DeploymentFormat::Text => to_table(&all, has_colour(args.color)),
     };
     Ok(print_result(&text, &engines))
 }

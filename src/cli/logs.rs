@@ -10,30 +10,25 @@ use clap::{Args, ValueEnum};
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
-use super::deployments::engines::EngineSetFlags;
-use super::deployments::selection::SelectionFlags;
-use super::input_paths::take_log_paths;
-use super::run_report::{explain_empty_period, explain_input, fields_of, report};
+use super::inputs::targets::waiting_message;
+use super::inputs::{InputFlags, InputUse};
+use super::run_report::{explain_empty_period, report};
 use super::terminal::ColorFlag;
 use super::{
-    CommandError, CommandResult, DONE, FAILED, INTERRUPTED, MATCHED, USAGE, check, fail, progress, signals,
+    CommandError, CommandResult, DONE, FAILED, INTERRUPTED, MATCHED, fail, print_notice, progress, signals,
     usage,
 };
-use super::{archives, desktop};
 use crate::config::flag_sources::{Condition, FlagSources};
-use crate::config::units::{self, Interval};
+use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
-use crate::engine::input_watch::InputWatch;
-use crate::engine::{self, EngineOptions};
-use crate::event::time_resolution::DefaultZone;
+use crate::engine::RunOutcome;
+use crate::event::field::exported_as;
 use crate::event::{Level, Nanos, time, unix_now};
-use crate::input::ExportOptions;
-use crate::plan::{self, Plan};
-use crate::platform::desktop::DesktopLogs;
-use crate::platform::select::Selection;
-use crate::reading::request::Period;
+use crate::expr::fields_of;
+use crate::reading::arguments::Subject;
+use crate::reading::inputs::Inputs;
+use crate::reading::{Completeness, Extent, LogRequest, Period, ReadOptions, SinkErrors};
 use crate::stages::filter::Filter;
-use crate::stages::parse::DateOrder;
 use crate::telemetry::{Progress, error_chain};
 
 mod event_context;
@@ -44,7 +39,6 @@ mod hosts;
 mod seek;
 pub(super) mod stdout_closed;
 mod tail_context;
-mod targets;
 mod until;
 
 /// Default number of records shown on a terminal.
@@ -82,22 +76,15 @@ const LINES_AND_FAILURES: &str = "(not event.kind == \"tool_call\") or exists(to
 /// Arguments of `mcpp logs`.
 #[derive(Clone, Debug, Default, Args)]
 #[command(after_help = EXAMPLES, mut_arg("kube_context", |arg| arg.visible_alias(None)))]
+#[command(mut_arg("until", |arg| arg.help("Read records up to this time. With --follow, exit once they have been shown")))]
+#[command(mut_arg("zone", |arg| arg.help("Show times in this time zone: +02:00, Europe/Berlin")))]
 pub struct LogsArgs {
-    /// Deployment names, patterns, ids, templates, groups, files or s3://BUCKET/PREFIX. `-` reads standard input.
-    #[arg(value_name = "TARGET")]
-    pub targets: Vec<String>,
+    /// The logs to read.
+    #[command(flatten)]
+    pub input: InputFlags,
     /// Follow new records, including those of new deployments.
     #[arg(long, short)]
     pub follow: bool,
-    /// Deployment selection.
-    #[command(flatten)]
-    pub selection: SelectionFlags,
-    /// Container engine selection.
-    #[command(flatten)]
-    pub engine: EngineSetFlags,
-    /// Indices of the unreachable container engines that are not read.
-    #[arg(skip)]
-    pub skipped_engines: Vec<usize>,
     /// Read container logs from files if possible (auto), only from files, or only through the API.
     #[arg(long, value_enum, default_value = "auto", hide_short_help = true)]
     pub read: ReadMode,
@@ -105,29 +92,10 @@ pub struct LogsArgs {
     /// and the log lines around them.
     #[arg(long)]
     pub events: bool,
-    /// Read these files: text, NDJSON, container engine logs, exports of log services, zip or tar, also as `.gz` or
-    /// `.zst`. Quote globs.
-    #[arg(long, value_name = "PATH", num_args = 1..)]
-    pub file: Vec<String>,
-    /// Read the logs of Claude Desktop, Claude Code, Cursor and VS Code on this computer.
-    #[arg(long, conflicts_with_all = ["targets", "all", "name"])]
-    pub desktop: bool,
-    /// The logs that `--desktop` has found.
-    #[arg(skip)]
-    pub desktop_logs: DesktopLogs,
     /// Show only records whose level or message matches this regular expression, such as "ERROR|WARN". Failed tool
     /// calls count as ERROR.
     #[arg(long, value_name = "REGEX")]
     pub filter: Option<String>,
-    /// Show only records that match this expression, such as "level >= WARN and tool.duration > 1s".
-    #[arg(long = "where", value_name = "EXPR")]
-    pub where_: Option<String>,
-    /// Show records since this time: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z.
-    #[arg(long, value_name = "TIME")]
-    pub since: Option<String>,
-    /// Show records up to this time. With --follow, exit once they have been shown.
-    #[arg(long, value_name = "TIME")]
-    pub until: Option<String>,
     /// Show only the last N matching records, plus their -A, -B and -C context, or `all`.
     #[arg(long, short = 'n', visible_alias = "lines", value_name = "N", value_parser = TailCount::parse, allow_negative_numbers = true)]
     pub tail: Option<TailCount>,
@@ -159,15 +127,12 @@ pub struct LogsArgs {
     /// Show N records before and after each match. With --backend kubernetes, a name is that of --kube-context.
     #[arg(short = 'C', long = "context", value_name = "N")]
     pub context: Vec<String>,
-    /// Output format; auto is plain text, with colours on a terminal.
-    #[arg(long, value_enum, default_value = "auto")]
+    /// Output format.
+    #[arg(long, value_enum, default_value = "text")]
     pub format: LogFormat,
     /// Show full timestamps with date and nanoseconds; prefix raw records with the container engine's timestamp.
     #[arg(long, short = 't')]
     pub timestamps: bool,
-    /// Show times in UTC instead of local time.
-    #[arg(long)]
-    pub utc: bool,
     /// When to use colours; auto checks the terminal, NO_COLOR and CLICOLOR_FORCE.
     #[arg(long, value_enum, default_value = "auto")]
     pub color: ColorFlag,
@@ -177,9 +142,6 @@ pub struct LogsArgs {
     /// Write to this file instead of standard output.
     #[arg(long, short, value_name = "FILE")]
     pub output: Option<PathBuf>,
-    /// Mask API keys, tokens and passwords with `*`, like the stage `redact: {}`. Filters match the masked text.
-    #[arg(long)]
-    pub redact: bool,
     /// Send records to this HTTP server instead, as NDJSON batches with retries: https://host/path. Add --redact to
     /// mask secrets first.
     #[arg(long, value_name = "URL")]
@@ -191,18 +153,6 @@ pub struct LogsArgs {
     /// Retry a failing server for this long. With --follow, retries never stop.
     #[arg(long, value_name = "DURATION", default_value = forward::RETRY_FOR, hide_short_help = true)]
     pub retry_for: String,
-    /// Use this deployment name for lines that have none.
-    #[arg(long = "as", value_name = "NAME")]
-    pub name: Option<String>,
-    /// Assume this time zone for timestamps without one: UTC, +02:00, Europe/Berlin.
-    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
-    pub timezone: Option<String>,
-    /// Read dates such as 03/04/2026 in this order of day, month and year.
-    #[arg(long, value_name = "ORDER", value_parser = ["dmy", "mdy", "ymd"], hide_short_help = true)]
-    pub date_order: Option<String>,
-    /// Read a log service's export as it is, instead of the lines in it.
-    #[arg(long, hide_short_help = true)]
-    pub no_unwrap: bool,
     /// With --follow, delay new records this long to order them across deployments.
     #[arg(long, value_name = "DURATION", default_value = REORDER, hide_short_help = true)]
     pub reorder: String,
@@ -213,9 +163,6 @@ pub struct LogsArgs {
     /// Exit with 1 if any input is unreadable, not only if all are.
     #[arg(long)]
     pub strict: bool,
-    /// Suppress progress, status and deployment notices on stderr.
-    #[arg(long, short)]
-    pub quiet: bool,
 }
 
 /// Output format for records.
@@ -223,10 +170,13 @@ pub struct LogsArgs {
 pub enum LogFormat {
     /// Human-readable text.
     #[default]
-    Auto,
+    #[value(aliases = ["auto", "table", "human"])]
+    Text,
     /// NDJSON: one object per record.
+    #[value(aliases = ["ndjson", "jsonl"])]
     Json,
-    /// Human-readable text without colours.
+    /// `text` with `--color never`.
+    #[value(hide = true)]
     Plain,
     /// The original text.
     Raw,
@@ -253,14 +203,6 @@ impl ReadMode {
             ReadMode::Api => "api",
         }
     }
-}
-
-/// The input that records are read from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LogInput {
-    Stdin,
-    Files,
-    Engine,
 }
 
 /// How many records are shown.
@@ -325,7 +267,7 @@ impl LogsArgs {
     /// Whether the output is limited to the last [`DEFAULT_TAIL`] records because no flag sets a range. Never true for
     /// standard input, which may not end.
     pub fn uses_default_tail(&self, env: LogsEnvironment) -> bool {
-        let has_range = self.since.is_some() || self.until.is_some() || self.tail.is_some();
+        let has_range = self.input.since.is_some() || self.input.until.is_some() || self.tail.is_some();
         env.terminal && self.writes_to_stdout() && !has_range && !self.is_piped()
     }
 
@@ -334,7 +276,7 @@ impl LogsArgs {
         self.tools == ToolDetail::Auto
             && env.terminal
             && self.writes_to_stdout()
-            && matches!(self.format, LogFormat::Auto | LogFormat::Plain)
+            && matches!(self.format, LogFormat::Text | LogFormat::Plain)
             && self.context_counts() == (0, 0)
             && self.fail_on.is_none()
     }
@@ -360,12 +302,12 @@ impl LogsArgs {
         let Some(name) = self.context.iter().rfind(|value| value.parse::<usize>().is_err()) else {
             return Ok(());
         };
-        if !self.engine.kind.is_cluster() {
+        if !self.input.engine.kind.is_cluster() {
             return Err(usage(&format!(
                 "--context: '{name}' is no number; for a cluster of that name, add --backend kubernetes"
             )));
         }
-        self.engine.kind.kube_context = Some(name.clone());
+        self.input.engine.kind.kube_context = Some(name.clone());
         Ok(())
     }
 
@@ -385,167 +327,72 @@ impl LogsArgs {
 
     /// Whether standard input is read.
     fn is_piped(&self) -> bool {
-        self.targets.iter().any(|target| target == "-")
+        self.input.inputs.iter().chain(&self.input.file).any(|input| input == "-")
     }
 
-    /// Translates the flags to a pipeline, along with their original text for diagnostics. The error is a usage
-    /// message.
-    pub fn to_pipeline(&self, env: LogsEnvironment) -> Result<(Value, FlagSources), String> {
-        let mut flags = FlagSources::default();
-        self.add_flag_sources(&mut flags);
-        let mut stages = vec![json!({ "parse": self.parse_settings() }), json!({ "extract": "tools" })];
-        stages.extend(desktop::to_stages(&self.desktop_logs, self.follow));
-        if self.redact {
-            stages.push(json!({ "redact": {} }));
+    /// Whether the exit code must show that an input was not read.
+    fn is_check(&self) -> bool {
+        self.strict || self.fail_on.is_some()
+    }
+
+    fn extent(&self) -> Extent {
+        if self.follow { Extent::Follow } else { Extent::ToEnd }
+    }
+
+    /// The period of `--since` and `--until`. Fails if there is nothing to follow in it.
+    fn period(&self, env: LogsEnvironment) -> Result<Period, CommandError> {
+        let period = self.input.period(env.now)?;
+        match period.until.zip(self.input.until.as_ref()) {
+            Some((end, until)) if self.follow && end <= env.now => Err(usage(&format!(
+                "--until {until} is in the past ({}): there is nothing to follow; remove --follow",
+                time::to_rfc3339(end)
+            ))),
+            _ => Ok(period),
         }
-        if let Some(period) = self.to_period(env)? {
-            stages.push(json!({ "period": period }));
-        }
+    }
+
+    /// The fields that `--where` and `--fail-on` read.
+    fn condition_fields(&self) -> impl Iterator<Item = String> {
+        self.input.where_.iter().chain(&self.fail_on).flat_map(|condition| fields_of(condition))
+    }
+
+    /// Translates the flags to a request for the records of `inputs`. The error is a usage message.
+    fn to_request(&self, inputs: Inputs, period: Period, env: LogsEnvironment) -> Result<LogRequest, String> {
+        let shutdown = if self.to.is_some() && !self.follow { forward::SHUTDOWN_TIMEOUT } else { "20s" };
+        let request = inputs.into_request("logs", period.since, self.extent());
+        let mut request =
+            request.within(period).shutdown_timeout(shutdown).reads_fields(self.condition_fields());
+        self.add_flag_sources(request.flags());
+
         let mut output = match &self.to {
             Some(url) => self.to_http(url)?,
             None => self.to_sink(env),
         };
-        let mut filter = self.to_filter(&mut flags)?;
+        let filter = self.to_filter(request.flags())?;
         let lines = if self.filter.is_some() { LINES_AND_FAILURES } else { LINES };
         let lines = self.hides_call_events(env).then(|| json!({ "where": lines }));
-        let filter = lines.into_iter().chain(filter.take()).map(|filter| json!({ "filter": filter }));
-        let mut sinks = json!({});
-        if let Some(expression) = &self.fail_on {
-            output["stages"] = filter.collect();
-            sinks[fail_on::SINK] = fail_on::to_sink(expression);
-        } else {
-            stages.extend(filter);
-        }
-        sinks[OUTPUT] = output;
-        let pipeline = json!({
-            "name": "logs",
-            "shutdown": if self.to.is_some() && !self.follow { forward::SHUTDOWN_TIMEOUT } else { "20s" },
-            "sources": hosts::to_sources(self, self.to_source(env)?),
-            "stages": stages,
-            "sinks": sinks,
-        });
-        Ok((pipeline, flags))
-    }
+        let filters = lines.into_iter().chain(filter).map(|filter| json!({ "filter": filter }));
 
-    /// Returns the input that the flags select. The error is a usage message.
-    fn input(&self) -> Result<LogInput, String> {
-        let dash = self.is_piped();
-        let engine = !self.selection.is_empty() || self.targets.iter().any(|target| target != "-");
-        match (dash, !self.file.is_empty(), engine) {
-            (true, true, _) => Err("`-` and --file cannot be read together".to_owned()),
-            (true, _, true) => Err("`-` and deployments cannot be read together".to_owned()),
-            (_, true, true) => Err("--file and deployments cannot be read together".to_owned()),
-            (true, ..) => Ok(LogInput::Stdin),
-            (_, true, _) => Ok(LogInput::Files),
-            _ => Ok(LogInput::Engine),
-        }
-    }
-
-    /// Builds the settings of `parse`.
-    pub(super) fn parse_settings(&self) -> Value {
-        // The editors log local times.
-        let timezone = self.timezone.clone().or_else(|| self.desktop.then(|| "local".to_owned()));
-        if timezone.is_none() && self.date_order.is_none() {
-            return json!("auto");
-        }
-        let mut settings = json!({ "format": "auto" });
-        for (name, value) in [("timezone", &timezone), ("date_order", &self.date_order)] {
-            if let Some(value) = value {
-                settings[name] = json!(value);
+        let request = match &self.fail_on {
+            Some(expression) => {
+                output["stages"] = filters.collect();
+                request.sink(fail_on::SINK, fail_on::to_sink(expression))
             }
-        }
-        settings
-    }
-
-    /// How the sources unwrap exports.
-    pub(super) fn export_options(&self) -> Option<ExportOptions> {
-        let order = serde_json::from_value::<DateOrder>(json!(self.date_order)).ok();
-        let zone = self.timezone.as_deref().and_then(DefaultZone::parse);
-        (!self.no_unwrap).then_some(ExportOptions { zone, date_orders: order.map(DateOrder::to_orders) })
-    }
-
-    fn to_source(&self, env: LogsEnvironment) -> Result<Value, String> {
-        let mut settings = Map::new();
-        if let Some(name) = &self.name {
-            settings.insert("deployment".to_owned(), json!(name));
-        }
-        match self.input()? {
-            LogInput::Stdin => Ok(json!({ "stdin": settings })),
-            LogInput::Files => {
-                settings.insert("paths".to_owned(), json!(self.file));
-                Ok(json!({ "file": settings }))
-            }
-            LogInput::Engine => {
-                let mut settings = self.to_docker();
-                if let Some(since) = &self.since {
-                    let when = units::parse_time_bound(since, env.now, self.utc)?;
-                    settings.insert("since".to_owned(), json!(time::to_rfc3339(when)));
-                }
-                Ok(json!({ "docker": settings }))
-            }
-        }
-    }
-
-    /// Resolves the targets, and returns one source per reachable container engine.
-    pub(super) fn resolve_deployments(
-        &mut self,
-        since: Option<Nanos>,
-    ) -> Result<Map<String, Value>, CommandError> {
-        self.engine.check()?;
-        targets::resolve(self)?;
-        let mut settings = self.to_docker();
-        settings.extend(since.map(|since| ("since".to_owned(), json!(time::to_rfc3339(since)))));
-        Ok(hosts::to_sources(self, json!({ "docker": settings })))
+            None => request.stages(filters),
+        };
+        Ok(request.sink(OUTPUT, output))
     }
 
     /// Whether to hide emitted tool call events. They are kept if a flag refers to tools, and in exports, which may be
     /// counted later.
     fn hides_call_events(&self, env: LogsEnvironment) -> bool {
-        let mentions_tools = |expression: &Option<String>| {
-            let names = super::run_report::fields_of(expression.as_deref());
-            names.iter().any(|name| name.starts_with("tool.") || name == "event.kind")
-        };
+        let is_of_tools =
+            |name: String| name.starts_with("tool.") || name == "event.kind" || exported_as(&name).is_some();
         let exports = self.to.is_some() || self.format == LogFormat::Json && self.tail_limit(env).is_none();
         !(exports
             || self.tools != ToolDetail::Off
             || self.tool.is_some()
-            || mentions_tools(&self.where_)
-            || mentions_tools(&self.fail_on))
-    }
-
-    /// The times of `--since` and `--until`, as far as they are valid.
-    pub(super) fn bounds(&self, now: Nanos) -> Period {
-        let read = |text: &Option<String>| units::parse_time_bound(text.as_ref()?, now, self.utc).ok();
-        Period { since: read(&self.since), until: read(&self.until) }
-    }
-
-    /// Translates `--since` and `--until` to `period` settings. Fails if either is invalid or the range is empty.
-    pub(super) fn to_period(&self, env: LogsEnvironment) -> Result<Option<Value>, String> {
-        let read = |text: &Option<String>| match text {
-            Some(text) => {
-                units::parse_time_bound(text, env.now, self.utc).map(|when| Some((when, text.clone())))
-            }
-            None => Ok(None),
-        };
-        let (since, until) = (read(&self.since)?, read(&self.until)?);
-        if let (Some((from, since)), Some((to, until))) = (&since, &until)
-            && from >= to
-        {
-            return Err(format!("--since {since} is not before --until {until}: the range is empty"));
-        }
-        if let Some((to, until)) = until.as_ref().filter(|(to, _)| self.follow && *to <= env.now) {
-            let to = time::to_rfc3339(*to);
-            return Err(format!(
-                "--until {until} is in the past ({to}): there is nothing to follow; remove --follow"
-            ));
-        }
-        let mut period = Map::new();
-        for (key, when) in [("since", since), ("until", until)] {
-            if let Some((when, _)) = when {
-                period.insert(key.to_owned(), json!(time::to_rfc3339(when)));
-            }
-        }
-        Ok((!period.is_empty()).then_some(Value::Object(period)))
+            || self.condition_fields().any(is_of_tools))
     }
 
     /// Translates the remaining flags to `filter` settings and records their text in `flags`.
@@ -604,21 +451,19 @@ impl LogsArgs {
         if self.tools != ToolDetail::Off {
             conditions.push(("--tools", "", TOOL_EVENTS.to_owned()));
         }
-        if let Some(expression) = &self.where_ {
+        if let Some(expression) = &self.input.where_ {
             conditions.push(("--where", expression, format!("({expression})")));
         }
         Ok(conditions)
     }
 
     /// Records the flag values that appear verbatim in the pipeline.
-    pub(super) fn add_flag_sources(&self, flags: &mut FlagSources) {
+    fn add_flag_sources(&self, flags: &mut FlagSources) {
         let single = [
             ("--filter", &self.filter),
             ("--grep", &self.grep),
             ("--exclude", &self.exclude),
             ("--fail-on", &self.fail_on),
-            ("--timezone", &self.timezone),
-            ("--as", &self.name),
         ];
         for (flag, text) in single {
             if let Some(text) = text {
@@ -628,8 +473,7 @@ impl LogsArgs {
         if let Some(path) = &self.output {
             flags.add("--output", &path.to_string_lossy());
         }
-        self.engine.host.iter().for_each(|host| flags.add("--host", host));
-        self.file.iter().for_each(|path| flags.add("--file", path));
+        self.input.engine.host.iter().for_each(|host| flags.add("--host", host));
         // Either may hold a password.
         if let Some(url) = &self.to {
             flags.add_hidden("--to", url, "");
@@ -645,7 +489,7 @@ impl LogsArgs {
     fn to_sink(&self, env: LogsEnvironment) -> Value {
         let format = match self.format {
             _ if self.shows_call_lines(env) => "calls",
-            LogFormat::Auto | LogFormat::Plain => "human",
+            LogFormat::Text | LogFormat::Plain => "text",
             LogFormat::Json => "json",
             LogFormat::Raw => "raw",
         };
@@ -656,8 +500,11 @@ impl LogsArgs {
             (ColorFlag::Auto, _) => "auto",
         };
         let mut console = json!({
-            "format": format, "color": color, "utc": self.utc, "order": "time", "timestamps": self.timestamps,
+            "format": format, "color": color, "utc": self.input.utc, "order": "time", "timestamps": self.timestamps,
         });
+        if let Some(zone) = self.input.zone {
+            console["zone"] = json!(zone.to_string());
+        }
         if self.follow {
             console["window"] = json!(self.reorder);
         }
@@ -665,7 +512,7 @@ impl LogsArgs {
             console["tail"] = json!(last);
         }
         // A check that has an end must reach it.
-        if self.fail_on.is_some() && (!self.follow || self.until.is_some()) {
+        if self.fail_on.is_some() && (!self.follow || self.input.until.is_some()) {
             console["ignore_closed"] = json!(true);
         }
         if let Some(path) = &self.output {
@@ -704,41 +551,11 @@ impl LogsArgs {
         }))
     }
 
-    fn to_selection(&self) -> Selection {
-        Selection { allow_unmatched_globs: self.follow, ..self.selection.to_named(&self.targets) }
-    }
-
-    /// Builds the `docker` source settings for the selected containers.
-    fn to_docker(&self) -> Map<String, Value> {
-        let mut settings = Map::new();
-        let mut put = |key: &str, value: Value| drop(settings.insert(key.to_owned(), value));
-        put("all", json!(self.selection.all));
-        put("targets", json!(self.targets));
-        put("labels", json!(self.selection.label));
-        put("projects", json!(self.selection.project));
-        put("events", json!(self.events));
-        put("read", json!(self.read.as_str()));
-        settings
-    }
-
     /// Returns `--until` plus the reorder window, or `None` if the run has no end time.
-    fn ends_at(&self, env: LogsEnvironment) -> Option<Nanos> {
-        let until = self.until.as_ref().filter(|_| self.follow)?;
-        let until = units::parse_time_bound(until, env.now, self.utc).ok()?;
+    fn ends_at(&self, period: Period) -> Option<Nanos> {
+        let until = period.until.filter(|_| self.follow)?;
         let Interval(reorder) = Interval::parse(&self.reorder).ok()?;
         Some(until.saturating_add(i64::try_from(reorder.as_nanos()).unwrap_or(i64::MAX)))
-    }
-
-    /// Returns the message shown once no deployment is left to follow.
-    fn waiting_message(&self) -> &'static str {
-        let is_id = |target: &String| target.starts_with("id:");
-        if self.selection.all || self.targets.is_empty() {
-            "waiting for new deployments; press Ctrl-C to exit"
-        } else if self.targets.iter().all(is_id) {
-            "no other container can have that id; press Ctrl-C to exit"
-        } else {
-            "waiting for a new container of that name; press Ctrl-C to exit"
-        }
     }
 }
 
@@ -750,49 +567,114 @@ pub fn run(args: &LogsArgs) -> CommandResult {
     }
     let mut args = args.clone();
     args.take_cluster_context()?;
-    if args.desktop {
-        args.desktop_logs = desktop::find_logs()?;
-        args.file.extend(args.desktop_logs.patterns.clone());
-    }
-    args.file.extend(args.targets.extract_if(.., |target| archives::is_archive(target)));
-    let is_cluster = args.engine.kind.is_cluster();
-    args.file.extend(take_log_paths(&mut args.targets, is_cluster));
-    if args.follow && args.file.iter().any(|path| archives::is_archive(path)) {
-        return Err(usage("an archive in S3 cannot be followed; remove --follow"));
-    }
-    let input = args.input().map_err(|message| usage(&message))?;
+
+    // Report usage errors before contacting a container engine.
     for (flag, value) in [("--reorder", &args.reorder), ("--retry-for", &args.retry_for)] {
         Interval::parse(value).map_err(|message| usage(&format!("{flag}: {message}")))?;
     }
-    args.engine.check()?;
-    // Report usage errors before contacting a container engine.
-    args.to_pipeline(env).map_err(|message| usage(&message))?;
-    if matches!(input, LogInput::Engine) {
-        targets::resolve(&mut args)?;
-    }
-    let period = args.bounds(env.now);
-    let _download = archives::fetch(&mut args.file, period, args.quiet)?;
-    let (pipeline, flags) = args.to_pipeline(env).map_err(|message| usage(&message))?;
-    run_pipeline(&args, env, &pipeline, flags)
+    args.input.engine.check()?;
+    let period = args.period(env)?;
+    args.to_request(Inputs::default(), period, env).map_err(|message| usage(&message))?;
+
+    let purpose = InputUse {
+        extent: args.extent(),
+        needs_records: args.is_check(),
+        has_events: args.events,
+        read_mode: args.read.as_str(),
+    };
+    let inputs = args.input.resolve(&args.input.arguments(Subject::Deployments), period, &purpose)?;
+    show(&args, inputs, period, env)
 }
 
-fn run_pipeline(
-    args: &LogsArgs,
-    env: LogsEnvironment,
-    pipeline: &Value,
-    flags: FlagSources,
-) -> CommandResult {
-    let checked = Plan::from_flags("logs", pipeline, flags, &plan::CheckOptions::default());
-    check::print_report(&checked.report);
-    let mut plan = checked.plan.ok_or(CommandError::reported(USAGE))?;
-    fail_on::reject_findings(&checked.report)?;
+fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -> CommandResult {
+    let flags = &args.input;
+    let host_names = inputs.host_names();
+    let waiting = waiting_message(flags.selection.all, &inputs.targets());
+    let request = args.to_request(inputs, period, env).map_err(|message| usage(&message))?;
+
+    let stop = watch::Sender::new(false);
+    let progress = Arc::new(Progress::default());
+    let backlog_limit = seek::backlog_limit(args, env, &request, period, &progress, stop.subscribe());
+    let mut read = flags.check(request)?;
+    fail_on::reject_findings(&read.warnings)?;
     if args.shows_event_context() {
-        event_context::filter_after_merge(args, env, &mut plan);
+        event_context::filter_after_merge(args, env, &mut read.plan);
     } else if args.tail_limit(env).is_some() {
-        tail_context::count_only_matches(args, &mut plan);
+        tail_context::count_only_matches(args, &mut read.plan);
     }
-    hosts::name_records(args, &mut plan);
-    let uses_default_tail = args.uses_default_tail(env);
+    hosts::name_records(args, host_names, &mut read.plan);
+
+    if args.uses_default_tail(env) && args.follow {
+        print_tail_hint(args, env);
+    }
+    let caught = signals::listen(stop.clone(), INTERRUPTED)?;
+    let line = (!args.follow && !flags.quiet).then(|| progress::show(vec![progress.clone()])).flatten();
+    let screen =
+        (args.follow && !flags.quiet).then(|| follow_status::start(progress.clone(), OUTPUT, waiting));
+    let drain_notice = (args.to.is_some() && !flags.quiet).then(|| forward::announce_drain(caught.clone()));
+    stop_when_done(args, period, &progress, &stop);
+
+    // Any text may be piped in to be shown or searched. Only these flags depend on its format.
+    let needs_format = [&args.level, &flags.where_, &args.fail_on, &flags.since, &flags.until]
+        .iter()
+        .any(|flag| flag.is_some());
+    let options = ReadOptions {
+        extent: args.extent(),
+        sink_errors: if args.to.is_some() { SinkErrors::Retry } else { SinkErrors::End },
+        backlog_limit,
+        explains_input: !args.follow && !flags.quiet && (needs_format || !args.is_piped()),
+        progress,
+    };
+    let has_deployments = read.reads_deployments();
+    let result = read.run(options, &stop);
+    drop((line, screen, drain_notice));
+    let outcome = result.map_err(|error| fail(&error_chain(&error)))?;
+
+    if !caught.any() {
+        if !flags.quiet && !has_deployments {
+            explain_empty_period(&outcome.progress, flags.since.as_deref(), flags.until.as_deref());
+        }
+        outcome.notes().iter().for_each(|note| print_notice(note));
+    }
+    if env.terminal && !args.follow {
+        explain_output(args, env, &outcome.run);
+    }
+    if caught.interrupted() {
+        // Console output needs no summary, but undelivered `--to` events must be reported.
+        if args.to.is_some() {
+            report(&outcome.run);
+        }
+        return Ok(INTERRUPTED);
+    }
+
+    report(&outcome.run);
+    Ok(match outcome.completeness() {
+        Completeness::Failed => FAILED,
+        _ if fail_on::has_matched(&outcome.run.branches) => MATCHED,
+        Completeness::Damaged if !args.follow => FAILED,
+        Completeness::Damaged | Completeness::LacksInput if args.is_check() => FAILED,
+        _ => DONE,
+    })
+}
+
+/// Starts the watchers that set `stop` before the end of the input.
+fn stop_when_done(args: &LogsArgs, period: Period, progress: &Arc<Progress>, stop: &watch::Sender<bool>) {
+    if args.to.is_some() && !args.follow {
+        forward::stop_after_retry_timeout(&args.retry_for, progress.clone(), stop.clone());
+    }
+    if args.fail_on.is_some() && args.follow {
+        fail_on::stop_on_match(progress.clone(), stop.clone());
+    }
+    if let Some(end) = args.ends_at(period) {
+        until::stop_after(end, progress.clone(), stop.clone());
+    }
+    // A closed stdout must not cut a `--fail-on` check short.
+    if (args.follow || args.is_piped()) && args.writes_to_stdout() && args.fail_on.is_none() {
+        stdout_closed::stop_when_closed(stop.clone());
+    }
+}
+
+fn print_tail_hint(args: &LogsArgs, env: LogsEnvironment) {
     let unit = if args.shows_call_lines(env) {
         "calls at most"
     } else if args.shows_event_context() {
@@ -800,99 +682,24 @@ fn run_pipeline(
     } else {
         "records"
     };
-    let print_tail_hint = || {
+    eprintln!(
+        "mcpp: showing the last {DEFAULT_TAIL} {unit}; use --tail all, --tail N or --since TIME for more"
+    );
+}
+
+/// Says why a terminal shows fewer records than its user may expect.
+fn explain_output(args: &LogsArgs, env: LogsEnvironment, outcome: &RunOutcome) {
+    let Some((_, counters)) = outcome.branches.iter().find(|(name, _)| name == OUTPUT) else { return };
+    let read = counters.read.get();
+    let shown = counters.delivered.get();
+    let has_pattern = args.filter.is_some() || args.grep.is_some();
+
+    if args.uses_default_tail(env) && shown > DEFAULT_TAIL as u64 {
+        print_tail_hint(args, env);
+    } else if shown == 0 && read > 0 && has_pattern && !args.input.quiet {
         eprintln!(
-            "mcpp: showing the last {DEFAULT_TAIL} {unit}; use --tail all, --tail N or --since TIME for more"
+            "mcpp: none of {read} lines matches; patterns are case-sensitive unless they start with (?i)"
         );
-    };
-    if uses_default_tail && args.follow {
-        print_tail_hint();
-    }
-    let (stop, _) = watch::channel(false);
-    let caught = signals::listen(stop.clone(), INTERRUPTED)?;
-    let progress = Arc::new(Progress::default());
-    let line = (!args.follow && !args.quiet).then(|| progress::show(vec![progress.clone()])).flatten();
-    let screen = (args.follow && !args.quiet)
-        .then(|| follow_status::start(progress.clone(), OUTPUT, args.waiting_message()));
-    if args.to.is_some() && !args.follow {
-        forward::stop_after_retry_timeout(&args.retry_for, progress.clone(), stop.clone());
-    }
-    if args.fail_on.is_some() && args.follow {
-        fail_on::stop_on_match(progress.clone(), stop.clone());
-    }
-    if let Some(end) = args.ends_at(env) {
-        until::stop_after(end, progress.clone(), stop.clone());
-    }
-    // A closed stdout must not cut a `--fail-on` check short.
-    if (args.follow || args.is_piped()) && args.writes_to_stdout() && args.fail_on.is_none() {
-        stdout_closed::stop_when_closed(stop.clone());
-    }
-    let fail_fast = args.to.is_none();
-    let live = args.follow && args.to.is_none();
-    let backlog_limit =
-        seek::backlog_limit(args, env, pipeline, stop.subscribe(), progress.clone()).map(Arc::new);
-    // Any text may be piped in to be shown or searched. Only these flags depend on its format.
-    let needs_format = [&args.level, &args.where_, &args.fail_on, &args.since, &args.until]
-        .iter()
-        .any(|flag| flag.is_some());
-    let watch = (!args.follow && !args.quiet && (needs_format || !args.is_piped()))
-        .then(|| Arc::new(InputWatch::new(&fields_of(args.where_.as_deref()))));
-    let options = EngineOptions {
-        exports: args.export_options(),
-        input_watch: watch.clone(),
-        once: !args.follow,
-        fail_fast,
-        live,
-        backlog_limit,
-        progress: progress.clone(),
-        ..EngineOptions::default()
-    };
-    let drain_notice = (args.to.is_some() && !args.quiet).then(|| forward::announce_drain(caught.clone()));
-    let result = engine::run(plan, options, &stop);
-    drop((line, screen, drain_notice));
-    if !args.quiet && !caught.any() && args.input() != Ok(LogInput::Engine) {
-        explain_empty_period(&progress, args.since.as_deref(), args.until.as_deref());
-    }
-    if let Some(watch) = watch.filter(|_| !caught.any()) {
-        explain_input(&watch, &progress);
-    }
-    if let Ok(outcome) = &result
-        && env.terminal
-        && !args.follow
-        && let Some((_, counters)) = outcome.branches.iter().find(|(name, _)| name == OUTPUT)
-    {
-        let (read, shown) = (counters.read.get(), counters.delivered.get());
-        if uses_default_tail && shown > DEFAULT_TAIL as u64 {
-            print_tail_hint();
-        } else if shown == 0
-            && read > 0
-            && !args.quiet
-            && args.filter.as_ref().or(args.grep.as_ref()).is_some()
-        {
-            eprintln!(
-                "mcpp: none of {read} lines matches; patterns are case-sensitive unless they start with (?i)"
-            );
-        }
-    }
-    match result {
-        Ok(outcome) if caught.interrupted() => {
-            // Console output needs no summary, but undelivered `--to` events must be reported.
-            if args.to.is_some() {
-                report(&outcome);
-            }
-            Ok(INTERRUPTED)
-        }
-        Ok(outcome) => Ok(match report(&outcome).min(FAILED) {
-            DONE if fail_on::has_matched(&outcome.branches) => MATCHED,
-            DONE if outcome.damaged > 0 && !args.follow => FAILED,
-            DONE if (args.strict || args.fail_on.is_some())
-                && (outcome.unreadable > 0 || !args.skipped_engines.is_empty()) =>
-            {
-                FAILED
-            }
-            code => code,
-        }),
-        Err(error) => Err(fail(&error_chain(&error))),
     }
 }
 

@@ -10,24 +10,26 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
-use super::engine_flags::{self, BackendFlags};
+use super::engine_flags;
+use super::inputs::targets::{describe_misses, explain_paths};
+use super::inputs::{InputFlags, InputReader, one_host};
 use super::run_report::report;
 use super::status::parse_interval;
-use super::{CommandError, CommandResult, FAILED, deployments, fail, print, print_notice, usage};
+use super::{CommandResult, DONE, FAILED, deployments, fail, print, print_notice, usage};
 use crate::config::units;
-use crate::event::{Nanos, unix_now};
+use crate::event::unix_now;
 use crate::exporter::Exporter;
 use crate::fleet::health_tracker::HealthTracker;
 use crate::fleet::tool_counts::counted_stand_ins;
 use crate::fleet::tool_metrics::ToolsByDeployment;
 use crate::fleet::watch::ProbeSettings;
 use crate::health::{Thresholds, container_metrics};
-use crate::metrics::ExpositionFormat;
 use crate::platform::select::Selection;
 use crate::platform::status_collector::StatusCollector;
-use crate::reading::request::backend_source;
-use render::MetricsView;
+use crate::reading::arguments::{Arguments, Subject};
+use crate::reading::{LastMetrics, Period, backend_source};
+use crate::text::human::READABLE_ALIASES;
+use render::{MetricsRow, MetricsView};
 
 mod counting;
 mod render;
@@ -38,6 +40,7 @@ Examples:
   mcpp metrics
   mcpp metrics --output prometheus
   mcpp metrics filesystem github --since 24h --format json
+  mcpp metrics export.ndjson
   mcpp metrics --format csv --duration 24h > usage-trends.csv
   mcpp metrics --serve 0.0.0.0:8000
 
@@ -48,34 +51,30 @@ filter before it; these counts survive log rotation. Otherwise calls are counted
 --duration shows recorded history: `mcpp monitor`, and `mcpp run` with a `docker` source, sample their containers every minute
 and keep the samples for a week, unless `trends:` in a pipeline file overrides that.";
 
+const INPUTS_HELP: &str = "Deployments, files, directories or s3://BUCKET/PREFIX; `-` reads standard input. Default: all MCP deployments";
+
 /// Arguments of `mcpp metrics`.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, mut_arg("host", one_host), mut_arg("zone", |arg| arg.hide(true)))]
+#[command(mut_arg("inputs", |arg| arg.help(INPUTS_HELP)))]
 pub struct MetricsArgs {
-    #[arg(value_name = "TARGET", help = TARGETS_HELP)]
-    targets: Vec<String>,
     #[command(flatten)]
-    selection: SelectionFlags,
-    /// Output format. Default: table on a terminal, else prometheus.
+    input: InputFlags,
+    /// Output format. Default: text on a terminal, else prometheus.
     #[arg(long, visible_alias = "output", value_enum)]
     pub format: Option<MetricsOutput>,
     /// Data directory of `mcpp run`, used to find running pipelines and their counts.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Count tool calls since this time: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z.
-    #[arg(long, value_name = "TIME")]
-    pub since: Option<String>,
     /// Show the per-minute history recorded by `mcpp monitor` or `mcpp run` instead of current values: 1h, 24h, 7d.
-    #[arg(long, value_name = "TIME", value_parser = parse_interval, conflicts_with_all = ["since", "probe", "serve", "label", "project"])]
+    #[arg(long, value_name = "TIME", value_parser = parse_interval, conflicts_with_all = ["since", "until", "where_", "probe", "serve", "label", "project"])]
     pub duration: Option<Duration>,
     /// Also request the tool list of each running deployment, like an MCP client; with --serve, every 30 seconds. Its session can break a server that has only one.
     #[arg(long)]
     pub probe: bool,
     /// Serve metrics for Prometheus at http://ADDRESS/metrics; 0.0.0.0:8000 or :8000 listens on all interfaces.
-    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_address, conflicts_with_all = ["until", "where_"])]
     pub serve: Option<SocketAddr>,
-    #[command(flatten)]
-    engine: BackendFlags,
 }
 
 /// Output format for metrics.
@@ -88,19 +87,19 @@ pub enum MetricsOutput {
     /// One line per deployment.
     Csv,
     /// Human-readable table.
-    Table,
+    #[value(aliases = READABLE_ALIASES)]
+    Text,
 }
 
 impl MetricsArgs {
+    /// The selection of a command line that names no files.
     fn to_selection(&self) -> Selection {
-        self.selection.to_selection(&self.targets)
+        self.input.selection.to_selection(&self.input.inputs)
     }
 
-    /// Parses `--since`.
-    fn start_time(&self) -> Result<Option<Nanos>, CommandError> {
-        let now = unix_now();
-        let begin = self.since.as_ref().map(|since| units::parse_time_bound(since, now, false)).transpose();
-        begin.map_err(|message| usage(&format!("--since: {message}")))
+    fn format(&self) -> MetricsOutput {
+        let is_terminal = std::io::stdout().is_terminal();
+        self.format.unwrap_or(if is_terminal { MetricsOutput::Text } else { MetricsOutput::Prometheus })
     }
 }
 
@@ -109,27 +108,62 @@ pub fn run(args: &MetricsArgs) -> CommandResult {
     if args.serve.is_some() && args.format.is_some_and(|format| format != MetricsOutput::Prometheus) {
         return Err(usage("--serve supports only the Prometheus formats; remove --format"));
     }
+
+    let period = args.input.period(unix_now())?;
+    let arguments = args.input.arguments(Subject::Deployments);
+    if args.input.names_recordings(&arguments) {
+        return show_recordings(args, &arguments, period);
+    }
     if let Some(duration) = args.duration {
         return trends::run(args, duration);
     }
     engine_flags::block_on(async {
         match args.serve {
-            Some(listen) => serve(args, listen).await,
-            None => show(args).await,
+            Some(listen) => serve(args, period, listen).await,
+            None => show(args, period).await,
         }
     })
 }
 
-async fn serve(args: &MetricsArgs, listen: SocketAddr) -> CommandResult {
-    let since = args.start_time()?.unwrap_or(unix_now());
-    let (engine, wanted) = (args.engine.to_choice()?, args.to_selection());
-    let backend = args.engine.connect().await?;
+/// Prints the tool metrics of files, archives or standard input.
+fn show_recordings(args: &MetricsArgs, arguments: &Arguments, period: Period) -> CommandResult {
+    let flags = &args.input;
+    if flags.names_deployments(arguments) {
+        return Err(usage("a file may repeat the calls of a deployment; name either files or deployments"));
+    }
+    if args.serve.is_some() || args.duration.is_some() || args.probe {
+        return Err(usage(
+            "--serve, --duration and --probe need deployments; remove the flag to count files",
+        ));
+    }
+
+    let last = LastMetrics::default();
+    let request = flags.request("metrics", arguments, period)?.within(period).count_tools(&last);
+    let (_, code) = InputReader::new()?.read(flags, flags.check(request)?)?;
+
+    let counted = last.snapshot();
+    let tools = ToolsByDeployment::from_snapshot(&counted);
+    let servers = tools.to_deployments();
+    let rows = servers.iter().map(|deployment| MetricsRow { deployment, health: None });
+    let text = MetricsView { rows: rows.collect(), tools }.render(args.format(), || counted.clone());
+    if code != DONE {
+        print_notice("the counts are partial: not all of the input was read");
+    }
+    Ok(print(&text).max(code))
+}
+
+async fn serve(args: &MetricsArgs, period: Period, listen: SocketAddr) -> CommandResult {
+    let since = period.since.unwrap_or(unix_now());
+    let flags = args.input.one_backend()?;
+    let engine = flags.to_choice()?;
+    let wanted = args.to_selection();
+    let backend = flags.connect().await?;
     let (selection, existing) = deployments::select_by(&backend, &wanted).await?;
     if existing.is_empty() {
-        deployments::hints::explain_empty(&backend, "metrics", args.format == Some(MetricsOutput::Table))
+        deployments::hints::explain_empty(&backend, "metrics", args.format == Some(MetricsOutput::Text))
             .await;
     }
-    let settings = args.selection.to_source(&selection.to_targets());
+    let settings = args.input.selection.to_source(&selection.to_targets());
     let (source, probes) =
         (backend_source(&engine, Some(since), settings), args.probe.then(ProbeSettings::default));
     let exporter = Exporter {
@@ -146,42 +180,37 @@ async fn serve(args: &MetricsArgs, listen: SocketAddr) -> CommandResult {
     Ok(report(&exporter.serve(&existing).await?).min(FAILED))
 }
 
-async fn show(args: &MetricsArgs) -> CommandResult {
-    let since = args.start_time()?;
-    let backend = args.engine.connect().await?;
+async fn show(args: &MetricsArgs, period: Period) -> CommandResult {
+    let flags = args.input.one_backend()?;
+    let engine = flags.to_choice()?;
+    let backend = flags.connect().await.map_err(|error| explain_paths(error, &args.input.inputs))?;
     let pipelines = counting::pipelines(args)?;
     let mut all = backend.list().await.map_err(|error| fail(&error.to_string()))?;
     all.extend(counted_stand_ins(&pipelines));
-    let choice = deployments::resolve(&args.to_selection(), &all)?;
+    let choice = args.to_selection().resolve(&all).map_err(describe_misses)?;
     let chosen = deployments::filter_selected(all, &choice);
     if chosen.is_empty() {
-        deployments::hints::explain_empty(&backend, "metrics", args.format == Some(MetricsOutput::Table))
+        deployments::hints::explain_empty(&backend, "metrics", args.format == Some(MetricsOutput::Text))
             .await;
     }
-    let mut tracker = HealthTracker::read(&args.engine.to_choice()?, &chosen, Thresholds::default(), None)
+    let mut tracker = HealthTracker::read(&engine, &chosen, Thresholds::default(), None)
         .with_data_dir(args.data_dir.as_deref());
     let collector = StatusCollector::start(&backend).await;
     let prober = deployments::prober(&backend, args.probe.then_some(ProbeSettings::default().timeout))?;
-    let calls = counting::count(args, since, &chosen, &pipelines).await?;
+    let calls = counting::count(args, &engine, period, &chosen, &pipelines).await?;
     let statuses = tracker.assess_once(&collector, chosen, prober.as_ref(), true).await;
-    let tools = calls.counted;
-    let terminal = std::io::stdout().is_terminal();
-    let format =
-        args.format.unwrap_or(if terminal { MetricsOutput::Table } else { MetricsOutput::Prometheus });
-    let view = MetricsView { statuses: &statuses, tools: ToolsByDeployment::from_snapshot(&tools) };
-    let text = match format {
-        MetricsOutput::Prometheus => {
-            let mut all = container_metrics::snapshot(&statuses);
-            all.merge(tools);
-            if backend.has_unix_socket() {
-                all.families.extend(crate::exporter::host_metrics::measure(&statuses));
-            }
-            String::from_utf8_lossy(&ExpositionFormat::Text.encode(&all)).into_owned()
+
+    let rows =
+        statuses.iter().map(|health| MetricsRow { deployment: &health.deployment, health: Some(health) });
+    let view = MetricsView { rows: rows.collect(), tools: ToolsByDeployment::from_snapshot(&calls.counted) };
+    let text = view.render(args.format(), || {
+        let mut all = container_metrics::snapshot(&statuses);
+        all.merge(calls.counted.clone());
+        if backend.has_unix_socket() {
+            all.families.extend(crate::exporter::host_metrics::measure(&statuses));
         }
-        MetricsOutput::Json => view.to_json(),
-        MetricsOutput::Csv => view.to_csv(),
-        MetricsOutput::Table => view.to_table(),
-    };
+        all
+    });
     Ok(print(&text).max(calls.code))
 }
 

@@ -22,7 +22,7 @@ use crate::engine::{self, EngineOptions};
 use crate::monitor::{self, MonitorOptions};
 use crate::plan::Plan;
 use crate::plan::web::{PlannedWeb, SharedStages};
-use crate::reading::request::backend_source;
+use crate::reading::backend_source;
 use crate::telemetry::{Progress, error_chain};
 use crate::trends::recorder::TrendRecorder;
 

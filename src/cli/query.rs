@@ -7,9 +7,10 @@ use clap::Args;
 use super::inputs::{InputFlags, InputReader};
 use super::logs::stdout_closed::stop_when_closed;
 use super::terminal::terminal_width;
-use super::{CommandError, CommandResult, DONE, INTERRUPTED, USAGE, check, fail, print_notice};
+use super::{CommandError, CommandResult, DONE, INTERRUPTED, USAGE, diagnostics, fail, print_notice};
 use crate::analyze::query::{Query, QueryError, QueryFormat};
 use crate::event::unix_now;
+use crate::reading::arguments::Subject;
 
 const EXAMPLES: &str = "\
 Steps, joined by |:
@@ -32,7 +33,7 @@ pub struct QueryArgs {
     #[arg(value_name = "QUERY")]
     pub query: String,
     /// Output format.
-    #[arg(long, value_enum, default_value = "table")]
+    #[arg(long, value_enum, default_value = "text")]
     pub format: QueryFormat,
     /// The logs to read.
     #[command(flatten)]
@@ -43,31 +44,32 @@ pub struct QueryArgs {
 pub fn run(args: &QueryArgs) -> CommandResult {
     crate::expr::set_now(unix_now());
     let (query, report) = Query::parse(&args.query, args.format, args.input.zone);
-    check::print_report(&report);
+    diagnostics::print_report(&report);
     let query = query.ok_or_else(|| CommandError::reported(USAGE))?.shown_in(args.input.shown_zone());
     let period = args.input.period(unix_now())?;
-    let mut inputs = args.input.request("query", period)?;
-    inputs.fields = query.record_fields().to_vec();
-    let reader = InputReader::new(&args.input)?;
+    let request = args.input.request("query", &args.input.arguments(Subject::Files), period)?;
+    let request = request.reads_fields(query.record_fields().to_vec());
+
+    let reader = InputReader::new()?;
     stop_when_closed(reader.stop.clone());
     let run = query.start(period, Box::new(io::stdout()), terminal_width(), reader.stop.clone());
-    inputs.request = run.attach(inputs.request);
-    let outcome = reader.read(inputs)?;
+    let (outcome, code) = reader.read(&args.input, args.input.check(run.attach(request))?)?;
+
     match run.print_result() {
         Ok(notes) => notes.to_texts().for_each(|note| print_notice(&note)),
-        Err(QueryError::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(outcome.code),
+        Err(QueryError::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(code),
         Err(error) => return Err(fail(&error.to_string())),
     }
-    if outcome.gaps > 0 {
+    if outcome.gaps() > 0 {
         print_notice(&format!(
             "gaps in the logs: {}; their records are missing from the result",
-            outcome.gaps
+            outcome.gaps()
         ));
     }
-    match outcome.code {
+    match code {
         DONE => {}
         INTERRUPTED => print_notice("interrupted: the result is partial"),
         _ => print_notice("the result is partial: not all of the input was read"),
     }
-    Ok(outcome.code)
+    Ok(code)
 }

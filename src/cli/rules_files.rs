@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use super::check::{describe, print_report};
+use super::diagnostics::{describe, print_report};
 use super::{BAD_FILE, CommandError, fail};
 use crate::config::document::{self, Node};
 use crate::config::expand::Secrets;
@@ -58,38 +58,44 @@ fn default_paths() -> Vec<PathBuf> {
     own.map_or_else(|| yaml_files(Path::new("/etc/mcpp/rules")), |path| vec![path])
 }
 
-/// Reads the named files, or else the default ones, and installs their entries.
-fn install(named: &[PathBuf]) -> Result<Vec<RulesFile>, CommandError> {
-    let (mut files, mut programs) = (Vec::new(), Vec::new());
-    for path in if named.is_empty() { default_paths() } else { named.to_vec() } {
-        let file = read_file(&path).map_err(|error| match path.is_dir() {
+/// Reads the files of `--rules`, or else the default ones.
+pub(super) fn read(named: &[PathBuf]) -> Result<Vec<PipelineText>, CommandError> {
+    let paths = if named.is_empty() { default_paths() } else { named.to_vec() };
+    let read = |path: &PathBuf| {
+        read_file(path).map_err(|error| match path.is_dir() {
             true => fail(&format!("--rules: {error}: is a directory; name a file in it")),
             false => fail(&format!("--rules: {}", describe(&error))),
-        })?;
-        files.push(RulesFile::parse(&file, &mut programs));
-    }
+        })
+    };
+    paths.iter().map(read).collect()
+}
+
+/// Installs the files' entries.
+fn install(texts: &[PipelineText]) -> Vec<RulesFile> {
+    let mut programs = Vec::new();
+    let files = texts.iter().map(|text| RulesFile::parse(text, &mut programs)).collect();
     program_catalog::install(programs);
-    Ok(files)
+    files
 }
 
 /// Installs the files' entries and prints their findings.
 pub(super) fn load(named: &[PathBuf]) -> Result<(), CommandError> {
-    let files = install(named)?;
+    let files = install(&read(named)?);
     let reports: Vec<Report> = files.into_iter().map(RulesFile::into_report).collect();
     reports.iter().for_each(print_report);
     if reports.iter().any(Report::has_errors) { Err(CommandError::reported(BAD_FILE)) } else { Ok(()) }
 }
 
 /// Installs the files' entries and runs their samples. Returns a report for each file.
-pub(super) fn check(named: &[PathBuf]) -> Result<Vec<Report>, CommandError> {
-    let mut files = install(named)?;
+pub(super) fn check(texts: &[PipelineText]) -> Vec<Report> {
+    let mut files = install(texts);
     // With a rule missing, a sample would fail for no reason of its own.
     if !files.iter().any(|file| file.diags.has_errors()) {
         for RulesFile { root, diags, .. } in &mut files {
             root.iter().for_each(|root| check_samples(root, diags));
         }
     }
-    Ok(files.into_iter().map(RulesFile::into_report).collect())
+    files.into_iter().map(RulesFile::into_report).collect()
 }
 
 /// Reports the samples of a valid file whose logs give other counts than expected.

@@ -8,7 +8,8 @@ use clap::Args;
 
 use super::signals::{self, RunSignal};
 use super::{
-    BAD_FILE, CommandError, CommandResult, DONE, UNDELIVERED, check, print_notice, required_data_dir,
+    BAD_FILE, CommandError, CommandResult, DONE, UNDELIVERED, check, diagnostics, print_notice,
+    required_data_dir,
 };
 use crate::config::source_files::SourceFile;
 use crate::plan::{self, CheckedPipeline, PipelineText, Plan};
@@ -170,7 +171,7 @@ fn load(files: &[PathBuf]) -> Result<(Vec<PipelineText>, Vec<Plan>), CommandErro
 fn require_valid(checked: impl IntoIterator<Item = CheckedPipeline>) -> Result<Vec<Plan>, CommandError> {
     let (mut plans, mut bad) = (Vec::new(), false);
     for one in checked {
-        check::print_report(&one.report);
+        diagnostics::print_report(&one.report);
         bad |= one.plan.is_none();
         plans.extend(one.plan);
     }

@@ -6,9 +6,7 @@ use chrono::{TimeZone as _, Utc};
 
 use super::{DONE, FAILED, UNDELIVERED, print_notice};
 use crate::engine::RunOutcome;
-use crate::engine::input_watch::InputWatch;
 use crate::event::MINUTE;
-use crate::expr::Expr;
 use crate::monitor::command_flags::data_dir_flag;
 use crate::telemetry::Progress;
 use crate::telemetry::account::{Account, Component, LossCause};
@@ -40,18 +38,6 @@ pub(super) fn explain_empty_period(progress: &Progress, since: Option<&str>, unt
              {example}"
         ));
     }
-}
-
-/// The fields that a valid condition reads.
-pub(super) fn fields_of(condition: Option<&str>) -> Vec<String> {
-    let Some(Ok(condition)) = condition.map(Expr::parse) else { return Vec::new() };
-    condition.field_names().into_iter().map(|(name, _)| name.to_owned()).collect()
-}
-
-/// Prints why a result may say less than it seems to. Returns the names of the logs that were not understood.
-pub(super) fn explain_input(watch: &InputWatch, progress: &Progress) -> Vec<String> {
-    watch.to_notes(progress).iter().for_each(|note| print_notice(note));
-    watch.unknown_logs().into_iter().map(|(name, _)| name).collect()
 }
 
 /// Reports the outcome of a run without a data directory and returns the exit code.

@@ -30,6 +30,7 @@ use crate::platform::deployment::has_several_namespaces;
 use crate::platform::select::ResolvedSelection;
 use crate::platform::status_collector::StatusCollector;
 use crate::text::human;
+use crate::text::human::READABLE_ALIASES;
 use crate::text::human::table::{Colour, TableCell, framed, pairs, wrap};
 use crate::text::json_yaml::{to_json, to_json_line, to_yaml};
 use live_screen::LiveScreen;
@@ -86,7 +87,7 @@ pub struct StatusArgs {
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Output format; with --watch, one JSON line or YAML document per refresh.
-    #[arg(long, value_enum, default_value = "table")]
+    #[arg(long, value_enum, default_value = "text")]
     pub format: StatusFormat,
     /// When to use colours; auto checks the terminal, NO_COLOR and CLICOLOR_FORCE.
     #[arg(long, value_enum, default_value = "auto")]
@@ -155,7 +156,8 @@ impl HealthLimits {
 pub enum StatusFormat {
     /// Human-readable table.
     #[default]
-    Table,
+    #[value(aliases = READABLE_ALIASES)]
+    Text,
     /// JSON.
     Json,
     /// YAML.
@@ -199,7 +201,7 @@ async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
     let mut engines = args.engine.list().await?;
     let selection = args.selection.to_selection(&args.names);
     let choice =
-        deployments::resolve_on(&engines, &selection, "status", args.format == StatusFormat::Table).await?;
+        deployments::resolve_on(&engines, &selection, "status", args.format == StatusFormat::Text).await?;
     let mut calls: Vec<EngineCalls> = engines.iter().map(|_| EngineCalls::default()).collect();
     if !args.watch {
         let polls =
@@ -209,7 +211,7 @@ async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
     }
     let mut watches: Vec<_> =
         engines.iter().map(|engine| (start_watch(args, engine, &choice), None)).collect();
-    let mut screen = LiveScreen::new(args.format == StatusFormat::Table && std::io::stdout().is_terminal());
+    let mut screen = LiveScreen::new(args.format == StatusFormat::Text && std::io::stdout().is_terminal());
     loop {
         if !join_all(engines.iter_mut().zip(&mut watches).map(next_poll)).await.contains(&true) {
             continue;
@@ -237,7 +239,7 @@ async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
             // Keep unhealthy deployments visible.
             text = view.render(true);
         }
-        if args.format == StatusFormat::Table {
+        if args.format == StatusFormat::Text {
             text += &format!(
                 "🔄 Auto-refresh: {}s    ⏰ Last Update: {}{key_hint}\n",
                 args.refresh.as_secs_f64(),
@@ -333,7 +335,7 @@ impl EngineCalls {
         choice: &ResolvedSelection,
     ) {
         if let Some(tracker) =
-            self.tracker.as_ref().filter(|_| args.format == StatusFormat::Table && !args.health_only)
+            self.tracker.as_ref().filter(|_| args.format == StatusFormat::Text && !args.health_only)
         {
             self.visibility.update(&engine.choice, &engine.selected(choice), tracker).await;
         }
@@ -394,7 +396,7 @@ impl<'a> StatusView<'a> {
         }
         let one =
             each_status(&self.collected).next().filter(|_| statuses.len() == 1 && args.names.len() == 1);
-        if args.format == StatusFormat::Table {
+        if args.format == StatusFormat::Text {
             let (hint, width, colours) =
                 (self.visibility_hint(&statuses), terminal_width(), has_colour(args.color));
             let text = match one {

@@ -4,12 +4,13 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
-use super::check::print_report;
+use super::diagnostics::print_report;
 use super::{BAD_FILE, CommandResult, FAILED, print, print_notice};
 use crate::plan::PipelineText;
 use crate::plan::files::read_files;
 use crate::test_runner;
 use crate::test_runner::results::{self, FileResult};
+use crate::text::human::READABLE_ALIASES;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -34,6 +35,7 @@ pub struct TestArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum TestFormat {
     /// One line per test, and the differences.
+    #[value(aliases = READABLE_ALIASES)]
     Text,
     /// JUnit XML, for CI servers.
     Junit,

@@ -9,17 +9,23 @@ use serde_json::{Value, json};
 use super::{fail, print, print_notice};
 use crate::alerts::Transition;
 use crate::alerts::notify::{Notification, details};
+use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, time};
 use crate::monitor::{MonitorEvent, MonitorReporter};
+use crate::text::human::READABLE_ALIASES;
 use crate::text::human::clean;
+
+const TIME_FORMAT: &str = "%Y-%m-%d %H:%M:%S";
 
 /// The format of a timeline.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum TimelineFormat {
     /// Local time, event and text.
     #[default]
+    #[value(aliases = READABLE_ALIASES)]
     Text,
     /// One JSON object per line.
+    #[value(aliases = ["ndjson", "jsonl"])]
     Json,
     /// Entries in mcpp's own log, because stdout belongs to the sinks.
     #[value(skip)]
@@ -28,10 +34,30 @@ pub enum TimelineFormat {
 
 /// Formats a local date and time.
 pub(super) fn local_time(time: Nanos) -> String {
-    Local.timestamp_nanos(time).format("%Y-%m-%d %H:%M:%S").to_string()
+    Local.timestamp_nanos(time).format(TIME_FORMAT).to_string()
+}
+
+/// Prints the entries of a timeline.
+#[derive(Clone, Copy)]
+pub(super) struct Timeline {
+    pub(super) format: TimelineFormat,
+    /// The zone of the format `text`.
+    pub(super) zone: DefaultZone,
 }
 
 impl TimelineFormat {
+    /// Returns the printer of a monitor's timeline.
+    pub(super) fn to_reporter(self) -> MonitorReporter {
+        Timeline { format: self, zone: DefaultZone::local() }.to_reporter()
+    }
+}
+
+impl Timeline {
+    /// Formats a date and time.
+    pub(super) fn show(self, time: Nanos) -> String {
+        self.zone.show(time).format(TIME_FORMAT).to_string()
+    }
+
     pub(super) fn print_transition(self, Transition { at, alert }: &Transition) {
         let (event, text) = match alert.ends_at {
             None => ("firing", None),
@@ -47,12 +73,11 @@ impl TimelineFormat {
         self.print_entry(message.at, "would_send", &message.receiver, &message.text(), fields);
     }
 
-    /// Returns the printer of a monitor's timeline.
-    pub(super) fn to_reporter(self) -> MonitorReporter {
+    fn to_reporter(self) -> MonitorReporter {
         Arc::new(move |event| match event {
             MonitorEvent::Started(config) => print_notice(&config.describe()),
             MonitorEvent::Transition(transition) => self.print_transition(transition),
-            MonitorEvent::Details(alert) if self == TimelineFormat::Text => {
+            MonitorEvent::Details(alert) if self.format == TimelineFormat::Text => {
                 print(
                     &details(alert).lines().skip(1).flat_map(|line| ["    ", line, "\n"]).collect::<String>(),
                 );
@@ -72,9 +97,9 @@ impl TimelineFormat {
 
     fn print_entry(self, at: Nanos, event: &str, subject: &str, text: &str, mut fields: Value) {
         let safe = clean(text.trim_end().as_bytes(), true).replace('\n', "\n    ");
-        let line = match self {
+        let line = match self.format {
             TimelineFormat::Text => {
-                format!("{}  {:<10} [{subject}] {safe}\n", local_time(at), event.replace('_', " "))
+                format!("{}  {:<10} [{subject}] {safe}\n", self.show(at), event.replace('_', " "))
             }
             TimelineFormat::Json => {
                 fields["time"] = time::to_rfc3339(at).into();

@@ -54,7 +54,7 @@ pub struct ToolsArgs {
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_interval)]
     pub timeout: Duration,
     /// Output format.
-    #[arg(long, value_enum, default_value = "table")]
+    #[arg(long, value_enum, default_value = "text")]
     pub format: DeploymentFormat,
     #[command(flatten)]
     engine: BackendFlags,
@@ -76,13 +76,13 @@ async fn list_tools(args: &ToolsArgs) -> CommandResult {
         let sizes = Vec::from_iter(tools.iter().map(|tool: &Value| tool.to_string().len() as u64));
         return Ok(print(&match args.format {
             DeploymentFormat::Json => to_json(&to_output(&server, sizes.iter().sum())),
-            DeploymentFormat::Table => to_table(&server, &sizes, terminal_width()),
+            DeploymentFormat::Text => to_table(&server, &sizes, terminal_width()),
         }));
     };
     let differences = saved::differences(&before, &tools);
     let code = print(&match args.format {
         DeploymentFormat::Json => to_json(&saved::to_output(&differences)),
-        DeploymentFormat::Table => saved::to_text(&differences, path),
+        DeploymentFormat::Text => saved::to_text(&differences, path),
     });
     Ok(if code == DONE && !differences.is_empty() { MATCHED } else { code })
 }

@@ -40,10 +40,10 @@ impl Default for FlagSources {
 }
 
 impl FlagSources {
-    /// Adds a flag's argument.
+    /// Adds a flag's argument. It replaces an earlier flag with the same text.
     pub fn add(&mut self, flag: &str, text: &str) {
         let range = self.locate(flag, text);
-        self.texts.entry(text.to_owned()).or_insert_with(|| (range.start..=range.end).collect());
+        self.texts.insert(text.to_owned(), (range.start..=range.end).collect());
     }
 
     /// Adds a possibly secret argument; reports show `name` instead.

@@ -56,6 +56,7 @@ pub fn diagnose(deployment: &Deployment, evidence: &Evidence, installation: &Ins
         );
         *caveat = Some(caveat.take().map_or_else(|| note.clone(), |other| format!("{other}; {note}")));
     }
+    super::compose::adapt(&mut diagnosis.fixes, deployment);
     diagnosis
 }
 

@@ -63,6 +63,11 @@ impl Evidence {
         self.records == 0 && self.counts == [0; 3]
     }
 
+    /// Whether the log is that of an MCP server.
+    pub fn shows_mcp(&self) -> bool {
+        self.protocol || self.relay || self.program.is_some() || self.counts.iter().any(|count| *count > 0)
+    }
+
     /// Adds the evidence of other records.
     pub fn merge(&mut self, other: &Evidence) {
         self.records += other.records;

@@ -329,11 +329,9 @@ impl ContainerChange<'_> {
     }
 
     fn compose(&self, service: &str) -> Fix {
-        let is_plain = service.starts_with(|c: char| c.is_ascii_alphabetic())
-            && service.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
-        let service = if is_plain { service.to_owned() } else { json_string(service) };
         let mut snippet = format!(
-            "services:\n  {service}:\n    entrypoint: {}\n    command: {}\n    volumes: {}",
+            "{}entrypoint: {}\n    command: {}\n    volumes: {}",
+            super::compose::service_head(service),
             compose_list(&[vec![MOUNT.to_owned()], self.relay()].concat()),
             compose_list(&self.command),
             compose_list(&[self.installation.volume()]),

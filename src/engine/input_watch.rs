@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use memchr::memmem;
 
 use crate::config::suggest::near_miss;
-use crate::event::field::{FILE, KNOWN, exported_as};
+use crate::event::field::{FILE, KNOWN};
 use crate::event::{Batch, Field, Identity, NO_TIME};
 use crate::input::decode::UnwrappedPrefix;
 use crate::masking::mask_text;
@@ -39,8 +39,6 @@ struct Seen {
     logs: BTreeMap<String, Option<Box<LogSample>>>,
     names: BTreeSet<String>,
     has_records: bool,
-    /// The keys of an export that a call of another log lacks, each with its field.
-    export_keys: BTreeMap<&'static str, &'static str>,
 }
 
 #[derive(Debug, Default)]
@@ -57,7 +55,9 @@ impl InputWatch {
     /// Also watches for these fields, unless they are built in.
     pub fn new(fields: &[String]) -> InputWatch {
         let fields = BTreeSet::from_iter(fields.iter().map(|name| Field::named(name)));
-        let fields = fields.into_iter().filter(|field| field.known().is_none() && !field.is_pattern());
+        let fields = fields
+            .into_iter()
+            .filter(|field| field.known().is_none() && !field.is_pattern() && !field.is_export_key());
         InputWatch {
             fields: fields.map(|field| (field, AtomicBool::new(false))).collect(),
             seen: Mutex::default(),
@@ -82,14 +82,6 @@ impl InputWatch {
             );
         }
         let seen = &mut *self.lock();
-        for (key, field) in self.fields.iter().filter_map(|(key, _)| Some((*key, exported_as(key.name())?))) {
-            let (name, full) = (key.name(), field.name());
-            if (0..batch.rows.len())
-                .any(|row| batch.has_value(row, field, full) && !batch.has_value(row, key, name))
-            {
-                seen.export_keys.insert(name, full);
-            }
-        }
         seen.has_records |= batch.counts.read > 0;
         if self.unseen().next().is_some() {
             let keys = batch
@@ -167,8 +159,7 @@ impl InputWatch {
                 .map(String::as_str)
                 .chain(KNOWN.iter().map(|known| known.name))
                 .chain([FILE]);
-            let exported = KNOWN.iter().find(|known| known.json == name).map(|known| known.name);
-            match exported.or_else(|| near_miss(name, names.filter(|other| *other != name))) {
+            match near_miss(name, names.filter(|other| *other != name)) {
                 Some(near) => format!("no selected record has the field `{name}`; did you mean `{near}`?"),
                 None if name.starts_with("tool.") && field.known().is_none() => format!(
                     "no selected record has the field `{name}`; calls have `tool.name` and `tool.duration`, and `exists(tool.error)` finds failed ones"
@@ -178,12 +169,7 @@ impl InputWatch {
                 ),
             }
         };
-        let partial =
-            seen.export_keys.iter().filter(|(key, _)| self.unseen().all(|(field, _)| field.name() != **key));
-        let partial = partial.map(|(key, field)| {
-            format!("some calls lack the field `{key}`, because they are not from an export; write `{field}`")
-        });
-        self.unseen().filter(|_| seen.has_records).map(hint).chain(partial).collect()
+        self.unseen().filter(|_| seen.has_records).map(hint).collect()
     }
 }
 

@@ -174,7 +174,7 @@ fn start(
         SourceSender::new(senders, inline_lane, plan.run.batch_memory(), saved.partitions, barrier)
             .with_progress(shared.progress.clone())
             .with_backlog_limit(options.backlog_limit.clone())
-            .with_exports(options.exports)
+            .with_exports(options.exports.clone())
             .with_part_lanes(runners().filter(|_| splits_exports).collect());
     let sources = plan.sources.len();
     let engines = || plan.sources.iter().map(|planned| planned.containers().map(|(engine, _)| engine));

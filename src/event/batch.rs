@@ -551,12 +551,24 @@ impl Batch {
                 return own;
             }
         }
+        match self.derived_value(row, field, name) {
+            Value::Missing if r.origin != 0 => {
+                self.consumed_value(r, name.strip_prefix(RECORD_PREFIX).unwrap_or(name))
+            }
+            value => value,
+        }
+    }
+
+    /// The value of a name that stands for a built-in or computed field.
+    #[inline(always)]
+    fn derived_value(&self, row: usize, field: Field, name: &str) -> Value<'_> {
+        let r = &self.rows[row];
         match field.alias_target() {
             Some(field) if self.has_raw_key(r, name.strip_prefix(RECORD_PREFIX).unwrap_or(name)) => {
                 self.assigned_value(row, field)
             }
             None if name == super::field::FILE => Value::Text(self.partition.name.as_bytes()),
-            None if field.is_export_key() && r.flags.has(RowFlags::EXTRACTED) => {
+            None if field.is_export_key() => {
                 match super::field::exported_as(name).map(|field| self.assigned_value(row, field)) {
                     Some(Value::Duration(nanos)) => Value::Float(nanos as f64 / 1e6),
                     value => value.unwrap_or(Value::Missing),

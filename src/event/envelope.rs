@@ -1,15 +1,23 @@
 //! Gives rows the members that a log shipper sent beside their lines.
 //!
 //! The members travel with the origin, because `parse` rebuilds a row's fields and may hold its line for a later batch.
+//!
+//! A member that has become part of the row stays readable under its name, unless the row has such a field:
+//!
+//! * For a relayed line, the envelope has it with the value `null`.
+//! * For an export, [`EXPORT_MEMBERS`] has the members that a command reads.
 
 use std::sync::Arc;
 
 use super::field::aliases_of;
 use super::json::{self, JsonType};
-use super::{Batch, Cell, Field, RecordField, RowFlags, SharedOrigin, escape};
+use super::{Batch, Cell, Field, RecordField, Row, RowFlags, SharedOrigin, Value, escape};
 
 /// The envelope of a line that continues the record before it.
 pub const CONTINUATION: &str = "{}";
+
+/// The member of an envelope with the renamed members of an export's record.
+pub const EXPORT_MEMBERS: &str = "@export";
 
 /// The members of an envelope that may name a line's file. Times, and numbers such as offsets, differ within one.
 pub fn text_members(envelope: &str) -> Vec<&str> {
@@ -61,6 +69,37 @@ impl Batch {
         }
     }
 
+    /// The value of a member of a row's envelope that has become part of the row.
+    pub(super) fn consumed_value(&self, row: &Row, name: &str) -> Value<'_> {
+        let envelope = self.origin(row).envelope.as_bytes();
+        if envelope.is_empty() {
+            return Value::Missing;
+        }
+        if let Value::Json(members) = self.own_value(row, EXPORT_MEMBERS.as_bytes()) {
+            return json::get_path(members, name.as_bytes());
+        }
+
+        let value = match name {
+            "log" => self.cell_value(Cell::Text(row.raw)),
+            "time" => Value::Time(row.engine_time),
+            // The parts of a line are joined.
+            "logtag" | "_p" => Value::Text(b"F"),
+            _ => return Value::Missing,
+        };
+        if self.has_consumed(row, name) { value } else { Value::Missing }
+    }
+
+    /// Whether a relayed line's record had this member, which has become part of the row.
+    pub fn has_consumed(&self, row: &Row, name: &str) -> bool {
+        let envelope = self.origin(row).envelope.as_bytes();
+        let mut is_found = false;
+        json::members(envelope, |member| {
+            is_found |=
+                member.kind == JsonType::Null && envelope[member.key.0..member.key.1] == *name.as_bytes();
+        });
+        is_found
+    }
+
     /// Replaces the values in a row's envelope by those of its fields, so that a later `parse` restores no secret.
     pub fn update_envelope(&mut self, at: usize) {
         let row = self.rows[at];
@@ -71,12 +110,15 @@ impl Batch {
         let mut envelope = vec![b'{'];
         json::members(old.envelope.as_bytes(), |member| {
             let key = &old.envelope.as_bytes()[member.key.0..member.key.1];
+            let comma: &[u8] = if envelope.len() > 1 { b"," } else { b"" };
+            if member.kind == JsonType::Null {
+                return envelope.extend([comma, b"\"", key, b"\":null"].concat());
+            }
             let field = self.record_fields(&row).iter().rfind(|field| self.text.stored(field.key) == key);
             let Some(&RecordField { value: cell @ (Cell::Text(span) | Cell::Json(span)), .. }) = field else {
                 return;
             };
             let quote: &[u8] = if matches!(cell, Cell::Text(_)) { b"\"" } else { b"" };
-            let comma: &[u8] = if envelope.len() > 1 { b"," } else { b"" };
             envelope.extend([comma, b"\"", key, b"\":", quote].concat());
             if quote.is_empty() || span.is_escaped() {
                 envelope.extend_from_slice(self.text.stored(span));

@@ -13,7 +13,7 @@ use crate::metrics::{MetricLabel, MetricValue, MetricsSnapshot, Series};
 use crate::platform::Deployment;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::status_collector::DeploymentStatus;
-use crate::reading::request::{LastMetrics, LogReadError, LogReader};
+use crate::reading::{LastMetrics, LogReadError, LogReader};
 
 const COVERAGE: &str = "mcpp_extract_coverage";
 

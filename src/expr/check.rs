@@ -93,6 +93,10 @@ fn type_of(name: &FieldRef, schema: &Schema, problems: &mut Vec<ExprError>) -> O
         // A JSON value may be of any type, and so may the text of a label.
         return (found.ty != FieldType::Json).then_some(found.ty);
     }
+    if super::field_refs::exported_field(&name.text, schema).is_some() {
+        // A record's own field of that name may have any type.
+        return None;
+    }
     if schema.open
         && let Some((message, help)) =
             schema.removed_by(&name.text).and_then(|_| unknown_field_warning(&name.text, schema))

@@ -9,7 +9,7 @@ use std::ops::Range;
 use super::Expr;
 use crate::config::suggest::near_miss;
 use crate::config::{Diags, Settings};
-use crate::event::field::{KNOWN, KnownField, RECORD_PREFIX};
+use crate::event::field::{KNOWN, KnownField, RECORD_PREFIX, exported_as};
 use crate::event::{Field, Schema};
 
 /// One name or several.
@@ -97,6 +97,39 @@ pub fn check_field(name: &str, range: Range<usize>, input: &Schema, diags: &mut 
     diags.error(range, format!("no event has a field `{name}` here"), "unknown field", help);
 }
 
+/// Like [`check_field`], for a stage that moves, keeps or removes it. An export's name for a tool field can only be read.
+pub fn check_changed_field(name: &str, range: Range<usize>, input: &Schema, diags: &mut Diags) {
+    match exported_field(name, input).filter(|_| input.get(Field::named(name)).is_none()) {
+        Some(field) if input.open => {
+            let help = Some(near_miss_help(name, field.name()));
+            diags.warning(range, format!("no field `{name}`"), "possibly missing from all events", help);
+        }
+        Some(field) => {
+            let help = Some(format!("did you mean `{}`?", field.name()));
+            diags.error(range, format!("no event has a field `{name}` here"), "unknown field", help);
+        }
+        None => check_field(name, range, input, diags),
+    }
+}
+
+/// Applies [`check_changed_field`] to the names that are a stage's whole setting.
+pub fn check_changed_fields(names: &FieldNames, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
+    for (at, name) in names.as_slice().iter().enumerate() {
+        check_changed_field(name, names.range(settings, &[], at), input, diags);
+    }
+}
+
+/// The field of the schema that an export has under this name.
+pub(crate) fn exported_field(name: &str, input: &Schema) -> Option<Field> {
+    exported_as(name).filter(|field| input.get(*field).is_some())
+}
+
+fn near_miss_help(name: &str, near: &str) -> String {
+    format!(
+        "did you mean `{near}`? `{name}` only matches a field of the record itself: write `{RECORD_PREFIX}{name}` if you mean that"
+    )
+}
+
 /// Returns a warning and a hint if a name that could only be a record field is probably wrong.
 pub(crate) fn unknown_field_warning(name: &str, input: &Schema) -> Option<(String, String)> {
     if exists(name, input) {
@@ -119,10 +152,7 @@ pub(crate) fn unknown_field_warning(name: &str, input: &Schema) -> Option<(Strin
     let near = KNOWN.iter().find(is_meant).map(|known| known.name.to_owned());
     let names = input.names();
     let near = near.or_else(|| near_miss(name, names.iter().map(String::as_str)).map(str::to_owned))?;
-    let help = format!(
-        "did you mean `{near}`? `{name}` only matches a field of the record itself: write `{RECORD_PREFIX}{name}` if you mean that"
-    );
-    Some((format!("no field `{name}`"), help))
+    Some((format!("no field `{name}`"), near_miss_help(name, &near)))
 }
 
 /// Reports every name that no event has.
@@ -161,7 +191,9 @@ pub fn check_computed_members(names: &[String], input: &Schema, settings: &Setti
 /// Whether the schema knows the field, or an object that may hold it.
 fn exists(name: &str, input: &Schema) -> bool {
     let known = |name: &str| input.iter().any(|field| field.field.name() == name);
-    input.get(Field::named(name)).is_some() || name.match_indices('.').any(|(dot, _)| known(&name[..dot]))
+    input.get(Field::named(name)).is_some()
+        || exported_field(name, input).is_some()
+        || name.match_indices('.').any(|(dot, _)| known(&name[..dot]))
 }
 
 #[cfg(test)]
@@ -208,7 +240,7 @@ mod tests {
             ("level in [DEBUG]", Some(filter.to_owned())),
             ("duration", Some(format!("did you mean `tool.duration`? {}", own("duration")))),
             ("record.tool", None),
-            ("tool", Some(format!("did you mean `tool.name`? {}", own("tool")))),
+            ("tool", None),
             ("mesage", Some(format!("did you mean `message`? {}", own("mesage")))),
             ("logger", Some("put `parse` before it".to_owned())),
             (

@@ -26,7 +26,7 @@ use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::probe::Prober;
 use crate::platform::status_collector::{DeploymentStatus, StatusCollector};
-use crate::reading::request::{LogReader, LogRequest, backend_source};
+use crate::reading::{LogReader, LogRequest, backend_source};
 
 /// How long a command waits for the logs to be read.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(4);

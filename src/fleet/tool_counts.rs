@@ -19,7 +19,7 @@ use crate::telemetry::error_chain;
 
 use super::tool_metrics::deployment_of;
 use crate::platform::discovery::EngineChoice;
-use crate::reading::request::{LastMetrics, LogRequest, backend_source};
+use crate::reading::{LastMetrics, LogRequest, backend_source};
 
 /// Requests the logs of these deployments from `since`, to count their tool calls in `last`.
 pub fn request_logs(
@@ -28,8 +28,12 @@ pub fn request_logs(
     since: Option<Nanos>,
     last: &LastMetrics,
 ) -> LogRequest {
-    let targets: Vec<_> = deployments.iter().map(|one| format!("id:{}", one.id)).collect();
-    LogRequest::new("metrics", backend_source(engine, since, json!({ "targets": targets }))).count_tools(last)
+    LogRequest::new("metrics", backend_source(engine, since, source_settings(deployments))).count_tools(last)
+}
+
+/// The settings of a `docker` source that reads exactly these deployments.
+pub fn source_settings(deployments: &[Deployment]) -> serde_json::Value {
+    json!({ "targets": Vec::from_iter(deployments.iter().map(|one| format!("id:{}", one.id))) })
 }
 
 /// Counts from the checkpoints of running pipelines.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::event::Signals;
 use crate::event::pod::scoped_name;
 use crate::metrics::{Histogram, MetricValue, MetricsSnapshot, Series};
+use crate::platform::Deployment;
 
 /// The deployment of a series, as `NAMESPACE/NAME` in Kubernetes.
 pub fn deployment_of(series: &Series) -> Option<String> {
@@ -66,6 +67,11 @@ impl<'a> ToolsByDeployment<'a> {
             }
         }
         all
+    }
+
+    /// The deployments that have series, known only by their scoped names.
+    pub fn to_deployments(&self) -> Vec<Deployment> {
+        self.0.keys().map(|name| Deployment { name: name.clone(), ..Deployment::default() }).collect()
     }
 
     /// Returns a deployment's metrics, or `None` if nothing was read from it.

@@ -1,4 +1,4 @@
-//! Unwraps the exports of log services, and bundles, for `logs`, `analyze` and `query`.
+//! Unwraps the exports of log services, and bundles, for the reading commands.
 //!
 //! * `layouts.yaml` describes each form. `documents`, `tables` and `text` turn it into records with named fields.
 //! * `entry` finds a record's time, server and original line. The line is then parsed like any other.
@@ -27,7 +27,7 @@ use crate::lexer::json;
 use crate::telemetry::Progress;
 use conversion::Conversion;
 pub(crate) use files::UnwrappedFiles;
-use layouts::{CATALOG, Layout};
+use layouts::{CATALOG, Layout, starts_with_key};
 use pieces::{Piece, PieceSink};
 
 /// The number of bytes that decide the layout. They must hold the first record.
@@ -73,6 +73,26 @@ impl Export {
                 memchr::memchr_iter(b'\n', head).take(MAX_LEADING_LINES).map(|end| &head[end + 1..]);
             Export::detect_documents(starts.find(|rest| rest.starts_with(b"{"))?)
         })
+    }
+
+    /// Whether one of the `asked` names leads to the list of records, as in `unnest hits.hits`, and means nothing in the
+    /// records of `head`. The command then needs the whole document.
+    pub(crate) fn is_asked_whole(self, mut head: &[u8], asked: &[String]) -> bool {
+        let outer = self.layout.json.as_deref().and_then(|path| path.split_terminator('.').next());
+        let Some(outer) = outer.filter(|outer| asked.iter().any(|name| starts_with_key(name, outer))) else {
+            return false;
+        };
+
+        let spellings = [format!("\"{outer}\":"), format!("\"{outer}\\\""), format!("{outer}=")];
+        let mut is_inner = false;
+        drop(self.read(&mut head, &mut |piece| {
+            if let Piece::Record(fields) = piece {
+                let text = serde_json::Value::Object(fields).to_string();
+                is_inner |= spellings.iter().any(|key| text.contains(key));
+            }
+            Ok(())
+        }));
+        !is_inner
     }
 
     /// The first document that fits a layout decides, unless a server's own record precedes it.

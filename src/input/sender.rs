@@ -241,7 +241,7 @@ impl SourceSender {
             host: None,
             backlog_limit: self.backlog_limit.clone(),
             part_lanes: self.part_lanes.clone(),
-            exports: self.exports,
+            exports: self.exports.clone(),
             progress: self.progress.clone(),
             health: self.health.clone(),
             ready: AtomicBool::new(false),
@@ -289,7 +289,7 @@ impl SourceSender {
 
     /// How to unwrap exports; `None` to read them as they are.
     pub fn exports(&self) -> Option<ExportOptions> {
-        self.exports
+        self.exports.clone()
     }
 
     /// Lets the sources split a large export into parts, and run these lanes inline to process them.

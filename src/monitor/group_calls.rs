@@ -12,7 +12,7 @@ use crate::health::HealthSettings;
 use crate::health::canary::CanaryTrial;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::group::Role;
-use crate::reading::request::{LogRequest, backend_source};
+use crate::reading::{LogRequest, backend_source};
 use crate::telemetry::error_chain;
 
 /// The calls in a container's log by deployment and tool, from `since` to before `until`.

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::PipelineText;
 use super::files::{LoadError, read_file};
 use super::{Branch, Plan, PlannedStage};
 use crate::alerts::config::{AlertsConfig, AlertsDocument, AlertsReader};
@@ -64,17 +65,24 @@ pub fn read_documents(
     dir: &Path,
     reader: &mut AlertsReader<'_>,
 ) -> Result<Vec<AlertsDocument>, LoadError> {
-    let mut parse =
-        |path: &Path| read_file(path).map(|file| reader.parse(&file.name, &file.folder, &file.text));
-    let mut documents = Vec::new();
-    for path in paths {
-        documents.extend(parse(path)?);
-    }
-    let is_named = paths.iter().any(|path| path.ends_with(NOTIFY_FILE));
+    let files: Result<Vec<_>, _> = paths.iter().map(|path| read_file(path)).collect();
+    parse_documents(&files?, dir, reader)
+}
+
+/// Like [`read_documents`], for files that are already read.
+pub fn parse_documents(
+    files: &[PipelineText],
+    dir: &Path,
+    reader: &mut AlertsReader<'_>,
+) -> Result<Vec<AlertsDocument>, LoadError> {
+    let mut parse = |file: &PipelineText| reader.parse(&file.name, &file.folder, &file.text);
+    let mut documents = Vec::from_iter(files.iter().filter_map(&mut parse));
+
+    let is_named = files.iter().any(|file| Path::new(&file.name).ends_with(NOTIFY_FILE));
     if !is_named && !documents.iter().any(AlertsDocument::is_notify_settings) {
-        let dirs = paths.iter().filter_map(|path| path.parent()).chain([dir]);
+        let dirs = files.iter().map(|file| file.folder.as_path()).chain([dir]);
         if let Some(path) = dirs.map(|dir| dir.join(NOTIFY_FILE)).find(|path| path.is_file()) {
-            documents.extend(parse(&path)?);
+            documents.extend(parse(&read_file(&path)?));
         }
     }
     Ok(documents)

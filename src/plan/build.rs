@@ -112,9 +112,14 @@ pub fn kinds() -> pipeline_file::ComponentKinds {
 impl Plan {
     /// Reads and checks pipeline files. Each is a separate pipeline and must have a unique name.
     pub fn load(paths: &[PathBuf], options: &CheckOptions<'_>) -> Result<Vec<CheckedPipeline>, LoadError> {
+        Ok(Plan::build_all(&read_files(paths)?, options))
+    }
+
+    /// Checks the pipelines that one process would run together.
+    pub fn build_all(documents: &[PipelineText], options: &CheckOptions<'_>) -> Vec<CheckedPipeline> {
         let mut all: Vec<CheckedPipeline> = Vec::new();
-        for document in read_files(paths)? {
-            let mut checked = Plan::build(&document, options);
+        for document in documents {
+            let mut checked = Plan::build(document, options);
             let name = checked.explain.name();
             if let Some(other) = all.iter().find(|other| other.explain.name() == name) {
                 let first = other.report.files.all().first().map_or("", |file| file.name.as_str());
@@ -125,7 +130,7 @@ impl Plan {
             }
             all.push(checked);
         }
-        Ok(all)
+        all
     }
 
     /// Checks a pipeline given as text. Messages call it `name`; paths are relative to the working directory.

@@ -40,7 +40,7 @@ pub async fn classify<'a, 'e>(
 ) -> Vec<(&'a Deployment, bool)> {
     let running =
         all.iter().filter(|one| one.state == ContainerState::Running && !self_container::is_own(&one.id));
-    let mut rows = Vec::from_iter(running.map(|one| (one, select::is_mcp(one) || matches_name(one))));
+    let mut rows = Vec::from_iter(running.map(|one| (one, is_evident(one))));
 
     // One after the other and under one timeout, because the user is waiting.
     let sample = async {
@@ -52,6 +52,11 @@ pub async fn classify<'a, 'e>(
     };
     drop(tokio::time::timeout(SAMPLE_TIMEOUT, sample).await);
     rows
+}
+
+/// Whether its labels, its name or its image mark a container as an MCP server.
+pub fn is_evident(deployment: &Deployment) -> bool {
+    select::is_mcp(deployment) || matches_name(deployment)
 }
 
 /// Whether the name or the image has `mcp` as a word.

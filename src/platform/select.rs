@@ -2,7 +2,8 @@
 //!
 //! * An exact name takes precedence over an id, an id over a template, and a template over a group. Names never match by
 //!   prefix.
-//! * A target may be qualified: `name:github`, `id:3f4e5d`, `template:github`, `group:github`.
+//! * A Compose service's name selects its containers if nothing else matches, except for commands that change them.
+//! * A target may be qualified: `name:github`, `id:3f4e5d`, `template:github`, `group:github`, `service:github`.
 //! * In Kubernetes, a name is a workload's, in any namespace unless it is `NAMESPACE/NAME`. `pod:NAME` is one pod.
 //! * Targets and `--all` form a union. Labels and projects filter it, or select on their own.
 //! * This process's own container is never selected, and neither is a group's standby.
@@ -40,7 +41,7 @@ pub struct Selection {
     pub exclude: Vec<String>,
     /// Accept globs without a match, since matching containers may appear later.
     pub allow_unmatched_globs: bool,
-    /// Refuse abbreviations: the short names of `logs`, a proxy's `--as`, and fewer than twelve digits of an id.
+    /// Refuse abbreviations: the short names of `logs`, a proxy's `--as`, a Compose service, and fewer than twelve digits of an id.
     pub is_exact: bool,
 }
 
@@ -128,6 +129,7 @@ enum Target {
     Template(String),
     Group(String),
     Pod(String),
+    Service(String),
     /// Unresolved: matches a name, template, group or id.
     Unresolved(String),
 }
@@ -141,6 +143,7 @@ impl fmt::Display for Target {
             Target::Template(template) => write!(f, "template:{template}"),
             Target::Group(group) => write!(f, "group:{group}"),
             Target::Pod(name) => write!(f, "pod:{name}"),
+            Target::Service(name) => write!(f, "service:{name}"),
             Target::Glob(pattern) => write!(f, "{pattern}"),
             Target::Unresolved(word) => f.write_str(word),
         }
@@ -156,6 +159,7 @@ impl Target {
             "id" => Some(Target::Id(word.to_ascii_lowercase())),
             "template" => Some(Target::Template(word.to_owned())),
             "group" => Some(Target::Group(word.to_owned())),
+            "service" => Some(Target::Service(word.to_owned())),
             "pod" => Some(Target::Pod(word.to_owned())),
             _ => None,
         }
@@ -165,6 +169,7 @@ impl Target {
         match self {
             Target::Name(name) => has_name(deployment, name),
             Target::Pod(name) => is_pod(deployment, name),
+            Target::Service(name) => deployment.service.as_ref() == Some(name),
             Target::Glob(pattern) => matches_glob(deployment, pattern),
             Target::Id(start) => deployment.id.starts_with(start.as_str()),
             Target::Template(template) => deployment.template.as_ref() == Some(template),
@@ -368,6 +373,9 @@ fn look_up(text: &str, all: &[Deployment], is_exact: bool) -> Result<Target, Unm
     let mut shown = all.iter().filter(|deployment| !is_exact && matches_short_name(deployment, text));
     if let (Some(one), None) = (shown.next(), shown.next()) {
         return Ok(Target::Name(one.name.clone()));
+    }
+    if !is_exact && all.iter().any(|deployment| deployment.service.as_deref() == Some(text)) {
+        return Ok(Target::Service(text.to_owned()));
     }
     let names = all.iter().filter(|d| !self_container::is_own(&d.id)).flat_map(|d| {
         let template = d.template.as_deref();

@@ -1,92 +1,39 @@
-//! Reads logs for a command: an internal pipeline finds the tool calls, and feeds the command's own sinks.
+//! Builds the internal pipeline of a read: it finds the tool calls, and feeds the caller's own sinks.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use serde_json::{Map, Value, json};
-use tokio::sync::{oneshot, watch};
+use serde_json::{Value, json};
 
+use super::background::LogReader;
+use super::period::Period;
+use super::planned_read::{Extent, LogReadError, PlannedRead, ReadContext};
+use super::seek::{self, TailSearch};
 use crate::config::flag_sources::FlagSources;
 use crate::config::report::Report;
-use crate::engine::{self, EngineOptions, RunOutcome, StartError, TrialPlan};
-use crate::event::{BoxFuture, Nanos, time};
-use crate::input::backlog_limit::{BacklogLimit, FIRST_WINDOW, SinceLimit, TrialStages};
+use crate::event::{BoxFuture, Nanos};
+use crate::expr::fields_of;
+use crate::input::Shutdown;
+use crate::input::backlog_limit::{BacklogLimit, FIRST_WINDOW};
 use crate::metrics::MetricsSnapshot;
 use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError, SummarySink};
 use crate::plan::web::SharedStages;
 use crate::plan::{CheckOptions, Plan, PlannedStage};
-use crate::platform::discovery::{ClusterChoice, EngineChoice};
 use crate::stages::{self, Stage};
+use crate::telemetry::Progress;
 
-/// Why logs were not read.
-#[derive(Debug, thiserror::Error)]
-pub enum LogReadError {
-    /// The source has an invalid setting.
-    #[error("invalid source settings")]
-    Invalid(Box<Report>),
-    /// The system has no thread left.
-    #[error("cannot spawn a thread")]
-    Spawn(#[from] std::io::Error),
-    /// The pipeline did not start.
-    #[error(transparent)]
-    Start(#[from] StartError),
-    /// The panic hook has reported the cause.
-    #[error("the pipeline panicked")]
-    Panicked,
-}
+/// How long an idle series lasts. A deployment may be idle for a long time, and its counts must not reset.
+const FOLLOWED_SERIES_LIFE: &str = "30d";
 
-/// Builds the source that reads a backend, from `since` if given. `settings` has further settings of a `docker` source.
-pub fn backend_source(engine: &EngineChoice, since: Option<Nanos>, mut settings: Value) -> Value {
-    let ClusterChoice { kubeconfig, context, namespaces, container, max_streams, .. } = &engine.cluster;
-    let (kind, own) = if engine.is_cluster() {
-        settings
-            .as_object_mut()
-            .into_iter()
-            .for_each(|all| all.retain(|key, _| key != "projects" && key != "read"));
-        let kubeconfig = kubeconfig.as_ref().map(|path| path.to_string_lossy());
-        let own = json!({
-            "kubeconfig": kubeconfig, "context": context, "namespaces": namespaces, "container": container,
-            "max_streams": max_streams,
-        });
-        ("kubernetes", own)
-    } else {
-        ("docker", json!({ "host": engine.host, "backend": engine.product.map(|product| product.as_str()) }))
-    };
-    let since = [("since".to_owned(), json!(since.map(time::to_rfc3339)))];
-    for (key, value) in
-        own.as_object().cloned().into_iter().flatten().chain(since).filter(|(_, value)| !value.is_null())
-    {
-        settings[key] = value;
-    }
-    json!({ kind: settings })
-}
-
-/// A range of time that includes its ends.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Period {
-    /// The start, if there is one.
-    pub since: Option<Nanos>,
-    /// The end, if there is one.
-    pub until: Option<Nanos>,
-}
-
-impl Period {
-    /// The stage that keeps the records of this period; `None` if that is all.
-    pub fn to_stage(self) -> Option<Value> {
-        let bounds = [("since", self.since), ("until", self.until)].into_iter();
-        let bounds: Map<_, _> = bounds
-            .filter_map(|(key, bound)| Some((key.to_owned(), json!(time::to_rfc3339(bound?)))))
-            .collect();
-        (!bounds.is_empty()).then(|| json!({ "period": bounds }))
-    }
-}
+/// The same for a read that ends, whose result must have every call.
+const COUNTED_SERIES_LIFE: &str = "36500d";
 
 /// Turns the sink that the plan has built into the command's own.
 type AttachSink = Box<dyn FnOnce(AnySink) -> AnySink>;
 
-/// Describes the logs to read and their receivers. It needs a reducer, tool metrics, or both.
+/// Describes the logs to read and their receivers. It needs at least one sink.
 pub struct LogRequest {
     command: &'static str,
     pipeline: Value,
@@ -97,19 +44,27 @@ pub struct LogRequest {
     /// The command's own stage, and the number of listed stages before it.
     own_stage: Option<(usize, Box<dyn stages::Map>)>,
     reports_warnings: bool,
+    /// The settings of `parse` with which a search finds the start of a period.
+    parse: Value,
+    context: ReadContext,
 }
 
 impl LogRequest {
     /// Requests the records of `source`, which has the syntax of a pipeline file.
     pub fn new(command: &'static str, source: Value) -> LogRequest {
-        LogRequest::from_sources(command, json!({ "input": source }), json!("auto"))
+        LogRequest::from_sources(command, json!({ "input": source }), json!("auto"), ReadContext::default())
     }
 
     /// Requests the records of several named sources, with the given settings of `parse`.
-    pub fn from_sources(command: &'static str, sources: Value, parse: Value) -> LogRequest {
+    pub(super) fn from_sources(
+        command: &'static str,
+        sources: Value,
+        parse: Value,
+        context: ReadContext,
+    ) -> LogRequest {
         let mut stages = SharedStages::default();
-        stages.list[0]["parse"] = parse;
-        LogRequest::with_stages(command, sources, stages)
+        stages.list[0]["parse"] = parse.clone();
+        LogRequest { parse, context, ..LogRequest::with_stages(command, sources, stages) }
     }
 
     /// Requests the records of several named sources, as they leave the stages of a pipeline.
@@ -123,6 +78,8 @@ impl LogRequest {
             dir: stages.dir,
             own_stage: None,
             reports_warnings: true,
+            parse: json!("auto"),
+            context: ReadContext::default(),
         }
     }
 
@@ -141,22 +98,42 @@ impl LogRequest {
 
     /// Appends the command's own stage, which may drop events but adds no fields.
     pub fn select(self, stage: impl stages::Map + 'static) -> LogRequest {
-        LogRequest { own_stage: Some((self.stage_count(), Box::new(stage))), ..self }
+        LogRequest { own_stage: Some((self.stage_list().len(), Box::new(stage))), ..self }
     }
 
-    fn stage_count(&self) -> usize {
-        self.pipeline["stages"].as_array().map_or(0, Vec::len)
+    fn stage_list(&self) -> &[Value] {
+        self.pipeline["stages"].as_array().map_or(&[], Vec::as_slice)
     }
 
-    /// The limit with which sources skip the part of a long log before `time`.
-    pub fn to_backlog_limit(&self, time: Nanos, shutdown: watch::Receiver<bool>) -> Option<BacklogLimit> {
-        let stages = trial_stages(&self.pipeline, &[json!({ "parse": "auto" })], Nanos::MAX)?;
-        Some(BacklogLimit {
-            since: Some(SinceLimit { time, stages }),
-            tail: None,
+    /// The pipeline so far, in the syntax of a pipeline file.
+    pub fn pipeline(&self) -> &Value {
+        &self.pipeline
+    }
+
+    /// The limit with which sources skip the part of a long log before `since` and before its `tail`. `None` if every
+    /// record must be read.
+    pub fn to_backlog_limit(
+        &self,
+        since: Option<Nanos>,
+        tail: Option<TailSearch>,
+        progress: &Arc<Progress>,
+        shutdown: Shutdown,
+    ) -> Option<BacklogLimit> {
+        let sources = &self.pipeline["sources"];
+        let since = since.and_then(|time| seek::since_limit(sources, &self.parse, time, progress.clone()));
+        let tail = tail.and_then(|tail| seek::tail_limit(sources, self.stage_list(), tail));
+        (since.is_some() || tail.is_some()).then_some(BacklogLimit {
+            since,
+            tail,
             first_window: FIRST_WINDOW,
             shutdown,
         })
+    }
+
+    /// Gives the sinks this long to deliver after a stop, such as `20s`.
+    pub fn shutdown_timeout(mut self, timeout: &str) -> LogRequest {
+        self.pipeline["shutdown"] = json!(timeout);
+        self
     }
 
     /// Reads on one lane, so that the records of each input arrive in their order.
@@ -170,14 +147,34 @@ impl LogRequest {
         LogRequest { reports_warnings: false, ..self }
     }
 
-    /// Drops the records before `since`, for a source that cannot start at a time.
-    pub fn since(self, since: Option<Nanos>) -> LogRequest {
-        self.stages(Period { since, until: None }.to_stage())
+    /// Drops the records outside a period.
+    pub fn within(self, period: Period) -> LogRequest {
+        self.stages(period.to_stage())
+    }
+
+    /// Drops the records that fail the condition of `--where`, if there is one.
+    pub fn matching(mut self, condition: Option<&str>) -> LogRequest {
+        let Some(condition) = condition else { return self };
+        self.flags.add("--where", condition);
+        self.reads_fields(fields_of(condition)).stages([json!({ "filter": { "where": condition } })])
+    }
+
+    /// Declares fields of records that the caller reads. An export then has them under its own names too, and the
+    /// outcome names those that no record has.
+    pub fn reads_fields(mut self, names: impl IntoIterator<Item = String>) -> LogRequest {
+        self.context.fields.extend(names);
+        self
     }
 
     /// Masks secrets with the defaults of the `redact` stage.
     pub fn redact(self) -> LogRequest {
         self.stages([json!({ "redact": {} })])
+    }
+
+    /// Adds a sink of a registered kind. `entry` has the syntax of a pipeline file.
+    pub fn sink(mut self, name: &str, entry: Value) -> LogRequest {
+        self.pipeline["sinks"][name] = entry;
+        self
     }
 
     /// Passes every batch to `reducer`.
@@ -200,7 +197,7 @@ impl LogRequest {
     /// Counts tool calls with the `metrics` stage, and keeps its latest output in `last`.
     pub fn count_tools(self, last: &LastMetrics) -> LogRequest {
         let last = last.clone();
-        self.attach_metrics(json!({}), move |_| Box::new(last))
+        self.attach_metrics(json!({}), COUNTED_SERIES_LIFE, move |_| Box::new(last))
     }
 
     /// Serves the output of the `metrics` stage at `listen`, through the sink that `wrap` builds around the server.
@@ -209,16 +206,16 @@ impl LogRequest {
         listen: SocketAddr,
         wrap: impl FnOnce(Box<dyn MetricSink>) -> Box<dyn MetricSink> + 'static,
     ) -> LogRequest {
-        self.attach_metrics(json!({ "listen": listen.to_string() }), wrap)
+        self.attach_metrics(json!({ "listen": listen.to_string() }), FOLLOWED_SERIES_LIFE, wrap)
     }
 
     fn attach_metrics(
         self,
         settings: Value,
+        series_life: &str,
         wrap: impl FnOnce(Box<dyn MetricSink>) -> Box<dyn MetricSink> + 'static,
     ) -> LogRequest {
-        // A deployment may be idle for a long time; its series must not expire and reset.
-        let entry = json!({ "stages": [{ "metrics": { "idle": "30d" } }], "prometheus": settings });
+        let entry = json!({ "stages": [{ "metrics": { "idle": series_life } }], "prometheus": settings });
         self.attach("metrics", entry, |built| match built {
             AnySink::Metrics(server) => AnySink::Metrics(wrap(server)),
             other => other,
@@ -231,24 +228,23 @@ impl LogRequest {
         entry: Value,
         own: impl FnOnce(AnySink) -> AnySink + 'static,
     ) -> Self {
-        self.pipeline["sinks"][name] = entry;
         self.sinks.push((name, Box::new(own)));
-        self
+        self.sink(name, entry)
     }
 
     /// Starts reading the logs to their current end.
     pub fn read(self) -> Result<LogReader, LogReadError> {
-        self.start(true)
+        LogReader::start(self.check()?, Extent::ToEnd)
     }
 
     /// Starts following the logs.
     pub fn follow(self) -> Result<LogReader, LogReadError> {
-        self.start(false)
+        LogReader::start(self.check()?, Extent::Follow)
     }
 
-    /// Checks the pipeline. Returns its plan, with the command's own sinks, and the warnings.
-    pub fn into_plan(self) -> Result<(Plan, Report), LogReadError> {
-        let listed = self.stage_count();
+    /// Checks the pipeline, and attaches the caller's own stage and sinks.
+    pub fn check(self) -> Result<PlannedRead, LogReadError> {
+        let listed = self.stage_list().len();
         let checked = Plan::from_flags_in(
             &self.dir,
             self.command,
@@ -272,49 +268,8 @@ impl LogRequest {
             branch.sink = own(branch.sink);
             plan.branches.push(branch);
         }
-        Ok((plan, if self.reports_warnings { checked.report } else { Report::default() }))
-    }
-
-    fn start(self, once: bool) -> Result<LogReader, LogReadError> {
-        let (plan, _) = self.into_plan()?;
-        let (stop, (sender, ended)) = (watch::Sender::new(false), oneshot::channel());
-        let (stopped, options) =
-            (stop.clone(), EngineOptions { once, fail_fast: once, ..EngineOptions::default() });
-        // The receiver may have been dropped.
-        std::thread::Builder::new().spawn(move || drop(sender.send(engine::run(plan, options, &stopped))))?;
-        Ok(LogReader { stop, ended })
-    }
-}
-
-/// Builds `stages` for the sources of `pipeline`. Errors were reported when that pipeline was built.
-pub fn trial_stages(pipeline: &Value, stages: &[Value], new_from: Nanos) -> Option<Box<dyn TrialStages>> {
-    let sinks = json!({ "out": { "console": { "format": "json" } } });
-    let trial = json!({ "name": "logs", "sources": pipeline["sources"], "stages": stages, "sinks": sinks });
-    let plan = Plan::from_flags("logs", &trial, FlagSources::default(), &CheckOptions::default()).plan?;
-    Some(Box::new(TrialPlan::new(plan, new_from)))
-}
-
-/// A pipeline on a background thread, which does not delay process exit. It stops when this is dropped.
-pub struct LogReader {
-    stop: watch::Sender<bool>,
-    ended: oneshot::Receiver<Result<RunOutcome, StartError>>,
-}
-
-impl LogReader {
-    /// Whether the pipeline has finished or failed.
-    pub fn has_ended(&self) -> bool {
-        !self.ended.is_empty() || *self.stop.borrow()
-    }
-
-    /// Waits until the pipeline finishes or fails. Cancel safe.
-    pub async fn wait(&mut self) -> Result<RunOutcome, LogReadError> {
-        Ok((&mut self.ended).await.map_err(|_| LogReadError::Panicked)??)
-    }
-}
-
-impl Drop for LogReader {
-    fn drop(&mut self) {
-        self.stop.send_replace(true);
+        let warnings = if self.reports_warnings { checked.report } else { Report::default() };
+        Ok(PlannedRead { plan, warnings, context: self.context })
     }
 }
 

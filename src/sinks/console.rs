@@ -17,13 +17,16 @@ use crate::config::canonical_path::Inode;
 use crate::config::diagnostic::regex_error;
 use crate::config::{Diags, Settings};
 use crate::event::time::to_rfc3339;
+use crate::event::time_resolution::DefaultZone;
 use crate::event::unix_now;
 use crate::event::{BoxFuture, Event, FieldDemand, NO_TIME, Schema};
 use crate::output::line_format::{LineFormat, has_no_line};
 use crate::output::time_merge::{FrameQueue, LastFrames, MergeError, TimeMerge};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink, SinkKind};
 use crate::text::event_fields::check_time_is_kept;
-use crate::text::human::{CallLine, DisplayZone, Human, Printer, clean_bytes, escape_json_controls};
+use crate::text::human::{
+    CallLine, DisplayZone, Human, Printer, READABLE_ALIASES, clean_bytes, escape_json_controls,
+};
 
 mod call_view;
 mod context_view;
@@ -64,10 +67,14 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
 pub fn from_settings(given: &Settings<'_>, diags: &mut Diags) -> Option<Console> {
     let settings: ConsoleSettings = given.read(diags)?;
     let format = match settings.format.as_str() {
-        "human" => Some(ConsoleFormat::Human),
+        name if name == "text" || READABLE_ALIASES.contains(&name) => Some(ConsoleFormat::Human),
         "calls" => Some(ConsoleFormat::Calls),
-        other => LineFormat::parse(other, given, "human, ", diags).map(ConsoleFormat::Line),
+        other => LineFormat::parse(other, given, "text, ", diags).map(ConsoleFormat::Line),
     };
+    if settings.zone.as_deref().is_some_and(|zone| DefaultZone::parse(zone).is_none()) {
+        let help = Some("write +02:00, or a name such as Europe/Berlin".to_owned());
+        diags.error(given.range_at(&["zone"]), "unknown time zone", "this zone", help);
+    }
     let mut highlight = Vec::new();
     for (at, pattern) in settings.highlight.iter().enumerate() {
         // Accept GNU-style alternation, as filters do.
@@ -159,7 +166,11 @@ impl Console {
         colour: bool,
         out: Box<dyn Write + Send>,
     ) -> Console {
-        let zone = if settings.utc { DisplayZone::Utc } else { DisplayZone::Local };
+        let zone = match settings.zone.as_deref().and_then(DefaultZone::parse) {
+            Some(zone) => DisplayZone::Other(zone),
+            None if settings.utc => DisplayZone::Utc,
+            None => DisplayZone::Local,
+        };
         let mut merge = TimeMerge::new(settings.order == OutputOrder::Time);
         merge = match settings.window {
             Some(window) => merge.with_window(window.0, unix_now()),

@@ -39,7 +39,7 @@ pub struct SummarySettings {
     pub tools: bool,
     /// Print the levels table.
     pub levels: bool,
-    /// Output format: `table` or `json`.
+    /// Output format: `text` or `json`.
     pub format: SummaryFormat,
     /// Stream to print to.
     pub output: ConsoleStream,
@@ -50,7 +50,7 @@ impl Default for SummarySettings {
         SummarySettings {
             tools: true,
             levels: true,
-            format: SummaryFormat::Table,
+            format: SummaryFormat::Text,
             output: ConsoleStream::Stdout,
         }
     }
@@ -64,6 +64,8 @@ impl Default for SummarySettings {
 pub enum SummaryFormat {
     /// Human-readable columns.
     #[default]
+    Text,
+    /// The same as `text`.
     Table,
     /// One JSON object; unknown values are omitted.
     Json,
@@ -226,7 +228,7 @@ impl Summary {
     /// Renders the summary in the configured format.
     pub fn render(&self, total: &SummaryCounts, colour: bool) -> String {
         match self.settings.format {
-            SummaryFormat::Table => table::as_table(total, &self.settings, colour),
+            SummaryFormat::Text | SummaryFormat::Table => table::as_table(total, &self.settings, colour),
             SummaryFormat::Json => table::as_json(total, &self.settings),
         }
     }

@@ -65,7 +65,7 @@ struct Drop {
 
 impl Map for Drop {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
-        field_refs::check_fields(&self.names.without_wildcards(), &[], input, settings, diags);
+        field_refs::check_changed_fields(&self.names.without_wildcards(), input, settings, diags);
         field_refs::check_computed_members(self.names.as_slice(), input, settings, diags);
         let mut output = input.clone();
         for (field, _) in &self.fields {

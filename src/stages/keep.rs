@@ -52,7 +52,7 @@ impl Keep {
 
 impl Map for Keep {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
-        field_refs::check_fields(&self.names.without_wildcards(), &[], input, settings, diags);
+        field_refs::check_changed_fields(&self.names.without_wildcards(), input, settings, diags);
         field_refs::check_computed_members(self.names.as_slice(), input, settings, diags);
         let mut output = Schema::default();
         (output.filtered, output.parsed) = (input.filtered, input.parsed);

@@ -92,7 +92,7 @@ impl Map for Renames {
         field_refs::check_computed_members(&names, input, settings, diags);
         let mut types = Vec::new();
         for rename in &self.0 {
-            field_refs::check_field(&rename.old, settings.key_at(&[&rename.old]), input, diags);
+            field_refs::check_changed_field(&rename.old, settings.key_at(&[&rename.old]), input, diags);
             let unknown = (FieldType::Json, Presence::Maybe);
             let (ty, presence) = input.get(rename.from).map_or(unknown, |f| (f.ty, f.presence));
             let ty = match rename.to.known() {
@@ -249,8 +249,12 @@ impl Renames {
 /// If `parse` moved the record field with the old name to a built-in field, returns a copy of that value. The built-in
 /// field is kept.
 fn aliased_value(batch: &Batch, row: usize, rename: &Rename) -> Option<Cell> {
-    let field = rename.from.alias_target().filter(|field| *field != rename.to)?;
     let r = &batch.rows[row];
+    if rename.old == "log" && rename.to != Field::MESSAGE && batch.has_consumed(r, "log") {
+        return Some(Cell::Text(r.raw));
+    }
+
+    let field = rename.from.alias_target().filter(|field| *field != rename.to)?;
     if !batch.has_raw_key(r, rename.old.strip_prefix(RECORD_PREFIX).unwrap_or(&rename.old)) {
         return None;
     }

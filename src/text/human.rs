@@ -33,6 +33,9 @@ pub mod table;
 
 pub use call_line::{CallLine, http_status};
 pub use printer::{DisplayZone, Printer};
+
+/// The other spellings of the format `text`, which is for people.
+pub const READABLE_ALIASES: [&str; 3] = ["table", "human", "plain"];
 pub use quantities::{BARS, UNKNOWN, bytes, duration, percent, time_span};
 pub use sanitize::{blank_controls, clean, clean_bytes, escape_json_controls};
 pub use short_names::ShortNames;
@@ -342,9 +345,10 @@ fn is_service_metadata(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
     ];
     let key = batch.text.stored(pair.key);
     let root = key.split(|byte| *byte == b'.').next().unwrap_or(key);
-    NAMES.contains(&root)
-        && (root != key || matches!(pair.value, Cell::Json(_)))
-        && !contains(row.raw, pair.key)
+    key == crate::event::envelope::EXPORT_MEMBERS.as_bytes()
+        || NAMES.contains(&root)
+            && (root != key || matches!(pair.value, Cell::Json(_)))
+            && !contains(row.raw, pair.key)
 }
 
 /// The fields of a relay's call line that are shown. Most others repeat the summary, or are the same on every line.

@@ -7,6 +7,7 @@ use crate::text::csv;
 use crate::text::json_yaml::{Members, exact, object, to_json_line};
 
 use crate::health::DeploymentHealth;
+use crate::platform::Deployment;
 
 use crate::fleet::tool_metrics::DeploymentToolMetrics;
 use crate::health::container_metrics::COLUMNS;
@@ -36,10 +37,19 @@ impl TrendSample {
         status: &DeploymentHealth,
         tools: Option<&DeploymentToolMetrics<'_>>,
     ) -> TrendSample {
-        let values = COLUMNS.iter().map(|column| (column.value)(status));
+        TrendSample::new(time, &status.deployment, Some(status), tools)
+    }
+
+    /// Like [`TrendSample::from_status`]. A server that is known only by its log has no status.
+    pub fn new(
+        time: i64,
+        deployment: &Deployment,
+        status: Option<&DeploymentHealth>,
+        tools: Option<&DeploymentToolMetrics<'_>>,
+    ) -> TrendSample {
+        let values = COLUMNS.iter().map(|column| status.and_then(column.value));
         let tools =
             [tools.and_then(DeploymentToolMetrics::calls), tools.and_then(DeploymentToolMetrics::errors)];
-        let deployment = &status.deployment;
         TrendSample {
             time,
             deployment: deployment.scoped_name(),

@@ -18,18 +18,15 @@ use super::search::Search;
 use super::state::WebState;
 use crate::analyze::report::Timestamp;
 use crate::config::{Diags, Settings};
-use crate::engine::input_watch::InputWatch;
-use crate::engine::{self, EngineOptions};
 use crate::event::{Batch, DropReason, EventId, Nanos, Schema};
 use crate::fleet::snapshot::live::LiveFleet;
 use crate::fleet::snapshot::scope::{EngineScope, FleetScope};
 use crate::masking::mask_text;
-use crate::reading::request::{LogRequest, Period};
+use crate::reading::{LogRequest, Period, ReadOptions};
 use crate::sinks::file::rotated_files::parse_id;
 use crate::stages::Map;
 use crate::telemetry::{Progress, error_chain};
 use crate::text::json_yaml::object;
-use crate::wording::count;
 
 /// A rotation changes the archive's files twice: it renames one, and then compresses it.
 const ARCHIVE_ATTEMPTS: usize = 3;
@@ -143,7 +140,7 @@ impl History {
     ) -> Result<(S, Coverage), Problem> {
         let run = |request: LogRequest| {
             let stage = SelectLines { filter: self.filter.clone(), is_archived: self.archive.is_some() };
-            let (request, sink) = attach(request.stages(to_period(range).to_stage()).redact().select(stage))?;
+            let (request, sink) = attach(request.within(to_period(range)).redact().select(stage))?;
             Ok((sink, self.run(request, *range.start(), stop)?))
         };
         let Some(archive) = &self.archive else {
@@ -179,45 +176,25 @@ impl History {
 
     fn run(&self, request: LogRequest, since: Nanos, stop: &Stop) -> Result<Coverage, Problem> {
         let progress = Arc::<Progress>::default();
-        let watch = Arc::new(InputWatch::new(&self.fields));
         // An archive is not in time order.
-        let limit =
-            self.archive.is_none().then(|| request.to_backlog_limit(since, stop.subscribe())).flatten();
-        let options = EngineOptions {
-            once: true,
-            fail_fast: true,
-            splits_exports: true,
-            backlog_limit: limit.map(Arc::new),
-            input_watch: Some(watch.clone()),
-            progress: progress.clone(),
-            ..EngineOptions::default()
-        };
+        let since = self.archive.is_none().then_some(since);
+        let backlog_limit = request.to_backlog_limit(since, None, &progress, stop.subscribe());
+        let options = ReadOptions { backlog_limit, explains_input: true, progress, ..ReadOptions::default() };
+
         let cannot_read =
             |why: String| Problem::unavailable(format!("cannot read the logs: {}", mask_text(&why)));
-        let (mut plan, _) = request.into_plan().map_err(|error| cannot_read(error_chain(&error)))?;
-        plan.run.memory = READ_MEMORY;
-        let outcome = engine::run(plan, options, stop).map_err(|error| cannot_read(error_chain(&error)))?;
-        let mut losses = outcome.failed;
-        let containers = progress.read.failed_containers();
-        let unnamed = outcome.unreadable.saturating_sub(containers.len() as u64);
-        let selected = containers.into_iter().filter(|(id, _)| self.filter.listed.get(id) != Some(&false));
-        losses.extend(selected.map(|(_, message)| message));
-        if unnamed > 0 {
-            losses.push(format!(
-                "{} could not be read to the end; mcpp's own log has the reason",
-                count(unnamed, "log")
-            ));
-        }
-        if outcome.dead_letters > 0 {
-            losses.push(format!("{} could not be processed", count(outcome.dead_letters, "record")));
-        }
-        if !losses.is_empty() && progress.records.get() == 0 {
-            // A result would show an unknown count as 0.
+        let request = request.reads_fields(self.fields.clone());
+        let mut read = request.check().map_err(|error| cannot_read(error_chain(&error)))?;
+        read.plan.run.memory = READ_MEMORY;
+        let outcome = read.run(options, stop).map_err(|error| cannot_read(error_chain(&error)))?;
+
+        let losses = outcome.losses(|id| self.filter.listed.get(id) != Some(&false));
+        if !losses.is_empty() && outcome.is_empty() {
             return Err(cannot_read(losses.join("; ")));
         }
-        let mut coverage = Coverage { gaps: progress.read.gaps.get(), ..self.coverage.clone() };
+        let mut coverage = Coverage { gaps: outcome.gaps(), ..self.coverage.clone() };
         losses.iter().for_each(|loss| coverage.add_loss(mask_text(loss)));
-        coverage.notes.extend(watch.to_notes(&progress));
+        coverage.notes.extend(outcome.notes());
         Ok(coverage)
     }
 }

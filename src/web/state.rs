@@ -16,7 +16,7 @@ use crate::event::unix_now;
 use crate::fleet::snapshot::live::{LiveFleet, TICK};
 use crate::fleet::snapshot::scope::{EngineScope, FleetScope};
 use crate::health::HealthState;
-use crate::reading::request::LogReadError;
+use crate::reading::LogReadError;
 
 /// Time between two searches for rotated files of the archive.
 const INDEX_INTERVAL: Duration = Duration::from_secs(300);

@@ -436,9 +436,7 @@ fn invalid_arguments_are_usage_errors() {
     let dir = crate::harness::test_dir();
     let [weather, _] = logs(dir.path());
     for (args, part) in [
-        (&["logs", "-", "--file", &weather] as &[&str], "together"),
-        (&["logs", "weather", "--file", &weather], "--file and deployments"),
-        (&["logs", "--all", "--namespace", "a", "--host", "/a.sock"], "--host names a container engine"),
+        (&["logs", "--all", "--namespace", "a", "--host", "/a.sock"][..], "--host names a container engine"),
         (&["logs", "--all", "--namespace", "a", "--backend", "docker"], "need --backend kubernetes"),
         (&["logs", "--all", "--context", "prod"], "'prod' is no number"),
         (&["logs", "--all", "--reorder", "5mn"], "--reorder"),
@@ -461,21 +459,13 @@ fn non_file_input_reports_its_type() {
         (dir.path().display().to_string(), dir.path().join("none.log").display().to_string());
     let there = write_file(dir.path(), "a.log", "INFO one\n");
     let logs = |paths: &[&str]| mcpp(["logs", "--format", "raw", "--file"]).args(paths).output();
-    let done = logs(&[&directory]).assert_code(1);
-    assert_eq!(
-        done.stderr,
-        format!(
-            "mcpp: source input: {directory} is a directory; use '{directory}/*' to read the files in it\n"
-        )
-    );
+    assert_eq!(logs(&[&directory]).assert_code(0).text(), "INFO one\n");
     assert_eq!(logs(&[&none]).assert_code(1).stderr, format!("mcpp: source input: no such file: {none}\n"));
     let some =
         logs(&[&none, &there]).assert_code(0).assert_stderr_contains(&format!("WARN no such file: {none}\n"));
     assert_eq!(some.text(), "INFO one\n");
     let pattern = dir.path().join("*.none").display().to_string();
-    for (missing, why) in
-        [(&none, "no such file"), (&pattern, "no file matches"), (&directory, "is a directory")]
-    {
+    for (missing, why) in [(&none, "no such file"), (&pattern, "no file matches")] {
         assert_eq!(
             logs(&[&there, missing, "--strict"]).assert_code(1).assert_stderr_contains(why).text(),
             "INFO one\n"

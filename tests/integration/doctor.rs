@@ -68,9 +68,8 @@ fn without_labels_each_command_names_the_likely_servers() {
 }
 
 #[test]
-fn unreadable_or_mixed_inputs_are_errors() {
+fn an_unreadable_input_is_an_error() {
     mcpp(["doctor", "--file", "none.log"]).output().assert_code(1).assert_stderr_contains("none.log");
-    mcpp(["doctor", "shop", "--file", "a.log"]).output().assert_code(2).assert_stderr_contains("together");
 }
 
 #[test]

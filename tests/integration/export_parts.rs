@@ -9,7 +9,7 @@ use mcpp::engine::{self, EngineOptions};
 use mcpp::event::reducer::{AnyAggregate, Reducer};
 use mcpp::event::{Batch, Event, EventId, RowFlags, Schema};
 use mcpp::output::{SendError, SummarySink};
-use mcpp::reading::request::LogRequest;
+use mcpp::reading::LogRequest;
 use mcpp::text::ndjson;
 use serde_json::json;
 use tokio::sync::watch;
@@ -60,7 +60,7 @@ impl SummarySink for Collect {
 fn read(path: &str, lanes: usize, splits_exports: bool) -> Seen {
     let collect = Collect::default();
     let request = LogRequest::new("test", json!({ "file": { "paths": [path] } })).reduce(collect.clone());
-    let (mut plan, _) = request.into_plan().unwrap();
+    let mut plan = request.check().unwrap().plan;
     plan.run.lanes = Some(lanes);
     let options = EngineOptions { once: true, splits_exports, ..EngineOptions::default() };
     let outcome = engine::run(plan, options, &watch::Sender::new(false)).unwrap();

@@ -48,6 +48,7 @@ mod http_source;
 mod index_templates;
 mod ineffective_settings;
 mod input;
+mod inputs;
 mod interruptions;
 #[cfg(feature = "kafka")]
 mod kafka;

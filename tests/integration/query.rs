@@ -368,9 +368,8 @@ fn an_export_has_the_tool_fields_under_its_own_keys_too() {
     let [own, usual] = [own, usual].map(|query| run(query, "csv", log.text()));
     assert_eq!(own.stderr, "");
     assert_eq!(own.text().lines().nth(1).unwrap(), usual.text().lines().nth(1).unwrap());
-    run("stats count() by tool", "csv", "Tool 'a' completed in 1ms\n").assert_stderr_contains("`tool.name`");
-    let mixed = mcpp(["query", r#"where tool == "search" | stats count()"#, EXPORT, "-"]);
-    mixed.stdin("Tool 'search' completed in 1ms\n").output().assert_stderr_contains("some calls lack");
+    let plain = run("stats count() by tool", "csv", "Tool 'a' completed in 1ms\n").assert_no_stderr();
+    assert_eq!(plain.text(), "tool,count\na,1\n");
     run("stats count() by tool.status", "csv", log.text()).assert_stderr_contains("exists(tool.error)");
     run("stats count() by tool.nmae", "csv", log.text()).assert_stderr_contains("`tool.name`");
 }

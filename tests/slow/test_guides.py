@@ -154,6 +154,10 @@ class Guides(ClusterCase):
                     self.step(command, quoted)
 
     def test_first_steps(self) -> None:
+        compose = conda_program("docker-compose")
+        self.private["demo"] = f"demo{self.name[-4:]}"
+        self.stand_ins |= {"docker compose": str(compose), "~/.cargo/bin/mcpp": str(MCPP)}
+        self.addCleanup(run, compose, "--project-name", self.private["demo"], "down", "--timeout", 1)
         self.follow("1-first-steps.md")
 
     def test_desktop_clients(self) -> None:

@@ -12,10 +12,10 @@ use super::sort::Sort;
 use super::stats::Stats;
 use super::syntax::{Item, Piece, Step};
 use super::{Collector, Query, RowStage, Segment};
-use crate::config::diagnostic::{Finding, Severity};
+use crate::config::diagnostic::Finding;
 use crate::config::units::Interval;
 use crate::config::{Diags, suggest};
-use crate::event::field::{KNOWN, PATTERN, exported_as, root_name};
+use crate::event::field::{KNOWN, PATTERN, root_name};
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Field, FieldType, Presence, Schema, nanos};
 use crate::expr::{Expr, ExprError, ValueExpr};
@@ -162,11 +162,6 @@ impl Compiler<'_> {
 
     fn report(&mut self, place: Piece<'_>, problems: Vec<ExprError>) {
         for ExprError { severity, range, message, label, help } in problems {
-            // An export has these keys, and the run reports an input without them.
-            if severity == Severity::Warning && place.text.get(range.clone()).and_then(exported_as).is_some()
-            {
-                continue;
-            }
             let range = place.start + range.start..place.start + range.end;
             self.diags.findings.push(Finding { severity, message, range, label, help });
         }

@@ -11,6 +11,7 @@ use crate::event::time_resolution::DefaultZone;
 use crate::event::{SECOND, Value, json};
 use crate::expr::quantity;
 use crate::text::csv::text_cell;
+use crate::text::human::READABLE_ALIASES;
 use crate::text::human::table::{self, TableCell, truncate_middle};
 use crate::text::human::{self, UNKNOWN};
 use crate::text::ndjson;
@@ -32,8 +33,10 @@ const BAR_WIDTH: usize = 30;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum QueryFormat {
     /// Aligned columns, for reading.
-    Table,
+    #[value(aliases = READABLE_ALIASES)]
+    Text,
     /// One JSON object per line. Durations are in milliseconds.
+    #[value(aliases = ["ndjson", "jsonl"])]
     Json,
     /// Comma-separated values with a header. Durations are in milliseconds.
     Csv,
@@ -94,7 +97,7 @@ impl RowPrinter {
                     self.write_csv(row.values(), &mut text);
                 }
                 QueryFormat::Bars if self.page.len() == PAGE_ROWS => return Err(QueryError::TooManyBars),
-                QueryFormat::Table | QueryFormat::Bars => {
+                QueryFormat::Text | QueryFormat::Bars => {
                     if self.page.len() == PAGE_ROWS {
                         self.write_page(&mut text);
                     }
@@ -114,7 +117,7 @@ impl RowPrinter {
         match self.format {
             QueryFormat::Json | QueryFormat::Cells => {}
             QueryFormat::Csv => self.write_csv_header(&mut text),
-            QueryFormat::Table | QueryFormat::Bars => self.write_page(&mut text),
+            QueryFormat::Text | QueryFormat::Bars => self.write_page(&mut text),
         }
         self.send(&text)
     }

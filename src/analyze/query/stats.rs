@@ -12,7 +12,7 @@ use super::rows::{ResultRow, ValueSource, decode, encode};
 use super::sort::write_key;
 use super::{MAX_MEMORY, QueryError};
 use crate::event::{Batch, NO_TIME, Nanos, Value};
-use crate::reading::request::Period;
+use crate::reading::Period;
 use crate::stages::aggregate::{Accumulator, AccumulatorKind, AggregateFunction, as_number, owned_value};
 use crate::stages::aggregator::OwnedValue;
 use crate::telemetry::TimeExtent;

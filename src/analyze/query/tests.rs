@@ -130,7 +130,7 @@ proptest! {
         prop_assert_eq!(query.is_none(), report.findings.iter().any(|found| found.severity == Severity::Error));
         if let Some(query) = query.filter(|query| !query.segments[0].stages.is_empty()) {
             let run = query.start(Period::default(), Box::new(io::sink()), None, watch::Sender::new(false));
-            let planned = run.attach(LogRequest::new("query", json!({ "stdin": {} }))).into_plan();
+            let planned = run.attach(LogRequest::new("query", json!({ "stdin": {} }))).check();
             prop_assert!(planned.is_ok(), "{:?}", planned.err());
         }
     }

@@ -1,34 +1,38 @@
 //! `mcpp alerts test`: runs the rules over recorded logs.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
-use tokio::sync::watch;
 
 use crate::activity::log_counts::LogCounts;
 use crate::alerts::backtest::{self, BacktestEntry};
 use crate::alerts::config::AlertsConfig;
-use crate::cli::alert_files::{AlertFiles, counting_plan};
-use crate::cli::run_report::report;
-use crate::cli::timeline::{TimelineFormat, local_time};
-use crate::cli::{CommandError, CommandResult, DONE, FAILED, fail, print_notice};
-use crate::engine::{self, EngineOptions};
-use crate::telemetry::error_chain;
+use crate::cli::alert_files::AlertFiles;
+use crate::cli::inputs::{InputFlags, InputReader};
+use crate::cli::timeline::{Timeline, TimelineFormat};
+use crate::cli::{CommandError, CommandResult, DONE, fail, print_notice};
+use crate::event::time_resolution::DefaultZone;
+use crate::event::unix_now;
+use crate::plan::file_kind::FileKind;
+use crate::plan::files::read_file;
+use crate::reading::arguments::Subject;
 
 const EXAMPLES: &str = "\
 Examples:
-  mcpp logs --all --since 24h --format json > export.ndjson
-  mcpp alerts test alerts.yaml --on export.ndjson";
+  mcpp alerts test alerts.yaml export.ndjson
+  mcpp alerts test alerts.yaml --all --since 24h";
+
+const INPUTS_HELP: &str = "Alerts files, and the logs to read: deployments, files, directories or s3://BUCKET/PREFIX; \
+                           `-` reads standard input. Without an alerts file, test the default rules";
 
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, mut_arg("inputs", |arg| arg.help(INPUTS_HELP)))]
 pub(super) struct BacktestArgs {
-    /// Alerts files. Without any, test the default rules.
-    #[arg(value_name = "FILE")]
-    paths: Vec<PathBuf>,
-    /// Read these exports or log files; `-` reads standard input.
-    #[arg(long, value_name = "PATH", required = true, num_args = 1..)]
+    #[command(flatten)]
+    input: InputFlags,
+    /// Read these inputs, and take every other argument for an alerts file.
+    #[arg(long, value_name = "PATH", num_args = 1.., hide_short_help = true)]
     on: Vec<String>,
     #[command(flatten)]
     files: AlertFiles,
@@ -37,18 +41,44 @@ pub(super) struct BacktestArgs {
     format: TimelineFormat,
 }
 
+impl BacktestArgs {
+    /// Separates the alerts files among the arguments from the logs.
+    fn split(&self) -> (Vec<PathBuf>, InputFlags) {
+        let mut input = self.input.clone();
+        let is_alerts = |word: &mut String| !self.on.is_empty() || is_alerts_file(Path::new(word));
+        let paths = input.inputs.extract_if(.., is_alerts).map(PathBuf::from).collect();
+        input.file.extend(self.on.clone());
+        (paths, input)
+    }
+}
+
+/// No log is YAML, so a missing or invalid file of that kind is reported as an alerts file.
+fn is_alerts_file(path: &Path) -> bool {
+    match path.extension().and_then(|extension| extension.to_str()) {
+        Some("yaml" | "yml") => true,
+        _ => {
+            path.is_file()
+                && read_file(path).is_ok_and(|file| FileKind::detect(&file) == Some(FileKind::Alerts))
+        }
+    }
+}
+
 pub(super) fn run(args: &BacktestArgs) -> CommandResult {
-    let config = args.files.with(&args.paths).load()?;
-    let recording = read_recording(&args.on, &config)?;
+    let (paths, input) = args.split();
+    let config = args.files.with(&paths).load()?;
+    let (recording, code) = read_recording(&input, &config)?;
+    let timeline =
+        Timeline { format: args.format, zone: input.shown_zone().unwrap_or(DefaultZone::Fixed(0)) };
+
     let (mut fired, mut messages) = (0, 0);
     let summary = backtest::run(config, recording, |entry| match entry {
         BacktestEntry::Transition(transition) => {
             fired += usize::from(transition.alert.ends_at.is_none());
-            args.format.print_transition(&transition);
+            timeline.print_transition(&transition);
         }
         BacktestEntry::Message(message) => {
             messages += 1;
-            args.format.print_message(&message);
+            timeline.print_message(&message);
         }
     });
     let summary = summary
@@ -57,21 +87,25 @@ pub(super) fn run(args: &BacktestArgs) -> CommandResult {
     if !summary.skipped.is_empty() {
         print_notice(&format!("not tested, because logs lack their input: {}", summary.skipped.join(", ")));
     }
-    let (start, end, left) = (local_time(summary.span.0), local_time(summary.span.1), summary.still_firing);
+    let (start, end, left) =
+        (timeline.show(summary.span.0), timeline.show(summary.span.1), summary.still_firing);
     print_notice(&format!("{start} to {end}: {fired} fired, {left} still firing, {messages} would be sent"));
-    Ok(DONE)
+    if code != DONE {
+        print_notice("the result is partial: not all of the input was read");
+    }
+    Ok(code)
 }
 
-fn read_recording(paths: &[String], config: &AlertsConfig) -> Result<LogCounts, CommandError> {
-    let source = if paths == ["-"] { json!({ "stdin": {} }) } else { json!({ "file": { "paths": paths } }) };
-    let mut plan = counting_plan(&source)?;
-    let handoff = plan.add_alerts(config.clone(), true).handoff;
-    let options = EngineOptions { once: true, fail_fast: true, ..EngineOptions::default() };
-    let outcome =
-        engine::run(plan, options, &watch::channel(false).0).map_err(|error| fail(&error_chain(&error)))?;
-    if report(&outcome) != DONE {
-        return Err(CommandError::reported(FAILED));
-    }
+/// Counts the logs for the rules. Also returns the exit code.
+fn read_recording(input: &InputFlags, config: &AlertsConfig) -> Result<(LogCounts, u8), CommandError> {
+    let period = input.period(unix_now())?;
+    let request = input.request("alerts", &input.arguments(Subject::Files), period)?;
+    let request = request.within(period).reads_fields(config.record_fields());
+    let mut read = input.check(request.sink("unused", json!({ "blackhole": {} })))?;
+    read.plan.branches.clear();
+    let handoff = read.plan.add_alerts(config.clone(), true).handoff;
+    let (_, code) = InputReader::new()?.read(input, read)?;
+
     let recording = handoff.take_recording();
     if recording.dropped > 0 {
         return Err(fail("the recording has too many windows and groups; export a shorter period"));
@@ -83,5 +117,5 @@ fn read_recording(paths: &[String], config: &AlertsConfig) -> Result<LogCounts, 
             recording.untimed
         ));
     }
-    Ok(recording)
+    Ok((recording, code))
 }

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 
 use crate::cli::alert_files::AlertFiles;
-use crate::cli::check::{CheckFormat, print_report};
+use crate::cli::check::CheckFormat;
+use crate::cli::diagnostics::print_report;
 use crate::cli::{BAD_FILE, CommandResult, print};
 
 #[derive(Debug, Args)]

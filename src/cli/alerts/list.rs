@@ -21,7 +21,7 @@ pub(super) struct AlertListArgs {
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Output format.
-    #[arg(long, value_enum, default_value = "table")]
+    #[arg(long, value_enum, default_value = "text")]
     format: DeploymentFormat,
 }
 
@@ -57,7 +57,7 @@ pub(super) fn run(args: &AlertListArgs) -> CommandResult {
     listed.sort_by_key(|one| (one.state, !one.alert.is_critical(), one.alert.starts_at));
     let printed = print(&match args.format {
         DeploymentFormat::Json => format!("{:#}\n", to_json(&listed, &monitors)),
-        DeploymentFormat::Table => to_table(&listed, now),
+        DeploymentFormat::Text => to_table(&listed, now),
     });
     monitors.iter().for_each(|monitor| print_problems(monitor, &dir));
     Ok(if monitors.iter().any(|monitor| monitor.running) { printed } else { FAILED })

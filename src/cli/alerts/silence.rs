@@ -47,7 +47,7 @@ pub(super) struct SilenceArgs {
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Output format.
-    #[arg(long, value_enum, default_value = "table")]
+    #[arg(long, value_enum, default_value = "text")]
     format: DeploymentFormat,
 }
 
@@ -86,8 +86,8 @@ pub(super) fn run(args: &SilenceArgs) -> CommandResult {
         DeploymentFormat::Json => {
             format!("{:#}\n", silences.iter().map(|one| to_json(one, muted(one))).collect::<Value>())
         }
-        DeploymentFormat::Table if silences.is_empty() => "no silences\n".to_owned(),
-        DeploymentFormat::Table => silences.iter().map(|one| to_line(one, muted(one))).collect(),
+        DeploymentFormat::Text if silences.is_empty() => "no silences\n".to_owned(),
+        DeploymentFormat::Text => silences.iter().map(|one| to_line(one, muted(one))).collect(),
     }))
 }
 

@@ -11,23 +11,19 @@ use std::time::{Duration, Instant};
 
 use glob::MatchOptions;
 
+use crate::cli::diagnostics::{display_path, is_pattern, similar_name};
 use crate::config::diagnostic::{Finding, Severity};
 use crate::config::pipeline_file::Component;
 use crate::config::report::Report;
-use crate::config::suggest;
 use crate::plan::{CheckedPipeline, PlannedSource};
 use crate::platform::address::Address;
 use crate::platform::discovery::{self, Environment};
 use crate::sources::KINDS;
 use crate::sources::container_files::ContainerFilesSettings;
 use crate::sources::file::FileSettings;
-use crate::text::human::clean;
 
 /// Time limit for matching patterns (`/**/*.log` may walk a whole disk) and for querying a local container engine.
 const TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Maximum number of directory entries compared with a misspelt name.
-const MAX_CANDIDATES: usize = 1000;
 
 /// Paths and patterns of a source, one of which must match a file.
 struct InputPatterns {
@@ -193,10 +189,6 @@ fn matches(path: &Path, deadline: Instant, unreadable: &mut Option<PathBuf>) -> 
     false
 }
 
-fn is_pattern(part: &Path) -> bool {
-    part.to_string_lossy().contains(['*', '?', '['])
-}
-
 /// Finds the first missing or unreadable ancestor directory of a path or pattern. Stops at the first wildcard.
 fn path_problem(path: &Path) -> Option<PathProblem> {
     let mut directory = PathBuf::new();
@@ -220,21 +212,6 @@ fn path_problem(path: &Path) -> Option<PathProblem> {
         directory = next;
     }
     None
-}
-
-/// Finds a similarly named sibling of a missing file; the name is sanitised for the terminal.
-pub(super) fn similar_name(path: &Path) -> Option<String> {
-    let name = path.file_name()?.to_str().filter(|name| !is_pattern(Path::new(name)))?;
-    let directory =
-        path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let entries = fs::read_dir(directory).ok()?.flatten().take(MAX_CANDIDATES);
-    let names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-    suggest::near_miss(name, names.iter().map(String::as_str)).map(|near| display_path(Path::new(near)))
-}
-
-/// Sanitises a path for the terminal.
-fn display_path(path: &Path) -> String {
-    clean(path.to_string_lossy().as_bytes(), true).replace('\n', "␤")
 }
 
 /// Returns a warning if a container source matches nothing or its container engine is unreachable.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::super::locations::pipeline_dirs;
-use super::super::{BAD_FILE, CommandError, check, existing_data_dir, fail};
+use super::super::{BAD_FILE, CommandError, diagnostics, existing_data_dir, fail};
 use crate::engine;
 use crate::output::dead_letter::files;
 use crate::plan::{CheckOptions, CheckedPipeline, Plan};
@@ -77,7 +77,7 @@ pub(super) fn load(files: &[PathBuf]) -> Result<Vec<Plan>, CommandError> {
     let checked = Plan::load(files, &CheckOptions::default())
         .map_err(|error| CommandError::new(BAD_FILE, [error_chain(&error)]))?;
     let each = |one: CheckedPipeline| {
-        check::print_report(&one.report);
+        diagnostics::print_report(&one.report);
         one.plan.ok_or(CommandError::reported(BAD_FILE))
     };
     checked.into_iter().map(each).collect()

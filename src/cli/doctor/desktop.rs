@@ -20,7 +20,7 @@ pub(super) fn show(format: DeploymentFormat, installation: &Installation) -> Com
         DeploymentFormat::Json => to_json(
             &object! { configurations: Vec::from_iter(configs.iter().map(|config| to_object(config, installation))) },
         ),
-        DeploymentFormat::Table => {
+        DeploymentFormat::Text => {
             let files = String::from_iter(configs.iter().map(|config| to_text(config, installation) + "\n"));
             format!(
                 "{files}No file was changed. Restart a client after a change; {}.\n",

@@ -1,19 +1,29 @@
 //! Collects evidence from deployment logs with an internal pipeline.
 
-use serde_json::Value as Json;
+use serde_json::json;
 
+use crate::cli::inputs::InputFlags;
 use crate::cli::{CommandError, FAILED};
 use crate::coverage::EvidenceByContainer;
 use crate::fleet::evidence::EvidenceSink;
-use crate::reading::request::LogRequest;
+use crate::platform::discovery::EngineChoice;
+use crate::reading::Period;
+use crate::reading::inputs::Inputs;
 
-/// Reads a source to its current end.
-pub(super) async fn read(source: Json) -> Result<EvidenceByContainer, CommandError> {
-    let (found, is_docker) = (EvidenceSink::default(), source.get("docker").is_some());
-    let reader = LogRequest::new("doctor", source).reduce(found.clone()).read();
-    let outcome = reader.map_err(|error| CommandError::from(error).with_code(FAILED))?.wait().await?;
+/// Reads a period of the deployments with these ids.
+pub(super) async fn read(
+    flags: &InputFlags,
+    engine: &EngineChoice,
+    ids: &[String],
+    period: Period,
+) -> Result<EvidenceByContainer, CommandError> {
+    let found = EvidenceSink::default();
+    let inputs = Inputs::of_backend(engine, json!({ "targets": ids }), flags.line_options());
+    let request = flags.to_request(inputs, "doctor", period).within(Period { since: None, ..period });
+    let outcome = request.reduce(found.clone()).read()?.wait().await?;
+
     // The diagnosis explains a container's unreadable log.
-    if !is_docker && !outcome.failed.is_empty() {
+    if engine.is_cluster() && !outcome.failed.is_empty() {
         return Err(CommandError::new(FAILED, outcome.failed));
     }
     Ok(found.take())

@@ -2,11 +2,11 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value as Json, json};
 
-use super::evidence::read;
 use super::rules::{FORMATS, FormatCoverage, line_fix};
 use super::*;
 use crate::coverage::EvidenceByContainer;
 use crate::platform::deployment::{CommandLine, Details};
+use crate::reading::{LogRequest, ReadOptions};
 use crate::stages::extract::observation::CallFormat;
 use crate::stages::extract::program_catalog::{self, Signal};
 
@@ -19,8 +19,12 @@ fn samples() -> PathBuf {
 }
 
 fn read_files(paths: &[PathBuf]) -> EvidenceByContainer {
-    let found = read(json!({ "file": { "paths": paths, "follow": false } }));
-    crate::cli::engine_flags::runtime().unwrap().block_on(found).expect("files can be read")
+    let found = EvidenceSink::default();
+    let request = LogRequest::new("doctor", json!({ "file": { "paths": paths } })).reduce(found.clone());
+    let outcome =
+        request.check().unwrap().run(ReadOptions::default(), &tokio::sync::watch::Sender::new(false));
+    assert_eq!(outcome.unwrap().run.failed, [""; 0]);
+    found.take()
 }
 
 /// Returns the evidence found in one file.
@@ -203,7 +207,7 @@ fn report_renders_as_text_and_json() {
     let installation = Installation { static_program: "/bin/mcpp".to_owned(), ..Installation::default() };
     let report = DoctorReport::new(deployment, Some(0), &seen, &installation);
     assert_eq!(
-        report.to_text(false),
+        report.to_text(DefaultZone::Fixed(0), false),
         "\
 mcp [31m-a : FastMCP, 40 records since 1970-01-01 00:00 UTC
   ❌ calls      FastMCP logs successful calls only at DEBUG

@@ -1,41 +1,21 @@
-//! Several `--host` flags: one source per container engine, and the engine's name on each record.
+//! Several `--host` flags: the engine's name on each record.
 
-use serde_json::Value;
-
-use super::{LogFormat, LogInput, LogsArgs, OUTPUT};
+use super::{LogFormat, LogsArgs, OUTPUT};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Column, Constant, Field, Schema, template_of};
 use crate::plan::{Plan, PlannedStage};
-use crate::reading::request::backend_source;
 use crate::stages::{Map, Stage};
 
-fn source_name(index: usize) -> String {
-    if index == 0 { "input".to_owned() } else { format!("input{index}") }
-}
-
-/// Builds the pipeline's `sources`. A `docker` source is repeated for each engine.
-pub(super) fn to_sources(args: &LogsArgs, source: Value) -> serde_json::Map<String, Value> {
-    let Some(shared) = source.get("docker") else { return [(source_name(0), source)].into_iter().collect() };
-    let engines = args.engine.to_engines().into_iter().enumerate();
-    let sources = engines
-        .filter(|(index, _)| !args.skipped_engines.contains(index))
-        .map(|(index, engine)| (source_name(index), backend_source(&engine.choice, None, shared.clone())));
-    sources.collect()
-}
-
-/// Adds the engines' names to the output, if there are several.
-pub(super) fn name_records(args: &LogsArgs, plan: &mut Plan) {
-    let engines = args.engine.to_engines().into_iter().enumerate();
-    let names: Vec<_> =
-        engines.filter_map(|(at, engine)| Some((source_name(at) + "/", engine.name?))).collect();
-    if names.is_empty() || args.input() != Ok(LogInput::Engine) {
+/// Adds the engines' names to the output. `names` has the start of each one's partition keys.
+pub(super) fn name_records(args: &LogsArgs, names: Vec<(String, String)>, plan: &mut Plan) {
+    if names.is_empty() {
         return;
     }
     let Some(branch) = plan.branches.iter_mut().find(|branch| branch.name == OUTPUT) else { return };
     let Some(schema) = plan.stages.last().map(|stage| stage.schema.clone()) else { return };
     // With context, the sink evaluates expressions after this stage, and needs the real names.
     let compares_names = args.context_counts() != (0, 0)
-        && args.where_.iter().chain(&args.fail_on).any(|expression| expression.contains("deployment"));
+        && args.condition_fields().any(|name| name == Field::DEPLOYMENT.name());
     let is_text = args.to.is_none() && args.format != LogFormat::Json;
     let stage = Stage::Map(Box::new(HostNames { names, qualifies: is_text && !compares_names }));
     branch.stages.push(PlannedStage { kind: "enrich", key: format!("{OUTPUT}/hosts"), stage, schema });

@@ -1,6 +1,6 @@
 //! Counts tool calls for one output of `mcpp metrics`, and reports where the counts come from.
 //!
-//! Running pipelines are preferred to the logs, except with `--since`.
+//! Running pipelines are preferred to the logs, unless a flag selects records.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -10,12 +10,14 @@ use crate::checkpoint::locations::{data_dir, pipeline_dirs};
 use crate::cli::run_report::report;
 use crate::cli::{CommandError, DONE, FAILED, existing_data_dir};
 use crate::event::pod::scoped_name;
-use crate::event::{Nanos, time};
-use crate::fleet::tool_counts::{SavedCounts, request_logs};
+use crate::event::time;
+use crate::fleet::tool_counts::{SavedCounts, source_settings};
 use crate::fleet::tool_metrics::deployment_of;
 use crate::metrics::MetricsSnapshot;
 use crate::platform::Deployment;
-use crate::reading::request::LastMetrics;
+use crate::platform::discovery::EngineChoice;
+use crate::reading::inputs::Inputs;
+use crate::reading::{LastMetrics, Period};
 
 /// Tool call counts for a set of deployments.
 pub(super) struct CountedCalls {
@@ -31,13 +33,16 @@ pub(super) fn pipelines(args: &MetricsArgs) -> Result<Vec<(Option<String>, PathB
         Some(dir) => Some(existing_data_dir(Some(dir))?),
         None => data_dir(None),
     };
-    Ok(dir.filter(|_| args.since.is_none()).map(|dir| pipeline_dirs(&dir)).unwrap_or_default())
+    let selects_records =
+        [&args.input.since, &args.input.until, &args.input.where_].iter().any(|flag| flag.is_some());
+    Ok(dir.filter(|_| !selects_records).map(|dir| pipeline_dirs(&dir)).unwrap_or_default())
 }
 
 /// Counts tool calls and prints the source of the counts to stderr.
 pub(super) async fn count(
     args: &MetricsArgs,
-    since: Option<Nanos>,
+    engine: &EngineChoice,
+    period: Period,
     chosen: &[Deployment],
     pipelines: &[(Option<String>, PathBuf)],
 ) -> Result<CountedCalls, CommandError> {
@@ -59,7 +64,7 @@ pub(super) async fn count(
         );
     }
     if !uncovered.is_empty() {
-        let mut read = count_in_logs(args, since, &uncovered, !covered.is_empty()).await?;
+        let mut read = count_in_logs(args, engine, period, &uncovered, !covered.is_empty()).await?;
         // A proxy's log counts for its target, which a pipeline may cover.
         for family in &mut read.counted.families {
             family.series.retain(|one| !deployment_of(one).is_some_and(|name| is_covered(&name)));
@@ -73,19 +78,21 @@ pub(super) async fn count(
 /// Counts tool calls in the logs. `others` is set if a running pipeline covers other deployments.
 async fn count_in_logs(
     args: &MetricsArgs,
-    since: Option<Nanos>,
+    engine: &EngineChoice,
+    period: Period,
     deployments: &[Deployment],
     others: bool,
 ) -> Result<CountedCalls, CommandError> {
     let last = LastMetrics::default();
-    let request = request_logs(&args.engine.to_choice()?, deployments, since, &last);
-    let outcome = request.read()?.wait().await?;
+    let inputs = Inputs::of_backend(engine, source_settings(deployments), args.input.line_options());
+    let request = args.input.to_request(inputs, "metrics", period).within(Period { since: None, ..period });
+    let outcome = request.count_tools(&last).read()?.wait().await?;
     let (all, unreadable) = (deployments.len() as u64, outcome.unreadable);
     // An unreadable log makes its counts unknown; that is not a failure.
     let code = if unreadable >= all { DONE } else { report(&outcome).min(FAILED) };
     if unreadable < all {
         let subject = if others { format!("those of the other {all}") } else { "tool calls".to_owned() };
-        eprintln!("mcpp: {subject} are counted in {}", describe_range(since));
+        eprintln!("mcpp: {subject} are counted in {}", describe_range(period));
     }
     if unreadable > 0 {
         eprintln!("mcpp: {}", unreadable_message(deployments, unreadable));
@@ -106,9 +113,10 @@ fn unreadable_message(deployments: &[Deployment], unreadable: u64) -> String {
 }
 
 /// Describes the range of logs that was read.
-fn describe_range(since: Option<Nanos>) -> String {
-    match since {
-        Some(since) => format!("logs since {}", time::to_rfc3339(since)),
-        None => "all retained logs; use --since TIME to read less".to_owned(),
+fn describe_range(period: Period) -> String {
+    let until = period.until.map(|until| format!(" up to {}", time::to_rfc3339(until))).unwrap_or_default();
+    match period.since {
+        Some(since) => format!("logs since {}{until}", time::to_rfc3339(since)),
+        None => format!("all retained logs{until}; use --since TIME to read less"),
     }
 }

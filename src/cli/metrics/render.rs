@@ -2,6 +2,8 @@
 
 use crate::event::pod::scoped_name;
 use crate::health::DeploymentHealth;
+use crate::metrics::{ExpositionFormat, MetricsSnapshot};
+use crate::platform::Deployment;
 use crate::platform::deployment::has_several_namespaces;
 use crate::text::human::table::{TableCell, framed, wrap};
 use crate::text::human::{self, UNKNOWN, duration};
@@ -9,33 +11,53 @@ use crate::text::json_yaml::{Members, decimal, exact, non_empty, object, to_json
 
 use super::super::deployments::humanize;
 use super::super::terminal::terminal_width;
+use super::MetricsOutput;
 use crate::fleet::tool_metrics::{DeploymentToolMetrics, ToolMetrics, ToolsByDeployment};
 use crate::health::container_metrics::container_metrics;
 use crate::trends::sample::{TrendSample, csv_header, format_time, now, to_csv};
 
+/// One server.
+pub(super) struct MetricsRow<'a> {
+    pub(super) deployment: &'a Deployment,
+    /// `None` if it is known only by its log.
+    pub(super) health: Option<&'a DeploymentHealth>,
+}
+
 /// The container and tool metrics to render.
 pub(super) struct MetricsView<'a> {
-    pub(super) statuses: &'a [DeploymentHealth],
+    pub(super) rows: Vec<MetricsRow<'a>>,
     pub(super) tools: ToolsByDeployment<'a>,
 }
 
 impl MetricsView<'_> {
+    /// Renders a format. `series` supplies the input of the Prometheus format.
+    pub(super) fn render(&self, format: MetricsOutput, series: impl FnOnce() -> MetricsSnapshot) -> String {
+        match format {
+            MetricsOutput::Prometheus => {
+                String::from_utf8_lossy(&ExpositionFormat::Text.encode(&series())).into_owned()
+            }
+            MetricsOutput::Json => self.to_json(),
+            MetricsOutput::Csv => self.to_csv(),
+            MetricsOutput::Text => self.to_table(),
+        }
+    }
+
     /// A proxy's row has the calls of its target, unless that has a row of its own.
-    fn tools_for(&self, status: &DeploymentHealth) -> Option<&DeploymentToolMetrics<'_>> {
-        let one = &status.deployment;
+    fn tools_for(&self, row: &MetricsRow<'_>) -> Option<&DeploymentToolMetrics<'_>> {
+        let one = row.deployment;
         let has_no_row =
-            |name: &String| self.statuses.iter().all(|other| other.deployment.scoped_name() != *name);
+            |name: &String| self.rows.iter().all(|other| other.deployment.scoped_name() != *name);
         let target =
             || one.proxy_for.as_ref().map(|name| scoped_name(one.namespace(), name)).filter(has_no_row);
         self.tools.get(&one.scoped_name()).or_else(|| self.tools.get(&target()?))
     }
 
     /// Renders one JSON object, omitting unknown values.
-    pub(super) fn to_json(&self) -> String {
-        let each = self.statuses.iter().map(|seen| {
+    fn to_json(&self) -> String {
+        let each = self.rows.iter().map(|seen| {
             let own = self.tools_for(seen);
-            let values =
-                container_metrics().map(|column| (column.key(), (column.value)(seen).and_then(exact)));
+            let values = container_metrics()
+                .map(|column| (column.key(), seen.health.and_then(column.value).and_then(exact)));
             let tools = own.into_iter().flat_map(|own| &own.tools);
             object! {
                 deployment: &seen.deployment.name,
@@ -51,27 +73,32 @@ impl MetricsView<'_> {
     }
 
     /// Renders one CSV line per deployment; unknown values are empty.
-    pub(super) fn to_csv(&self) -> String {
+    fn to_csv(&self) -> String {
         let now = now();
-        let rows = self.statuses.iter().map(|seen| TrendSample::from_status(now, seen, self.tools_for(seen)));
+        let rows = self
+            .rows
+            .iter()
+            .map(|seen| TrendSample::new(now, seen.deployment, seen.health, self.tools_for(seen)));
         csv_header() + &rows.map(|row| to_csv(now, Some(&row))).collect::<String>()
     }
 
     /// Renders tables of deployments and tools, followed by totals.
-    pub(super) fn to_table(&self) -> String {
+    fn to_table(&self) -> String {
         let width = terminal_width();
-        let shows_namespace = has_several_namespaces(self.statuses.iter().map(|status| &status.deployment));
+        let shows_namespace = has_several_namespaces(self.rows.iter().map(|row| row.deployment));
         let (mut rows, mut tools) = (Vec::new(), Vec::new());
         let (mut calls, mut errors) = (MetricsSummary::default(), MetricsSummary::default());
-        for status in self.statuses {
-            let (one, usage, own) = (&status.deployment, status.usage.as_ref(), self.tools_for(status));
+        for row in &self.rows {
+            let one = row.deployment;
+            let usage = row.health.and_then(|health| health.usage.as_ref());
+            let own = self.tools_for(row);
             let restarts = one.details.as_ref().and_then(|details| details.restarts);
             // A balancer's calls are in the rows of its replicas.
             let has_replicas = one.is_balancer()
                 && self
-                    .statuses
+                    .rows
                     .iter()
-                    .map(|other| &other.deployment)
+                    .map(|other| other.deployment)
                     .any(|other| other.group() == one.group() && !other.is_balancer());
             let add = |total: &mut MetricsSummary, value: Option<f64>, complete| match value {
                 None if has_replicas => Some(String::new()),
@@ -80,8 +107,8 @@ impl MetricsView<'_> {
             let cells = [
                 Some(one.qualified_name(shows_namespace)),
                 one.template.clone(),
-                Some(humanize::health(status).to_owned()),
-                status.uptime().map(human::time_span),
+                row.health.map(|health| humanize::health(health).to_owned()),
+                row.health.and_then(|health| health.uptime()).map(human::time_span),
                 usage.and_then(|usage| usage.cpu_percent).map(human::percent),
                 usage.and_then(|usage| usage.memory).map(human::bytes),
                 restarts.map(|count| count.to_string()),

@@ -35,11 +35,11 @@ struct Trends {
 /// Prints the samples of the last `duration`.
 pub(super) fn run(args: &MetricsArgs, duration: Duration) -> CommandResult {
     let default_format =
-        if std::io::stdout().is_terminal() { MetricsOutput::Table } else { MetricsOutput::Csv };
+        if std::io::stdout().is_terminal() { MetricsOutput::Text } else { MetricsOutput::Csv };
     let format = args.format.unwrap_or(default_format);
     if format == MetricsOutput::Prometheus {
         return Err(usage(
-            "--duration: the Prometheus format supports only current values; use --output csv, json or table",
+            "--duration: the Prometheus format supports only current values; use --output csv, json or text",
         ));
     }
     let dir = existing_data_dir(args.data_dir.as_deref())?;
@@ -55,7 +55,7 @@ pub(super) fn run(args: &MetricsArgs, duration: Duration) -> CommandResult {
     all.report_gaps();
     Ok(print(&match format {
         MetricsOutput::Json => all.to_json(),
-        MetricsOutput::Table => all.to_table(),
+        MetricsOutput::Text => all.to_table(),
         MetricsOutput::Csv | MetricsOutput::Prometheus => all.to_csv(),
     }))
 }

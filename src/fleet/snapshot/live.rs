@@ -17,7 +17,7 @@ use crate::fleet::monitors;
 use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::health::{DeploymentHealth, Facts, HealthSettings, HealthState};
 use crate::masking::mask_text;
-use crate::reading::request::LogReadError;
+use crate::reading::LogReadError;
 
 /// Time between two snapshots.
 pub(crate) const TICK: Duration = Duration::from_millis(500);

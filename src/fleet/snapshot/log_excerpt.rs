@@ -9,7 +9,7 @@ use super::log_line::{LineKind, LogFollower, LogLine, LogStore, text_of};
 use crate::event::{Batch, Event, Nanos};
 use crate::platform::deployment::log_target;
 use crate::platform::discovery::EngineChoice;
-use crate::reading::request::{LogRequest, backend_source};
+use crate::reading::{LogRequest, backend_source};
 
 /// Lines retained before the trouble, after its start, and at the end of the log.
 pub(crate) const PART_LINES: usize = 2_000;

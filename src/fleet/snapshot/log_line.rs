@@ -9,7 +9,7 @@ use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::{Batch, Event, Field, Level, NO_TIME, Nanos, Schema, Value};
 use crate::fleet::health_tracker::SharedCounts;
 use crate::output::{SendError, SummarySink};
-use crate::reading::request::{LogReadError, LogReader, LogRequest};
+use crate::reading::{LogReadError, LogReader, LogRequest};
 use crate::text::human::{Human, clean};
 
 /// Longer lines are truncated.

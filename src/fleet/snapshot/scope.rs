@@ -15,7 +15,7 @@ use crate::platform::deployment::log_target;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::mcp::ProbeMode;
 use crate::platform::select::{LabelFilter, ResolvedSelection, Selection};
-use crate::reading::request::LogRequest;
+use crate::reading::LogRequest;
 
 /// The servers and the data that the snapshots cover.
 #[derive(Default)]

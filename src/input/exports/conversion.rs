@@ -9,8 +9,9 @@ use super::ExportOptions;
 use super::entry::{Entry, ExportClock, MAX_FIELD_BYTES};
 use super::layouts::{Fields, Layout, get};
 use super::pieces::Piece;
+use crate::event::field::RECORD_PREFIX;
 use crate::event::time_resolution::ZoneState;
-use crate::event::{NO_TIME, Nanos};
+use crate::event::{Field, NO_TIME, Nanos};
 use crate::output::time_merge::external_sort::{ExternalSort, SortLimits};
 use crate::wording::{count, grouped};
 
@@ -24,6 +25,8 @@ const MAX_SERVERS: usize = 1_000_000;
 pub(super) struct Conversion<W> {
     layout: &'static Layout,
     clock: ExportClock,
+    /// The names that the command reads, and that no built-in field has.
+    asked: Vec<String>,
     sort: ExternalSort,
     out: W,
     last_time: Nanos,
@@ -55,9 +58,11 @@ impl<W: Write> Conversion<W> {
     pub fn new(layout: &'static Layout, options: ExportOptions, out: W) -> Conversion<W> {
         let mut state = ZoneState::default();
         state.date_orders = options.date_orders.unwrap_or(state.date_orders);
+        let asked = options.fields.iter().filter(|name| Field::named(name).known().is_none());
         Conversion {
             layout,
             clock: ExportClock { zone: options.zone.filter(|_| !layout.utc), state },
+            asked: asked.map(|name| name.strip_prefix(RECORD_PREFIX).unwrap_or(name).to_owned()).collect(),
             sort: ExternalSort::new(SortLimits::default(), None),
             out,
             last_time: NO_TIME,
@@ -79,7 +84,7 @@ impl<W: Write> Conversion<W> {
         let (mut entry, time) = match piece {
             Piece::Record(fields) if self.layout.skip.find(&fields).is_some() => return Ok(()),
             Piece::Record(fields) => {
-                let (entry, time) = Entry::new(fields, self.layout, &mut self.clock);
+                let (entry, time) = Entry::new(fields, self.layout, &mut self.clock, &self.asked);
                 self.records += 1;
                 self.lines += u64::from(entry.has_line);
                 self.untimed += u64::from(time.is_none());

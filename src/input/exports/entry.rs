@@ -3,10 +3,10 @@
 use std::io::Write as _;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::layouts::{CATALOG, Fields, Layout, Part, get, remove};
-use crate::event::envelope::CONTINUATION;
+use super::layouts::{CATALOG, Fields, Layout, Part, get, remove, starts_with_key};
+use crate::event::envelope::{CONTINUATION, EXPORT_MEMBERS};
 use crate::event::time_resolution::{DefaultZone, ZoneState, resolve};
 use crate::event::{ErrorClass, Level, NO_TIME, Nanos, Origin, template_of, time};
 use crate::input::decode::{UnwrappedPrefix, owner_of_pod, service_of_task};
@@ -75,7 +75,28 @@ impl Entry {
     }
 
     /// Takes a record apart, and returns it with its time. A record without a line is its own line.
-    pub fn new(mut fields: Fields, layout: &Layout, clock: &mut ExportClock) -> (Entry, Option<Nanos>) {
+    /// The `asked` names keep the values that they have in the record.
+    pub fn new(
+        fields: Fields,
+        layout: &Layout,
+        clock: &mut ExportClock,
+        asked: &[String],
+    ) -> (Entry, Option<Nanos>) {
+        let mut original = Fields::new();
+        for (key, value) in
+            fields.iter().filter(|(key, _)| asked.iter().any(|name| starts_with_key(name, key)))
+        {
+            original.insert(key.clone(), value.clone());
+        }
+
+        let (mut entry, time) = Entry::take_apart(fields, layout, clock);
+        if !original.is_empty() {
+            entry.fields.insert(EXPORT_MEMBERS.to_owned(), original.into());
+        }
+        (entry, time)
+    }
+
+    fn take_apart(mut fields: Fields, layout: &Layout, clock: &mut ExportClock) -> (Entry, Option<Nanos>) {
         flatten(&mut fields, layout);
         let mut parts = Parts { fields, layout };
         let time = parts.take_time(clock);
@@ -146,7 +167,9 @@ impl Entry {
 
     /// Whether it is only a line.
     pub fn is_bare(&self) -> bool {
-        self.origin.deployment.is_none() && self.level.is_none() && self.fields.is_empty()
+        self.origin.deployment.is_none()
+            && self.level.is_none()
+            && self.fields.keys().all(|key| key == EXPORT_MEMBERS)
     }
 
     /// Whether Filebeat itself has shipped it. In its place, mcpp writes a version that starts with 0.
@@ -190,6 +213,7 @@ impl Entry {
         self.fields.retain(|key, value| key != "_id" && (key != "id" || to_id(value).is_none()));
         // A service that gives a text one level takes it for one record.
         let later = if self.level.is_some() { CONTINUATION } else { "" };
+        omit_unchanged(&mut self.fields);
         self.fields.extend(self.level.map(|level| ("level".to_owned(), level.into())));
         let mut envelope =
             if self.fields.is_empty() { String::new() } else { Value::Object(self.fields).to_string() };
@@ -234,6 +258,9 @@ impl Entry {
         let mut fields = parts.fields;
         lift(&mut fields, "mcp.fields");
         fields.remove("_id");
+        omit_unchanged(&mut fields);
+        let original =
+            fields.remove(EXPORT_MEMBERS).map(|original| json!({ EXPORT_MEMBERS: original }).to_string());
         fields.extend(
             [("image", image), ("id", id)]
                 .into_iter()
@@ -250,9 +277,18 @@ impl Entry {
             }
         }
         line[0] = b'{';
-        UnwrappedPrefix::write(time, "", &Origin::default(), "", out)?;
+        UnwrappedPrefix::write(time, "", &Origin::default(), &original.unwrap_or_default(), out)?;
         out.write_all(&line)?;
         out.write_all(b"}\n")
+    }
+}
+
+/// Removes those of the export's members that are still among the fields.
+fn omit_unchanged(fields: &mut Fields) {
+    let Some(Value::Object(mut original)) = fields.remove(EXPORT_MEMBERS) else { return };
+    original.retain(|key, value| fields.get(key) != Some(value));
+    if !original.is_empty() {
+        fields.insert(EXPORT_MEMBERS.to_owned(), original.into());
     }
 }
 

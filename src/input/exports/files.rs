@@ -158,11 +158,13 @@ impl Unwrapping<'_> {
             if bundle.into_inner().1 < TAR_BLOCK {
                 return Err(io::Error::other("it is cut; copy it again"));
             }
-        } else if let Some(export) = Export::detect(&head) {
+        } else if let Some(export) =
+            Export::detect(&head).filter(|export| !export.is_asked_whole(&head, &self.options.fields))
+        {
             let text = open()?;
             let (lines, file) = self.create(name)?;
             self.files.paths.push(lines);
-            export.convert(name, text, BufWriter::new(file), self.options, self.progress)?;
+            export.convert(name, text, BufWriter::new(file), self.options.clone(), self.progress)?;
         } else {
             return Ok(false);
         }

@@ -186,6 +186,11 @@ pub(super) fn remove(fields: &mut Fields, name: &str) {
     });
 }
 
+/// Whether a name is this key, or a path that starts with it, in the same case.
+pub(super) fn starts_with_key(name: &str, key: &str) -> bool {
+    name.starts_with(key) && after_key(name, key).is_some()
+}
+
 /// The rest of a name that starts with this key.
 fn after_key<'a>(name: &'a str, key: &str) -> Option<&'a str> {
     let (head, rest) = name.split_at_checked(key.len())?;

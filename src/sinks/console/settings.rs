@@ -14,7 +14,7 @@ use crate::telemetry::follow_status::{Terminal, lock_terminal_for_output};
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConsoleSettings {
-    /// Output format: `human` (time, deployment, level, message), `json` (one object per line),
+    /// Output format: `text` (time, deployment, level, message), `json` (one object per line),
     /// `beats` (JSON in Filebeat's layout), `raw` (the record as it
     /// was read), `calls` (one line per tool call), or a template such as `"{timestamp} {level} {message}"`.
     pub format: String,
@@ -23,7 +23,9 @@ pub struct ConsoleSettings {
     pub color: ColorChoice,
     /// Show times in UTC instead of the local time zone.
     pub utc: bool,
-    /// Show full timestamps with nanoseconds. In `human` they replace the time of day; in `raw` each record is prefixed
+    /// Show times in this time zone instead: `+02:00`, `Europe/Berlin`.
+    pub zone: Option<String>,
+    /// Show full timestamps with nanoseconds. In `text` they replace the time of day; in `raw` each record is prefixed
     /// with the container engine's timestamp.
     pub timestamps: bool,
     /// Stream to write to.
@@ -38,7 +40,7 @@ pub struct ConsoleSettings {
     pub window: Option<Interval>,
     /// Show only the last N existing events, then all new ones.
     pub tail: Option<usize>,
-    /// Regular expressions to highlight in the `human` format.
+    /// Regular expressions to highlight in the `text` format.
     pub highlight: Vec<String>,
     /// Append the event id to JSON output as the last key, `id`.
     pub id: bool,
@@ -49,9 +51,10 @@ pub struct ConsoleSettings {
 impl Default for ConsoleSettings {
     fn default() -> Self {
         ConsoleSettings {
-            format: "human".to_owned(),
+            format: "text".to_owned(),
             color: ColorChoice::Auto,
             utc: false,
+            zone: None,
             timestamps: false,
             stream: ConsoleStream::Stdout,
             path: None,

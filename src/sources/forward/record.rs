@@ -30,7 +30,7 @@ pub(super) struct RelayedLine<'a> {
     pub time: Option<Nanos>,
     /// The container engine has split the line, and this is not its last part.
     pub is_partial: bool,
-    /// The other members as JSON, or nothing.
+    /// The other members as JSON. Those that are part of this line are `null`.
     pub envelope: String,
 }
 
@@ -102,11 +102,12 @@ impl<'a> Record<'a> {
                 b"time" => time.is_some(),
                 _ => name == key,
             };
-            if is_used {
-                continue;
-            }
             let start = envelope.len();
             crate::text::ndjson::write_key(&String::from_utf8_lossy(name), &mut envelope);
+            if is_used {
+                envelope.extend_from_slice(b"null");
+                continue;
+            }
             let value_start = envelope.len();
             value.write_json(1, &mut envelope)?.then_some(())?;
             let is_copy = |own: &json::JsonMember| {

@@ -3,6 +3,7 @@
 use chrono::{Datelike, FixedOffset, Local, NaiveDate, Offset, SecondsFormat, TimeZone};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
+use crate::event::time_resolution::DefaultZone;
 use crate::event::{Level, NO_TIME, Nanos, SECOND};
 use crate::lexer::short_text::{append_prefix, find_outside};
 
@@ -16,14 +17,14 @@ const MINUTE: i64 = 60;
 const DAY: i64 = 24 * 60 * MINUTE;
 
 /// The time zone for displayed times.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub enum DisplayZone {
     /// The system time zone.
     Local,
     /// UTC.
     Utc,
-    /// This many seconds east of UTC.
-    Fixed(i32),
+    /// A zone that the user has named.
+    Other(DefaultZone),
 }
 
 /// Renders drafts as lines, in display order.
@@ -179,7 +180,9 @@ impl Printer {
     fn offset(&mut self, seconds: i64) -> i32 {
         match self.zone {
             DisplayZone::Utc => 0,
-            DisplayZone::Fixed(offset) => offset,
+            DisplayZone::Other(zone) => {
+                zone.show(seconds.saturating_mul(crate::event::SECOND)).offset().local_minus_utc()
+            }
             DisplayZone::Local => {
                 let quarter = seconds.div_euclid(15 * MINUTE);
                 if let Some((known, offset)) = self.offset

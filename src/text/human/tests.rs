@@ -3,7 +3,8 @@ use crate::event::{Cell, NO_TIME, RowFlags};
 use crate::output::test_batch::{TIME, TestBatch};
 
 fn lines(sample: &TestBatch, human: &Human, colour: bool, width: Option<usize>) -> String {
-    let mut printer = Printer::new(DisplayZone::Fixed(3600), colour);
+    let mut printer =
+        Printer::new(DisplayZone::Other(crate::event::time_resolution::DefaultZone::Fixed(3600)), colour);
     let mut out = Vec::new();
     for index in 0..sample.batch.rows.len() {
         let mut draft = Vec::new();

@@ -6,14 +6,17 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use serde_json::Value;
+
 use super::super::TailCount;
 use super::*;
+use crate::cli::inputs::InputFlags;
 use crate::config::{Diags, Settings};
-use crate::engine::{self, EngineOptions};
 use crate::event::time::to_rfc3339;
 use crate::event::{BoxFuture, Event, EventKey, SECOND, Schema, unix_now};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink};
-use crate::plan::{CheckOptions, Plan};
+use crate::reading::ReadOptions;
+use crate::reading::inputs::{Input, Inputs};
 use crate::stages::extract::correlation::responses::MAX_RESPONSES;
 use crate::text::ndjson;
 
@@ -53,26 +56,28 @@ struct Recording {
 
 /// Reads the files in `dir`: in full, or with a first window.
 fn read(dir: &Path, args: &LogsArgs, window: Option<u64>) -> Recording {
-    let args = LogsArgs { file: vec![format!("{}/*", dir.display())], ..args.clone() };
     let env = LogsEnvironment { now: unix_now(), terminal: false };
-    let (pipeline, flags) = args.to_pipeline(env).unwrap();
-    let mut plan = Plan::from_flags("logs", &pipeline, flags, &CheckOptions::default()).plan.unwrap();
-    let recorder = Recorder::default();
-    plan.branches[0].sink = AnySink::Sink(Box::new(recorder.clone()));
+    let period = args.period(env).unwrap();
+    let inputs =
+        Inputs { list: vec![Input::Files(format!("{}/*", dir.display()))], lines: args.input.line_options() };
+    let request = args.to_request(inputs, period, env).unwrap();
     let (stop, shutdown) = tokio::sync::watch::channel(false);
-    let backlog_limit = window.map(|first_window| {
-        Arc::new(BacklogLimit {
-            first_window,
-            ..backlog_limit(&args, env, &pipeline, shutdown, Arc::default()).unwrap()
-        })
+    let backlog_limit = window.map(|first_window| BacklogLimit {
+        first_window,
+        ..backlog_limit(args, env, &request, period, &Arc::default(), shutdown).unwrap()
     });
-    let options = EngineOptions { once: true, backlog_limit, ..EngineOptions::default() };
-    assert_eq!(engine::run(plan, options.clone(), &stop).unwrap().failed, [""; 0]);
+
+    let recorder = Recorder::default();
+    let mut read = request.check().unwrap();
+    read.plan.branches[0].sink = AnySink::Sink(Box::new(recorder.clone()));
+    let outcome = read.run(ReadOptions { backlog_limit, ..ReadOptions::default() }, &stop).unwrap();
+    assert_eq!(outcome.run.failed, [""; 0]);
+
     let mut events = BTreeMap::<_, Vec<_>>::new();
     for ((name, _), json) in std::mem::take(&mut *recorder.0.lock().unwrap()) {
         events.entry(name).or_default().push(json);
     }
-    Recording { events, bytes: options.progress.bytes.get() }
+    Recording { events, bytes: outcome.progress.bytes.get() }
 }
 
 /// Asserts that each tail equals that of a full read. Returns the bytes that each skipped.
@@ -121,7 +126,10 @@ fn tail_of_every_sample_equals_a_full_read() {
     for args in [
         LogsArgs::default(),
         LogsArgs { level: Some("warn".into()), ..LogsArgs::default() },
-        LogsArgs { where_: Some(CALL_RECORDS.into()), ..LogsArgs::default() },
+        LogsArgs {
+            input: InputFlags { where_: Some(CALL_RECORDS.into()), ..InputFlags::default() },
+            ..LogsArgs::default()
+        },
         LogsArgs { filter: Some("ERROR|tool".into()), context: vec!["1".into()], ..LogsArgs::default() },
     ] {
         let skipped: u64 =
@@ -149,7 +157,9 @@ fn cri_line(number: i64) -> String {
 
 /// Asserts that the events since a line equal those of a full read. Returns the bytes skipped.
 fn compare_since(dir: &Path, line: i64) -> u64 {
-    let args = LogsArgs { since: Some(time_of(line)), timezone: Some("UTC".into()), ..LogsArgs::default() };
+    let input =
+        InputFlags { since: Some(time_of(line)), timezone: Some("UTC".into()), ..InputFlags::default() };
+    let args = LogsArgs { input, ..LogsArgs::default() };
     let (full, limited) = (read(dir, &args, None), read(dir, &args, Some(WINDOW)));
     assert!(limited.events == full.events, "since line {line}");
     full.bytes - limited.bytes

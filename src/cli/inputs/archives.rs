@@ -1,28 +1,15 @@
-//! Downloads the `s3://` inputs of `logs`, `analyze` and `query`, with a progress bar.
+//! Downloads the `s3://` inputs, with a progress bar.
 
 use indicatif::{ProgressBar, ProgressFinish};
 use tokio::sync::watch;
 
-use super::{CommandError, INTERRUPTED, fail, print_notice, progress, signals};
+use crate::cli::{CommandError, INTERRUPTED, fail, print_notice, progress, signals};
 use crate::event::Nanos;
-use crate::reading::request::Period;
-use crate::reading::s3::{Download, SCHEME, download};
+use crate::reading::Period;
+use crate::reading::s3::{Download, download};
 
-/// Whether an input is the address of an archive.
-pub(super) fn is_archive(input: &str) -> bool {
-    input.starts_with(SCHEME)
-}
-
-/// Replaces the archives among `paths` by a pattern for their files, which exist as long as the result.
-pub(super) fn fetch(
-    paths: &mut Vec<String>,
-    period: Period,
-    is_quiet: bool,
-) -> Result<Option<Download>, CommandError> {
-    let urls: Vec<String> = paths.extract_if(.., |path| is_archive(path)).collect();
-    if urls.is_empty() {
-        return Ok(None);
-    }
+/// Downloads the objects of a period. Their files exist as long as the result.
+pub(super) fn fetch(urls: &[String], period: Period, is_quiet: bool) -> Result<Download, CommandError> {
     let (stop, mut stopped) = watch::channel(false);
     let caught = signals::listen(stop, INTERRUPTED)?;
     let bar = if is_quiet { ProgressBar::hidden() } else { ProgressBar::no_length() };
@@ -36,7 +23,7 @@ pub(super) fn fetch(
         crate::net::local_runtime().map_err(|cause| fail(&format!("cannot start a runtime: {cause}")))?;
     let fetched = runtime.block_on(async {
         tokio::select! {
-            fetched = download(&urls, &times, show) => Some(fetched),
+            fetched = download(urls, &times, show) => Some(fetched),
             _ = stopped.changed() => None,
         }
     });
@@ -47,6 +34,5 @@ pub(super) fn fetch(
     if files.objects == 0 {
         print_notice(&format!("no object of {} is in the period", urls.join(" or ")));
     }
-    paths.push(files.pattern());
-    Ok(Some(files))
+    Ok(files)
 }

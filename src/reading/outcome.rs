@@ -1,0 +1,91 @@
+//! The judgement how complete a read was.
+
+use std::sync::Arc;
+
+use crate::engine::RunOutcome;
+use crate::engine::input_watch::InputWatch;
+use crate::telemetry::Progress;
+use crate::wording::count;
+
+/// How much of its inputs a read has processed, best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Completeness {
+    /// Every input was read to its end.
+    Whole,
+    /// A log or a container engine was not readable.
+    LacksInput,
+    /// A compressed file or an export is cut or corrupt.
+    Damaged,
+    /// A source or sink has failed, or records could not be processed.
+    Failed,
+}
+
+/// How a read has ended.
+pub struct ReadOutcome {
+    /// The engine's account.
+    pub run: RunOutcome,
+    /// The final counters.
+    pub progress: Arc<Progress>,
+    pub(super) watch: Option<Arc<InputWatch>>,
+    pub(super) unreachable_engines: u64,
+}
+
+impl ReadOutcome {
+    /// Judges the read.
+    pub fn completeness(&self) -> Completeness {
+        let run = &self.run;
+        // Events for a closed pipe are not missed.
+        if !run.failed.is_empty() || run.dead_letters_lost || run.undelivered > 0 && !run.closed {
+            Completeness::Failed
+        } else if run.damaged > 0 {
+            Completeness::Damaged
+        } else if run.unreadable > 0 || self.unreachable_engines > 0 {
+            Completeness::LacksInput
+        } else {
+            Completeness::Whole
+        }
+    }
+
+    /// Whether no record was read. After a loss, a result would then show an unknown count as 0.
+    pub fn is_empty(&self) -> bool {
+        self.progress.records.get() == 0
+    }
+
+    /// One line for each loss, for a view that does not show mcpp's own log. It omits the containers whose id fails
+    /// `is_selected`.
+    pub fn losses(&self, is_selected: impl Fn(&str) -> bool) -> Vec<String> {
+        let containers = self.progress.read.failed_containers();
+        let unnamed = self.run.unreadable.saturating_sub(containers.len() as u64);
+
+        let mut losses = self.run.failed.clone();
+        losses.extend(containers.into_iter().filter(|(id, _)| is_selected(id)).map(|(_, message)| message));
+        if unnamed > 0 {
+            let logs = count(unnamed, "log");
+            losses.push(format!("{logs} could not be read to the end; mcpp's own log has the reason"));
+        }
+        if self.run.dead_letters > 0 {
+            losses.push(format!("{} could not be processed", count(self.run.dead_letters, "record")));
+        }
+        losses
+    }
+
+    /// The number of gaps that the readers have found.
+    pub fn gaps(&self) -> u64 {
+        self.progress.read.gaps.get()
+    }
+
+    /// Whether an export is known to lack records.
+    pub fn has_incomplete_export(&self) -> bool {
+        self.progress.incomplete_exports.get() > 0
+    }
+
+    /// The reasons why a result may say less than it seems to.
+    pub fn notes(&self) -> Vec<String> {
+        self.watch.iter().flat_map(|watch| watch.to_notes(&self.progress)).collect()
+    }
+
+    /// The names of the logs whose format was not understood.
+    pub fn unknown_logs(&self) -> Vec<String> {
+        self.watch.iter().flat_map(|watch| watch.unknown_logs()).map(|(name, _)| name).collect()
+    }
+}

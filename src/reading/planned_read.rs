@@ -1,0 +1,123 @@
+//! Runs a checked request. This is the one place that chooses the engine's options for a read.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::outcome::ReadOutcome;
+use super::s3::Download;
+use crate::config::report::Report;
+use crate::engine::input_watch::InputWatch;
+use crate::engine::{self, EngineOptions, StartError};
+use crate::input::ExportOptions;
+use crate::input::backlog_limit::BacklogLimit;
+use crate::output::AnySink;
+use crate::plan::Plan;
+use crate::telemetry::Progress;
+
+/// Why logs were not read.
+#[derive(Debug, thiserror::Error)]
+pub enum LogReadError {
+    /// The source has an invalid setting.
+    #[error("invalid source settings")]
+    Invalid(Box<Report>),
+    /// The system has no thread left.
+    #[error("cannot spawn a thread")]
+    Spawn(#[from] std::io::Error),
+    /// The pipeline did not start.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// The panic hook has reported the cause.
+    #[error("the pipeline panicked")]
+    Panicked,
+}
+
+/// Where a read ends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Extent {
+    /// At the current end of the logs.
+    #[default]
+    ToEnd,
+    /// When it is stopped.
+    Follow,
+}
+
+/// The effect of a sink's error.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SinkErrors {
+    /// It ends the read, because a user waits for the output.
+    #[default]
+    End,
+    /// The sink tries again.
+    Retry,
+}
+
+/// The choices of a read's caller.
+#[derive(Default)]
+pub struct ReadOptions {
+    /// Where the read ends.
+    pub extent: Extent,
+    /// The effect of a sink's error.
+    pub sink_errors: SinkErrors,
+    /// Lets the sources skip the start of long logs.
+    pub backlog_limit: Option<BacklogLimit>,
+    /// Whether the outcome names the logs that were not understood, and the fields that no record has.
+    pub explains_input: bool,
+    /// Receives the live counters.
+    pub progress: Arc<Progress>,
+}
+
+/// The facts about a request's inputs that its pipeline does not hold.
+#[derive(Default)]
+pub(super) struct ReadContext {
+    /// `None` reads exports as they are.
+    pub exports: Option<ExportOptions>,
+    /// The fields of records that the caller reads.
+    pub fields: Vec<String>,
+    pub has_deployments: bool,
+    pub unreachable_engines: u64,
+    /// Keeps the files of archives until they are read.
+    pub downloads: Vec<Download>,
+}
+
+/// A checked request.
+pub struct PlannedRead {
+    /// The plan, with the caller's own sinks.
+    pub plan: Plan,
+    /// The findings of the check.
+    pub warnings: Report,
+    pub(super) context: ReadContext,
+}
+
+impl PlannedRead {
+    /// Whether an input is a container engine or a cluster, which leaves out the records before a period by itself.
+    pub fn reads_deployments(&self) -> bool {
+        self.context.has_deployments
+    }
+
+    /// Reads until the end of the [`Extent`], or until `stop` is set.
+    pub fn run(self, options: ReadOptions, stop: &watch::Sender<bool>) -> Result<ReadOutcome, StartError> {
+        let ReadContext { exports, fields, unreachable_engines, downloads: _downloads, .. } = self.context;
+        let watch = options.explains_input.then(|| Arc::new(InputWatch::new(&fields)));
+        let has_waiting_user = options.sink_errors == SinkErrors::End;
+
+        let engine_options = EngineOptions {
+            once: options.extent == Extent::ToEnd,
+            fail_fast: has_waiting_user,
+            live: has_waiting_user && options.extent == Extent::Follow,
+            backlog_limit: options.backlog_limit.map(Arc::new),
+            // Reducers take events in any order.
+            splits_exports: self
+                .plan
+                .branches
+                .iter()
+                .all(|branch| matches!(branch.sink, AnySink::Summary(_))),
+            exports: exports.map(|exports| ExportOptions { fields, ..exports }),
+            input_watch: watch.clone(),
+            progress: options.progress.clone(),
+            ..EngineOptions::default()
+        };
+        let run = engine::run(self.plan, engine_options, stop)?;
+        Ok(ReadOutcome { run, progress: options.progress, watch, unreachable_engines })
+    }
+}
