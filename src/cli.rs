@@ -194,7 +194,7 @@ impl CliCommand {
             | CliCommand::Deploy(_)
             | CliCommand::Promote(_)
             | CliCommand::AnalyzePerformance(_) => {
-                "warn,mcpp::sources=error,mcpp::input::lifecycle=error,mcpp::engine=error,mcpp::stages=error"
+                "warn,mcpp::sources=error,mcpp::sources::file=warn,mcpp::input::lifecycle=error,mcpp::engine=error,mcpp::stages=error"
             }
             // Each read of history would repeat the warnings of its stages.
             CliCommand::Dashboard(args) if args.web.is_set() => {

@@ -94,6 +94,8 @@ pub struct ExportOptions {
     pub date_orders: Option<crate::lexer::date_order::DateOrders>,
     /// The fields that the command reads. Those that unwrapping renames stay readable under the export's names.
     pub fields: Vec<String>,
+    /// Those of them that it unnests.
+    pub lists: Vec<String>,
 }
 
 /// A failure of a whole source. Errors in a single partition are only logged and counted.

@@ -312,6 +312,14 @@ impl QueryRun {
             .to_stage()
             .into_iter()
             .chain(self.first().stages.iter().map_while(RowStage::to_settings));
+        let lists = self.first().stages.iter().filter_map(|stage| match stage {
+            RowStage::Unnest(_, list) => {
+                Some(list.field_names().into_iter().map(|(name, _)| name.to_owned()))
+            }
+            _ => None,
+        });
+        let request = request.unnests(lists.flatten().collect());
+
         // The query was checked with the places of its text, which the pipeline's warnings lack.
         let request = request.without_warnings().stages(stages).reduce_after("query", None, self.clone());
         match self.first().collector {

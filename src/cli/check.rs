@@ -97,6 +97,11 @@ pub fn run(args: &CheckArgs, rules: &[PathBuf]) -> CommandResult {
             let mut entry = report.to_json();
             entry["file"] = json!(name);
             files.push(entry);
+            // Alerts files are checked together, and the first entry has the findings of all.
+            let others = report.files.all().iter().skip(1);
+            files.extend(
+                others.map(|file| json!({ "file": file.name, "ok": !report.has_errors(), "findings": [] })),
+            );
             continue;
         }
         print_report(report);

@@ -78,6 +78,12 @@ pub fn run(args: &DoctorArgs) -> CommandResult {
 
     let period = flags.period(unix_now())?;
     let arguments = flags.arguments(Subject::Deployments);
+    if flags.where_.is_some() {
+        print_notice(
+            "only the records that match --where are examined, so a signal may be missing for that reason",
+        );
+    }
+
     let mut reports = Vec::new();
     let mut code = DONE;
     if arguments.has_recordings() {

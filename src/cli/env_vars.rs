@@ -22,9 +22,9 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 /// The shared input flags that have a command's own variable, by command.
 const OWN_INPUT_FLAGS: [(&str, &str); 7] = [
     ("logs", "zone threads"),
-    ("analyze query", "file redact"),
+    ("analyze query", "file"),
     ("query", "where"),
-    ("doctor metrics test", "until where redact utc zone as timezone date-order no-unwrap threads quiet"),
+    ("doctor metrics test", "until where utc zone as timezone date-order no-unwrap threads quiet"),
     ("metrics test", "file desktop"),
     ("test", "since all label project"),
     ("test", "host backend namespace kube-context kubeconfig container max-streams"),

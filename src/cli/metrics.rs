@@ -21,7 +21,7 @@ use crate::event::unix_now;
 use crate::exporter::Exporter;
 use crate::fleet::health_tracker::HealthTracker;
 use crate::fleet::tool_counts::counted_stand_ins;
-use crate::fleet::tool_metrics::ToolsByDeployment;
+use crate::fleet::tool_metrics::{ToolsByDeployment, deployment_of};
 use crate::fleet::watch::ProbeSettings;
 use crate::health::{Thresholds, container_metrics};
 use crate::platform::select::Selection;
@@ -129,7 +129,14 @@ pub fn run(args: &MetricsArgs) -> CommandResult {
 fn show_recordings(args: &MetricsArgs, arguments: &Arguments, period: Period) -> CommandResult {
     let flags = &args.input;
     if flags.names_deployments(arguments) {
-        return Err(usage("a file may repeat the calls of a deployment; name either files or deployments"));
+        let names = if arguments.targets.is_empty() {
+            "the selection".to_owned()
+        } else {
+            arguments.targets.join(", ")
+        };
+        return Err(usage(&format!(
+            "{names} would be read as deployments, whose calls the files may repeat; name only one kind"
+        )));
     }
     if args.serve.is_some() || args.duration.is_some() || args.probe {
         return Err(usage(
@@ -139,9 +146,13 @@ fn show_recordings(args: &MetricsArgs, arguments: &Arguments, period: Period) ->
 
     let last = LastMetrics::default();
     let request = flags.request("metrics", arguments, period)?.within(period).count_tools(&last);
-    let (_, code) = InputReader::new()?.read(flags, flags.check(request)?)?;
+    let (outcome, code) = InputReader::new()?.read(flags, flags.check(request)?)?;
 
-    let counted = last.snapshot();
+    let mut counted = last.snapshot();
+    let carriers = outcome.carriers();
+    for family in &mut counted.families {
+        family.series.retain(|series| !deployment_of(series).is_some_and(|name| carriers.contains(&name)));
+    }
     let tools = ToolsByDeployment::from_snapshot(&counted);
     let servers = tools.to_deployments();
     let rows = servers.iter().map(|deployment| MetricsRow { deployment, health: None });

@@ -8,7 +8,7 @@ use memchr::memmem;
 
 use crate::config::suggest::near_miss;
 use crate::event::field::{FILE, KNOWN};
-use crate::event::{Batch, Field, Identity, NO_TIME};
+use crate::event::{Batch, Field, Identity, NO_TIME, Row};
 use crate::input::decode::UnwrappedPrefix;
 use crate::masking::mask_text;
 use crate::telemetry::Progress;
@@ -39,6 +39,8 @@ struct Seen {
     logs: BTreeMap<String, Option<Box<LogSample>>>,
     names: BTreeSet<String>,
     has_records: bool,
+    /// Whether each log has a record that names no deployment.
+    has_own_records: BTreeMap<String, bool>,
 }
 
 #[derive(Debug, Default)]
@@ -97,6 +99,11 @@ impl InputWatch {
         {
             return;
         }
+        if !batch.rows.is_empty() {
+            let is_own = |row: &Row| row.alive() && batch.origin(row).origin.deployment.is_none();
+            *seen.has_own_records.entry(batch.partition.name.clone()).or_default() |=
+                batch.rows.iter().any(is_own);
+        }
         let entry = seen.logs.entry(batch.partition.name.clone()).or_insert_with(|| Some(Box::default()));
         let Some(log) = entry else { return };
         log.is_table |= log.bytes == 0 && is_header(batch.text.buf());
@@ -131,6 +138,12 @@ impl InputWatch {
             ));
         }
         notes
+    }
+
+    /// The logs whose selected records all name their deployments, and which are therefore no servers themselves.
+    pub fn carriers(&self) -> Vec<String> {
+        let seen = self.lock();
+        seen.has_own_records.iter().filter(|(_, has_own)| !**has_own).map(|(name, _)| name.clone()).collect()
     }
 
     /// The logs that were not understood, each with the reason.

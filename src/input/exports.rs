@@ -27,7 +27,7 @@ use crate::lexer::json;
 use crate::telemetry::Progress;
 use conversion::Conversion;
 pub(crate) use files::UnwrappedFiles;
-use layouts::{CATALOG, Layout, starts_with_key};
+use layouts::{CATALOG, Layout, get, starts_with_key};
 use pieces::{Piece, PieceSink};
 
 /// The number of bytes that decide the layout. They must hold the first record.
@@ -75,24 +75,35 @@ impl Export {
         })
     }
 
-    /// Whether one of the `asked` names leads to the list of records, as in `unnest hits.hits`, and means nothing in the
-    /// records of `head`. The command then needs the whole document.
-    pub(crate) fn is_asked_whole(self, mut head: &[u8], asked: &[String]) -> bool {
-        let outer = self.layout.json.as_deref().and_then(|path| path.split_terminator('.').next());
-        let Some(outer) = outer.filter(|outer| asked.iter().any(|name| starts_with_key(name, outer))) else {
+    /// Whether a command asks about the document around the records: it unnests their list, as in `unnest hits.hits`, or
+    /// reads a path to one of its other members, such as `hits.total.value`. A field of the records in `head` wins.
+    pub(crate) fn is_asked_whole(self, mut head: &[u8], options: &ExportOptions) -> bool {
+        let Some(outer) = self.layout.json.as_deref().and_then(|path| path.split_terminator('.').next())
+        else {
             return false;
         };
+        let paths = Vec::from_iter(
+            options.fields.iter().filter(|name| *name != outer && starts_with_key(name, outer)),
+        );
+        let mut is_asked = options.lists.iter().any(|name| starts_with_key(name, outer));
+        if !is_asked && paths.is_empty() {
+            return false;
+        }
 
         let spellings = [format!("\"{outer}\":"), format!("\"{outer}\\\""), format!("{outer}=")];
         let mut is_inner = false;
         drop(self.read(&mut head, &mut |piece| {
-            if let Piece::Record(fields) = piece {
-                let text = serde_json::Value::Object(fields).to_string();
-                is_inner |= spellings.iter().any(|key| text.contains(key));
+            match piece {
+                Piece::Record(fields) => {
+                    let text = serde_json::Value::Object(fields).to_string();
+                    is_inner |= spellings.iter().any(|key| text.contains(key));
+                }
+                Piece::Summary(rest) => is_asked |= paths.iter().any(|path| get(&rest, path).is_some()),
+                Piece::Stray(_) | Piece::Damaged => {}
             }
             Ok(())
         }));
-        !is_inner
+        is_asked && !is_inner
     }
 
     /// The first document that fits a layout decides, unless a server's own record precedes it.

@@ -66,8 +66,8 @@ fn object(s: &[u8], at: usize, depth: usize, f: &mut impl FnMut(JsonMember)) -> 
     object_with(s, at, depth, |_| None, f)
 }
 
-/// Like [`members`], for an object whose values may be invalid. `recover` gets the start of such a value, and returns
-/// its end. Its member has the kind [`JsonType::String`], with or without quotes.
+/// Like [`members`], for an object whose values may be invalid. `recover` gets the start of each value, and may return
+/// the end of an invalid one. Its member has the kind [`JsonType::String`], with or without quotes.
 pub fn lenient_members(
     s: &[u8],
     recover: impl Fn(usize) -> Option<usize>,
@@ -99,9 +99,11 @@ fn object_with(
             return None;
         }
         at = skip_whitespace(s, at + 1);
-        let (end, kind) = match inlined_value(s, at, depth - 1) {
-            Some(found) => found,
-            None => (recover(at)?, JsonType::String),
+        let valid = inlined_value(s, at, depth - 1);
+        let (end, kind) = match recover(at) {
+            // The start of `05` is valid too.
+            Some(end) if valid.is_none_or(|(valid_end, _)| valid_end < end) => (end, JsonType::String),
+            _ => valid?,
         };
         f(JsonMember { key, value: (at, end), kind });
         at = skip_whitespace(s, end);

@@ -60,6 +60,8 @@ impl Arguments {
         for word in words {
             let is_path = match kind_of(word, is_cluster) {
                 WordKind::Path if has_path => true,
+                // Among files, a missing one is no deployment.
+                WordKind::Doubtful if has_path && !Path::new(word).exists() => true,
                 WordKind::Path | WordKind::Doubtful => subject == Subject::Files,
                 WordKind::Deployment => false,
             };

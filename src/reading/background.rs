@@ -2,13 +2,14 @@
 
 use tokio::sync::{oneshot, watch};
 
+use super::outcome::ReadOutcome;
 use super::planned_read::{Extent, LogReadError, PlannedRead, ReadOptions, SinkErrors};
 use crate::engine::{RunOutcome, StartError};
 
 /// A read on a background thread, which does not delay process exit. It stops when this is dropped.
 pub struct LogReader {
     stop: watch::Sender<bool>,
-    ended: oneshot::Receiver<Result<RunOutcome, StartError>>,
+    ended: oneshot::Receiver<Result<ReadOutcome, StartError>>,
 }
 
 impl LogReader {
@@ -17,11 +18,14 @@ impl LogReader {
         let (sender, ended) = oneshot::channel();
         let sink_errors = if extent == Extent::Follow { SinkErrors::Retry } else { SinkErrors::End };
 
+        let explains_input = !read.context.fields.is_empty();
+
         let stopped = stop.clone();
         std::thread::Builder::new().spawn(move || {
-            let outcome = read.run(ReadOptions { extent, sink_errors, ..ReadOptions::default() }, &stopped);
+            let outcome = read
+                .run(ReadOptions { extent, sink_errors, explains_input, ..ReadOptions::default() }, &stopped);
             // The receiver may have been dropped.
-            drop(sender.send(outcome.map(|outcome| outcome.run)));
+            drop(sender.send(outcome));
         })?;
         Ok(LogReader { stop, ended })
     }
@@ -33,6 +37,11 @@ impl LogReader {
 
     /// Waits until the pipeline finishes or fails. Cancel safe.
     pub async fn wait(&mut self) -> Result<RunOutcome, LogReadError> {
+        Ok(self.outcome().await?.run)
+    }
+
+    /// Like [`LogReader::wait`], with the notes about the fields that the request has declared.
+    pub async fn outcome(&mut self) -> Result<ReadOutcome, LogReadError> {
         Ok((&mut self.ended).await.map_err(|_| LogReadError::Panicked)??)
     }
 }

@@ -144,7 +144,7 @@ impl LineOptions {
         (!self.keeps_envelopes).then(|| ExportOptions {
             zone: self.timezone.as_deref().and_then(DefaultZone::parse),
             date_orders: order.map(DateOrder::to_orders),
-            fields: Vec::new(),
+            ..ExportOptions::default()
         })
     }
 }

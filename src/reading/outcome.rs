@@ -84,6 +84,11 @@ impl ReadOutcome {
         self.watch.iter().flat_map(|watch| watch.to_notes(&self.progress)).collect()
     }
 
+    /// The names of the logs that only carry the records of deployments, as an export does.
+    pub fn carriers(&self) -> Vec<String> {
+        self.watch.iter().flat_map(|watch| watch.carriers()).collect()
+    }
+
     /// The names of the logs whose format was not understood.
     pub fn unknown_logs(&self) -> Vec<String> {
         self.watch.iter().flat_map(|watch| watch.unknown_logs()).map(|(name, _)| name).collect()

@@ -166,6 +166,14 @@ impl LogRequest {
         self
     }
 
+    /// Declares the fields whose lists the caller unnests. That may be an export's own list of records.
+    pub fn unnests(mut self, names: Vec<String>) -> LogRequest {
+        if let Some(exports) = &mut self.context.exports {
+            exports.lists = names;
+        }
+        self
+    }
+
     /// Masks secrets with the defaults of the `redact` stage.
     pub fn redact(self) -> LogRequest {
         self.stages([json!({ "redact": {} })])

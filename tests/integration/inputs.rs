@@ -94,6 +94,9 @@ fn files_folders_exports_and_pipes_give_the_same_calls() {
     ] {
         assert_calls(dir.path(), arguments, CALLS, |command| command);
     }
+    let servers =
+        mcpp(["metrics", "export.csv", "--format=json"]).current_dir(dir.path()).output().json_document();
+    assert_eq!(servers["deployments"].as_array().unwrap().len(), 1, "{servers}");
     assert_calls(dir.path(), &["-"], CALLS, |command| command.stdin(log()));
     assert_calls(dir.path(), &["--file", "-"], CALLS, |command| command.stdin(table.clone()));
 }
@@ -170,6 +173,25 @@ fn a_variable_for_logs_changes_no_count_of_another_command() {
             .env("MCPP_WHERE", "level >= ERROR")
             .env("MCPP_UNTIL", "2020-01-01");
         assert_eq!(calls_in(command, &run.output().assert_code(0)), CALLS);
+    }
+}
+
+#[test]
+fn a_condition_on_a_name_of_the_export_itself_does_not_hide_its_records() {
+    let export = json!({ "data": { "result": [{ "stream": {}, "values": [["1773111600000000000", "ERROR down"]] }] } });
+    for name in ["data", "data.retry"] {
+        let condition = format!("level >= ERROR or exists({name})");
+        mcpp(["logs", "-", "--fail-on", &condition]).stdin(export.to_string()).output().assert_code(4);
+    }
+}
+
+#[test]
+fn a_missing_file_among_others_is_named() {
+    let dir = test_dir();
+    write_file(dir.path(), "shop.log", log());
+    for command in ["analyze", "doctor", "metrics"] {
+        let run = mcpp([command, "shop.log", "no*.log"]).current_dir(dir.path());
+        run.output().assert_code(1).assert_stderr_contains("no*.log");
     }
 }
 

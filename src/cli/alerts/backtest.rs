@@ -14,9 +14,11 @@ use crate::cli::timeline::{Timeline, TimelineFormat};
 use crate::cli::{CommandError, CommandResult, DONE, fail, print_notice};
 use crate::event::time_resolution::DefaultZone;
 use crate::event::unix_now;
+use crate::lexer::json::members;
 use crate::plan::file_kind::FileKind;
 use crate::plan::files::read_file;
 use crate::reading::arguments::Subject;
+use crate::stages::fields::key_aliases::field_for_key;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -58,9 +60,20 @@ fn is_alerts_file(path: &Path) -> bool {
         Some("yaml" | "yml") => true,
         _ => {
             path.is_file()
-                && read_file(path).is_ok_and(|file| FileKind::detect(&file) == Some(FileKind::Alerts))
+                && read_file(path).is_ok_and(|file| {
+                    FileKind::detect(&file) == Some(FileKind::Alerts) && !is_record(&file.text)
+                })
         }
     }
+}
+
+/// Whether a text is one JSON record, which may have a key of an alerts file among its own.
+fn is_record(text: &str) -> bool {
+    let mut has_built_in = false;
+    members(text.as_bytes(), |member| {
+        has_built_in |= field_for_key(&text.as_bytes()[member.key.0..member.key.1]).is_some()
+    });
+    has_built_in
 }
 
 pub(super) fn run(args: &BacktestArgs) -> CommandResult {
@@ -81,8 +94,11 @@ pub(super) fn run(args: &BacktestArgs) -> CommandResult {
             timeline.print_message(&message);
         }
     });
-    let summary = summary
-        .ok_or_else(|| fail("no record has a time; export the logs with `mcpp logs --format json`"))?;
+    let selects = [&input.since, &input.until, &input.where_].iter().any(|flag| flag.is_some());
+    let summary = summary.ok_or_else(|| match selects {
+        true => fail("no selected record has a time; check --since, --until and --where"),
+        false => fail("no record has a time; export the logs with `mcpp logs --format json`"),
+    })?;
     summary.problems.iter().for_each(|problem| print_notice(problem));
     if !summary.skipped.is_empty() {
         print_notice(&format!("not tested, because logs lack their input: {}", summary.skipped.join(", ")));

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::cli::inputs::InputFlags;
-use crate::cli::{CommandError, FAILED};
+use crate::cli::{CommandError, FAILED, print_notice};
 use crate::coverage::EvidenceByContainer;
 use crate::fleet::evidence::EvidenceSink;
 use crate::platform::discovery::EngineChoice;
@@ -20,11 +20,12 @@ pub(super) async fn read(
     let found = EvidenceSink::default();
     let inputs = Inputs::of_backend(engine, json!({ "targets": ids }), flags.line_options());
     let request = flags.to_request(inputs, "doctor", period).within(Period { since: None, ..period });
-    let outcome = request.reduce(found.clone()).read()?.wait().await?;
+    let outcome = request.reduce(found.clone()).read()?.outcome().await?;
+    outcome.notes().iter().for_each(|note| print_notice(note));
 
     // The diagnosis explains a container's unreadable log.
-    if engine.is_cluster() && !outcome.failed.is_empty() {
-        return Err(CommandError::new(FAILED, outcome.failed));
+    if engine.is_cluster() && !outcome.run.failed.is_empty() {
+        return Err(CommandError::new(FAILED, outcome.run.failed));
     }
     Ok(found.take())
 }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use super::MetricsArgs;
 use crate::checkpoint::locations::{data_dir, pipeline_dirs};
 use crate::cli::run_report::report;
-use crate::cli::{CommandError, DONE, FAILED, existing_data_dir};
+use crate::cli::{CommandError, DONE, FAILED, existing_data_dir, print_notice};
 use crate::event::pod::scoped_name;
 use crate::event::time;
 use crate::fleet::tool_counts::{SavedCounts, source_settings};
@@ -86,7 +86,10 @@ async fn count_in_logs(
     let last = LastMetrics::default();
     let inputs = Inputs::of_backend(engine, source_settings(deployments), args.input.line_options());
     let request = args.input.to_request(inputs, "metrics", period).within(Period { since: None, ..period });
-    let outcome = request.count_tools(&last).read()?.wait().await?;
+    let outcome = request.count_tools(&last).read()?.outcome().await?;
+    outcome.notes().iter().for_each(|note| print_notice(note));
+    let outcome = outcome.run;
+
     let (all, unreadable) = (deployments.len() as u64, outcome.unreadable);
     // An unreadable log makes its counts unknown; that is not a failure.
     let code = if unreadable >= all { DONE } else { report(&outcome).min(FAILED) };

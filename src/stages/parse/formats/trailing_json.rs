@@ -80,11 +80,14 @@ fn object_start(b: &[u8], from: usize, end: usize) -> Option<usize> {
 fn parse_object(b: &[u8], range: Range<usize>, out: &mut Vec<(Range<usize>, FieldValue)>) -> bool {
     let object = &b[range.clone()];
     let last = object.len() - 1;
-    // A string with other escapes, or brackets around something else, is stored as text.
+    // A string with other escapes, or brackets around something else, is stored as text. A number may be `.5` or `05`.
     let recover = |at: usize| match object.get(at)? {
         b'"' => closing_quote(object, at + 1, last, b'"').map(|close| close + 1),
         b'{' | b'[' => closing_bracket(object, at, last).map(|close| close + 1),
-        _ => None,
+        _ => {
+            let length = object[at..].iter().position(|byte| b", \t}".contains(byte))?;
+            number_value(&object[at..at + length]).map(|_| at + length)
+        }
     };
 
     let place = |(start, end): (usize, usize)| range.start + start..range.start + end;
@@ -93,10 +96,8 @@ fn parse_object(b: &[u8], range: Range<usize>, out: &mut Vec<(Range<usize>, Fiel
         let value = match member.kind {
             JsonType::Null => return,
             JsonType::String if b[text.start] == b'"' => quoted_value(b, text.start + 1..text.end - 1),
-            JsonType::String => FieldValue::Text(text),
-            JsonType::Number => {
-                let number = std::str::from_utf8(&b[text.clone()]).ok().and_then(number_value);
-                number.unwrap_or(FieldValue::Text(text))
+            JsonType::String | JsonType::Number => {
+                number_value(&b[text.clone()]).unwrap_or(FieldValue::Text(text))
             }
             JsonType::Bool | JsonType::Object | JsonType::Array => FieldValue::Json(text),
         };
@@ -107,9 +108,25 @@ fn parse_object(b: &[u8], range: Range<usize>, out: &mut Vec<(Range<usize>, Fiel
     end == Some(object.len())
 }
 
-fn number_value(text: &str) -> Option<FieldValue> {
+fn number_value(text: &[u8]) -> Option<FieldValue> {
+    let text = std::str::from_utf8(text).ok()?;
     if let Ok(number) = text.parse() {
         return Some(FieldValue::Int(number));
     }
     text.parse().ok().filter(|n: &f64| n.is_finite()).map(FieldValue::Float)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_that_is_no_json_does_not_hide_the_other_members() {
+        for value in [".5", "05", "+1", "5.", r#""\x1b""#, "[object Object]", "{a: 1}"] {
+            let object = format!(r#"{{"odd": {value}, "tool": "a"}}"#);
+            let mut fields = Vec::new();
+            assert!(parse_object(object.as_bytes(), 0..object.len(), &mut fields), "{value}");
+            assert_eq!(fields.len(), 2, "{value}");
+        }
+    }
 }
