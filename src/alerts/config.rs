@@ -194,6 +194,12 @@ impl AlertsDocument {
         has_key_of::<NotifySettings>(root) || has_key_of::<AlertsSettings>(root)
     }
 
+    /// Whether a word is such a key, or a slip for one.
+    pub fn resembles_key(word: &str) -> bool {
+        let keys = [keys_of::<NotifySettings>(), keys_of::<AlertsSettings>()].concat();
+        crate::config::suggest::near_miss(word, keys.iter().map(String::as_str)).is_some()
+    }
+
     /// Removes these keys. `None` if the document consists of notification settings.
     pub fn without(mut self, keys: &[&str]) -> Option<AlertsDocument> {
         if let NodeValue::Map(entries) = &mut self.node.value {
@@ -208,9 +214,13 @@ impl AlertsDocument {
 }
 
 fn has_key_of<T: schemars::JsonSchema>(root: &Node) -> bool {
+    keys_of::<T>().iter().any(|key| root.get(key).is_some())
+}
+
+fn keys_of<T: schemars::JsonSchema>() -> Vec<String> {
     let schema = schemars::schema_for!(T);
     let keys = schema.get("properties").and_then(|keys| keys.as_object());
-    keys.is_some_and(|keys| keys.keys().any(|key| root.get(key).is_some()))
+    keys.into_iter().flat_map(|keys| keys.keys().cloned()).collect()
 }
 
 /// Builds an [`AlertsConfig`], and reports errors with their locations.

@@ -18,8 +18,9 @@ use crate::event::{Nanos, SECOND, time, unix_now};
 use crate::fleet::client_access::{self, ClientAccess};
 use crate::fleet::evidence::{EvidenceSink, installation, installation_for, relay_of};
 use crate::fleet::watch::ProbeSettings;
+use crate::platform::deployment::ContainerState;
 use crate::platform::select::Selection;
-use crate::platform::{Deployment, SharedBackend, mcp_detection};
+use crate::platform::{Deployment, SharedBackend, mcp_detection, self_container};
 use crate::reading::Period;
 use crate::reading::arguments::{Arguments, Subject};
 use crate::text::human;
@@ -141,7 +142,7 @@ fn diagnose_recordings(
 
 /// The ids of those among `containers` that are labelled as MCP servers or look like one.
 async fn likely_servers(backend: &SharedBackend, containers: &[Deployment]) -> BTreeSet<String> {
-    let classified = mcp_detection::classify(containers, |_| backend.engine()).await;
+    let classified = mcp_detection::classify_each(containers.iter(), |_| backend.engine()).await;
     classified.into_iter().filter(|(_, is_likely)| *is_likely).map(|(one, _)| one.id.clone()).collect()
 }
 
@@ -156,6 +157,7 @@ async fn select(
     let choice = selection.to_selection(targets).resolve(&all).map_err(describe_misses)?;
 
     if targets.is_empty() && selection.is_empty() && !all.iter().any(|one| choice.matches(one)) {
+        all.retain(|one| one.state == ContainerState::Running && !self_container::is_own(&one.id));
         let likely = likely_servers(backend, &all).await;
         all.retain(|one| likely.contains(&one.id));
         if !all.is_empty() {

@@ -39,7 +39,7 @@ struct Seen {
     logs: BTreeMap<String, Option<Box<LogSample>>>,
     names: BTreeSet<String>,
     has_records: bool,
-    /// Whether each log has a record that names no deployment.
+    /// Whether each log has a record that names no other deployment.
     has_own_records: BTreeMap<String, bool>,
 }
 
@@ -100,7 +100,10 @@ impl InputWatch {
             return;
         }
         if !batch.rows.is_empty() {
-            let is_own = |row: &Row| row.alive() && batch.origin(row).origin.deployment.is_none();
+            let is_own = |row: &Row| {
+                let deployment = batch.origin(row).origin.deployment.as_ref();
+                row.alive() && deployment.is_none_or(|name| *name == batch.partition.name)
+            };
             *seen.has_own_records.entry(batch.partition.name.clone()).or_default() |=
                 batch.rows.iter().any(is_own);
         }

@@ -7,6 +7,7 @@ use super::functions::{Invocation, MAX_ARGUMENTS, Parameter};
 use super::term::{FunctionCall, Selector, Term, TermKind, joins_text};
 use super::value::{elements, order, order_values, plain, within_limit};
 use super::{CompareOp, Comparison, Expr, ExprNode, FieldRef, Literal, LiteralValue, Relation, ValueExpr};
+use crate::event::field::exported_as;
 use crate::event::{Batch, Event, Field, Value, escape, json};
 use crate::expr::json_builder::JsonBuilder;
 use crate::text::ndjson::hex_digits;
@@ -93,6 +94,9 @@ fn eval_node(node: &ExprNode, batch: &Batch, row: usize, scratch: &mut EvalScrat
         ExprNode::Compare(compare) if compare.subject.field == Field::ID => {
             eval_comparison(Value::Text(&hex_digits(Event { batch, index: row }.id())), compare, scratch)
         }
+        ExprNode::Compare(compare) if compare.subject.field.is_export_key() => {
+            eval_comparison(exported_value(compare, batch, row), compare, scratch)
+        }
         ExprNode::Compare(compare) => {
             eval_comparison(value_of(&compare.subject, batch, row), compare, scratch)
         }
@@ -141,6 +145,23 @@ fn eval_comparison<S>(value: Value<'_>, compare: &Comparison<S>, scratch: &mut E
         CompareOp::NotIn => orders.all(|order| order != Some(Ordering::Equal)),
         op => satisfies(op, orders.next().flatten()),
     }
+}
+
+/// The subject of a comparison that uses a name of the JSON output, whose milliseconds also compare with a duration.
+fn exported_value<'a>(compare: &Comparison<FieldRef>, batch: &'a Batch, row: usize) -> Value<'a> {
+    let value = value_of(&compare.subject, batch, row);
+    let has_unit = compare.literals.iter().all(|literal| matches!(literal.value, LiteralValue::Duration(_)));
+    if !has_unit || exported_as(&compare.subject.text) != Some(Field::TOOL_DURATION) {
+        return value;
+    }
+
+    let millis = match value {
+        Value::Float(millis) => Some(millis),
+        Value::Int(millis) => Some(millis as f64),
+        Value::Json(text) | Value::Text(text) => str::from_utf8(text).ok().and_then(|text| text.parse().ok()),
+        _ => None,
+    };
+    millis.map_or(value, |millis| Value::Duration((millis * 1e6).round() as i64))
 }
 
 fn satisfies(op: CompareOp, order: Option<Ordering>) -> bool {

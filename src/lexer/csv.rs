@@ -88,7 +88,8 @@ impl RowReader {
     fn read_cell(&mut self, input: &mut dyn BufRead, limit: usize) -> io::Result<Option<RowEnd>> {
         self.read_padding(input, limit)?;
 
-        let mut trailing_blanks = 0;
+        let start = self.text.len();
+        let mut after_quotes = 0;
         loop {
             if self.text.len() + self.ends.len() * size_of::<String>() > limit {
                 self.ends.push(self.text.len());
@@ -102,12 +103,15 @@ impl RowReader {
 
             let has_ended = matches!(result, ReadFieldResult::Field { .. });
             let content = &bytes[..used.saturating_sub(has_ended.into())];
-            let blanks = content.iter().rev().take_while(|byte| self.is_blank(**byte)).count();
-            trailing_blanks = if blanks == content.len() { trailing_blanks + blanks } else { blanks };
+            let unquoted = content.iter().rev().take_while(|byte| **byte != b'"').count();
+            after_quotes = if unquoted == content.len() { after_quotes + unquoted } else { unquoted };
             input.consume(if is_at_end { 0 } else { used });
 
             if has_ended && self.blanks == Blanks::Trim {
-                self.text.truncate(self.text.len() - trailing_blanks);
+                let tail = &self.text[self.text.len().saturating_sub(after_quotes).max(start)..];
+                let kept =
+                    str::from_utf8(tail).map_or(tail.trim_ascii_end().len(), |tail| tail.trim_end().len());
+                self.text.truncate(self.text.len() - tail.len() + kept);
             }
             if has_ended || is_at_end {
                 self.ends.push(self.text.len());
@@ -125,11 +129,12 @@ impl RowReader {
     fn read_padding(&mut self, input: &mut dyn BufRead, limit: usize) -> io::Result<()> {
         let mut padding = Vec::new();
         let next = loop {
-            match input.fill_buf()?.first() {
-                Some(&byte) if self.is_blank(byte) && padding.len() <= limit => padding.push(byte),
-                next => break next.copied(),
-            }
-            input.consume(1);
+            let bytes = input.fill_buf()?;
+            let Some(length) = self.blank_length(bytes).filter(|_| padding.len() <= limit) else {
+                break bytes.first().copied();
+            };
+            padding.extend_from_slice(&bytes[..length]);
+            input.consume(length);
         };
 
         let is_first = self.ends.is_empty();
@@ -155,8 +160,17 @@ impl RowReader {
         (result, used)
     }
 
-    fn is_blank(&self, byte: u8) -> bool {
-        matches!(byte, b' ' | b'\t') && byte != self.separator
+    /// The length of the blank that the bytes start with. Spreadsheets also pad with spaces that are not ASCII.
+    fn blank_length(&self, bytes: &[u8]) -> Option<usize> {
+        match *bytes.first()? {
+            byte if byte == self.separator || byte == b'\r' || byte == b'\n' => None,
+            b' ' | b'\t' => Some(1),
+            _ if self.blanks == Blanks::Trim => {
+                let first = bytes[..bytes.len().min(4)].utf8_chunks().next()?.valid().chars().next()?;
+                first.is_whitespace().then(|| first.len_utf8())
+            }
+            _ => None,
+        }
     }
 }
 

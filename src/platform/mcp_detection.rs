@@ -40,7 +40,15 @@ pub async fn classify<'a, 'e>(
 ) -> Vec<(&'a Deployment, bool)> {
     let running =
         all.iter().filter(|one| one.state == ContainerState::Running && !self_container::is_own(&one.id));
-    let mut rows = Vec::from_iter(running.map(|one| (one, is_evident(one))));
+    classify_each(running, engine_of).await
+}
+
+/// Like [`classify`], for containers in any state.
+pub async fn classify_each<'a, 'e>(
+    containers: impl Iterator<Item = &'a Deployment>,
+    engine_of: impl Fn(&Deployment) -> Option<&'e Client>,
+) -> Vec<(&'a Deployment, bool)> {
+    let mut rows = Vec::from_iter(containers.map(|one| (one, is_evident(one))));
 
     // One after the other and under one timeout, because the user is waiting.
     let sample = async {

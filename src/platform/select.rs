@@ -353,8 +353,12 @@ fn look_up(text: &str, all: &[Deployment], is_exact: bool) -> Result<Target, Unm
     if let Some(pattern) = to_glob(text).filter(|pattern| all.iter().any(|d| matches_glob(d, pattern))) {
         return Ok(Target::Glob(pattern));
     }
+    // Before abbreviations, because a name such as `db` may also be the start of any container's id.
+    if !is_exact && all.iter().any(|deployment| deployment.service.as_deref() == Some(text)) {
+        return Ok(Target::Service(text.to_owned()));
+    }
     if let Some(proxy) = all.iter().find(|one| !is_exact && one.proxy_for.as_deref() == Some(text)) {
-        // No container has this name: it is a Compose service or a remote server.
+        // No container has this name: it is a remote server.
         let first = proxied_by(proxy, all.iter()).into_iter().min_by_key(|target| &target.name);
         return Ok(Target::Name(first.unwrap_or(proxy).name.clone()));
     }
@@ -373,9 +377,6 @@ fn look_up(text: &str, all: &[Deployment], is_exact: bool) -> Result<Target, Unm
     let mut shown = all.iter().filter(|deployment| !is_exact && matches_short_name(deployment, text));
     if let (Some(one), None) = (shown.next(), shown.next()) {
         return Ok(Target::Name(one.name.clone()));
-    }
-    if !is_exact && all.iter().any(|deployment| deployment.service.as_deref() == Some(text)) {
-        return Ok(Target::Service(text.to_owned()));
     }
     let names = all.iter().filter(|d| !self_container::is_own(&d.id)).flat_map(|d| {
         let template = d.template.as_deref();

@@ -116,6 +116,7 @@ fn period_zone_condition_and_masking_select_the_same_calls() {
         (&["shop.log", "--since", "2026-03-10T12:03:30", "--utc"], 2),
         (&["local.log", "--timezone", "+02:00", "--until", "2026-03-10T10:00:30Z"], 1),
         (&["shop.log", "--where", "tool_duration_ms >= 22"], 4),
+        (&["shop.log", "--where", "tool_duration_ms >= 22ms"], 4),
         (&["shop.log", "--redact", "--where", "password != \"hunter2hunter2\""], CALLS),
     ] {
         assert_calls(dir.path(), arguments, expected, |command| command.env("TZ", "Europe/Berlin"));
@@ -145,8 +146,10 @@ fn a_container_and_its_compose_service_give_the_same_calls() {
     };
     let server = start(&service, &format!("printf %s '{}'", log()));
     let cache = start("cache", "echo ready to accept connections");
-    server.wait();
-    cache.wait();
+    let quiet = start("quiet", "echo POST /mcp 200");
+    for container in [&server, &cache, &quiet] {
+        container.wait();
+    }
 
     let on_engine = |command: Mcpp| command.env("DOCKER_HOST", engine.host());
     for arguments in [&[server.name()][..], &[&service], &["--project", &project]] {
@@ -156,8 +159,11 @@ fn a_container_and_its_compose_service_give_the_same_calls() {
     on_engine(mcpp(["stop", &service])).output().assert_code(1).assert_stderr_contains("no deployment");
 
     let report = on_engine(mcpp(["doctor", "--project", &project, "--format=json"])).output().json_document();
-    let [of_cache, of_server] = &report["deployments"].as_array().unwrap()[..] else { panic!("{report}") };
+    let [of_cache, of_quiet, of_server] = &report["deployments"].as_array().unwrap()[..] else {
+        panic!("{report}")
+    };
     assert_eq!(of_cache["fixes"], json!([]));
+    assert_ne!(of_quiet["fixes"], json!([]));
     assert_eq!(
         of_server["fixes"].as_array().unwrap().last().unwrap()["paste"],
         format!("services:\n  {service}:\n    labels:\n      mcpp.collect: \"true\"")
@@ -200,6 +206,21 @@ fn metrics_keep_the_calls_of_a_tool_that_was_idle_for_months() {
     let old = line(0).replace("2026-03", "2025-03").replace("ship", "pack");
     let output = mcpp(["metrics", "-", "--format=json"]).stdin(format!("{old}\n{}", log())).output();
     assert_eq!(calls_in("metrics", &output.assert_code(0)), CALLS + 1);
+}
+
+#[test]
+fn metrics_count_a_deployment_that_is_named_like_its_log() {
+    let output = mcpp(["metrics", "-", "--as", "stdin", "--format=json"]).stdin(log()).output();
+    assert_eq!(calls_in("metrics", &output.assert_code(0)), CALLS);
+}
+
+#[test]
+fn a_broken_alerts_file_is_not_taken_for_a_log() {
+    let dir = test_dir();
+    let path = write_file(dir.path(), "shop.log", log());
+    for text in [r#"{"alerts": {"a": {"when": "level >= ERROR"}}"#, r#"{"alert": {}}"#] {
+        mcpp(["alerts", "test", &write_file(dir.path(), "rules.json", text), &path]).output().assert_code(78);
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::activity::log_counts::LogCounts;
 use crate::alerts::backtest::{self, BacktestEntry};
-use crate::alerts::config::AlertsConfig;
+use crate::alerts::config::{AlertsConfig, AlertsDocument};
 use crate::cli::alert_files::AlertFiles;
 use crate::cli::inputs::{InputFlags, InputReader};
 use crate::cli::timeline::{Timeline, TimelineFormat};
@@ -61,10 +61,18 @@ fn is_alerts_file(path: &Path) -> bool {
         _ => {
             path.is_file()
                 && read_file(path).is_ok_and(|file| {
-                    FileKind::detect(&file) == Some(FileKind::Alerts) && !is_record(&file.text)
+                    let is_alerts = FileKind::detect(&file) == Some(FileKind::Alerts);
+                    (is_alerts || starts_like_alerts(&file.text)) && !is_record(&file.text)
                 })
         }
     }
+}
+
+/// Whether a text, which may be invalid, is one JSON object whose first key resembles one of an alerts file.
+fn starts_like_alerts(text: &str) -> bool {
+    let first_key = text.trim_start().strip_prefix('{').and_then(|rest| rest.split('"').nth(1));
+    let has_more_objects = text.trim_start().contains("\n{");
+    !has_more_objects && first_key.is_some_and(AlertsDocument::resembles_key)
 }
 
 /// Whether a text is one JSON record, which may have a key of an alerts file among its own.

@@ -62,6 +62,18 @@ fn a_target_is_a_name_an_id_or_a_template() {
 }
 
 #[test]
+fn a_service_is_all_its_replicas_beside_a_proxy_and_an_id_that_starts_alike() {
+    let replica = |id, name| Deployment { service: Some("db".into()), ..deployment(id, name, None, &[]) };
+    let proxy = Deployment { proxy_for: Some("db".into()), ..deployment("db01", "proxy", None, &[]) };
+    let all = [replica("01", "shop-db-1"), replica("02", "shop-db-2"), proxy];
+
+    for candidates in [&all[..], &[all[0].clone(), all[1].clone(), deployment("db02", "other", None, &[])]] {
+        let choice = targets(&["db"]).resolve(candidates).unwrap();
+        assert_eq!(Vec::from_iter(candidates.iter().map(|one| choice.matches(one))), [true, true, false]);
+    }
+}
+
+#[test]
 fn an_exact_selection_takes_no_abbreviation() {
     let is_found =
         |target| Selection { is_exact: true, ..targets(&[target]) }.resolve(&deployments()).is_ok();

@@ -132,10 +132,7 @@ fn split(text: &str, separator: u8) -> Option<(Record, usize)> {
         let mut rest = text.as_bytes();
         reader.read(&mut rest, usize::MAX).ok()?.filter(|end| *end == RowEnd::Whole)?;
 
-        // Spreadsheets also pad with spaces that are not ASCII.
-        let is_wide_space = |c: char| c.is_whitespace() && !c.is_ascii();
-        let record =
-            reader.cells().map(|cell| String::from_utf8_lossy(cell).trim_matches(is_wide_space).to_owned());
+        let record = reader.cells().map(|cell| String::from_utf8_lossy(cell).into_owned());
         Some((record.collect(), text.len() - rest.len()))
     })
 }
@@ -189,6 +186,14 @@ mod tests {
                 assert_eq!(header, ["app", "rate"], "{text}");
                 assert_eq!(rows, [["wiki", "1,5"]], "{text}");
             }
+        }
+    }
+
+    #[test]
+    fn any_space_is_padding_outside_quotes_and_text_inside() {
+        for space in [' ', '\t', '\x0c', '\u{a0}', '\u{3000}'] {
+            let text = format!("a,b,c\n{space}\"x,y\"{space},\"{space}k{space}\",{space}v{space}\n");
+            assert_eq!(read(&text, "a").unwrap().1, [["x,y", &format!("{space}k{space}"), "v"]], "{space:?}");
         }
     }
 
