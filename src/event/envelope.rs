@@ -100,6 +100,26 @@ impl Batch {
         is_found
     }
 
+    /// Makes the consumed members unreadable whose names pass a test, for a stage that removes fields.
+    pub fn forget_consumed(&mut self, is_removed: impl Fn(&str) -> bool) {
+        for origin in self.origins.iter_mut().filter(|origin| origin.envelope.contains(":null")) {
+            let text = &origin.envelope;
+            let mut kept = Vec::new();
+            let mut has_changed = false;
+            json::members(text.as_bytes(), |member| {
+                match member.kind == JsonType::Null && is_removed(&text[member.key.0..member.key.1]) {
+                    true => has_changed = true,
+                    false => kept.push(&text[member.key.0 - 1..member.value.1]),
+                }
+            });
+            if has_changed {
+                let envelope =
+                    if kept.is_empty() { String::new() } else { format!("{{{}}}", kept.join(",")) };
+                *origin = Arc::new(SharedOrigin { envelope, ..SharedOrigin::clone(origin) });
+            }
+        }
+    }
+
     /// Replaces the values in a row's envelope by those of its fields, so that a later `parse` restores no secret.
     pub fn update_envelope(&mut self, at: usize) {
         let row = self.rows[at];

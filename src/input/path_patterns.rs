@@ -1,22 +1,18 @@
 //! Settings shared by sources: glob patterns and the line length limit.
 
+mod expansion;
+
 use std::collections::{BTreeSet, HashSet};
 use std::path::{Component, Path, PathBuf};
 
-use glob::{MatchOptions, Pattern};
+use glob::Pattern;
 
 use super::decode::{DEFAULT_LINE_LIMIT, MAX_LINE_LIMIT, MIN_LINE_LIMIT};
 use super::dir_stamp::DirStamp;
 use crate::config::canonical_path::{Inode, resolve_path};
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
-
-/// `*` does not cross directories; `**` does.
-const OPTIONS: MatchOptions = MatchOptions {
-    case_sensitive: true,
-    require_literal_separator: true,
-    require_literal_leading_dot: false,
-};
+use expansion::{OPTIONS, UnreadableDir, expand, has_wildcard};
 
 /// The default of `longest_line`.
 pub(crate) fn longest() -> Size {
@@ -42,8 +38,7 @@ pub(crate) fn validate_line_limit(
 
 /// The files that currently match a pattern.
 fn matching_files(pattern: &str) -> impl Iterator<Item = PathBuf> {
-    let found = glob::glob_with(pattern, OPTIONS).into_iter().flatten();
-    found.flatten().filter(|path| path.is_file())
+    expand(pattern).flatten().filter(|path| path.is_file())
 }
 
 /// Whether it is one of the hidden files that a `file` sink keeps beside its output, `.NAME.mcpp-…`.
@@ -62,10 +57,6 @@ fn denied_path(pattern: &str) -> Option<String> {
     Some(format!("cannot read {}: {error}", literal.display()))
 }
 
-fn has_wildcard(text: &str) -> bool {
-    text.contains(['*', '?', '['])
-}
-
 /// The directories whose entries decide what the patterns match. Each is stamped before its subdirectories are listed.
 fn stamp_dirs(patterns: &[String]) -> Vec<(PathBuf, DirStamp)> {
     let mut parents = BTreeSet::new();
@@ -77,7 +68,7 @@ fn stamp_dirs(patterns: &[String]) -> Vec<(PathBuf, DirStamp)> {
         }
     }
     let dirs = parents.into_iter().flat_map(|parent| {
-        let found = has_wildcard(parent).then(|| glob::glob_with(parent, OPTIONS).ok()).flatten();
+        let found = has_wildcard(parent).then(|| expand(parent));
         std::iter::once(PathBuf::from(parent))
             .chain(found.into_iter().flatten().flatten().filter(|dir| dir.is_dir()))
     });
@@ -94,25 +85,6 @@ fn normalize(path: &Path) -> PathBuf {
         }
     }
     direct
-}
-
-/// The paths that match a pattern, in any order; `None` if it is invalid.
-fn expand(text: &str) -> Option<Box<dyn Iterator<Item = glob::GlobResult>>> {
-    // `glob` loads a whole directory before it returns the first path, which triples the memory of a listing.
-    if let Some((dir, name)) = text.rsplit_once('/')
-        && !has_wildcard(dir)
-        && has_wildcard(name)
-        && !name.contains("**")
-        && let (Ok(entries), Ok(pattern)) = (std::fs::read_dir(dir), Pattern::new(name))
-    {
-        let dir = dir.to_owned();
-        let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
-        let matching = names.filter(move |name| pattern.matches_with(name, OPTIONS));
-        return Some(Box::new(
-            matching.map(move |name| Ok([dir.as_str(), "/", name.as_str()].concat().into())),
-        ));
-    }
-    Some(Box::new(glob::glob_with(text, OPTIONS).ok()?))
 }
 
 /// Include and exclude patterns.
@@ -215,8 +187,7 @@ impl PathPatterns {
                 found.push(PathBuf::from(text));
                 continue;
             }
-            let Some(paths) = expand(text) else { continue };
-            for path in paths {
+            for path in expand(text) {
                 match path {
                     Ok(path) if path.is_file() => found.push(path),
                     Ok(path) => {
@@ -224,11 +195,10 @@ impl PathPatterns {
                             tracing::warn!(path = %path.display(), "dangling symlink; its target will be read once it exists");
                         }
                     }
-                    Err(error) => {
-                        self.failure =
-                            Some(format!("cannot read {}: {}", error.path().display(), error.error()));
-                        if self.warned.insert(error.path().to_owned()) {
-                            tracing::warn!(path = %error.path().display(), cause = %error.error(), "cannot read directory");
+                    Err(UnreadableDir { path, cause }) => {
+                        self.failure = Some(format!("cannot read {}: {cause}", path.display()));
+                        if self.warned.insert(path.clone()) {
+                            tracing::warn!(path = %path.display(), %cause, "cannot read directory");
                         }
                     }
                 }

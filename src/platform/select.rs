@@ -353,14 +353,16 @@ fn look_up(text: &str, all: &[Deployment], is_exact: bool) -> Result<Target, Unm
     if let Some(pattern) = to_glob(text).filter(|pattern| all.iter().any(|d| matches_glob(d, pattern))) {
         return Ok(Target::Glob(pattern));
     }
-    // Before abbreviations, because a name such as `db` may also be the start of any container's id.
-    if !is_exact && all.iter().any(|deployment| deployment.service.as_deref() == Some(text)) {
-        return Ok(Target::Service(text.to_owned()));
-    }
-    if let Some(proxy) = all.iter().find(|one| !is_exact && one.proxy_for.as_deref() == Some(text)) {
+    let is_service = |one: &Deployment| !is_exact && one.service.as_deref() == Some(text);
+    let mut proxies = all.iter().filter(|one| !is_exact && one.proxy_for.as_deref() == Some(text));
+    if let Some(proxy) = proxies.find(|proxy| !proxied_by(proxy, all.iter()).into_iter().any(is_service)) {
         // No container has this name: it is a remote server.
         let first = proxied_by(proxy, all.iter()).into_iter().min_by_key(|target| &target.name);
         return Ok(Target::Name(first.unwrap_or(proxy).name.clone()));
+    }
+    // Before abbreviations, because a name such as `db` may also be the start of any container's id.
+    if all.iter().any(is_service) {
+        return Ok(Target::Service(text.to_owned()));
     }
     let lower = text.to_ascii_lowercase();
     if is_hex(&lower) && is_id(&lower) {

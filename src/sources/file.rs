@@ -135,6 +135,7 @@ impl Source for FileSource {
         if mode.once {
             sender.progress().read.failed.add(missing.len() as u64);
         }
+        let is_all_found = missing.is_empty();
         for name in missing {
             tracing::warn!(
                 "{}{}",
@@ -151,10 +152,14 @@ impl Source for FileSource {
         Box::pin(async move {
             let handle = Handle::current();
             let task = move || {
-                if let Some(options) = sender.exports().filter(|_| mode.once) {
+                if mode.once {
                     let paths = finder.paths.list();
-                    finder.unwrapped =
-                        Some(UnwrappedFiles::new(paths, options, sender.progress(), &shutdown));
+                    // A directory that cannot be listed may have logs.
+                    let failed = &sender.progress().read.failed;
+                    failed.add(u64::from(finder.paths.failure().is_some() && is_all_found));
+                    finder.unwrapped = sender
+                        .exports()
+                        .map(|options| UnwrappedFiles::new(paths, options, sender.progress(), &shutdown));
                 }
                 file_reader::run(Box::new(finder), &patterns, longest, &sender, mode, shutdown, &handle)
             };

@@ -85,6 +85,7 @@ impl Map for Drop {
         for (field, _) in &self.fields {
             clear(batch, *field);
         }
+        batch.forget_consumed(|member| self.fields.iter().any(|(_, name)| **name == *member));
         for row in 0..batch.rows.len() {
             if !batch.rows[row].alive() {
                 continue;

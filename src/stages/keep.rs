@@ -97,6 +97,7 @@ impl Map for Keep {
                 batch.remove_column(field);
             }
         }
+        batch.forget_consumed(|member| self.names.as_slice().iter().all(|name| name != member));
         if !self.keeps(Field::LEVEL) {
             clear(batch, Field::LEVEL);
         }

@@ -151,6 +151,7 @@ impl Map for Renames {
                 self.put(batch, row, &self.0[at], value);
             }
         }
+        batch.forget_consumed(|member| self.0.iter().any(|rename| rename.old == member));
     }
 }
 

@@ -202,6 +202,40 @@ fn a_missing_file_among_others_is_named() {
 }
 
 #[test]
+fn links_that_lead_back_into_a_folder_are_followed_once() {
+    let dir = test_dir();
+    for folder in ["logs/a", "logs/b"] {
+        std::fs::create_dir_all(dir.path().join(folder)).unwrap();
+    }
+    write_file(dir.path(), "logs/a/shop.log", log());
+    for (link, target) in
+        [("current", "."), ("latest", "."), ("a/next", "../b"), ("b/last", "../a"), ("b/up", "..")]
+    {
+        std::os::unix::fs::symlink(target, dir.path().join("logs").join(link)).unwrap();
+    }
+    assert_calls(dir.path(), &["logs/"], CALLS, |command| command);
+}
+
+#[test]
+fn a_folder_that_cannot_be_listed_fails_a_report_and_a_check() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let dir = test_dir();
+    let closed = dir.path().join("logs/closed");
+    std::fs::create_dir_all(&closed).unwrap();
+    write_file(dir.path(), "logs/shop.log", log());
+    std::fs::set_permissions(&closed, std::fs::Permissions::from_mode(0o000)).unwrap();
+
+    for words in
+        [&["analyze", "logs/"][..], &["doctor", "logs/"], &["logs", "logs/", "--fail-on", "level >= FATAL"]]
+    {
+        let run = mcpp(words).without_privileges().current_dir(dir.path());
+        run.output().assert_code(1).assert_stderr_contains("cannot read directory");
+    }
+    std::fs::set_permissions(&closed, std::fs::Permissions::from_mode(0o700)).unwrap();
+}
+
+#[test]
 fn metrics_keep_the_calls_of_a_tool_that_was_idle_for_months() {
     let old = line(0).replace("2026-03", "2025-03").replace("ship", "pack");
     let output = mcpp(["metrics", "-", "--format=json"]).stdin(format!("{old}\n{}", log())).output();

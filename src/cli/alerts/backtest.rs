@@ -68,11 +68,15 @@ fn is_alerts_file(path: &Path) -> bool {
     }
 }
 
-/// Whether a text, which may be invalid, is one JSON object whose first key resembles one of an alerts file.
+/// Whether a text, which may be invalid, is one JSON object whose first member resembles a section of an alerts file.
 fn starts_like_alerts(text: &str) -> bool {
-    let first_key = text.trim_start().strip_prefix('{').and_then(|rest| rest.split('"').nth(1));
+    let Some((key, value)) = text.trim_start().strip_prefix('{').and_then(|rest| rest.split_once(':')) else {
+        return false;
+    };
     let has_more_objects = text.trim_start().contains("\n{");
-    !has_more_objects && first_key.is_some_and(AlertsDocument::resembles_key)
+    !has_more_objects
+        && value.trim_start().starts_with(['{', '['])
+        && AlertsDocument::resembles_key(key.trim().trim_matches('"'))
 }
 
 /// Whether a text is one JSON record, which may have a key of an alerts file among its own.

@@ -71,6 +71,11 @@ fn a_service_is_all_its_replicas_beside_a_proxy_and_an_id_that_starts_alike() {
         let choice = targets(&["db"]).resolve(candidates).unwrap();
         assert_eq!(Vec::from_iter(candidates.iter().map(|one| choice.matches(one))), [true, true, false]);
     }
+
+    let elsewhere = Deployment { project: Some("other".into()), ..all[2].clone() };
+    let all = [all[0].clone(), elsewhere];
+    let choice = targets(&["db"]).resolve(&all).unwrap();
+    assert_eq!(all.map(|one| choice.matches(&one)), [false, true]);
 }
 
 #[test]
