@@ -27,7 +27,7 @@ impl Baseline {
         }
         if text.starts_with("s3://")
             || Path::new(text).exists()
-            || glob::glob(text).is_ok_and(|mut paths| paths.next().is_some())
+            || crate::input::path_patterns::has_match(text)
         {
             return Ok(Baseline::Files(text.to_owned()));
         }

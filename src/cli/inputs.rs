@@ -13,8 +13,8 @@ use super::run_report::{explain_empty_period, report};
 use super::{
     CommandError, DONE, FAILED, INTERRUPTED, diagnostics, fail, print_notice, progress, signals, usage,
 };
-use crate::event::Nanos;
 use crate::event::time_resolution::DefaultZone;
+use crate::event::{HOUR, Nanos};
 use crate::platform::desktop::{DesktopClient, DesktopLogs, UserFolders};
 use crate::reading::arguments::{Arguments, Subject};
 use crate::reading::inputs::{Input, Inputs, LineOptions};
@@ -131,7 +131,7 @@ impl InputFlags {
         self.desktop || arguments.has_recordings()
     }
 
-    /// The period of `--since` and `--until`. Says so if one of them is not read in the zone of `--zone`.
+    /// The period of `--since` and `--until`. Says so if one of them is ambiguous, or not read in the zone of `--zone`.
     pub(super) fn period(&self, now: Nanos) -> Result<Period, CommandError> {
         let period = Period::parse(self.since.as_deref(), self.until.as_deref(), now, self.utc);
         let period = period.map_err(|message| usage(&message))?;
@@ -140,6 +140,20 @@ impl InputFlags {
         for (flag, text, time) in
             [("--since", &self.since, period.since), ("--until", &self.until, period.until)]
         {
+            let is_repeated = |time: Nanos| {
+                [-HOUR, -HOUR / 2, HOUR / 2, HOUR]
+                    .iter()
+                    .any(|shift| own.to_local(time.saturating_add(*shift)) == own.to_local(time))
+            };
+            if let (Some(text), Some(time)) = (text, time)
+                && is_time_without_zone(text)
+                && is_repeated(time)
+            {
+                let offset = own.show(time).format("%:z");
+                print_notice(&format!(
+                    "a clock change repeats {flag} {text}, which is read as {offset}; an offset after a date and time overrides that"
+                ));
+            }
             if let (Some(zone), Some(text), Some(time)) = (self.zone, text, time)
                 && zone.to_local(time) != own.to_local(time)
                 && is_time_without_zone(text)

@@ -178,7 +178,10 @@ pub fn parse_time_bound(text: &str, now: i64, utc: bool) -> Result<i64, String> 
         return Ok(ns);
     }
     if text.len() > 4 && text.as_bytes()[..4].iter().all(u8::is_ascii_digit) && text.as_bytes()[4] == b'-' {
-        return parse_time(text, utc).ok_or_else(|| format!("'{text}' is not a valid time; {WRITE}"));
+        return parse_time(text, utc).ok_or_else(|| match parse_time(text, true) {
+            Some(_) => format!("a clock change skips '{text}' in local time; add an offset such as +01:00"),
+            None => format!("'{text}' is not a valid time; {WRITE}"),
+        });
     }
     if let Some(time) = parse_time_of_day(text, now, utc) {
         return Ok(time);

@@ -48,6 +48,8 @@ impl<'a> ToolsByDeployment<'a> {
                 match (&*family.name, &series.value) {
                     ("mcp_tool_calls_total", MetricValue::Number(calls)) => {
                         own.tools.entry(name).or_default().calls = Some(*calls);
+                        // The series beyond the limit have no coverage of their own.
+                        own.coverage.calls |= name == crate::activity::counts::OTHER;
                     }
                     ("mcp_tool_errors_total", MetricValue::Number(errors)) => {
                         own.tools.entry(name).or_default().errors = Some(*errors);

@@ -12,7 +12,8 @@ use super::dir_stamp::DirStamp;
 use crate::config::canonical_path::{Inode, resolve_path};
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
-use expansion::{OPTIONS, UnreadableDir, expand, has_wildcard};
+use expansion::{OPTIONS, UnreadablePath, has_wildcard};
+pub(crate) use expansion::{expand, has_match};
 
 /// The default of `longest_line`.
 pub(crate) fn longest() -> Size {
@@ -181,26 +182,24 @@ impl PathPatterns {
         });
         self.failure = self.include.iter().find_map(|text| denied_path(text));
         let mut found = Vec::new();
-        for text in &self.include {
+        for text in &self.include.clone() {
             // Treat the pattern as a literal path if that file exists, even if it contains brackets.
             if Path::new(text).is_file() {
                 found.push(PathBuf::from(text));
                 continue;
             }
             for path in expand(text) {
-                match path {
-                    Ok(path) if path.is_file() => found.push(path),
-                    Ok(path) => {
-                        if path.is_symlink() && !path.exists() && self.warned.insert(path.clone()) {
+                match path.map(|path| (path.metadata(), path)) {
+                    Ok((Ok(kind), path)) => found.extend(kind.is_file().then_some(path)),
+                    Ok((Err(cause), path)) if cause.kind() == std::io::ErrorKind::PermissionDenied => {
+                        self.note_unreadable(UnreadablePath { path, cause });
+                    }
+                    Ok((Err(_), path)) => {
+                        if path.is_symlink() && self.warned.insert(path.clone()) {
                             tracing::warn!(path = %path.display(), "dangling symlink; its target will be read once it exists");
                         }
                     }
-                    Err(UnreadableDir { path, cause }) => {
-                        self.failure = Some(format!("cannot read {}: {cause}", path.display()));
-                        if self.warned.insert(path.clone()) {
-                            tracing::warn!(path = %path.display(), %cause, "cannot read directory");
-                        }
-                    }
+                    Err(unreadable) => self.note_unreadable(unreadable),
                 }
             }
         }
@@ -217,6 +216,17 @@ impl PathPatterns {
         found
     }
 
+    /// Reports a path that may hide files, unless all of them would be excluded.
+    fn note_unreadable(&mut self, UnreadablePath { path, cause }: UnreadablePath) {
+        if self.is_excluded(&path) || self.is_excluded(&path.join("any/name")) {
+            return;
+        }
+        self.failure = Some(format!("cannot read {}: {cause}", path.display()));
+        if self.warned.insert(path.clone()) {
+            tracing::warn!(path = %path.display(), %cause, "cannot read directory");
+        }
+    }
+
     /// Whether no directory has changed since the last [`PathPatterns::list`].
     pub(crate) fn is_unchanged(&self) -> bool {
         self.failure.is_none() && self.dirs.iter().all(|(dir, stamp)| stamp.is_current(dir))
@@ -229,7 +239,7 @@ impl PathPatterns {
 
     /// Whether `path` is included and not excluded.
     pub(crate) fn matches_path(&self, path: &Path) -> bool {
-        let matches = |glob: &Pattern| glob.matches_path_with(path, OPTIONS);
+        let matches = |glob: &Pattern| glob.matches_with(&path.to_string_lossy(), OPTIONS);
         (self.literals.contains(path) || self.globs.iter().any(matches))
             && !self.is_excluded(path)
             && !self.is_output(path)
@@ -268,9 +278,11 @@ impl PathPatterns {
             return false;
         }
         let direct = normalize(path);
-        let name = path.file_name().map(Path::new);
-        self.exclude.iter().any(|pattern| pattern.matches_path_with(&direct, OPTIONS))
-            || name.is_some_and(|name| self.exclude_names.iter().any(|p| p.matches_path_with(name, OPTIONS)))
+        let fits = |patterns: &[Pattern], text: &std::ffi::OsStr| {
+            patterns.iter().any(|pattern| pattern.matches_with(&text.to_string_lossy(), OPTIONS))
+        };
+        fits(&self.exclude, direct.as_os_str())
+            || path.file_name().is_some_and(|name| fits(&self.exclude_names, name))
     }
 
     /// Include patterns that match no file.

@@ -99,8 +99,9 @@ fn kind_of(word: &str, is_cluster: bool) -> WordKind {
     }
 
     let unrotated = word.trim_end_matches(|c: char| c.is_ascii_digit() || ".-*".contains(c));
-    let has_extension = LOG_EXTENSIONS.iter().any(|extension| unrotated.ends_with(extension));
-    let exists = Path::new(word).exists() || glob::glob(word).is_ok_and(|mut paths| paths.next().is_some());
+    let has_extension =
+        LOG_EXTENSIONS.iter().any(|extension| unrotated.ends_with(extension) || word.ends_with(extension));
+    let exists = Path::new(word).exists() || crate::input::path_patterns::has_match(word);
     match (has_extension, exists) {
         (true, true) => WordKind::Path,
         (true, false) if LOG_EXTENSIONS.iter().any(|extension| word.ends_with(extension)) => {

@@ -174,7 +174,11 @@ impl Source for FileSource {
 /// Why there is nothing to read at a path.
 fn describe_missing(name: &str) -> String {
     let path = Path::new(name);
-    if !path.exists() && name.contains(['*', '?', '[']) {
+    if let Some(denied) =
+        path.metadata().err().filter(|error| error.kind() == std::io::ErrorKind::PermissionDenied)
+    {
+        format!("cannot read {name}: {denied}")
+    } else if !path.exists() && name.contains(['*', '?', '[']) {
         format!("no file matches {name}")
     } else if path.is_dir() {
         format!("{name} is a directory; use '{}/*' to read the files in it", name.trim_end_matches('/'))

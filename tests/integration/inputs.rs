@@ -224,15 +224,45 @@ fn a_folder_that_cannot_be_listed_fails_a_report_and_a_check() {
     let closed = dir.path().join("logs/closed");
     std::fs::create_dir_all(&closed).unwrap();
     write_file(dir.path(), "logs/shop.log", log());
-    std::fs::set_permissions(&closed, std::fs::Permissions::from_mode(0o000)).unwrap();
+    write_file(&closed, "till.log", log());
 
-    for words in
+    for (words, mode) in
         [&["analyze", "logs/"][..], &["doctor", "logs/"], &["logs", "logs/", "--fail-on", "level >= FATAL"]]
+            .into_iter()
+            .zip([0o000, 0o400, 0o600])
     {
+        std::fs::set_permissions(&closed, std::fs::Permissions::from_mode(mode)).unwrap();
         let run = mcpp(words).without_privileges().current_dir(dir.path());
         run.output().assert_code(1).assert_stderr_contains("cannot read directory");
     }
     std::fs::set_permissions(&closed, std::fs::Permissions::from_mode(0o700)).unwrap();
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_file_whose_name_is_not_utf8_is_read() {
+    use std::os::unix::ffi::OsStrExt as _;
+
+    let dir = test_dir();
+    std::fs::create_dir(dir.path().join("logs")).unwrap();
+    std::fs::write(dir.path().join(std::ffi::OsStr::from_bytes(b"logs/caf\xe9.log")), log()).unwrap();
+    assert_calls(dir.path(), &["logs/"], CALLS, |command| command);
+}
+
+#[test]
+fn a_bound_within_a_clock_change_is_explained() {
+    let since = |time| mcpp(["logs", "-", "--since", time]).env("TZ", "Europe/Berlin").stdin(log()).output();
+    since("2026-10-25T02:20").assert_code(0).assert_stderr_contains("a clock change repeats --since");
+    since("2026-03-29T02:20").assert_code(2).assert_stderr_contains("a clock change skips");
+    assert!(!since("2026-10-25T03:20").stderr.contains("clock change"));
+}
+
+#[test]
+fn the_parts_of_a_long_line_lose_their_repeated_times() {
+    let (time, part) = ("2026-03-10T03:00:00.123456789Z ", "x".repeat(16 << 10));
+    let output =
+        mcpp(["logs", "-", "--format=json"]).stdin(format!("{time}{part}{time}{part}{time}end\n")).output();
+    assert_eq!(output.json()[0]["message"], format!("{part}{part}end"));
 }
 
 #[test]

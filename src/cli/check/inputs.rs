@@ -9,12 +9,11 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use glob::MatchOptions;
-
 use crate::cli::diagnostics::{display_path, is_pattern, similar_name};
 use crate::config::diagnostic::{Finding, Severity};
 use crate::config::pipeline_file::Component;
 use crate::config::report::Report;
+use crate::input::path_patterns::expand;
 use crate::plan::{CheckedPipeline, PlannedSource};
 use crate::platform::address::Address;
 use crate::platform::discovery::{self, Environment};
@@ -170,17 +169,11 @@ fn matches(path: &Path, deadline: Instant, unreadable: &mut Option<PathBuf>) -> 
     if path.is_file() {
         return true;
     }
-    let options = MatchOptions {
-        case_sensitive: true,
-        require_literal_separator: true,
-        require_literal_leading_dot: false,
-    };
-    let Ok(found) = glob::glob_with(&path.to_string_lossy(), options) else { return false };
-    for found in found {
+    for found in expand(&path.to_string_lossy()) {
         match found {
             Ok(found) if found.is_file() => return true,
             Ok(_) => {}
-            Err(error) => drop(unreadable.get_or_insert_with(|| error.path().to_owned())),
+            Err(error) => drop(unreadable.get_or_insert(error.path)),
         }
         if Instant::now() >= deadline {
             return true;

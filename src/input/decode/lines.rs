@@ -15,13 +15,14 @@ use memchr::memchr;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::json_file::SPLIT_LEN;
 use super::prefix::{LinePrefix, PrefixLayout, PrefixNaming, owner_of_pod, service_of_task};
 use super::{UnwrappedPrefix, client_log, template_of};
 use super::{file_offset, restore_text, row, take_text, truncated_len};
 use crate::event::time::TimeReader;
 use crate::event::{
-    Batch, EventKey, FlushReason, Identity, NO_TIME, Nanos, Origin, OutputStream, RowFlags, SharedOrigin,
-    Span, StageState,
+    Batch, EventKey, FlushReason, Identity, NO_TIME, Nanos, Origin, OutputStream, Row, RowFlags,
+    SharedOrigin, Span, StageState,
 };
 use crate::input::Decoder;
 use crate::lexer::date_order::DateOrders;
@@ -189,6 +190,9 @@ impl Decoder for LineDecoder {
         if windows_1252::has_stray_byte(strip_bom(buf)) {
             convert_windows_1252(batch, buf, first_row);
         }
+        if layout != PrefixLayout::default() {
+            remove_times_of_parts(batch, buf, first_row);
+        }
         restore_text(batch, text);
         seq
     }
@@ -250,6 +254,30 @@ fn convert_windows_1252(batch: &mut Batch, buf: &[u8], first_row: usize) {
     for row in &mut batch.rows[first_row..] {
         if let Some(text) = windows_1252::decode(&buf[row.raw.start()..][..row.raw.len()]) {
             row.raw = batch.text.push(text.as_bytes());
+            row.message = row.raw;
+        }
+    }
+}
+
+/// `docker logs -t` repeats a long line's time before each of its parts.
+fn remove_times_of_parts(batch: &mut Batch, buf: &[u8], first_row: usize) {
+    let is_split = |row: &&mut Row| {
+        row.raw.len() > SPLIT_LEN && row.engine_time != NO_TIME && !row.raw.is_side() && !row.raw.is_escaped()
+    };
+    for row in batch.rows[first_row..].iter_mut().filter(is_split) {
+        let (before, rest) = buf.split_at(row.raw.start());
+        let Some(time) = before.last_chunk::<{ "2026-01-27T16:47:30.123456789Z ".len() }>() else { continue };
+
+        let (mut rest, mut joined) = (&rest[..row.raw.len()], Vec::new());
+        while let Some((part, next)) = rest.split_at_checked(SPLIT_LEN)
+            && let Some(next) = next.strip_prefix(time).filter(|_| time.ends_with(b"Z "))
+        {
+            joined.extend_from_slice(part);
+            rest = next;
+        }
+        if !joined.is_empty() {
+            joined.extend_from_slice(rest);
+            row.raw = batch.text.push(&joined);
             row.message = row.raw;
         }
     }
