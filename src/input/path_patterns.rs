@@ -128,7 +128,16 @@ impl PathPatterns {
             if path.ends_with("**") {
                 path.push("*");
             }
-            let full = std::path::absolute(&path).unwrap_or(path);
+            let mut full = std::path::absolute(&path).unwrap_or(path);
+            // The name of the pipeline's directory is no pattern.
+            let base = std::path::absolute(settings.dir.join(".")).unwrap_or_default();
+            if let Some(own) =
+                full.to_str().zip(base.to_str()).and_then(|(full, base)| full.strip_prefix(base))
+                && Path::new(text).is_relative()
+                && !full.is_file()
+            {
+                full = (Pattern::escape(&base.to_string_lossy()) + own).into();
+            }
             let pattern = Pattern::new(&full.to_string_lossy());
             if let Err(error) = &pattern
                 && !full.exists()
@@ -190,6 +199,16 @@ impl PathPatterns {
             }
             for path in expand(text) {
                 match path.map(|path| (path.metadata(), path)) {
+                    Ok((_, path)) if self.is_excluded(&path) => {}
+                    Ok((Ok(kind), path))
+                        if kind.is_file() && path.file_name().is_some_and(|name| name.to_str().is_none()) =>
+                    {
+                        // Neither its position nor its rotated files could be named.
+                        self.note_unreadable(UnreadablePath {
+                            path,
+                            cause: std::io::Error::other("its name is not UTF-8; rename it"),
+                        });
+                    }
                     Ok((Ok(kind), path)) => found.extend(kind.is_file().then_some(path)),
                     Ok((Err(cause), path)) if cause.kind() == std::io::ErrorKind::PermissionDenied => {
                         self.note_unreadable(UnreadablePath { path, cause });
@@ -218,12 +237,14 @@ impl PathPatterns {
 
     /// Reports a path that may hide files, unless all of them would be excluded.
     fn note_unreadable(&mut self, UnreadablePath { path, cause }: UnreadablePath) {
-        if self.is_excluded(&path) || self.is_excluded(&path.join("any/name")) {
+        // Only `*` and `**` match this name.
+        let any = "\u{1}".repeat(300);
+        if self.is_excluded(&path.join(&any)) && self.is_excluded(&path.join(&any).join(&any)) {
             return;
         }
         self.failure = Some(format!("cannot read {}: {cause}", path.display()));
         if self.warned.insert(path.clone()) {
-            tracing::warn!(path = %path.display(), %cause, "cannot read directory");
+            tracing::warn!(path = %path.display(), %cause, "cannot read directory or file");
         }
     }
 

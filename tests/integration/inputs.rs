@@ -240,13 +240,40 @@ fn a_folder_that_cannot_be_listed_fails_a_report_and_a_check() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_file_whose_name_is_not_utf8_is_read() {
+fn a_file_whose_name_is_not_utf8_fails_a_report() {
     use std::os::unix::ffi::OsStrExt as _;
 
     let dir = test_dir();
     std::fs::create_dir(dir.path().join("logs")).unwrap();
     std::fs::write(dir.path().join(std::ffi::OsStr::from_bytes(b"logs/caf\xe9.log")), log()).unwrap();
-    assert_calls(dir.path(), &["logs/"], CALLS, |command| command);
+    write_file(dir.path(), "logs/shop.log", log());
+    mcpp(["analyze", "logs/"])
+        .current_dir(dir.path())
+        .output()
+        .assert_code(1)
+        .assert_stderr_contains("not UTF-8");
+}
+
+#[test]
+fn the_working_directory_is_no_pattern_and_a_final_slash_matches_no_file() {
+    let dir = test_dir();
+    for (folder, text) in [("[prod]/logs", log()), ("p/logs", log().repeat(2))] {
+        std::fs::create_dir_all(dir.path().join(folder)).unwrap();
+        write_file(&dir.path().join(folder), "shop.log", text);
+    }
+    assert_calls(&dir.path().join("[prod]"), &["logs/"], CALLS, |command| command);
+    mcpp(["analyze", "p/logs/*/"]).current_dir(dir.path()).output().assert_code(1);
+}
+
+#[test]
+fn compressed_utf16_is_refused() {
+    let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    packed.write_all(b"\xff\xfea\0\n\0").unwrap();
+    mcpp(["logs", "-"])
+        .stdin(packed.finish().unwrap())
+        .output()
+        .assert_code(1)
+        .assert_stderr_contains("UTF-16");
 }
 
 #[test]

@@ -63,7 +63,8 @@ pub(crate) fn expand(pattern: &str) -> Expansion {
         name if has_wildcard(name) => Pattern::new(name).ok().map(Part::Names),
         name => Some(Part::Literal(name.into())),
     };
-    let parts: Option<Vec<Part>> = Path::new(pattern).components().map(to_part).collect();
+    let only_dirs = pattern.ends_with('/').then(|| Some(Part::Literal(".".into())));
+    let parts: Option<Vec<Part>> = Path::new(pattern).components().map(to_part).chain(only_dirs).collect();
     let start = parts.is_some().then(|| Partial { path: PathBuf::new(), next: 0, entered: Rc::default() });
     Expansion {
         parts: parts.unwrap_or_default(),
@@ -88,7 +89,10 @@ fn existing<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>, Unreadab
         {
             Ok(None)
         }
-        Err(cause) => Err(UnreadablePath { path: path.to_owned(), cause }),
+        Err(cause) => {
+            let closed = path.ancestors().find(|path| path.symlink_metadata().is_ok()).unwrap_or(path);
+            Err(UnreadablePath { path: closed.to_owned(), cause })
+        }
     }
 }
 
