@@ -18,6 +18,7 @@ pub mod source_files;
 pub mod source_map;
 pub mod suggest;
 pub mod test_cases;
+pub mod toggle;
 pub mod units;
 pub mod validate;
 pub mod variables;

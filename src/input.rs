@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::config::canonical_path::Inode;
 use crate::config::{Diags, Settings};
+use crate::event::envelope::EnvelopeFields;
 use crate::event::stage_state::{self, DynStageState, FlushReason, StageState};
 use crate::event::{Batch, BoxFuture, Field, Nanos, Presence, Schema};
 
@@ -96,7 +97,14 @@ pub struct ExportOptions {
     pub fields: Vec<String>,
     /// Those of them that it unnests.
     pub lists: Vec<String>,
+    /// The fields that the user has named.
+    pub named: EnvelopeFields,
+    /// Finds the fields by their content. Without it, only the listed layouts are read.
+    pub find_fields: Option<FieldFinder>,
 }
+
+/// Finds the fields that have the parts of some JSON records.
+pub type FieldFinder = fn(&[&[u8]]) -> EnvelopeFields;
 
 /// A failure of a whole source. Errors in a single partition are only logged and counted.
 #[derive(Debug, thiserror::Error)]

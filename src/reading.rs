@@ -23,5 +23,5 @@ pub use inputs::backend_source;
 pub use outcome::{Completeness, ReadOutcome};
 pub use period::Period;
 pub use planned_read::{Extent, LogReadError, PlannedRead, ReadOptions, SinkErrors};
-pub use request::{LastMetrics, LogRequest};
+pub use request::{LINES, LastMetrics, LogRequest};
 pub use seek::TailSearch;

@@ -122,6 +122,13 @@ impl Stage {
             Stage::Scan(stage) => stage.push_down(literals),
         }
     }
+
+    /// See [`Scan::serve_reader`].
+    pub fn serve_reader(&mut self) {
+        if let Stage::Scan(stage) = self {
+            stage.serve_reader();
+        }
+    }
 }
 
 /// A stateless stage.
@@ -189,6 +196,9 @@ pub trait Scan: Send + Sync {
         false
     }
 
+    /// Declares that the run is never replayed and answers a person, so results may depend on batch boundaries.
+    fn serve_reader(&mut self) {}
+
     /// Searches the source buffer for the literals from [`Scan::push_down`] before it is decoded.
     fn search(&self, _batch: &mut Batch) {}
 }
@@ -209,6 +219,8 @@ pub trait DynScan: Send + Sync {
     fn pushdown_hint(&self, input: &Schema) -> PushdownHint;
     /// See [`Scan::push_down`].
     fn push_down(&mut self, literals: &RequiredLiterals) -> bool;
+    /// See [`Scan::serve_reader`].
+    fn serve_reader(&mut self) {}
     /// See [`Scan::search`].
     fn search(&self, batch: &mut Batch);
     /// See [`Map::nested`].
@@ -238,6 +250,9 @@ impl<S: Scan> DynScan for S {
     }
     fn push_down(&mut self, literals: &RequiredLiterals) -> bool {
         Scan::push_down(self, literals)
+    }
+    fn serve_reader(&mut self) {
+        Scan::serve_reader(self);
     }
     fn search(&self, batch: &mut Batch) {
         Scan::search(self, batch);

@@ -45,6 +45,8 @@ pub struct Progress {
     pub untimed: Counter,
     /// Exports that are known to lack records or their lines.
     pub incomplete_exports: Counter,
+    /// How each log that is no plain one is read, by its name.
+    pub layouts: Mutex<std::collections::BTreeMap<String, String>>,
     /// The times outside that range.
     pub outside_period: Mutex<TimeExtent>,
     /// Batches run again after a panic.
@@ -89,6 +91,14 @@ impl TimeExtent {
 }
 
 impl Progress {
+    /// Records how a log is read, unless that is known.
+    pub fn note_layout(&self, log: &str, description: &str) {
+        let mut layouts = self.layouts.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        if !layouts.contains_key(log) {
+            layouts.insert(log.to_owned(), description.to_owned());
+        }
+    }
+
     /// Records the events within a `period` stage's range, and the times outside it.
     pub fn record_period(&self, inside: u64, outside: TimeExtent) {
         self.in_period.add(inside);

@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use super::notify::NotifySettings;
 use crate::config::Interval;
+use crate::config::toggle::Toggle;
 use crate::config::web::WebSettings;
 use crate::health::thresholds::{
     Blind, CoverageLost, CrashLoop, Down, LogDisk, NotAnswering, Silent, Slower, ToolFailing,
@@ -47,32 +48,6 @@ pub enum PollInterval {
     Seconds(u32),
     /// A duration.
     WithUnit(Interval),
-}
-
-/// `false`, `true` for the default settings, or the settings.
-#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
-#[serde(untagged)]
-pub enum Toggle<T> {
-    /// On or off.
-    Enabled(bool),
-    /// On, with these settings.
-    Settings(T),
-}
-
-impl<T> Default for Toggle<T> {
-    fn default() -> Self {
-        Toggle::Enabled(true)
-    }
-}
-
-impl<T: Default> Toggle<T> {
-    /// Returns the settings, or `None` if disabled.
-    pub fn get(self) -> Option<T> {
-        match self {
-            Toggle::Enabled(enabled) => enabled.then(T::default),
-            Toggle::Settings(settings) => Some(settings),
-        }
-    }
 }
 
 /// A rule with either `condition` or `logs`.

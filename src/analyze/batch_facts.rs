@@ -43,7 +43,9 @@ pub struct BatchFacts {
 #[derive(Default)]
 pub(super) struct OriginFacts {
     pub(super) origin: Arc<SharedOrigin>,
-    /// By [`Level`]; 0 is no level.
+    /// Whether it has a record, or a call that was derived from earlier ones.
+    pub(super) has_events: bool,
+    /// The records by [`Level`]; 0 is no level.
     pub(super) levels: [u64; 7],
     pub(super) span: TimeSpan,
     pub(super) evidence: SignalEvidence,
@@ -147,7 +149,9 @@ impl BatchFacts {
             }
             let origin = base + usize::from(row.origin);
             let facts = &mut self.origins[origin];
-            facts.levels[row.level.map_or(0, |level| level as usize)] += 1;
+            facts.has_events = true;
+            facts.levels[row.level.map_or(0, |level| level as usize)] +=
+                u64::from(!batch.is_derived_call(index));
             if time != NO_TIME {
                 facts.span.add(time);
                 self.times.at(time).add(time);

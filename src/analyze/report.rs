@@ -32,7 +32,7 @@ pub struct Report {
     pub unparsed: u64,
     /// Whether an input was not read to its end, or is only a part of a log service's answer.
     pub partial: bool,
-    /// The logs without times and levels, or of one huge record.
+    /// The logs without times and levels, of one huge record, or with records that may have been misread.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub not_understood: Vec<String>,
     /// The zone in which the formats for people show times; UTC if there is none.

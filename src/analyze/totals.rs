@@ -254,8 +254,7 @@ impl Totals {
         let origin = &facts.origin.origin;
         let name = origin.counted_as().or(origin.template.as_deref()).unwrap_or(log);
         let server = origin.template.as_deref().unwrap_or(name);
-        let has_records = facts.levels.iter().any(|count| *count > 0);
-        if !has_records && !facts.evidence.is_reported() {
+        if !facts.has_events && !facts.evidence.is_reported() {
             return None;
         }
         let namespace = origin.pod().map(|[namespace, ..]| namespace);

@@ -98,8 +98,9 @@ impl Analysis<'_> {
     ) -> Result<[Totals; N], CommandError> {
         let since = periods.iter().map(|period| period.since).min().flatten();
         let until = periods.iter().try_fold(Nanos::MIN, |last, period| Some(last.max(period.until?)));
-        let mut request =
-            input.request("analyze", &input.arguments(Subject::Files), Period { since, until })?;
+        let mut request = input
+            .request("analyze", &input.arguments(Subject::Files), Period { since, until })?
+            .reads_all_parts();
         let is_html = self.args.format == ReportFormat::Html;
         let collectors: [_; N] = std::array::from_fn(|at| {
             Collector::new(Totals::new(is_html && at == 0), self.reader.stop.clone())

@@ -1,6 +1,6 @@
 //! `mcpp doctor`: reports which tool call signals deployments log, and how to enable the missing ones.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use futures_util::future::join_all;
@@ -86,27 +86,33 @@ pub fn run(args: &DoctorArgs) -> CommandResult {
     }
 
     let mut reports = Vec::new();
+    let mut layouts = Layouts::new();
     let mut code = DONE;
     if arguments.has_recordings() {
-        (reports, code) = diagnose_recordings(flags, &arguments, period)?;
+        (reports, layouts, code) = diagnose_recordings(flags, &arguments, period)?;
         if code == INTERRUPTED || !flags.names_deployments(&arguments) {
-            return show(args, &reports, code);
+            return show(args, &reports, &layouts, code);
         }
     }
     engine_flags::block_on(async {
         reports.extend(diagnose_deployments(args, &arguments.targets, period).await?);
-        show(args, &reports, code)
+        show(args, &reports, &layouts, code)
     })
 }
 
-fn show(args: &DoctorArgs, reports: &[DoctorReport], code: u8) -> CommandResult {
+/// How each log that is no plain one was read, by its name.
+type Layouts = BTreeMap<String, String>;
+
+fn show(args: &DoctorArgs, reports: &[DoctorReport], layouts: &Layouts, code: u8) -> CommandResult {
     Ok(print(&match args.format {
-        DeploymentFormat::Json => to_output(reports),
+        DeploymentFormat::Json => to_output(reports, layouts),
         DeploymentFormat::Text => {
             let colours = has_colour(args.color);
             let zone = args.input.shown_zone().unwrap_or(DefaultZone::Fixed(0));
             let texts: Vec<String> = reports.iter().map(|report| report.to_text(zone, colours)).collect();
-            texts.join("\n")
+            let describe = |(log, layout)| human::blank_controls(&format!("{log}: {layout}")) + "\n";
+            let decided = String::from_iter(layouts.iter().map(describe));
+            Vec::from_iter([decided].into_iter().filter(|text| !text.is_empty()).chain(texts)).join("\n")
         }
     })
     .max(code))
@@ -118,14 +124,15 @@ fn diagnose_recordings(
     flags: &InputFlags,
     arguments: &Arguments,
     period: Period,
-) -> Result<(Vec<DoctorReport>, u8), CommandError> {
+) -> Result<(Vec<DoctorReport>, Layouts, u8), CommandError> {
     let flags = InputFlags { selection: SelectionFlags::default(), ..flags.clone() };
     let arguments = Arguments { targets: Vec::new(), ..arguments.clone() };
     let name = if arguments.has_stdin { "stdin".to_owned() } else { flags.describe(&arguments) };
 
     let sink = EvidenceSink::default();
-    let request = flags.request("doctor", &arguments, period)?.within(period).reduce(sink.clone());
-    let (_, code) = InputReader::new()?.read(&flags, flags.check(request)?)?;
+    let request =
+        flags.request("doctor", &arguments, period)?.within(period).reads_all_parts().reduce(sink.clone());
+    let (outcome, code) = InputReader::new()?.read(&flags, flags.check(request)?)?;
 
     let mut found = Vec::from_iter(sink.take());
     if found.is_empty() {
@@ -137,7 +144,7 @@ fn diagnose_recordings(
         let deployment = Deployment { name: name.into(), ..Deployment::default() };
         DoctorReport::new(deployment, period.since, &evidence, &installation)
     };
-    Ok((found.into_iter().map(report).collect(), code))
+    Ok((found.into_iter().map(report).collect(), outcome.layouts(), code))
 }
 
 /// The ids of those among `containers` that are labelled as MCP servers or look like one.
@@ -377,8 +384,12 @@ impl DoctorReport {
     }
 }
 
-fn to_output(reports: &[DoctorReport]) -> String {
-    to_json(&object! { deployments: Vec::from_iter(reports.iter().map(DoctorReport::to_object)) })
+fn to_output(reports: &[DoctorReport], layouts: &Layouts) -> String {
+    let deployments = Vec::from_iter(reports.iter().map(DoctorReport::to_object));
+    match layouts.is_empty() {
+        true => to_json(&object! { deployments: deployments }),
+        false => to_json(&object! { deployments: deployments, layouts: layouts }),
+    }
 }
 
 #[cfg(test)]

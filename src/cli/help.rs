@@ -30,13 +30,14 @@ const HEADINGS: [(&str, &str, &str); 16] = [
     (
         "logs analyze query doctor metrics test",
         "Input",
-        "file follow since until tail events as timezone date-order no-unwrap threads strict",
+        "file follow since until tail events as timezone date-order no-unwrap message-field time-field level-field \
+         server-field threads strict",
     ),
     ("analyze query doctor metrics test", "Input", "desktop where redact"),
     (
         "logs",
         "Filters",
-        "filter level where grep exclude tool tools after-context before-context context fail-on",
+        "filter whole-record level where grep exclude tool tools after-context before-context context fail-on",
     ),
     ("logs", "Output", "format output timestamps utc zone color no-color quiet redact to header"),
     ("analyze", "Report", "compare assert format output top color"),

@@ -13,6 +13,7 @@ use super::run_report::{explain_empty_period, report};
 use super::{
     CommandError, DONE, FAILED, INTERRUPTED, diagnostics, fail, print_notice, progress, signals, usage,
 };
+use crate::event::envelope::EnvelopeFields;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{HOUR, Nanos};
 use crate::platform::desktop::{DesktopClient, DesktopLogs, UserFolders};
@@ -31,8 +32,8 @@ pub struct InputFlags {
     /// a name, pattern, id, template, group or Compose service.
     #[arg(value_name = "FILE|DIR|NAME|-")]
     pub inputs: Vec<String>,
-    /// Read these inputs as files: text, NDJSON, container engine logs, exports of log services, zip or tar, also as
-    /// `.gz` or `.zst`.
+    /// Read these inputs as files: text, NDJSON, container engine logs, exports of log services, zip or tar, also
+    /// compressed.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub file: Vec<String>,
     /// Read the logs of Claude Desktop, Claude Code, Cursor and VS Code on this computer.
@@ -68,9 +69,21 @@ pub struct InputFlags {
     /// Read dates such as 03/04/2026 in this order of day, month and year.
     #[arg(long, value_name = "ORDER", value_parser = ["dmy", "mdy", "ymd"], hide_short_help = true)]
     pub date_order: Option<String>,
-    /// Read a log service's export as it is, instead of the lines in it.
+    /// Read the records of a shipper or a log service as they are, instead of the lines in them.
     #[arg(long, hide_short_help = true)]
     pub no_unwrap: bool,
+    /// Read each record's log line or message from this field or column, instead of the one that its content suggests.
+    #[arg(long, value_name = "NAME", hide_short_help = true, conflicts_with = "no_unwrap")]
+    pub message_field: Option<String>,
+    /// Read each record's time from this field or column, instead of the one that its content suggests.
+    #[arg(long, value_name = "NAME", hide_short_help = true, conflicts_with = "no_unwrap")]
+    pub time_field: Option<String>,
+    /// Read each record's level from this field or column, instead of the one that its content suggests.
+    #[arg(long, value_name = "NAME", hide_short_help = true, conflicts_with = "no_unwrap")]
+    pub level_field: Option<String>,
+    /// Read the name of each record's server from this field or column, instead of the one that its content suggests.
+    #[arg(long, value_name = "NAME", hide_short_help = true, conflicts_with = "no_unwrap")]
+    pub server_field: Option<String>,
     /// Show times in this time zone, and start days there instead of in UTC: local, +02:00, Europe/Berlin.
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true, value_parser = parse_zone)]
     pub zone: Option<DefaultZone>,
@@ -213,6 +226,12 @@ impl InputFlags {
             timezone: self.timezone.clone(),
             date_order: self.date_order.clone(),
             keeps_envelopes: self.no_unwrap,
+            fields: EnvelopeFields {
+                line: self.message_field.clone(),
+                time: self.time_field.clone(),
+                level: self.level_field.clone(),
+                server: self.server_field.clone(),
+            },
             masks_secrets: self.redact,
         }
     }

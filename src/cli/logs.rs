@@ -22,14 +22,15 @@ use crate::config::flag_sources::{Condition, FlagSources};
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::engine::RunOutcome;
-use crate::event::field::exported_as;
-use crate::event::{Level, Nanos, time, unix_now};
-use crate::expr::fields_of;
+use crate::event::field::is_about_calls;
+use crate::event::{Field, Level, Nanos, time, unix_now};
+use crate::expr::{Expr, fields_of};
 use crate::reading::arguments::Subject;
 use crate::reading::inputs::Inputs;
-use crate::reading::{Completeness, Extent, LogRequest, Period, ReadOptions, SinkErrors};
+use crate::reading::{Completeness, Extent, LINES, LogRequest, Period, ReadOptions, SinkErrors};
 use crate::stages::filter::Filter;
 use crate::telemetry::{Progress, error_chain};
+use crate::wording::count;
 
 mod event_context;
 mod fail_on;
@@ -66,10 +67,6 @@ Examples:
 const TOOL_EVENTS: &str =
     "(exists(tool.name) or exists(tool.call) or exists(tool.error) or exists(tool.duration))";
 
-/// Matches log lines and container events. Excludes emitted tool call events, which have no line and appear only once
-/// the call is known to be over.
-const LINES: &str = "not event.kind == \"tool_call\"";
-
 /// Like [`LINES`], but keeps failures that no line counts, such as a call lost in a crash.
 const LINES_AND_FAILURES: &str = "(not event.kind == \"tool_call\") or exists(tool.error)";
 
@@ -93,10 +90,13 @@ pub struct LogsArgs {
     /// and the log lines around them.
     #[arg(long)]
     pub events: bool,
-    /// Show only records whose level or message matches this regular expression, such as "ERROR|WARN". Failed tool
-    /// calls count as ERROR.
+    /// Show only records whose level or message matches this regular expression, such as "ERROR|WARN". FATAL records and
+    /// failed tool calls count as ERROR.
     #[arg(long, value_name = "REGEX")]
     pub filter: Option<String>,
+    /// Let --filter search the whole record, with all its fields.
+    #[arg(long, short = 'w', requires = "filter")]
+    pub whole_record: bool,
     /// Show only the last N matching records, plus their -A, -B and -C context, or `all`.
     #[arg(long, short = 'n', visible_alias = "lines", value_name = "N", value_parser = TailCount::parse, allow_negative_numbers = true)]
     pub tail: Option<TailCount>,
@@ -361,8 +361,7 @@ impl LogsArgs {
     fn to_request(&self, inputs: Inputs, period: Period, env: LogsEnvironment) -> Result<LogRequest, String> {
         let shutdown = if self.to.is_some() && !self.follow { forward::SHUTDOWN_TIMEOUT } else { "20s" };
         let request = inputs.into_request("logs", period.since, self.extent());
-        let mut request =
-            request.within(period).shutdown_timeout(shutdown).reads_fields(self.condition_fields());
+        let mut request = self.declare_question(request.within(period).shutdown_timeout(shutdown));
         self.add_flag_sources(request.flags());
 
         let mut output = match &self.to {
@@ -384,16 +383,26 @@ impl LogsArgs {
         Ok(request.sink(OUTPUT, output))
     }
 
+    /// Tells a request what the output and the exit code depend on.
+    fn declare_question(&self, request: LogRequest) -> LogRequest {
+        let filter = self.filter.as_ref().and_then(|_| self.build_filter());
+        let reads_level = self.level.is_some() || filter.as_ref().is_some_and(Filter::matches_a_level);
+        let fields = self.condition_fields().chain(reads_level.then(|| Field::LEVEL.name().to_owned()));
+        let check = self.fail_on.as_deref().and_then(|condition| Expr::parse(condition).ok());
+        let filter = filter.filter(|_| !self.whole_record && !self.input.quiet && !self.follow);
+
+        let request = request.reads_fields(fields).watches(check, filter);
+        if self.format == LogFormat::Json { request.reads_all_parts() } else { request }
+    }
+
     /// Whether to hide emitted tool call events. They are kept if a flag refers to tools, and in exports, which may be
     /// counted later.
     fn hides_call_events(&self, env: LogsEnvironment) -> bool {
-        let is_of_tools =
-            |name: String| name.starts_with("tool.") || name == "event.kind" || exported_as(&name).is_some();
         let exports = self.to.is_some() || self.format == LogFormat::Json && self.tail_limit(env).is_none();
         !(exports
             || self.tools != ToolDetail::Off
             || self.tool.is_some()
-            || self.condition_fields().any(is_of_tools))
+            || self.condition_fields().any(|name| is_about_calls(&name)))
     }
 
     /// Translates the remaining flags to `filter` settings and records their text in `flags`.
@@ -409,7 +418,10 @@ impl LogsArgs {
             }
         }
         if self.filter.is_some() {
-            filter.insert("failed_calls".to_owned(), json!(true));
+            filter.extend(["failed_calls", "fatal"].map(|key| (key.to_owned(), json!(true))));
+        }
+        if self.whole_record {
+            filter.insert("whole_record".to_owned(), json!(true));
         }
         if let Some(expression) = &self.fail_on {
             let key = if filter.is_empty() { "where" } else { "also" };
@@ -619,11 +631,12 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
     let needs_format = [&args.level, &flags.where_, &args.fail_on, &flags.since, &flags.until]
         .iter()
         .any(|flag| flag.is_some());
+    let explains_input = !args.follow && !flags.quiet && (needs_format || !args.is_piped());
     let options = ReadOptions {
         extent: args.extent(),
         sink_errors: if args.to.is_some() { SinkErrors::Retry } else { SinkErrors::End },
         backlog_limit,
-        explains_input: !args.follow && !flags.quiet && (needs_format || !args.is_piped()),
+        explains_input,
         progress,
     };
     let has_deployments = read.reads_deployments();
@@ -635,7 +648,14 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
         if !flags.quiet && !has_deployments {
             explain_empty_period(&outcome.progress, flags.since.as_deref(), flags.until.as_deref());
         }
-        outcome.notes().iter().for_each(|note| print_notice(note));
+        let notes = if explains_input { outcome.notes() } else { outcome.doubts_about_check() };
+        notes.iter().for_each(|note| print_notice(note));
+        if outcome.field_matches() > 0 {
+            let records = count(outcome.field_matches(), "other record");
+            print_notice(&format!(
+                "--filter searches levels and messages; add -w to find it in the fields of {records}"
+            ));
+        }
     }
     if env.terminal && !args.follow {
         explain_output(args, env, &outcome.run);
@@ -654,6 +674,9 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
         _ if fail_on::has_matched(&outcome.run.branches) => MATCHED,
         Completeness::Damaged if !args.follow => FAILED,
         Completeness::Damaged | Completeness::LacksInput if args.is_check() => FAILED,
+        _ if !outcome.doubts_about_check().is_empty() => {
+            return Err(fail("--fail-on cannot pass, because a record that was not understood may match"));
+        }
         _ => DONE,
     })
 }

@@ -1,4 +1,8 @@
-//! Notices the logs that `parse` has not understood, and the fields that no record has. Either would look like health.
+//! Notices the logs that `parse` has not understood, the records that it may have misread, and the fields that no
+//! record has. Each would look like health.
+
+mod doubt;
+mod tally;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,6 +19,8 @@ use crate::telemetry::Progress;
 use crate::text::human::blank_controls;
 use crate::text::human::{bytes, clean};
 use crate::wording::count;
+pub use tally::Question;
+use tally::Tally;
 
 /// A log of one record that is longer than this is a document of an unknown layout.
 const HUGE_RECORD: u64 = 64 << 10;
@@ -31,6 +37,7 @@ pub struct InputWatch {
     /// Each with whether a record has had it.
     fields: Vec<(Field, AtomicBool)>,
     seen: Mutex<Seen>,
+    tally: Tally,
 }
 
 #[derive(Debug, Default)]
@@ -54,15 +61,16 @@ struct LogSample {
 }
 
 impl InputWatch {
-    /// Also watches for these fields, unless they are built in.
-    pub fn new(fields: &[String]) -> InputWatch {
-        let fields = BTreeSet::from_iter(fields.iter().map(|name| Field::named(name)));
+    /// Watches for all that could change the answer to a question.
+    pub fn new(question: Question) -> InputWatch {
+        let fields = BTreeSet::from_iter(question.fields.iter().map(|name| Field::named(name)));
         let fields = fields
             .into_iter()
             .filter(|field| field.known().is_none() && !field.is_pattern() && !field.is_export_key());
         InputWatch {
             fields: fields.map(|field| (field, AtomicBool::new(false))).collect(),
             seen: Mutex::default(),
+            tally: Tally::new(question),
         }
     }
 
@@ -74,7 +82,15 @@ impl InputWatch {
         self.fields.iter().filter(|(_, is_seen)| !is_seen.load(Ordering::Relaxed))
     }
 
-    pub(super) fn observe(&self, batch: &Batch) {
+    pub(super) fn observe(&self, batch: &mut Batch, progress: &Progress) {
+        if let Some(layout) = &batch.inner_lines.layout {
+            progress.note_layout(&batch.partition.name, layout);
+        }
+        self.tally.observe(batch);
+        self.observe_names(batch);
+    }
+
+    fn observe_names(&self, batch: &Batch) {
         for (field, is_seen) in self.unseen() {
             let name = field.name();
             let is_found = (0..batch.rows.len()).any(|row| batch.has_value(row, *field, name));
@@ -133,6 +149,14 @@ impl InputWatch {
         if logs.len() > SHOWN {
             notes.push(format!("the same applies to {}", count((logs.len() - SHOWN) as u64, "other file")));
         }
+        let doubts = self.doubts();
+        notes.extend(doubts.iter().take(SHOWN).map(|(_, doubt)| doubt.clone()));
+        if doubts.len() > SHOWN {
+            notes.push(format!(
+                "there are {} like these",
+                count((doubts.len() - SHOWN) as u64, "further doubt")
+            ));
+        }
         notes.extend(self.unknown_fields());
         if progress.untimed.get() > 0 {
             let records = count(progress.untimed.get(), "record");
@@ -141,6 +165,21 @@ impl InputWatch {
             ));
         }
         notes
+    }
+
+    /// The doubts about records, each with the name of its log.
+    pub fn doubts(&self) -> Vec<(String, String)> {
+        self.tally.describe()
+    }
+
+    /// Whether a record that was not understood may meet the question's check.
+    pub fn doubts_check(&self) -> bool {
+        self.tally.affects_check()
+    }
+
+    /// The number of records that have the pattern of the question's filter only in other fields.
+    pub fn field_matches(&self) -> u64 {
+        self.tally.field_matches()
     }
 
     /// The logs whose selected records all name their deployments, and which are therefore no servers themselves.

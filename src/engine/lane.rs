@@ -348,7 +348,7 @@ impl Lane {
     /// Notes the times of the events that have passed the shared stages, and runs them through each branch.
     fn run_branches(&mut self, state: &mut PartitionState, input: BatchInput) {
         if let Some(watch) = &self.shared.input_watch {
-            watch.observe(&self.batch);
+            watch.observe(&mut self.batch, &self.shared.progress);
         }
         for row in &self.batch.rows {
             let time = if row.engine_time == NO_TIME { row.timestamp } else { row.engine_time };

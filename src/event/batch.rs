@@ -12,6 +12,7 @@ use super::batch_counts::{BatchCounts, DropReason};
 use super::field::{Field, KNOWN, LABEL_PREFIX, RECORD_PREFIX};
 use super::file_offset::FileOffset;
 use super::flags::RowFlags;
+use super::inner_lines::InnerLines;
 use super::json;
 use super::level::Level;
 use super::partition::{Origin, PartitionId, SharedOrigin};
@@ -187,6 +188,8 @@ pub struct Batch {
     pub calls: Vec<ToolCallCoverage>,
     /// Event counts by outcome.
     pub counts: BatchCounts,
+    /// The lines inside the unwrapped rows.
+    pub inner_lines: InnerLines,
     columns: Vec<(Field, Column)>,
     /// Maps a known field's number to its column index plus 1; 0 means no column.
     column_index: [u16; KNOWN.len()],
@@ -219,6 +222,7 @@ impl Batch {
             is_tapped: false,
             calls: Vec::new(),
             counts: BatchCounts::default(),
+            inner_lines: InnerLines::default(),
             columns: Vec::new(),
             column_index: [0; KNOWN.len()],
             spare: Vec::new(),
@@ -271,6 +275,7 @@ impl Batch {
     pub fn clear_rows(&mut self) {
         self.rows.clear();
         self.pairs.clear();
+        self.inner_lines.clear();
         self.patterns = PatternCache::default();
         for (_, column) in self.columns.drain(..) {
             if let Column::Sparse(mut cells) = column {
@@ -279,6 +284,25 @@ impl Batch {
             }
         }
         self.column_index = [0; KNOWN.len()];
+    }
+
+    /// Puts the rows into the order of their lines.
+    pub fn sort_by_key(&mut self) {
+        if self.rows.is_sorted_by_key(|row| row.key) {
+            return;
+        }
+        let mut order = Vec::from_iter(0..self.rows.len());
+        order.sort_by_key(|at| self.rows[*at].key);
+        let mut places = vec![0; order.len()];
+        order.iter().enumerate().for_each(|(to, from)| places[*from] = to as u32);
+
+        self.rows = order.iter().map(|from| self.rows[*from]).collect();
+        for (_, column) in &mut self.columns {
+            if let Column::Sparse(cells) = column {
+                cells.iter_mut().for_each(|(row, _)| *row = places[*row as usize]);
+                cells.sort_unstable_by_key(|(row, _)| *row);
+            }
+        }
     }
 
     /// Releases the buffer and keeps the allocations for the next batch.
@@ -520,6 +544,17 @@ impl Batch {
             }
             _ => None,
         }
+    }
+
+    /// Whether a row is a call that `extract` has derived and no line of the log, also if it is read from an export.
+    #[inline(always)]
+    pub fn is_derived_call(&self, index: usize) -> bool {
+        let flags = self.rows[index].flags;
+        (flags.has(RowFlags::EMITTED) || flags.has(RowFlags::EXTRACTED))
+            && matches!(
+                self.value_named(index, Field::EVENT_KIND, "event.kind"),
+                Value::Text(b"tool_call") | Value::Escaped(b"tool_call")
+            )
     }
 
     /// Whether a row has a field. The masked message does not count as `pattern`, since every row has one.

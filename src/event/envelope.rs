@@ -19,6 +19,26 @@ pub const CONTINUATION: &str = "{}";
 /// The member of an envelope with the renamed members of an export's record.
 pub const EXPORT_MEMBERS: &str = "@export";
 
+/// The fields that have the parts of a record. Dots lead into objects.
+#[derive(
+    Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
+#[serde(deny_unknown_fields, default)]
+pub struct EnvelopeFields {
+    /// The field with the log line or the message.
+    #[serde(rename = "message", skip_serializing_if = "Option::is_none")]
+    pub line: Option<String>,
+    /// The field with the time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
+    /// The field with the level.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub level: Option<String>,
+    /// The field with the name of the server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
+}
+
 /// The members of an envelope that may name a line's file. Times, and numbers such as offsets, differ within one.
 pub fn text_members(envelope: &str) -> Vec<&str> {
     let mut all = Vec::new();

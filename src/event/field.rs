@@ -89,6 +89,11 @@ pub fn exported_as(key: &str) -> Option<Field> {
     EXPORTED_TOOL_FIELDS.into_iter().find(|field| KNOWN[field.number()].json == key)
 }
 
+/// Whether a condition on this name asks about tool calls, including those that no line shows.
+pub fn is_about_calls(name: &str) -> bool {
+    name.starts_with("tool.") || name == "event.kind" || exported_as(name).is_some()
+}
+
 /// The name of the message with its values masked. It is not [`KNOWN`], so a record's own field of this name is an
 /// ordinary field and takes precedence.
 pub const PATTERN: &str = "pattern";

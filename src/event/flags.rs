@@ -33,6 +33,10 @@ impl RowFlags {
     pub const TIMESTAMP_REMOVED: RowFlags = RowFlags(1 << 12);
     /// A stage removed `stream`. The row keeps it for its id.
     pub const STREAM_REMOVED: RowFlags = RowFlags(1 << 13);
+    /// Unwrapping has narrowed the message, so a pattern is tried on the record's whole text too.
+    pub const SEARCHED_WHOLE: RowFlags = RowFlags(1 << 14);
+    /// The line has no level, so the row has that of its envelope, which may only stand for the stream.
+    pub const LEVEL_OF_ENVELOPE: RowFlags = RowFlags(1 << 15);
 
     /// The raw bits, for serialisation.
     pub fn bits(self) -> u16 {

@@ -105,6 +105,11 @@ pub enum Wrapping {
         /// The engine times lack a zone until `parse` applies its own.
         has_local_times: bool,
     },
+    /// A record in which `parse` has found a line by its content. The envelope is its whole text.
+    Inferred {
+        /// The index of the layout in the stage's state.
+        layout: u8,
+    },
 }
 
 impl SharedOrigin {

@@ -1,6 +1,7 @@
 //! Unwraps the exports of log services, and bundles, for the reading commands.
 //!
 //! * `layouts.yaml` describes each form. `documents`, `tables` and `text` turn it into records with named fields.
+//! * `inference` builds the layout of a table or a document that is not listed.
 //! * `entry` finds a record's time, server and original line. The line is then parsed like any other.
 //! * Exports are often newest first or ordered by stream, so `conversion` sorts them, through temporary files.
 //!
@@ -10,11 +11,13 @@ mod conversion;
 mod documents;
 mod entry;
 mod files;
+mod inference;
 mod layouts;
 mod pieces;
 mod tables;
 mod text;
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::time::{Duration, Instant};
@@ -26,7 +29,9 @@ use super::decode::strip_bom;
 use crate::lexer::json;
 use crate::telemetry::Progress;
 use conversion::Conversion;
+pub(crate) use entry::server_name;
 pub(crate) use files::UnwrappedFiles;
+pub(crate) use layouts::origin_fields;
 use layouts::{CATALOG, Layout, get, starts_with_key};
 use pieces::{Piece, PieceSink};
 
@@ -43,16 +48,27 @@ const MAX_LEADING_DOCUMENTS: usize = 20;
 const LIVE_DELAY: Duration = Duration::from_secs(1);
 
 /// A recognised export.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Export {
-    layout: &'static Layout,
+    layout: Cow<'static, Layout>,
     header: Option<tables::Header>,
 }
 
 impl Export {
     /// Finds the layout of the text that starts with `head`.
-    pub(crate) fn detect(head: &[u8]) -> Option<Export> {
+    pub(crate) fn detect(head: &[u8], options: &ExportOptions) -> Option<Export> {
         let head = strip_bom(head);
+        match Export::find_listed(head) {
+            Some(export) => Some(inference::complete(export, head, options)),
+            None => inference::detect(head, options),
+        }
+    }
+
+    fn listed(layout: &'static Layout, header: Option<tables::Header>) -> Export {
+        Export { layout: Cow::Borrowed(layout), header }
+    }
+
+    fn find_listed(head: &[u8]) -> Option<Export> {
         if head.trim_ascii_start().starts_with(b"{") {
             return Export::detect_documents(head);
         }
@@ -61,11 +77,11 @@ impl Export {
         let lines = String::from_utf8_lossy(&start[..memchr::memrchr(b'\n', start).unwrap_or(start.len())]);
         let found = CATALOG.layouts.iter().find_map(|layout| match &layout.text {
             Some(pattern) => {
-                text::fits(&lines, pattern.get(), layout).then_some(Export { layout, header: None })
+                text::fits(&lines, pattern.get(), layout).then_some(Export::listed(layout, None))
             }
             None => {
                 let (header, _) = headers.iter().find(|(_, names)| layout.table && layout.fits(names))?;
-                Some(Export { layout, header: Some(*header) })
+                Some(Export::listed(layout, Some(*header)))
             }
         });
         found.or_else(|| {
@@ -77,7 +93,7 @@ impl Export {
 
     /// Whether a command asks about the document around the records: it unnests their list, as in `unnest hits.hits`, or
     /// reads a path to one of its other members, such as `hits.total.value`. A field of the records in `head` wins.
-    pub(crate) fn is_asked_whole(self, mut head: &[u8], options: &ExportOptions) -> bool {
+    pub(crate) fn is_asked_whole(&self, mut head: &[u8], options: &ExportOptions) -> bool {
         let Some(outer) = self.layout.json.as_deref().and_then(|path| path.split_terminator('.').next())
         else {
             return false;
@@ -112,12 +128,8 @@ impl Export {
         let ends = memmem::find_iter(head, b"}\n{").map(|end| end + 1).chain([head.len()]);
         for end in ends.take(MAX_LEADING_DOCUMENTS) {
             let text = head[std::mem::replace(&mut start, end)..end].trim_ascii_start();
-            let mut is_record = false;
-            json::members(text, |member| {
-                is_record |=
-                    matches!(&text[member.key.0..member.key.1], b"level" | b"severity" | b"msg" | b"message");
-            });
-            let mut exports = CATALOG.layouts.iter().map(|layout| Export { layout, header: None });
+            let is_record = is_own_record(text);
+            let mut exports = CATALOG.layouts.iter().map(|layout| Export::listed(layout, None));
             let found = exports.find(|export| export.fits_document(text, is_record));
             if found.is_some() || is_record {
                 return found;
@@ -126,7 +138,7 @@ impl Export {
         None
     }
 
-    fn fits_document(self, mut text: &[u8], is_record: bool) -> bool {
+    fn fits_document(&self, mut text: &[u8], is_record: bool) -> bool {
         let Some(path) = &self.layout.json else { return false };
         let has_key =
             |name: &str| memmem::find(text, name.split('.').next().unwrap_or(name).as_bytes()).is_some();
@@ -152,14 +164,14 @@ impl Export {
         fits
     }
 
-    fn read(self, input: &mut dyn BufRead, sink: PieceSink<'_>) -> io::Result<()> {
+    fn read(&self, input: &mut dyn BufRead, sink: PieceSink<'_>) -> io::Result<()> {
         let start = input.fill_buf()?;
         let mark = start.len() - strip_bom(start).len();
         input.consume(mark);
         match (self.header, &self.layout.text) {
-            (Some(header), _) => tables::read(input, header, self.layout, sink),
-            (None, Some(pattern)) => text::read(input, pattern.get(), self.layout, sink),
-            (None, None) => documents::read(input, self.layout, sink),
+            (Some(header), _) => tables::read(input, header, &self.layout, sink),
+            (None, Some(pattern)) => text::read(input, pattern.get(), &self.layout, sink),
+            (None, None) => documents::read(input, &self.layout, sink),
         }
     }
 
@@ -173,7 +185,8 @@ impl Export {
         options: ExportOptions,
         progress: &Progress,
     ) -> io::Result<()> {
-        let conversion = RefCell::new(Conversion::new(self.layout, options, out));
+        progress.note_layout(name, &self.layout.describe());
+        let conversion = RefCell::new(Conversion::new(&self.layout, options, out));
         let input = FlushingReader { input, conversion: &conversion, flushed_at: Instant::now() };
         let read = self.read(&mut BufReader::with_capacity(64 << 10, input), &mut |piece| {
             conversion.borrow_mut().add(piece)
@@ -190,14 +203,24 @@ impl Export {
     }
 }
 
+/// Whether a JSON object is a server's own record.
+fn is_own_record(text: &[u8]) -> bool {
+    let mut is_record = false;
+    json::members(text, |member| {
+        is_record |=
+            matches!(&text[member.key.0..member.key.1], b"level" | b"severity" | b"msg" | b"message");
+    });
+    is_record
+}
+
 /// Flushes the records of a followed log while it waits for more.
-struct FlushingReader<'a, R, W> {
+struct FlushingReader<'a, 'l, R, W> {
     input: R,
-    conversion: &'a RefCell<Conversion<W>>,
+    conversion: &'a RefCell<Conversion<'l, W>>,
     flushed_at: Instant,
 }
 
-impl<R: Read, W: Write> Read for FlushingReader<'_, R, W> {
+impl<R: Read, W: Write> Read for FlushingReader<'_, '_, R, W> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         loop {
             match self.input.read(buf) {

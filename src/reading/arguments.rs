@@ -12,8 +12,10 @@ use super::s3::SCHEME;
 use crate::config::canonical_path::Inode;
 use crate::sinks::console::ConsoleStream;
 
-const LOG_EXTENSIONS: [&str; 11] =
-    [".log", ".json", ".ndjson", ".jsonl", ".txt", ".csv", ".gz", ".zst", ".zip", ".tar", ".tgz"];
+const LOG_EXTENSIONS: [&str; 13] = [
+    ".log", ".json", ".ndjson", ".jsonl", ".txt", ".csv", ".gz", ".zst", ".xz", ".bz2", ".zip", ".tar",
+    ".tgz",
+];
 
 /// The kind of input that a command mostly reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,7 +18,7 @@ impl LogReader {
         let (sender, ended) = oneshot::channel();
         let sink_errors = if extent == Extent::Follow { SinkErrors::Retry } else { SinkErrors::End };
 
-        let explains_input = !read.context.fields.is_empty();
+        let explains_input = !read.context.question.fields.is_empty();
 
         let stopped = stop.clone();
         std::thread::Builder::new().spawn(move || {

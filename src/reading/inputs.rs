@@ -6,12 +6,13 @@ use super::desktop;
 use super::planned_read::{Extent, ReadContext};
 use super::request::LogRequest;
 use super::s3::Download;
+use crate::event::envelope::EnvelopeFields;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, time};
 use crate::input::ExportOptions;
 use crate::platform::desktop::DesktopLogs;
 use crate::platform::discovery::{ClusterChoice, EngineChoice};
-use crate::stages::parse::DateOrder;
+use crate::stages::parse::{DateOrder, find_fields};
 
 /// One place that has logs.
 pub enum Input {
@@ -50,6 +51,8 @@ pub struct LineOptions {
     pub date_order: Option<String>,
     /// Whether the exports of log services are read as they are.
     pub keeps_envelopes: bool,
+    /// The fields that the user has named.
+    pub fields: EnvelopeFields,
     /// Whether secrets are masked before any condition sees them.
     pub masks_secrets: bool,
 }
@@ -125,7 +128,7 @@ impl Inputs {
         }
 
         let sources = sources.into_iter().enumerate().map(|(at, source)| (source_name(at), source));
-        let parse = parse_settings(timezone.as_deref(), self.lines.date_order.as_deref());
+        let parse = self.lines.to_parse_settings(timezone.as_deref());
         let mut request =
             LogRequest::from_sources(command, Value::Object(Map::from_iter(sources)), parse, context)
                 .stages(stages);
@@ -144,27 +147,28 @@ impl LineOptions {
         (!self.keeps_envelopes).then(|| ExportOptions {
             zone: self.timezone.as_deref().and_then(DefaultZone::parse),
             date_orders: order.map(DateOrder::to_orders),
+            named: self.fields.clone(),
+            find_fields: Some(find_fields),
             ..ExportOptions::default()
         })
+    }
+
+    fn to_parse_settings(&self, timezone: Option<&str>) -> Value {
+        let mut settings = json!({ "format": "auto" });
+        for (name, value) in [("timezone", timezone), ("date_order", self.date_order.as_deref())] {
+            if let Some(value) = value {
+                settings[name] = json!(value);
+            }
+        }
+        if !self.keeps_envelopes {
+            settings["unwrap"] = json!(self.fields);
+        }
+        settings
     }
 }
 
 fn source_name(index: usize) -> String {
     if index == 0 { "input".to_owned() } else { format!("input{index}") }
-}
-
-fn parse_settings(timezone: Option<&str>, date_order: Option<&str>) -> Value {
-    if timezone.is_none() && date_order.is_none() {
-        return json!("auto");
-    }
-
-    let mut settings = json!({ "format": "auto" });
-    for (name, value) in [("timezone", timezone), ("date_order", date_order)] {
-        if let Some(value) = value {
-            settings[name] = json!(value);
-        }
-    }
-    settings
 }
 
 /// Builds the source that reads a backend, from `since` if given. `settings` has further settings of a `docker` source.

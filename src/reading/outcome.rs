@@ -1,6 +1,7 @@
 //! The judgement how complete a read was.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError};
 
 use crate::engine::RunOutcome;
 use crate::engine::input_watch::InputWatch;
@@ -89,8 +90,25 @@ impl ReadOutcome {
         self.watch.iter().flat_map(|watch| watch.carriers()).collect()
     }
 
-    /// The names of the logs whose format was not understood.
+    /// The names of the logs that were not understood, wholly or in a part that matters to the command.
     pub fn unknown_logs(&self) -> Vec<String> {
-        self.watch.iter().flat_map(|watch| watch.unknown_logs()).map(|(name, _)| name).collect()
+        let all = self.watch.iter().flat_map(|watch| [watch.unknown_logs(), watch.doubts()].concat());
+        all.map(|(name, _)| name).collect()
+    }
+
+    /// The reasons why the command's check may have missed a record.
+    pub fn doubts_about_check(&self) -> Vec<String> {
+        let watch = self.watch.iter().filter(|watch| watch.doubts_check());
+        watch.flat_map(|watch| watch.doubts()).map(|(_, doubt)| doubt).collect()
+    }
+
+    /// The number of records that the command's filter has hidden although its pattern is in their fields.
+    pub fn field_matches(&self) -> u64 {
+        self.watch.as_ref().map_or(0, |watch| watch.field_matches())
+    }
+
+    /// How each log that is no plain one was read, by its name.
+    pub fn layouts(&self) -> BTreeMap<String, String> {
+        self.progress.layouts.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

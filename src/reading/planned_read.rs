@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use super::outcome::ReadOutcome;
 use super::s3::Download;
 use crate::config::report::Report;
-use crate::engine::input_watch::InputWatch;
+use crate::engine::input_watch::{InputWatch, Question};
 use crate::engine::{self, EngineOptions, StartError};
 use crate::input::ExportOptions;
 use crate::input::backlog_limit::BacklogLimit;
@@ -72,8 +72,7 @@ pub struct ReadOptions {
 pub(super) struct ReadContext {
     /// `None` reads exports as they are.
     pub exports: Option<ExportOptions>,
-    /// The fields of records that the caller reads.
-    pub fields: Vec<String>,
+    pub question: Question,
     pub has_deployments: bool,
     pub unreachable_engines: u64,
     /// Keeps the files of archives until they are read.
@@ -97,8 +96,10 @@ impl PlannedRead {
 
     /// Reads until the end of the [`Extent`], or until `stop` is set.
     pub fn run(self, options: ReadOptions, stop: &watch::Sender<bool>) -> Result<ReadOutcome, StartError> {
-        let ReadContext { exports, fields, unreachable_engines, downloads: _downloads, .. } = self.context;
-        let watch = options.explains_input.then(|| Arc::new(InputWatch::new(&fields)));
+        let ReadContext { exports, question, unreachable_engines, downloads: _downloads, .. } = self.context;
+        let fields = question.fields.clone();
+        let is_watched = options.explains_input || question.check.is_some() || question.filter.is_some();
+        let watch = is_watched.then(|| Arc::new(InputWatch::new(question)));
         let has_waiting_user = options.sink_errors == SinkErrors::End;
 
         let engine_options = EngineOptions {

@@ -12,8 +12,9 @@ use super::planned_read::{Extent, LogReadError, PlannedRead, ReadContext};
 use super::seek::{self, TailSearch};
 use crate::config::flag_sources::FlagSources;
 use crate::config::report::Report;
-use crate::event::{BoxFuture, Nanos};
-use crate::expr::fields_of;
+use crate::event::field::is_about_calls;
+use crate::event::{BoxFuture, Field, Nanos};
+use crate::expr::{Expr, fields_of};
 use crate::input::Shutdown;
 use crate::input::backlog_limit::{BacklogLimit, FIRST_WINDOW};
 use crate::metrics::MetricsSnapshot;
@@ -21,6 +22,7 @@ use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError, SummarySink};
 use crate::plan::web::SharedStages;
 use crate::plan::{CheckOptions, Plan, PlannedStage};
+use crate::stages::filter::Filter;
 use crate::stages::{self, Stage};
 use crate::telemetry::Progress;
 
@@ -29,6 +31,10 @@ const FOLLOWED_SERIES_LIFE: &str = "30d";
 
 /// The same for a read that ends, whose result must have every call.
 const COUNTED_SERIES_LIFE: &str = "36500d";
+
+/// Matches log lines and container events. Excludes emitted tool call events, which have no line and appear only once
+/// the call is known to be over.
+pub const LINES: &str = "not event.kind == \"tool_call\"";
 
 /// Turns the sink that the plan has built into the command's own.
 type AttachSink = Box<dyn FnOnce(AnySink) -> AnySink>;
@@ -148,7 +154,8 @@ impl LogRequest {
     }
 
     /// Drops the records outside a period.
-    pub fn within(self, period: Period) -> LogRequest {
+    pub fn within(mut self, period: Period) -> LogRequest {
+        (self.context.question.since, self.context.question.until) = (period.since, period.until);
         self.stages(period.to_stage())
     }
 
@@ -162,7 +169,20 @@ impl LogRequest {
     /// Declares fields of records that the caller reads. An export then has them under its own names too, and the
     /// outcome names those that no record has.
     pub fn reads_fields(mut self, names: impl IntoIterator<Item = String>) -> LogRequest {
-        self.context.fields.extend(names);
+        self.context.question.fields.extend(names);
+        self
+    }
+
+    /// Declares that the caller reads the levels, times and durations, so the outcome names any that were not understood.
+    pub fn reads_all_parts(self) -> LogRequest {
+        self.reads_fields(
+            [Field::LEVEL, Field::TIMESTAMP, Field::TOOL_DURATION].map(|field| field.name().to_owned()),
+        )
+    }
+
+    /// Declares a condition that decides the caller's exit code, and a filter whose near misses it reports.
+    pub fn watches(mut self, check: Option<Expr>, filter: Option<Filter>) -> LogRequest {
+        (self.context.question.check, self.context.question.filter) = (check, filter);
         self
     }
 
@@ -172,6 +192,12 @@ impl LogRequest {
             exports.lists = names;
         }
         self
+    }
+
+    /// Drops the calls that are no lines of the log, unless a declared field asks about calls.
+    pub fn with_calls_if_asked(self) -> LogRequest {
+        let is_asked = self.context.question.fields.iter().any(|name| is_about_calls(name));
+        self.stages((!is_asked).then(|| json!({ "filter": { "where": LINES } })))
     }
 
     /// Masks secrets with the defaults of the `redact` stage.
@@ -205,7 +231,11 @@ impl LogRequest {
     /// Counts tool calls with the `metrics` stage, and keeps its latest output in `last`.
     pub fn count_tools(self, last: &LastMetrics) -> LogRequest {
         let last = last.clone();
-        self.attach_metrics(json!({}), COUNTED_SERIES_LIFE, move |_| Box::new(last))
+        self.reads_fields([Field::TOOL_DURATION.name().to_owned()]).attach_metrics(
+            json!({}),
+            COUNTED_SERIES_LIFE,
+            move |_| Box::new(last),
+        )
     }
 
     /// Serves the output of the `metrics` stage at `listen`, through the sink that `wrap` builds around the server.
@@ -263,6 +293,7 @@ impl LogRequest {
         let Some(mut plan) = checked.plan else {
             return Err(LogReadError::Invalid(Box::new(checked.report)));
         };
+        plan.stages.iter_mut().for_each(|planned| planned.stage.serve_reader());
         if let Some((before, stage)) = self.own_stage {
             // The sources' stages lead the plan's list.
             let at = plan.stages.len() - listed + before;

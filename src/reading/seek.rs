@@ -43,7 +43,8 @@ pub(super) fn tail_limit(sources: &Value, stages: &[Value], tail: TailSearch) ->
 fn trial_stages(sources: &Value, stages: &[Value], new_from: Nanos) -> Option<Box<dyn TrialStages>> {
     let sinks = json!({ "out": { "console": { "format": "json" } } });
     let trial = json!({ "name": "logs", "sources": sources, "stages": stages, "sinks": sinks });
-    let plan = Plan::from_flags("logs", &trial, FlagSources::default(), &CheckOptions::default()).plan?;
+    let mut plan = Plan::from_flags("logs", &trial, FlagSources::default(), &CheckOptions::default()).plan?;
+    plan.stages.iter_mut().for_each(|planned| planned.stage.serve_reader());
     Some(Box::new(TrialPlan::new(plan, new_from)))
 }
 

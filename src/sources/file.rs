@@ -32,7 +32,7 @@ pub const KIND: SourceKind = SourceKind {
     build,
 };
 
-/// Reads files: text, NDJSON, JSON arrays, Docker json-file and Kubernetes logs, also as `.gz` or `.zst`. The format is
+/// Reads files: text, NDJSON, JSON arrays, Docker json-file and Kubernetes logs, also compressed. The format is
 /// detected from the content. Prefixes added by tools (`docker logs -t`, `docker compose logs`,
 /// `kubectl logs --prefix --timestamps`, `stern`) are stripped and provide the deployment and time.
 ///

@@ -222,7 +222,7 @@ impl Stdin {
         sender.health().record_start();
         let mut input = self.read_head(pieces, shutdown);
         if let Some(options) = sender.exports()
-            && let Some(export) = Export::detect(&input.pending)
+            && let Some(export) = Export::detect(&input.pending, &options)
             && !export.is_asked_whole(&input.pending, &options)
         {
             let lines = unwrapping::spawn(export, options, input, sender.progress().clone());

@@ -489,10 +489,12 @@ fn set_error_text(batch: &mut Batch, row: usize, text: &[u8]) {
     }
 }
 
-/// Gives a failure without a level the level ERROR.
+/// Gives a failure without a level of its own the level ERROR.
 #[inline(always)]
 fn mark_failure(row: &mut Row, seen: &Observation) {
-    if seen.error.is_some() && row.level.is_none() && !seen.deferred && seen.phase != CallPhase::Cancel {
+    let lacks_level =
+        row.level.is_none() || row.flags.has(RowFlags::LEVEL_OF_ENVELOPE) && row.level < Some(Level::Warn);
+    if seen.error.is_some() && lacks_level && !seen.deferred && seen.phase != CallPhase::Cancel {
         row.level = Some(Level::Error);
     }
 }
@@ -616,30 +618,8 @@ fn document_head(text: &[u8], found: &mut Observations<'_>) -> bool {
     phrases::document_line(phase, rest, found)
 }
 
-impl Scan for Extract {
-    type State = ExtractState;
-
-    fn check(&self, input: &Schema, _settings: &Settings<'_>, _diags: &mut Diags) -> Schema {
-        let mut schema = input.clone();
-        for field in [
-            Field::TOOL_NAME,
-            Field::TOOL_CALL,
-            Field::TOOL_ERROR,
-            Field::TOOL_DURATION,
-            Field::TOOL_END,
-            Field::TOOL_ERROR_TEXT,
-            Field::EVENT_KIND,
-        ] {
-            schema.set_known(field, Presence::Maybe, KIND.name);
-        }
-        schema
-    }
-
-    fn new_state(&self) -> ExtractState {
-        ExtractState::default()
-    }
-
-    fn apply(&self, state: &mut ExtractState, batch: &mut Batch, _now: Nanos) {
+impl Extract {
+    fn extract(&self, state: &mut ExtractState, batch: &mut Batch) {
         state.compact_names();
         let mut walk = BatchWalk::default();
         let mut hits = self.search.hits();
@@ -722,6 +702,34 @@ impl Scan for Extract {
         state.exported_calls.report(batch);
         leave_coverage_to_observer(batch);
         synthetic_events::insert(batch, walk.synthetic, &mut walk.writer, &state.names);
+    }
+}
+
+impl Scan for Extract {
+    type State = ExtractState;
+
+    fn check(&self, input: &Schema, _settings: &Settings<'_>, _diags: &mut Diags) -> Schema {
+        let mut schema = input.clone();
+        for field in [
+            Field::TOOL_NAME,
+            Field::TOOL_CALL,
+            Field::TOOL_ERROR,
+            Field::TOOL_DURATION,
+            Field::TOOL_END,
+            Field::TOOL_ERROR_TEXT,
+            Field::EVENT_KIND,
+        ] {
+            schema.set_known(field, Presence::Maybe, KIND.name);
+        }
+        schema
+    }
+
+    fn new_state(&self) -> ExtractState {
+        ExtractState::default()
+    }
+
+    fn apply(&self, state: &mut ExtractState, batch: &mut Batch, _now: Nanos) {
+        batch.with_inner_lines(|batch| self.extract(state, batch));
     }
 
     fn flush(&self, state: &mut ExtractState, batch: &mut Batch, now: Nanos, reason: FlushReason) {

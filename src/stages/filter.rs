@@ -15,7 +15,7 @@ use super::{Map, Stage, StageKind};
 use crate::config::diagnostic::regex_error;
 use crate::config::document::NodeValue;
 use crate::config::{Diags, Settings};
-use crate::event::{Batch, DropReason, Field, FieldDemand, Level, Schema, Value, escape};
+use crate::event::{Batch, Cell, DropReason, Field, FieldDemand, Level, RowFlags, Schema, Value, escape};
 use crate::expr::prefilter::{PushdownHint, RequiredLiterals, StageLiterals, pattern_literals};
 use crate::expr::{EvalScratch, Expr, report};
 use context::ContextFilter;
@@ -50,6 +50,10 @@ pub struct FilterPatterns {
     pub matching: Option<String>,
     /// With `match`: a failed tool call also has the level `ERROR`, whatever level it was logged at. Default: `false`.
     pub failed_calls: Option<bool>,
+    /// With `match`: a `FATAL` event also has the level `ERROR`. Default: `false`.
+    pub fatal: Option<bool>,
+    /// With `match`: also try it on the record's text as it was read, and on the values of its fields. Default: `false`.
+    pub whole_record: Option<bool>,
     /// Drop events whose level or message matches this regular expression.
     pub exclude: Option<String>,
     /// Keep events for which this expression is true.
@@ -74,6 +78,8 @@ pub struct Filter {
     matching: Option<FilterPattern>,
     /// Whether failed tool calls count as matches of `matching`.
     matches_failed_calls: bool,
+    /// Whether `matching` is tried on the whole record.
+    searches_whole: bool,
     exclude: Option<FilterPattern>,
     condition: Option<Expr>,
     also: Option<Expr>,
@@ -131,6 +137,10 @@ impl Filter {
         }
         filter.matches_failed_calls = patterns.failed_calls == Some(true)
             && filter.matching.as_ref().is_some_and(|pattern| pattern.levels[Level::Error as usize - 1]);
+        if let Some(pattern) = filter.matching.as_mut().filter(|_| patterns.fatal == Some(true)) {
+            pattern.levels[Level::Fatal as usize - 1] |= pattern.levels[Level::Error as usize - 1];
+        }
+        filter.searches_whole = patterns.whole_record == Some(true);
         if let Some(text) = &patterns.condition {
             filter.condition = Expr::from_setting(text, settings, path, diags);
         }
@@ -155,19 +165,39 @@ impl Filter {
             || self.also.as_ref().is_some_and(|also| also.eval(batch, row, &mut scratch.expr))
     }
 
+    /// Whether a row fails only because the pattern is in one of its fields instead of its message.
+    pub fn matches_only_in_fields(&self, batch: &Batch, row: usize, scratch: &mut FilterScratch) -> bool {
+        self.matching.as_ref().is_some_and(|pattern| pattern.is_in_fields(batch, row, &mut scratch.text))
+            && !self.keeps(batch, row, scratch)
+            && self.meets_condition(batch, row, scratch)
+            && !self.is_excluded(batch, row, scratch)
+    }
+
+    /// Whether its pattern matches the name of a level.
+    pub fn matches_a_level(&self) -> bool {
+        self.matching.as_ref().is_some_and(|pattern| pattern.levels.contains(&true))
+    }
+
     fn matches(&self, batch: &Batch, row: usize, scratch: &mut FilterScratch) -> bool {
-        if let Some(condition) = &self.condition
-            && !condition.eval(batch, row, &mut scratch.expr)
-        {
-            return false;
-        }
-        if let Some(pattern) = &self.matching
-            && !pattern.is_match(batch, row, &mut scratch.text)
-            && !(self.matches_failed_calls && batch.assigned_value(row, Field::TOOL_ERROR) != Value::Missing)
-        {
-            return false;
-        }
-        self.exclude.as_ref().is_none_or(|pattern| !pattern.is_match(batch, row, &mut scratch.text))
+        self.meets_condition(batch, row, scratch)
+            && self.has_pattern(batch, row, &mut scratch.text)
+            && !self.is_excluded(batch, row, scratch)
+    }
+
+    fn meets_condition(&self, batch: &Batch, row: usize, scratch: &mut FilterScratch) -> bool {
+        self.condition.as_ref().is_none_or(|condition| condition.eval(batch, row, &mut scratch.expr))
+    }
+
+    fn has_pattern(&self, batch: &Batch, row: usize, scratch: &mut Vec<u8>) -> bool {
+        let Some(pattern) = &self.matching else { return true };
+        pattern.is_match(batch, row, scratch)
+            || self.matches_failed_calls && batch.assigned_value(row, Field::TOOL_ERROR) != Value::Missing
+            || self.searches_whole
+                && (pattern.is_in_text(batch, row, scratch) || pattern.is_in_fields(batch, row, scratch))
+    }
+
+    fn is_excluded(&self, batch: &Batch, row: usize, scratch: &mut FilterScratch) -> bool {
+        self.exclude.as_ref().is_some_and(|pattern| pattern.is_match(batch, row, &mut scratch.text))
     }
 }
 
@@ -212,7 +242,26 @@ impl FilterPattern {
                 return true;
             }
         }
-        match batch.value_named(row, Field::MESSAGE, "message") {
+        self.is_in(batch.value_named(row, Field::MESSAGE, "message"), scratch)
+            || batch.rows[row].flags.has(RowFlags::SEARCHED_WHOLE) && self.is_in_text(batch, row, scratch)
+    }
+
+    fn is_in_text(&self, batch: &Batch, row: usize, scratch: &mut Vec<u8>) -> bool {
+        self.is_in(batch.cell_value(Cell::Text(batch.rows[row].raw)), scratch)
+    }
+
+    fn is_in_fields(&self, batch: &Batch, row: usize, scratch: &mut Vec<u8>) -> bool {
+        let mut values = batch.record_fields(&batch.rows[row]).iter().map(|field| match field.value {
+            Cell::Json(span) => Value::Text(batch.text.stored(span)),
+            cell => batch.cell_value(cell),
+        });
+        values.any(|value| self.is_in(value, scratch))
+            || self.is_in(batch.assigned_value(row, Field::LOGGER), scratch)
+    }
+
+    #[inline]
+    fn is_in(&self, value: Value<'_>, scratch: &mut Vec<u8>) -> bool {
+        match value {
             Value::Escaped(text) if memchr::memchr(b'\\', text).is_some() => {
                 scratch.clear();
                 escape::unescape_into(text, scratch);
@@ -319,7 +368,7 @@ mod tests {
 
     use super::*;
     use crate::config::document;
-    use crate::event::{Cell, Identity, PartitionId, Row, SharedOrigin, Text};
+    use crate::event::{Identity, PartitionId, Row, SharedOrigin, Text};
 
     /// Which of these (level, level as written, message) a filter keeps.
     fn kept(settings: &str) -> Vec<usize> {

@@ -10,6 +10,7 @@
 mod continuation;
 mod custom_pattern;
 pub mod formats;
+mod interleaved;
 mod json;
 mod line_prefix;
 mod line_shape;
@@ -20,6 +21,7 @@ mod record;
 mod settings;
 mod single_field;
 mod state;
+mod unwrap;
 
 use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
@@ -29,13 +31,18 @@ use regex::bytes::Regex;
 pub use literal_filter::LiteralFilter;
 pub use settings::{DateOrder, Multiline, ParseOptions, ParseSettings};
 pub use state::ParseState;
+pub use unwrap::find_fields;
 
 use super::{Scan, Stage, StageKind, rename};
 use crate::config::diagnostic::regex_error;
+use crate::config::toggle::Toggle;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
+use crate::event::envelope::EnvelopeFields;
 use crate::event::time_resolution::{DefaultZone, ZoneState, resolve};
-use crate::event::{Batch, Field, FlushReason, Level, Levels, NO_TIME, Nanos, Presence, Schema, Wrapping};
+use crate::event::{
+    Batch, Field, FlushReason, Level, Levels, NO_TIME, Nanos, Presence, RowFlags, Schema, Wrapping,
+};
 use crate::expr::prefilter::RequiredLiterals;
 use crate::lexer::date_order::DateOrders;
 use custom_pattern::{PatternError, PatternRule};
@@ -79,6 +86,10 @@ pub struct Parse {
     explicit_multiline: bool,
     /// Set if an earlier `parse` precedes this one. Records are then complete and keep its results.
     reparse: OnceLock<()>,
+    /// Set if records may have a log line inside.
+    unwrap: Option<EnvelopeFields>,
+    /// See [`Scan::serve_reader`].
+    serves_reader: bool,
 }
 
 impl Default for Parse {
@@ -96,6 +107,8 @@ impl Default for Parse {
             dropped_levels: Levels::default(),
             explicit_multiline: false,
             reparse: OnceLock::new(),
+            unwrap: None,
+            serves_reader: false,
         }
     }
 }
@@ -169,6 +182,11 @@ impl Parse {
             }
         }
         parse.date_order = map.date_order.map(DateOrder::to_orders);
+        parse.unwrap = map.unwrap.clone().and_then(Toggle::get);
+        if parse.unwrap.is_some() && (!matches!(parse.format, ParseFormat::Auto) || map.field.is_some()) {
+            let help = Some("remove it, or the setting that chooses a format or a field".to_owned());
+            diags.error(settings.key_at(&["unwrap"]), "`unwrap` needs the format `auto`", "here", help);
+        }
         if let Some(Size(bytes)) = map.max_record {
             if (1024..=64 << 20).contains(&bytes) {
                 parse.max_record = bytes as usize;
@@ -251,6 +269,15 @@ impl Parse {
         }
         SCRATCH.with(|cell| cell.replace(scratch));
     }
+
+    /// Completes the parsed rows from `first` on with what surrounded their lines.
+    fn add_envelopes(&self, state: &ParseState, batch: &mut Batch, first: usize) {
+        if self.unwrap.is_some() {
+            let date_orders = self.date_order.unwrap_or(batch.date_orders);
+            unwrap::merge(&state.unwrap, batch, first, self.zone, date_orders);
+        }
+        restore_envelopes(batch, first);
+    }
 }
 
 /// Gives the parsed rows from `first` on the members of their envelopes, which may have the level that a line lacks.
@@ -258,11 +285,14 @@ fn restore_envelopes(batch: &mut Batch, first: usize) {
     let rows = batch.rows_in_envelopes(first);
     batch.add_envelopes(&rows);
     for at in rows {
-        let row = &batch.rows[at];
-        batch.rows[at].level = row.level.or_else(|| record::level_of_fields(batch, row));
+        let row = batch.rows[at];
+        batch.rows[at].level = row.level.or_else(|| record::level_of_fields(batch, &row));
         if batch.rows[at].level.is_some() && batch.origin(&batch.rows[at]).wrapping == Some(Wrapping::Export)
         {
             super::fields::record_fields::remove(batch, at, "level");
+            if row.level.is_none() {
+                batch.rows[at].flags.set(RowFlags::LEVEL_OF_ENVELOPE);
+            }
         }
     }
 }
@@ -360,14 +390,29 @@ impl Scan for Parse {
         if let Some(zone) = self.zone {
             apply_zone_to_engine_times(batch, zone);
         }
+        if let Some(named) = &self.unwrap {
+            unwrap::split(&mut state.unwrap, batch, named);
+        }
         self.with_batch(state, batch, now, |work| work.apply());
-        restore_envelopes(batch, 0);
+        self.add_envelopes(state, batch, 0);
+
+        if self.serves_reader && interleaved::is_interleaved(state, batch) {
+            let first = batch.rows.len();
+            batch.sort_by_key();
+            self.with_batch(state, batch, now, |work| work.flush_ended());
+            self.add_envelopes(state, batch, first);
+            batch.sort_by_key();
+        }
     }
 
     fn flush(&self, state: &mut ParseState, batch: &mut Batch, now: Nanos, reason: FlushReason) {
         let first = batch.rows.len();
         self.with_batch(state, batch, now, |work| work.flush(reason));
-        restore_envelopes(batch, first);
+        self.add_envelopes(state, batch, first);
+    }
+
+    fn serve_reader(&mut self) {
+        self.serves_reader = true;
     }
 
     fn push_down(&mut self, required: &RequiredLiterals) -> bool {

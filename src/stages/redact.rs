@@ -105,6 +105,17 @@ impl Map for Redact {
     }
 
     fn apply(&self, batch: &mut Batch) {
+        batch.counts.redacted += self.redact(batch);
+        // A later `extract` reads these.
+        if !batch.inner_lines.is_empty() {
+            batch.with_inner_lines(|batch| _ = self.redact(batch));
+        }
+    }
+}
+
+impl Redact {
+    /// Returns the number of masked secrets.
+    fn redact(&self, batch: &mut Batch) -> u64 {
         let mut redactor = Redactor {
             rules: &self.rules,
             layers: UnescapedLayers::default(),
@@ -127,7 +138,7 @@ impl Map for Redact {
                 }
             }
         }
-        batch.counts.redacted += redactor.masked;
+        redactor.masked
     }
 }
 

@@ -786,8 +786,7 @@ fn archives_are_refused_with_the_command_that_unpacks_them() {
         Command::new("tar").args([flags, "-", "good.log"]).current_dir(dir.path()).output().unwrap().stdout
     };
     for (bytes, command) in [
-        (b"\xfd7zXZ\0\0\x04\n".to_vec(), "`xz -dk"),
-        (b"BZh91AY&SY\x01\n".to_vec(), "`bzip2 -dk"),
+        (b"\x04\x22\x4d\x18\n".to_vec(), "`lz4 -d"),
         (b"PK\x03\x04\n\0".to_vec(), "`unzip"),
         (tar("-cf"), "`tar -xf"),
         (tar("-czf"), "`tar -xzf"),

@@ -23,6 +23,7 @@ mod docker_hostile;
 mod docker_kill;
 mod doctor;
 mod elasticsearch;
+mod envelopes;
 mod event_accounting;
 mod export_parts;
 mod exporter;

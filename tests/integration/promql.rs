@@ -18,6 +18,7 @@ use mcpp::metrics::{
 };
 use serde_json::{Value, json};
 
+use crate::harness::choices::Choices;
 use crate::harness::prometheus::Prometheus;
 use crate::harness::{test_dir, write_file};
 
@@ -105,15 +106,7 @@ const GRAMMAR: &[(&str, &str)] = &[
     ),
 ];
 
-/// A seeded source of choices.
-struct Choices(u64);
-
 impl Choices {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 += 1;
-        xxhash_rust::xxh3::xxh3_64(&self.0.to_le_bytes()) as usize % limit
-    }
-
     /// Expands a rule of the grammar.
     fn expand(&mut self, rule: &str, depth: usize) -> String {
         let rule = if rule == "exact" && depth > 3 { "leaf" } else { rule };

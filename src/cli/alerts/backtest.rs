@@ -128,7 +128,7 @@ pub(super) fn run(args: &BacktestArgs) -> CommandResult {
 fn read_recording(input: &InputFlags, config: &AlertsConfig) -> Result<(LogCounts, u8), CommandError> {
     let period = input.period(unix_now())?;
     let request = input.request("alerts", &input.arguments(Subject::Files), period)?;
-    let request = request.within(period).reads_fields(config.record_fields());
+    let request = request.within(period).reads_all_parts().reads_fields(config.record_fields());
     let mut read = input.check(request.sink("unused", json!({ "blackhole": {} })))?;
     read.plan.branches.clear();
     let handoff = read.plan.add_alerts(config.clone(), true).handoff;

@@ -22,8 +22,8 @@ const MAX_TIED_BYTES: usize = 8 << 20;
 const MAX_SERVERS: usize = 1_000_000;
 
 /// The state of one export.
-pub(super) struct Conversion<W> {
-    layout: &'static Layout,
+pub(super) struct Conversion<'l, W> {
+    layout: &'l Layout,
     clock: ExportClock,
     /// The names that the command reads, and that no built-in field has.
     asked: Vec<String>,
@@ -41,7 +41,7 @@ pub(super) struct Conversion<W> {
     /// The records that have lost long fields.
     shortened: u64,
     /// The mark of a search that has failed, on any page.
-    failure: Option<&'static str>,
+    failure: Option<&'l str>,
     records: u64,
     untimed: u64,
     stray: u64,
@@ -54,8 +54,8 @@ fn server_key(entry: &Entry) -> u64 {
     xxh3_64(entry.origin.deployment.as_deref().unwrap_or_default().as_bytes())
 }
 
-impl<W: Write> Conversion<W> {
-    pub fn new(layout: &'static Layout, options: ExportOptions, out: W) -> Conversion<W> {
+impl<'l, W: Write> Conversion<'l, W> {
+    pub fn new(layout: &'l Layout, options: ExportOptions, out: W) -> Conversion<'l, W> {
         let mut state = ZoneState::default();
         state.date_orders = options.date_orders.unwrap_or(state.date_orders);
         let asked = options.fields.iter().filter(|name| Field::named(name).known().is_none());

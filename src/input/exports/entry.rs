@@ -391,7 +391,7 @@ impl<'a> Parts<'a> {
 }
 
 /// The server in a service's name for a log; `None` if that is only an id.
-fn server_name(name: String) -> Option<String> {
+pub(crate) fn server_name(name: String) -> Option<String> {
     match CATALOG.names.iter().find_map(|pattern| pattern.get().captures(&name)) {
         Some(found) => Some(found.get(1)?.as_str().to_owned()),
         None => Some(name),
@@ -399,7 +399,7 @@ fn server_name(name: String) -> Option<String> {
 }
 
 /// Removes the service's structure from a record.
-fn flatten(fields: &mut Fields, layout: &Layout) {
+pub(super) fn flatten(fields: &mut Fields, layout: &Layout) {
     if layout.typed_values {
         fields.values_mut().for_each(untype);
     }

@@ -159,7 +159,7 @@ impl Unwrapping<'_> {
                 return Err(io::Error::other("it is cut; copy it again"));
             }
         } else if let Some(export) =
-            Export::detect(&head).filter(|export| !export.is_asked_whole(&head, &self.options))
+            Export::detect(&head, &self.options).filter(|export| !export.is_asked_whole(&head, &self.options))
         {
             let text = open()?;
             let (lines, file) = self.create(name)?;

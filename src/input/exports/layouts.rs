@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::config::{Diags, document};
+use crate::event::envelope::EnvelopeFields;
 
 /// The fields of one record of an export.
 pub(super) type Fields = Map<String, Value>;
@@ -35,6 +36,21 @@ impl Catalog {
         let letters = |name: &str| name.to_lowercase().replace([' ', '_', '.'], "");
         self.parts.values().flatten().map(String::as_str).find(|known| letters(known) == letters(name))
     }
+
+    /// The usual names of the field that has the server.
+    pub fn server_names(&self) -> impl Iterator<Item = &str> {
+        self.names_of(Part::Server)
+    }
+
+    fn names_of(&self, part: Part) -> impl Iterator<Item = &str> {
+        self.parts.get(&part).into_iter().flatten().map(String::as_str)
+    }
+}
+
+/// The usual names for the server and for the container that records have, by the test `has`.
+pub(crate) fn origin_fields(has: impl Fn(&str) -> bool) -> (Option<String>, Option<String>) {
+    let find = |part| CATALOG.names_of(part).find(|name| has(name)).map(str::to_owned);
+    (find(Part::Server), find(Part::Container))
 }
 
 /// The meaning of a field.
@@ -65,7 +81,7 @@ pub(super) enum Part {
 }
 
 /// One form of export. It has one of `json`, `table` and `text`.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Layout {
     pub name: String,
@@ -116,9 +132,45 @@ pub(super) struct Layout {
     /// Documents with several records may arrive as they are written.
     pub live: bool,
     parts: BTreeMap<Part, Vec<String>>,
+    /// The parts whose fields the content or the user has decided.
+    #[serde(skip)]
+    decided: BTreeMap<&'static str, String>,
 }
 
 impl Layout {
+    /// A layout that has only the usual names.
+    pub fn named(name: &str) -> Layout {
+        Layout { name: name.to_owned(), ..Layout::default() }
+    }
+
+    /// Puts these names before the others of their parts.
+    pub fn prefer(&mut self, fields: &EnvelopeFields) {
+        let EnvelopeFields { line, time, level, server } = fields;
+        let all = [
+            ("line", Part::Line, line),
+            ("time", Part::Time, time),
+            ("level", Part::Level, level),
+            ("server", Part::Server, server),
+        ];
+        for (word, part, name) in all {
+            let Some(name) = name else { continue };
+            self.parts.entry(part).or_default().insert(0, name.clone());
+            self.decided.insert(word, name.clone());
+        }
+    }
+
+    /// Says what it is, and what was decided for it.
+    pub fn describe(&self) -> String {
+        let list = self
+            .json
+            .as_ref()
+            .filter(|path| !path.is_empty())
+            .map(|path| format!("the records are in `{path}`"));
+        let parts = self.decided.iter().map(|(part, name)| format!("the {part} is in `{name}`"));
+        Vec::from_iter([format!("an export of {}", self.name)].into_iter().chain(list).chain(parts))
+            .join(", ")
+    }
+
     /// The names that a part may have.
     pub fn names(&self, part: Part) -> impl Iterator<Item = &str> {
         [&self.parts, &CATALOG.parts]
@@ -138,7 +190,7 @@ impl Layout {
 }
 
 /// Patterns by the name of a field.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 pub(super) struct Conditions(BTreeMap<String, LazyRegex>);
 
 impl Conditions {
@@ -152,7 +204,7 @@ impl Conditions {
 }
 
 /// A pattern that is compiled on first use, because most runs need few of them.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(transparent)]
 pub(super) struct LazyRegex {
     text: String,

@@ -21,6 +21,19 @@ pub(super) struct Header {
     separator: u8,
 }
 
+impl Header {
+    /// The line below it.
+    pub(super) fn first_row(self, head: &[u8]) -> &[u8] {
+        let mut lines =
+            head[self.offset..].split(|byte| matches!(byte, b'\n' | b'\r')).filter(|line| !line.is_empty());
+        lines.nth(1).unwrap_or_default()
+    }
+
+    pub(super) fn is_separator_in(self, text: &[u8]) -> bool {
+        text.contains(&self.separator)
+    }
+}
+
 /// The lines at the start of a text that may be a header, each with its names.
 pub(super) fn headers(head: &[u8]) -> Vec<(Header, Fields)> {
     let (mut all, mut offset) = (Vec::new(), 0);

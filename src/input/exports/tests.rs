@@ -7,7 +7,7 @@ use crate::input::decode::UnwrappedPrefix;
 /// The original lines, and whether the export was whole.
 fn lines(text: &str) -> (Vec<String>, bool) {
     let mut out = Vec::new();
-    let result = Export::detect(text.as_bytes()).unwrap().convert(
+    let result = Export::detect(text.as_bytes(), &ExportOptions::default()).unwrap().convert(
         "x",
         text.as_bytes(),
         &mut out,
@@ -18,7 +18,7 @@ fn lines(text: &str) -> (Vec<String>, bool) {
     (String::from_utf8(out).unwrap().lines().map(strip).collect(), result.is_ok())
 }
 
-fn pieces(export: Export, text: &str, step: usize) -> Vec<Piece> {
+fn pieces(export: &Export, text: &str, step: usize) -> Vec<Piece> {
     let mut all = Vec::new();
     let mut keep = |piece| {
         all.push(piece);
@@ -46,7 +46,7 @@ fn servers_own_logs_are_no_exports() {
         "2026-01-27T10:00:00.123Z\tinfo\tstarted",
         "2026-01-27 10:00:00 INFO the result is\ntime,message",
     ] {
-        assert!(Export::detect(format!("{log}\n").as_bytes()).is_none(), "{log}");
+        assert!(Export::detect(format!("{log}\n").as_bytes(), &ExportOptions::default()).is_none(), "{log}");
     }
 }
 
@@ -90,8 +90,8 @@ proptest! {
     #[test]
     fn any_text_gives_the_same_pieces_however_it_arrives(rest in r#"([\[\]{}",:\\\n 1]|"hits"){0,30}"#, step in 1..9_usize) {
         for start in [r#"{"hits":{"hits":[{},"#, "{\"_source\":{}}\n", "time,message\n"] {
-            let (export, text) = (Export::detect(start.as_bytes()).unwrap(), format!("{start}{rest}"));
-            prop_assert_eq!(pieces(export, &text, step), pieces(export, &text, 4096));
+            let (export, text) = (Export::detect(start.as_bytes(), &ExportOptions::default()).unwrap(), format!("{start}{rest}"));
+            prop_assert_eq!(pieces(&export, &text, step), pieces(&export, &text, 4096));
         }
     }
 }

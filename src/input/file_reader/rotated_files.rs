@@ -1,7 +1,7 @@
 //! Finds the rotated files of a path and sorts them in write order.
 //!
 //! * Recognised suffixes are a number (`a.log.1`) or a date or time (`a.log-20250127`, `0.log.20250127-164730`),
-//!   optionally followed by `.gz` or `.zst`, and a bare compression suffix (`a.log.gz`).
+//!   optionally followed by `.gz`, `.zst`, `.xz` or `.bz2`, and a bare compression suffix (`a.log.gz`).
 //! * The order is: dated files by date, numbered files, the bare compressed file, the path itself.
 //! * For a symlink, the siblings of its target count too, because rotation renames the target.
 //! * The highest number is usually the oldest. If it was modified last, the writer is assumed to count upwards, unless
@@ -30,7 +30,13 @@ const BACKUP_SUFFIXES: &[&str] = &[".old", ".bak", ".prev", ".last", ".orig", "~
 const MAX_LINK_DEPTH: usize = 8;
 
 fn strip_compression_suffix(name: &str) -> &str {
-    name.strip_suffix(".gz").or_else(|| name.strip_suffix(".zst")).unwrap_or(name)
+    [".gz", ".zst", ".xz", ".bz2"].iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name)
+}
+
+/// Whether a file's name says that it is compressed.
+pub(super) fn is_compressed(path: &Path) -> bool {
+    let name = path.to_string_lossy();
+    strip_compression_suffix(&name).len() < name.len()
 }
 
 /// Parses a rotation suffix (`.1`, `-20250127.gz`).
@@ -76,7 +82,7 @@ pub(super) fn select(path: &Path, others: impl IntoIterator<Item = PathBuf>) -> 
         .into_iter()
         .filter_map(|other| {
             let name = other.file_name()?.to_str()?;
-            let compressed = name.ends_with(".gz") || name.ends_with(".zst");
+            let compressed = is_compressed(&other);
             Some((age(name.strip_prefix(base)?)?, compressed, other))
         })
         .collect();
@@ -94,8 +100,6 @@ fn modified(path: &Path) -> Option<SystemTime> {
 
 /// Whether the file with the highest number was written to last.
 fn counts_up(numbered: &[PathBuf]) -> bool {
-    let is_compressed =
-        |path: &PathBuf| path.extension().is_some_and(|ending| ending == "gz" || ending == "zst");
     if let [highest, .., lowest] = numbered
         && is_compressed(highest)
         && !is_compressed(lowest)

@@ -784,7 +784,7 @@ impl Tail {
             }
         }
         for pending in &self.files {
-            let compressed = pending.path.extension().is_some_and(|ending| ending == "gz" || ending == "zst");
+            let compressed = super::rotated_files::is_compressed(&pending.path);
             match fs::metadata(&pending.path) {
                 Ok(metadata) if !compressed => known += metadata.size(),
                 _ => unknown += 1,

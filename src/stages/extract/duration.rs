@@ -126,7 +126,19 @@ fn unit_word(text: &[u8]) -> Option<(DurationUnit, usize)> {
 /// Parses all of `text` as a duration.
 pub fn parse(text: &[u8], default_unit: Option<DurationUnit>) -> Option<i64> {
     let text = text.trim_ascii();
-    parse_prefix(text, default_unit).and_then(|(ns, end)| (end == text.len()).then_some(ns))
+    parse_prefix(text, default_unit)
+        .and_then(|(ns, end)| (end == text.len()).then_some(ns))
+        .or_else(|| parse_clock(text))
+}
+
+/// Parses hours, minutes and seconds, as .NET and Python print a duration: `00:00:01.5`.
+fn parse_clock(text: &[u8]) -> Option<i64> {
+    let mut parts = text.splitn(3, |byte| *byte == b':');
+    let mut next = |unit| {
+        let part = parts.next()?;
+        number(part).filter(|(_, length)| *length == part.len()).and_then(|(count, _)| to_nanos(count, unit))
+    };
+    next(DurationUnit::H)?.checked_add(next(DurationUnit::M)?)?.checked_add(next(DurationUnit::S)?)
 }
 
 /// Finds `in 3ms`, `after 3ms`, `took 3ms` or `(3ms` near the start of a line, before any printed object.

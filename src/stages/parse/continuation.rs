@@ -22,10 +22,10 @@ pub use phase::SavedContinuation;
 use serde::{Deserialize, Serialize};
 
 use markers::{
-    ends_with_open_bracket, is_ascii_art, is_database_note, is_frame, is_go_builtin_call, is_group_end,
-    is_java_exception, is_monolog_stack, is_numbered_frame, is_pair, is_pem_line, is_register,
-    is_strong_continuation, mentions_validation_error, parse_jul_second_line, pem_line_budget, starts_record,
-    starts_traceback,
+    ends_with_open_bracket, gives_detail, is_ascii_art, is_database_note, is_frame, is_gc_report,
+    is_go_builtin_call, is_group_end, is_java_exception, is_monolog_stack, is_numbered_frame, is_pair,
+    is_pem_line, is_register, is_strong_continuation, lacks_time, mentions_validation_error,
+    parse_jul_second_line, pem_line_budget, starts_record, starts_traceback,
 };
 
 use phase::Phase;
@@ -85,6 +85,8 @@ pub enum RecordClass {
     ErlangReport,
     /// A klog record with values between `=<` and ` >`.
     Klog,
+    /// A record of a program that writes nothing but records. It ends at the next line with a time.
+    UntilTime,
 }
 
 /// Multiline state of an open record.
@@ -216,6 +218,7 @@ impl ContinuationState {
             {
                 self.joins_delimited(line)
             }
+            _ if self.kind == RecordClass::UntilTime => lacks_time(line),
             b' ' | b'\t' => self.joins_indented(line, &mut first_line),
             b'}' | b')' | b']' => self.joins_closing_bracket(line),
             _ if self.trace_ended
@@ -461,7 +464,8 @@ impl ContinuationState {
             | RecordClass::Blank
             | RecordClass::GlassFish
             | RecordClass::ErlangReport
-            | RecordClass::Klog => {}
+            | RecordClass::Klog
+            | RecordClass::UntilTime => {}
         }
         false
     }
@@ -560,6 +564,10 @@ impl ContinuationState {
             return true;
         }
         let first_line = self.about(read_first_line);
+        if first_line.owns_log && lacks_time(line) {
+            self.kind = RecordClass::UntilTime;
+            return true;
+        }
         if self.joins_ruby(line) || immediate && self.joins_beam(line, first_line) {
             self.opener = ends_with_open_bracket(line);
             return true;
@@ -601,7 +609,7 @@ impl ContinuationState {
             return true;
         }
         // A new sentence is unrelated output.
-        let continues = first_line.announces || !first.is_ascii_uppercase();
+        let continues = first_line.announces || !first.is_ascii_uppercase() || gives_detail(line);
         immediate
             && self.blanks == 0
             && !first_line.caught
@@ -733,6 +741,7 @@ impl ContinuationState {
                     return RecordClass::Banner;
                 }
             }
+            b'2' if is_gc_report(line) => return RecordClass::UntilTime,
             b'T' if starts_traceback(line) => {
                 self.frames = true;
                 return RecordClass::Traceback;

@@ -20,6 +20,7 @@ use crate::event::{Batch, Cell, ErrorClass, Identity, Level, Levels, RecordField
 
 use super::formats::LineTime;
 use crate::lexer::client_entry::ClientEntry;
+use crate::lexer::key_value::is_number;
 use crate::lexer::short_text::{BLOCK, is_utf8};
 use crate::lexer::timestamp::TimeReader;
 use crate::stages::fields::export_keys::is_export;
@@ -170,6 +171,7 @@ impl JsonReader {
         let (mut name, mut family) = (None, 0);
         let mut origin = [None; 4];
         let mut tool = [None; 4];
+        let mut quoted_duration = None;
         for (at, (m, role)) in self.members.iter().enumerate() {
             let Some(role) = *role else { continue };
             let at = at as u32;
@@ -219,6 +221,7 @@ impl JsonReader {
                 KeyRole::ToolCall if m.kind == JsonType::Bool => tool[1] = Some((*m, at)),
                 KeyRole::ToolError if m.kind == JsonType::String => tool[2] = Some((*m, at)),
                 KeyRole::ToolDuration if m.kind == JsonType::Number => tool[3] = Some((*m, at)),
+                KeyRole::ToolDuration if m.kind == JsonType::String => quoted_duration = Some((*m, at)),
                 _ => {}
             }
         }
@@ -266,6 +269,10 @@ impl JsonReader {
         let failed = tool[2].is_some_and(|(m, _)| doc.origin.is_some() || is_class(m));
         if tool[1].is_some() || tool[3].is_some() || failed || doc.exported && tool[0].is_some() {
             doc.exported = true;
+            // A tool that has rewritten the export may have quoted its numbers.
+            let unquoted = quoted_duration
+                .map(|(m, at)| (JsonMember { value: (m.value.0 + 1, m.value.1 - 1), ..m }, at));
+            tool[3] = tool[3].or(unquoted.filter(|(m, _)| is_number(&text[m.value.0..m.value.1])));
             let mut cells = [Cell::Missing; 4];
             for (index, found) in tool.iter().enumerate() {
                 let Some((m, at)) = found else { continue };
@@ -473,13 +480,14 @@ pub fn push_members(batch: &mut Batch, span: Span) -> Option<(u32, u16)> {
 #[inline(always)]
 fn read_level(text: &[u8], m: &JsonMember) -> Option<(Level, JsonMember)> {
     let value = &text[m.value.0..m.value.1];
+    let key = || &text[m.key.0..m.key.1];
     let level = match m.kind {
-        JsonType::String => match level_word(&value[1..value.len() - 1]) {
+        JsonType::String => match level_word(&value[1..value.len() - 1], text, key()) {
             None => return decorated_level(text, m),
             level => level,
         },
         JsonType::Number => match json::parse_number(value) {
-            Value::Int(n) => level_number(n),
+            Value::Int(n) => level_number(n, text, key()),
             _ => None,
         },
         JsonType::Object => {
@@ -512,13 +520,25 @@ fn decorated_level(text: &[u8], m: &JsonMember) -> Option<(Level, JsonMember)> {
     };
     let start = skip_decoration(m.value.0 + 1)?;
     let stop = start + text[start..end].iter().take_while(|b| b.is_ascii_alphabetic()).count();
-    let level = level_word(&text[start..stop])?;
+    let level = level_word(&text[start..stop], text, b"")?;
     (skip_decoration(stop)? == end).then_some((level, JsonMember { value: (start - 1, stop + 1), ..*m }))
 }
 
 /// Syslog counts from 0 to 7 (so do GELF and journald), pino and bunyan from 10 to 60.
-fn level_number(n: i64) -> Option<Level> {
+///
+/// Many loggers count upwards from 0 instead, and a `priority` may be the application's own. So the three numbers that
+/// syslog has for fatal records need a sign of it in the `record`. Without one, 2 may be INFO or WARN.
+fn level_number(n: i64, record: &[u8], key: &[u8]) -> Option<Level> {
+    let has = |text: &[u8], word: &str| {
+        text.windows(word.len()).any(|part| part.eq_ignore_ascii_case(word.as_bytes()))
+    };
+    let is_syslog =
+        || key == b"PRIORITY" || ["facility", "syslog", "short_message"].iter().any(|word| has(record, word));
     match n {
+        0..=2 if !is_syslog() => [Level::Debug, Level::Info]
+            .get(n as usize)
+            .copied()
+            .filter(|_| has(key, "level") || key == b"lvl"),
         0..=7 => Level::from_syslog(n as u8),
         10..=99 => Level::from_pino(n),
         _ => None,
@@ -526,7 +546,7 @@ fn level_number(n: i64) -> Option<Level> {
 }
 
 /// `info`, `INFO+2`, `"6"`, Google's `DEFAULT` (none).
-fn level_word(word: &[u8]) -> Option<Level> {
+pub(super) fn level_word(word: &[u8], record: &[u8], key: &[u8]) -> Option<Level> {
     if let Some(level) = Level::parse(word) {
         return Some(level);
     }
@@ -534,7 +554,9 @@ fn level_word(word: &[u8]) -> Option<Level> {
         // NestJS and winston.
         b"log" => Some(Level::Info),
         b"http" => Some(Level::Debug),
+        // Elasticsearch.
+        b"DEPRECATION" => Some(Level::Warn),
         _ => Level::parse_with_offset(word)
-            .or_else(|| level_number(std::str::from_utf8(word).ok()?.parse().ok()?)),
+            .or_else(|| level_number(std::str::from_utf8(word).ok()?.parse().ok()?, record, key)),
     }
 }

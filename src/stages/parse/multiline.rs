@@ -23,7 +23,7 @@ use super::line_shape::{is_call_line, is_documented_tool_line, trim_end};
 use super::record::{RecordContext, RecordParser, analyse_first_line, finish_record};
 use super::settings::{Multiline, ParseFormat};
 use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState, origin_hash};
-use super::{Parse, formats};
+use super::{Parse, formats, interleaved};
 use crate::event::envelope::{CONTINUATION, text_members};
 use crate::event::{
     Batch, Cell, Column, DropReason, Field, FlushReason, Identity, Levels, Nanos, OutputStream, Row,
@@ -224,6 +224,22 @@ impl<'a> MultilineBatch<'a> {
         due.sort_unstable();
         self.prefiltered = false;
         for (_, slot) in due {
+            self.close(slot);
+        }
+        self.buffer_open_records();
+    }
+
+    /// Flushes the open records that the batch's rows, which are in order, show to have ended.
+    pub fn flush_ended(mut self) {
+        let has_ended = |open: &OpenRecord| {
+            let record = open.buffered.as_ref().filter(|_| open.live);
+            record.is_some_and(|record| interleaved::has_ended(record, &self.batch.rows, self.now))
+        };
+        let ended =
+            Vec::from_iter((0..self.state.slots.len()).filter(|slot| has_ended(&self.scratch.open[*slot])));
+
+        self.prefiltered = false;
+        for slot in ended {
             self.close(slot);
         }
         self.buffer_open_records();
@@ -576,7 +592,8 @@ impl<'a> MultilineBatch<'a> {
     #[inline(always)]
     fn emit(&mut self, from: u32, row: Row, extra: ExtraFields, dropped_levels: Levels) {
         self.batch.counts.with_level += u64::from(row.level.is_some());
-        if dropped_levels.has(row.level) {
+        // A reader is told about the records without a level that may be errors.
+        if dropped_levels.has(row.level) && (row.level.is_some() || !self.parse.serves_reader) {
             return self.discard(from, row);
         }
         let at = self.batch.rows.len();

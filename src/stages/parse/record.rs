@@ -12,6 +12,7 @@ use std::sync::Arc;
 use fearless_simd::Simd;
 use memchr::memchr;
 
+use super::continuation::FirstLine;
 use super::continuation::{ContinuationState, RecordClass};
 use super::formats;
 use super::formats::{FieldValue, LineTime, ParsedLine, logfmt};
@@ -224,7 +225,9 @@ impl RecordParser {
             }
         }
         let text = batch.text.stored(span);
-        if !self.read_header(cx.format, text) {
+        let is_parsed = self.read_header(cx.format, text)
+            || matches!(cx.format, ParseFormat::Auto) && logfmt::parse_pairs(text, &mut self.parsed);
+        if !is_parsed {
             return ExtraFields::default();
         }
         let message = span.slice(self.parsed.message.start, self.parsed.message.end);
@@ -579,12 +582,14 @@ fn to_cell(text: &mut Text, line: Span, value: &FieldValue) -> Cell {
 }
 
 /// Analyses a record's first line for the multiline rules: header, level and failure keywords.
-pub fn analyse_first_line(line: &[u8], parsed: &mut ParsedLine) -> super::continuation::FirstLine {
+pub fn analyse_first_line(line: &[u8], parsed: &mut ParsedLine) -> FirstLine {
     parsed.clear();
     let line = line_prefix::strip(line);
     if logfmt::parse_line(line, false, parsed) || formats::parse_line(line, parsed) {
         let message = line.get(parsed.message.clone()).unwrap_or(b"");
-        return super::continuation::FirstLine::new(true, parsed.level, message);
+        // RabbitMQ's messages start with an Erlang process.
+        let owns_log = parsed.format == "couchbase" || parsed.time.is_some() && message.starts_with(b"<0.");
+        return FirstLine { owns_log, ..FirstLine::new(true, parsed.level, message) };
     }
-    super::continuation::FirstLine::new(false, None, line_shape::trim_end(line))
+    FirstLine::new(false, None, line_shape::trim_end(line))
 }

@@ -7,7 +7,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::custom_pattern::PatternRule;
+use crate::config::toggle::Toggle;
 use crate::config::units::Size;
+use crate::event::envelope::EnvelopeFields;
 
 /// Joins the lines of a record (stack traces, wrapped and indented lines, PEM keys) and extracts its time, level,
 /// logger, message and fields. Write a format name (`parse: auto`) or a map, for example
@@ -59,6 +61,9 @@ pub struct ParseOptions {
     pub multiline: Option<Multiline>,
     /// With a map in `multiline`: a line that matches this regular expression is appended to the record and ends it.
     pub flush_pattern: Option<String>,
+    /// Find the log line inside each record of a shipper or a log service, and parse it too. A map names the fields
+    /// `message`, `time`, `level` and `server` instead of finding them by their content. Default: `false`.
+    pub unwrap: Option<Toggle<EnvelopeFields>>,
 }
 
 /// Order of the parts of a date.

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::continuation::{ContinuationState, SavedContinuation};
+use super::unwrap::UnwrapState;
 use crate::event::time_resolution::ZoneState;
 use crate::event::{EventKey, FileOffset, Nanos, Origin, OutputStream, SharedOrigin, StageState, escape};
 
@@ -120,6 +121,8 @@ pub struct ParseState {
     pub slots: Vec<StreamState>,
     /// Number of batches seen.
     pub batches: u64,
+    /// Where the records have their lines.
+    pub unwrap: UnwrapState,
 }
 
 impl ParseState {
@@ -180,7 +183,7 @@ impl StageState for ParseState {
         for slot in saved.slots.into_iter().take(MAX_SLOTS) {
             slots.push(slot.into_state()?);
         }
-        Ok(ParseState { slots, batches: saved.batches })
+        Ok(ParseState { slots, batches: saved.batches, unwrap: UnwrapState::default() })
     }
 }
 

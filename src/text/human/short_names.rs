@@ -238,7 +238,7 @@ fn end_of(text: &str, columns: usize) -> &str {
 /// The last `parts` components of a path, without format and compression extensions.
 fn tail_of(path: &str, parts: usize) -> String {
     let mut path = path.trim_end_matches('/');
-    for suffix in [".gz", ".zst", ".log", ".txt", ".json", ".ndjson", ".jsonl"] {
+    for suffix in [".gz", ".zst", ".xz", ".bz2", ".log", ".txt", ".json", ".ndjson", ".jsonl"] {
         path = path.strip_suffix(suffix).filter(|shorter| !shorter.is_empty()).unwrap_or(path);
     }
     let starts = path.rmatch_indices('/').map(|(at, _)| at + 1);

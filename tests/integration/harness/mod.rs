@@ -2,6 +2,7 @@
 //! conditions without depending on timing.
 
 pub mod calls;
+pub mod choices;
 pub mod containers;
 pub mod export;
 pub mod forwarder;

@@ -1,4 +1,4 @@
-//! Encoding detection, and decoders for gzip, zstd and UTF-16.
+//! Encoding detection, and decoders for gzip, zstd, xz, bzip2 and UTF-16.
 //!
 //! * The encoding is detected from the first bytes, never from a file name.
 //! * A growing input returns `WouldBlock` at its current end. Every decoder here then keeps its state and resumes when
@@ -6,12 +6,18 @@
 
 use std::io::{self, BufRead, BufReader, Read};
 
+use bzip2::bufread::BzDecoder;
 use flate2::bufread::GzDecoder;
+use liblzma::stream::{Action, Status, Stream};
 
 use super::super::json_array::{is_array, may_be_array};
 
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
+const XZ: &[u8] = b"\xfd7zXZ\0";
+
+/// The memory that an xz stream may ask for. `xz -9` needs a quarter of it.
+const MAX_XZ_MEMORY: u64 = 256 << 20;
 
 /// Byte order marks of UTF-16.
 const BOM_LE: &[u8] = &[0xff, 0xfe];
@@ -32,6 +38,10 @@ pub(super) enum TextEncoding {
     Gzip,
     /// One or more zstd frames.
     Zstd,
+    /// One or more xz streams.
+    Xz,
+    /// One or more bzip2 streams.
+    Bzip2,
     /// UTF-16, little endian.
     LittleEndian,
     /// UTF-16, big endian.
@@ -55,11 +65,15 @@ impl FileFormat {
         let magics = [
             (GZIP, TextEncoding::Gzip),
             (ZSTD, TextEncoding::Zstd),
+            (XZ, TextEncoding::Xz),
             (BOM_LE, TextEncoding::LittleEndian),
             (BOM_BE, TextEncoding::BigEndian),
         ];
         if let Some((_, encoding)) = magics.iter().find(|(mark, _)| head.starts_with(mark)) {
             return FileFormat::Encoded(*encoding);
+        }
+        if let Some(format) = detect_bzip2(head) {
+            return format;
         }
         let unmarked = detect_utf16_without_bom(head);
         if unmarked != FileFormat::Plain {
@@ -75,6 +89,17 @@ impl FileFormat {
             FileFormat::Plain
         }
     }
+}
+
+/// The signature of bzip2 is text, so the mark of its first block or of its end must follow. `None` for other bytes.
+fn detect_bzip2(head: &[u8]) -> Option<FileFormat> {
+    let fits = |mark: &&[u8; 10]| {
+        head.iter()
+            .zip(*mark)
+            .all(|(byte, wanted)| byte == wanted || *wanted == b'?' && byte.is_ascii_digit())
+    };
+    let mark = [b"BZh?1AY&SY", b"BZh?\x17rE8P\x90"].into_iter().find(fits)?;
+    Some(if head.len() < mark.len() { FileFormat::Unknown } else { FileFormat::Encoded(TextEncoding::Bzip2) })
 }
 
 /// Detects UTF-16 without a byte order mark if the first two characters are ASCII: no other text starts with
@@ -102,6 +127,8 @@ pub(super) enum Decompressor<R: Read> {
     Plain(R),
     Gzip(Box<CompressedMembers<GzDecoder<BufReader<R>>, R>>),
     Zstd(CompressedMembers<zstd::Decoder<'static, BufReader<R>>, R>),
+    Xz(Box<CompressedMembers<XzMember<R>, R>>),
+    Bzip2(CompressedMembers<BzDecoder<BufReader<R>>, R>),
     Utf16(Utf16<R>),
 }
 
@@ -112,17 +139,21 @@ impl<R: Read> Decompressor<R> {
             TextEncoding::Array => Decompressor::Plain(raw),
             TextEncoding::Gzip => Decompressor::Gzip(Box::new(CompressedMembers::Between(buffered(raw)))),
             TextEncoding::Zstd => Decompressor::Zstd(CompressedMembers::Between(buffered(raw))),
+            TextEncoding::Xz => Decompressor::Xz(Box::new(CompressedMembers::Between(buffered(raw)))),
+            TextEncoding::Bzip2 => Decompressor::Bzip2(CompressedMembers::Between(buffered(raw))),
             TextEncoding::LittleEndian => Decompressor::Utf16(Utf16::new(raw, false)),
             TextEncoding::BigEndian => Decompressor::Utf16(Utf16::new(raw, true)),
         }
     }
 
-    /// Whether the input could validly end here, outside a gzip member or zstd frame.
+    /// Whether the input could validly end here, outside a compressed member.
     pub(super) fn is_complete(&self) -> bool {
         match self {
             Decompressor::Plain(_) | Decompressor::Utf16(_) => true,
             Decompressor::Gzip(members) => matches!(**members, CompressedMembers::Between(_)),
             Decompressor::Zstd(members) => matches!(members, CompressedMembers::Between(_)),
+            Decompressor::Xz(members) => matches!(**members, CompressedMembers::Between(_)),
+            Decompressor::Bzip2(members) => matches!(members, CompressedMembers::Between(_)),
         }
     }
 
@@ -133,6 +164,8 @@ impl<R: Read> Decompressor<R> {
             Decompressor::Utf16(text) => Some(&text.raw),
             Decompressor::Gzip(members) => members.raw(),
             Decompressor::Zstd(members) => members.raw(),
+            Decompressor::Xz(members) => members.raw(),
+            Decompressor::Bzip2(members) => members.raw(),
         }
     }
 
@@ -145,7 +178,9 @@ impl<R: Read> Decompressor<R> {
                 let partial_len = std::mem::take(&mut text.units).len() as u64;
                 Some((&mut text.raw, 2 * characters + partial_len))
             }
-            Decompressor::Gzip(_) | Decompressor::Zstd(_) => None,
+            Decompressor::Gzip(_) | Decompressor::Zstd(_) | Decompressor::Xz(_) | Decompressor::Bzip2(_) => {
+                None
+            }
         }
     }
 }
@@ -156,12 +191,14 @@ impl<R: Read> Read for Decompressor<R> {
             Decompressor::Plain(raw) => raw.read(buf),
             Decompressor::Gzip(members) => members.read(buf),
             Decompressor::Zstd(members) => members.read(buf),
+            Decompressor::Xz(members) => members.read(buf),
+            Decompressor::Bzip2(members) => members.read(buf),
             Decompressor::Utf16(text) => text.read(buf),
         }
     }
 }
 
-/// A decoder of one gzip member or zstd frame.
+/// A decoder of one gzip member, zstd frame, or stream of xz or bzip2.
 pub(super) trait CompressedMember<R>: Read + Sized {
     fn begin(raw: BufReader<R>) -> Result<Self, (BufReader<R>, io::Error)>;
     fn get(&self) -> &R;
@@ -192,7 +229,69 @@ impl<R: Read> CompressedMember<R> for zstd::Decoder<'static, BufReader<R>> {
     }
 }
 
-/// A sequence of gzip members or zstd frames. No decoder is allocated between two members.
+impl<R: Read> CompressedMember<R> for BzDecoder<BufReader<R>> {
+    fn begin(raw: BufReader<R>) -> Result<Self, (BufReader<R>, io::Error)> {
+        Ok(BzDecoder::new(raw))
+    }
+    fn get(&self) -> &R {
+        self.get_ref().get_ref()
+    }
+    fn end(self) -> BufReader<R> {
+        self.into_inner()
+    }
+}
+
+/// One xz stream. The library's reader asks for more input after the end, which a growing file does not have.
+pub(super) struct XzMember<R> {
+    raw: BufReader<R>,
+    stream: Stream,
+    has_ended: bool,
+}
+
+impl<R: Read> CompressedMember<R> for XzMember<R> {
+    fn begin(raw: BufReader<R>) -> Result<Self, (BufReader<R>, io::Error)> {
+        match Stream::new_stream_decoder(MAX_XZ_MEMORY, 0) {
+            Ok(stream) => Ok(XzMember { raw, stream, has_ended: false }),
+            Err(error) => Err((raw, error.into())),
+        }
+    }
+    fn get(&self) -> &R {
+        self.raw.get_ref()
+    }
+    fn end(self) -> BufReader<R> {
+        self.raw
+    }
+}
+
+impl<R: Read> Read for XzMember<R> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        // The decoder may still hold text while no input is left.
+        let mut input: &[u8] = self.raw.buffer();
+        while !self.has_ended {
+            let (read_before, written_before) = (self.stream.total_in(), self.stream.total_out());
+            let status = self.stream.process(input, buf, Action::Run);
+            let written = (self.stream.total_out() - written_before) as usize;
+            self.raw.consume((self.stream.total_in() - read_before) as usize);
+            match status {
+                Ok(status) => self.has_ended = status == Status::StreamEnd,
+                // The next call repeats the error.
+                Err(_) if written > 0 => {}
+                Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
+            }
+            if written > 0 || self.has_ended {
+                return Ok(written);
+            }
+
+            input = self.raw.fill_buf()?;
+            if input.is_empty() {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        Ok(0)
+    }
+}
+
+/// A sequence of compressed members. No decoder is allocated between two members.
 pub(super) enum CompressedMembers<D, R> {
     Between(BufReader<R>),
     Inside(D),

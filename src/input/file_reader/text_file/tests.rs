@@ -174,11 +174,19 @@ fn text_before_the_offset_can_be_reread() {
     assert_eq!(reader.body.head(5000).unwrap(), &text.as_bytes()[..5000]);
 }
 
+fn bzip2(text: &[u8]) -> Vec<u8> {
+    let mut packed = Vec::new();
+    std::io::copy(&mut bzip2::read::BzEncoder::new(text, bzip2::Compression::fast()), &mut packed).unwrap();
+    packed
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Kind {
     Plain,
     Gzip,
     Zstd,
+    Xz,
+    Bzip2,
     Utf16 { big: bool, mark: bool },
     Array,
 }
@@ -193,7 +201,7 @@ proptest! {
         members in 1..4usize,
         limit in 1..3000usize,
         kind in prop_oneof![
-            Just(Kind::Plain), Just(Kind::Gzip), Just(Kind::Zstd), Just(Kind::Array),
+            Just(Kind::Plain), Just(Kind::Gzip), Just(Kind::Zstd), Just(Kind::Xz), Just(Kind::Bzip2), Just(Kind::Array),
             (any::<bool>(), any::<bool>()).prop_map(|(big, mark)| Kind::Utf16 { big, mark }),
         ],
     ) {
@@ -207,6 +215,8 @@ proptest! {
             Kind::Plain => text.clone().into_bytes(),
             Kind::Gzip => parts.into_iter().flat_map(gzip).collect(),
             Kind::Zstd => parts.into_iter().flat_map(|part| zstd::encode_all(part, 1).unwrap()).collect(),
+            Kind::Xz => parts.into_iter().flat_map(|part| liblzma::encode_all(part, 0).unwrap()).collect(),
+            Kind::Bzip2 => parts.into_iter().flat_map(bzip2).collect(),
             Kind::Utf16 { big, mark } => utf16(&format!("{}{text}", if mark { "\u{feff}" } else { "" }), big),
             Kind::Array => format!("[{}]", lines.join(",\n ")).into_bytes(),
         };

@@ -32,6 +32,9 @@ pub struct FirstLine {
     /// The message reports the end of a process, in the words of Elixir's logger.
     #[serde(default)]
     pub terminated: bool,
+    /// The header is that of a program whose log has no lines without one.
+    #[serde(default)]
+    pub owns_log: bool,
 }
 
 impl FirstLine {
@@ -48,6 +51,7 @@ impl FirstLine {
                 && (is_exception(message) || message.starts_with(b"Error: ") || message.starts_with(b"PHP ")),
             validation: mentions_validation_error(message),
             terminated: message.ends_with(b" terminating") || message.ends_with(b" terminated"),
+            owns_log: false,
             announces: message.trim_ascii_end().ends_with(b":"),
         }
     }

@@ -4,6 +4,8 @@
 
 use memchr::memmem;
 
+use super::super::formats;
+use super::super::line_shape::is_tool_line;
 use super::super::line_shape::{is_goroutine, is_python_warning, starts_box, trim_end};
 use crate::event::Level;
 
@@ -25,6 +27,30 @@ pub(super) fn is_pair(line: &[u8]) -> bool {
 /// Whether the line starts a new record regardless of context.
 pub(super) fn starts_record(line: &[u8]) -> bool {
     starts_traceback(line) || line.starts_with(b"panic: ") || starts_box(line) || is_python_warning(line)
+}
+
+/// Whether a line's label says that it explains the line before: `Reason: …`, `Further details: …`.
+pub(super) fn gives_detail(line: &[u8]) -> bool {
+    let Some(colon) = line.iter().take(24).position(|byte| *byte == b':') else { return false };
+    let word = line[..colon].rsplit(|byte| *byte == b' ').next().unwrap_or_default();
+    ["detail", "details", "reason", "cause"].iter().any(|label| word.eq_ignore_ascii_case(label.as_bytes()))
+}
+
+/// A report of the JVM's garbage collector, with the time and the uptime: `2026-01-27T16:47:30.123+0000: 9.344: [GC`.
+pub(super) fn is_gc_report(line: &[u8]) -> bool {
+    let Some([b':', b' ', rest @ ..]) = line.get("2026-01-27T16:47:30.123+0000".len()..) else {
+        return false;
+    };
+    let uptime = rest.iter().take_while(|byte| byte.is_ascii_digit() || **byte == b'.').count();
+    uptime > 0 && rest[uptime..].starts_with(b": [")
+}
+
+/// Whether a line is no JSON, no tool's line, and has no time at its start or in a header.
+pub(super) fn lacks_time(line: &[u8]) -> bool {
+    let mut parsed = formats::ParsedLine::default();
+    let has_time = formats::parse_time_prefix(line).is_some()
+        || formats::parse_line(line, &mut parsed) && parsed.time.is_some();
+    !has_time && !line.starts_with(b"{\"") && !is_tool_line(line)
 }
 
 /// Also matches a traceback in a Rich box.

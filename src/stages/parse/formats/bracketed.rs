@@ -4,7 +4,7 @@ use super::bracket_groups::{self, parse_level};
 use super::message::{KeyValuePolicy, finish, trimmed};
 use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at};
 use super::time_first::{self, after_level};
-use super::{LineTime, access, go, node, rust, single_programs};
+use super::{LineTime, access, go, level_first, node, rust, single_programs};
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Level, Nanos};
 use crate::lexer::timestamp::{self, ParsedTime, TimeFormat};
@@ -20,7 +20,7 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
         }
         return rust::env_logger(f, &stamp);
     }
-    if tornado(f) {
+    if tornado(f) || level_first::redis(f) || single_programs::couchbase(f) || single_programs::uwsgi(f) {
         return true;
     }
     if let Some((stamp, end)) = timestamp::separate_brackets(f.line) {

@@ -134,7 +134,7 @@ pub(super) fn klog(f: &mut LineScanner) -> bool {
     let Some(level) = klog_level(f.line[0]) else { return false };
     let Some((time, end)) = timestamp::month_day(f.line, 1) else { return false };
     let at = f.skip(end);
-    let digits = timestamp::count_digits(f.line, at, 9);
+    let digits = timestamp::count_digits(f.line, at, 18);
     let location_at = f.skip(at + digits);
     let Some(close) = f.find(location_at, b']', 200) else { return false };
     if digits == 0 || code_location(f.line, location_at..close).is_none() {

@@ -164,17 +164,18 @@ fn winston(f: &mut LineScanner, at: usize) -> bool {
     trailing_json::finish(f, "winston", at, KeyValuePolicy::Strip)
 }
 
-/// Redis: `1:M 22 Nov 2026 19:46:55.123 * Ready to accept connections`.
+/// Redis: `1:M 22 Nov 2026 19:46:55.123 * Ready to accept connections`. The process may be in brackets.
 pub(super) fn redis(f: &mut LineScanner) -> bool {
-    let digits = timestamp::count_digits(f.line, 0, 10);
-    if f.at(digits) != Some(b':')
-        || !matches!(f.at(digits + 1), Some(b'M' | b'S' | b'C' | b'X'))
-        || f.at(digits + 2) != Some(b' ')
+    let start = usize::from(f.at(0) == Some(b'['));
+    let pid = start..start + timestamp::count_digits(f.line, start, 10);
+    let end = pid.end + 2 + start;
+    if f.at(pid.end) != Some(b':')
+        || !matches!(f.at(pid.end + 1), Some(b'M' | b'S' | b'C' | b'X'))
+        || f.at(end) != Some(b' ')
     {
         return false;
     }
-    let Some(stamp) =
-        timestamp::parse_at(f.line, digits + 3).filter(|stamp| stamp.format == TimeFormat::Month)
+    let Some(stamp) = timestamp::parse_at(f.line, end + 1).filter(|stamp| stamp.format == TimeFormat::Month)
     else {
         return false;
     };
@@ -190,7 +191,7 @@ pub(super) fn redis(f: &mut LineScanner) -> bool {
     f.set_time(stamp);
     f.out.level = Some(level);
     f.out.level_text = stamp.end + 1..stamp.end + 2;
-    f.add_number("process.pid", 0..digits);
+    f.add_number("process.pid", pid);
     f.done("redis", stamp.end + 3)
 }
 

@@ -91,6 +91,12 @@ pub fn parse_line(line: &[u8], forced: bool, out: &mut ParsedLine) -> bool {
     true
 }
 
+/// Parses a line of two or more pairs and nothing else, whatever their keys.
+pub fn parse_pairs(line: &[u8], out: &mut ParsedLine) -> bool {
+    let is_pair = |(key, _): &(Range<usize>, FieldValue)| line.get(key.end) == Some(&b'=');
+    parse_line(line, true, out) && out.fields.len() >= 2 && out.fields.iter().all(is_pair)
+}
+
 /// Removes and returns `event`, structlog's message field.
 fn take_event(line: &[u8], out: &mut ParsedLine) -> Option<Range<usize>> {
     let at = out.fields.iter().position(|(key, _)| &line[key.clone()] == b"event")?;

@@ -1,4 +1,4 @@
-//! Program-specific headers that follow the timestamp.
+//! The headers of single programs.
 
 use std::ops::Range;
 
@@ -6,6 +6,7 @@ use super::go;
 use super::message::{KeyValuePolicy, finish};
 use super::scanner::{LineScanner, code_location, level_at};
 use crate::event::Level;
+use crate::lexer::timestamp;
 
 /// AWS Lambda's runtime for Node: `TIME\tREQUEST\tLEVEL\ttext`.
 pub(super) fn lambda(f: &mut LineScanner, at: usize) -> bool {
@@ -83,4 +84,50 @@ pub(super) fn postgres(f: &mut LineScanner, at: usize) -> bool {
     let Some(level) = Level::parse(word).or((word == b"LOG").then_some(Level::Info)) else { return false };
     (f.out.level, f.out.level_text) = (Some(level), start..end);
     finish(f, "timestamp", at, KeyValuePolicy::Keep)
+}
+
+/// MongoDB before 4.4: `TIME I NETWORK  [listener] text`.
+pub(super) fn mongodb(f: &mut LineScanner, at: usize) -> bool {
+    let Some(level) = f.at(at).and_then(go::klog_level).filter(|_| f.at(at + 1) == Some(b' ')) else {
+        return false;
+    };
+    let start = f.skip(at + 1);
+    let component = start..f.word_end(start);
+    let message = f.skip(component.end);
+    if !f.line[component.clone()].iter().all(|c| c.is_ascii_uppercase() || b"_-".contains(c))
+        || f.at(message) != Some(b'[')
+    {
+        return false;
+    }
+
+    (f.out.level, f.out.level_text) = (Some(level), at..at + 1);
+    f.set_logger(component);
+    finish(f, "mongodb", message, KeyValuePolicy::Keep)
+}
+
+/// Couchbase and other users of Erlang's `ale`: `[ns_server:error,TIME,node:process]text`.
+pub(super) fn couchbase(f: &mut LineScanner) -> bool {
+    let colon = 1 + f.line[1..].iter().take_while(|c| c.is_ascii_lowercase() || **c == b'_').count();
+    if f.at(colon) != Some(b':') {
+        return false;
+    }
+    let Some(word) = level_at(f.line, colon + 1).filter(|word| f.at(word.end) == Some(b',')) else {
+        return false;
+    };
+    let Some(stamp) = timestamp::parse_at(f.line, word.end + 1) else { return false };
+    let Some(close) = f.find(stamp.end, b']', 200) else { return false };
+
+    f.set_time(stamp);
+    f.set_level(colon + 1, word);
+    f.set_logger(1..colon);
+    finish(f, "couchbase", close + 1, KeyValuePolicy::Keep)
+}
+
+/// uWSGI's requests: `[pid: 7|app: 0|req: 1/1] 10.0.0.1 () {38 vars in 696 bytes} [TIME] GET / => …`. The prefix stays in
+/// the message.
+pub(super) fn uwsgi(f: &mut LineScanner) -> bool {
+    let group = f.starts(0, b"[pid: ").then(|| f.find_text(0, b"} [", 300)).flatten();
+    let Some(stamp) = group.and_then(|at| timestamp::parse_at(f.line, at + 3)) else { return false };
+    f.set_time(stamp);
+    f.done("uwsgi", 0)
 }

@@ -181,7 +181,9 @@ fn header_parts(f: &mut LineScanner, start: usize, stamp: ParsedTime) -> bool {
     if node::debug(f, start, &stamp) || stamp.t_separator && syslog::rsyslog(f, start) {
         return true;
     }
-    single_programs::postgres(f, start) || finish(f, "timestamp", start, KeyValuePolicy::Keep)
+    single_programs::postgres(f, start)
+        || single_programs::mongodb(f, start)
+        || finish(f, "timestamp", start, KeyValuePolicy::Keep)
 }
 
 /// Returns the end of an arbitrary thread name followed by a level and a logger: `worker INFO my.app: text`.

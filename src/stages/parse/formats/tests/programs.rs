@@ -87,3 +87,21 @@ fn parses_program_specific_lines() {
         ("INFO http://localhost:8080", "leveled - INFO [] http://localhost:8080"),
     ]);
 }
+
+#[test]
+fn headers_of_single_programs_give_their_time_and_level() {
+    use crate::event::Level;
+
+    for (line, level) in [
+        ("E0127 16:47:30.000001 1952452992 a.cc:25] x", Some(Level::Error)),
+        ("[1:M] 27 Jan 2026 16:47:30.123 # x", Some(Level::Warn)),
+        ("2026-01-27T16:47:30.123+0000 E STORAGE  [conn1] x", Some(Level::Error)),
+        ("2026-01-27T16:47:30.123+0000 E is a letter [a]", None),
+        ("[stats:warn,2026-01-27T16:47:30.123Z,n@a:b]x", Some(Level::Warn)),
+        ("[pid: 7|app: 0|req: 1/1] ::1 () {3 vars in 9 bytes} [Tue Jan 27 16:47:30 2026] GET / => x", None),
+    ] {
+        let mut parsed = super::ParsedLine::default();
+        assert!(super::parse_line(line.as_bytes(), &mut parsed) && parsed.time.is_some(), "{line}");
+        assert_eq!(parsed.level, level, "{line}");
+    }
+}

@@ -1,0 +1,138 @@
+//! Finds the records whose level, time or duration was there, but not understood.
+
+use std::sync::LazyLock;
+
+use regex::bytes::Regex;
+
+use crate::event::{Batch, Cell, Field, Level, NO_TIME, RowFlags, Value};
+use crate::stages::extract::duration::unit_of_key;
+use crate::stages::fields::key_aliases::{KeyRole, role};
+use crate::wording::count;
+
+/// An error's level in capitals, as the value of a level's key, or as a cell; and the start of a traceback.
+static ERROR_MARK: LazyLock<Regex> = LazyLock::new(|| {
+    let marks = [
+        r"\b(?:ERROR|FATAL|CRITICAL|SEVERE|PANIC)\b",
+        r#"(?i:(?:level|severity|lvl)\w*[\\"']*\s?[=:]\s?[\\"']*(?:err|fatal|crit))"#,
+        r#"[,;|\t\[<]"?(?i:error|fatal|critical)"?[,;|\t\]>]"#,
+        r"Traceback \(most recent",
+    ];
+    Regex::new(&format!("(?-u){}", marks.join("|"))).expect("the marks are valid")
+});
+
+/// A reason to distrust what a record seems to say.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Doubt {
+    /// It has no level, but the mark of an error.
+    UnmarkedError,
+    UnusableLevel,
+    UnusableTime,
+    UnusableDuration,
+}
+
+impl Doubt {
+    pub(super) const ALL: [Doubt; 4] =
+        [Doubt::UnmarkedError, Doubt::UnusableLevel, Doubt::UnusableTime, Doubt::UnusableDuration];
+
+    /// The field that may be wrong.
+    pub(super) fn field(self) -> Field {
+        match self {
+            Doubt::UnmarkedError | Doubt::UnusableLevel => Field::LEVEL,
+            Doubt::UnusableTime => Field::TIMESTAMP,
+            Doubt::UnusableDuration => Field::TOOL_DURATION,
+        }
+    }
+
+    /// The levels that the record may have.
+    pub(super) fn possible_levels(self) -> &'static [Level] {
+        match self {
+            Doubt::UnmarkedError => &[Level::Error, Level::Fatal],
+            Doubt::UnusableLevel => &Level::ALL,
+            Doubt::UnusableTime | Doubt::UnusableDuration => &[],
+        }
+    }
+
+    /// Whether it applies to a row. A row has at most one doubt about its level.
+    pub(super) fn applies(self, batch: &Batch, at: usize) -> bool {
+        let row = &batch.rows[at];
+        let has = |field| batch.assigned_value(at, field) != Value::Missing;
+        match self {
+            Doubt::UnmarkedError => {
+                // A call's result is read from its message, whatever words that has.
+                row.level.is_none()
+                    && has_error_mark(batch.text.stored(row.raw))
+                    && !has(Field::TOOL_NAME)
+                    && !has(Field::TOOL_ERROR)
+                    && !is_protocol_message(batch.text.stored(row.raw))
+                    && !has_stated(batch, at, is_level)
+            }
+            Doubt::UnusableLevel => row.level.is_none() && has_stated(batch, at, is_level),
+            Doubt::UnusableTime => {
+                row.timestamp == NO_TIME
+                    && has_stated(batch, at, |key| matches!(role(key), Some(KeyRole::Time(_))))
+            }
+            Doubt::UnusableDuration => {
+                row.fields_len > 0
+                    && has(Field::TOOL_NAME)
+                    && !has(Field::TOOL_DURATION)
+                    && has_stated(batch, at, |key| unit_of_key(key).is_some())
+            }
+        }
+    }
+
+    /// Says what a log's `records` have, and what helps.
+    pub(super) fn describe(self, log: &str, records: u64, example: &str) -> String {
+        let records = count(records, "record");
+        let (problem, remedy) = match self {
+            Doubt::UnmarkedError => (
+                format!("{records} without a level may be errors"),
+                "--level-field or --message-field names their place, and --filter finds them as text",
+            ),
+            Doubt::UnusableLevel => {
+                (format!("the level of {records} was not understood"), "--level-field names another field")
+            }
+            Doubt::UnusableTime => {
+                (format!("the time of {records} was not understood"), "--time-field names another field")
+            }
+            Doubt::UnusableDuration => (
+                format!("the duration of {records} was not understood"),
+                "`mcpp doctor` shows the known forms",
+            ),
+        };
+        format!("{log}: {problem}; {remedy}. One is: {example}")
+    }
+}
+
+/// The status of a request is no level.
+fn has_error_mark(text: &[u8]) -> bool {
+    ERROR_MARK.find_iter(text).any(|mark| !text[..mark.start()].ends_with(b"tatus: "))
+}
+
+/// Whether a key names a level. A `priority` may be the application's own.
+fn is_level(key: &[u8]) -> bool {
+    let starts = |word: &[u8]| key.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
+    matches!(role(key), Some(KeyRole::Level(0..3)))
+        || starts(b"severity")
+        || starts(b"loglevel")
+        || starts(b"log_level")
+}
+
+fn is_protocol_message(text: &[u8]) -> bool {
+    memchr::memmem::find(text, b"jsonrpc").is_some()
+}
+
+/// Whether a row has a field with such a key, whose value is no way of saying "none". mcpp's own export has no doubts.
+fn has_stated(batch: &Batch, at: usize, is_wanted: impl Fn(&[u8]) -> bool) -> bool {
+    let row = &batch.rows[at];
+    let is_stated = |value: Cell| match value {
+        Cell::Text(span) | Cell::Json(span) => {
+            !matches!(batch.text.stored(span).trim_ascii(), b"" | b"-" | b"DEFAULT" | b"null")
+        }
+        value => value != Cell::Missing,
+    };
+    !row.flags.has(RowFlags::EXTRACTED)
+        && batch
+            .record_fields(row)
+            .iter()
+            .any(|field| is_wanted(batch.text.stored(field.key)) && is_stated(field.value))
+}

@@ -1,0 +1,206 @@
+//! Builds the layout of a table or a document that the catalog does not list, from a sample of its records.
+
+use std::borrow::Cow;
+
+use serde_json::Value;
+
+use super::entry::flatten;
+use super::layouts::{CATALOG, Fields, Layout, Part, get};
+use super::pieces::Piece;
+use super::{Export, ExportOptions, is_own_record, tables};
+use crate::event::envelope::EnvelopeFields;
+use crate::lexer::json_nesting::{ByteRole, Nesting};
+use crate::lexer::timestamp::parse_time_prefix;
+
+const SAMPLE_RECORDS: usize = 200;
+
+/// The most lists of a document that are tried.
+const MAX_LISTS: usize = 8;
+
+/// The most elements of a record that is a list.
+const MAX_COLUMNS: usize = 64;
+
+/// The first records of an export.
+struct Sample {
+    records: Vec<Fields>,
+    /// The lines and documents that are none.
+    others: usize,
+}
+
+impl Sample {
+    fn take(export: &Export, mut head: &[u8]) -> Sample {
+        let mut sample = Sample { records: Vec::new(), others: 0 };
+        drop(export.read(&mut head, &mut |piece| {
+            match piece {
+                Piece::Record(mut fields) => {
+                    flatten(&mut fields, &export.layout);
+                    sample.records.push(fields);
+                }
+                Piece::Stray(_) | Piece::Damaged => sample.others += 1,
+                Piece::Summary(_) => {}
+            }
+            if sample.records.len() < SAMPLE_RECORDS { Ok(()) } else { Err(std::io::ErrorKind::Other.into()) }
+        }));
+        sample
+    }
+
+    /// Whether nearly everything is a record. The head may end within one.
+    fn is_regular(&self) -> bool {
+        // A log whose lines have a prefix has no header, but repeats the first cell.
+        let repeats_header = |record: &Fields| {
+            record.iter().any(|(name, value)| {
+                value.as_str().is_some_and(|cell| cell.trim().eq_ignore_ascii_case(name))
+            })
+        };
+        !self.records.is_empty()
+            && self.others <= 1 + self.records.len() / 10
+            && 10 * self.records.iter().filter(|record| repeats_header(record)).count() <= self.records.len()
+    }
+
+    fn has(&self, layout: &Layout, part: Part) -> bool {
+        self.records.iter().any(|record| layout.names(part).any(|name| get(record, name).is_some()))
+    }
+
+    fn find_fields(&self, options: &ExportOptions) -> EnvelopeFields {
+        let texts =
+            Vec::from_iter(self.records.iter().map(|record| Value::Object(record.clone()).to_string()));
+        let texts = Vec::from_iter(texts.iter().map(String::as_bytes));
+        options.find_fields.map(|find| find(&texts)).unwrap_or_default()
+    }
+}
+
+/// Adds the user's names to a listed layout, and for each part that the records lack, the field that has its content.
+pub(super) fn complete(mut export: Export, head: &[u8], options: &ExportOptions) -> Export {
+    let sample = Sample::take(&export, head);
+    let lacks = |part| !sample.has(&export.layout, part);
+    let mut found = EnvelopeFields::default();
+    if lacks(Part::Line) || lacks(Part::Time) || lacks(Part::Level) && export.layout.table {
+        found = sample.find_fields(options);
+        found.line.take_if(|_| !lacks(Part::Line));
+        found.time.take_if(|_| !lacks(Part::Time));
+        found.level.take_if(|_| !lacks(Part::Level));
+    }
+
+    for names in [&found, &options.named] {
+        if *names != EnvelopeFields::default() {
+            export.layout.to_mut().prefer(names);
+        }
+    }
+    export
+}
+
+/// Finds a table or a list of records that has log lines, or times and messages.
+pub(super) fn detect(head: &[u8], options: &ExportOptions) -> Option<Export> {
+    let candidates = if head.trim_ascii_start().starts_with(b"{") { documents(head) } else { tables(head) };
+    let mut logs = Vec::new();
+    for mut export in candidates {
+        let sample = Sample::take(&export, head);
+        if !sample.is_regular() {
+            continue;
+        }
+
+        let found = sample.find_fields(options);
+        let has_line = found.line.is_some() || options.named.line.is_some();
+        let layout = export.layout.to_mut();
+        layout.prefer(&found);
+        layout.prefer(&options.named);
+        let has_time = sample.has(layout, Part::Time);
+        let is_log = match layout.table {
+            true => {
+                has_time && (has_line || sample.has(layout, Part::Line) || sample.has(layout, Part::Level))
+                    || has_line && sample.records.len() > 1
+            }
+            false => has_line || has_time && sample.has(layout, Part::Line),
+        };
+        logs.extend(is_log.then_some((sample.records.len(), export)));
+    }
+    logs.into_iter().rev().max_by_key(|(records, _)| *records).map(|(_, export)| export)
+}
+
+fn tables(head: &[u8]) -> Vec<Export> {
+    let is_name = |name: &String| {
+        name.len() <= 64 && !name.starts_with(|c: char| c.is_ascii_digit()) && !name.contains([':', '=', '{'])
+    };
+    let to_export = |(header, names): (tables::Header, Fields)| {
+        // The comma in `03:00:00,123` is no separator.
+        let row = header.first_row(head);
+        let splits_time = parse_time_prefix(row).is_some_and(|(_, end)| header.is_separator_in(&row[..end]));
+        (names.len() > 1 && names.keys().all(is_name) && !splits_time).then(|| {
+            let mut layout = Layout::named("a table");
+            layout.table = true;
+            Export { layout: Cow::Owned(layout), header: Some(header) }
+        })
+    };
+    tables::headers(head).into_iter().filter_map(to_export).collect()
+}
+
+fn documents(head: &[u8]) -> Vec<Export> {
+    let to_export = |list: RecordList| {
+        let mut layout = Layout::named("a document");
+        layout.json = Some(list.path);
+        layout.context = list.servers;
+        if list.has_rows {
+            layout.columns = (1..=MAX_COLUMNS).map(|number| format!("column_{number}")).collect();
+        }
+        Export { layout: Cow::Owned(layout), header: None }
+    };
+    if is_own_record(head.trim_ascii_start()) {
+        Vec::new()
+    } else {
+        lists(head).into_iter().map(to_export).collect()
+    }
+}
+
+/// A list of objects or lists in a document.
+struct RecordList {
+    /// The keys that lead to it, through any other lists.
+    path: String,
+    /// Whether its elements are lists of values.
+    has_rows: bool,
+    /// The keys before it that may name a server.
+    servers: Vec<String>,
+}
+
+/// The lists of the first document, which may be cut.
+fn lists(head: &[u8]) -> Vec<RecordList> {
+    let mut found: Vec<RecordList> = Vec::new();
+    // The key of each open object or list, and the number of `servers` before it.
+    let mut open: Vec<(Option<&[u8]>, usize)> = Vec::new();
+    let mut servers: Vec<String> = Vec::new();
+    let mut nesting = Nesting::default();
+    let mut string = 0..0;
+    let mut key = None;
+
+    for (at, &byte) in head.iter().enumerate() {
+        let was_quoted = nesting.is_in_string();
+        match (nesting.step(byte), byte) {
+            (ByteRole::Last, _) => break,
+            (ByteRole::Quoted, _) if was_quoted => string.end = at,
+            (ByteRole::Quoted, _) => string = at + 1..at + 1,
+            (_, b':') => {
+                let name = &head[string.clone()];
+                key = Some(name);
+                servers
+                    .extend(CATALOG.server_names().find(|known| known.as_bytes() == name).map(str::to_owned));
+            }
+            (_, b',') => key = None,
+            (_, b'}' | b']') => servers.truncate(open.pop().map_or(0, |(_, before)| before)),
+            (_, b'{' | b'[') => {
+                let is_list = byte == b'[' && key.is_some();
+                open.push((key.take(), servers.len()));
+                let rest = head[at + 1..].trim_ascii_start();
+                if is_list && matches!(rest.first(), Some(b'{' | b'[')) {
+                    let path =
+                        Vec::from_iter(open.iter().filter_map(|(key, _)| key.map(String::from_utf8_lossy)))
+                            .join(".");
+                    let has_rows = rest.starts_with(b"[") && !rest[1..].trim_ascii_start().starts_with(b"{");
+                    if found.len() < MAX_LISTS && found.iter().all(|other| other.path != path) {
+                        found.push(RecordList { path, has_rows, servers: servers.clone() });
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+    found
+}

@@ -1,0 +1,36 @@
+//! Keeps the order of a log that has the lines of several containers, but no engine times, as from `docker compose logs`.
+//!
+//! A record is complete when its container's next one starts, which may be hours later in the log. So the open record of a
+//! quiet container is closed once the others have clearly moved on, and each batch is put back into the order of its lines.
+
+use super::state::{OpenRecordState, ParseState};
+use crate::event::{Batch, NO_TIME, Nanos, Row, SECOND};
+
+/// The time after which no further line of a record is expected, by the log's own times or by the clock.
+const QUIET_TIME: Nanos = SECOND;
+
+/// The number of other records after which none is expected, whatever their times.
+const QUIET_RECORDS: u64 = 10_000;
+
+/// Whether a parsed batch belongs to such a log.
+pub(super) fn is_interleaved(state: &ParseState, batch: &Batch) -> bool {
+    state.slots.len() > 1 && batch.rows.iter().all(|row| row.engine_time == NO_TIME)
+}
+
+/// Whether an open record has ended, given the `rows` of its batch in their order and the batch's arrival time.
+pub(super) fn has_ended(record: &OpenRecordState, rows: &[Row], now: Nanos) -> bool {
+    let later = &rows[rows.partition_point(|row| row.key <= record.key)..];
+    let Some(last) = later.last().filter(|_| record.last_time == NO_TIME) else { return false };
+    if now > record.seen_at.saturating_add(QUIET_TIME)
+        || last.key.seq - record.key.seq > QUIET_RECORDS + u64::from(record.records)
+    {
+        return true;
+    }
+
+    // The histories of several containers are printed side by side, and their times then say nothing about each other.
+    let times_of =
+        |rows: &[Row]| Vec::from_iter(rows.iter().map(|row| row.timestamp).filter(|time| *time != NO_TIME));
+    let after = times_of(later);
+    times_of(rows).is_sorted()
+        && after.first().zip(after.last()).is_some_and(|(first, last)| last - first > QUIET_TIME)
+}

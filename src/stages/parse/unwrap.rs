@@ -1,0 +1,203 @@
+//! Finds the log line inside each record of a shipper or a log service, whatever the record's layout.
+//!
+//! * [`sample`] decides from the first records of each origin where the line and its time are.
+//! * [`split`] narrows the rows to their lines, which `parse` then joins and parses like a bare log.
+//! * [`merge`] parses each envelope as it would be without unwrapping, and adds the line's level, time and fields. A
+//!   record therefore loses nothing, and `extract` reads the line through [`Batch::with_inner_lines`].
+//!
+//! Tables and documents with a list of records are converted to lines before, by `input/exports.rs`.
+
+mod merge;
+mod place;
+mod sample;
+
+use std::sync::Arc;
+
+use rustc_hash::FxHashMap;
+
+pub(super) use merge::merge;
+pub use sample::find_fields;
+
+use super::formats::own_level;
+use super::state::origin_hash;
+use crate::event::envelope::EnvelopeFields;
+use crate::event::{Batch, Identity, Level, Origin, Row, RowFlags, SharedOrigin, Wrapping, template_of};
+use crate::input::exports::server_name;
+use place::{FoundLine, text_of};
+use sample::EnvelopeLayout;
+
+/// The most records and bytes in a sample.
+const SAMPLE_RECORDS: usize = 200;
+const SAMPLE_BYTES: usize = 256 << 10;
+
+/// A decision is final once its sample has this many records. Until then, each batch adds to the sample.
+const MIN_SAMPLE_RECORDS: usize = 32;
+
+/// The origins of a partition that get a decision. The records of further ones are not unwrapped.
+const MAX_DECISIONS: usize = u8::MAX as usize;
+
+/// Leaves room in a batch for the origins that later stages add.
+const MAX_ORIGINS: usize = 60_000;
+
+/// The decisions of one partition. They are not saved, so a restart takes a new sample.
+#[derive(Clone, Debug, Default)]
+pub struct UnwrapState(Vec<Arc<Decision>>);
+
+#[derive(Clone, Debug, Default)]
+struct Decision {
+    origin: u64,
+    /// `None` for an ordinary log.
+    layout: Option<Arc<EnvelopeLayout>>,
+    /// `None` once the decision is final.
+    sample: Option<Vec<Vec<u8>>>,
+}
+
+impl UnwrapState {
+    /// The index of an origin's decision.
+    fn index_of(&mut self, origin: u64) -> Option<usize> {
+        let known = self.0.iter().position(|decision| decision.origin == origin);
+        known.or_else(|| {
+            (self.0.len() < MAX_DECISIONS).then(|| {
+                self.0.push(Arc::new(Decision { origin, layout: None, sample: Some(Vec::new()) }));
+                self.0.len() - 1
+            })
+        })
+    }
+
+    fn layout(&self, index: u8) -> Option<&EnvelopeLayout> {
+        self.0.get(usize::from(index))?.layout.as_deref()
+    }
+}
+
+impl Decision {
+    /// Adds records to an open sample, and decides again.
+    fn extend(&mut self, records: impl Iterator<Item = Vec<u8>>, named: &EnvelopeFields) {
+        let Some(sample) = &mut self.sample else { return };
+        let mut bytes: usize = sample.iter().map(Vec::len).sum();
+        for record in records {
+            if sample.len() == SAMPLE_RECORDS || bytes > SAMPLE_BYTES {
+                break;
+            }
+            bytes += record.len();
+            sample.push(record);
+        }
+
+        // Held records still need the layout that has split them.
+        let found = EnvelopeLayout::infer(&Vec::from_iter(sample.iter().map(Vec::as_slice)), named);
+        self.layout = found.map(Arc::new).or(self.layout.take());
+        if sample.len() >= MIN_SAMPLE_RECORDS || bytes > SAMPLE_BYTES {
+            self.sample = None;
+        }
+    }
+}
+
+/// Narrows the rows that are envelopes to their lines. Each gets an origin of its own, which holds the envelope.
+pub(super) fn split(state: &mut UnwrapState, batch: &mut Batch, named: &EnvelopeFields) {
+    // A container's log is no shipper's output.
+    let is_automatic = *named == EnvelopeFields::default();
+    if is_automatic && batch.partition.identity == Identity::Container {
+        return;
+    }
+
+    let decisions = decide(state, batch, named);
+    if decisions.iter().flatten().all(|index| state.layout(*index).is_none()) {
+        return;
+    }
+
+    let mut servers = ServerOrigins::default();
+    let mut previous = None;
+    for at in 0..batch.rows.len() {
+        let row = batch.rows[at];
+        let Some(index) = decisions[usize::from(row.origin)].filter(|_| is_record(&row)) else { continue };
+        let Some(layout) = state.layout(index).filter(|_| batch.origins.len() < MAX_ORIGINS) else {
+            continue;
+        };
+        batch.inner_lines.layout.get_or_insert_with(|| layout.description.clone());
+
+        let span = if row.raw.is_escaped() { batch.text.make_plain(row.raw) } else { row.raw };
+        let before = previous.replace(span).map(|span| batch.text.stored(span));
+        let record = batch.text.stored(span);
+        let Some(line) = layout.find_line(record).filter(|line| !would_vanish(layout, record, line, before))
+        else {
+            continue;
+        };
+
+        let origin = SharedOrigin {
+            envelope: String::from_utf8_lossy(record).into_owned(),
+            wrapping: Some(Wrapping::Inferred { layout: index }),
+            ..servers.origin_of(layout, record, batch, &row).clone()
+        };
+        let row = &mut batch.rows[at];
+        row.raw = span.slice(line.range.start, line.range.end).escaped(line.is_escaped);
+        row.message = row.raw;
+        row.origin = batch.origins.len() as u16;
+        batch.origins.push(Arc::new(origin));
+    }
+}
+
+/// Whether a row is text that its source has not parsed.
+fn is_record(row: &Row) -> bool {
+    row.alive() && !row.flags.has(RowFlags::EMITTED) && !row.flags.has(RowFlags::OTLP)
+}
+
+/// Returns the index of the decision for each origin of the batch that may have envelopes.
+fn decide(state: &mut UnwrapState, batch: &Batch, named: &EnvelopeFields) -> Vec<Option<u8>> {
+    let mut decisions = Vec::with_capacity(batch.origins.len());
+    for shared in &batch.origins {
+        let is_unwrapped = shared.wrapping.is_some() || !shared.envelope.is_empty();
+        let index = (!is_unwrapped).then(|| state.index_of(origin_hash(&shared.origin))).flatten();
+        decisions.push(index.map(|index| index as u8));
+    }
+
+    for (index, decision) in state.0.iter_mut().enumerate().filter(|(_, decision)| decision.sample.is_some())
+    {
+        let is_own = |row: &&Row| decisions[usize::from(row.origin)] == Some(index as u8) && is_record(row);
+        let mut rows = batch.rows.iter().filter(is_own).peekable();
+        if rows.peek().is_some() {
+            let records = rows.map(|row| batch.text.plain(row.raw, &mut Vec::new()).to_vec());
+            Arc::make_mut(decision).extend(records, named);
+        }
+    }
+    decisions
+}
+
+/// Whether a blank or indented line would become part of a harmless record, although its envelope calls it serious.
+fn would_vanish(layout: &EnvelopeLayout, record: &[u8], line: &FoundLine, before: Option<&[u8]>) -> bool {
+    let is_serious = |record: &[u8]| own_level(record).is_some_and(|(level, _)| level >= Level::Warn);
+    let text = &record[line.range.clone()];
+    layout.trusts_level
+        && matches!(text, [] | [b' ' | b'\t', ..] | [b'\\', b't', ..])
+        && is_serious(record)
+        && own_level(record).is_some_and(|(_, word)| !line.range.contains(&word.start))
+        && !before.is_some_and(is_serious)
+}
+
+/// The origins that a batch's envelopes name, by the row's own origin and the texts of the server and the container.
+#[derive(Default)]
+struct ServerOrigins(FxHashMap<(u16, Option<String>, Option<String>), Arc<SharedOrigin>>);
+
+impl ServerOrigins {
+    fn origin_of(
+        &mut self,
+        layout: &EnvelopeLayout,
+        record: &[u8],
+        batch: &Batch,
+        row: &Row,
+    ) -> &SharedOrigin {
+        let server = layout.server.as_deref().and_then(|name| text_of(record, name));
+        let container = layout.container.as_deref().and_then(|name| text_of(record, name));
+        self.0.entry((row.origin, server, container)).or_insert_with_key(|(own, server, container)| {
+            let own = &batch.origins[usize::from(*own)];
+            let keeps_own = own.origin.deployment.is_some() && !layout.is_server_named;
+            let Some(name) = server.clone().and_then(server_name).filter(|_| !keeps_own) else {
+                return own.clone();
+            };
+            SharedOrigin::new(Origin {
+                template: template_of(&name).map(str::to_owned),
+                deployment: Some(name),
+                container: container.clone(),
+                ..own.origin.clone()
+            })
+        })
+    }
+}

@@ -1,0 +1,241 @@
+//! Turns each parsed line back into its envelope's record, which gains the line's level, time and fields.
+
+use std::sync::Arc;
+
+use rustc_hash::FxHashMap;
+
+use super::super::formats::own_level;
+use super::super::json::{ExtraFields, level_word};
+use super::super::record::{RecordContext, RecordParser};
+use super::super::settings::ParseFormat;
+use super::super::state::origin_hash;
+use super::UnwrapState;
+use super::place::{find_field, text_of};
+use super::sample::EnvelopeLayout;
+use crate::event::time_resolution::{DefaultZone, ZoneState, set_time};
+use crate::event::{
+    Batch, Cell, Field, Levels, NO_TIME, RecordField, Row, RowFlags, SharedOrigin, Span, Value, Wrapping,
+    json,
+};
+use crate::lexer::date_order::DateOrders;
+use crate::lexer::timestamp;
+
+/// Merges the rows from `first` on that [`split`](super::split) has narrowed.
+pub(in super::super) fn merge(
+    state: &UnwrapState,
+    batch: &mut Batch,
+    first: usize,
+    zone: Option<DefaultZone>,
+    date_orders: DateOrders,
+) {
+    if !batch.origins.iter().any(|origin| matches!(origin.wrapping, Some(Wrapping::Inferred { .. }))) {
+        return;
+    }
+
+    let envelopes = batch.origins.clone();
+    let plain_origins = remove_envelopes(batch);
+    let mut merger = Merger { parser: RecordParser::default(), zone, zone_state: ZoneState::default() };
+    merger.zone_state.date_orders = date_orders;
+    for at in first..batch.rows.len() {
+        let own = usize::from(batch.rows[at].origin);
+        let Some(SharedOrigin { envelope, wrapping: Some(Wrapping::Inferred { layout }), .. }) =
+            envelopes.get(own).map(Arc::as_ref)
+        else {
+            continue;
+        };
+        batch.rows[at].origin = plain_origins[own];
+        if let Some(layout) = state.layout(*layout).filter(|_| batch.rows[at].alive()) {
+            merger.merge_row(batch, at, envelope.as_bytes(), layout);
+        }
+    }
+}
+
+/// Replaces the origins that hold an envelope by their server's. Returns for each origin the first equal one.
+fn remove_envelopes(batch: &mut Batch) -> Vec<u16> {
+    let mut first_by_hash = FxHashMap::from_iter([(origin_hash(&batch.origins[0].origin), 0)]);
+    let mut indices = Vec::with_capacity(batch.origins.len());
+    for at in 0..batch.origins.len() {
+        let own = &batch.origins[at];
+        if !matches!(own.wrapping, Some(Wrapping::Inferred { .. })) {
+            indices.push(at as u16);
+            continue;
+        }
+        let first = *first_by_hash.entry(origin_hash(&own.origin)).or_insert(at);
+        batch.origins[at] =
+            if first == at { SharedOrigin::new(own.origin.clone()) } else { batch.origins[first].clone() };
+        indices.push(first as u16);
+    }
+    indices
+}
+
+struct Merger {
+    parser: RecordParser,
+    zone: Option<DefaultZone>,
+    zone_state: ZoneState,
+}
+
+impl Merger {
+    fn merge_row(&mut self, batch: &mut Batch, at: usize, record: &[u8], layout: &EnvelopeLayout) {
+        let mut line = batch.rows[at];
+        let (mut outer, extra) = self.parse_envelope(batch, &line, record, layout);
+        let envelope_level = outer.level;
+        let mut kept_level = None;
+
+        outer.level = line.level.or(envelope_level.filter(|_| layout.trusts_level));
+        if envelope_level.is_some() && outer.level != envelope_level {
+            kept_level = level_member(record, outer.raw);
+        }
+        if line.level.is_none() {
+            outer.flags.set(RowFlags::LEVEL_OF_ENVELOPE);
+        }
+        if outer.timestamp == NO_TIME {
+            outer.timestamp = line.timestamp;
+        }
+        let has_own_level_text =
+            line.level.is_none() && outer.level.is_some() && !extra.level_text.is_empty();
+        if has_own_level_text {
+            batch.set(at, Field::LEVEL_TEXT, Cell::Text(extra.level_text));
+        }
+        if !extra.logger.is_empty() {
+            batch.set_outer_logger(at, extra.logger);
+        }
+
+        merge_text(batch, &mut outer, &line, record, layout);
+        merge_fields(batch, &mut outer, &mut line, kept_level);
+        for flag in [RowFlags::PARSED, RowFlags::CRASH, RowFlags::EXTRACTED] {
+            if line.flags.has(flag) {
+                outer.flags.set(flag);
+            }
+        }
+        batch.inner_lines.insert(&line);
+        batch.rows[at] = outer;
+    }
+
+    /// Parses a record as without unwrapping, and applies the layout's fields for the time and the level.
+    fn parse_envelope(
+        &mut self,
+        batch: &mut Batch,
+        line: &Row,
+        record: &[u8],
+        layout: &EnvelopeLayout,
+    ) -> (Row, ExtraFields) {
+        let raw = batch.text.push(record);
+        let mut outer =
+            Row { raw, message: raw, timestamp: line.engine_time, level: None, fields_len: 0, ..*line };
+        outer.flags.clear(RowFlags::JSON);
+        let context = RecordContext {
+            format: &ParseFormat::Auto,
+            zone: self.zone,
+            has_ansi: true,
+            dropped_levels: Levels::default(),
+        };
+        let extra = self.parser.read_line(batch, &mut outer, &mut self.zone_state, context);
+        // Only the line can be a line of mcpp's export.
+        outer.flags.clear(RowFlags::EXTRACTED);
+
+        let time =
+            layout.time.as_deref().and_then(|name| timestamp::parse_time(text_of(record, name)?.as_bytes()));
+        set_time(batch, &mut outer, time, &mut self.zone_state, self.zone);
+        let level = layout
+            .level
+            .as_deref()
+            .and_then(|name| level_word(text_of(record, name)?.as_bytes(), record, b"level"));
+        outer.level = level.or(outer.level);
+        (outer, extra)
+    }
+}
+
+/// The member of a JSON record that states its level, as a field. `raw` is the span of the record.
+fn level_member(record: &[u8], raw: Span) -> Option<RecordField> {
+    let (_, word) = own_level(record)?;
+    let mut field = None;
+    json::members(record, |member| {
+        if (member.value.0..member.value.1).contains(&word.start) {
+            let key = raw.slice(member.key.0, member.key.1).escaped(true);
+            field =
+                Some(RecordField { key, value: Cell::Text(raw.slice(word.start, word.end).escaped(true)) });
+        }
+    });
+    field
+}
+
+/// Appends the lines that have joined the first one to the envelope's text and message. An envelope without a message
+/// gets that of its line.
+fn merge_text(batch: &mut Batch, outer: &mut Row, line: &Row, record: &[u8], layout: &EnvelopeLayout) {
+    let lacks_message =
+        outer.message == outer.raw && (outer.flags.has(RowFlags::JSON) || outer.fields_len > 0);
+    let mut later = Vec::new();
+    if line.records > 1 {
+        let first = layout.find_line(record).map_or(0, |found| found.to_text(record).len());
+        later = batch.text.plain(line.raw, &mut Vec::new()).get(first..).unwrap_or_default().to_vec();
+    }
+
+    if !later.is_empty() {
+        let message = [batch.text.plain(outer.message, &mut Vec::new()), &later].concat();
+        outer.message = batch.text.push(&message);
+        outer.raw = batch.text.push(&[record, &later].concat());
+    }
+    // Only the line's own parser can join the wrapped parts of a message.
+    let is_wrapped_text = !later.is_empty() && !outer.flags.has(RowFlags::JSON) && outer.level.is_some();
+    if lacks_message || is_wrapped_text || layout.is_line_named {
+        keep_message_as_field(batch, outer, record);
+        outer.message = line.message;
+        outer.flags.set(RowFlags::SEARCHED_WHOLE);
+    }
+}
+
+/// Keeps the message that `parse` has taken from the envelope's members, before another one replaces it.
+fn keep_message_as_field(batch: &mut Batch, outer: &mut Row, record: &[u8]) {
+    for name in crate::event::field::aliases_of(Field::MESSAGE) {
+        if batch.own_value(outer, name.as_bytes()) == Value::Missing
+            && let Some(found) = find_field(record, name)
+        {
+            let value = Cell::Text(batch.text.push(&found.to_text(record)));
+            let field = RecordField { key: batch.text.push(name.as_bytes()), value };
+            let fields = Vec::from_iter(batch.record_fields(outer).iter().copied().chain([field]));
+            return set_fields(batch, outer, &fields);
+        }
+    }
+}
+
+/// Gives both rows the fields of both. A name that both have keeps its value in each, and in the envelope the line's
+/// other value gets the prefix `log_`.
+fn merge_fields(batch: &mut Batch, outer: &mut Row, line: &mut Row, kept_level: Option<RecordField>) {
+    let mut of_outer = Vec::from_iter(batch.record_fields(outer).iter().copied().chain(kept_level));
+    let mut of_line = batch.record_fields(line).to_vec();
+    let own_count = of_outer.len();
+    let line_count = of_line.len();
+
+    for at in 0..line_count {
+        let field = of_line[at];
+        let key = batch.text.stored(field.key);
+        match of_outer[..own_count].iter().find(|other| batch.text.stored(other.key) == key) {
+            None => of_outer.push(field),
+            Some(other) if batch.cell_value(other.value) == batch.cell_value(field.value) => {}
+            Some(_) => {
+                let renamed = [b"log_", key].concat();
+                of_outer.push(RecordField {
+                    key: batch.text.push(&renamed).escaped(field.key.is_escaped()),
+                    ..field
+                });
+            }
+        }
+    }
+    for field in &of_outer[..own_count] {
+        if !of_line[..line_count]
+            .iter()
+            .any(|other| batch.text.stored(other.key) == batch.text.stored(field.key))
+        {
+            of_line.push(*field);
+        }
+    }
+
+    set_fields(batch, outer, &of_outer);
+    set_fields(batch, line, &of_line);
+}
+
+fn set_fields(batch: &mut Batch, row: &mut Row, fields: &[RecordField]) {
+    row.fields_start = batch.pairs.len() as u32;
+    row.fields_len = u16::try_from(fields.len()).unwrap_or(u16::MAX);
+    batch.pairs.extend_from_slice(fields);
+}

@@ -1,0 +1,538 @@
+//! Decides from a sample of records whether they are envelopes, and where they have their parts.
+//!
+//! * A field or the rest of a line is the log line if enough of its values parse as one. Names play no part.
+//! * A field is the time if nearly all its values are times in order, and the level if nearly all are levels.
+//! * Only the server needs the catalog of names, because its content cannot show it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::super::formats::{self, LineTime, ParsedLine, logfmt, own_level};
+use super::super::{line_shape, python_rich};
+use super::place::{FoundLine, LinePlace, Padding, fields, find_field};
+use crate::event::envelope::EnvelopeFields;
+use crate::event::{Level, Nanos, SECOND, json};
+use crate::input::exports::origin_fields;
+use crate::lexer::export_line::is_whole_export_line;
+use crate::lexer::{ansi, timestamp};
+use crate::stages::fields::key_aliases::{KeyRole, role};
+
+/// The separators that may end a prefix, and the most parts that one may have.
+const SEPARATORS: [u8; 7] = *b" \t|;,:]";
+const MAX_PREFIX_PARTS: usize = 10;
+
+/// The records in which prefixes are tried, which costs a parse for each candidate.
+const PREFIX_SAMPLE: usize = 100;
+
+/// Fewer lines may start alike by chance.
+const MIN_CONSTANT_SAMPLE: usize = 5;
+
+/// The shortest message that makes a text with a time, but no level, a log line. A zone's name is shorter.
+const MIN_MESSAGE_LEN: usize = 8;
+
+/// The times that a number in an unknown field may stand for: 2001 to 2100.
+const PLAUSIBLE_TIMES: std::ops::Range<Nanos> = 1_000_000_000 * SECOND..4_100_000_000 * SECOND;
+
+/// Where the records of one origin have their parts.
+#[derive(Debug, PartialEq)]
+pub(super) struct EnvelopeLayout {
+    /// A record's line is at the first of these that it has.
+    lines: Vec<LinePlace>,
+    /// Whether the user has named the line's field, which then replaces the envelope's message.
+    pub is_line_named: bool,
+    /// These two replace the time and the level that `parse` finds in an envelope.
+    pub time: Option<String>,
+    pub level: Option<String>,
+    pub server: Option<String>,
+    pub is_server_named: bool,
+    pub container: Option<String>,
+    /// Whether the envelopes' levels agree with those of their lines. Otherwise they stand for the stream.
+    pub trusts_level: bool,
+    pub description: Arc<str>,
+}
+
+/// The signs of a log line in a text.
+#[derive(Clone, Copy, Debug, Default)]
+struct Signs {
+    level: Option<Level>,
+    has_time: bool,
+    /// It is a JSON-RPC message or a tool's line.
+    has_call: bool,
+    /// It is blank or indented, like most lines of a traceback.
+    is_continuation: bool,
+}
+
+impl Signs {
+    fn of(text: &[u8]) -> Signs {
+        let mut plain = Vec::new();
+        ansi::strip_into(text, &mut plain);
+        if plain.starts_with(b"{") {
+            return Signs::of_document(&plain);
+        }
+
+        let line = plain.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        if let Some(header) = python_rich::parse_header(line).filter(|header| header.level.is_some()) {
+            return Signs { level: header.level, has_time: header.time.is_some(), ..Signs::default() };
+        }
+        let mut parsed = ParsedLine::default();
+        let has_header =
+            logfmt::parse_line(line, false, &mut parsed) || formats::parse_line(line, &mut parsed);
+        let needed = if parsed.level.is_some() { 1 } else { MIN_MESSAGE_LEN };
+        let is_line = has_header && parsed.message.len() >= needed;
+        Signs {
+            level: parsed.level.filter(|_| is_line),
+            has_time: is_line && parsed.time.is_some(),
+            has_call: line_shape::is_documented_tool_line(line),
+            is_continuation: line
+                .first()
+                .is_none_or(|first| first.is_ascii_whitespace() || !first.is_ascii()),
+        }
+    }
+
+    fn of_document(text: &[u8]) -> Signs {
+        let mut signs = Signs::default();
+        let mut has_message = false;
+        json::members(text, |member| {
+            match (&text[member.key.0..member.key.1], role(&text[member.key.0..member.key.1])) {
+                (b"jsonrpc", _) | (_, Some(KeyRole::Tool)) => signs.has_call = true,
+                (_, Some(KeyRole::Time(_))) => signs.has_time = true,
+                (_, Some(KeyRole::Message(_) | KeyRole::Log)) => has_message = true,
+                _ => {}
+            }
+        });
+        signs.level = level_of_document(text).filter(|_| has_message || signs.has_time);
+        signs.has_time &= has_message || signs.level.is_some();
+        signs
+    }
+
+    fn score(self) -> usize {
+        2 * usize::from(self.level.is_some() || self.has_call) + usize::from(self.has_time)
+    }
+}
+
+fn level_of_document(text: &[u8]) -> Option<Level> {
+    let nested = || Level::parse(&find_field(text, "log.level")?.to_text(text));
+    own_level(text).map(|(level, _)| level).or_else(nested)
+}
+
+/// A record of the sample.
+struct SampledRecord<'a> {
+    text: &'a [u8],
+    fields: BTreeMap<String, FoundLine>,
+    /// Its signs without unwrapping.
+    own: Signs,
+}
+
+/// The evidence for one place.
+#[derive(Debug, Default)]
+struct Evidence {
+    /// The records that have the place, and those of them in which it has a log line or a continuation.
+    found: usize,
+    lines: usize,
+    continuations: usize,
+    /// The lines with a level or a call that their record does not show.
+    gains: usize,
+    score: usize,
+    /// The records in which both the envelope and the line have a level, and those in which these differ.
+    compared: usize,
+    contradicted: usize,
+}
+
+impl Evidence {
+    fn collect(
+        records: &[SampledRecord<'_>],
+        line_of: impl Fn(&SampledRecord<'_>) -> Option<Vec<u8>>,
+    ) -> Evidence {
+        let mut evidence = Evidence::default();
+        for record in records {
+            let Some(signs) = line_of(record).map(|line| Signs::of(&line)) else { continue };
+            let is_line = signs.score() > 0;
+            let is_new = signs.level.is_some() && signs.level != record.own.level
+                || signs.has_call && !record.own.has_call;
+            evidence.found += 1;
+            evidence.lines += usize::from(is_line);
+            evidence.continuations += usize::from(signs.is_continuation && !is_line);
+            evidence.gains += usize::from(is_new);
+            evidence.score += signs.score();
+            if let Some((outer, inner)) = record.own.level.zip(signs.level) {
+                evidence.compared += 1;
+                evidence.contradicted += usize::from(outer != inner);
+            }
+        }
+        evidence
+    }
+
+    fn trusts_level(&self) -> bool {
+        self.contradicted == 0 || 10 * self.contradicted < self.compared
+    }
+
+    /// Whether more than one in `share` of the `records` has a log line here. Continuations do not count.
+    fn exceeds(&self, share: usize, records: usize) -> bool {
+        share * self.lines > records - self.continuations
+    }
+}
+
+impl EnvelopeLayout {
+    /// Returns `None` for an ordinary log.
+    pub(super) fn infer(sample: &[&[u8]], named: &EnvelopeFields) -> Option<EnvelopeLayout> {
+        let records = to_records(sample);
+        let is_automatic = *named == EnvelopeFields::default();
+        if records.is_empty() || is_automatic && records.iter().any(is_understood) {
+            return None;
+        }
+
+        let (mut lines, evidence) = match &named.line {
+            Some(name) => (vec![LinePlace::Field(name.clone())], evidence_of_field(&records, name)),
+            None => find_line_fields(&records)
+                .or_else(|| find_text_field(&records))
+                .or_else(|| find_prefix(&records))
+                .unwrap_or_default(),
+        };
+        let is_log = !lines.is_empty() || is_most(&records, |record| has_role(record, is_message_or_level));
+        let time = named.time.clone().or_else(|| find_time(&records).filter(|_| is_log));
+        let level = named.level.clone().or_else(|| find_level(&records).filter(|_| is_log || time.is_some()));
+        let (server, container) = match lines.is_empty() {
+            true => (None, None),
+            false => origin_fields(|name| is_most(&records, |record| record.fields.contains_key(name))),
+        };
+        let server = named.server.clone().or(server);
+
+        let description = describe(&lines, [("time", &time), ("level", &level), ("server", &server)])?;
+        if lines.is_empty() {
+            lines.push(LinePlace::Whole);
+        }
+        Some(EnvelopeLayout {
+            lines,
+            is_line_named: named.line.is_some(),
+            time,
+            level,
+            server,
+            is_server_named: named.server.is_some(),
+            container,
+            trusts_level: evidence.trusts_level(),
+            description: description.into(),
+        })
+    }
+
+    pub(super) fn find_line(&self, record: &[u8]) -> Option<FoundLine> {
+        self.lines.iter().find_map(|place| place.find(record))
+    }
+}
+
+/// The fields that have the line, the time and the level in a sample of JSON records, even if their names are usual.
+pub fn find_fields(sample: &[&[u8]]) -> EnvelopeFields {
+    let records = to_records(sample);
+    let line =
+        find_line_fields(&records).or_else(|| find_text_field(&records)).and_then(|(places, _)| match places
+            .into_iter()
+            .next()?
+        {
+            LinePlace::Field(name) => Some(name),
+            LinePlace::Rest { .. } | LinePlace::Whole => None,
+        });
+    let time = names(&records).into_iter().find(|name| has_times(&records, name));
+    let level = names(&records).into_iter().find(|name| has_levels(&records, name));
+    EnvelopeFields { line, time, level, server: None }
+}
+
+fn to_records<'a>(sample: &[&'a [u8]]) -> Vec<SampledRecord<'a>> {
+    let texts = sample.iter().filter(|text| !text.trim_ascii().is_empty());
+    let to_record = |text: &&'a [u8]| {
+        let mut own = Signs::of(text);
+        // `extract` finds a protocol message after any prefix.
+        own.has_call |= !text.starts_with(b"{") && memchr::memmem::find(text, br#"{"jsonrpc""#).is_some();
+        if text.starts_with(b"{") {
+            own.level = level_of_document(text);
+        }
+        SampledRecord { text, fields: fields(text).into_iter().collect(), own }
+    };
+    texts.map(to_record).collect()
+}
+
+/// Whether `parse` knows all about a record that has a log line: mcpp's own export, loguru's, and a protocol
+/// message.
+fn is_understood(record: &SampledRecord<'_>) -> bool {
+    is_whole_export_line(record.text)
+        || ["record.level.name", "jsonrpc"].iter().any(|name| record.fields.contains_key(*name))
+}
+
+fn describe(lines: &[LinePlace], fields: [(&str, &Option<String>); 3]) -> Option<String> {
+    let line = (!lines.is_empty()).then(|| {
+        format!("the line is {}", Vec::from_iter(lines.iter().map(LinePlace::to_string)).join(" or "))
+    });
+    let others =
+        fields.into_iter().filter_map(|(part, name)| Some(format!("the {part} is in `{}`", name.as_ref()?)));
+    let parts = Vec::from_iter(line.into_iter().chain(others));
+    (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+/// Whether at least nine in ten records pass a test.
+fn is_most(records: &[SampledRecord<'_>], test: impl Fn(&SampledRecord<'_>) -> bool) -> bool {
+    10 * records.iter().filter(|record| test(record)).count() >= 9 * records.len()
+}
+
+fn has_role(record: &SampledRecord<'_>, test: fn(KeyRole) -> bool) -> bool {
+    record.fields.keys().any(|name| role(name.as_bytes()).is_some_and(test))
+}
+
+fn is_message_or_level(role: KeyRole) -> bool {
+    matches!(role, KeyRole::Message(_) | KeyRole::Level(_))
+}
+
+/// The names of all fields, the outer ones first.
+fn names(records: &[SampledRecord<'_>]) -> Vec<String> {
+    let all = records.iter().flat_map(|record| &record.fields).map(|(name, found)| (name, found.range.start));
+    let mut first_places = BTreeMap::new();
+    for (name, start) in all {
+        first_places.entry(name).or_insert(start);
+    }
+
+    let mut names = Vec::from_iter(first_places);
+    names.sort_by_key(|(name, start)| (name.matches('.').count(), *start));
+    names.into_iter().map(|(name, _)| name.clone()).collect()
+}
+
+fn value_of(record: &SampledRecord<'_>, name: &str) -> Option<Vec<u8>> {
+    Some(record.fields.get(name)?.to_text(record.text))
+}
+
+fn evidence_of_field(records: &[SampledRecord<'_>], name: &str) -> Evidence {
+    Evidence::collect(records, |record| value_of(record, name))
+}
+
+/// The field with the log lines, and any others that records have in its place, as for text and for JSON.
+fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidence)> {
+    let has_message = is_most(records, |record| has_role(record, |role| matches!(role, KeyRole::Message(_))));
+    let is_object = |name: &str| {
+        let mut values = records.iter().filter_map(|record| Some((record.text, record.fields.get(name)?)));
+        values.all(|(text, found)| !found.is_escaped && text.get(found.range.start) == Some(&b'{'))
+    };
+    let mut candidates = Vec::new();
+    // An object beside a message describes the record's subject, such as a request or an error.
+    for name in names(records).into_iter().filter(|name| !(has_message && is_object(name))) {
+        let evidence = evidence_of_field(records, &name);
+        if evidence.lines > 0 {
+            // An object may be a further envelope around a text.
+            let rank = if is_object(&name) { evidence.score } else { 4 * evidence.score };
+            candidates.push((rank, name, evidence));
+        }
+    }
+    candidates.sort_by_key(|(rank, ..)| std::cmp::Reverse(*rank));
+
+    let mut chosen: Vec<String> = Vec::new();
+    for (_, name, evidence) in candidates {
+        let has = |record: &SampledRecord<'_>, name: &String| record.fields.contains_key(name);
+        let is_alternative =
+            !records.iter().any(|record| has(record, &name) && chosen.iter().any(|other| has(record, other)));
+        if chosen.is_empty() || is_alternative && evidence.exceeds(2, evidence.found) {
+            chosen.push(name);
+        }
+    }
+    let evidence = Evidence::collect(records, |record| chosen.iter().find_map(|name| value_of(record, name)));
+
+    // An application's own records have levels of their own, and may quote a log line now and then.
+    let own_levels = BTreeSet::from_iter(records.iter().filter_map(|record| record.own.level));
+    let share = match own_levels.len() {
+        0 => 4,
+        1 | 2 if !evidence.trusts_level() => 3,
+        _ => 2,
+    };
+    evidence
+        .exceeds(share, records.len())
+        .then(|| (chosen.into_iter().map(LinePlace::Field).collect(), evidence))
+}
+
+/// The only field of running text, if the records have times but no levels of their own, and it has some sign of a log.
+/// Many programs print few lines that have a header.
+fn find_text_field(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidence)> {
+    let has_message = is_most(records, |record| has_role(record, |role| matches!(role, KeyRole::Message(_))));
+    let own_levels = BTreeSet::from_iter(records.iter().filter_map(|record| record.own.level));
+    let all = names(records);
+    if own_levels.len() > usize::from(!has_message) || !all.iter().any(|name| has_times(records, name)) {
+        return None;
+    }
+
+    let is_text = |name: &&String| {
+        let is_string =
+            |record: &SampledRecord<'_>| record.fields.get(*name).is_some_and(|found| found.is_escaped);
+        let values = records.iter().filter_map(|record| value_of(record, name));
+        let sentences = BTreeSet::from_iter(values.filter(|value| value.contains(&b' ')));
+        is_most(records, is_string) && sentences.len() > 2 && !has_times(records, name)
+    };
+    let [name] = Vec::from_iter(all.iter().filter(is_text))[..] else { return None };
+    let evidence = evidence_of_field(records, name);
+    let values = Vec::from_iter(records.iter().filter_map(|record| value_of(record, name)));
+    let is_log = evidence.lines > 0 || values.iter().any(|value| hints_at_log(value));
+    is_log.then(|| (vec![LinePlace::Field(name.clone())], evidence))
+}
+
+/// Whether a text without a header is part of a stack trace, or may report a tool call.
+fn hints_at_log(text: &[u8]) -> bool {
+    let has = |word: &&str| memchr::memmem::find(text, word.as_bytes()).is_some();
+    ["Traceback (", "    at ", "\tat ", "jsonrpc", "tools/call", "tool_call"].iter().any(has)
+}
+
+/// The prefix of nearly all lines after which the most is understood, if that is clearly more than with it.
+fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidence)> {
+    let records = &records[..records.len().min(PREFIX_SAMPLE)];
+    if records.iter().any(|record| json::is_object(record.text)) {
+        return None;
+    }
+    let understood =
+        records.iter().filter(|record| record.own.level.is_some() || record.own.has_call).count();
+    let is_varied = BTreeSet::from_iter(records.iter().filter_map(|record| record.own.level)).len() > 1;
+    let has_own_format = is_varied && 2 * understood > records.len();
+
+    let mut best: Option<(usize, LinePlace, Evidence)> = None;
+    for place in prefix_places() {
+        let has_prefix =
+            |record: &&SampledRecord<'_>| !record.text.starts_with(b" ") && place.find(record.text).is_some();
+        let is_constant = is_constant_prefix(records, &place);
+        if !is_constant
+            && (has_own_format || 20 * records.iter().filter(has_prefix).count() < 19 * records.len())
+        {
+            continue;
+        }
+
+        let evidence =
+            Evidence::collect(records, |record| Some(place.find(record.text)?.to_text(record.text)));
+        let is_clear = evidence.exceeds(4, records.len())
+            && evidence.gains >= 2
+            && 10 * evidence.gains >= evidence.lines;
+        let hides_log =
+            evidence.gains > 0 || evidence.continuations >= 2 || 2 * evidence.lines > records.len();
+        // Without its indentation, a continuation may look like a line.
+        let is_aligned = matches!(place, LinePlace::Rest { padding: Padding::Aligned, .. });
+        let rank = (2 * evidence.score + evidence.continuations) >> usize::from(is_aligned);
+        if (is_clear || is_constant && hides_log) && best.as_ref().is_none_or(|(best, ..)| rank > *best) {
+            best = Some((rank, place, evidence));
+        }
+    }
+    best.map(|(_, place, evidence)| (vec![place], evidence))
+}
+
+fn prefix_places() -> impl Iterator<Item = LinePlace> {
+    [Padding::One, Padding::Aligned].into_iter().flat_map(|padding| {
+        let of = move |separator| {
+            (1..=MAX_PREFIX_PARTS).map(move |count| LinePlace::Rest { separator, count, padding })
+        };
+        SEPARATORS.into_iter().flat_map(of)
+    })
+}
+
+/// Whether all lines have the same text before a place, apart from digits, and that is a name and no part of a header.
+fn is_constant_prefix(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
+    let prefix_of = |record: &SampledRecord<'_>| {
+        let prefix = record.text[..place.find(record.text)?.range.start].trim_ascii_end();
+        Some(Vec::from_iter(prefix.iter().copied().filter(|byte| !byte.is_ascii_digit())))
+    };
+    let Some(first) = prefix_of(&records[0]).filter(|_| records.len() >= MIN_CONSTANT_SAMPLE) else {
+        return false;
+    };
+    let words = Vec::from_iter(first.split(|byte| !byte.is_ascii_alphabetic()).filter(|word| word.len() > 1));
+    !words.is_empty()
+        && words.iter().all(|word| Level::parse(word).is_none())
+        && records.iter().all(|record| prefix_of(record).as_ref() == Some(&first))
+}
+
+/// The field with the times, if `parse` finds none.
+fn find_time(records: &[SampledRecord<'_>]) -> Option<String> {
+    let has_own = |record: &SampledRecord<'_>| {
+        let is_time = |name: &&String| matches!(role(name.as_bytes()), Some(KeyRole::Time(_)));
+        let is_text = !record.text.starts_with(b"{");
+        is_text && record.own.has_time
+            || record.fields.keys().filter(is_time).any(|name| time_of(record, name).is_some())
+    };
+    names(records).into_iter().filter(|_| !records.iter().any(has_own)).find(|name| has_times(records, name))
+}
+
+/// A time with its date. Only its order matters here, so the zone does not.
+fn time_of(record: &SampledRecord<'_>, name: &str) -> Option<Nanos> {
+    match timestamp::parse_time(&value_of(record, name)?)? {
+        LineTime::Known(time) | LineTime::Local(time) => {
+            Some(time).filter(|time| PLAUSIBLE_TIMES.contains(time))
+        }
+        LineTime::NoYear { of_day, .. } | LineTime::Unordered(_, of_day) => Some(of_day),
+        LineTime::OfDay(_) => None,
+    }
+}
+
+/// Whether a field has times that mostly rise or mostly fall. A constant is a start time or an id, unless the sample is
+/// too small to tell.
+fn has_times(records: &[SampledRecord<'_>], name: &str) -> bool {
+    let times = Vec::from_iter(records.iter().filter_map(|record| time_of(record, name)));
+    let rises = times.windows(2).filter(|pair| pair[0] < pair[1]).count();
+    let falls = times.windows(2).filter(|pair| pair[0] > pair[1]).count();
+    let is_ordered = 3 * rises.min(falls) <= rises.max(falls) && (rises + falls > 0 || times.len() < 3);
+    !times.is_empty() && 10 * times.len() >= 9 * records.len() && is_ordered
+}
+
+/// The field with the levels, if `parse` finds none.
+fn find_level(records: &[SampledRecord<'_>]) -> Option<String> {
+    let has_own = records.iter().any(|record| record.own.level.is_some());
+    names(records).into_iter().filter(|_| !has_own).find(|name| has_levels(records, name))
+}
+
+fn has_levels(records: &[SampledRecord<'_>], name: &str) -> bool {
+    is_most(records, |record| {
+        value_of(record, name).is_some_and(|word| Level::parse(word.trim_ascii()).is_some())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The description for twelve records, in which `LINE`, `LEVEL` and `N` are replaced.
+    fn decide(layout: &str) -> Option<String> {
+        let record = |n: usize| {
+            let level = if n.is_multiple_of(4) { "ERROR" } else { "INFO" };
+            let line = format!("2026-03-10 03:00:{n:02},123 - shop - {level} - order {n} stored");
+            layout.replace("LINE", &line).replace("LEVEL", level).replace("{N}", &format!("{n:02}"))
+        };
+        let records = Vec::from_iter((0..12).map(record));
+        let sample = Vec::from_iter(records.iter().map(String::as_bytes));
+        EnvelopeLayout::infer(&sample, &EnvelopeFields::default())
+            .map(|layout| layout.description.to_string())
+    }
+
+    #[test]
+    fn parts_are_found_by_their_content() {
+        for (layout, expected) in [
+            (r#"{"timestamp":"2026-03-10T03:00:{N}Z","message":"LINE"}"#, "the line is in `message`"),
+            (
+                r#"{"a":{"b":"LINE","c":17731116{N}},"app":"x"}"#,
+                "the line is in `a.b`, the time is in `a.c`, the server is in `app`",
+            ),
+            (r#"{"level":"error","x":"LINE"}"#, "the line is in `x`"),
+            (
+                r#"{"msg":"stored","at":"2026-03-10T03:00:{N}Z","sv":"LEVEL"}"#,
+                "the time is in `at`, the level is in `sv`",
+            ),
+            (r#"host=a text="LINE""#, "the line is in `text`"),
+            ("node-7 stdout LINE", "the line is after word 2"),
+            ("a;b;LINE", "the line is after separator 2 (';')"),
+        ] {
+            assert_eq!(decide(layout).as_deref(), Some(expected), "{layout}");
+        }
+    }
+
+    #[test]
+    fn an_applications_own_log_is_no_envelope() {
+        for layout in [
+            "LINE",
+            r#"{"time":17731116{N},"level":"LEVEL","msg":"stored","req":{"time":1,"msg":"a"}}"#,
+            "order {N} stored",
+        ] {
+            assert_eq!(decide(layout), None, "{layout}");
+        }
+
+        let record = |n: usize| {
+            let message = if n.is_multiple_of(5) { "ERROR: the child has failed" } else { "order stored" };
+            format!(r#"{{"time":1773111600,"level":"info","msg":"{message}"}}"#)
+        };
+        let records = Vec::from_iter((0..20).map(record));
+        let sample = Vec::from_iter(records.iter().map(String::as_bytes));
+        assert_eq!(EnvelopeLayout::infer(&sample, &EnvelopeFields::default()), None);
+    }
+}

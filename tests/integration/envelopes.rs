@@ -1,0 +1,358 @@
+//! Logs in layouts that no catalog lists: they are read like the bare log, or mcpp says what it did not understand.
+
+use std::path::Path;
+use std::process::Command;
+
+use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
+use serde_json::{Map, Value, json};
+
+use crate::harness::choices::Choices;
+use crate::harness::{ProcessOutput, mcpp, test_dir, write_file};
+
+const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/samples");
+
+/// The recorded logs that have at least five lines.
+fn samples() -> Vec<(String, String)> {
+    let cases: Value =
+        serde_json::from_slice(&std::fs::read(format!("{SAMPLES}/cases.json")).unwrap()).unwrap();
+    let read = |case: &Value| {
+        let name = case["file"].as_str()?.to_owned();
+        let text = std::fs::read_to_string(Path::new(SAMPLES).join(&name)).ok()?;
+        (text.lines().count() >= 5 && text.len() < 100_000).then_some((name, text))
+    };
+    cases.as_array().unwrap().iter().filter_map(read).collect()
+}
+
+fn name(choices: &mut Choices) -> String {
+    (0..4 + choices.below(5)).map(|_| choices.pick(&['b', 'f', 'k', 'o', 'q', 'u', 'w', 'z'])).collect()
+}
+
+/// The time of a line in a log that has begun at `start`.
+fn time(start: DateTime<Utc>, number: usize, is_epoch: bool) -> Value {
+    let time = start + TimeDelta::milliseconds(number as i64);
+    if is_epoch {
+        json!(time.timestamp_millis())
+    } else {
+        json!(time.to_rfc3339_opts(SecondsFormat::Millis, true))
+    }
+}
+
+fn nested(names: &[String], value: Value) -> Value {
+    names.iter().fold(value, |inner, name| json!({ name: inner }))
+}
+
+/// One record for each line, with random names.
+fn to_records(log: &str, start: DateTime<Utc>, choices: &mut Choices) -> Vec<Value> {
+    let [line_name, time_name, host_name, parent] = [(); 4].map(|()| name(choices));
+    let (is_epoch, is_nested, has_stream_level) =
+        (choices.below(2) == 0, choices.below(2) == 0, choices.below(4) == 0);
+    let to_record = |(number, line): (usize, &str)| {
+        let mut record = Map::from_iter([
+            (time_name.clone(), time(start, number, is_epoch)),
+            (host_name.clone(), json!("node-7")),
+        ]);
+        match is_nested {
+            true => record.insert(parent.clone(), json!({ &line_name: line, "bytes": line.len() })),
+            false => record.insert(line_name.clone(), json!(line)),
+        };
+        record.extend(has_stream_level.then(|| ("level".to_owned(), json!("info"))));
+        Value::Object(record)
+    };
+    log.lines().enumerate().map(to_record).collect()
+}
+
+fn to_table(log: &str, start: DateTime<Utc>, choices: &mut Choices) -> String {
+    let separator = choices.pick(&[",", ";", "\t"]);
+    let (is_epoch, turn) = (choices.below(2) == 0, choices.below(3));
+    let join = |mut cells: [String; 3]| {
+        cells.rotate_left(turn);
+        cells.join(separator) + "\n"
+    };
+    let row = |(number, line): (usize, &str)| {
+        let time = time(start, number, is_epoch).to_string().replace('"', "");
+        join([time, "node-7".to_owned(), format!("\"{}\"", line.replace('"', "\"\""))])
+    };
+    join([(); 3].map(|()| name(choices))) + &String::from_iter(log.lines().enumerate().map(row))
+}
+
+/// Puts a log into a random envelope.
+fn wrap(log: &str, start: DateTime<Utc>, choices: &mut Choices) -> String {
+    match choices.below(4) {
+        0 => to_records(log, start, choices).iter().map(|record| format!("{record}\n")).collect(),
+        1 => {
+            let path = Vec::from_iter((0..1 + choices.below(3)).map(|_| name(choices)));
+            let document = nested(&path, to_records(log, start, choices).into());
+            if choices.below(2) == 0 { format!("{document:#}") } else { document.to_string() }
+        }
+        2 => to_table(log, start, choices),
+        _ => {
+            let layout = choices.pick(&[
+                "TIME NAME ",
+                "NAME stdout ",
+                "TIME\tNAME\t",
+                "[NAME] ",
+                "NAME;TIME;",
+                "TIME NAME eu-1 | ",
+            ]);
+            let layout = layout.replace("NAME", &name(choices));
+            let prefix = |number| layout.replace("TIME", time(start, number, false).as_str().unwrap());
+            log.lines().enumerate().map(|(number, line)| format!("{}{line}\n", prefix(number))).collect()
+        }
+    }
+}
+
+fn run_on(text: &str, words: &[&str]) -> ProcessOutput {
+    let dir = test_dir();
+    write_file(dir.path(), "shop.log", text);
+    mcpp(words).args(["shop.log"]).current_dir(dir.path()).output()
+}
+
+/// The levels, calls and failures in a report. A line without a level may have got the envelope's INFO.
+fn findings(report: &Value, has_stream_level: bool) -> Value {
+    let mut levels = report["levels"].as_object().unwrap().clone();
+    levels.retain(|level, _| level != "none" && !(has_stream_level && level == "INFO"));
+    let sum = |key| {
+        report["deployments"].as_array().unwrap().iter().filter_map(|one| one[key].as_u64()).sum::<u64>()
+    };
+    json!([levels, sum("calls"), sum("errors")])
+}
+
+#[test]
+fn recorded_logs_in_random_envelopes_give_their_levels_and_calls_or_a_warning() {
+    const ROUNDS: usize = 120;
+
+    let samples = samples();
+    let (mut warned, mut silent) = (Vec::new(), Vec::new());
+    for seed in 0..ROUNDS {
+        let mut choices = Choices((seed as u64) << 32);
+        let (name, log) = &samples[choices.below(samples.len())];
+        let bare = run_on(log, &["analyze", "--format=json"]).json_document();
+        let start = bare["first"].as_str().unwrap_or("2026-03-10T03:00:00Z").parse().unwrap();
+        let wrapped = wrap(log, start, &mut choices);
+        let output = run_on(&wrapped, &["analyze", "--format=json"]);
+
+        let has_stream_level =
+            wrapped.replace(' ', "").matches(r#""level":"info""#).count() == log.lines().count();
+        let [expected, found] =
+            [bare, output.json_document()].map(|report| findings(&report, has_stream_level));
+        if found != expected {
+            let list = if output.stderr.is_empty() { &mut silent } else { &mut warned };
+            list.push(format!("seed {seed}, {name}: {found} instead of {expected}"));
+        }
+    }
+    assert!(silent.is_empty() && 20 * warned.len() <= ROUNDS, "silent: {silent:#?}\nwarned: {warned:#?}");
+}
+
+#[test]
+fn recorded_logs_are_no_envelopes_and_raise_no_doubt() {
+    let paths = Vec::from_iter(
+        samples().into_iter().map(|(name, _)| name).filter(|name| !name.ends_with(".wire.log")),
+    );
+    let read = |flags: &[&str]| {
+        mcpp(["logs", "--format=json"]).args(flags).args(&paths).current_dir(Path::new(SAMPLES)).output()
+    };
+    let (plain, unwrapped) = (read(&["--no-unwrap"]), read(&[]));
+
+    let sorted = |output: &ProcessOutput| {
+        std::collections::BTreeSet::from_iter(output.text().lines().map(str::to_owned))
+    };
+    assert_eq!(sorted(&unwrapped).symmetric_difference(&sorted(&plain)).next(), None);
+    assert!(!unwrapped.stderr.contains("One is:"), "{}", unwrapped.stderr);
+}
+
+/// Twelve records, in which `LINE`, `LEVEL` and `{N}` are replaced. Three are errors.
+fn log_of(layout: &str) -> String {
+    let record = |number: usize| {
+        let level = if number.is_multiple_of(4) { "ERROR" } else { "INFO" };
+        let line = format!("2026-03-10 03:00:{number:02},123 - shop - {level} - order {number} stored");
+        layout.replace("LINE", &line).replace("LEVEL", level).replace("{N}", &format!("{number:02}")) + "\n"
+    };
+    (0..12).map(record).collect()
+}
+
+#[test]
+fn an_unwrapped_record_keeps_its_envelopes_fields_and_matches() {
+    let log =
+        log_of(r#"{"timestamp":"2026-03-10T04:00:{N}Z","level":"info","message":"LINE","host":"node-7"}"#);
+    let [plain, unwrapped] = [&["logs", "--format=json", "--no-unwrap"][..], &["logs", "--format=json"]]
+        .map(|words| run_on(&log, words).json().remove(0));
+    for key in ["timestamp", "message", "host"] {
+        assert_eq!(unwrapped[key], plain[key], "{key}");
+    }
+    assert_eq!(
+        json!([unwrapped["level"], unwrapped["record.level"], unwrapped["logger"]]),
+        json!(["ERROR", "info", "shop"])
+    );
+
+    let log = log_of(r#"{"at":"2026-03-10T04:00:{N}Z","text":"LINE","host":"node-7"}"#);
+    assert_eq!(run_on(&log, &["logs", "--filter", "node-7", "--format=json"]).json().len(), 12);
+    let decided = "shop.log: the line is in `text`, the time is in `at`";
+    assert!(run_on(&log, &["doctor"]).text().contains(decided));
+}
+
+#[test]
+fn flags_name_the_fields_of_lines_and_of_tables() {
+    let flags = ["--message-field=b", "--level-field=c", "--time-field=d", "--server-field=e"];
+    for log in [
+        log_of(
+            r#"{"time":1773000000,"level":"debug","msg":"x","b":"stored","c":"LEVEL","d":"2026-03-10T04:00:{N}Z","e":"till"}"#,
+        ),
+        "time,level,msg,b,c,d,e\n".to_owned()
+            + &log_of("1773000000,debug,x,stored,LEVEL,2026-03-10T04:00:{N}Z,till"),
+    ] {
+        let first = run_on(&log, &[&["logs", "--format=json"][..], &flags].concat()).json().remove(0);
+        let found = json!([first["message"], first["level"], first["timestamp"], first["deployment"]]);
+        assert_eq!(found, json!(["stored", "ERROR", "2026-03-10T04:00:00.000000000Z", "till"]), "{first}");
+    }
+}
+
+#[test]
+fn a_pipeline_unwraps_only_by_its_setting_and_masks_the_inner_line() {
+    let dir = test_dir();
+    let log = log_of(r#"{"text":"LINE"}"#)
+        + r#"{"text":"2026-03-10 03:01:00,000 - a - ERROR - tool_error: pay password=hunter2hunter2"}"#;
+    for (parse, errors) in [("auto", 0), ("{ unwrap: true }", 4), ("{ unwrap: { message: text } }", 4)] {
+        let text = format!(
+            "sources: {{ in: {{ stdin: {{}} }} }}\nstages: [ {{ parse: {parse} }}, {{ redact: {{}} }}, {{ extract: tools }} ]\n\
+             sinks: {{ out: {{ console: {{ format: json }} }} }}\n"
+        );
+        let output = mcpp(["run", &write_file(dir.path(), "app.yaml", text)])
+            .stdin(log.clone())
+            .output()
+            .assert_code(0);
+        assert_eq!(output.json().iter().filter(|event| event["level"] == "ERROR").count(), errors, "{parse}");
+        assert!(!output.text().contains("hunter2"), "{}", output.text());
+    }
+}
+
+#[test]
+fn a_doubt_is_told_if_it_could_change_the_answer() {
+    let unmarked = "2026-03-10T03:00:00Z INFO ready\n2026-03-10T03:00:09Z the till says ERROR 7\n";
+    let odd_level = r#"{"time":"2026-03-10T03:00:00Z","level":"grave","msg":"a"}"#;
+    let odd_time = r#"{"time":"last tuesday","level":"info","msg":"a"}"#;
+    let odd_duration =
+        r#"{"time":1773111600,"level":"info","msg":"tool call completed","tool":"a","duration":"long"}"#;
+    for (log, words, doubt) in [
+        (unmarked, &["analyze"][..], Some("1 record without a level may be errors")),
+        (unmarked, &["logs", "--level=error"], Some("--level-field")),
+        (unmarked, &["query", "stats count() by level"], Some("the till says ERROR 7")),
+        (unmarked, &["query", "stats count()"], None),
+        (unmarked, &["logs", "--level=error", "--until=2026-03-10T03:00:05Z"], None),
+        ("2026-03-10T03:00:00Z ready\n2026-03-10T03:00:01Z no errors\n", &["analyze"], None),
+        (odd_level, &["alerts", "test"], Some("the level of 1 record")),
+        (odd_time, &["logs", "--since=1h"], Some("--time-field")),
+        (odd_duration, &["metrics"], Some("the duration of 1 record")),
+    ] {
+        let stderr = run_on(log, words).stderr;
+        assert!(
+            doubt.map_or(!stderr.contains("One is:"), |doubt| stderr.contains(doubt)),
+            "{words:?}: {stderr}"
+        );
+    }
+    let report = run_on(unmarked, &["analyze", "--format=json"]).json_document();
+    assert!(report["not_understood"][0].as_str().unwrap().ends_with("shop.log"));
+
+    for (condition, code) in
+        [("level >= ERROR", 1), ("level >= ERROR and message contains \"bank\"", 0), ("level == WARN", 0)]
+    {
+        run_on(unmarked, &["logs", "-q", "--fail-on", condition]).assert_code(code);
+    }
+}
+
+#[test]
+fn a_filter_shows_fatal_records_and_points_to_other_fields() {
+    let log = "{\"level\":60,\"msg\":\"down\"}\n{\"level\":30,\"msg\":\"retry\",\"err\":{\"code\":\"ECONNREFUSED\"}}\n";
+    let shown = |words: &[&str]| run_on(log, words).text().lines().count();
+    assert_eq!(shown(&["logs", "--filter", "ERROR|WARN"]), 1);
+    assert_eq!(shown(&["logs", "--exclude", "ERROR"]), 2);
+    assert_eq!(shown(&["logs", "-w", "--filter", "ECONNREFUSED"]), 1);
+
+    let output = run_on(log, &["logs", "--filter", "ECONNREFUSED"]).assert_stderr_contains("add -w");
+    assert_eq!(output.text(), "");
+}
+
+#[test]
+fn a_quiet_containers_last_record_stays_in_its_place() {
+    let line = |name, minute| format!("{name}-1  | 2026-03-10 03:{minute:02}:00,000 ERROR {name} {minute}\n");
+    let log = String::from_iter(
+        [("shop", 0), ("till", 1), ("shop", 2), ("shop", 3), ("shop", 4)].map(|(name, at)| line(name, at)),
+    );
+    let messages = |words: &[&str]| {
+        Value::from_iter(run_on(&log, words).json().iter().map(|event| event["message"].clone()))
+    };
+    assert_eq!(
+        messages(&["logs", "--format=json"]),
+        json!(["shop 0", "till 1", "shop 2", "shop 3", "shop 4"])
+    );
+    assert_eq!(messages(&["logs", "--format=json", "--tail=2"]), json!(["shop 3", "shop 4"]));
+}
+
+#[test]
+fn small_numbers_pairs_and_durations_as_text_are_read() {
+    for (line, key, expected) in [
+        (r#"{"level":0,"msg":"a"}"#, "level", json!("DEBUG")),
+        (r#"{"level":2,"msg":"a"}"#, "level", Value::Null),
+        (r#"{"priority":1,"msg":"a"}"#, "level", Value::Null),
+        (r#"{"level":2,"short_message":"a"}"#, "level", json!("FATAL")),
+        ("user=ann status=200", "status", json!(200)),
+        ("PATH=/bin", "PATH", Value::Null),
+        (
+            r#"{"level":"info","msg":"tool call completed","tool":"a","duration":"0:01:01.5"}"#,
+            "tool_duration_ms",
+            json!(61500),
+        ),
+        (
+            r#"{"message":"a","tool":"a","tool_call":true,"tool_duration_ms":"12"}"#,
+            "tool_duration_ms",
+            json!(12),
+        ),
+    ] {
+        assert_eq!(run_on(line, &["logs", "--format=json"]).json()[0][key], expected, "{line}");
+    }
+}
+
+#[test]
+fn a_program_that_owns_its_log_has_records_up_to_its_next_time() {
+    for log in [
+        "2026-03-10 03:00:00.123+00:00 [error] <0.1.0> no port\nSTART FAILED\nERROR: in use\n2026-03-10 03:00:01.123+00:00 [info] <0.1.0> a\n",
+        "2026-03-10T03:00:00.123+0000: 9.3: [Full GC\n[Old: 4K->2K]\n5K->2K]\n2026-03-10T03:00:01.123+0000: 10.3: [GC]\n",
+        "2026-03-10T03:00:00Z ERROR failed to store\nReason: it is full\nListening on port 80\n",
+    ] {
+        assert_eq!(run_on(log, &["logs", "--format=json"]).json().len(), 2, "{log}");
+    }
+}
+
+#[test]
+fn derived_calls_are_no_records_of_the_log() {
+    let log = std::fs::read_to_string(format!("{SAMPLES}/mcp-go/http-hooks-log.stderr.log")).unwrap();
+    let export = run_on(&log, &["logs", "--format=json"]).text().to_owned();
+    let lines = export.lines().filter(|line| !line.contains(r#""event.kind":"tool_call""#)).count();
+    assert!(lines < export.lines().count());
+
+    for text in [&log, &export] {
+        assert_eq!(run_on(text, &["analyze", "--format=json"]).json_document()["records"], lines);
+        assert_eq!(
+            run_on(text, &["query", "stats count()", "--format=json"]).json_document()["count"],
+            lines
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs python"]
+fn rotated_logs_as_xz_and_bzip2_are_read_in_order_and_a_cut_one_fails() {
+    let dir = test_dir();
+    let script = "import bz2, lzma\n\
+                  open('a.log.2.bz2', 'wb').write(bz2.compress(b'INFO 1\\n') + bz2.compress(b'INFO 2\\n'))\n\
+                  open('a.log.1.xz', 'wb').write(lzma.compress(b'INFO 3\\n') + lzma.compress(b'INFO 4\\n'))\n\
+                  open('a.log', 'w').write('INFO 5\\n')";
+    assert!(Command::new("python3").args(["-c", script]).current_dir(dir.path()).status().unwrap().success());
+    let read = |path| mcpp(["logs", "--format=raw", path]).current_dir(dir.path()).output();
+    assert_eq!(read("./").assert_code(0).text(), "INFO 1\nINFO 2\nINFO 3\nINFO 4\nINFO 5\n");
+
+    for name in ["a.log.2.bz2", "a.log.1.xz"] {
+        let whole = std::fs::read(dir.path().join(name)).unwrap();
+        write_file(dir.path(), "cut.log", &whole[..whole.len() - 8]);
+        read("cut.log").assert_code(1);
+    }
+}
