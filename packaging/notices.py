@@ -21,6 +21,8 @@ LICENSE_PATH = re.compile(r"(^|/)(\.?(un)?licen[cs]es?|copying|copyright|notices
 SKIPPED = (
     # Not compiled in.
     "bollard/resources/*",
+    "liblzma-sys/xz/COPYING.*GPL*",
+    "liblzma-sys/xz/build-aux/*",
     "libz-sys/src/zlib-ng/*",
     "libz-sys/src/zlib/contrib/*",
     "openssl-src/openssl/*/*",

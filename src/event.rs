@@ -9,7 +9,6 @@ pub mod field;
 mod file_offset;
 pub mod flags;
 pub mod id;
-pub mod inner_lines;
 pub mod json;
 pub mod observed;
 pub mod partition;

@@ -6,13 +6,14 @@
 //! * Filtering only flags and counts rows; it moves no data.
 //! * Values are built lazily, so a row needs no allocation.
 
+mod inner_lines;
+
 use std::sync::Arc;
 
 use super::batch_counts::{BatchCounts, DropReason};
 use super::field::{Field, KNOWN, LABEL_PREFIX, RECORD_PREFIX};
 use super::file_offset::FileOffset;
 use super::flags::RowFlags;
-use super::inner_lines::InnerLines;
 use super::json;
 use super::level::Level;
 use super::partition::{Origin, PartitionId, SharedOrigin};
@@ -26,6 +27,7 @@ use super::tool_calls::ToolCallCoverage;
 use super::value::{Cell, Column, Constant, Cursor, Value};
 use crate::lexer::date_order::DateOrders;
 
+pub use inner_lines::InnerLines;
 use memchr::memmem;
 
 /// Which of a container's streams a line was written to.

@@ -16,6 +16,7 @@ mod line_prefix;
 mod line_shape;
 mod literal_filter;
 mod multiline;
+mod origin_hash;
 mod python_rich;
 mod record;
 mod settings;
@@ -117,7 +118,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let parse = Parse::from_settings(settings, diags)?;
     match settings.decode() {
         Ok(ParseSettings::Map(options)) if options.field.is_some() || options.into.is_some() => {
-            single_field::build(parse, options, settings, diags)
+            single_field::build(parse, *options, settings, diags)
         }
         _ => Some(Stage::Scan(Box::new(parse))),
     }
@@ -128,7 +129,7 @@ impl Parse {
     pub fn from_settings(settings: &Settings<'_>, diags: &mut Diags) -> Option<Parse> {
         let (map, name): (ParseOptions, Option<String>) = match settings.read(diags)? {
             ParseSettings::Name(name) => (ParseOptions::default(), Some(name)),
-            ParseSettings::Map(map) => (map, None),
+            ParseSettings::Map(map) => (*map, None),
         };
         let before = diags.findings.len();
         let mut parse = Parse::default();

@@ -191,6 +191,54 @@ fn an_unwrapped_record_keeps_its_envelopes_fields_and_matches() {
 }
 
 #[test]
+fn unwrapping_costs_no_record_and_no_error() {
+    let many = |layout: &str| log_of(layout).repeat(20);
+    let shipped = |name, second| {
+        format!(
+            r#"{{"timestamp":"2026-03-10T04:00:{second}Z","container_name":"{name}","message":"INFO a"}}"#
+        ) + "\n"
+    };
+    for (log, records, errors) in [
+        (log_of("2026-03-10T03:00:{N}Z connect ECONNREFUSED 10.0.0.{N}:5432"), 12, 0),
+        (many("node-7 stdout LINE") + "disk full\nagain 2\n", 242, 60),
+        (
+            log_of(
+                r#"{"time":17731116{N},"level":"LEVEL","msg":"refused","body":"2026-03-10 03:00:00,123 - a - DEBUG - b"}"#,
+            ),
+            12,
+            3,
+        ),
+        (log_of(r#"{"time":17731116{N},"level":"LEVEL","msg":"INFO: stored"}"#), 12, 3),
+        (
+            many(r#"{"time":17731116{N},"level":"info","msg":"DEBUG: a"}"#)
+                + r#"{"time":1773111700,"level":"error","msg":"DEBUG: b"}"#,
+            241,
+            1,
+        ),
+        (log_of(r#"{"at":17731116{N},"level":"error","log":"LINE"}"#), 12, 3),
+        (
+            log_of(
+                r#"{"ts":17731116{N},"steps":[{"time":17731116{N},"message":"a"},{"time":17731116{N},"message":"b"}]}"#,
+            ),
+            12,
+            0,
+        ),
+    ] {
+        let report = run_on(&log, &["analyze", "--format=json"]).json_document();
+        let found = (report["records"].as_u64(), report["levels"]["ERROR"].as_u64().unwrap_or(0));
+        assert_eq!(found, (Some(records), errors), "{}", log.lines().last().unwrap());
+    }
+
+    let log = [
+        shipped("shop", 10),
+        shipped("till", 11),
+        shipped("shop", 20).replace("INFO a", r#"{\"level\":50,\"msg\":\"a\"}"#),
+    ]
+    .concat();
+    assert_eq!(run_on(&log, &["logs", "--tail=1", "--format=json"]).json()[0]["deployment"], "shop");
+}
+
+#[test]
 fn flags_name_the_fields_of_lines_and_of_tables() {
     let flags = ["--message-field=b", "--level-field=c", "--time-field=d", "--server-field=e"];
     for log in [
@@ -239,6 +287,8 @@ fn a_doubt_is_told_if_it_could_change_the_answer() {
         (unmarked, &["query", "stats count()"], None),
         (unmarked, &["logs", "--level=error", "--until=2026-03-10T03:00:05Z"], None),
         ("2026-03-10T03:00:00Z ready\n2026-03-10T03:00:01Z no errors\n", &["analyze"], None),
+        ("2026-03-10T03:00:00Z GET /logs?level=error 200\n", &["analyze"], None),
+        (r#"2026-03-10T03:00:00Z part of "{\"level\":50,"#, &["analyze"], Some("may be errors")),
         (odd_level, &["alerts", "test"], Some("the level of 1 record")),
         (odd_time, &["logs", "--since=1h"], Some("--time-field")),
         (odd_duration, &["metrics"], Some("the duration of 1 record")),

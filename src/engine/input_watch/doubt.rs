@@ -13,7 +13,7 @@ use crate::wording::count;
 static ERROR_MARK: LazyLock<Regex> = LazyLock::new(|| {
     let marks = [
         r"\b(?:ERROR|FATAL|CRITICAL|SEVERE|PANIC)\b",
-        r#"(?i:(?:level|severity|lvl)\w*[\\"']*\s?[=:]\s?[\\"']*(?:err|fatal|crit))"#,
+        r#"(?i:(?:level|severity|lvl)\w*[\\"']*\s?[=:]\s?[\\"']*(?:err|fatal|crit|[56]0\b))"#,
         r#"[,;|\t\[<]"?(?i:error|fatal|critical)"?[,;|\t\]>]"#,
         r"Traceback \(most recent",
     ];
@@ -103,9 +103,13 @@ impl Doubt {
     }
 }
 
-/// The status of a request is no level.
+/// The status of a request is no level, and neither is a parameter of its address.
 fn has_error_mark(text: &[u8]) -> bool {
-    ERROR_MARK.find_iter(text).any(|mark| !text[..mark.start()].ends_with(b"tatus: "))
+    ERROR_MARK.find_iter(text).any(|mark| {
+        let before = &text[..mark.start()];
+        let sign = before.iter().rfind(|byte| !byte.is_ascii_alphanumeric() && !b"_=".contains(byte));
+        !before.ends_with(b"tatus: ") && !matches!(sign, Some(b'?' | b'&'))
+    })
 }
 
 /// Whether a key names a level. A `priority` may be the application's own.

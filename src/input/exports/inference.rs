@@ -9,8 +9,9 @@ use super::layouts::{CATALOG, Fields, Layout, Part, get};
 use super::pieces::Piece;
 use super::{Export, ExportOptions, is_own_record, tables};
 use crate::event::envelope::EnvelopeFields;
+use crate::lexer::json;
 use crate::lexer::json_nesting::{ByteRole, Nesting};
-use crate::lexer::timestamp::parse_time_prefix;
+use crate::lexer::timestamp::{parse_time, parse_time_prefix};
 
 const SAMPLE_RECORDS: usize = 200;
 
@@ -144,11 +145,24 @@ fn documents(head: &[u8]) -> Vec<Export> {
         }
         Export { layout: Cow::Owned(layout), header: None }
     };
-    if is_own_record(head.trim_ascii_start()) {
+    let head = head.trim_ascii_start();
+    if is_own_record(head) || is_timed_line(head) {
         Vec::new()
     } else {
         lists(head).into_iter().map(to_export).collect()
     }
+}
+
+/// Whether the first of several JSON lines has a time of its own. Its lists are then details of one record.
+fn is_timed_line(head: &[u8]) -> bool {
+    let mut has_time = false;
+    let end = json::members(head, |member| {
+        let value = &head[member.value.0..member.value.1];
+        has_time |=
+            parse_time(value.strip_prefix(b"\"").and_then(|text| text.strip_suffix(b"\"")).unwrap_or(value))
+                .is_some();
+    });
+    has_time && end.is_some_and(|end| head[end..].trim_ascii_start().starts_with(b"{"))
 }
 
 /// A list of objects or lists in a document.

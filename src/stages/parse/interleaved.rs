@@ -3,7 +3,9 @@
 //! A record is complete when its container's next one starts, which may be hours later in the log. So the open record of a
 //! quiet container is closed once the others have clearly moved on, and each batch is put back into the order of its lines.
 
+use super::formats::LineTime;
 use super::state::{OpenRecordState, ParseState};
+use super::unwrap::first_time;
 use crate::event::{Batch, NO_TIME, Nanos, Row, SECOND};
 
 /// The time after which no further line of a record is expected, by the log's own times or by the clock.
@@ -31,6 +33,17 @@ pub(super) fn has_ended(record: &OpenRecordState, rows: &[Row], now: Nanos) -> b
     let times_of =
         |rows: &[Row]| Vec::from_iter(rows.iter().map(|row| row.timestamp).filter(|time| *time != NO_TIME));
     let after = times_of(later);
+    let start = own_time(record).into_iter().chain(after.first().copied()).min();
     times_of(rows).is_sorted()
-        && after.first().zip(after.last()).is_some_and(|(first, last)| last - first > QUIET_TIME)
+        && start.zip(after.last()).is_some_and(|(start, last)| last.saturating_sub(start) > QUIET_TIME)
+}
+
+/// The time of an open record, taken for UTC if it has no zone.
+fn own_time(record: &OpenRecordState) -> Option<Nanos> {
+    let envelope =
+        record.origin.as_ref().map(|origin| origin.envelope.as_bytes()).filter(|text| !text.is_empty());
+    match first_time(envelope.or(record.pieces.first().map(|line| &**line))?)? {
+        LineTime::Known(time) | LineTime::Local(time) => Some(time),
+        _ => None,
+    }
 }

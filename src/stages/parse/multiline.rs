@@ -20,9 +20,10 @@ use super::formats::ParsedLine;
 use super::json::ExtraFields;
 use super::line_prefix::starts_with_progress;
 use super::line_shape::{is_call_line, is_documented_tool_line, trim_end};
+use super::origin_hash::origin_hash;
 use super::record::{RecordContext, RecordParser, analyse_first_line, finish_record};
 use super::settings::{Multiline, ParseFormat};
-use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState, origin_hash};
+use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState};
 use super::{Parse, formats, interleaved};
 use crate::event::envelope::{CONTINUATION, text_members};
 use crate::event::{

@@ -27,7 +27,7 @@ pub enum ParseSettings {
     /// `syslog`, `python` or `klog`.
     Name(String),
     /// Parse a format, a pattern or a regular expression, with options.
-    Map(ParseOptions),
+    Map(Box<ParseOptions>),
 }
 
 /// The long form of `parse`.

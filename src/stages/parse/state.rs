@@ -148,17 +148,6 @@ impl ParseState {
     }
 }
 
-/// Hashes an origin. The hash is stable across runs.
-pub fn origin_hash(origin: &Origin) -> u64 {
-    let mut text = Vec::with_capacity(96);
-    for part in [&origin.deployment, &origin.template, &origin.container, &origin.image] {
-        text.extend_from_slice(part.as_deref().unwrap_or("").as_bytes());
-        text.push(0);
-    }
-    // 0 is reserved for the partition's own origin.
-    xxhash_rust::xxh3::xxh3_64(&text) | 1
-}
-
 impl StageState for ParseState {
     fn pending_keys(&self) -> Vec<EventKey> {
         let mut keys: Vec<EventKey> =

@@ -18,10 +18,10 @@ use rustc_hash::FxHashMap;
 pub(super) use merge::merge;
 pub use sample::find_fields;
 
-use super::formats::own_level;
-use super::state::origin_hash;
+use super::formats::{LineTime, own_level, parse_time, parse_time_prefix};
+use super::origin_hash::origin_hash;
 use crate::event::envelope::EnvelopeFields;
-use crate::event::{Batch, Identity, Level, Origin, Row, RowFlags, SharedOrigin, Wrapping, template_of};
+use crate::event::{Batch, Identity, Origin, Row, RowFlags, SharedOrigin, Wrapping, template_of};
 use crate::input::exports::server_name;
 use place::{FoundLine, text_of};
 use sample::EnvelopeLayout;
@@ -163,13 +163,18 @@ fn decide(state: &mut UnwrapState, batch: &Batch, named: &EnvelopeFields) -> Vec
 
 /// Whether a blank or indented line would become part of a harmless record, although its envelope calls it serious.
 fn would_vanish(layout: &EnvelopeLayout, record: &[u8], line: &FoundLine, before: Option<&[u8]>) -> bool {
-    let is_serious = |record: &[u8]| own_level(record).is_some_and(|(level, _)| level >= Level::Warn);
+    let is_serious = |record: &[u8]| own_level(record).is_some_and(|(level, _)| layout.is_serious(level));
     let text = &record[line.range.clone()];
-    layout.trusts_level
-        && matches!(text, [] | [b' ' | b'\t', ..] | [b'\\', b't', ..])
+    matches!(text, [] | [b' ' | b'\t', ..] | [b'\\', b't', ..])
         && is_serious(record)
         && own_level(record).is_some_and(|(_, word)| !line.range.contains(&word.start))
         && !before.is_some_and(is_serious)
+}
+
+/// The first time among the fields of a record, or at its start.
+pub(super) fn first_time(record: &[u8]) -> Option<LineTime> {
+    let of_field = || place::fields(record).iter().find_map(|(_, found)| parse_time(&found.to_text(record)));
+    parse_time_prefix(record.strip_prefix(b"[").unwrap_or(record)).map(|(time, _)| time).or_else(of_field)
 }
 
 /// The origins that a batch's envelopes name, by the row's own origin and the texts of the server and the container.

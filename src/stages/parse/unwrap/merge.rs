@@ -6,9 +6,9 @@ use rustc_hash::FxHashMap;
 
 use super::super::formats::own_level;
 use super::super::json::{ExtraFields, level_word};
+use super::super::origin_hash::origin_hash;
 use super::super::record::{RecordContext, RecordParser};
 use super::super::settings::ParseFormat;
-use super::super::state::origin_hash;
 use super::UnwrapState;
 use super::place::{find_field, text_of};
 use super::sample::EnvelopeLayout;
@@ -78,10 +78,12 @@ impl Merger {
     fn merge_row(&mut self, batch: &mut Batch, at: usize, record: &[u8], layout: &EnvelopeLayout) {
         let mut line = batch.rows[at];
         let (mut outer, extra) = self.parse_envelope(batch, &line, record, layout);
-        let envelope_level = outer.level;
+        let envelope_level = outer
+            .level
+            .filter(|level| line.level.is_none_or(|own| own == *level) || !is_level_of_line(record, layout));
         let mut kept_level = None;
 
-        outer.level = line.level.or(envelope_level.filter(|_| layout.trusts_level));
+        outer.level = layout.level_of(envelope_level, line.level);
         if envelope_level.is_some() && outer.level != envelope_level {
             kept_level = level_member(record, outer.raw);
         }
@@ -92,7 +94,7 @@ impl Merger {
             outer.timestamp = line.timestamp;
         }
         let has_own_level_text =
-            line.level.is_none() && outer.level.is_some() && !extra.level_text.is_empty();
+            outer.level.is_some() && outer.level != line.level && !extra.level_text.is_empty();
         if has_own_level_text {
             batch.set(at, Field::LEVEL_TEXT, Cell::Text(extra.level_text));
         }
@@ -143,6 +145,15 @@ impl Merger {
         outer.level = level.or(outer.level);
         (outer, extra)
     }
+}
+
+/// Whether a record's level is a word of its line, which the parser of a header has found behind a prefix.
+fn is_level_of_line(record: &[u8], layout: &EnvelopeLayout) -> bool {
+    let is_inside = || {
+        let line = layout.find_line(record).filter(|line| line.range.start > 0)?;
+        Some(line.range.contains(&own_level(record)?.1.start))
+    };
+    !record.starts_with(b"{") && is_inside().unwrap_or(false)
 }
 
 /// The member of a JSON record that states its level, as a field. `raw` is the span of the record.
@@ -206,8 +217,7 @@ fn merge_fields(batch: &mut Batch, outer: &mut Row, line: &mut Row, kept_level: 
     let own_count = of_outer.len();
     let line_count = of_line.len();
 
-    for at in 0..line_count {
-        let field = of_line[at];
+    for &field in &of_line {
         let key = batch.text.stored(field.key);
         match of_outer[..own_count].iter().find(|other| batch.text.stored(other.key) == key) {
             None => of_outer.push(field),

@@ -48,6 +48,10 @@ impl FoundLine {
         text
     }
 
+    pub(super) fn is_blank(&self, record: &[u8]) -> bool {
+        record[self.range.clone()].trim_ascii().is_empty()
+    }
+
     /// Removes the line end that a shipper has kept.
     fn without_line_end(mut self, record: &[u8]) -> FoundLine {
         for end in [br"\n", br"\r"].into_iter().filter(|_| self.is_escaped) {

@@ -4,6 +4,7 @@
 //! * A field is the time if nearly all its values are times in order, and the level if nearly all are levels.
 //! * Only the server needs the catalog of names, because its content cannot show it.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -46,8 +47,10 @@ pub(super) struct EnvelopeLayout {
     pub server: Option<String>,
     pub is_server_named: bool,
     pub container: Option<String>,
-    /// Whether the envelopes' levels agree with those of their lines. Otherwise they stand for the stream.
-    pub trusts_level: bool,
+    /// The levels that envelopes have whatever their lines say, because they stand for the stream.
+    stream_levels: BTreeSet<Level>,
+    /// The prefixes of the sample's lines, without their digits.
+    prefixes: BTreeSet<Vec<u8>>,
     pub description: Arc<str>,
 }
 
@@ -133,9 +136,10 @@ struct Evidence {
     /// The lines with a level or a call that their record does not show.
     gains: usize,
     score: usize,
-    /// The records in which both the envelope and the line have a level, and those in which these differ.
-    compared: usize,
-    contradicted: usize,
+    /// The gains that are levels.
+    level_gains: usize,
+    /// The levels of the envelope and of the line, for each record that has both.
+    levels: Vec<(Level, Level)>,
 }
 
 impl Evidence {
@@ -154,16 +158,24 @@ impl Evidence {
             evidence.continuations += usize::from(signs.is_continuation && !is_line);
             evidence.gains += usize::from(is_new);
             evidence.score += signs.score();
-            if let Some((outer, inner)) = record.own.level.zip(signs.level) {
-                evidence.compared += 1;
-                evidence.contradicted += usize::from(outer != inner);
-            }
+            evidence.level_gains += usize::from(signs.level.is_some() && signs.level != record.own.level);
+            evidence.levels.extend(record.own.level.zip(signs.level));
         }
         evidence
     }
 
-    fn trusts_level(&self) -> bool {
-        self.contradicted == 0 || 10 * self.contradicted < self.compared
+    /// The levels of envelopes that a tenth of their lines contradict. If only the envelopes' vary, they are the real ones.
+    fn stream_levels(&self) -> BTreeSet<Level> {
+        let (mut outer, inner): (BTreeSet<_>, BTreeSet<_>) = self.levels.iter().copied().unzip();
+        if inner.len() == 1 && outer.len() > 1 {
+            return BTreeSet::new();
+        }
+
+        outer.retain(|level| {
+            let pairs = self.levels.iter().filter(|(outer, _)| outer == level);
+            10 * pairs.clone().filter(|(outer, inner)| outer != inner).count() >= pairs.count()
+        });
+        outer
     }
 
     /// Whether more than one in `share` of the `records` has a log line here. Continuations do not count.
@@ -177,7 +189,10 @@ impl EnvelopeLayout {
     pub(super) fn infer(sample: &[&[u8]], named: &EnvelopeFields) -> Option<EnvelopeLayout> {
         let records = to_records(sample);
         let is_automatic = *named == EnvelopeFields::default();
-        if records.is_empty() || is_automatic && records.iter().any(is_understood) {
+        if records.is_empty()
+            || is_automatic
+                && 4 * records.iter().filter(|record| is_understood(record)).count() > records.len()
+        {
             return None;
         }
 
@@ -201,6 +216,12 @@ impl EnvelopeLayout {
         if lines.is_empty() {
             lines.push(LinePlace::Whole);
         }
+        let to_prefix = |record: &SampledRecord<'_>| {
+            let line = lines[0].find(record.text).filter(|line| !line.is_blank(record.text))?;
+            Some(prefix_shape(record.text, &line).collect())
+        };
+        let has_prefix = matches!(lines[0], LinePlace::Rest { .. });
+        let prefixes = records.iter().filter(|_| has_prefix).filter_map(to_prefix).collect();
         Some(EnvelopeLayout {
             lines,
             is_line_named: named.line.is_some(),
@@ -209,14 +230,47 @@ impl EnvelopeLayout {
             server,
             is_server_named: named.server.is_some(),
             container,
-            trusts_level: evidence.trusts_level(),
+            stream_levels: evidence.stream_levels(),
+            prefixes,
             description: description.into(),
         })
     }
 
     pub(super) fn find_line(&self, record: &[u8]) -> Option<FoundLine> {
-        self.lines.iter().find_map(|place| place.find(record))
+        let line = self.lines.iter().find_map(|place| place.find(record))?;
+        if self.prefixes.is_empty() {
+            return Some(line);
+        }
+
+        // Any text can be cut after some words. A line without the prefix must stay whole, or it may seem blank.
+        let is_known =
+            || self.prefixes.iter().any(|known| prefix_shape(record, &line).eq(known.iter().copied()));
+        let has_prefix = match line.is_blank(record) {
+            true => is_known(),
+            false => {
+                self.prefixes.len() > 1 || is_known() || Signs::of(&record[line.range.clone()]).score() > 0
+            }
+        };
+        has_prefix.then_some(line)
     }
+
+    /// Whether an envelope's level is a warning or worse, and not only the name of its stream.
+    pub(super) fn is_serious(&self, level: Level) -> bool {
+        level >= Level::Warn && !self.stream_levels.contains(&level)
+    }
+
+    /// The level of a record. Its line's outranks the envelope's, but hides no serious one.
+    pub(super) fn level_of(&self, envelope: Option<Level>, line: Option<Level>) -> Option<Level> {
+        match envelope {
+            Some(level) if self.is_serious(level) => line.max(envelope),
+            _ => line.or(envelope.filter(|level| *level < Level::Warn)),
+        }
+    }
+}
+
+/// The text before a line, without digits and final blanks.
+fn prefix_shape(record: &[u8], line: &FoundLine) -> impl Iterator<Item = u8> {
+    record[..line.range.start].trim_ascii_end().iter().copied().filter(|byte| !byte.is_ascii_digit())
 }
 
 /// The fields that have the line, the time and the level in a sample of JSON records, even if their names are usual.
@@ -307,9 +361,20 @@ fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Ev
         let mut values = records.iter().filter_map(|record| Some((record.text, record.fields.get(name)?)));
         values.all(|(text, found)| !found.is_escaped && text.get(found.range.start) == Some(&b'{'))
     };
+    let has_level = is_most(records, |record| record.own.level.is_some());
+    let rank_as_message = |name: String| match role(name.as_bytes()) {
+        Some(KeyRole::Message(rank)) => Some((rank, name)),
+        _ => None,
+    };
+    let message = names(records).into_iter().filter_map(rank_as_message).min().map(|(_, name)| name);
+    // An object beside a message describes the record's subject, such as a request. So does a text, beside a level too.
+    let is_subject = |name: &String| {
+        let is_message =
+            Some(name) == message.as_ref() || matches!(role(name.as_bytes()), Some(KeyRole::Log));
+        has_message && (is_object(name) || has_level && !is_message)
+    };
     let mut candidates = Vec::new();
-    // An object beside a message describes the record's subject, such as a request or an error.
-    for name in names(records).into_iter().filter(|name| !(has_message && is_object(name))) {
+    for name in names(records).into_iter().filter(|name| !is_subject(name)) {
         let evidence = evidence_of_field(records, &name);
         if evidence.lines > 0 {
             // An object may be a further envelope around a text.
@@ -317,7 +382,7 @@ fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Ev
             candidates.push((rank, name, evidence));
         }
     }
-    candidates.sort_by_key(|(rank, ..)| std::cmp::Reverse(*rank));
+    candidates.sort_by_key(|(rank, ..)| Reverse(*rank));
 
     let mut chosen: Vec<String> = Vec::new();
     for (_, name, evidence) in candidates {
@@ -334,7 +399,7 @@ fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Ev
     let own_levels = BTreeSet::from_iter(records.iter().filter_map(|record| record.own.level));
     let share = match own_levels.len() {
         0 => 4,
-        1 | 2 if !evidence.trusts_level() => 3,
+        1 | 2 if !evidence.stream_levels().is_empty() => 3,
         _ => 2,
     };
     evidence
@@ -383,11 +448,15 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidenc
     let is_varied = BTreeSet::from_iter(records.iter().filter_map(|record| record.own.level)).len() > 1;
     let has_own_format = is_varied && 2 * understood > records.len();
 
-    let mut best: Option<(usize, LinePlace, Evidence)> = None;
+    let has_headers =
+        2 * records.iter().filter(|record| record.own.level.is_some() && record.own.has_time).count()
+            > records.len();
+
+    let mut best: Option<((usize, Reverse<usize>), LinePlace, Evidence)> = None;
     for place in prefix_places() {
         let has_prefix =
             |record: &&SampledRecord<'_>| !record.text.starts_with(b" ") && place.find(record.text).is_some();
-        let is_constant = is_constant_prefix(records, &place);
+        let is_constant = !has_headers && is_constant_prefix(records, &place);
         if !is_constant
             && (has_own_format || 20 * records.iter().filter(has_prefix).count() < 19 * records.len())
         {
@@ -396,14 +465,17 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidenc
 
         let evidence =
             Evidence::collect(records, |record| Some(place.find(record.text)?.to_text(record.text)));
-        let is_clear = evidence.exceeds(4, records.len())
-            && evidence.gains >= 2
-            && 10 * evidence.gains >= evidence.lines;
+        // After a whole header, a call is the message and no further line.
+        let gains = if has_headers { evidence.level_gains } else { evidence.gains };
+        let is_clear = evidence.exceeds(4, records.len()) && gains >= 2 && 10 * gains >= evidence.lines;
         let hides_log =
             evidence.gains > 0 || evidence.continuations >= 2 || 2 * evidence.lines > records.len();
         // Without its indentation, a continuation may look like a line.
         let is_aligned = matches!(place, LinePlace::Rest { padding: Padding::Aligned, .. });
-        let rank = (2 * evidence.score + evidence.continuations) >> usize::from(is_aligned);
+        let length =
+            records.iter().find_map(|record| place.find(record.text)).map_or(0, |line| line.range.start);
+        let rank =
+            ((2 * evidence.score + evidence.continuations) >> usize::from(is_aligned), Reverse(length));
         if (is_clear || is_constant && hides_log) && best.as_ref().is_none_or(|(best, ..)| rank > *best) {
             best = Some((rank, place, evidence));
         }
@@ -423,14 +495,16 @@ fn prefix_places() -> impl Iterator<Item = LinePlace> {
 /// Whether all lines have the same text before a place, apart from digits, and that is a name and no part of a header.
 fn is_constant_prefix(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
     let prefix_of = |record: &SampledRecord<'_>| {
-        let prefix = record.text[..place.find(record.text)?.range.start].trim_ascii_end();
-        Some(Vec::from_iter(prefix.iter().copied().filter(|byte| !byte.is_ascii_digit())))
+        Some(Vec::from_iter(prefix_shape(record.text, &place.find(record.text)?)))
     };
     let Some(first) = prefix_of(&records[0]).filter(|_| records.len() >= MIN_CONSTANT_SAMPLE) else {
         return false;
     };
     let words = Vec::from_iter(first.split(|byte| !byte.is_ascii_alphabetic()).filter(|word| word.len() > 1));
+    let has_text =
+        |record: &&SampledRecord<'_>| place.find(record.text).is_some_and(|line| !line.is_blank(record.text));
     !words.is_empty()
+        && 2 * records.iter().filter(has_text).count() > records.len()
         && words.iter().all(|word| Level::parse(word).is_none())
         && records.iter().all(|record| prefix_of(record).as_ref() == Some(&first))
 }

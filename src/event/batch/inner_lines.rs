@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use super::{Batch, Cell, EventKey, Field, Row, RowFlags, Span};
+use crate::event::{Batch, Cell, EventKey, Field, Row, RowFlags, Span};
 
 /// The results of unwrapping a batch.
 #[derive(Clone, Debug, Default)]

@@ -1,0 +1,14 @@
+//! Identifies an origin in the state of `parse`.
+
+use crate::event::Origin;
+
+/// Hashes an origin. The hash is stable across runs.
+pub fn origin_hash(origin: &Origin) -> u64 {
+    let mut text = Vec::with_capacity(96);
+    for part in [&origin.deployment, &origin.template, &origin.container, &origin.image] {
+        text.extend_from_slice(part.as_deref().unwrap_or("").as_bytes());
+        text.push(0);
+    }
+    // 0 is reserved for the partition's own origin.
+    xxhash_rust::xxh3::xxh3_64(&text) | 1
+}
