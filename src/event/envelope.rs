@@ -39,6 +39,21 @@ pub struct EnvelopeFields {
     pub server: Option<String>,
 }
 
+impl EnvelopeFields {
+    /// Warns of each name that fails the test whether the first records of a log have it.
+    pub fn warn_of_missing(&self, log: &str, has: impl Fn(&str) -> bool) {
+        for name in [&self.line, &self.time, &self.level, &self.server]
+            .into_iter()
+            .flatten()
+            .filter(|name| !has(name))
+        {
+            tracing::warn!(
+                "the first records of {log} have no field `{name}`; `mcpp logs --no-unwrap --format json` shows theirs"
+            );
+        }
+    }
+}
+
 /// The members of an envelope that may name a line's file. Times, and numbers such as offsets, differ within one.
 pub fn text_members(envelope: &str) -> Vec<&str> {
     let mut all = Vec::new();

@@ -239,6 +239,43 @@ fn unwrapping_costs_no_record_and_no_error() {
 }
 
 #[test]
+fn an_applications_calls_survive_the_texts_and_banners_around_them() {
+    let call = r#""time":17731116{N},"tool":"search","status":"error","duration_ms":5"#;
+    let text = "2026-03-10 03:00:{N}.000 | INFO     | app:run:1 - tool_call: search a, b";
+    for (log, flags) in [
+        (log_of(&format!(r#"{{{call},"query":"LINE"}}"#)), &[][..]),
+        (
+            log_of(&format!(r#"{{{call},"level":"error","msg":"tool call finished"}}"#)),
+            &["--message-field=msg"],
+        ),
+        ("Shop, starting up\n".to_owned() + &log_of(text), &[]),
+        ("Shop | production | ready\n".to_owned() + &log_of(text), &[]),
+    ] {
+        let report = run_on(&log, &[&["analyze", "--format=json"], flags].concat()).json_document();
+        assert_eq!(report["tools"][0]["calls"], 12, "{log}");
+    }
+}
+
+#[test]
+fn a_guess_invents_no_level_and_no_date() {
+    for (layout, level) in [
+        (r#"{"time":17731116{N},"msg":"listed","alert":{"kind":"critical"}}"#, Value::Null),
+        (r#"{"timestamp":17731116{N},"level":3,"short_message":"LINE"}"#, json!("INFO")),
+    ] {
+        assert_eq!(run_on(&log_of(layout), &["logs", "--format=json"]).json()[1]["level"], level, "{layout}");
+    }
+
+    let events = run_on(&log_of(r#"a b: {"log"=>"LINE"}"#), &["logs", "--format=json"]).json();
+    assert!(
+        events[0]["timestamp"].as_str().is_none_or(|time| time.starts_with("2026-03-10")),
+        "{}",
+        events[0]
+    );
+    run_on(&log_of(r#"{"text":"LINE"}"#), &["logs", "--message-field=txet"])
+        .assert_stderr_contains("no field `txet`");
+}
+
+#[test]
 fn flags_name_the_fields_of_lines_and_of_tables() {
     let flags = ["--message-field=b", "--level-field=c", "--time-field=d", "--server-field=e"];
     for log in [

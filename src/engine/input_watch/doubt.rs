@@ -9,12 +9,13 @@ use crate::stages::extract::duration::unit_of_key;
 use crate::stages::fields::key_aliases::{KeyRole, role};
 use crate::wording::count;
 
-/// An error's level in capitals, as the value of a level's key, or as a cell; and the start of a traceback.
+/// An error's level in capitals, as a value, or as a cell; and the start of a traceback.
 static ERROR_MARK: LazyLock<Regex> = LazyLock::new(|| {
     let marks = [
         r"\b(?:ERROR|FATAL|CRITICAL|SEVERE|PANIC)\b",
         r#"(?i:(?:level|severity|lvl)\w*[\\"']*\s?[=:]\s?[\\"']*(?:err|fatal|crit|[56]0\b))"#,
         r#"[,;|\t\[<]"?(?i:error|fatal|critical)"?[,;|\t\]>]"#,
+        r"=(?:error|fatal)\b",
         r"Traceback \(most recent",
     ];
     Regex::new(&format!("(?-u){}", marks.join("|"))).expect("the marks are valid")

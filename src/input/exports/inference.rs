@@ -73,6 +73,9 @@ impl Sample {
 /// Adds the user's names to a listed layout, and for each part that the records lack, the field that has its content.
 pub(super) fn complete(mut export: Export, head: &[u8], options: &ExportOptions) -> Export {
     let sample = Sample::take(&export, head);
+    options
+        .named
+        .warn_of_missing("an export", |name| sample.records.iter().any(|record| get(record, name).is_some()));
     let lacks = |part| !sample.has(&export.layout, part);
     let mut found = EnvelopeFields::default();
     if lacks(Part::Line) || lacks(Part::Time) || lacks(Part::Level) && export.layout.table {
@@ -106,12 +109,10 @@ pub(super) fn detect(head: &[u8], options: &ExportOptions) -> Option<Export> {
         layout.prefer(&found);
         layout.prefer(&options.named);
         let has_time = sample.has(layout, Part::Time);
+        let has_text = has_line || sample.has(layout, Part::Line);
         let is_log = match layout.table {
-            true => {
-                has_time && (has_line || sample.has(layout, Part::Line) || sample.has(layout, Part::Level))
-                    || has_line && sample.records.len() > 1
-            }
-            false => has_line || has_time && sample.has(layout, Part::Line),
+            true => has_time && (has_text || sample.has(layout, Part::Level)) || options.named.line.is_some(),
+            false => has_line || has_time && has_text,
         };
         logs.extend(is_log.then_some((sample.records.len(), export)));
     }
@@ -126,7 +127,7 @@ fn tables(head: &[u8]) -> Vec<Export> {
         // The comma in `03:00:00,123` is no separator.
         let row = header.first_row(head);
         let splits_time = parse_time_prefix(row).is_some_and(|(_, end)| header.is_separator_in(&row[..end]));
-        (names.len() > 1 && names.keys().all(is_name) && !splits_time).then(|| {
+        (names.len() > 1 && names.keys().all(is_name) && !splits_time && !header.is_padded(head)).then(|| {
             let mut layout = Layout::named("a table");
             layout.table = true;
             Export { layout: Cow::Owned(layout), header: Some(header) }

@@ -29,6 +29,14 @@ impl Header {
         lines.nth(1).unwrap_or_default()
     }
 
+    /// Whether a blank follows its first separator, as in a sentence or a banner.
+    pub(super) fn is_padded(self, head: &[u8]) -> bool {
+        head[self.offset..]
+            .split(|byte| *byte == self.separator)
+            .nth(1)
+            .is_some_and(|cell| cell.starts_with(b" "))
+    }
+
     pub(super) fn is_separator_in(self, text: &[u8]) -> bool {
         text.contains(&self.separator)
     }

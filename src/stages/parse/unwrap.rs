@@ -71,8 +71,9 @@ impl UnwrapState {
 
 impl Decision {
     /// Adds records to an open sample, and decides again.
-    fn extend(&mut self, records: impl Iterator<Item = Vec<u8>>, named: &EnvelopeFields) {
+    fn extend(&mut self, records: impl Iterator<Item = Vec<u8>>, named: &EnvelopeFields, log: &str) {
         let Some(sample) = &mut self.sample else { return };
+        let is_first = sample.is_empty();
         let mut bytes: usize = sample.iter().map(Vec::len).sum();
         for record in records {
             if sample.len() == SAMPLE_RECORDS || bytes > SAMPLE_BYTES {
@@ -80,6 +81,12 @@ impl Decision {
             }
             bytes += record.len();
             sample.push(record);
+        }
+
+        if is_first {
+            named.warn_of_missing(log, |name| {
+                sample.iter().any(|record| place::find_field(record, name).is_some())
+            });
         }
 
         // Held records still need the layout that has split them.
@@ -155,7 +162,7 @@ fn decide(state: &mut UnwrapState, batch: &Batch, named: &EnvelopeFields) -> Vec
         let mut rows = batch.rows.iter().filter(is_own).peekable();
         if rows.peek().is_some() {
             let records = rows.map(|row| batch.text.plain(row.raw, &mut Vec::new()).to_vec());
-            Arc::make_mut(decision).extend(records, named);
+            Arc::make_mut(decision).extend(records, named, &batch.partition.name);
         }
     }
     decisions

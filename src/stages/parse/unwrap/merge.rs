@@ -11,7 +11,7 @@ use super::super::record::{RecordContext, RecordParser};
 use super::super::settings::ParseFormat;
 use super::UnwrapState;
 use super::place::{find_field, text_of};
-use super::sample::EnvelopeLayout;
+use super::sample::{EnvelopeLayout, names_tool};
 use crate::event::time_resolution::{DefaultZone, ZoneState, set_time};
 use crate::event::{
     Batch, Cell, Field, Levels, NO_TIME, RecordField, Row, RowFlags, SharedOrigin, Span, Value, Wrapping,
@@ -109,7 +109,9 @@ impl Merger {
                 outer.flags.set(flag);
             }
         }
-        batch.inner_lines.insert(&line);
+        if !names_tool(record) {
+            batch.inner_lines.insert(&line);
+        }
         batch.rows[at] = outer;
     }
 

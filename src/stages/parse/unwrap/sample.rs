@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::super::formats::{self, LineTime, ParsedLine, logfmt, own_level};
+use super::super::json::level_word;
 use super::super::{line_shape, python_rich};
 use super::place::{FoundLine, LinePlace, Padding, fields, find_field};
 use crate::event::envelope::EnvelopeFields;
@@ -114,8 +115,18 @@ impl Signs {
 }
 
 fn level_of_document(text: &[u8]) -> Option<Level> {
-    let nested = || Level::parse(&find_field(text, "log.level")?.to_text(text));
-    own_level(text).map(|(level, _)| level).or_else(nested)
+    let of_field = |name: &str| level_word(&find_field(text, name)?.to_text(text), text, name.as_bytes());
+    own_level(text).map(|(level, _)| level).or_else(|| ["level", "log.level"].into_iter().find_map(of_field))
+}
+
+/// Whether a JSON record has a member that is about a tool. It then reports a call itself, whatever texts it quotes.
+pub(super) fn names_tool(record: &[u8]) -> bool {
+    let mut is_found = false;
+    json::members(record, |member| {
+        is_found |=
+            record[member.key.0..member.key.1].windows(4).any(|part| part.eq_ignore_ascii_case(b"tool"));
+    });
+    is_found
 }
 
 /// A record of the sample.
@@ -303,10 +314,11 @@ fn to_records<'a>(sample: &[&'a [u8]]) -> Vec<SampledRecord<'a>> {
     texts.map(to_record).collect()
 }
 
-/// Whether `parse` knows all about a record that has a log line: mcpp's own export, loguru's, and a protocol
-/// message.
+/// Whether `parse` knows all about a record that has a log line: mcpp's own export, loguru's, a protocol
+/// message, and an application's report of a call.
 fn is_understood(record: &SampledRecord<'_>) -> bool {
     is_whole_export_line(record.text)
+        || names_tool(record.text)
         || ["record.level.name", "jsonrpc"].iter().any(|name| record.fields.contains_key(*name))
 }
 
@@ -393,6 +405,16 @@ fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Ev
             chosen.push(name);
         }
     }
+    // A shipper that parses JSON lines leaves the others as text, and they may have no headers.
+    let is_other_text = |name: &String| {
+        let has = |record: &SampledRecord<'_>, name: &String| record.fields.contains_key(name);
+        matches!(role(name.as_bytes()), Some(KeyRole::Message(_) | KeyRole::Log))
+            && !records
+                .iter()
+                .any(|record| has(record, name) && chosen.iter().any(|other| has(record, other)))
+    };
+    let other_text = names(records).into_iter().find(is_other_text).filter(|_| !chosen.is_empty());
+    chosen.extend(other_text);
     let evidence = Evidence::collect(records, |record| chosen.iter().find_map(|name| value_of(record, name)));
 
     // An application's own records have levels of their own, and may quote a log line now and then.
@@ -453,7 +475,7 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidenc
             > records.len();
 
     let mut best: Option<((usize, Reverse<usize>), LinePlace, Evidence)> = None;
-    for place in prefix_places() {
+    for place in prefix_places().filter(|place| !records.iter().any(|record| cuts_time(record.text, place))) {
         let has_prefix =
             |record: &&SampledRecord<'_>| !record.text.starts_with(b" ") && place.find(record.text).is_some();
         let is_constant = !has_headers && is_constant_prefix(records, &place);
@@ -481,6 +503,14 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidenc
         }
     }
     best.map(|(_, place, evidence)| (vec![place], evidence))
+}
+
+/// Whether a place is between the date and the time of day.
+fn cuts_time(record: &[u8], place: &LinePlace) -> bool {
+    let Some(start) = place.find(record).map(|line| line.range.start) else { return false };
+    let date = start.checked_sub("2026-01-27 ".len());
+    date.and_then(|date| timestamp::parse_time_prefix(&record[date..]))
+        .is_some_and(|(_, length)| length > "2026-01-27 ".len())
 }
 
 fn prefix_places() -> impl Iterator<Item = LinePlace> {
@@ -547,10 +577,14 @@ fn find_level(records: &[SampledRecord<'_>]) -> Option<String> {
     names(records).into_iter().filter(|_| !has_own).find(|name| has_levels(records, name))
 }
 
+/// Whether a field has levels. A record's subject may have a `kind` such as `critical`, so the name must fit, or else the
+/// field must be at the top and also have ordinary levels.
 fn has_levels(records: &[SampledRecord<'_>], name: &str) -> bool {
-    is_most(records, |record| {
-        value_of(record, name).is_some_and(|word| Level::parse(word.trim_ascii()).is_some())
-    })
+    let level_of = |record: &SampledRecord<'_>| Level::parse(value_of(record, name)?.trim_ascii());
+    let has_fitting_name = ["lev", "lvl", "sev"].iter().any(|part| name.to_lowercase().contains(part));
+    let is_ordinary =
+        !name.contains('.') && records.iter().filter_map(level_of).any(|level| level < Level::Warn);
+    (has_fitting_name || is_ordinary) && is_most(records, |record| level_of(record).is_some())
 }
 
 #[cfg(test)]
