@@ -16,6 +16,7 @@ pub mod json_repair;
 pub mod json_string;
 pub mod key_value;
 pub mod level;
+pub mod local_zone;
 pub mod pattern;
 pub mod percent;
 pub mod short_text;

@@ -10,6 +10,8 @@ use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone, Utc
 use ipnet::IpNet;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::lexer::local_zone::local_zone;
+
 /// A size in bytes, written `4MiB`, `512KiB`, `1GB`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct Size(pub u64);
@@ -197,7 +199,11 @@ pub fn parse_time_bound(text: &str, now: i64, utc: bool) -> Result<i64, String> 
 fn parse_time_of_day(text: &str, now: i64, utc: bool) -> Option<i64> {
     ["%H:%M", "%H:%M:%S"].iter().find_map(|format| NaiveTime::parse_from_str(text, format).ok())?;
     let now = Utc.timestamp_nanos(now);
-    let today = if utc { now.date_naive() } else { now.with_timezone(&Local).date_naive() };
+    let today = match local_zone() {
+        _ if utc => now.date_naive(),
+        Some(zone) => now.with_timezone(&zone).date_naive(),
+        None => now.with_timezone(&Local).date_naive(),
+    };
     let on = |date: NaiveDate| parse_time(&format!("{date}T{text:0>5}"), utc);
     on(today).filter(|time| *time <= now.timestamp_nanos_opt().unwrap_or(0)).or_else(|| on(today.pred_opt()?))
 }
@@ -235,7 +241,10 @@ pub fn parse_time(text: &str, utc: bool) -> Option<i64> {
     if utc {
         return Utc.from_utc_datetime(&naive).timestamp_nanos_opt();
     }
-    Local.from_local_datetime(&naive).earliest()?.timestamp_nanos_opt()
+    match local_zone() {
+        Some(zone) => zone.from_local_datetime(&naive).latest()?.timestamp_nanos_opt(),
+        None => Local.from_local_datetime(&naive).earliest()?.timestamp_nanos_opt(),
+    }
 }
 
 /// Splits a trailing `Z`, `+01:00` or `-0500` off a time.

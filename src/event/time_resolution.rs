@@ -149,14 +149,7 @@ impl DefaultZone {
 
     /// The zone that `TZ` or else the system names. A `TZ` with rules of its own gives its current offset.
     pub fn local() -> DefaultZone {
-        let name = std::env::var("TZ").ok().or_else(|| iana_time_zone::get_timezone().ok());
-        // `TZ` may be the path of a zone's file, or of the system's.
-        let from_path = |path: &str| path.rsplit_once("zoneinfo/")?.1.parse().ok();
-        let zone = name.as_deref().map(|name| name.trim_start_matches(':')).and_then(|name| match name {
-            "/etc/localtime" => iana_time_zone::get_timezone().ok()?.parse().ok(),
-            name => name.parse().ok().or_else(|| from_path(name)),
-        });
-        match zone {
+        match crate::lexer::local_zone::local_zone() {
             Some(chrono_tz::UTC | chrono_tz::Etc::UTC) => DefaultZone::Fixed(0),
             Some(zone) => DefaultZone::Named(zone),
             None => DefaultZone::Fixed(super::time::local_offset()),

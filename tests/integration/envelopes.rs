@@ -301,10 +301,15 @@ fn a_pipeline_unwraps_only_by_its_setting_and_masks_the_inner_line() {
             "sources: {{ in: {{ stdin: {{}} }} }}\nstages: [ {{ parse: {parse} }}, {{ redact: {{}} }}, {{ extract: tools }} ]\n\
              sinks: {{ out: {{ console: {{ format: json }} }} }}\n"
         );
-        let output = mcpp(["run", &write_file(dir.path(), "app.yaml", text)])
-            .stdin(log.clone())
-            .output()
-            .assert_code(0);
+        let output = mcpp([
+            "run",
+            &write_file(dir.path(), "app.yaml", text),
+            "--data-dir",
+            dir.path().to_str().unwrap(),
+        ])
+        .stdin(log.clone())
+        .output()
+        .assert_code(0);
         assert_eq!(output.json().iter().filter(|event| event["level"] == "ERROR").count(), errors, "{parse}");
         assert!(!output.text().contains("hunter2"), "{}", output.text());
     }
