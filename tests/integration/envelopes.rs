@@ -331,6 +331,13 @@ fn a_doubt_is_told_if_it_could_change_the_answer() {
         ("2026-03-10T03:00:00Z ready\n2026-03-10T03:00:01Z no errors\n", &["analyze"], None),
         ("2026-03-10T03:00:00Z GET /logs?level=error 200\n", &["analyze"], None),
         (r#"2026-03-10T03:00:00Z part of "{\"level\":50,"#, &["analyze"], Some("may be errors")),
+        (
+            "2026-03-10T03:00:00Z done: WARN=0 ERROR=0, GET /a/ERROR/b, npm ci --loglevel=error\n",
+            &["analyze"],
+            None,
+        ),
+        ("INFO ready\ncompression=zstd level=3 time=12ms\n", &["analyze"], None),
+        ("2026-03-10T03:00:00Z the jsonrpc handler says ERROR 7\n", &["analyze"], Some("may be errors")),
         (odd_level, &["alerts", "test"], Some("the level of 1 record")),
         (odd_time, &["logs", "--since=1h"], Some("--time-field")),
         (odd_duration, &["metrics"], Some("the duration of 1 record")),
@@ -404,9 +411,10 @@ fn small_numbers_pairs_and_durations_as_text_are_read() {
 }
 
 #[test]
-fn a_program_that_owns_its_log_has_records_up_to_its_next_time() {
+fn a_program_that_owns_its_log_has_records_up_to_the_next_header_or_crash() {
     for log in [
-        "2026-03-10 03:00:00.123+00:00 [error] <0.1.0> no port\nSTART FAILED\nERROR: in use\n2026-03-10 03:00:01.123+00:00 [info] <0.1.0> a\n",
+        "[stats:info,2026-03-10T03:00:00.123Z,n@a:b]up\nAll is well\nERROR:root:down\n",
+        "2026-03-10T03:00:00.123+0000: 9.3: [GC]\nException in thread \"main\" java.lang.OutOfMemoryError: heap\n",
         "2026-03-10T03:00:00.123+0000: 9.3: [Full GC\n[Old: 4K->2K]\n5K->2K]\n2026-03-10T03:00:01.123+0000: 10.3: [GC]\n",
         "2026-03-10T03:00:00Z ERROR failed to store\nReason: it is full\nListening on port 80\n",
     ] {

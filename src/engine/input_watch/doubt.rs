@@ -104,26 +104,34 @@ impl Doubt {
     }
 }
 
-/// The status of a request is no level, and neither is a parameter of its address.
+/// A mark does not count as a status, a setting, a counter, or part of an address or of a command's option.
 fn has_error_mark(text: &[u8]) -> bool {
     ERROR_MARK.find_iter(text).any(|mark| {
-        let before = &text[..mark.start()];
-        let sign = before.iter().rfind(|byte| !byte.is_ascii_alphanumeric() && !b"_=".contains(byte));
-        !before.ends_with(b"tatus: ") && !matches!(sign, Some(b'?' | b'&'))
+        let (before, after) = (&text[..mark.start()], &text[mark.end()..]);
+        let mut words = before[before.len().saturating_sub(200)..].rsplit(|byte| matches!(byte, b' ' | b'"'));
+        let (word, previous) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+
+        let is_option = word.starts_with(b"-") || previous.starts_with(b"--") && previous.len() > 2;
+        let is_address = word.starts_with(b"/") || word.contains(&b'?');
+        let is_count = matches!(
+            after,
+            [b'=', b'0'..=b'9', ..] | [b':', b' ', b'0'] | [b':', b' ', b'0', b' ' | b',' | b')', ..]
+        );
+        let is_value = before.ends_with(b"tatus: ") || before.ends_with(b"evel to ");
+        !(is_option || is_address || is_count || is_value)
     })
 }
 
 /// Whether a key names a level. A `priority` may be the application's own.
 fn is_level(key: &[u8]) -> bool {
-    let starts = |word: &[u8]| key.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
+    let is_named = |name: &&str| key.eq_ignore_ascii_case(name.as_bytes());
     matches!(role(key), Some(KeyRole::Level(0..3)))
-        || starts(b"severity")
-        || starts(b"loglevel")
-        || starts(b"log_level")
+        || key.get(.."log_level".len()).is_some_and(|start| start.eq_ignore_ascii_case(b"log_level"))
+        || ["severityLevel", "severity_level", "severityNumber", "loglevel"].iter().any(is_named)
 }
 
 fn is_protocol_message(text: &[u8]) -> bool {
-    memchr::memmem::find(text, b"jsonrpc").is_some()
+    [&b"\"jsonrpc\""[..], b"\"jsonrpc\\\""].iter().any(|key| memchr::memmem::find(text, key).is_some())
 }
 
 /// Whether a row has a field with such a key, whose value is no way of saying "none". mcpp's own export has no doubts.
@@ -135,7 +143,11 @@ fn has_stated(batch: &Batch, at: usize, is_wanted: impl Fn(&[u8]) -> bool) -> bo
         }
         value => value != Cell::Missing,
     };
+    // In a line of mere pairs, `level` and `time` may mean anything.
+    let is_pairs =
+        row.message == row.raw && !row.flags.has(RowFlags::JSON) && batch.origin(row).envelope.is_empty();
     !row.flags.has(RowFlags::EXTRACTED)
+        && !is_pairs
         && batch
             .record_fields(row)
             .iter()

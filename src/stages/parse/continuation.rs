@@ -24,8 +24,8 @@ use serde::{Deserialize, Serialize};
 use markers::{
     ends_with_open_bracket, gives_detail, is_ascii_art, is_database_note, is_frame, is_gc_report,
     is_go_builtin_call, is_group_end, is_java_exception, is_monolog_stack, is_numbered_frame, is_pair,
-    is_pem_line, is_register, is_strong_continuation, lacks_time, mentions_validation_error,
-    parse_jul_second_line, pem_line_budget, starts_record, starts_traceback,
+    is_pem_line, is_register, is_strong_continuation, mentions_validation_error, parse_jul_second_line,
+    pem_line_budget, starts_record, starts_traceback,
 };
 
 use phase::Phase;
@@ -85,8 +85,8 @@ pub enum RecordClass {
     ErlangReport,
     /// A klog record with values between `=<` and ` >`.
     Klog,
-    /// A record of a program that writes nothing but records. It ends at the next line with a time.
-    UntilTime,
+    /// A record of a program that writes nothing but records. It ends at the next header or crash.
+    UntilHeader,
 }
 
 /// Multiline state of an open record.
@@ -218,7 +218,7 @@ impl ContinuationState {
             {
                 self.joins_delimited(line)
             }
-            _ if self.kind == RecordClass::UntilTime => lacks_time(line),
+            _ if self.kind == RecordClass::UntilHeader => is_bare_text(line),
             b' ' | b'\t' => self.joins_indented(line, &mut first_line),
             b'}' | b')' | b']' => self.joins_closing_bracket(line),
             _ if self.trace_ended
@@ -465,7 +465,7 @@ impl ContinuationState {
             | RecordClass::GlassFish
             | RecordClass::ErlangReport
             | RecordClass::Klog
-            | RecordClass::UntilTime => {}
+            | RecordClass::UntilHeader => {}
         }
         false
     }
@@ -564,8 +564,8 @@ impl ContinuationState {
             return true;
         }
         let first_line = self.about(read_first_line);
-        if first_line.owns_log && lacks_time(line) {
-            self.kind = RecordClass::UntilTime;
+        if first_line.owns_log && is_bare_text(line) {
+            self.kind = RecordClass::UntilHeader;
             return true;
         }
         if self.joins_ruby(line) || immediate && self.joins_beam(line, first_line) {
@@ -632,6 +632,14 @@ impl ContinuationState {
         self.weak += 1;
         true
     }
+}
+
+/// Whether a line has no header and no time, and starts no report of its own.
+fn is_bare_text(line: &[u8]) -> bool {
+    ContinuationState::begin(line).kind == RecordClass::Text
+        && !formats::has_header(line)
+        && formats::parse_time_prefix(line).is_none()
+        && !(is_tool_line(line) || is_exception(line) || is_java_exception(line))
 }
 
 /// Classifies a record by its first line.
@@ -741,7 +749,7 @@ impl ContinuationState {
                     return RecordClass::Banner;
                 }
             }
-            b'2' if is_gc_report(line) => return RecordClass::UntilTime,
+            b'2' if is_gc_report(line) => return RecordClass::UntilHeader,
             b'T' if starts_traceback(line) => {
                 self.frames = true;
                 return RecordClass::Traceback;

@@ -6,10 +6,13 @@
 use super::formats::LineTime;
 use super::state::{OpenRecordState, ParseState};
 use super::unwrap::first_time;
-use crate::event::{Batch, NO_TIME, Nanos, Row, SECOND};
+use crate::event::{Batch, Identity, MINUTE, NO_TIME, Nanos, Row, SECOND};
 
 /// The time after which no further line of a record is expected, by the log's own times or by the clock.
 const QUIET_TIME: Nanos = SECOND;
+
+/// The same by the times in a pipe, whose writer may be catching up while the rest of a record is on its way.
+const QUIET_TIME_IN_PIPE: Nanos = MINUTE;
 
 /// The number of other records after which none is expected, whatever their times.
 const QUIET_RECORDS: u64 = 10_000;
@@ -19,8 +22,9 @@ pub(super) fn is_interleaved(state: &ParseState, batch: &Batch) -> bool {
     state.slots.len() > 1 && batch.rows.iter().all(|row| row.engine_time == NO_TIME)
 }
 
-/// Whether an open record has ended, given the `rows` of its batch in their order and the batch's arrival time.
-pub(super) fn has_ended(record: &OpenRecordState, rows: &[Row], now: Nanos) -> bool {
+/// Whether an open record has ended, given its batch with the rows in their order, and the batch's arrival time.
+pub(super) fn has_ended(record: &OpenRecordState, batch: &Batch, now: Nanos) -> bool {
+    let rows = &batch.rows[..];
     let later = &rows[rows.partition_point(|row| row.key <= record.key)..];
     let Some(last) = later.last().filter(|_| record.last_time == NO_TIME) else { return false };
     if now > record.seen_at.saturating_add(QUIET_TIME)
@@ -33,9 +37,12 @@ pub(super) fn has_ended(record: &OpenRecordState, rows: &[Row], now: Nanos) -> b
     let times_of =
         |rows: &[Row]| Vec::from_iter(rows.iter().map(|row| row.timestamp).filter(|time| *time != NO_TIME));
     let after = times_of(later);
-    let start = own_time(record).into_iter().chain(after.first().copied()).min();
+    let is_file = batch.partition.identity == Identity::File;
+    let quiet_time = if is_file { QUIET_TIME } else { QUIET_TIME_IN_PIPE };
+    let own = own_time(record).filter(|_| is_file && record.lines == 1);
+    let start = own.into_iter().chain(after.first().copied()).min();
     times_of(rows).is_sorted()
-        && start.zip(after.last()).is_some_and(|(start, last)| last.saturating_sub(start) > QUIET_TIME)
+        && start.zip(after.last()).is_some_and(|(start, last)| last.saturating_sub(start) > quiet_time)
 }
 
 /// The time of an open record, taken for UTC if it has no zone.

@@ -234,7 +234,7 @@ impl<'a> MultilineBatch<'a> {
     pub fn flush_ended(mut self) {
         let has_ended = |open: &OpenRecord| {
             let record = open.buffered.as_ref().filter(|_| open.live);
-            record.is_some_and(|record| interleaved::has_ended(record, &self.batch.rows, self.now))
+            record.is_some_and(|record| interleaved::has_ended(record, self.batch, self.now))
         };
         let ended =
             Vec::from_iter((0..self.state.slots.len()).filter(|slot| has_ended(&self.scratch.open[*slot])));

@@ -587,8 +587,7 @@ pub fn analyse_first_line(line: &[u8], parsed: &mut ParsedLine) -> FirstLine {
     let line = line_prefix::strip(line);
     if logfmt::parse_line(line, false, parsed) || formats::parse_line(line, parsed) {
         let message = line.get(parsed.message.clone()).unwrap_or(b"");
-        // RabbitMQ's messages start with an Erlang process.
-        let owns_log = parsed.format == "couchbase" || parsed.time.is_some() && message.starts_with(b"<0.");
+        let owns_log = parsed.format == "couchbase";
         return FirstLine { owns_log, ..FirstLine::new(true, parsed.level, message) };
     }
     FirstLine::new(false, None, line_shape::trim_end(line))

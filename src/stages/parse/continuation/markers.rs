@@ -4,8 +4,6 @@
 
 use memchr::memmem;
 
-use super::super::formats;
-use super::super::line_shape::is_tool_line;
 use super::super::line_shape::{is_goroutine, is_python_warning, starts_box, trim_end};
 use crate::event::Level;
 
@@ -43,14 +41,6 @@ pub(super) fn is_gc_report(line: &[u8]) -> bool {
     };
     let uptime = rest.iter().take_while(|byte| byte.is_ascii_digit() || **byte == b'.').count();
     uptime > 0 && rest[uptime..].starts_with(b": [")
-}
-
-/// Whether a line is no JSON, no tool's line, and has no time at its start or in a header.
-pub(super) fn lacks_time(line: &[u8]) -> bool {
-    let mut parsed = formats::ParsedLine::default();
-    let has_time = formats::parse_time_prefix(line).is_some()
-        || formats::parse_line(line, &mut parsed) && parsed.time.is_some();
-    !has_time && !line.starts_with(b"{\"") && !is_tool_line(line)
 }
 
 /// Also matches a traceback in a Rich box.
