@@ -306,7 +306,7 @@ fn container_history_is_recorded_every_minute() {
     ask(&["eng-trend"])
         .assert_code(1)
         .assert_stderr_contains("no samples recorded for 'eng-trend'; did you mean 'eng-trends'?");
-    ask(&["--output", "prometheus"]).assert_code(2).assert_stderr_contains("use --output csv, json or table");
+    ask(&["--output", "prometheus"]).assert_code(2).assert_stderr_contains("use --output csv, json or text");
 }
 
 /// Returns the metric names in a scrape and checks each metric against the catalogue.
