@@ -68,6 +68,8 @@ struct ContainerTracker {
     /// `None` before the first poll, and after the stream has ended.
     subscription: Option<BoxStream<'static, Result<ContainerEvent, ClientError>>>,
     events: EventLog,
+    /// A poll has taken an event from the stream that its list may not show.
+    is_stale: bool,
     /// Containers without an event since their last inspection.
     inspected: HashSet<String>,
     measurements: HashMap<String, Measurements>,
@@ -146,6 +148,7 @@ impl ContainerTracker {
             shared,
             subscription: None,
             events: EventLog::default(),
+            is_stale: false,
             inspected: HashSet::new(),
             measurements: HashMap::new(),
             groups: HashMap::new(),
@@ -161,6 +164,9 @@ impl ContainerTracker {
             let began = Instant::now();
             tracker.poll(began).await?;
             let mut due = began + settings.refresh.min(Duration::from_secs(u32::MAX.into()));
+            if std::mem::take(&mut tracker.is_stale) && settings.is_live {
+                due = due.min(Instant::now() + DEBOUNCE);
+            }
             loop {
                 let is_urgent = tokio::select! {
                     is_change = tracker.next_event() => is_change && settings.is_live,
@@ -330,9 +336,8 @@ impl ContainerTracker {
             while self.subscription.is_some()
                 && self.events.get(&id).and_then(|events| events.exits.last().copied()) <= started
             {
-                if timeout_at(deadline, self.next_event()).await.is_err() {
-                    return;
-                }
+                let Ok(is_change) = timeout_at(deadline, self.next_event()).await else { return };
+                self.is_stale |= is_change;
             }
         }
     }
