@@ -155,7 +155,8 @@ class Guides(ClusterCase):
 
     def test_first_steps(self) -> None:
         compose = conda_program("docker-compose")
-        self.private["demo"] = f"demo{self.name[-4:]}"
+        # `logs` would abbreviate a longer name.
+        self.private["demo"] = f"q{self.name[-3:]}"
         self.stand_ins |= {"docker compose": str(compose), "~/.cargo/bin/mcpp": str(MCPP)}
         self.addCleanup(run, compose, "--project-name", self.private["demo"], "down", "--timeout", 1)
         self.follow("1-first-steps.md")
