@@ -2,7 +2,7 @@
 //!
 //! * `layouts.yaml` describes each form. `documents`, `tables` and `text` turn it into records with named fields.
 //! * `inference` builds the layout of a table or a document that is not listed.
-//! * `entry` finds a record's time, server and original line. The line is then parsed like any other.
+//! * `record` finds a record's time, server and original line. The line is then parsed like any other.
 //! * Exports are often newest first or ordered by stream, so `conversion` sorts them, through temporary files.
 //!
 //! Pipelines do not unwrap: a sorted copy has no position to resume at.
@@ -10,10 +10,13 @@
 mod conversion;
 mod documents;
 mod entry;
+mod fields;
 mod files;
 mod inference;
 mod layouts;
+mod parts;
 mod pieces;
+mod record;
 mod tables;
 mod text;
 
@@ -29,11 +32,12 @@ use super::decode::strip_bom;
 use crate::lexer::json;
 use crate::telemetry::Progress;
 use conversion::Conversion;
-pub(crate) use entry::server_name;
+use fields::{Value, starts_with_key};
 pub(crate) use files::UnwrappedFiles;
 pub(crate) use layouts::origin_fields;
-use layouts::{CATALOG, Layout, get, starts_with_key};
+use layouts::{CATALOG, Layout};
 use pieces::{Piece, PieceSink};
+pub(crate) use record::server_name;
 
 /// The number of bytes that decide the layout. They must hold the first record.
 pub(crate) const HEAD_BYTES: usize = 256 << 10;
@@ -111,10 +115,10 @@ impl Export {
         drop(self.read(&mut head, &mut |piece| {
             match piece {
                 Piece::Record(fields) => {
-                    let text = serde_json::Value::Object(fields).to_string();
+                    let text = Value::Object(fields).to_string();
                     is_inner |= spellings.iter().any(|key| text.contains(key));
                 }
-                Piece::Summary(rest) => is_asked |= paths.iter().any(|path| get(&rest, path).is_some()),
+                Piece::Summary(rest) => is_asked |= paths.iter().any(|path| rest.get(path).is_some()),
                 Piece::Stray(_) | Piece::Damaged => {}
             }
             Ok(())
@@ -155,7 +159,7 @@ impl Export {
                 Piece::Record(fields) => self.layout.fits(&fields),
                 // Only a list within an object is evidence while it is empty.
                 Piece::Summary(rest) => {
-                    path.split_once('.').is_some_and(|(outer, _)| rest.contains_key(outer))
+                    path.split_once('.').is_some_and(|(outer, _)| rest.member(outer).is_some())
                 }
                 Piece::Stray(_) | Piece::Damaged => false,
             };
@@ -186,7 +190,7 @@ impl Export {
         progress: &Progress,
     ) -> io::Result<()> {
         progress.note_layout(name, &self.layout.describe());
-        let conversion = RefCell::new(Conversion::new(&self.layout, options, out));
+        let conversion = RefCell::new(Conversion::new(&self.layout, &options, out));
         let input = FlushingReader { input, conversion: &conversion, flushed_at: Instant::now() };
         let read = self.read(&mut BufReader::with_capacity(64 << 10, input), &mut |piece| {
             conversion.borrow_mut().add(piece)

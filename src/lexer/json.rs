@@ -53,8 +53,9 @@ pub fn is_object(s: &[u8]) -> bool {
     members(s, |_| {}).is_some_and(|end| skip_whitespace(s, end) == s.len())
 }
 
+/// The offset of the first byte from `at` on that is not white space.
 #[inline(always)]
-fn skip_whitespace(s: &[u8], mut at: usize) -> usize {
+pub fn skip_whitespace(s: &[u8], mut at: usize) -> usize {
     while let Some(b' ' | b'\n' | b'\r' | b'\t') = s.get(at) {
         at += 1;
     }

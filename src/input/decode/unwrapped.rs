@@ -2,7 +2,7 @@
 //!
 //! After a mark, it has the time, stream, deployment, template, container and envelope, each ended by a unit separator.
 
-use std::io::{self, Write};
+use std::io::Write as _;
 use std::sync::Arc;
 
 use crate::event::{Nanos, Origin, OutputStream, SharedOrigin, Wrapping, json};
@@ -20,19 +20,20 @@ pub(crate) struct UnwrappedPrefix<'a> {
 }
 
 impl UnwrappedPrefix<'_> {
-    /// Writes a prefix. `envelope` is a JSON object or empty.
-    pub(crate) fn write(
-        time: Nanos,
-        stream: &str,
-        origin: &Origin,
-        envelope: &str,
-        out: &mut dyn Write,
-    ) -> io::Result<()> {
-        write!(out, "{MARK}{time}\x1f{stream}\x1f")?;
-        for name in [&origin.deployment, &origin.template, &origin.container] {
-            write!(out, "{}\x1f", name.as_deref().unwrap_or_default().replace(char::is_control, " "))?;
+    /// Appends a prefix. `origin` has the deployment, template and container, and `envelope` is a JSON object or empty.
+    pub(crate) fn write(time: Nanos, stream: &[u8], origin: [&[u8]; 3], envelope: &[u8], out: &mut Vec<u8>) {
+        out.extend_from_slice(MARK.as_bytes());
+        write!(out, "{time}").expect("a vector takes all bytes");
+        for name in [stream].into_iter().chain(origin) {
+            out.push(SEPARATOR);
+            match name.iter().all(|byte| matches!(byte, b' '..=b'~')) {
+                true => out.extend_from_slice(name),
+                false => out.extend(String::from_utf8_lossy(name).replace(char::is_control, " ").bytes()),
+            }
         }
-        write!(out, "{envelope}\x1f")
+        out.push(SEPARATOR);
+        out.extend_from_slice(envelope);
+        out.push(SEPARATOR);
     }
 
     /// The text after any prefix.

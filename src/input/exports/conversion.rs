@@ -6,12 +6,12 @@ use rustc_hash::FxHashSet;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ExportOptions;
-use super::entry::{Entry, ExportClock, MAX_FIELD_BYTES};
-use super::layouts::{Fields, Layout, get};
+use super::entry::{Entry, Provenance};
+use super::fields::Fields;
+use super::layouts::Layout;
 use super::pieces::Piece;
-use crate::event::field::RECORD_PREFIX;
-use crate::event::time_resolution::ZoneState;
-use crate::event::{Field, NO_TIME, Nanos};
+use super::record::{MAX_FIELD_BYTES, RecordSplitter};
+use crate::event::{Level, NO_TIME, Nanos};
 use crate::output::time_merge::external_sort::{ExternalSort, SortLimits};
 use crate::wording::{count, grouped};
 
@@ -24,9 +24,9 @@ const MAX_SERVERS: usize = 1_000_000;
 /// The state of one export.
 pub(super) struct Conversion<'l, W> {
     layout: &'l Layout,
-    clock: ExportClock,
-    /// The names that the command reads, and that no built-in field has.
-    asked: Vec<String>,
+    splitter: RecordSplitter<'l>,
+    /// An encoded entry, or the lines of one.
+    scratch: Vec<u8>,
     sort: ExternalSort,
     out: W,
     last_time: Nanos,
@@ -47,22 +47,19 @@ pub(super) struct Conversion<'l, W> {
     stray: u64,
     /// The number of damaged places, and of the records before the first.
     damaged: Option<(u64, u64)>,
-    summary: Fields,
+    summary: Fields<'static>,
 }
 
-fn server_key(entry: &Entry) -> u64 {
-    xxh3_64(entry.origin.deployment.as_deref().unwrap_or_default().as_bytes())
+fn server_key(entry: &Entry<'_>) -> u64 {
+    xxh3_64(entry.deployment())
 }
 
 impl<'l, W: Write> Conversion<'l, W> {
-    pub fn new(layout: &'l Layout, options: ExportOptions, out: W) -> Conversion<'l, W> {
-        let mut state = ZoneState::default();
-        state.date_orders = options.date_orders.unwrap_or(state.date_orders);
-        let asked = options.fields.iter().filter(|name| Field::named(name).known().is_none());
+    pub fn new(layout: &'l Layout, options: &ExportOptions, out: W) -> Conversion<'l, W> {
         Conversion {
             layout,
-            clock: ExportClock { zone: options.zone.filter(|_| !layout.utc), state },
-            asked: asked.map(|name| name.strip_prefix(RECORD_PREFIX).unwrap_or(name).to_owned()).collect(),
+            splitter: RecordSplitter::new(layout, options),
+            scratch: Vec::new(),
             sort: ExternalSort::new(SortLimits::default(), None),
             out,
             last_time: NO_TIME,
@@ -76,23 +73,29 @@ impl<'l, W: Write> Conversion<'l, W> {
             untimed: 0,
             stray: 0,
             damaged: None,
-            summary: Fields::new(),
+            summary: Fields::default(),
         }
     }
 
-    pub fn add(&mut self, piece: Piece) -> io::Result<()> {
-        let (mut entry, time) = match piece {
+    pub fn add(&mut self, piece: Piece<'_>) -> io::Result<()> {
+        self.scratch.clear();
+        let time = match piece {
             Piece::Record(fields) if self.layout.skip.find(&fields).is_some() => return Ok(()),
             Piece::Record(fields) => {
-                let (entry, time) = Entry::new(fields, self.layout, &mut self.clock, &self.asked);
+                let facts = self.splitter.split(fields, &mut self.scratch);
                 self.records += 1;
-                self.lines += u64::from(entry.has_line);
-                self.untimed += u64::from(time.is_none());
-                (entry, time.unwrap_or(self.last_time))
+                self.lines += u64::from(facts.has_line);
+                self.untimed += u64::from(facts.time.is_none());
+                self.shortened += u64::from(facts.is_shortened);
+                if facts.has_counts && self.counted.len() < MAX_SERVERS {
+                    self.counted.extend(Entry::decode(&mut &self.scratch[..]).as_ref().map(server_key));
+                }
+                facts.time.unwrap_or(self.last_time)
             }
             Piece::Stray(text) => {
                 self.stray += 1;
-                (Entry::stray(text), self.last_time)
+                Entry { line: text.as_bytes(), ..Entry::default() }.encode(&mut self.scratch);
+                self.last_time
             }
             Piece::Summary(summary) => {
                 self.failure = self.failure.or(self.layout.failed.find(&summary));
@@ -108,20 +111,9 @@ impl<'l, W: Write> Conversion<'l, W> {
             self.trend += time.cmp(&self.last_time) as i64;
         }
         self.last_time = time;
-        let server = server_key(&entry);
-        if !self.counted.contains(&server)
-            && self.counted.len() < MAX_SERVERS
-            && entry.has_counts(self.layout)
-        {
-            self.counted.insert(server);
-        }
+
         self.sort.spill_if_full()?;
-        let mut body = serde_json::to_vec(&entry)?;
-        if body.len() > MAX_FIELD_BYTES && entry.limit_fields() {
-            self.shortened += 1;
-            body = serde_json::to_vec(&entry)?;
-        }
-        self.sort.push(0, time, time, &body);
+        self.sort.push(0, time, time, &self.scratch);
         Ok(())
     }
 
@@ -134,47 +126,60 @@ impl<'l, W: Write> Conversion<'l, W> {
     pub fn flush(&mut self) -> io::Result<()> {
         let mut sort = std::mem::replace(&mut self.sort, ExternalSort::new(SortLimits::default(), None));
         let mut is_reversed = self.trend < 0 || self.trend == 0 && self.layout.newest_first;
-        let (mut tied, mut size, mut time) = (Vec::new(), 0, NO_TIME);
+        let mut tied = Vec::new();
+        let mut time = NO_TIME;
         sort.finish(|frame, body| {
-            if frame.time != time || size > MAX_TIED_BYTES {
-                self.write_tied(&mut tied, time, &mut is_reversed)?;
-                (size, time) = (0, frame.time);
+            if frame.time != time || tied.len() > MAX_TIED_BYTES {
+                self.write_tied(&tied, time, &mut is_reversed)?;
+                tied.clear();
+                time = frame.time;
             }
-            size += body.len();
-            tied.push(serde_json::from_slice(body)?);
+            tied.extend_from_slice(body);
             io::Result::Ok(())
         })?;
-        self.write_tied(&mut tied, time, &mut is_reversed)?;
+        self.write_tied(&tied, time, &mut is_reversed)?;
         self.out.flush()
     }
 
-    /// Writes the records of one time. An export that is newest first has them in either order.
-    fn write_tied(&mut self, tied: &mut Vec<Entry>, time: Nanos, is_reversed: &mut bool) -> io::Result<()> {
+    /// Writes the encoded entries of one time. An export that is newest first has them in either order.
+    fn write_tied(&mut self, mut encoded: &[u8], time: Nanos, is_reversed: &mut bool) -> io::Result<()> {
+        let Some(first) = Entry::decode(&mut encoded) else { return Ok(()) };
+        if encoded.is_empty() {
+            return self.write(first, time);
+        }
+
+        let mut tied = Vec::from_iter(std::iter::successors(Some(first), |_| Entry::decode(&mut encoded)));
         if self.trend <= 0 {
-            *is_reversed = is_upside_down(tied).unwrap_or(*is_reversed);
+            *is_reversed = is_upside_down(&tied).unwrap_or(*is_reversed);
         }
         if tied.iter().all(|entry| entry.sequence.is_some()) {
             tied.sort_by_key(|entry| entry.sequence);
         } else if *is_reversed {
             tied.reverse();
         }
-        tied.drain(..).try_for_each(|mut entry| {
-            let is_counted =
-                self.counted.contains(&server_key(&entry)) && !entry.is_bare() && !entry.is_from_beat()
-                    || !self.counted.is_empty() && entry.has_id(self.layout);
-            if !entry.is_serious() {
-                self.serious.remove(&server_key(&entry));
-            } else if !is_counted
-                && self.serious.len() < MAX_SERVERS
-                && self.serious.insert(server_key(&entry))
-            {
-                entry.start_record();
-            }
-            match is_counted {
-                true => entry.write_counted(time, self.layout, &mut self.out),
-                false => entry.write_original(time, self.layout, &mut self.out),
-            }
-        })
+        tied.into_iter().try_for_each(|entry| self.write(entry, time))
+    }
+
+    fn write(&mut self, mut entry: Entry<'_>, time: Nanos) -> io::Result<()> {
+        let server = server_key(&entry);
+        let is_counted = match entry.provenance {
+            Provenance::Foreign => false,
+            Provenance::Unknown => self.counted.contains(&server),
+            Provenance::OwnId => !self.counted.is_empty(),
+            Provenance::OwnEvent => true,
+        };
+        if entry.level < Some(Level::Warn) {
+            self.serious.remove(&server);
+        } else if !is_counted && self.serious.len() < MAX_SERVERS && self.serious.insert(server) {
+            entry.start_record();
+        }
+
+        self.scratch.clear();
+        match is_counted {
+            true => entry.write_counted(time, self.layout, &mut self.scratch),
+            false => entry.write_original(time, &mut self.scratch),
+        }
+        self.out.write_all(&self.scratch)
     }
 
     /// Why some of the export is unreadable.
@@ -189,7 +194,7 @@ impl<'l, W: Write> Conversion<'l, W> {
 
     /// The reasons why an answer from this export is incomplete.
     pub fn omissions(&self) -> Vec<String> {
-        let total = self.layout.total.iter().find_map(|name| get(&self.summary, name)?.as_f64());
+        let total = self.layout.total.iter().find_map(|name| self.summary.get(name)?.as_number::<f64>());
         let missing = match total.filter(|total| *total > self.records as f64) {
             Some(total) => Some(format!(
                 "it has {} of the {} records found",
@@ -229,9 +234,8 @@ impl<'l, W: Write> Conversion<'l, W> {
             }),
             (self.stray > 0)
                 .then(|| format!("{} of another format, read as text", count(self.stray, "line"))),
-            self.clock
-                .state
-                .guessed_order
+            self.splitter
+                .has_guessed_order()
                 .then(|| "day and month may be swapped; set --date-order".to_owned()),
         ];
         warnings.into_iter().flatten().collect()
@@ -239,22 +243,24 @@ impl<'l, W: Write> Conversion<'l, W> {
 }
 
 /// Whether a stack trace or a key among the lines runs upwards; `None` if there is none.
-fn is_upside_down(tied: &[Entry]) -> Option<bool> {
-    let place = |mark| tied.iter().position(|entry| entry.line.contains(mark));
+fn is_upside_down(tied: &[Entry<'_>]) -> Option<bool> {
+    let place =
+        |mark| tied.iter().position(|entry| str::from_utf8(entry.line).is_ok_and(|line| line.contains(mark)));
     if let Some((begin, end)) =
         place("-----BEGIN ").zip(place("-----END ")).filter(|(begin, end)| begin != end)
     {
         return Some(begin > end);
     }
-    let is_frame =
-        |entry: &&Entry| ["File \"", "at "].iter().any(|start| entry.line.trim_start().starts_with(start));
+    let is_frame = |entry: &&Entry<'_>| {
+        ["File \"", "at "].iter().any(|start| entry.line.trim_ascii_start().starts_with(start.as_bytes()))
+    };
     let origin = &tied.iter().find(is_frame)?.origin;
     let own = Vec::from_iter(tied.iter().filter(|entry| entry.origin == *origin));
     let (first, last) = (own.iter().position(is_frame)?, own.iter().rposition(is_frame)?);
-    match own.iter().position(|entry| entry.line.starts_with("Traceback (")) {
+    match own.iter().position(|entry| entry.line.starts_with(b"Traceback (")) {
         Some(header) => Some(header > first),
         // Python's trace ends in its exception, and the others start with it.
-        None if own[first].line.trim_start().starts_with("File") => None,
+        None if own[first].line.trim_ascii_start().starts_with(b"File") => None,
         None => ((first == 0) != (last + 1 == own.len())).then_some(first == 0),
     }
 }

@@ -5,9 +5,9 @@
 
 use std::io::{self, BufRead};
 
-use serde_json::Value;
-
-use super::layouts::{Fields, Layout};
+use super::fields::{Fields, Value};
+use super::layouts::Layout;
+use super::parts::from_pairs;
 use super::pieces::{MAX_RECORD, Piece, PieceSink, decode_text, read_line, too_long};
 use crate::lexer::json_nesting::{ByteRole, Nesting};
 use crate::lexer::json_repair::repair;
@@ -45,7 +45,7 @@ pub(super) fn read(input: &mut dyn BufRead, layout: &Layout, sink: PieceSink<'_>
             read_line(walk.input, &mut walk.text)?;
             walk.starts_line = true;
             if !is_lost {
-                (walk.sink)(Piece::Stray(decode_text(&walk.text)))?;
+                (walk.sink)(Piece::Stray(decode_text(&walk.text).into_owned()))?;
             }
             continue;
         }
@@ -62,7 +62,7 @@ pub(super) fn read(input: &mut dyn BufRead, layout: &Layout, sink: PieceSink<'_>
                 Err(Stop::Failed(error)) => return walk.flush().and(Err(error)),
             };
         walk.flush()?;
-        walk.context.clear();
+        walk.context = Fields::default();
         piece.map_or(Ok(()), &mut walk.sink)?;
     }
     Ok(())
@@ -86,8 +86,8 @@ struct Walk<'a> {
     sink: PieceSink<'a>,
     /// The text of the last value.
     text: Vec<u8>,
-    context: Fields,
-    waiting: Vec<Fields>,
+    context: Fields<'static>,
+    waiting: Vec<Fields<'static>>,
     waiting_bytes: usize,
     /// The document has a list on the way to the records, which may be empty.
     has_list: bool,
@@ -125,8 +125,8 @@ impl Walk<'_> {
     }
 
     /// Walks an object, and returns its members without the records.
-    fn object(&mut self, path: &[&str]) -> Result<Fields, Stop> {
-        let (mut rest, outer) = (Fields::new(), self.context.clone());
+    fn object(&mut self, path: &[&str]) -> Result<Fields<'static>, Stop> {
+        let (mut rest, outer) = (Fields::default(), self.context.clone());
         self.skip(b'{')?.then_some(()).ok_or(Stop::Damaged)?;
         while !self.skip(b'}')? {
             (self.peek()? == Some(b'"')).then_some(()).ok_or(Stop::Damaged)?;
@@ -144,10 +144,10 @@ impl Walk<'_> {
                     self.skip(b',')?;
                 }
             } else if key == path[0] && path.len() > 1 && self.peek()? == Some(b'{') {
-                rest.insert(key, self.object(&path[1..])?.into());
+                rest.insert(key, Value::Object(self.object(&path[1..])?));
             } else {
                 let value = self.value()?.ok_or(Stop::Damaged)?;
-                if self.layout.context.contains(&key) {
+                if self.layout.context.iter().any(|name| *name == key) {
                     self.context.insert(key, value);
                 } else if rest.len() < MAX_SIBLINGS {
                     rest.insert(key, value);
@@ -161,34 +161,62 @@ impl Walk<'_> {
     }
 
     fn record(&mut self) -> Result<(), Stop> {
-        let named =
-            |mut pair: Value| Some((pair.get("field")?.as_str()?.to_owned(), pair.get_mut("value")?.take()));
-        let fields = match self.value()? {
-            Some(Value::Object(fields)) => fields,
-            Some(Value::Array(pairs)) if self.layout.columns.is_empty() => {
-                pairs.into_iter().filter_map(named).collect()
-            }
-            Some(Value::Array(values)) => self.layout.columns.iter().cloned().zip(values).collect(),
-            _ => return Ok((self.sink)(Piece::Damaged)?),
+        let is_ready = self.context.len() == self.layout.context.len();
+        if is_ready {
+            self.flush()?;
+        }
+        if is_ready && self.layout.json.as_deref() == Some("") && self.record_on_line()? {
+            return Ok(());
+        }
+
+        self.read_value()?;
+        let Some(mut fields) = parse(&self.text).and_then(|value| to_record(value, self.layout)) else {
+            return Ok((self.sink)(Piece::Damaged)?);
         };
-        self.waiting.push(fields);
+        if is_ready {
+            fields.merge(self.context.clone());
+            return Ok((self.sink)(Piece::Record(fields))?);
+        }
+
+        self.waiting.push(fields.into_owned());
         self.waiting_bytes += self.text.len();
-        if self.context.len() == self.layout.context.len() || self.waiting_bytes > MAX_WAITING {
+        if self.waiting_bytes > MAX_WAITING {
             self.flush()?;
         }
         Ok(())
     }
 
+    /// Reads a record that is the rest of a buffered line, which spares the search for its end. Returns whether it is.
+    fn record_on_line(&mut self) -> io::Result<bool> {
+        let bytes = self.input.fill_buf()?;
+        let end = self.starts_line.then(|| memchr::memchr(b'\n', bytes)).flatten();
+        let line = end.and_then(|end| simdutf8::basic::from_utf8(&bytes[..end]).ok());
+        let Some((Value::Object(fields), length)) = line.and_then(Value::parse_start) else {
+            return Ok(false);
+        };
+
+        (self.sink)(Piece::Record(fields))?;
+        self.input.consume(length);
+        self.starts_line = false;
+        Ok(true)
+    }
+
     fn flush(&mut self) -> io::Result<()> {
         self.waiting_bytes = 0;
         self.waiting.drain(..).try_for_each(|mut fields| {
-            fields.extend(self.context.clone());
+            fields.merge(self.context.clone());
             (self.sink)(Piece::Record(fields))
         })
     }
 
     /// Reads a value; `None` if it has an end, but is not valid.
-    fn value(&mut self) -> Result<Option<Value>, Stop> {
+    fn value(&mut self) -> Result<Option<Value<'static>>, Stop> {
+        self.read_value()?;
+        Ok(parse(&self.text).map(Value::into_owned))
+    }
+
+    /// Reads the text of a value.
+    fn read_value(&mut self) -> Result<(), Stop> {
         self.peek()?;
         self.text.clear();
         let (mut end, mut is_whole) = (ValueEnd::default(), None);
@@ -207,10 +235,23 @@ impl Walk<'_> {
         if is_whole == Some(false) || self.text.is_empty() {
             return Err(Stop::Damaged);
         }
-        Ok(serde_json::from_slice(&self.text).ok().or_else(|| {
-            let text = decode_text(&self.text).into_bytes();
-            serde_json::from_slice(&repair(&text).unwrap_or(text)).ok()
-        }))
+        Ok(())
+    }
+}
+
+fn parse(text: &[u8]) -> Option<Value<'_>> {
+    simdutf8::basic::from_utf8(text).ok().and_then(Value::parse).or_else(|| {
+        let text = decode_text(text).into_owned().into_bytes();
+        Value::parse(str::from_utf8(&repair(&text).unwrap_or(text)).ok()?).map(Value::into_owned)
+    })
+}
+
+fn to_record<'a>(value: Value<'a>, layout: &'a Layout) -> Option<Fields<'a>> {
+    match value {
+        Value::Object(fields) => Some(fields),
+        Value::Array(pairs) if layout.columns.is_empty() => Some(from_pairs(pairs, "field")),
+        Value::Array(values) => Some(layout.columns.iter().zip(values).collect()),
+        _ => None,
     }
 }
 

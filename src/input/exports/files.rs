@@ -164,7 +164,13 @@ impl Unwrapping<'_> {
             let text = open()?;
             let (lines, file) = self.create(name)?;
             self.files.paths.push(lines);
-            export.convert(name, text, BufWriter::new(file), self.options.clone(), self.progress)?;
+            export.convert(
+                name,
+                text,
+                BufWriter::with_capacity(256 << 10, file),
+                self.options.clone(),
+                self.progress,
+            )?;
         } else {
             return Ok(false);
         }

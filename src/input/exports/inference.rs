@@ -2,10 +2,9 @@
 
 use std::borrow::Cow;
 
-use serde_json::Value;
-
-use super::entry::flatten;
-use super::layouts::{CATALOG, Fields, Layout, Part, get};
+use super::fields::{Fields, Value};
+use super::layouts::{CATALOG, Layout, Part};
+use super::parts::flatten;
 use super::pieces::Piece;
 use super::{Export, ExportOptions, is_own_record, tables};
 use crate::event::envelope::EnvelopeFields;
@@ -23,7 +22,7 @@ const MAX_COLUMNS: usize = 64;
 
 /// The first records of an export.
 struct Sample {
-    records: Vec<Fields>,
+    records: Vec<Fields<'static>>,
     /// The lines and documents that are none.
     others: usize,
 }
@@ -35,7 +34,7 @@ impl Sample {
             match piece {
                 Piece::Record(mut fields) => {
                     flatten(&mut fields, &export.layout);
-                    sample.records.push(fields);
+                    sample.records.push(fields.into_owned());
                 }
                 Piece::Stray(_) | Piece::Damaged => sample.others += 1,
                 Piece::Summary(_) => {}
@@ -48,7 +47,7 @@ impl Sample {
     /// Whether nearly everything is a record. The head may end within one.
     fn is_regular(&self) -> bool {
         // A log whose lines have a prefix has no header, but repeats the first cell.
-        let repeats_header = |record: &Fields| {
+        let repeats_header = |record: &Fields<'_>| {
             record.iter().any(|(name, value)| {
                 value.as_str().is_some_and(|cell| cell.trim().eq_ignore_ascii_case(name))
             })
@@ -59,7 +58,7 @@ impl Sample {
     }
 
     fn has(&self, layout: &Layout, part: Part) -> bool {
-        self.records.iter().any(|record| layout.names(part).any(|name| get(record, name).is_some()))
+        self.records.iter().any(|record| layout.names(part).any(|name| record.get(name).is_some()))
     }
 
     fn find_fields(&self, options: &ExportOptions) -> EnvelopeFields {
@@ -75,7 +74,7 @@ pub(super) fn complete(mut export: Export, head: &[u8], options: &ExportOptions)
     let sample = Sample::take(&export, head);
     options
         .named
-        .warn_of_missing("an export", |name| sample.records.iter().any(|record| get(record, name).is_some()));
+        .warn_of_missing("an export", |name| sample.records.iter().any(|record| record.get(name).is_some()));
     let lacks = |part| !sample.has(&export.layout, part);
     let mut found = EnvelopeFields::default();
     if lacks(Part::Line) || lacks(Part::Time) || lacks(Part::Level) && export.layout.table {
@@ -120,14 +119,18 @@ pub(super) fn detect(head: &[u8], options: &ExportOptions) -> Option<Export> {
 }
 
 fn tables(head: &[u8]) -> Vec<Export> {
-    let is_name = |name: &String| {
+    let is_name = |name: &str| {
         name.len() <= 64 && !name.starts_with(|c: char| c.is_ascii_digit()) && !name.contains([':', '=', '{'])
     };
-    let to_export = |(header, names): (tables::Header, Fields)| {
+    let to_export = |(header, names): (tables::Header, Fields<'_>)| {
         // The comma in `03:00:00,123` is no separator.
         let row = header.first_row(head);
         let splits_time = parse_time_prefix(row).is_some_and(|(_, end)| header.is_separator_in(&row[..end]));
-        (names.len() > 1 && names.keys().all(is_name) && !splits_time && !header.is_padded(head)).then(|| {
+        (names.len() > 1
+            && names.iter().all(|(name, _)| is_name(name))
+            && !splits_time
+            && !header.is_padded(head))
+        .then(|| {
             let mut layout = Layout::named("a table");
             layout.table = true;
             Export { layout: Cow::Owned(layout), header: Some(header) }

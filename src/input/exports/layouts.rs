@@ -1,19 +1,14 @@
 //! The catalog of export layouts, `layouts.yaml`.
-//!
-//! A field's name is a key in any case, or a dotted path into objects.
 
 use std::collections::BTreeMap;
 use std::sync::{LazyLock, OnceLock};
 
 use regex::Regex;
 use serde::Deserialize;
-use serde_json::{Map, Value};
 
+use super::fields::{Fields, Initials};
 use crate::config::{Diags, document};
 use crate::event::envelope::EnvelopeFields;
-
-/// The fields of one record of an export.
-pub(super) type Fields = Map<String, Value>;
 
 /// The parsed catalog.
 pub(super) static CATALOG: LazyLock<Catalog> = LazyLock::new(|| {
@@ -116,7 +111,7 @@ pub(super) struct Layout {
     /// The service's own fields, which are dropped.
     pub omit: Vec<String>,
     /// The texts that stand for no value.
-    pub missing: Vec<String>,
+    missing: Vec<String>,
     /// Marks the service's own records.
     pub skip: Conditions,
     /// Where a document has the number of records that the search has found.
@@ -135,6 +130,16 @@ pub(super) struct Layout {
     /// The parts whose fields the content or the user has decided.
     #[serde(skip)]
     decided: BTreeMap<&'static str, String>,
+    /// Its own and the catalog's names, by the number of their part.
+    #[serde(skip)]
+    all_names: OnceLock<Vec<PartNames>>,
+}
+
+/// The names of one part, each with its initials.
+#[derive(Clone, Debug, Default)]
+struct PartNames {
+    names: Vec<(String, Initials)>,
+    initials: Initials,
 }
 
 impl Layout {
@@ -156,6 +161,7 @@ impl Layout {
             let Some(name) = name else { continue };
             self.parts.entry(part).or_default().insert(0, name.clone());
             self.decided.insert(word, name.clone());
+            self.all_names.take();
         }
     }
 
@@ -173,16 +179,42 @@ impl Layout {
 
     /// The names that a part may have.
     pub fn names(&self, part: Part) -> impl Iterator<Item = &str> {
-        [&self.parts, &CATALOG.parts]
-            .into_iter()
-            .filter_map(move |all| all.get(&part))
-            .flatten()
-            .map(String::as_str)
+        self.part_names(part).into_iter().flat_map(|all| &all.names).map(|(name, _)| name.as_str())
+    }
+
+    /// Those of a part's names that a record with such keys may have.
+    #[inline]
+    pub fn names_among(&self, part: Part, keys: Initials) -> impl Iterator<Item = &str> {
+        let names =
+            self.part_names(part).filter(|all| all.initials.meets(keys)).map_or(&[][..], |all| &all.names);
+        names.iter().filter(move |(_, initials)| initials.meets(keys)).map(|(name, _)| name.as_str())
+    }
+
+    #[inline]
+    fn part_names(&self, part: Part) -> Option<&PartNames> {
+        self.all_names.get_or_init(|| self.collect_names()).get(part as usize)
+    }
+
+    fn collect_names(&self) -> Vec<PartNames> {
+        let mut all: Vec<PartNames> = Vec::new();
+        for (&part, names) in self.parts.iter().chain(&CATALOG.parts) {
+            all.resize_with(all.len().max(part as usize + 1), PartNames::default);
+            for name in names {
+                all[part as usize].initials.add(Initials::of(name));
+                all[part as usize].names.push((name.clone(), Initials::of(name)));
+            }
+        }
+        all
+    }
+
+    /// Whether a text stands for no value.
+    pub fn is_missing(&self, text: &str) -> bool {
+        self.missing.iter().any(|missing| missing == text)
     }
 
     /// Whether a record or a header has this layout's fields.
-    pub fn fits(&self, fields: &Fields) -> bool {
-        let has = |names: &String| names.split('|').any(|name| get(fields, name).is_some());
+    pub fn fits(&self, fields: &Fields<'_>) -> bool {
+        let has = |names: &String| names.split('|').any(|name| fields.get(name).is_some());
         self.has.iter().all(has)
             && !self.lacks.iter().any(has)
             && (self.marks.0.is_empty() || self.marks.find(fields).is_some())
@@ -195,9 +227,9 @@ pub(super) struct Conditions(BTreeMap<String, LazyRegex>);
 
 impl Conditions {
     /// The first field that matches its pattern.
-    pub fn find(&self, fields: &Fields) -> Option<&str> {
+    pub fn find(&self, fields: &Fields<'_>) -> Option<&str> {
         let matches = |name, pattern: &LazyRegex| {
-            get(fields, name).is_some_and(|value| pattern.get().is_match(&value.to_string()))
+            fields.get(name).is_some_and(|value| pattern.get().is_match(&value.to_string()))
         };
         self.0.iter().find(|(name, pattern)| matches(name, pattern)).map(|(name, _)| name.as_str())
     }
@@ -216,36 +248,4 @@ impl LazyRegex {
     pub fn get(&self) -> &Regex {
         self.compiled.get_or_init(|| Regex::new(&self.text).expect("the catalog's patterns are valid"))
     }
-}
-
-/// A field's value, unless it is null.
-pub(super) fn get<'a>(fields: &'a Fields, name: &str) -> Option<&'a Value> {
-    fields.iter().find_map(|(key, value)| match after_key(name, key)? {
-        "" => Some(value).filter(|value| !value.is_null()),
-        rest => get(value.as_object()?, rest),
-    })
-}
-
-/// Removes a field, and the objects that it leaves empty.
-pub(super) fn remove(fields: &mut Fields, name: &str) {
-    fields.retain(|key, value| match (after_key(name, key), value) {
-        (Some(""), _) => false,
-        (Some(rest), Value::Object(inner)) => {
-            remove(inner, rest);
-            !inner.is_empty()
-        }
-        _ => true,
-    });
-}
-
-/// Whether a name is this key, or a path that starts with it, in the same case.
-pub(super) fn starts_with_key(name: &str, key: &str) -> bool {
-    name.starts_with(key) && after_key(name, key).is_some()
-}
-
-/// The rest of a name that starts with this key.
-fn after_key<'a>(name: &'a str, key: &str) -> Option<&'a str> {
-    let (head, rest) = name.split_at_checked(key.len())?;
-    let rest = if rest.is_empty() { rest } else { rest.strip_prefix('.')? };
-    head.eq_ignore_ascii_case(key).then_some(rest)
 }

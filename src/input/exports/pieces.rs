@@ -1,8 +1,9 @@
 //! The output that the readers of documents, tables and text share, and their limit.
 
+use std::borrow::Cow;
 use std::io::{self, BufRead, Read as _};
 
-use super::layouts::Fields;
+use super::fields::Fields;
 use crate::lexer::windows_1252;
 
 /// Limit on one record. The services' own limits are 1 MiB or less.
@@ -10,10 +11,10 @@ pub(super) const MAX_RECORD: usize = 16 << 20;
 
 /// A part of an export.
 #[derive(Debug, PartialEq)]
-pub(super) enum Piece {
-    Record(Fields),
+pub(super) enum Piece<'a> {
+    Record(Fields<'a>),
     /// A document's members beside its records.
-    Summary(Fields),
+    Summary(Fields<'static>),
     /// Text between the records.
     Stray(String),
     /// A record or document that is cut or invalid.
@@ -21,7 +22,7 @@ pub(super) enum Piece {
 }
 
 /// Receives the pieces. An error ends the reading.
-pub(super) type PieceSink<'a> = &'a mut dyn FnMut(Piece) -> io::Result<()>;
+pub(super) type PieceSink<'a> = &'a mut dyn FnMut(Piece<'_>) -> io::Result<()>;
 
 pub(super) fn too_long() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("a record is longer than {} MiB", MAX_RECORD >> 20))
@@ -34,8 +35,12 @@ pub(super) fn read_line(input: &mut dyn BufRead, text: &mut Vec<u8>) -> io::Resu
 }
 
 /// Reads UTF-8 or Windows-1252, and removes the line end.
-pub(super) fn decode_text(text: &[u8]) -> String {
+pub(super) fn decode_text(text: &[u8]) -> Cow<'_, str> {
+    if let Ok(text) = str::from_utf8(text) {
+        return text.trim_end_matches(['\r', '\n']).into();
+    }
+
     let mut text = windows_1252::decode(text).unwrap_or_else(|| String::from_utf8_lossy(text).into_owned());
     text.truncate(text.trim_end_matches(['\r', '\n']).len());
-    text
+    text.into()
 }

@@ -1,10 +1,10 @@
 //! Streams the rows of CSV as services and spreadsheets save it: with any usual separator, and titles above the header.
 
+use std::borrow::Cow;
 use std::io::{self, BufRead};
 
-use serde_json::Value;
-
-use super::layouts::{CATALOG, Fields, Layout, Part};
+use super::fields::{Fields, Value};
+use super::layouts::{CATALOG, Layout, Part};
 use super::pieces::{MAX_RECORD, Piece, PieceSink, decode_text, too_long};
 use crate::event::Level;
 use crate::lexer::csv::{Blanks, RowEnd, RowReader};
@@ -43,7 +43,7 @@ impl Header {
 }
 
 /// The lines at the start of a text that may be a header, each with its names.
-pub(super) fn headers(head: &[u8]) -> Vec<(Header, Fields)> {
+pub(super) fn headers(head: &[u8]) -> Vec<(Header, Fields<'static>)> {
     let (mut all, mut offset) = (Vec::new(), 0);
     for line in head.split_inclusive(|byte| matches!(byte, b'\n' | b'\r')).take(2 * MAX_HEADER_LINE) {
         // A log's own line, which may be followed by a table that the server printed.
@@ -101,53 +101,70 @@ pub(super) fn read(
     }
     let ends_in_line = names.last().is_some_and(|last| layout.names(Part::Line).any(|name| name == last));
     while let Some((mut cells, is_whole)) = read_row(input, &mut rows)? {
-        let is_blank = |cells: &[String]| cells.iter().all(|cell| cell.trim().is_empty());
+        let is_blank = |cells: &[Cow<'_, str>]| cells.iter().all(|cell| cell.trim().is_empty());
         // Joined files repeat the header.
-        if is_blank(&cells)
-            || cells.iter().map(|cell| column_name(cell)).take(names.len()).eq(names.iter().cloned())
-            || cells == ["```"]
-        {
+        if is_blank(&cells) || is_header(&cells, &names) || cells == ["```"] {
             continue;
         }
         // A program that writes CSV by hand may not quote its messages.
         if ends_in_line && cells.get(names.len()..).is_some_and(|more| !is_blank(more)) {
             let line = cells.split_off(names.len() - 1).join(&char::from(header.separator).to_string());
-            cells.push(line);
+            cells.push(line.into());
         }
         if !is_whole || !cells.get(names.len()..).is_some_and(is_blank) {
             sink(Piece::Damaged)?;
             continue;
         }
-        let mut fields = Fields::new();
-        for (name, cell) in names.iter().zip(&cells).filter(|(_, cell)| !layout.missing.contains(cell)) {
-            let (text, typed) = (|| Value::from(unguarded(cell)), || serde_json::from_str(cell).ok());
-            let is_group = |name: &str| layout.groups.iter().any(|group| group.eq_ignore_ascii_case(name));
-            match name.split_once('.').filter(|(group, _)| is_group(group)) {
-                Some(_) if cell.is_empty() => {}
-                None if fields.get(name).is_some_and(|earlier| earlier != "") => {
-                    drop(fields.insert(format!("{name}_{}", fields.len()), text()))
-                }
-                Some((group, member)) => {
-                    if let Value::Object(group) = fields.entry(group).or_insert(Fields::new().into()) {
-                        group.insert(member.to_owned(), typed().unwrap_or_else(text));
-                    }
-                }
-                None if layout.quoted_cells => {
-                    let is_quoted = name.starts_with('@') || cell.starts_with('"');
-                    let value = is_quoted.then(typed).flatten().unwrap_or_else(text);
-                    fields.insert(name.trim_start_matches('@').to_owned(), value);
-                }
-                None => drop(fields.insert(name.clone(), text())),
-            }
-        }
-        sink(Piece::Record(fields))?;
+        sink(Piece::Record(to_fields(&names, &cells, layout)))?;
     }
     Ok(())
 }
 
+fn is_header(cells: &[Cow<'_, str>], names: &[String]) -> bool {
+    // Nearly every row differs from the header by a cell that starts with a digit, which spares building the names.
+    let is_number = |text: &str| text.starts_with(|first: char| first.is_ascii_digit());
+    cells.len() >= names.len()
+        && cells.iter().zip(names).all(|(cell, name)| !is_number(cell) || is_number(name))
+        && cells.iter().zip(names).all(|(cell, name)| column_name(cell) == *name)
+}
+
+fn to_fields<'a>(names: &'a [String], cells: &'a [Cow<'_, str>], layout: &Layout) -> Fields<'a> {
+    let mut fields = Fields::default();
+    for (name, cell) in names.iter().zip(cells).filter(|(_, cell)| !layout.is_missing(cell)) {
+        let text = Value::text(unguarded(cell));
+        let grouped = layout
+            .groups
+            .iter()
+            .find_map(|group| name.split_once('.').filter(|(own, _)| own.eq_ignore_ascii_case(group)));
+        match grouped {
+            Some(_) if cell.is_empty() => {}
+            Some((group, member)) => {
+                let mut value = fields.take_member(group).unwrap_or(Value::Object(Fields::default()));
+                if let Value::Object(members) = &mut value {
+                    members.insert(member, Value::parse(cell).unwrap_or(text));
+                }
+                fields.insert(group, value);
+            }
+            None if fields.member(name).is_some_and(|earlier| earlier.as_str() != Some("")) => {
+                fields.insert(format!("{name}_{}", fields.len()), text)
+            }
+            None if layout.quoted_cells => {
+                let is_quoted = name.starts_with('@') || cell.starts_with('"');
+                let value = is_quoted.then(|| Value::parse(cell)).flatten().unwrap_or(text);
+                fields.insert(name.trim_start_matches('@'), value);
+            }
+            None => fields.insert(name, text),
+        }
+    }
+    fields
+}
+
 /// Reads the cells of a row, and whether its quotes are closed. Unlike a lookup table's, cells keep their blanks, which
 /// indent a traceback.
-fn read_row(input: &mut dyn BufRead, rows: &mut RowReader) -> io::Result<Option<(Vec<String>, bool)>> {
+fn read_row<'r>(
+    input: &mut dyn BufRead,
+    rows: &'r mut RowReader,
+) -> io::Result<Option<(Vec<Cow<'r, str>>, bool)>> {
     match rows.read(input, MAX_RECORD)? {
         Some(RowEnd::TooLong) => Err(too_long()),
         end => Ok(end.map(|end| (rows.cells().map(decode_text).collect(), end == RowEnd::Whole))),

@@ -18,10 +18,10 @@ fn lines(text: &str) -> (Vec<String>, bool) {
     (String::from_utf8(out).unwrap().lines().map(strip).collect(), result.is_ok())
 }
 
-fn pieces(export: &Export, text: &str, step: usize) -> Vec<Piece> {
+fn pieces(export: &Export, text: &str, step: usize) -> Vec<String> {
     let mut all = Vec::new();
-    let mut keep = |piece| {
-        all.push(piece);
+    let mut keep = |piece: Piece<'_>| {
+        all.push(format!("{piece:?}"));
         Ok(())
     };
     export.read(&mut BufReader::with_capacity(step, text.as_bytes()), &mut keep).unwrap();

@@ -7,7 +7,8 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use super::MAX_LEADING_LINES;
-use super::layouts::{Fields, Layout};
+use super::fields::{Fields, Value};
+use super::layouts::Layout;
 use super::pieces::{Piece, PieceSink, decode_text, read_line};
 use crate::event::Level;
 use crate::lexer::ansi;
@@ -63,26 +64,26 @@ pub(super) fn read(
     layout: &Layout,
     sink: PieceSink<'_>,
 ) -> io::Result<()> {
-    let (mut bytes, mut fields) = (Vec::new(), Fields::new());
+    let (mut bytes, mut fields) = (Vec::new(), Fields::default());
     while read_line(input, &mut bytes)? {
-        let line = without_colours(decode_text(&std::mem::take(&mut bytes)));
+        let line = without_colours(decode_text(&std::mem::take(&mut bytes)).into_owned());
         if let Some(found) = pattern.captures(&line) {
-            fields.clear();
+            fields = Fields::default();
             for label in LABEL.captures_iter(found.name("labels").map_or("", |labels| labels.as_str())) {
                 fields.insert(
                     label[1].to_owned(),
-                    serde_json::from_str(&label[2]).unwrap_or_else(|_| label[2].into()),
+                    Value::parse(&label[2]).unwrap_or(Value::text(&label[2])).into_owned(),
                 );
             }
             let names = pattern.capture_names().flatten().filter(|name| *name != "labels");
-            fields.extend(names.map(|name| (name.to_owned(), found[name].into())));
+            names.for_each(|name| fields.insert(name, Value::text(found[name].to_owned())));
         } else if fields.is_empty() {
             if !is_title(layout, &line) {
                 sink(Piece::Stray(line))?;
             }
             continue;
         } else {
-            fields.insert("line".to_owned(), line.into());
+            fields.insert("line", Value::text(line));
         }
         sink(Piece::Record(fields.clone()))?;
     }
