@@ -389,7 +389,7 @@ impl LogsArgs {
         let reads_level = self.level.is_some() || filter.as_ref().is_some_and(Filter::matches_a_level);
         let fields = self.condition_fields().chain(reads_level.then(|| Field::LEVEL.name().to_owned()));
         let check = self.fail_on.as_deref().and_then(|condition| Expr::parse(condition).ok());
-        let filter = filter.filter(|_| !self.whole_record && !self.input.quiet && !self.follow);
+        let filter = filter.filter(|_| !self.whole_record && !self.input.quiet);
 
         let request = request.reads_fields(fields).watches(check, filter);
         if self.format == LogFormat::Json { request.reads_all_parts() } else { request }
@@ -631,7 +631,7 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
     let needs_format = [&args.level, &flags.where_, &args.fail_on, &flags.since, &flags.until]
         .iter()
         .any(|flag| flag.is_some());
-    let explains_input = !args.follow && !flags.quiet && (needs_format || !args.is_piped());
+    let explains_input = !flags.quiet && (needs_format || !args.is_piped());
     let options = ReadOptions {
         extent: args.extent(),
         sink_errors: if args.to.is_some() { SinkErrors::Retry } else { SinkErrors::End },
@@ -648,9 +648,10 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
         if !flags.quiet && !has_deployments {
             explain_empty_period(&outcome.progress, flags.since.as_deref(), flags.until.as_deref());
         }
-        let notes = if explains_input { outcome.notes() } else { outcome.doubts_about_check() };
+        let notes =
+            if explains_input && !args.follow { outcome.notes() } else { outcome.doubts_about_check() };
         notes.iter().for_each(|note| print_notice(note));
-        if outcome.field_matches() > 0 {
+        if outcome.field_matches() > 0 && !(explains_input && args.follow) {
             let records = count(outcome.field_matches(), "other record");
             print_notice(&format!(
                 "--filter searches levels and messages; add -w to find it in the fields of {records}"

@@ -87,7 +87,9 @@ impl InputWatch {
             progress.note_layout(&batch.partition.name, layout);
         }
         self.tally.observe(batch);
-        self.observe_names(batch);
+        if !self.tally.is_live() {
+            self.observe_names(batch);
+        }
     }
 
     fn observe_names(&self, batch: &Batch) {

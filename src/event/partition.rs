@@ -96,7 +96,7 @@ pub struct SharedOrigin {
 }
 
 /// A log that holds the lines of servers among other things.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Wrapping {
     /// A log service's export, where the envelopes of one record's lines differ by their ids.
     Export,
@@ -109,6 +109,8 @@ pub enum Wrapping {
     Inferred {
         /// The index of the layout in the stage's state.
         layout: u8,
+        /// A hash of the envelope's fields that tell the writers of one server's lines apart.
+        writer: u32,
     },
 }
 

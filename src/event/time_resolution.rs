@@ -71,6 +71,35 @@ pub struct ZoneState {
     /// The order of day and month was guessed for some line.
     #[serde(default)]
     pub guessed_order: bool,
+    /// Whether the times with and without a zone agree, in a log that has no other clock.
+    #[serde(skip)]
+    pub zone_use: ZoneUse,
+}
+
+/// Where the last time of a stream has its zone from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ZoneUse {
+    /// There was no time yet.
+    #[default]
+    Unknown,
+    /// From its line.
+    Stated,
+    /// It is taken for UTC.
+    Assumed,
+    /// The time has gone back between lines of the two kinds, so the assumption is doubtful.
+    Contradicted,
+}
+
+impl ZoneState {
+    /// Notes the kind of the time that follows `last`.
+    #[inline]
+    fn note_zone_use(&mut self, now: ZoneUse, time: Nanos) {
+        if self.zone_use != now && self.zone_use != ZoneUse::Contradicted {
+            let goes_back =
+                self.zone_use != ZoneUse::Unknown && (QUARTER..DAY).contains(&self.last.saturating_sub(time));
+            self.zone_use = if goes_back { ZoneUse::Contradicted } else { now };
+        }
+    }
 }
 
 impl Default for ZoneState {
@@ -84,6 +113,7 @@ impl Default for ZoneState {
             partial: false,
             date_orders: DateOrders::ANY,
             guessed_order: false,
+            zone_use: ZoneUse::Unknown,
         }
     }
 }
@@ -254,6 +284,11 @@ pub fn resolve(
     };
     let Some(found) = found else { return (None, false) };
     if engine == NO_TIME {
+        match time {
+            LineTime::Known(_) => state.note_zone_use(ZoneUse::Stated, found),
+            LineTime::Local(_) if zone.is_none() => state.note_zone_use(ZoneUse::Assumed, found),
+            _ => {}
+        }
         // A timestamp completed from the read time must not be the reference for other lines.
         if is_complete || state.last != NO_TIME {
             state.last = found;

@@ -96,7 +96,9 @@ impl PlannedRead {
 
     /// Reads until the end of the [`Extent`], or until `stop` is set.
     pub fn run(self, options: ReadOptions, stop: &watch::Sender<bool>) -> Result<ReadOutcome, StartError> {
-        let ReadContext { exports, question, unreachable_engines, downloads: _downloads, .. } = self.context;
+        let ReadContext { exports, mut question, unreachable_engines, downloads: _downloads, .. } =
+            self.context;
+        question.is_live = options.extent == Extent::Follow && options.explains_input;
         let fields = question.fields.clone();
         let is_watched = options.explains_input || question.check.is_some() || question.filter.is_some();
         let watch = is_watched.then(|| Arc::new(InputWatch::new(question)));

@@ -40,7 +40,7 @@ use crate::config::toggle::Toggle;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 use crate::event::envelope::EnvelopeFields;
-use crate::event::time_resolution::{DefaultZone, ZoneState, resolve};
+use crate::event::time_resolution::{DefaultZone, ZoneState, ZoneUse, resolve};
 use crate::event::{
     Batch, Field, FlushReason, Level, Levels, NO_TIME, Nanos, Presence, RowFlags, Schema, Wrapping,
 };
@@ -261,11 +261,21 @@ impl Parse {
         let mut scratch = SCRATCH.with(|scratch| scratch.take());
         let has_guessed = |state: &ParseState| state.slots.iter().any(|slot| slot.zone_state.guessed_order);
         let had_guessed = has_guessed(state);
+        let mixes_zones = |state: &ParseState| {
+            state.slots.iter().any(|slot| slot.zone_state.zone_use == ZoneUse::Contradicted)
+        };
+        let had_mixed = mixes_zones(state);
         f(MultilineBatch::new(self, state, batch, &mut scratch, now));
         if !had_guessed && has_guessed(state) {
             tracing::warn!(
                 log = %batch.partition.name,
                 "dates are ambiguous, so day and month may be swapped; set `--date-order` or `date_order:` to dmy, mdy or ymd"
+            );
+        }
+        if !had_mixed && mixes_zones(state) {
+            tracing::warn!(
+                log = %batch.partition.name,
+                "times without a zone are read as UTC, but are out of order with those that have one; set `--timezone` or `timezone:`"
             );
         }
         SCRATCH.with(|cell| cell.replace(scratch));

@@ -7,7 +7,7 @@ use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use serde_json::{Map, Value, json};
 
 use crate::harness::choices::Choices;
-use crate::harness::{ProcessOutput, mcpp, test_dir, write_file};
+use crate::harness::{ProcessOutput, mcpp, test_dir, wait_until, write_file};
 
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/samples");
 
@@ -257,6 +257,34 @@ fn an_applications_calls_survive_the_texts_and_banners_around_them() {
 }
 
 #[test]
+fn an_envelope_within_an_envelope_is_read() {
+    for layout in [
+        r#"{"log":"LINE\n","stream":"stderr","time":"2026-03-10T03:00:{N}.123456789Z"}"#,
+        "2026-03-10T03:00:{N}.123456789Z stderr F LINE",
+    ] {
+        let ship =
+            |line| format!("{}\n", json!({ "file": "0.log", "message": line, "timestamp": 1773111600 }));
+        let inner = log_of(layout);
+        let errors =
+            run_on(&String::from_iter(inner.lines().map(ship)), &["logs", "--level=error", "--format=json"])
+                .json();
+        assert_eq!(errors.len(), 3, "{layout}");
+        assert_eq!(errors[0]["message"], inner.lines().next().unwrap());
+    }
+}
+
+#[test]
+fn the_lines_of_two_hosts_are_not_joined() {
+    let record = |host: &str, line: &str| format!("{}\n", json!({ "box": host, "text": line }));
+    let mut log = log_of(r#"{"box":"b","text":"LINE"}"#);
+    log += &record("a", "2026-03-10 03:01:00,000 - shop - ERROR - cannot pay");
+    log += &record("b", "2026-03-10 03:01:00,000 - shop - INFO - fine");
+    log += &record("a", "    at pay (shop.js:1:2)");
+    let found = run_on(&log, &["logs", "--filter=shop.js", "--format=json"]).json();
+    assert_eq!(json!([found[0]["box"], found[0]["level"]]), json!(["a", "ERROR"]));
+}
+
+#[test]
 fn a_guess_invents_no_level_and_no_date() {
     for (layout, level) in [
         (r#"{"time":17731116{N},"msg":"listed","alert":{"kind":"critical"}}"#, Value::Null),
@@ -319,6 +347,7 @@ fn a_pipeline_unwraps_only_by_its_setting_and_masks_the_inner_line() {
 fn a_doubt_is_told_if_it_could_change_the_answer() {
     let unmarked = "2026-03-10T03:00:00Z INFO ready\n2026-03-10T03:00:09Z the till says ERROR 7\n";
     let odd_level = r#"{"time":"2026-03-10T03:00:00Z","level":"grave","msg":"a"}"#;
+    let odd_scale = "{\"level\":6,\"msg\":\"a\"}\n{\"level\":1,\"msg\":\"b\"}\n";
     let odd_time = r#"{"time":"last tuesday","level":"info","msg":"a"}"#;
     let odd_duration =
         r#"{"time":1773111600,"level":"info","msg":"tool call completed","tool":"a","duration":"long"}"#;
@@ -338,6 +367,14 @@ fn a_doubt_is_told_if_it_could_change_the_answer() {
         ),
         ("INFO ready\ncompression=zstd level=3 time=12ms\n", &["analyze"], None),
         ("2026-03-10T03:00:00Z the jsonrpc handler says ERROR 7\n", &["analyze"], Some("may be errors")),
+        (
+            r#"{"Time":"2026-03-10T03:00:00Z","Output":"--- FAIL: TestPay (0.1s)"}"#,
+            &["analyze"],
+            Some("may be errors"),
+        ),
+        (odd_scale, &["analyze"], Some("may be fatal")),
+        (odd_scale, &["logs", "--level=error"], Some("may be fatal")),
+        ("2026-03-10 05:00:00 INFO a\n2026-03-10T03:00:01Z INFO b\n", &["logs"], Some("--timezone")),
         (odd_level, &["alerts", "test"], Some("the level of 1 record")),
         (odd_time, &["logs", "--since=1h"], Some("--time-field")),
         (odd_duration, &["metrics"], Some("the duration of 1 record")),
@@ -356,6 +393,15 @@ fn a_doubt_is_told_if_it_could_change_the_answer() {
     {
         run_on(unmarked, &["logs", "-q", "--fail-on", condition]).assert_code(code);
     }
+}
+
+#[test]
+fn a_followed_log_tells_each_doubt_once() {
+    let dir = test_dir();
+    let path = write_file(dir.path(), "shop.log", "2026-03-10T03:00:09Z the till says ERROR 7\n".repeat(3));
+    let process = mcpp(["logs", "--follow", "--level=error", &path]).start();
+    wait_until("the doubt", || process.stderr_so_far().contains("may be errors"));
+    assert_eq!(process.stop().stderr.matches("may be errors").count(), 1);
 }
 
 #[test]
@@ -444,7 +490,7 @@ fn rotated_logs_as_xz_and_bzip2_are_read_in_order_and_a_cut_one_fails() {
     let dir = test_dir();
     let script = "import bz2, lzma\n\
                   open('a.log.2.bz2', 'wb').write(bz2.compress(b'INFO 1\\n') + bz2.compress(b'INFO 2\\n'))\n\
-                  open('a.log.1.xz', 'wb').write(lzma.compress(b'INFO 3\\n') + lzma.compress(b'INFO 4\\n'))\n\
+                  open('a.log.1.xz', 'wb').write(lzma.compress(b'INFO 3\\n') + bytes(8) + lzma.compress(b'INFO 4\\n'))\n\
                   open('a.log', 'w').write('INFO 5\\n')";
     assert!(Command::new("python3").args(["-c", script]).current_dir(dir.path()).status().unwrap().success());
     let read = |path| mcpp(["logs", "--format=raw", path]).current_dir(dir.path()).output();

@@ -9,7 +9,7 @@ use crate::stages::extract::duration::unit_of_key;
 use crate::stages::fields::key_aliases::{KeyRole, role};
 use crate::wording::count;
 
-/// An error's level in capitals, as a value, or as a cell; and the start of a traceback.
+/// An error's level in capitals, as a value, or as a cell; the start of a traceback or a panic; a failed Go test.
 static ERROR_MARK: LazyLock<Regex> = LazyLock::new(|| {
     let marks = [
         r"\b(?:ERROR|FATAL|CRITICAL|SEVERE|PANIC)\b",
@@ -17,6 +17,7 @@ static ERROR_MARK: LazyLock<Regex> = LazyLock::new(|| {
         r#"[,;|\t\[<]"?(?i:error|fatal|critical)"?[,;|\t\]>]"#,
         r"=(?:error|fatal)\b",
         r"Traceback \(most recent",
+        r"\bpanic: |--- FAIL: ",
     ];
     Regex::new(&format!("(?-u){}", marks.join("|"))).expect("the marks are valid")
 });
@@ -27,18 +28,25 @@ pub(super) enum Doubt {
     /// It has no level, but the mark of an error.
     UnmarkedError,
     UnusableLevel,
+    /// Its level is 0 or 1, which is fatal on syslog's scale, and its log has numbers of that scale.
+    AmbiguousScale,
     UnusableTime,
     UnusableDuration,
 }
 
 impl Doubt {
-    pub(super) const ALL: [Doubt; 4] =
-        [Doubt::UnmarkedError, Doubt::UnusableLevel, Doubt::UnusableTime, Doubt::UnusableDuration];
+    pub(super) const ALL: [Doubt; 5] = [
+        Doubt::UnmarkedError,
+        Doubt::UnusableLevel,
+        Doubt::AmbiguousScale,
+        Doubt::UnusableTime,
+        Doubt::UnusableDuration,
+    ];
 
     /// The field that may be wrong.
     pub(super) fn field(self) -> Field {
         match self {
-            Doubt::UnmarkedError | Doubt::UnusableLevel => Field::LEVEL,
+            Doubt::UnmarkedError | Doubt::UnusableLevel | Doubt::AmbiguousScale => Field::LEVEL,
             Doubt::UnusableTime => Field::TIMESTAMP,
             Doubt::UnusableDuration => Field::TOOL_DURATION,
         }
@@ -49,6 +57,7 @@ impl Doubt {
         match self {
             Doubt::UnmarkedError => &[Level::Error, Level::Fatal],
             Doubt::UnusableLevel => &Level::ALL,
+            Doubt::AmbiguousScale => &[Level::Fatal],
             Doubt::UnusableTime | Doubt::UnusableDuration => &[],
         }
     }
@@ -68,6 +77,9 @@ impl Doubt {
                     && !has_stated(batch, at, is_level)
             }
             Doubt::UnusableLevel => row.level.is_none() && has_stated(batch, at, is_level),
+            Doubt::AmbiguousScale => {
+                row.level < Some(Level::Warn) && matches!(level_digit(batch, at), Some(0 | 1))
+            }
             Doubt::UnusableTime => {
                 row.timestamp == NO_TIME
                     && has_stated(batch, at, |key| matches!(role(key), Some(KeyRole::Time(_))))
@@ -92,6 +104,10 @@ impl Doubt {
             Doubt::UnusableLevel => {
                 (format!("the level of {records} was not understood"), "--level-field names another field")
             }
+            Doubt::AmbiguousScale => (
+                format!("{records} with the level 0 or 1 may be fatal, as on syslog's scale"),
+                "--where 'level.text in [\"0\", \"1\"]' selects them",
+            ),
             Doubt::UnusableTime => {
                 (format!("the time of {records} was not understood"), "--time-field names another field")
             }
@@ -101,6 +117,14 @@ impl Doubt {
             ),
         };
         format!("{log}: {problem}; {remedy}. One is: {example}")
+    }
+}
+
+/// A level that is written as one digit.
+pub(super) fn level_digit(batch: &Batch, at: usize) -> Option<u8> {
+    match batch.assigned_value(at, Field::LEVEL_TEXT) {
+        Value::Text([digit @ b'0'..=b'9']) | Value::Escaped([digit @ b'0'..=b'9']) => Some(digit - b'0'),
+        _ => None,
     }
 }
 

@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::doubt::Doubt;
+use super::doubt::{Doubt, level_digit};
 use super::quote;
-use crate::event::{Batch, Field, NO_TIME, Nanos, RowFlags, Value};
+use crate::event::{Batch, Cell, Column, Field, NO_TIME, Nanos, RowFlags, Value};
 use crate::expr::{EvalScratch, Expr};
 use crate::stages::filter::{Filter, FilterScratch};
 use crate::text::human::blank_controls;
+
+/// Limit on the facts about logs that a read without an end keeps.
+const MAX_LIVE_ENTRIES: usize = 50_000;
 
 /// What a command asks of the records.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +27,8 @@ pub struct Question {
     pub check: Option<Expr>,
     /// A filter whose pattern may have been meant for the other fields too.
     pub filter: Option<Filter>,
+    /// Whether the read has no end, so that each doubt is logged when it first arises.
+    pub is_live: bool,
 }
 
 /// The doubts of a run.
@@ -43,6 +48,17 @@ struct DoubtsByLog {
     found: BTreeMap<(String, Doubt), (u64, String)>,
     /// These logs have shown a duration, so one that a record merely repeats is no doubt.
     timed: BTreeSet<String>,
+    /// These logs have shown syslog's number for INFO or DEBUG.
+    on_syslog_scale: BTreeSet<String>,
+}
+
+impl DoubtsByLog {
+    /// Bounds the memory of a read whose logs come and go. A doubt may then be logged again.
+    fn forget_if_full(&mut self) {
+        if self.found.len() + self.timed.len() + self.on_syslog_scale.len() > MAX_LIVE_ENTRIES {
+            *self = DoubtsByLog::default();
+        }
+    }
 }
 
 impl Tally {
@@ -60,8 +76,14 @@ impl Tally {
 
     /// Also looks at the rows that a filter has dropped. The batch is left as it was.
     pub(super) fn observe(&self, batch: &mut Batch) {
+        if self.question.is_live {
+            self.lock().forget_if_full();
+        }
+
         for &doubt in &self.watched {
-            if doubt == Doubt::UnusableDuration && self.has_durations(batch) {
+            if doubt == Doubt::UnusableDuration && self.has_durations(batch)
+                || doubt == Doubt::AmbiguousScale && !self.is_on_syslog_scale(batch)
+            {
                 continue;
             }
             let rows = Vec::from_iter(self.records(batch).filter(|at| doubt.applies(batch, *at)));
@@ -71,15 +93,28 @@ impl Tally {
                 self.affects_check.store(true, Ordering::Relaxed);
             }
             let example = || (0, quote(batch.text.plain(batch.rows[first].raw, &mut Vec::new())));
-            self.lock().found.entry((batch.partition.name.clone(), doubt)).or_insert_with(example).0 +=
-                rows.len() as u64;
+            let name = &batch.partition.name;
+            let mut logs = self.lock();
+            let (records, example) = logs.found.entry((name.clone(), doubt)).or_insert_with(example);
+            if self.question.is_live && *records == 0 {
+                tracing::warn!("{}", doubt.describe(&blank_controls(name), rows.len() as u64, example));
+            }
+            *records += rows.len() as u64;
         }
 
         if let Some(filter) = &self.question.filter {
             let mut scratch = FilterScratch::default();
             let rows =
                 self.records(batch).filter(|at| filter.matches_only_in_fields(batch, *at, &mut scratch));
-            self.field_matches.fetch_add(rows.count() as u64, Ordering::Relaxed);
+            let count = rows.count() as u64;
+            if self.field_matches.fetch_add(count, Ordering::Relaxed) == 0
+                && count > 0
+                && self.question.is_live
+            {
+                tracing::warn!(
+                    "--filter searches levels and messages; add -w to find it in the fields of other records too"
+                );
+            }
         }
     }
 
@@ -91,6 +126,20 @@ impl Tally {
             let is_record = !row.flags.has(RowFlags::EMITTED) && !row.flags.has(RowFlags::DAMAGED);
             is_record && (row.written_time() == NO_TIME || period.contains(&row.written_time()))
         })
+    }
+
+    fn is_on_syslog_scale(&self, batch: &Batch) -> bool {
+        let column = batch.columns().iter().find(|(field, _)| *field == Field::LEVEL_TEXT);
+        let Some((_, Column::Sparse(cells))) = column else { return false };
+        let mut short = cells.iter().filter(|(_, cell)| matches!(cell, Cell::Text(span) if span.len() == 1));
+        if short.any(|(at, _)| matches!(level_digit(batch, *at as usize), Some(6 | 7))) {
+            self.lock().on_syslog_scale.insert(batch.partition.name.clone());
+        }
+        self.lock().on_syslog_scale.contains(&batch.partition.name)
+    }
+
+    pub(super) fn is_live(&self) -> bool {
+        self.question.is_live
     }
 
     fn has_durations(&self, batch: &Batch) -> bool {

@@ -2,8 +2,6 @@
 //!
 //! `parse` leaves an unwrapped record with the text and the fields of its envelope, and keeps those of the line here.
 
-use std::sync::Arc;
-
 use rustc_hash::FxHashMap;
 
 use crate::event::{Batch, Cell, EventKey, Field, Row, RowFlags, Span};
@@ -15,7 +13,7 @@ pub struct InnerLines {
     /// The loggers of the lines whose envelopes have their own.
     loggers: FxHashMap<EventKey, Cell>,
     /// Describes where the records have their parts, if `parse` has inferred that.
-    pub layout: Option<Arc<str>>,
+    pub layout: Option<String>,
 }
 
 /// The parts of a row that differ between a line and its envelope.
@@ -44,9 +42,9 @@ impl RowView {
 }
 
 impl InnerLines {
-    /// Keeps the parsed line of the row that has the same key.
+    /// Keeps the parsed line of the row that has the same key, unless one further inside is kept already.
     pub fn insert(&mut self, line: &Row) {
-        self.views.insert(line.key, RowView::of(line));
+        self.views.entry(line.key).or_insert(RowView::of(line));
     }
 
     /// Whether no row has a line inside.
@@ -65,7 +63,7 @@ impl Batch {
     /// Gives a row the logger of its envelope, and keeps that of its line.
     pub fn set_outer_logger(&mut self, at: usize, logger: Span) {
         let own = self.replace_logger(at, Cell::Text(logger));
-        self.inner_lines.loggers.insert(self.rows[at].key, own);
+        self.inner_lines.loggers.entry(self.rows[at].key).or_insert(own);
     }
 
     fn replace_logger(&mut self, at: usize, logger: Cell) -> Cell {

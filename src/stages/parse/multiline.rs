@@ -20,7 +20,7 @@ use super::formats::ParsedLine;
 use super::json::ExtraFields;
 use super::line_prefix::starts_with_progress;
 use super::line_shape::{is_call_line, is_documented_tool_line, trim_end};
-use super::origin_hash::origin_hash;
+use super::origin_hash::writer_hash;
 use super::record::{RecordContext, RecordParser, analyse_first_line, finish_record};
 use super::settings::{Multiline, ParseFormat};
 use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState};
@@ -257,7 +257,7 @@ impl<'a> MultilineBatch<'a> {
         }
         let hash = match origin {
             0 => 0,
-            _ => origin_hash(&self.batch.origins[origin].origin),
+            _ => writer_hash(&self.batch.origins[origin]),
         };
         let slot = match self.state.find(hash, row.stream) {
             Some(slot) => slot,
@@ -593,8 +593,9 @@ impl<'a> MultilineBatch<'a> {
     #[inline(always)]
     fn emit(&mut self, from: u32, row: Row, extra: ExtraFields, dropped_levels: Levels) {
         self.batch.counts.with_level += u64::from(row.level.is_some());
-        // A reader is told about the records without a level that may be errors.
-        if dropped_levels.has(row.level) && (row.level.is_some() || !self.parse.serves_reader) {
+        // A reader is told about the records that may be errors: those without a level, or with a digit for it.
+        let is_doubtful = row.level.is_none() || extra.level_text.len() == 1;
+        if dropped_levels.has(row.level) && !(is_doubtful && self.parse.serves_reader) {
             return self.discard(from, row);
         }
         let at = self.batch.rows.len();

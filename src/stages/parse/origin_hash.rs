@@ -1,6 +1,6 @@
 //! Identifies an origin in the state of `parse`.
 
-use crate::event::Origin;
+use crate::event::{Origin, SharedOrigin, Wrapping};
 
 /// Hashes an origin. The hash is stable across runs.
 pub fn origin_hash(origin: &Origin) -> u64 {
@@ -11,4 +11,10 @@ pub fn origin_hash(origin: &Origin) -> u64 {
     }
     // 0 is reserved for the partition's own origin.
     xxhash_rust::xxh3::xxh3_64(&text) | 1
+}
+
+/// Like [`origin_hash`], but tells apart the writers whose lines must not be joined.
+pub fn writer_hash(shared: &SharedOrigin) -> u64 {
+    let writer = if let Some(Wrapping::Inferred { writer, .. }) = shared.wrapping { writer } else { 0 };
+    origin_hash(&shared.origin) ^ u64::from(writer) << 32
 }

@@ -12,9 +12,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::continuation::{ContinuationState, SavedContinuation};
-use super::unwrap::UnwrapState;
+use super::unwrap::{SavedDecision, UnwrapState};
 use crate::event::time_resolution::ZoneState;
-use crate::event::{EventKey, FileOffset, Nanos, Origin, OutputStream, SharedOrigin, StageState, escape};
+use crate::event::{
+    EventKey, FileOffset, Nanos, Origin, OutputStream, SharedOrigin, StageState, Wrapping, escape,
+};
 
 /// Maximum number of (origin, stream) pairs tracked per partition.
 pub const MAX_SLOTS: usize = 1024;
@@ -158,7 +160,12 @@ impl StageState for ParseState {
 
     fn save(&self) -> Value {
         let slots: Vec<SavedStreamState> = self.slots.iter().map(SavedStreamState::from_state).collect();
-        serde_json::json!({ "version": VERSION, "batches": self.batches, "slots": slots })
+        let mut saved = serde_json::json!({ "version": VERSION, "batches": self.batches, "slots": slots });
+        let decisions = self.unwrap.save();
+        if !decisions.is_empty() {
+            saved["unwrap"] = serde_json::json!(decisions);
+        }
+        saved
     }
 
     fn restore(saved: &Value) -> Result<ParseState, String> {
@@ -172,7 +179,7 @@ impl StageState for ParseState {
         for slot in saved.slots.into_iter().take(MAX_SLOTS) {
             slots.push(slot.into_state()?);
         }
-        Ok(ParseState { slots, batches: saved.batches, unwrap: UnwrapState::default() })
+        Ok(ParseState { slots, batches: saved.batches, unwrap: UnwrapState::restore(saved.unwrap) })
     }
 }
 
@@ -180,6 +187,8 @@ impl StageState for ParseState {
 struct SavedParseState {
     batches: u64,
     slots: Vec<SavedStreamState>,
+    #[serde(default)]
+    unwrap: Vec<SavedDecision>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -223,6 +232,8 @@ struct SavedRecordOrigin {
     labels: Vec<(String, String)>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     envelope: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    wrapping: Option<Wrapping>,
 }
 
 impl SavedStreamState {
@@ -297,6 +308,7 @@ impl SavedOpenRecord {
                 image: o.origin.image.clone(),
                 labels: o.origin.labels.clone(),
                 envelope: o.envelope.clone(),
+                wrapping: o.wrapping,
             }),
             state: record.state.into(),
             seen_at: record.seen_at,
@@ -324,7 +336,7 @@ impl SavedOpenRecord {
             cut: self.cut,
             partial: self.partial,
             origin: self.origin.map(|o| {
-                SharedOrigin::with_envelope(
+                let mut shared = SharedOrigin::with_envelope(
                     Origin {
                         deployment: o.deployment,
                         template: o.template,
@@ -334,7 +346,9 @@ impl SavedOpenRecord {
                         ..Origin::default()
                     },
                     o.envelope,
-                )
+                );
+                Arc::make_mut(&mut shared).wrapping = o.wrapping;
+                shared
             }),
             state: self.state.into(),
             seen_at: self.seen_at,

@@ -1085,3 +1085,24 @@ fn second_parse_extends_the_first() {
     assert!(found[0].starts_with("WARN app 12 ms") && found[0].ends_with("| n=1"), "{found:?}");
     assert_eq!(parsed_twice(json!("auto"), json!("auto"), &lines[1..3], 1).len(), 2);
 }
+
+#[test]
+fn an_unwrapped_record_keeps_its_shape_across_a_restart() {
+    let parse = Parse {
+        unwrap: Some(EnvelopeFields { line: Some("text".into()), ..Default::default() }),
+        ..Parse::default()
+    };
+    let lines = [
+        r#"{"time":1773111600,"text":"ERROR cannot pay"}"#,
+        r#"{"time":1773111600,"text":"    at pay (a.js:1:2)"}"#,
+    ]
+    .map(|line| (NO_TIME, OutputStream::None, line));
+    let mut state = parse.new_state();
+    parse.apply(&mut state, &mut batch_of(&lines[..1], 0), 0);
+
+    let mut state = ParseState::restore(&state.save()).unwrap();
+    let mut batch = batch_of(&lines[1..], 1);
+    parse.apply(&mut state, &mut batch, 0);
+    parse.flush(&mut state, &mut batch, 0, FlushReason::EndOfInput);
+    assert_eq!(events_of(&batch), parse_all(&parse, &lines));
+}

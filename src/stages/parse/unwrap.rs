@@ -14,6 +14,7 @@ mod sample;
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
+use serde::{Deserialize, Serialize};
 
 pub(super) use merge::merge;
 pub use sample::find_fields;
@@ -39,7 +40,7 @@ const MAX_DECISIONS: usize = u8::MAX as usize;
 /// Leaves room in a batch for the origins that later stages add.
 const MAX_ORIGINS: usize = 60_000;
 
-/// The decisions of one partition. They are not saved, so a restart takes a new sample.
+/// The decisions of one partition. A restart keeps the layouts, and takes a new sample of an ordinary log.
 #[derive(Clone, Debug, Default)]
 pub struct UnwrapState(Vec<Arc<Decision>>);
 
@@ -52,7 +53,31 @@ struct Decision {
     sample: Option<Vec<Vec<u8>>>,
 }
 
+/// A decision in the saved state.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SavedDecision {
+    origin: u64,
+    layout: Option<EnvelopeLayout>,
+    is_final: bool,
+}
+
 impl UnwrapState {
+    pub(super) fn save(&self) -> Vec<SavedDecision> {
+        let save = |decision: &Arc<Decision>| SavedDecision {
+            origin: decision.origin,
+            layout: decision.layout.as_deref().cloned(),
+            is_final: decision.sample.is_none() && decision.layout.is_some(),
+        };
+        self.0.iter().map(save).collect()
+    }
+
+    pub(super) fn restore(saved: Vec<SavedDecision>) -> UnwrapState {
+        let restore = |SavedDecision { origin, layout, is_final }| {
+            Arc::new(Decision { origin, layout: layout.map(Arc::new), sample: (!is_final).then(Vec::new) })
+        };
+        UnwrapState(saved.into_iter().take(MAX_DECISIONS).map(restore).collect())
+    }
+
     /// The index of an origin's decision.
     fn index_of(&mut self, origin: u64) -> Option<usize> {
         let known = self.0.iter().position(|decision| decision.origin == origin);
@@ -129,13 +154,23 @@ pub(super) fn split(state: &mut UnwrapState, batch: &mut Batch, named: &Envelope
             continue;
         };
 
-        let origin = SharedOrigin {
-            envelope: String::from_utf8_lossy(record).into_owned(),
-            wrapping: Some(Wrapping::Inferred { layout: index }),
-            ..servers.origin_of(layout, record, batch, &row).clone()
-        };
+        let envelope = String::from_utf8_lossy(record).into_owned();
+        let mut origin = servers.origin_of(layout, record, &batch.origins[usize::from(row.origin)]);
+        let mut writer = place::hash_of(record, &layout.writer);
+        let mut raw = span.slice(line.range.start, line.range.end).escaped(line.is_escaped);
+        for inner in std::iter::successors(layout.inner.as_deref(), |layout| layout.inner.as_deref()) {
+            let span = if raw.is_escaped() { batch.text.make_plain(raw) } else { raw };
+            let record = batch.text.stored(span);
+            let Some(line) = inner.find_line(record) else { break };
+            origin = servers.origin_of(inner, record, &origin);
+            writer = writer.rotate_left(1) ^ place::hash_of(record, &inner.writer);
+            raw = span.slice(line.range.start, line.range.end).escaped(line.is_escaped);
+        }
+
+        let wrapping = Some(Wrapping::Inferred { layout: index, writer: writer as u32 });
+        let origin = SharedOrigin { envelope, wrapping, ..SharedOrigin::clone(&origin) };
         let row = &mut batch.rows[at];
-        row.raw = span.slice(line.range.start, line.range.end).escaped(line.is_escaped);
+        row.raw = raw;
         row.message = row.raw;
         row.origin = batch.origins.len() as u16;
         batch.origins.push(Arc::new(origin));
@@ -154,6 +189,14 @@ fn decide(state: &mut UnwrapState, batch: &Batch, named: &EnvelopeFields) -> Vec
         let is_unwrapped = shared.wrapping.is_some() || !shared.envelope.is_empty();
         let index = (!is_unwrapped).then(|| state.index_of(origin_hash(&shared.origin))).flatten();
         decisions.push(index.map(|index| index as u8));
+    }
+
+    // A saved layout may stem from other settings.
+    for decision in &mut state.0 {
+        if decision.layout.as_ref().is_some_and(|layout| layout.named != *named) {
+            *decision =
+                Arc::new(Decision { origin: decision.origin, layout: None, sample: Some(Vec::new()) });
+        }
     }
 
     for (index, decision) in state.0.iter_mut().enumerate().filter(|(_, decision)| decision.sample.is_some())
@@ -184,23 +227,22 @@ pub(super) fn first_time(record: &[u8]) -> Option<LineTime> {
     parse_time_prefix(record.strip_prefix(b"[").unwrap_or(record)).map(|(time, _)| time).or_else(of_field)
 }
 
-/// The origins that a batch's envelopes name, by the row's own origin and the texts of the server and the container.
+/// The origins that a batch's envelopes name, by the address of the enclosing origin and the texts of the server and the container.
 #[derive(Default)]
-struct ServerOrigins(FxHashMap<(u16, Option<String>, Option<String>), Arc<SharedOrigin>>);
+struct ServerOrigins(FxHashMap<(usize, Option<String>, Option<String>), Arc<SharedOrigin>>);
 
 impl ServerOrigins {
     fn origin_of(
         &mut self,
         layout: &EnvelopeLayout,
         record: &[u8],
-        batch: &Batch,
-        row: &Row,
-    ) -> &SharedOrigin {
+        own: &Arc<SharedOrigin>,
+    ) -> Arc<SharedOrigin> {
         let server = layout.server.as_deref().and_then(|name| text_of(record, name));
         let container = layout.container.as_deref().and_then(|name| text_of(record, name));
-        self.0.entry((row.origin, server, container)).or_insert_with_key(|(own, server, container)| {
-            let own = &batch.origins[usize::from(*own)];
-            let keeps_own = own.origin.deployment.is_some() && !layout.is_server_named;
+        let key = (Arc::as_ptr(own).addr(), server, container);
+        let origin = self.0.entry(key).or_insert_with_key(|(_, server, container)| {
+            let keeps_own = own.origin.deployment.is_some() && layout.named.server.is_none();
             let Some(name) = server.clone().and_then(server_name).filter(|_| !keeps_own) else {
                 return own.clone();
             };
@@ -210,6 +252,7 @@ impl ServerOrigins {
                 container: container.clone(),
                 ..own.origin.clone()
             })
-        })
+        });
+        origin.clone()
     }
 }

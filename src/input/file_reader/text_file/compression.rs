@@ -200,6 +200,9 @@ impl<R: Read> Read for Decompressor<R> {
 
 /// A decoder of one gzip member, zstd frame, or stream of xz or bzip2.
 pub(super) trait CompressedMember<R>: Read + Sized {
+    /// Whether the format allows zeros after a member.
+    const IS_PADDED: bool = false;
+
     fn begin(raw: BufReader<R>) -> Result<Self, (BufReader<R>, io::Error)>;
     fn get(&self) -> &R;
     fn end(self) -> BufReader<R>;
@@ -249,6 +252,8 @@ pub(super) struct XzMember<R> {
 }
 
 impl<R: Read> CompressedMember<R> for XzMember<R> {
+    const IS_PADDED: bool = true;
+
     fn begin(raw: BufReader<R>) -> Result<Self, (BufReader<R>, io::Error)> {
         match Stream::new_stream_decoder(MAX_XZ_MEMORY, 0) {
             Ok(stream) => Ok(XzMember { raw, stream, has_ended: false }),
@@ -317,8 +322,14 @@ impl<D: CompressedMember<R>, R: Read> Read for CompressedMembers<D, R> {
         loop {
             match self {
                 CompressedMembers::Between(raw) => {
-                    if raw.fill_buf()?.is_empty() {
+                    let bytes = raw.fill_buf()?;
+                    if bytes.is_empty() {
                         return Ok(0);
+                    }
+                    let padding = bytes.iter().take_while(|byte| D::IS_PADDED && **byte == 0).count();
+                    if padding > 0 {
+                        raw.consume(padding);
+                        continue;
                     }
                 }
                 CompressedMembers::Inside(member) => match member.read(buf)? {

@@ -38,7 +38,7 @@ pub(in super::super) fn merge(
     merger.zone_state.date_orders = date_orders;
     for at in first..batch.rows.len() {
         let own = usize::from(batch.rows[at].origin);
-        let Some(SharedOrigin { envelope, wrapping: Some(Wrapping::Inferred { layout }), .. }) =
+        let Some(SharedOrigin { envelope, wrapping: Some(Wrapping::Inferred { layout, .. }), .. }) =
             envelopes.get(own).map(Arc::as_ref)
         else {
             continue;
@@ -76,6 +76,13 @@ struct Merger {
 
 impl Merger {
     fn merge_row(&mut self, batch: &mut Batch, at: usize, record: &[u8], layout: &EnvelopeLayout) {
+        if let Some(inner) = &layout.inner
+            && let Some(middle) = layout.find_line(record).map(|line| line.to_text(record))
+            && inner.find_line(&middle).is_some()
+        {
+            self.merge_row(batch, at, &middle, inner);
+        }
+
         let mut line = batch.rows[at];
         let (mut outer, extra) = self.parse_envelope(batch, &line, record, layout);
         let envelope_level = outer
@@ -190,7 +197,7 @@ fn merge_text(batch: &mut Batch, outer: &mut Row, line: &Row, record: &[u8], lay
     }
     // Only the line's own parser can join the wrapped parts of a message.
     let is_wrapped_text = !later.is_empty() && !outer.flags.has(RowFlags::JSON) && outer.level.is_some();
-    if lacks_message || is_wrapped_text || layout.is_line_named {
+    if lacks_message || is_wrapped_text || layout.named.line.is_some() {
         keep_message_as_field(batch, outer, record);
         outer.message = line.message;
         outer.flags.set(RowFlags::SEARCHED_WHOLE);

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
+
 use super::super::formats::{FieldValue, ParsedLine, logfmt};
 use crate::event::escape::unescape_into;
 use crate::event::json::{self, JsonMember, JsonType};
@@ -11,7 +13,7 @@ use crate::event::json::{self, JsonMember, JsonType};
 const MAX_DEPTH: usize = 6;
 
 /// Where each record has its line.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum LinePlace {
     /// The member or the logfmt value of this name. Dots lead into objects.
     Field(String),
@@ -22,7 +24,7 @@ pub(super) enum LinePlace {
 }
 
 /// The spaces between a prefix and its line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Padding {
     /// At most one. Further ones indent the line.
     One,
@@ -128,6 +130,13 @@ pub(super) fn find_field(record: &[u8], name: &str) -> Option<FoundLine> {
 pub(super) fn text_of(record: &[u8], name: &str) -> Option<String> {
     let text = find_field(record, name)?.to_text(record);
     Some(String::from_utf8_lossy(text.trim_ascii()).into_owned()).filter(|text| !text.is_empty())
+}
+
+/// A hash of the values that a record has under these names.
+pub(super) fn hash_of(record: &[u8], names: &[String]) -> u64 {
+    let hash = |sum, value: &[u8]| xxhash_rust::xxh3::xxh3_64_with_seed(value, sum);
+    let values = names.iter().filter_map(|name| find_field(record, name));
+    values.fold(0, |sum, found| hash(sum, &record[found.range]))
 }
 
 /// All fields of a record, also the nested ones, with their dotted names.

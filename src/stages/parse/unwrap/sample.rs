@@ -6,7 +6,8 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
 
 use super::super::formats::{self, LineTime, ParsedLine, logfmt, own_level};
 use super::super::json::level_word;
@@ -35,24 +36,33 @@ const MIN_MESSAGE_LEN: usize = 8;
 /// The times that a number in an unknown field may stand for: 2001 to 2100.
 const PLAUSIBLE_TIMES: std::ops::Range<Nanos> = 1_000_000_000 * SECOND..4_100_000_000 * SECOND;
 
+/// The most envelopes around one line.
+const MAX_ENVELOPES: usize = 3;
+
+/// The most fields that tell writers apart.
+const MAX_WRITER_FIELDS: usize = 4;
+
 /// Where the records of one origin have their parts.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct EnvelopeLayout {
     /// A record's line is at the first of these that it has.
     lines: Vec<LinePlace>,
-    /// Whether the user has named the line's field, which then replaces the envelope's message.
-    pub is_line_named: bool,
+    /// The fields that the user has named. A named line replaces the envelope's message.
+    pub named: EnvelopeFields,
     /// These two replace the time and the level that `parse` finds in an envelope.
     pub time: Option<String>,
     pub level: Option<String>,
     pub server: Option<String>,
-    pub is_server_named: bool,
     pub container: Option<String>,
     /// The levels that envelopes have whatever their lines say, because they stand for the stream.
     stream_levels: BTreeSet<Level>,
     /// The prefixes of the sample's lines, without their digits.
     prefixes: BTreeSet<Vec<u8>>,
-    pub description: Arc<str>,
+    /// The fields that tell the writers apart, such as a host or a file. Only the lines of one writer are joined.
+    pub writer: Vec<String>,
+    /// Set if the lines are envelopes too, as when one shipper has read another's file.
+    pub inner: Option<Box<EnvelopeLayout>>,
+    pub description: String,
 }
 
 /// The signs of a log line in a text.
@@ -198,6 +208,29 @@ impl Evidence {
 impl EnvelopeLayout {
     /// Returns `None` for an ordinary log.
     pub(super) fn infer(sample: &[&[u8]], named: &EnvelopeFields) -> Option<EnvelopeLayout> {
+        let mut layout = EnvelopeLayout::infer_outermost(sample, named)?;
+        layout.add_inner(sample, MAX_ENVELOPES - 1);
+        Some(layout)
+    }
+
+    /// Looks for up to `depth` further envelopes in the lines.
+    fn add_inner(&mut self, sample: &[&[u8]], depth: usize) {
+        if depth == 0 || self.lines == [LinePlace::Whole] {
+            return;
+        }
+        let lines =
+            Vec::from_iter(sample.iter().filter_map(|record| Some(self.find_line(record)?.to_text(record))));
+        let lines = Vec::from_iter(lines.iter().map(Vec::as_slice));
+        let Some(mut inner) = EnvelopeLayout::infer_outermost(&lines, &EnvelopeFields::default()) else {
+            return;
+        };
+
+        inner.add_inner(&lines, depth - 1);
+        self.description += &format!("; within that line, {}", inner.description);
+        self.inner = Some(Box::new(inner));
+    }
+
+    fn infer_outermost(sample: &[&[u8]], named: &EnvelopeFields) -> Option<EnvelopeLayout> {
         let records = to_records(sample);
         let is_automatic = *named == EnvelopeFields::default();
         if records.is_empty()
@@ -234,16 +267,17 @@ impl EnvelopeLayout {
         let has_prefix = matches!(lines[0], LinePlace::Rest { .. });
         let prefixes = records.iter().filter(|_| has_prefix).filter_map(to_prefix).collect();
         Some(EnvelopeLayout {
+            writer: find_writer_fields(&records, &lines),
+            inner: None,
             lines,
-            is_line_named: named.line.is_some(),
+            named: named.clone(),
             time,
             level,
             server,
-            is_server_named: named.server.is_some(),
             container,
             stream_levels: evidence.stream_levels(),
             prefixes,
-            description: description.into(),
+            description,
         })
     }
 
@@ -429,6 +463,27 @@ fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Ev
         .then(|| (chosen.into_iter().map(LinePlace::Field).collect(), evidence))
 }
 
+/// The texts beside the line that every record has, and that have several values, but few.
+fn find_writer_fields(records: &[SampledRecord<'_>], lines: &[LinePlace]) -> Vec<String> {
+    let is_beside = |name: &String| {
+        let is_other = |line: &String| name != line && !name.starts_with(&format!("{line}."));
+        lines.iter().all(|place| matches!(place, LinePlace::Field(line) if is_other(line)))
+    };
+    let is_name = |value: &Vec<u8>| {
+        !value.starts_with(b"{")
+            && !value.iter().all(u8::is_ascii_digit)
+            && Level::parse(value).is_none()
+            && timestamp::parse_time(value).is_none()
+    };
+    let names_writers = |name: &String| {
+        let values: Option<BTreeSet<_>> = records.iter().map(|record| value_of(record, name)).collect();
+        values.is_some_and(|values| {
+            (2..=records.len() / 4).contains(&values.len()) && values.iter().all(is_name)
+        })
+    };
+    names(records).into_iter().filter(is_beside).filter(names_writers).take(MAX_WRITER_FIELDS).collect()
+}
+
 /// The only field of running text, if the records have times but no levels of their own, and it has some sign of a log.
 /// Many programs print few lines that have a header.
 fn find_text_field(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidence)> {
@@ -600,8 +655,7 @@ mod tests {
         };
         let records = Vec::from_iter((0..12).map(record));
         let sample = Vec::from_iter(records.iter().map(String::as_bytes));
-        EnvelopeLayout::infer(&sample, &EnvelopeFields::default())
-            .map(|layout| layout.description.to_string())
+        EnvelopeLayout::infer(&sample, &EnvelopeFields::default()).map(|layout| layout.description)
     }
 
     #[test]
