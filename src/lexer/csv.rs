@@ -7,6 +7,8 @@ use std::io::{self, BufRead};
 
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 
+use super::short_text::{append_prefix, leading_string_bytes};
+
 /// The input of one step, which bounds the growth of a row between two checks of its size.
 const STEP_BYTES: usize = 512;
 
@@ -77,9 +79,62 @@ impl RowReader {
             }
         }
 
+        if self.blanks == Blanks::Keep && self.read_plain_row(input, limit)? {
+            return Ok(Some(RowEnd::Whole));
+        }
         loop {
             if let Some(end) = self.read_cell(input, limit)? {
                 return Ok(Some(end));
+            }
+        }
+    }
+
+    /// Reads a row that is one buffered line of cells as programs write them. Returns whether it is one.
+    fn read_plain_row(&mut self, input: &mut dyn BufRead, limit: usize) -> io::Result<bool> {
+        let bytes = input.fill_buf()?;
+        let length =
+            memchr::memchr2(b'\n', b'\r', bytes).filter(|length| (length + 1) * size_of::<String>() < limit);
+        let Some(length) = length.filter(|length| self.split_plain(&bytes[..*length]).is_some()) else {
+            self.text.clear();
+            self.ends.clear();
+            return Ok(false);
+        };
+        input.consume(length + 1);
+        Ok(true)
+    }
+
+    fn split_plain(&mut self, mut line: &[u8]) -> Option<()> {
+        // `csv-core` removes a byte order mark.
+        (!line.starts_with("\u{feff}".as_bytes())).then_some(())?;
+        loop {
+            line = match line.strip_prefix(b"\"") {
+                Some(quoted) => self.push_quoted(quoted)?,
+                None => {
+                    let (cell, rest) =
+                        line.split_at(memchr::memchr2(self.separator, b'"', line).unwrap_or(line.len()));
+                    self.text.extend_from_slice(cell);
+                    rest
+                }
+            };
+            self.ends.push(self.text.len());
+            if line.is_empty() {
+                return Some(());
+            }
+            line = line.strip_prefix(&[self.separator])?;
+        }
+    }
+
+    /// Appends a cell's text after its opening quote, and returns what follows the closing one.
+    fn push_quoted<'l>(&mut self, mut rest: &'l [u8]) -> Option<&'l [u8]> {
+        loop {
+            // JSON has a quote every few bytes.
+            let near = rest.first_chunk().map(leading_string_bytes).filter(|at| rest.get(*at) == Some(&b'"'));
+            let quote = near.or_else(|| memchr::memchr(b'"', rest))?;
+            let is_doubled = rest.get(quote + 1) == Some(&b'"');
+            append_prefix(rest, quote + usize::from(is_doubled), &mut self.text);
+            rest = &rest[quote + 1 + usize::from(is_doubled)..];
+            if !is_doubled {
+                return Some(rest);
             }
         }
     }

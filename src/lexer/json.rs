@@ -200,10 +200,14 @@ pub fn string(s: &[u8], at: usize) -> Option<usize> {
 /// The end offset of a string whose content continues at `from`.
 fn rest_of_string(s: &[u8], mut from: usize) -> Option<usize> {
     loop {
-        let hit = from + memchr2(b'"', b'\\', s.get(from..)?)?;
-        if has_control(&s[from..hit]) {
-            return None;
-        }
+        let rest = s.get(from..)?;
+        // JSON inside a string has an escape every few bytes.
+        let near = rest
+            .first_chunk()
+            .map(leading_string_bytes)
+            .filter(|at| *at < BLOCK && matches!(rest[*at], b'"' | b'\\'));
+        let far = || memchr2(b'"', b'\\', rest).filter(|at| !has_control(&rest[..*at]));
+        let hit = from + near.or_else(far)?;
         if s[hit] == b'"' {
             return Some(hit + 1);
         }

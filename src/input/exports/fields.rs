@@ -9,7 +9,7 @@ use std::fmt;
 
 use crate::lexer::escape::{escape_into, unescape_into};
 use crate::lexer::json::{self, JsonType};
-use crate::lexer::short_text::find_backslash;
+use crate::lexer::short_text::{find_backslash, leading_string_bytes};
 
 /// A JSON value.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -229,7 +229,9 @@ impl<'a> Fields<'a> {
 
     /// Adds the members of `other`, which replace those with equal keys.
     pub fn merge(&mut self, mut other: Fields<'a>) {
-        if !other.is_empty() {
+        if self.is_empty() {
+            *self = other;
+        } else if !other.is_empty() {
             self.members.append(&mut other.members);
             *self = Fields::from_members(std::mem::take(&mut self.members));
         }
@@ -305,11 +307,11 @@ pub(super) fn starts_with_key(name: &str, key: &str) -> bool {
 }
 
 /// The rest of a name that starts with this key.
-#[inline]
+#[inline(always)]
 fn after_key<'n>(name: &'n str, key: &str) -> Option<&'n str> {
-    let (head, rest) = name.split_at_checked(key.len())?;
-    let rest = if rest.is_empty() { rest } else { rest.strip_prefix('.')? };
-    head.eq_ignore_ascii_case(key).then_some(rest)
+    let (head, rest) = name.as_bytes().split_at_checked(key.len())?;
+    let is_match = matches!(rest, [] | [b'.', ..]) && head.eq_ignore_ascii_case(key.as_bytes());
+    is_match.then(|| name.get(key.len() + 1..).unwrap_or_default())
 }
 
 /// Builds the tree in one pass, from the tokens of [`json`].
@@ -320,7 +322,7 @@ struct TreeParser<'a> {
 
 impl<'a> TreeParser<'a> {
     /// Skips white space, and `sign` if it is next.
-    #[inline]
+    #[inline(always)]
     fn skip(&mut self, sign: u8) -> bool {
         self.at = json::skip_whitespace(self.text.as_bytes(), self.at);
         let is_next = self.text.as_bytes().get(self.at) == Some(&sign);
@@ -368,6 +370,14 @@ impl<'a> TreeParser<'a> {
     /// Reads the string whose opening quote was the last byte.
     #[inline(always)]
     fn rest_of_string(&mut self) -> Option<Cow<'a, str>> {
+        let rest = &self.text[self.at..];
+        if let Some(length) = rest.as_bytes().first_chunk().map(leading_string_bytes)
+            && rest.as_bytes().get(length) == Some(&b'"')
+        {
+            self.at += length + 1;
+            return Some(rest[..length].into());
+        }
+
         let end = json::string(self.text.as_bytes(), self.at - 1)?;
         let stored = &self.text[std::mem::replace(&mut self.at, end)..end - 1];
         if find_backslash(stored.as_bytes()).is_none() {
