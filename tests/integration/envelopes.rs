@@ -396,9 +396,40 @@ fn a_doubt_is_told_if_it_could_change_the_answer() {
 }
 
 #[test]
+fn a_check_passes_no_error_that_a_layout_could_hide() {
+    let harmless = |layout: &str| log_of(layout).replace("ERROR", "INFO");
+    let list = |log: String| Vec::from_iter(log.lines()).join(",");
+    let record = r#"{"at":17731116{N},"text":"LINE"}"#;
+    let shipped = r#"{"time":17731116{N},"level":"info","log":"LINE"}"#;
+    let late =
+        |level: &str, line: &str| format!("{}\n", json!({ "time": 1773111700, "level": level, "log": line }));
+    let twice = shipped.replace("LINE", r#"{\"time\":17731116{N},\"log\":\"LINE\"}"#);
+    let call =
+        r#"{"time":17731116{N},"level":"info","msg":"tool call completed","tool":"a","duration_ms":12}"#;
+    for (log, code) in [
+        (harmless(shipped), 0),
+        (format!(r#"{{"out":[{}],"err":[{}]}}"#, list(harmless(record).repeat(2)), list(log_of(record))), 4),
+        (harmless(shipped) + &late("warn", "  slow") + &late("fatal", "  down"), 4),
+        (harmless(&twice) + &late("fatal", r#"{"time":1773111700,"log":"  down"}"#), 4),
+        (log_of(&shipped.replace(r#""log""#, r#""toolchain":"a","log""#)), 4),
+        (harmless(shipped) + &late("info", r#"{"level":50,"msg":"cu"#), 1),
+        (log_of("2026-03-10T03:00:{N}Z node-7 shop: #033[31mLEVEL#033[0m stored"), 1),
+        (log_of(r#"{"time":17731116{N},"msg":"output:\nLEVEL down"}"#), 1),
+        (log_of(call) + &call.replace("{N}", "20").replace(":12}", r#":"9,500.0"}"#), 1),
+    ] {
+        println!("{log}");
+        run_on(&log, &["logs", "--fail-on", "level >= ERROR or tool.duration > 5s"]).assert_code(code);
+    }
+
+    let page = format!(r#"{{"items":[{}],"has_more":true}}"#, list(log_of(record)));
+    assert_eq!(run_on(&page, &["analyze", "--format=json"]).json_document()["partial"], true);
+}
+
+#[test]
 fn a_followed_log_tells_each_doubt_once() {
     let dir = test_dir();
-    let path = write_file(dir.path(), "shop.log", "2026-03-10T03:00:09Z the till says ERROR 7\n".repeat(3));
+    let path =
+        write_file(dir.path(), "shop.log", log_of(r#"{"time":17731116{N},"msg":"output:\nLEVEL down"}"#));
     let process = mcpp(["logs", "--follow", "--level=error", &path]).start();
     wait_until("the doubt", || process.stderr_so_far().contains("may be errors"));
     assert_eq!(process.stop().stderr.matches("may be errors").count(), 1);

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use regex::bytes::Regex;
 
-use crate::event::{Batch, Cell, Field, Level, NO_TIME, RowFlags, Value};
+use crate::event::{Batch, Cell, Field, Level, NO_TIME, RecordField, RowFlags, Value};
 use crate::stages::extract::duration::unit_of_key;
 use crate::stages::fields::key_aliases::{KeyRole, role};
 use crate::wording::count;
@@ -12,7 +12,8 @@ use crate::wording::count;
 /// An error's level in capitals, as a value, or as a cell; the start of a traceback or a panic; a failed Go test.
 static ERROR_MARK: LazyLock<Regex> = LazyLock::new(|| {
     let marks = [
-        r"\b(?:ERROR|FATAL|CRITICAL|SEVERE|PANIC)\b",
+        // An escape or a colour code may precede the word.
+        r"(?:\b|\\[nrt]|[0-9]m|#0[0-9]{2})(?:ERROR|FATAL|CRITICAL|SEVERE|PANIC)\b",
         r#"(?i:(?:level|severity|lvl)\w*[\\"']*\s?[=:]\s?[\\"']*(?:err|fatal|crit|[56]0\b))"#,
         r#"[,;|\t\[<]"?(?i:error|fatal|critical)"?[,;|\t\]>]"#,
         r"=(?:error|fatal)\b",
@@ -27,54 +28,76 @@ static ERROR_MARK: LazyLock<Regex> = LazyLock::new(|| {
 pub(super) enum Doubt {
     /// It has no level, but the mark of an error.
     UnmarkedError,
+    /// The same for a line whose envelope has a harmless level, while other lines have their own.
+    EnvelopedError,
     UnusableLevel,
     /// Its level is 0 or 1, which is fatal on syslog's scale, and its log has numbers of that scale.
     AmbiguousScale,
     UnusableTime,
+    /// No record of its log has a usable one.
     UnusableDuration,
+    /// Its duration has a comma, so no other record can have given it.
+    OddDuration,
 }
 
 impl Doubt {
-    pub(super) const ALL: [Doubt; 5] = [
+    pub(super) const ALL: [Doubt; 7] = [
         Doubt::UnmarkedError,
         Doubt::UnusableLevel,
         Doubt::AmbiguousScale,
         Doubt::UnusableTime,
         Doubt::UnusableDuration,
+        Doubt::OddDuration,
+        Doubt::EnvelopedError,
     ];
 
     /// The field that may be wrong.
     pub(super) fn field(self) -> Field {
         match self {
-            Doubt::UnmarkedError | Doubt::UnusableLevel | Doubt::AmbiguousScale => Field::LEVEL,
+            Doubt::UnmarkedError | Doubt::EnvelopedError | Doubt::UnusableLevel | Doubt::AmbiguousScale => {
+                Field::LEVEL
+            }
             Doubt::UnusableTime => Field::TIMESTAMP,
-            Doubt::UnusableDuration => Field::TOOL_DURATION,
+            Doubt::UnusableDuration | Doubt::OddDuration => Field::TOOL_DURATION,
         }
     }
 
     /// The levels that the record may have.
     pub(super) fn possible_levels(self) -> &'static [Level] {
         match self {
-            Doubt::UnmarkedError => &[Level::Error, Level::Fatal],
+            Doubt::UnmarkedError | Doubt::EnvelopedError => &[Level::Error, Level::Fatal],
             Doubt::UnusableLevel => &Level::ALL,
             Doubt::AmbiguousScale => &[Level::Fatal],
-            Doubt::UnusableTime | Doubt::UnusableDuration => &[],
+            Doubt::UnusableTime | Doubt::UnusableDuration | Doubt::OddDuration => &[],
         }
     }
 
     /// Whether it applies to a row. A row has at most one doubt about its level.
+    #[inline]
     pub(super) fn applies(self, batch: &Batch, at: usize) -> bool {
         let row = &batch.rows[at];
         let has = |field| batch.assigned_value(at, field) != Value::Missing;
+        // A call's result is read from its message, whatever words that has.
+        let seems_error = || {
+            let text = batch.text.stored(row.raw);
+            has_error_mark(text)
+                && !has(Field::TOOL_NAME)
+                && !has(Field::TOOL_ERROR)
+                && !is_protocol_message(text)
+        };
         match self {
-            Doubt::UnmarkedError => {
-                // A call's result is read from its message, whatever words that has.
-                row.level.is_none()
-                    && has_error_mark(batch.text.stored(row.raw))
-                    && !has(Field::TOOL_NAME)
-                    && !has(Field::TOOL_ERROR)
-                    && !is_protocol_message(batch.text.stored(row.raw))
-                    && !has_stated(batch, at, is_level)
+            Doubt::UnmarkedError => row.level.is_none() && seems_error() && !has_stated(batch, at, is_level),
+            Doubt::EnvelopedError => {
+                row.flags.has(RowFlags::LEVEL_OF_ENVELOPE)
+                    && row.level.is_some_and(|level| level < Level::Warn)
+                    && seems_error()
+            }
+            Doubt::OddDuration => {
+                let is_odd = |field: &RecordField| {
+                    matches!(field.value, Cell::Text(span) if span.len() < 32 && batch.text.stored(span).contains(&b','))
+                        && unit_of_key(batch.text.stored(field.key)).is_some()
+                };
+                batch.record_fields(row).iter().any(is_odd) && Doubt::UnusableDuration.applies(batch, at)
             }
             Doubt::UnusableLevel => row.level.is_none() && has_stated(batch, at, is_level),
             Doubt::AmbiguousScale => {
@@ -97,7 +120,7 @@ impl Doubt {
     pub(super) fn describe(self, log: &str, records: u64, example: &str) -> String {
         let records = count(records, "record");
         let (problem, remedy) = match self {
-            Doubt::UnmarkedError => (
+            Doubt::UnmarkedError | Doubt::EnvelopedError => (
                 format!("{records} without a level may be errors"),
                 "--level-field or --message-field names their place, and --filter finds them as text",
             ),
@@ -111,7 +134,7 @@ impl Doubt {
             Doubt::UnusableTime => {
                 (format!("the time of {records} was not understood"), "--time-field names another field")
             }
-            Doubt::UnusableDuration => (
+            Doubt::UnusableDuration | Doubt::OddDuration => (
                 format!("the duration of {records} was not understood"),
                 "`mcpp doctor` shows the known forms",
             ),

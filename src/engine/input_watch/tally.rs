@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::doubt::{Doubt, level_digit};
 use super::quote;
-use crate::event::{Batch, Cell, Column, Field, NO_TIME, Nanos, RowFlags, Value};
+use crate::event::{Batch, Cell, Column, Field, NO_TIME, Nanos, Row, RowFlags, Value};
 use crate::expr::{EvalScratch, Expr};
 use crate::stages::filter::{Filter, FilterScratch};
 use crate::text::human::blank_controls;
@@ -50,12 +50,16 @@ struct DoubtsByLog {
     timed: BTreeSet<String>,
     /// These logs have shown syslog's number for INFO or DEBUG.
     on_syslog_scale: BTreeSet<String>,
+    /// For each log in envelopes, the lines with a level of their own, less the others.
+    own_levels: BTreeMap<String, i64>,
 }
 
 impl DoubtsByLog {
     /// Bounds the memory of a read whose logs come and go. A doubt may then be logged again.
     fn forget_if_full(&mut self) {
-        if self.found.len() + self.timed.len() + self.on_syslog_scale.len() > MAX_LIVE_ENTRIES {
+        if self.found.len() + self.timed.len() + self.on_syslog_scale.len() + self.own_levels.len()
+            > MAX_LIVE_ENTRIES
+        {
             *self = DoubtsByLog::default();
         }
     }
@@ -81,12 +85,7 @@ impl Tally {
         }
 
         for &doubt in &self.watched {
-            if doubt == Doubt::UnusableDuration && self.has_durations(batch)
-                || doubt == Doubt::AmbiguousScale && !self.is_on_syslog_scale(batch)
-            {
-                continue;
-            }
-            let rows = Vec::from_iter(self.records(batch).filter(|at| doubt.applies(batch, *at)));
+            let rows = self.doubtful_rows(doubt, batch);
             let Some(&first) = rows.first() else { continue };
 
             if !self.affects_check() && rows.iter().any(|at| self.could_change_check(doubt, batch, *at)) {
@@ -104,8 +103,9 @@ impl Tally {
 
         if let Some(filter) = &self.question.filter {
             let mut scratch = FilterScratch::default();
-            let rows =
-                self.records(batch).filter(|at| filter.matches_only_in_fields(batch, *at, &mut scratch));
+            let rows = (0..batch.rows.len()).filter(|at| {
+                self.is_record(&batch.rows[*at]) && filter.matches_only_in_fields(batch, *at, &mut scratch)
+            });
             let count = rows.count() as u64;
             if self.field_matches.fetch_add(count, Ordering::Relaxed) == 0
                 && count > 0
@@ -118,19 +118,57 @@ impl Tally {
         }
     }
 
-    /// The rows that stand for lines within the period.
-    fn records<'a>(&'a self, batch: &'a Batch) -> impl Iterator<Item = usize> + 'a {
+    fn doubtful_rows(&self, doubt: Doubt, batch: &Batch) -> Vec<usize> {
+        let applies = |at: &usize| doubt.applies(batch, *at) && self.is_record(&batch.rows[*at]);
+        let rows = batch.rows.iter().enumerate();
+        match doubt {
+            Doubt::UnmarkedError | Doubt::UnusableLevel => {
+                rows.filter(|(_, row)| row.level.is_none()).map(|(at, _)| at).filter(applies).collect()
+            }
+            Doubt::UnusableTime => {
+                rows.filter(|(_, row)| row.timestamp == NO_TIME).map(|(at, _)| at).filter(applies).collect()
+            }
+            Doubt::EnvelopedError if self.has_doubtful_envelopes(batch) => {
+                (0..batch.rows.len()).filter(applies).collect()
+            }
+            Doubt::AmbiguousScale if self.is_on_syslog_scale(batch) => {
+                (0..batch.rows.len()).filter(applies).collect()
+            }
+            Doubt::UnusableDuration | Doubt::OddDuration
+                if self.has_durations(batch) == (doubt == Doubt::OddDuration) =>
+            {
+                let named = cells_of(batch, Field::TOOL_NAME).iter().map(|(at, _)| *at as usize);
+                named.filter(|at| !batch.rows[*at].flags.has(RowFlags::EXTRACTED)).filter(applies).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Whether a row stands for a line within the period.
+    fn is_record(&self, row: &Row) -> bool {
         let period = self.question.since.unwrap_or(Nanos::MIN)..=self.question.until.unwrap_or(Nanos::MAX);
-        (0..batch.rows.len()).filter(move |at| {
-            let row = &batch.rows[*at];
-            let is_record = !row.flags.has(RowFlags::EMITTED) && !row.flags.has(RowFlags::DAMAGED);
-            is_record && (row.written_time() == NO_TIME || period.contains(&row.written_time()))
-        })
+        let is_line = !row.flags.has(RowFlags::EMITTED) && !row.flags.has(RowFlags::DAMAGED);
+        is_line && (row.written_time() == NO_TIME || period.contains(&row.written_time()))
+    }
+
+    /// Whether a row has its envelope's level, although most lines of the batch or of its log have their own.
+    fn has_doubtful_envelopes(&self, batch: &Batch) -> bool {
+        let borrowed = batch.rows.iter().filter(|row| row.flags.has(RowFlags::LEVEL_OF_ENVELOPE)).count();
+        let is_wrapped = batch.inner_lines.layout.is_some()
+            || batch.rows.first().is_some_and(|row| batch.origin(row).wrapping.is_some());
+        if borrowed == 0 && !is_wrapped {
+            return false;
+        }
+
+        let surplus = batch.rows.len() as i64 - 2 * borrowed as i64;
+        let mut logs = self.lock();
+        let total = logs.own_levels.entry(batch.partition.name.clone()).or_default();
+        *total += surplus;
+        borrowed > 0 && surplus.max(*total) >= 0
     }
 
     fn is_on_syslog_scale(&self, batch: &Batch) -> bool {
-        let column = batch.columns().iter().find(|(field, _)| *field == Field::LEVEL_TEXT);
-        let Some((_, Column::Sparse(cells))) = column else { return false };
+        let cells = cells_of(batch, Field::LEVEL_TEXT);
         let mut short = cells.iter().filter(|(_, cell)| matches!(cell, Cell::Text(span) if span.len() == 1));
         if short.any(|(at, _)| matches!(level_digit(batch, *at as usize), Some(6 | 7))) {
             self.lock().on_syslog_scale.insert(batch.partition.name.clone());
@@ -189,6 +227,14 @@ impl Tally {
             (log.clone(), doubt.describe(&blank_controls(log), *records, example))
         };
         self.lock().found.iter().map(describe).collect()
+    }
+}
+
+/// The rows that have a value of their own for a field.
+fn cells_of(batch: &Batch, field: Field) -> &[(u32, Cell)] {
+    match batch.columns().iter().find(|(own, _)| *own == field) {
+        Some((_, Column::Sparse(cells))) => cells,
+        _ => &[],
     }
 }
 

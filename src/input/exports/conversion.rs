@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ExportOptions;
@@ -34,8 +34,8 @@ pub(super) struct Conversion<'l, W> {
     trend: i64,
     /// The servers for which one of mcpp's sinks has stored counts. Their other lines are extracted already too.
     counted: FxHashSet<u64>,
-    /// The servers whose last written record is a warning or worse.
-    serious: FxHashSet<u64>,
+    /// The servers whose last written record is a warning or worse, with its level.
+    serious: FxHashMap<u64, Option<Level>>,
     /// The records that have a line.
     lines: u64,
     /// The records that have lost long fields.
@@ -65,7 +65,7 @@ impl<'l, W: Write> Conversion<'l, W> {
             last_time: NO_TIME,
             trend: 0,
             counted: FxHashSet::default(),
-            serious: FxHashSet::default(),
+            serious: FxHashMap::default(),
             lines: 0,
             shortened: 0,
             failure: None,
@@ -170,7 +170,10 @@ impl<'l, W: Write> Conversion<'l, W> {
         };
         if entry.level < Some(Level::Warn) {
             self.serious.remove(&server);
-        } else if !is_counted && self.serious.len() < MAX_SERVERS && self.serious.insert(server) {
+        } else if !is_counted
+            && self.serious.len() < MAX_SERVERS
+            && self.serious.insert(server, entry.level).flatten() < entry.level
+        {
             entry.start_record();
         }
 

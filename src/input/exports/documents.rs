@@ -6,7 +6,7 @@
 use std::io::{self, BufRead};
 
 use super::fields::{Fields, Value};
-use super::layouts::Layout;
+use super::layouts::{Layout, Part};
 use super::parts::from_pairs;
 use super::pieces::{MAX_RECORD, Piece, PieceSink, decode_text, read_line, too_long};
 use crate::lexer::json_nesting::{ByteRole, Nesting};
@@ -147,6 +147,9 @@ impl Walk<'_> {
                 rest.insert(key, Value::Object(self.object(&path[1..])?));
             } else {
                 let value = self.value()?.ok_or(Stop::Damaged)?;
+                if self.layout.is_inferred {
+                    self.other_records(&value)?;
+                }
                 if self.layout.context.iter().any(|name| *name == key) {
                     self.context.insert(key, value);
                 } else if rest.len() < MAX_SIBLINGS {
@@ -158,6 +161,34 @@ impl Walk<'_> {
         self.flush()?;
         self.context = outer;
         Ok(rest)
+    }
+
+    /// Reads the elements of any list within a value that have a line and a time where the records have theirs.
+    fn other_records(&mut self, value: &Value<'_>) -> io::Result<()> {
+        let items = match value {
+            Value::Object(members) => {
+                return members.iter().try_for_each(|(_, inner)| self.other_records(inner));
+            }
+            Value::Array(items) => items,
+            _ => return Ok(()),
+        };
+        let layout = self.layout;
+        let has_parts = |fields: &Fields<'_>| {
+            [Part::Line, Part::Time]
+                .into_iter()
+                .all(|part| layout.names(part).any(|name| fields.get(name).is_some()))
+        };
+        for item in items {
+            match to_record(item.clone(), self.layout).filter(has_parts) {
+                Some(mut fields) => {
+                    fields.merge(self.context.clone());
+                    self.has_list = true;
+                    (self.sink)(Piece::Record(fields))?;
+                }
+                None => self.other_records(item)?,
+            }
+        }
+        Ok(())
     }
 
     fn record(&mut self) -> Result<(), Stop> {

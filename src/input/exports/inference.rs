@@ -107,6 +107,7 @@ pub(super) fn detect(head: &[u8], options: &ExportOptions) -> Option<Export> {
         let layout = export.layout.to_mut();
         layout.prefer(&found);
         layout.prefer(&options.named);
+        layout.is_inferred = true;
         let has_time = sample.has(layout, Part::Time);
         let has_text = has_line || sample.has(layout, Part::Line);
         let is_log = match layout.table {
@@ -141,7 +142,7 @@ fn tables(head: &[u8]) -> Vec<Export> {
 
 fn documents(head: &[u8]) -> Vec<Export> {
     let to_export = |list: RecordList| {
-        let mut layout = Layout::named("a document");
+        let mut layout = CATALOG.unlisted.clone();
         layout.json = Some(list.path);
         layout.context = list.servers;
         if list.has_rows {

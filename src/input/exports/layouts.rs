@@ -23,6 +23,7 @@ pub(super) struct Catalog {
     pub wrappers: Vec<Vec<String>>,
     pub names: Vec<LazyRegex>,
     pub layouts: Vec<Layout>,
+    pub unlisted: Layout,
 }
 
 impl Catalog {
@@ -126,6 +127,9 @@ pub(super) struct Layout {
     pub newest_first: bool,
     /// Documents with several records may arrive as they are written.
     pub live: bool,
+    /// Its content has shown it. A document's other lists may then have records too, and no field is a known copy.
+    #[serde(skip)]
+    pub is_inferred: bool,
     parts: BTreeMap<Part, Vec<String>>,
     /// The parts whose fields the content or the user has decided.
     #[serde(skip)]

@@ -55,6 +55,11 @@ names:
   - '^\d{4}/\d\d/\d\d/|^[0-9a-f]{12,}$|^i-[0-9a-f]+$' # Lambda, Docker, EC2
   - '^(?:\d{12}:|/)(?:.*/)?([^/]+)$' # log groups, and Docker's leading slash
 
+# The usual marks of one page, for a document that is not listed.
+unlisted:
+  name: a document
+  incomplete: { has_more: &yes "true", hasMore: *yes, truncated: *yes, next_cursor: &text '^".+"', nextCursor: *text, next_token: *text, nextToken: *text, next_page_token: *text, nextPageToken: *text }
+
 layouts:
   # https://www.elastic.co/docs/api/doc/elasticsearch/operation/operation-search
   - name: Elasticsearch

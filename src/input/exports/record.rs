@@ -271,14 +271,14 @@ fn render_limited(mut fields: Fields<'_>, out: &mut Vec<u8>) -> bool {
 /// Takes the line out of the record and any shipper's record in it.
 fn take_line<'a>(parts: &mut Parts<'a, '_>) -> Option<Line<'a>> {
     let (text, is_object) = take_line_text(parts)?;
-    let (line, keys) = Line::new(text, &parts.fields);
+    let (line, keys) = Line::new(text, parts);
     match as_wrapper(&line.text, keys, is_object) {
         Some(members) => parts.fields.merge(members.into_owned()),
         None => return Some(line),
     }
 
     let (text, _) = take_line_text(parts)?;
-    Some(Line::new(text, &parts.fields).0)
+    Some(Line::new(text, parts).0)
 }
 
 /// Also returns whether the field was an object.
@@ -300,14 +300,19 @@ fn take_line_text<'a>(parts: &mut Parts<'a, '_>) -> Option<(Cow<'a, str>, bool)>
 
 impl<'a> Line<'a> {
     /// Also returns the initials of the line's keys.
-    fn new(text: Cow<'a, str>, record: &Fields<'_>) -> (Line<'a>, Initials) {
+    fn new(text: Cow<'a, str>, record: &Parts<'_, '_>) -> (Line<'a>, Initials) {
         let mut keys = Initials::default();
         let mut copied = Vec::new();
         if text.starts_with('{') {
             let end = json::members(text.as_bytes(), |member| {
                 let key = &text[member.key.0..member.key.1];
                 keys.add(Initials::of(key));
-                if record.member(key).is_some() {
+                let is_copy = |own: &Value<'_>| {
+                    !record.layout.is_inferred
+                        || Value::parse(&text[member.value.0..member.value.1])
+                            .is_some_and(|value| to_text(&value) == to_text(own))
+                };
+                if record.fields.member(key).is_some_and(is_copy) {
                     copied.push(key.to_owned());
                 }
             });

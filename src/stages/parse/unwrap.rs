@@ -147,10 +147,9 @@ pub(super) fn split(state: &mut UnwrapState, batch: &mut Batch, named: &Envelope
         batch.inner_lines.layout.get_or_insert_with(|| layout.description.clone());
 
         let span = if row.raw.is_escaped() { batch.text.make_plain(row.raw) } else { row.raw };
-        let before = previous.replace(span).map(|span| batch.text.stored(span));
+        let before = previous.take();
         let record = batch.text.stored(span);
-        let Some(line) = layout.find_line(record).filter(|line| !would_vanish(layout, record, line, before))
-        else {
+        let Some(line) = layout.find_line(record) else {
             continue;
         };
 
@@ -166,6 +165,14 @@ pub(super) fn split(state: &mut UnwrapState, batch: &mut Batch, named: &Envelope
             writer = writer.rotate_left(1) ^ place::hash_of(record, &inner.writer);
             raw = span.slice(line.range.start, line.range.end).escaped(line.is_escaped);
         }
+
+        let before = before.map(|span| batch.text.stored(span));
+        if may_continue(batch.text.stored(raw))
+            && would_vanish(layout, batch.text.stored(span), &line, before)
+        {
+            continue;
+        }
+        previous = Some(span);
 
         let wrapping = Some(Wrapping::Inferred { layout: index, writer: writer as u32 });
         let origin = SharedOrigin { envelope, wrapping, ..SharedOrigin::clone(&origin) };
@@ -211,14 +218,18 @@ fn decide(state: &mut UnwrapState, batch: &Batch, named: &EnvelopeFields) -> Vec
     decisions
 }
 
-/// Whether a blank or indented line would become part of a harmless record, although its envelope calls it serious.
+/// Whether a line, which may be escaped, is blank or indented.
+fn may_continue(line: &[u8]) -> bool {
+    matches!(line, [] | [b' ' | b'\t', ..] | [b'\\', b't', ..])
+}
+
+/// Whether a line would become part of a record that is less serious than its envelope.
 fn would_vanish(layout: &EnvelopeLayout, record: &[u8], line: &FoundLine, before: Option<&[u8]>) -> bool {
-    let is_serious = |record: &[u8]| own_level(record).is_some_and(|(level, _)| layout.is_serious(level));
-    let text = &record[line.range.clone()];
-    matches!(text, [] | [b' ' | b'\t', ..] | [b'\\', b't', ..])
-        && is_serious(record)
-        && own_level(record).is_some_and(|(_, word)| !line.range.contains(&word.start))
-        && !before.is_some_and(is_serious)
+    own_level(record).is_some_and(|(level, word)| {
+        layout.is_serious(level)
+            && !line.range.contains(&word.start)
+            && before.and_then(own_level).is_none_or(|(earlier, _)| earlier < level)
+    })
 }
 
 /// The first time among the fields of a record, or at its start.

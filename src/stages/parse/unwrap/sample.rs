@@ -133,8 +133,14 @@ fn level_of_document(text: &[u8]) -> Option<Level> {
 pub(super) fn names_tool(record: &[u8]) -> bool {
     let mut is_found = false;
     json::members(record, |member| {
-        is_found |=
-            record[member.key.0..member.key.1].windows(4).any(|part| part.eq_ignore_ascii_case(b"tool"));
+        let key = &record[member.key.0..member.key.1];
+        // A `toolchain` or a `toolkit` is none.
+        let ends_word =
+            |rest: &[u8]| !rest.first().is_some_and(u8::is_ascii_lowercase) || matches!(rest, b"s" | b"name");
+        is_found |= key
+            .windows(4)
+            .enumerate()
+            .any(|(at, part)| part.eq_ignore_ascii_case(b"tool") && ends_word(&key[at + 4..]));
     });
     is_found
 }
