@@ -18,6 +18,7 @@ mod missing;
 pub mod parse;
 pub mod prefilter;
 pub mod required_literals;
+mod search_terms;
 mod term;
 pub(crate) mod value;
 

@@ -24,4 +24,4 @@ pub use outcome::{Completeness, ReadOutcome};
 pub use period::Period;
 pub use planned_read::{Extent, LogReadError, PlannedRead, ReadOptions, SinkErrors};
 pub use request::{LINES, LastMetrics, LogRequest};
-pub use seek::TailSearch;
+pub use seek::{Seek, TailSearch};

@@ -1,9 +1,10 @@
 //! Reads the text of an error record, and derives the key of its group.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::ops::Range;
 
-use memchr::memmem;
+use rustc_hash::FxHashMap;
 
 use crate::activity::causes::is_class;
 use crate::event::{Cell, Event, Field, Value};
@@ -53,7 +54,9 @@ impl ErrorText {
                     let end = texts.len();
                     texts.push(b'\n');
                     write_value(value, texts);
-                    if memmem::find(&texts[start..end], &texts[end + 1..]).is_some() {
+                    if texts[start..end].ends_with(&texts[end + 1..])
+                        || crate::lexer::literals::find(&texts[start..end], &texts[end + 1..]).is_some()
+                    {
                         texts.truncate(end);
                     }
                 }
@@ -66,7 +69,7 @@ impl ErrorText {
                     traceback::with_details(found.exception, &whole).as_bytes(),
                     true,
                 ));
-                let mask = pattern::mask(&reason);
+                let mask = cached_mask(&reason);
                 (
                     reason,
                     mask,
@@ -79,12 +82,30 @@ impl ErrorText {
                 if reason.is_empty() {
                     reason = fallback_reason(event, is_relayed, &whole);
                 }
-                let mask = pattern::mask(&reason);
+                let mask = cached_mask(&reason);
                 (reason, mask, false, None)
             }
         };
         ErrorText { whole: start..texts.len(), reason, mask, has_traceback, frame }
     }
+}
+
+/// [`pattern::mask`], which a lane remembers for the first reasons that it sees. Most errors repeat theirs.
+fn cached_mask(reason: &str) -> String {
+    const MAX_REASONS: usize = 1024;
+    thread_local! {
+        static MASKS: RefCell<FxHashMap<String, String>> = RefCell::default();
+    }
+
+    MASKS.with_borrow_mut(|masks| {
+        masks.get(reason).cloned().unwrap_or_else(|| {
+            let mask = pattern::mask(reason);
+            if masks.len() < MAX_REASONS {
+                masks.insert(reason.to_owned(), mask.clone());
+            }
+            mask
+        })
+    })
 }
 
 /// Shortens an error's whole text to an example. It may have control characters.

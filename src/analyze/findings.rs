@@ -68,6 +68,7 @@ pub fn to_report(mut totals: Totals, mut earlier: Option<(&str, Totals)>) -> Rep
         unparsed: totals.damaged,
         partial: false,
         not_understood: Vec::new(),
+        folded_errors: Some(totals.folded_errors).filter(|count| *count > 0),
         zone: None,
         gaps: totals.gaps,
         first: period.map(|(first, _)| Timestamp(first)),

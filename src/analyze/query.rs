@@ -11,6 +11,7 @@ mod compile;
 mod print;
 mod rows;
 mod sort;
+mod spill;
 mod stats;
 mod syntax;
 mod unnest;
@@ -30,6 +31,8 @@ use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Batch, Field, FieldDemand, RowFlags, Schema};
 use crate::expr::{Expr, ValueExpr};
+use crate::input::backlog_limit::Dependence;
+use crate::lexer::search_terms::SearchTerms;
 use crate::output::{SendError, SummarySink};
 use crate::reading::{LogRequest, Period};
 use crate::stages::filter::Filter;
@@ -38,32 +41,28 @@ use crate::wording::grouped;
 
 pub use print::QueryFormat;
 use print::{PAGE_ROWS, RowPrinter};
-use rows::{ResultRow, ValueSource};
+use rows::{ResultRow, RowBatches, ValueSource};
 use sort::{BestRows, Sort};
 use stats::{Groups, Stats};
 
-/// Bytes that the groups or the sorted rows of one step may take. With the read buffers, a run stays below 200 MiB.
-const MAX_MEMORY: usize = 80 << 20;
+/// Bytes of memory from which the groups or the sorted rows of one step are spilled.
+const MAX_MEMORY: usize = 32 << 20;
+
+/// Limit on the counted values of one group, which must be in memory together.
+const MAX_GROUP_BYTES: usize = 80 << 20;
+
+/// Takes the encoded values of a row.
+type RowSink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), QueryError>;
 
 /// Why a query has no complete result.
 #[derive(Debug, thiserror::Error)]
 pub enum QueryError {
-    /// The groups of a `stats` exceed the memory limit.
-    #[error(
-        "`stats` needs more than its limit of {} MiB (groups so far: {}); narrow the input with `where` or --since, \
-         group by fewer fields or longer durations, or count values with distinct(…)",
-        MAX_MEMORY >> 20,
-        grouped(*.0 as u64)
-    )]
-    TooManyGroups(usize),
-    /// The rows of a `sort` or `head` exceed the memory limit.
-    #[error(
-        "sorting needs more than its limit of {} MiB (rows so far: {}); put `head N` with a small N right after \
-         `sort`, or `where` and `fields` before it",
-        MAX_MEMORY >> 20,
-        grouped(*.0 as u64)
-    )]
-    TooManyRows(usize),
+    /// One group of a `stats` exceeds the memory limit.
+    #[error("the values that a function such as top5(…) counts exceed its limit of {} MiB; use the step `top N VALUE`", MAX_GROUP_BYTES >> 20)]
+    TooManyValues,
+    /// The temporary file for groups or rows has failed.
+    #[error("cannot sort through a temporary file: {0}; set TMPDIR to a directory with more room")]
+    Spill(io::Error),
     /// The result is too long for bars.
     #[error("cannot draw more than {} bars; add `head N`, or use another --format", grouped(PAGE_ROWS as u64))]
     TooManyBars,
@@ -178,6 +177,22 @@ impl Query {
         &self.record_fields
     }
 
+    /// Declares the records that it can select to a request for parsed records.
+    pub fn declare_needs(&self, request: LogRequest) -> LogRequest {
+        let first = &self.segments[0];
+        let terms = first.stages.iter().map_while(|stage| match stage {
+            RowStage::Filter(condition) => Some(condition.search_terms()),
+            RowStage::Set(..) | RowStage::Unnest(..) => None,
+        });
+        // Rows may be whole records, with their calls.
+        let dependence =
+            if matches!(first.collector, Collector::Stats(_)) { Dependence::Text } else { Dependence::Calls };
+        request
+            .reads_fields(self.record_fields.clone())
+            .needs_terms(SearchTerms::all(terms))
+            .depends_on(dependence)
+    }
+
     /// Prepares a run over the records of `period`. `width` is that of the terminal, if `out` is one. The run sets
     /// `stop` if further input is useless.
     pub fn start(
@@ -255,15 +270,18 @@ impl Collector {
         }
     }
 
-    /// Takes the collected rows, in order.
-    fn finish(&self, total: &mut Total, period: Period) -> Vec<ResultRow> {
+    /// Emits the collected rows, in order.
+    fn finish(
+        &self,
+        groups: Groups,
+        rows: BestRows,
+        period: Period,
+        emit: RowSink<'_>,
+    ) -> Result<(), QueryError> {
         match self {
-            Collector::Stats(stats) => {
-                total.notes.not_numbers += total.groups.not_numbers;
-                stats.finish(std::mem::take(&mut total.groups), period)
-            }
-            Collector::Sort(sort) => std::mem::take(&mut total.rows).into_sorted(sort.limit),
-            Collector::Print(_) => Vec::new(),
+            Collector::Stats(stats) => stats.finish(groups, period, emit),
+            Collector::Sort(sort) => rows.finish(sort.limit, emit),
+            Collector::Print(_) => Ok(()),
         }
     }
 
@@ -335,18 +353,27 @@ impl QueryRun {
         total.error.take().map_or(Ok(()), Err)?;
         let segments = &self.0.query.segments;
         for (previous, segment) in segments.iter().zip(&segments[1..]) {
-            let mut rows = previous.collector.finish(total, self.0.period).into_iter().enumerate();
-            let (stages, mut delta) =
-                (Vec::from_iter(segment.stages.iter().map(RowStage::build)), QueryDelta::default());
-            while let Some(batch) = rows::next_batch(&mut rows, &previous.outputs) {
+            let groups = std::mem::take(&mut total.groups);
+            let rows = std::mem::take(&mut total.rows);
+            total.notes.not_numbers += groups.not_numbers;
+
+            let stages = Vec::from_iter(segment.stages.iter().map(RowStage::build));
+            let mut delta = QueryDelta::default();
+            let mut run = |batch: Batch| {
                 run_stages(&stages, batch, &mut |batch| {
                     if total.error.is_none() {
                         segment.collector.absorb(&mut delta, batch);
                         total.error = segment.collector.merge(total, &mut delta).err();
                     }
                 });
-                total.error.take().map_or(Ok(()), Err)?;
-            }
+                total.error.take().map_or(Ok(()), Err)
+            };
+
+            let mut batches = RowBatches::new(&previous.outputs);
+            previous.collector.finish(groups, rows, self.0.period, &mut |values| {
+                if batches.push(values) { batches.take().map_or(Ok(()), &mut run) } else { Ok(()) }
+            })?;
+            batches.take().map_or(Ok(()), run)?;
         }
         total.printer.finish()?;
         Ok(total.notes)

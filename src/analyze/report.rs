@@ -35,6 +35,9 @@ pub struct Report {
     /// The logs without times and levels, of one huge record, or with records that may have been misread.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub not_understood: Vec<String>,
+    /// The rare errors that share a group, because there were too many different ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub folded_errors: Option<u64>,
     /// The zone in which the formats for people show times; UTC if there is none.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "zone_name")]
     pub zone: Option<DefaultZone>,

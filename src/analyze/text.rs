@@ -111,6 +111,9 @@ fn headlines(report: &Report, top: usize) -> Vec<String> {
     parts.push(wording::count(report.records, "record"));
     let unknown = report.not_understood.len() as u64;
     parts.extend((unknown > 0).then(|| format!("{} NOT UNDERSTOOD", wording::count(unknown, "file"))));
+    parts.extend(
+        report.folded_errors.map(|errors| format!("{} folded", wording::count(errors, "rare error"))),
+    );
     parts.extend((report.unparsed > 0).then(|| format!("{} damaged", grouped(report.unparsed))));
     parts.extend((report.outliers > 0).then(|| format!("{} with a distant time", grouped(report.outliers))));
     parts.push(if report.gaps > 0 { wording::count(report.gaps, "gap") } else { "no gaps".to_owned() });

@@ -1,9 +1,11 @@
 //! The counts of an analysis: per deployment, tool and kind of error, and over time.
 //!
-//! * Every value is a sum, a minimum or a maximum, so the order of batches has no effect.
+//! * Every value is a sum, a minimum or a maximum, so the order of batches has no effect, unless errors are folded.
 //! * All series share one bucket length: the shortest that keeps them within their limits.
 
-use rustc_hash::FxHashMap;
+use std::hash::BuildHasher;
+
+use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use super::batch_facts::{BatchFacts, CallFact, ErrorFact, OriginFacts};
 use super::client_starts::ClientStarts;
@@ -22,7 +24,7 @@ use crate::wording::grouped;
 const MAX_CONTAINERS: usize = 200_000;
 /// Starts and exits.
 const MAX_EVENTS: usize = 500_000;
-/// Errors that differ after masking.
+/// Errors that differ after masking. Beyond this or the next limit, the rarest are folded.
 const MAX_ERROR_KINDS: usize = 50_000;
 /// The size of their examples.
 const MAX_EXAMPLE_BYTES: usize = 48 << 20;
@@ -33,6 +35,9 @@ const MAX_CELLS: usize = 50_000;
 /// Error lines that may explain an exit, for all deployments and for one.
 const MAX_LINES: usize = 1 << 15;
 const MAX_LINES_EACH: usize = 1 << 11;
+
+/// The mask of the group that has the folded errors of a tool.
+const FOLDED: &str = "(other rare errors)";
 
 /// The input has more groups than fit into memory.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -113,6 +118,18 @@ pub(super) struct ErrorKind {
     pub(super) series: Timeline<u64>,
 }
 
+impl ErrorKind {
+    /// Adds the counts and the times of other errors.
+    fn add(&mut self, other: &ErrorKind) {
+        self.count += other.count;
+        self.relayed += other.relayed;
+        self.uncounted += other.uncounted;
+        self.is_bare &= other.is_bare;
+        self.span.merge(other.span);
+        other.series.buckets().iter().for_each(|(start, count)| *self.series.at(*start) += count);
+    }
+}
+
 /// The sizes that have a limit.
 #[derive(Default)]
 struct Sizes {
@@ -133,6 +150,8 @@ pub struct Totals {
     pub(super) times: Timeline<TimeSpan>,
     pub(super) damaged: u64,
     pub(super) gaps: u64,
+    /// The errors that have lost their own groups.
+    pub folded_errors: u64,
     /// By server, name and namespace, separated by NUL.
     deployment_index: FxHashMap<String, usize>,
     server_index: FxHashMap<String, usize>,
@@ -149,6 +168,7 @@ impl Totals {
             times: Timeline::new(SECOND),
             damaged: 0,
             gaps: 0,
+            folded_errors: 0,
             deployment_index: FxHashMap::default(),
             server_index: FxHashMap::default(),
             sizes: Sizes::default(),
@@ -164,8 +184,6 @@ impl Totals {
             ("container events", sizes.events, MAX_EVENTS),
             ("tool lists and listed tools", sizes.listed, MAX_EVENTS),
             ("tools", sizes.tools, MAX_TRACKED),
-            ("different errors", sizes.error_kinds, MAX_ERROR_KINDS),
-            ("bytes of different errors", sizes.example_bytes, MAX_EXAMPLE_BYTES),
         ];
         let exceeded = limits.into_iter().find(|(_, size, limit)| size > limit);
         exceeded.map_or(Ok(()), |(what, _, limit)| Err(TooManyGroups { what, limit }))
@@ -226,6 +244,9 @@ impl Totals {
         }
         for error in facts.errors.drain(..) {
             self.add_error(deployment(error.origin), &facts.texts, error);
+        }
+        if self.sizes.error_kinds > MAX_ERROR_KINDS || self.sizes.example_bytes > MAX_EXAMPLE_BYTES {
+            self.fold_rarest_errors();
         }
         for (origin, time, text) in &facts.stderr {
             self.deployments[deployment(*origin)].history.add_line(LineKind::Stderr, *time, text);
@@ -347,6 +368,39 @@ impl Totals {
             let before = kind.series.extra_buckets();
             *kind.series.at(time) += 1;
             self.sizes.cells += kind.series.extra_buckets() - before;
+        }
+    }
+
+    /// Folds the rarer half of the errors into one group for each tool. Among equally rare ones, a hash decides, so that
+    /// an error which stays once is likely to stay again.
+    fn fold_rarest_errors(&mut self) {
+        let rank = |key: &ErrorKey, kind: &ErrorKind| (kind.count, FxBuildHasher.hash_one(key));
+        let errors =
+            self.servers.iter().flat_map(|server| &server.errors).filter(|(key, _)| key.mask != FOLDED);
+        let mut ranks = Vec::from_iter(errors.map(|(key, kind)| rank(key, kind)));
+        ranks.sort_unstable();
+        let Some(&median) = ranks.get(ranks.len() / 2) else { return };
+
+        for server in &mut self.servers {
+            let rare = Vec::from_iter(
+                server.errors.extract_if(|key, kind| key.mask != FOLDED && rank(key, kind) <= median),
+            );
+            for (key, mut kind) in rare {
+                self.folded_errors += kind.count;
+                self.sizes.error_kinds -= 1;
+                self.sizes.example_bytes -= std::mem::take(&mut kind.example.1).len();
+                self.sizes.cells -= kind.series.extra_buckets();
+
+                let tool = if server.tools.contains_key(&key.tool[..]) { key.tool } else { Vec::new() };
+                let key = ErrorKey { tool, mask: FOLDED.to_owned(), frame: None };
+                if let Some(mut folded) = server.errors.remove(&key) {
+                    self.sizes.cells -= folded.series.extra_buckets();
+                    folded.add(&kind);
+                    kind = folded;
+                }
+                self.sizes.cells += kind.series.extra_buckets();
+                server.errors.insert(key, kind);
+            }
         }
     }
 

@@ -121,6 +121,12 @@ impl Analysis<'_> {
 
         let totals = collectors.map(|collector| collector.take());
         totals.iter().try_for_each(Totals::check).map_err(|error| fail(&error.to_string()))?;
+        for folded in totals.iter().map(|totals| totals.folded_errors).filter(|folded| *folded > 0) {
+            print_notice(&format!(
+                "too many different errors: {} are folded into one group for each tool, and may be missing from their own; select a part with --since, --until or --where",
+                count(folded, "rare one")
+            ));
+        }
         Ok(totals)
     }
 

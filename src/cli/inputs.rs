@@ -16,9 +16,11 @@ use super::{
 use crate::event::envelope::EnvelopeFields;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{HOUR, Nanos};
+use crate::input::backlog_limit::TailLimit;
 use crate::platform::desktop::{DesktopClient, DesktopLogs, UserFolders};
 use crate::reading::arguments::{Arguments, Subject};
 use crate::reading::inputs::{Input, Inputs, LineOptions};
+use crate::reading::s3::ObjectNeed;
 use crate::reading::{Completeness, Extent, LogRequest, Period, PlannedRead, ReadOptions, ReadOutcome};
 use crate::telemetry::{Progress, error_chain};
 
@@ -72,6 +74,9 @@ pub struct InputFlags {
     /// Read the records of a shipper or a log service as they are, instead of the lines in them.
     #[arg(long, hide_short_help = true)]
     pub no_unwrap: bool,
+    /// Parse every line, instead of searching for the parts of long logs and archives that can be selected.
+    #[arg(long, hide_short_help = true)]
+    pub no_seek: bool,
     /// Read each record's log line or message from this field or column, instead of the one that its content suggests.
     #[arg(long, value_name = "NAME", hide_short_help = true, conflicts_with = "no_unwrap")]
     pub message_field: Option<String>,
@@ -116,12 +121,19 @@ pub(super) struct InputUse {
     pub(super) has_events: bool,
     /// The `read` setting of a `docker` source.
     pub(super) read_mode: &'static str,
+    /// Set if only the last events of an archive in S3 are needed.
+    pub(super) tail: Option<TailLimit>,
 }
 
 impl InputUse {
     /// The needs of a command that reduces logs to a result.
-    const REPORT: InputUse =
-        InputUse { extent: Extent::ToEnd, needs_records: true, has_events: true, read_mode: "auto" };
+    const REPORT: InputUse = InputUse {
+        extent: Extent::ToEnd,
+        needs_records: true,
+        has_events: true,
+        read_mode: "auto",
+        tail: None,
+    };
 }
 
 impl InputFlags {
@@ -233,6 +245,7 @@ impl InputFlags {
                 server: self.server_field.clone(),
             },
             masks_secrets: self.redact,
+            reads_everything: self.no_seek,
         }
     }
 
@@ -252,18 +265,24 @@ impl InputFlags {
         if self.names_deployments(arguments) || !self.names_recordings(arguments) {
             list = targets::resolve(self, &arguments.targets, purpose)?;
         }
-        list.extend(self.resolve_recordings(arguments, period)?);
+        list.extend(self.resolve_recordings(arguments, period, purpose)?);
         Ok(Inputs { list, lines: self.line_options() })
     }
 
-    fn resolve_recordings(&self, arguments: &Arguments, period: Period) -> Result<Vec<Input>, CommandError> {
+    fn resolve_recordings(
+        &self,
+        arguments: &Arguments,
+        period: Period,
+        purpose: &InputUse,
+    ) -> Result<Vec<Input>, CommandError> {
         let mut list = Vec::from_iter(arguments.patterns.iter().cloned().map(Input::Files));
         list.extend(arguments.has_stdin.then_some(Input::Stdin));
         if self.desktop {
             list.push(Input::Desktop(find_desktop_logs()?));
         }
         if !arguments.archives.is_empty() {
-            list.push(Input::Archive(archives::fetch(&arguments.archives, period, self.quiet)?));
+            let need = ObjectNeed { period, tail: purpose.tail.as_ref(), lists_everything: self.no_seek };
+            list.push(Input::Archive(archives::fetch(&arguments.archives, need, self.quiet)?));
         }
         Ok(list)
     }
@@ -286,7 +305,7 @@ impl InputFlags {
     pub(super) fn to_request(&self, inputs: Inputs, command: &'static str, period: Period) -> LogRequest {
         let mut request = inputs.into_request(command, period.since, Extent::ToEnd);
         self.engine.host.iter().for_each(|host| request.flags().add("--host", host));
-        request.matching(self.where_.as_deref())
+        request.needs_period(period).matching(self.where_.as_deref())
     }
 
     /// Checks a request and prints its warnings. An invalid flag fails here, before anything is read.

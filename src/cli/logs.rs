@@ -21,13 +21,12 @@ use super::{
 use crate::config::flag_sources::{Condition, FlagSources};
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
-use crate::engine::RunOutcome;
 use crate::event::field::is_about_calls;
 use crate::event::{Field, Level, Nanos, time, unix_now};
 use crate::expr::{Expr, fields_of};
 use crate::reading::arguments::Subject;
 use crate::reading::inputs::Inputs;
-use crate::reading::{Completeness, Extent, LINES, LogRequest, Period, ReadOptions, SinkErrors};
+use crate::reading::{Completeness, Extent, LINES, LogRequest, Period, ReadOptions, ReadOutcome, SinkErrors};
 use crate::stages::filter::Filter;
 use crate::telemetry::{Progress, error_chain};
 use crate::wording::count;
@@ -100,9 +99,6 @@ pub struct LogsArgs {
     /// Show only the last N matching records, plus their -A, -B and -C context, or `all`.
     #[arg(long, short = 'n', visible_alias = "lines", value_name = "N", value_parser = TailCount::parse, allow_negative_numbers = true)]
     pub tail: Option<TailCount>,
-    /// Read long logs from their start, instead of searching for the part that --tail or --since selects.
-    #[arg(long, hide_short_help = true)]
-    pub no_seek: bool,
     /// Show only records of this level or higher.
     #[arg(long, value_name = "LEVEL")]
     pub level: Option<String>,
@@ -589,13 +585,15 @@ pub fn run(args: &LogsArgs) -> CommandResult {
     let period = args.period(env)?;
     args.to_request(Inputs::default(), period, env).map_err(|message| usage(&message))?;
 
+    let arguments = args.input.arguments(Subject::Deployments);
     let purpose = InputUse {
         extent: args.extent(),
         needs_records: args.is_check(),
         has_events: args.events,
         read_mode: args.read.as_str(),
+        tail: arguments.archives.first().and_then(|_| seek::archive_tail(&args, env, period)),
     };
-    let inputs = args.input.resolve(&args.input.arguments(Subject::Deployments), period, &purpose)?;
+    let inputs = args.input.resolve(&arguments, period, &purpose)?;
     show(&args, inputs, period, env)
 }
 
@@ -607,8 +605,7 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
 
     let stop = watch::Sender::new(false);
     let progress = Arc::new(Progress::default());
-    let backlog_limit = seek::backlog_limit(args, env, &request, period, &progress, stop.subscribe());
-    let mut read = flags.check(request)?;
+    let mut read = flags.check(seek::declare_needs(args, env, request))?;
     fail_on::reject_findings(&read.warnings)?;
     if args.shows_event_context() {
         event_context::filter_after_merge(args, env, &mut read.plan);
@@ -635,7 +632,6 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
     let options = ReadOptions {
         extent: args.extent(),
         sink_errors: if args.to.is_some() { SinkErrors::Retry } else { SinkErrors::End },
-        backlog_limit,
         explains_input,
         progress,
     };
@@ -659,7 +655,7 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
         }
     }
     if env.terminal && !args.follow {
-        explain_output(args, env, &outcome.run);
+        explain_output(args, env, &outcome);
     }
     if caught.interrupted() {
         // Console output needs no summary, but undelivered `--to` events must be reported.
@@ -713,17 +709,19 @@ fn print_tail_hint(args: &LogsArgs, env: LogsEnvironment) {
 }
 
 /// Says why a terminal shows fewer records than its user may expect.
-fn explain_output(args: &LogsArgs, env: LogsEnvironment, outcome: &RunOutcome) {
-    let Some((_, counters)) = outcome.branches.iter().find(|(name, _)| name == OUTPUT) else { return };
+fn explain_output(args: &LogsArgs, env: LogsEnvironment, outcome: &ReadOutcome) {
+    let Some((_, counters)) = outcome.run.branches.iter().find(|(name, _)| name == OUTPUT) else { return };
     let read = counters.read.get();
+    let has_skipped = outcome.progress.read.ruled_out.get() > 0;
     let shown = counters.delivered.get();
     let has_pattern = args.filter.is_some() || args.grep.is_some();
 
     if args.uses_default_tail(env) && shown > DEFAULT_TAIL as u64 {
         print_tail_hint(args, env);
-    } else if shown == 0 && read > 0 && has_pattern && !args.input.quiet {
+    } else if shown == 0 && (read > 0 || has_skipped) && has_pattern && !args.input.quiet {
+        let lines = if has_skipped { "the".to_owned() } else { read.to_string() };
         eprintln!(
-            "mcpp: none of {read} lines matches; patterns are case-sensitive unless they start with (?i)"
+            "mcpp: none of {lines} lines matches; patterns are case-sensitive unless they start with (?i)"
         );
     }
 }

@@ -48,7 +48,9 @@ pub(super) fn show(all: Vec<Arc<Progress>>) -> Option<ProgressLine> {
             let total = if known { all.iter().map(|progress| progress.read.backlog.get()).sum() } else { 0 };
             bar.set_style(style(total));
             bar.set_length(total);
-            bar.set_position(all.iter().map(|progress| progress.bytes.get()).sum());
+            bar.set_position(
+                all.iter().map(|progress| progress.bytes.get() + progress.read.passed.get()).sum(),
+            );
             (terminal.has_status_line, terminal.bar) = (true, true);
             drop(terminal);
             std::thread::park_timeout(Duration::from_millis(200));

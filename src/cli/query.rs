@@ -48,7 +48,7 @@ pub fn run(args: &QueryArgs) -> CommandResult {
     let query = query.ok_or_else(|| CommandError::reported(USAGE))?.shown_in(args.input.shown_zone());
     let period = args.input.period(unix_now())?;
     let request = args.input.request("query", &args.input.arguments(Subject::Files), period)?;
-    let request = request.reads_fields(query.record_fields().to_vec()).with_calls_if_asked();
+    let request = query.declare_needs(request).with_calls_if_asked();
 
     let reader = InputReader::new()?;
     stop_when_closed(reader.stop.clone());

@@ -22,7 +22,9 @@ pub(super) struct DlqLocation {
 
 /// Prints the period that files or standard input cover, if the values of `--since` and `--until` exclude all of it.
 pub(super) fn explain_empty_period(progress: &Progress, since: Option<&str>, until: Option<&str>) {
-    let Some((first, last)) = progress.excluded_input() else { return };
+    let Some((first, last)) = progress.excluded_input().filter(|_| progress.read.ruled_out.get() == 0) else {
+        return;
+    };
     let format = |time, layout| Utc.timestamp_nanos(time).format(layout);
     let (mut given, mut example) = (Vec::new(), Vec::new());
     for (flag, text, time) in [("--since", since, first), ("--until", until, last.saturating_add(MINUTE))] {

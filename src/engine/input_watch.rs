@@ -159,7 +159,12 @@ impl InputWatch {
                 count((doubts.len() - SHOWN) as u64, "further doubt")
             ));
         }
-        notes.extend(self.unknown_fields());
+        let caveat = if progress.read.ruled_out.get() > 0 {
+            " (skipped text may have it; --no-seek reads that too)"
+        } else {
+            ""
+        };
+        notes.extend(self.unknown_fields().into_iter().map(|hint| hint + caveat));
         if progress.untimed.get() > 0 {
             let records = count(progress.untimed.get(), "record");
             notes.push(format!(

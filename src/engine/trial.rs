@@ -1,19 +1,26 @@
-//! Runs a plan's stages over a part of a log, for a source that searches for its start.
+//! Runs a plan's stages over a part of a log, for a source that searches for the parts that it needs.
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::hash::BuildHasher;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tracing::subscriber::{NoSubscriber, with_default};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::event::{
-    Batch, Buffer, DynStageState, Event, EventKey, FlushReason, Identity, NO_TIME, Nanos, PartitionId, Text,
+    Batch, Buffer, DynStageState, Event, EventKey, FlushReason, Identity, NO_TIME, Nanos, PartitionId,
+    RowFlags, Text,
 };
 use crate::input::DynDecoder;
-use crate::input::backlog_limit::{SKIPPED_RECORDS, Trial, TrialEvent, TrialStages};
+use crate::input::backlog_limit::{
+    Outline, OutlinedRecord, SKIPPED_RECORDS, Trial, TrialEvent, TrialParser, TrialStages,
+};
+use crate::input::block_search::BlockSearch;
+use crate::lexer::search_terms::Word;
 use crate::plan::{Plan, PlannedStage};
+use crate::stages::extract::Extract;
 use crate::text::ndjson;
 
 use super::stage_runner::{self, BatchInput};
@@ -22,12 +29,13 @@ use super::stage_runner::{self, BatchInput};
 pub struct TrialPlan {
     stages: Vec<PlannedStage>,
     new_from: Nanos,
+    call_search: OnceLock<Option<BlockSearch>>,
 }
 
 impl TrialPlan {
     /// Trials ignore events with an engine time from `new_from` on, because those follow the backlog.
     pub fn new(plan: Plan, new_from: Nanos) -> TrialPlan {
-        TrialPlan { stages: plan.stages, new_from }
+        TrialPlan { stages: plan.stages, new_from, call_search: OnceLock::new() }
     }
 }
 
@@ -39,6 +47,72 @@ impl fmt::Debug for TrialPlan {
 
 impl TrialStages for TrialPlan {
     fn start(&self, decoder: Arc<dyn DynDecoder>, identity: Identity, keep: usize) -> Box<dyn Trial + '_> {
+        Box::new(self.new_run(decoder, identity, keep))
+    }
+}
+
+impl TrialParser for TrialPlan {
+    fn outline(
+        &self,
+        decoder: Arc<dyn DynDecoder>,
+        lines: Vec<u8>,
+        offset: u64,
+        read_at: Nanos,
+    ) -> Option<Outline> {
+        let mut run = self.new_run(decoder, Identity::File, 0);
+        let mut outline = Outline::default();
+        run.push(lines, offset, read_at)?;
+        add_records(&run.batch, false, &mut outline);
+        run.run_quietly(Text::default(), BatchInput::standalone(read_at, FlushReason::EndOfInput))?;
+        add_records(&run.batch, true, &mut outline);
+        Some(outline)
+    }
+
+    fn call_search(&self) -> Option<&BlockSearch> {
+        let build = || {
+            let literals = Extract::tools().required_literals()?.texts.into_iter();
+            let words = literals.map(|text| Word {
+                text: text[..text.floor_char_boundary(32)].trim().to_owned(),
+                ignores_case: false,
+            });
+            BlockSearch::new(words.collect())
+        };
+        self.call_search.get_or_init(build).as_ref()
+    }
+}
+
+fn add_records(batch: &Batch, is_open: bool, outline: &mut Outline) {
+    outline.has_partial_times |= batch.counts.partial_times > 0;
+    outline.has_inherited_dates |= batch.counts.inherited_dates > 0;
+    outline.records.extend(batch.alive().map(|at| {
+        let row = &batch.rows[at];
+        let origin = &batch.origin(row).origin;
+        let has_own_format = row.flags.has(RowFlags::PARSED)
+            && !row.flags.has(RowFlags::CRASH)
+            && !row.flags.has(RowFlags::LEVEL_OF_ENVELOPE);
+        let has_parts =
+            row.level.is_some() || row.flags.has(RowFlags::JSON) || row.timestamp != row.engine_time;
+        OutlinedRecord {
+            position: row.position,
+            lines: row.records,
+            time: if row.engine_time == NO_TIME { row.timestamp } else { row.engine_time },
+            engine_time: row.engine_time,
+            writer: rustc_hash::FxBuildHasher.hash_one((
+                &origin.deployment,
+                &origin.container,
+                row.stream as u8,
+            )),
+            // Rich indents the header of a record that has the previous one's time.
+            has_header: has_own_format && has_parts && !batch.text.stored(row.raw).starts_with(b" "),
+            is_open,
+            is_exported: row.flags.has(RowFlags::EXTRACTED),
+            is_derived: batch.is_derived_call(at),
+        }
+    }));
+}
+
+impl TrialPlan {
+    fn new_run(&self, decoder: Arc<dyn DynDecoder>, identity: Identity, keep: usize) -> TrialRun<'_> {
         let partition = PartitionId {
             key: String::new(),
             name: String::new(),
@@ -46,7 +120,7 @@ impl TrialStages for TrialPlan {
             identity,
             origin: Arc::default(),
         };
-        Box::new(TrialRun {
+        TrialRun {
             plan: self,
             decoder_state: decoder.start(),
             decoder,
@@ -55,7 +129,7 @@ impl TrialStages for TrialPlan {
             seq: SKIPPED_RECORDS,
             keep,
             last: BTreeMap::new(),
-        })
+        }
     }
 }
 
@@ -103,7 +177,7 @@ impl TrialRun<'_> {
             json.clear();
             ndjson::encode(&event, Some(event.id()), &mut json);
             let time = if row.engine_time == NO_TIME { row.timestamp } else { row.engine_time };
-            self.last.insert(row.key, TrialEvent { digest: xxh3_64(&json), time, position: row.position });
+            self.last.insert(row.key, TrialEvent { digest: xxh3_64(&json), time });
             if self.last.len() > self.keep {
                 self.last.pop_first();
             }

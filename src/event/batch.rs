@@ -551,8 +551,10 @@ impl Batch {
     /// Whether a row is a call that `extract` has derived and no line of the log, also if it is read from an export.
     #[inline(always)]
     pub fn is_derived_call(&self, index: usize) -> bool {
-        let flags = self.rows[index].flags;
-        (flags.has(RowFlags::EMITTED) || flags.has(RowFlags::EXTRACTED))
+        let Row { flags, message, raw, .. } = self.rows[index];
+        // An exported call has no message of its own.
+        (flags.has(RowFlags::EMITTED)
+            || flags.has(RowFlags::EXTRACTED) && (message.is_empty() || message == raw))
             && matches!(
                 self.value_named(index, Field::EVENT_KIND, "event.kind"),
                 Value::Text(b"tool_call") | Value::Escaped(b"tool_call")

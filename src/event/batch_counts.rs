@@ -64,6 +64,10 @@ pub struct BatchCounts {
     pub type_misses: u64,
     /// Timestamps replaced by engine time because they differ from it by over a day.
     pub implausible_times: u64,
+    /// Timestamps whose date neither their line nor the container engine states in full.
+    pub partial_times: u64,
+    /// Those of them that earlier lines have completed.
+    pub inherited_dates: u64,
     /// Matches masked by `redact`.
     pub redacted: u64,
     /// Entries evicted from a full stage state.
@@ -93,6 +97,8 @@ impl BatchCounts {
         self.truncated += other.truncated;
         self.type_misses += other.type_misses;
         self.implausible_times += other.implausible_times;
+        self.partial_times += other.partial_times;
+        self.inherited_dates += other.inherited_dates;
         self.redacted += other.redacted;
         self.evicted += other.evicted;
         self.in_period += other.in_period;

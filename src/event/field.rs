@@ -94,6 +94,12 @@ pub fn is_about_calls(name: &str) -> bool {
     name.starts_with("tool.") || name == "event.kind" || exported_as(name).is_some()
 }
 
+/// Whether `extract` may set or change the field of this name.
+pub fn depends_on_calls(name: &str) -> bool {
+    let field = Field::named(name);
+    is_about_calls(name) || field.alias_target().unwrap_or(field) == Field::LEVEL
+}
+
 /// The name of the message with its values masked. It is not [`KNOWN`], so a record's own field of this name is an
 /// ordinary field and takes precedence.
 pub const PATTERN: &str = "pattern";

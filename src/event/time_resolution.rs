@@ -245,6 +245,16 @@ pub fn set_time(
 ) -> bool {
     zone_state.warm = true;
     let Some(time) = time else { return true };
+    let is_partial = match time {
+        LineTime::Known(_) | LineTime::Local(_) => false,
+        LineTime::Unordered(..) => !zone_state.date_orders.is_decided(),
+        LineTime::NoYear { .. } | LineTime::OfDay(_) => true,
+    };
+    if is_partial && row.engine_time == NO_TIME {
+        batch.counts.partial_times += 1;
+        batch.counts.inherited_dates += u64::from(zone_state.last != NO_TIME);
+    }
+
     let (found, implausible) = resolve(time, row.engine_time, batch.read_at, zone, zone_state);
     batch.counts.implausible_times += u64::from(implausible);
     if let Some(found) = found {

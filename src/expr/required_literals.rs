@@ -143,7 +143,7 @@ fn level_passes(level: Level, compare: &Comparison) -> bool {
 }
 
 /// Whether a field's value appears verbatim in the record's text.
-fn is_verbatim(name: &FieldRef, schema: &Schema) -> bool {
+pub(super) fn is_verbatim(name: &FieldRef, schema: &Schema) -> bool {
     // A computed field also affects its members, its parent and its `record.` name.
     let is_computed = |other: &SchemaField| {
         other.field.known().is_none()

@@ -1,19 +1,24 @@
-//! The part of the backlog that a run needs, so that sources can skip the start of a long log.
+//! The part of the backlog that a run needs, so that sources can skip the rest.
 //!
 //! * A limit only saves work. The stages and the sink still select the events, so a source may always read more.
 //! * It applies to the partitions known at startup that have no saved position.
 //!
 //! Records cannot be parsed backwards. A source finds its start with *trials*: runs of the stages over a part of a log.
 //!
-//! `logs --tail` and `--since` set the limit. `input/file_reader/start_search.rs` applies it to files, and
+//! `reading/` sets the limit. `input/file_reader/tail/skip_backlog.rs` applies it to files, and
 //! `sources/docker/tail_search.rs` to the API.
 
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::watch;
 
 use super::DynDecoder;
+use super::block_index::IndexCache;
+use super::block_search::BlockSearch;
 use crate::event::{Identity, Nanos};
+use crate::lexer::search_terms::SearchTerms;
+use crate::telemetry::TimeExtent;
 
 /// Size of the first trial at the end of a file, in bytes.
 pub const FIRST_WINDOW: u64 = 1 << 20;
@@ -27,23 +32,93 @@ pub const SKIPPED_RECORDS: u64 = 1 << 20;
 /// The events that a run needs from each partition's backlog.
 #[derive(Debug)]
 pub struct BacklogLimit {
-    /// Only events from a given time on.
-    pub since: Option<SinceLimit>,
+    /// Only the records of a period, or with certain terms.
+    pub need: RecordNeed,
+    /// Finds the records in a part of a log.
+    pub parser: Box<dyn TrialParser>,
     /// Only the last events.
     pub tail: Option<TailLimit>,
-    /// Size of the first trial in a file, normally [`FIRST_WINDOW`].
+    /// Size of the first trial in a file, normally [`FIRST_WINDOW`]. Blocks and margins are in proportion to it.
     pub first_window: u64,
     /// Cancels a search.
     pub shutdown: watch::Receiver<bool>,
+    /// The number of threads for a search.
+    pub threads: usize,
+    /// Keeps the indexes of archives.
+    pub cache: IndexCache,
+    /// The folders whose files last only for this run.
+    pub temporary: Vec<PathBuf>,
+    /// See [`BacklogLimit::search`].
+    pub search: OnceLock<Option<BlockSearch>>,
 }
 
-/// Limits a backlog by time.
-#[derive(Debug)]
-pub struct SinceLimit {
-    /// Time of the oldest event needed.
-    pub time: Nanos,
-    /// Stages that find the times of records and drop none.
-    pub stages: Box<dyn TrialStages>,
+impl BacklogLimit {
+    /// The search for the rarest of the needed words, if there are any.
+    pub fn search(&self) -> Option<&BlockSearch> {
+        self.search.get_or_init(|| BlockSearch::new(self.need.terms.rarest_words()?)).as_ref()
+    }
+}
+
+/// The records that a read can select.
+#[derive(Clone, Debug, Default)]
+pub struct RecordNeed {
+    /// The time of the oldest.
+    pub since: Option<Nanos>,
+    /// The time of the newest.
+    pub until: Option<Nanos>,
+    /// The terms of each.
+    pub terms: SearchTerms,
+    /// The number of records of context before each.
+    pub before: usize,
+    /// The number after each.
+    pub after: usize,
+    /// How much of the log the answer depends on.
+    pub dependence: Dependence,
+    /// Whether the user has named the fields of times or servers, which an index does not know.
+    pub renames_fields: bool,
+    /// Whether one missed record could change the exit code, so that the order of a program's times is not trusted.
+    pub is_check: bool,
+}
+
+/// The input that decides an answer, least first. It plays no part for exported lines, which have their calls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Dependence {
+    /// The text of the selected records.
+    Text,
+    /// Also their calls, whose names and outcomes may stem from any earlier line.
+    Calls,
+    /// Also the calls of other records.
+    #[default]
+    Log,
+}
+
+impl RecordNeed {
+    /// Whether it has a start or an end.
+    pub fn has_period(&self) -> bool {
+        self.since.or(self.until).is_some()
+    }
+
+    /// Whether records are needed around the selected ones.
+    pub fn has_context(&self) -> bool {
+        self.before.max(self.after) > 0
+    }
+
+    /// Whether a time is in the period.
+    pub fn contains(&self, time: Nanos) -> bool {
+        self.overlaps(TimeExtent(Some((time, time))))
+    }
+
+    /// Whether any of some times may be in the period.
+    pub fn overlaps(&self, times: TimeExtent) -> bool {
+        times.0.is_none_or(|(first, last)| {
+            self.since <= Some(last) && self.until.is_none_or(|until| first <= until)
+        })
+    }
+
+    /// Whether all of some times are in the period.
+    pub fn includes(&self, times: TimeExtent) -> bool {
+        times.0.is_some_and(|(first, last)| self.contains(first) && self.contains(last))
+    }
 }
 
 /// Limits a backlog by count.
@@ -84,6 +159,53 @@ pub struct TrialEvent {
     pub digest: u64,
     /// The engine time, else the timestamp.
     pub time: Nanos,
-    /// With [`Identity::File`], the offset of its first record.
+}
+
+/// The stage `parse`, outside the lanes.
+pub trait TrialParser: Send + Sync + std::fmt::Debug {
+    /// Parses whole lines that start at `offset` and were written by `read_at`. Returns `None` if the stage panics.
+    fn outline(
+        &self,
+        decoder: Arc<dyn DynDecoder>,
+        lines: Vec<u8>,
+        offset: u64,
+        read_at: Nanos,
+    ) -> Option<Outline>;
+
+    /// Finds the text that may be about a tool call; `None` if any may be.
+    fn call_search(&self) -> Option<&BlockSearch>;
+}
+
+/// The records of a part of a log.
+#[derive(Debug, Default)]
+pub struct Outline {
+    /// In the order in which `parse` has ended them.
+    pub records: Vec<OutlinedRecord>,
+    /// Whether a time lacks a part of its date.
+    pub has_partial_times: bool,
+    /// Whether earlier lines have completed such a time.
+    pub has_inherited_dates: bool,
+}
+
+/// The place and the kind of a record.
+#[derive(Clone, Copy, Debug)]
+pub struct OutlinedRecord {
+    /// The offset of its first line.
     pub position: u64,
+    /// The number of its lines.
+    pub lines: u32,
+    /// The engine time, else the timestamp.
+    pub time: Nanos,
+    /// The engine time.
+    pub engine_time: Nanos,
+    /// A hash of its origin and its stream.
+    pub writer: u64,
+    /// Whether its first line starts a record, whatever precedes it.
+    pub has_header: bool,
+    /// Whether a line after the part could have joined it.
+    pub is_open: bool,
+    /// Whether mcpp has exported it, with its call.
+    pub is_exported: bool,
+    /// Whether it is an exported call, and no line of a log.
+    pub is_derived: bool,
 }

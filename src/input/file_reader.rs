@@ -26,6 +26,7 @@ mod joined_log;
 mod json_array;
 mod known_paths;
 mod open_file;
+mod read_plan;
 mod resume;
 mod rotated_files;
 mod rotation;

@@ -45,6 +45,19 @@ pub fn find_appended_record(line: &[u8]) -> Option<usize> {
     starts.find(|&at| at > 0 && json::is_object(&line[at..]) && starts_like_export(&line[at..]))
 }
 
+/// Parses the id at the end of a line: `,"id":"32 digits"}`.
+pub fn parse_id(line: &[u8]) -> Option<u128> {
+    let head = line.strip_suffix(b"\"}")?;
+    let (head, digits) = head.split_at_checked(head.len().checked_sub(32)?)?;
+    head.strip_suffix(b"\"id\":\"")?;
+    u128::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
+}
+
+/// The text of the time with which an exported line starts.
+pub fn exported_time(line: &[u8]) -> Option<&[u8]> {
+    line.get(..EXPORT_START_LEN)?.strip_prefix(br#"{"timestamp":""#)?.strip_suffix(b"\",")
+}
+
 /// Whether the text starts with the export's first key and a time in its format.
 fn has_export_start(text: &[u8]) -> bool {
     export_start_len(text) == EXPORT_START_LEN

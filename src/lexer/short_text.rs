@@ -77,6 +77,14 @@ pub fn find_outside(text: &[u8], first: u8, last: u8, also: u8) -> Option<usize>
     Some(text.len() - BLOCK + search(end)?)
 }
 
+/// The parts of a text between its line feeds.
+pub fn split_lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut start = 0;
+    memchr::memchr_iter(b'\n', text)
+        .chain([text.len()])
+        .map(move |end| &text[std::mem::replace(&mut start, end + 1)..end])
+}
+
 /// Whether the text is at most two blocks of ASCII without quotes, backslashes and control characters. Such text is the
 /// same with and without JSON escapes.
 #[inline]

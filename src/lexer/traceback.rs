@@ -78,7 +78,8 @@ pub fn last_words(text: &str) -> Option<Cow<'_, str>> {
 pub fn with_details<'a>(line: &'a str, text: &str) -> Cow<'a, str> {
     let line = line.trim_end();
     // Java's outer exception only wraps the last of its causes.
-    if let Some(root) = text.lines().filter_map(|line| line.strip_prefix("Caused by: ")).next_back()
+    if super::literals::find(text.as_bytes(), b"Caused by: ").is_some()
+        && let Some(root) = text.lines().filter_map(|line| line.strip_prefix("Caused by: ")).next_back()
         && !line.contains(root.trim_end())
     {
         return format!("{line}: {}", root.trim_end()).into();
@@ -148,6 +149,12 @@ fn python(text: &str) -> Option<Traceback<'_>> {
 
 /// Whether a line is `Name: message` or an exception's name alone. Rich may indent it like the frames.
 fn is_exception(line: &str) -> bool {
+    // Most lines are indented source code, whose first sign shows that.
+    let is_sign = |byte: &u8| byte.is_ascii_punctuation() && !b"_.<>".contains(byte);
+    if line.bytes().find(is_sign).is_some_and(|sign| sign != b':') {
+        return false;
+    }
+
     let name = line.trim().split(':').next().unwrap_or_default();
     let class = name.rsplit('.').next().unwrap_or_default();
     let is_name = name.starts_with(|c: char| c.is_alphabetic() || c == '_')

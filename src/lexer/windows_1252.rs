@@ -30,6 +30,11 @@ pub fn has_stray_byte(text: &[u8]) -> bool {
     is_stray(b'\n', first) || is_stray(last, b'\n') || (0..text.len()).step_by(BLOCK).any(in_block)
 }
 
+/// Whether a character has a code.
+pub fn has(letter: char) -> bool {
+    letter <= '\u{ff}' || BLOCK_80.contains(&letter)
+}
+
 /// Decodes `text`, or returns `None` unless it is evidently Windows-1252.
 pub fn decode(text: &[u8]) -> Option<String> {
     if !has_stray_byte(text)

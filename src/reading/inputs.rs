@@ -10,6 +10,7 @@ use crate::event::envelope::EnvelopeFields;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, time};
 use crate::input::ExportOptions;
+use crate::input::backlog_limit::RecordNeed;
 use crate::platform::desktop::DesktopLogs;
 use crate::platform::discovery::{ClusterChoice, EngineChoice};
 use crate::stages::parse::{DateOrder, find_fields};
@@ -55,6 +56,8 @@ pub struct LineOptions {
     pub fields: EnvelopeFields,
     /// Whether secrets are masked before any condition sees them.
     pub masks_secrets: bool,
+    /// Whether every line is parsed, also those that cannot be selected.
+    pub reads_everything: bool,
 }
 
 /// All that a command reads.
@@ -99,6 +102,9 @@ impl Inputs {
         );
         let mut settings = self.lines.name.as_ref().map_or(json!({}), |name| json!({ "deployment": name }));
         let mut context = ReadContext { exports: self.lines.to_export_options(), ..ReadContext::default() };
+        let renames_fields = self.lines.fields != EnvelopeFields::default();
+        context.seek.need =
+            (!self.lines.reads_everything).then(|| RecordNeed { renames_fields, ..RecordNeed::default() });
         let mut timezone = self.lines.timezone.clone();
         let mut patterns = Vec::new();
         let mut stages = Vec::new();

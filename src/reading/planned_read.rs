@@ -6,11 +6,11 @@ use tokio::sync::watch;
 
 use super::outcome::ReadOutcome;
 use super::s3::Download;
+use super::seek::Seek;
 use crate::config::report::Report;
 use crate::engine::input_watch::{InputWatch, Question};
 use crate::engine::{self, EngineOptions, StartError};
 use crate::input::ExportOptions;
-use crate::input::backlog_limit::BacklogLimit;
 use crate::output::AnySink;
 use crate::plan::Plan;
 use crate::telemetry::Progress;
@@ -59,8 +59,6 @@ pub struct ReadOptions {
     pub extent: Extent,
     /// The effect of a sink's error.
     pub sink_errors: SinkErrors,
-    /// Lets the sources skip the start of long logs.
-    pub backlog_limit: Option<BacklogLimit>,
     /// Whether the outcome names the logs that were not understood, and the fields that no record has.
     pub explains_input: bool,
     /// Receives the live counters.
@@ -73,6 +71,7 @@ pub(super) struct ReadContext {
     /// `None` reads exports as they are.
     pub exports: Option<ExportOptions>,
     pub question: Question,
+    pub seek: Seek,
     pub has_deployments: bool,
     pub unreachable_engines: u64,
     /// Keeps the files of archives until they are read.
@@ -94,10 +93,16 @@ impl PlannedRead {
         self.context.has_deployments
     }
 
+    /// The settings for skipping text.
+    pub fn seek_mut(&mut self) -> &mut Seek {
+        &mut self.context.seek
+    }
+
     /// Reads until the end of the [`Extent`], or until `stop` is set.
     pub fn run(self, options: ReadOptions, stop: &watch::Sender<bool>) -> Result<ReadOutcome, StartError> {
-        let ReadContext { exports, mut question, unreachable_engines, downloads: _downloads, .. } =
-            self.context;
+        let ReadContext { exports, mut question, unreachable_engines, downloads, seek, .. } = self.context;
+        let temporary = downloads.iter().map(|download| download.dir().to_owned()).collect();
+        let backlog_limit = seek.into_limit(self.plan.run.lanes, temporary, stop.subscribe());
         question.is_live = options.extent == Extent::Follow && options.explains_input;
         let fields = question.fields.clone();
         let is_watched = options.explains_input || question.check.is_some() || question.filter.is_some();
@@ -108,7 +113,7 @@ impl PlannedRead {
             once: options.extent == Extent::ToEnd,
             fail_fast: has_waiting_user,
             live: has_waiting_user && options.extent == Extent::Follow,
-            backlog_limit: options.backlog_limit.map(Arc::new),
+            backlog_limit: backlog_limit.map(Arc::new),
             // Reducers take events in any order.
             splits_exports: self
                 .plan

@@ -12,11 +12,11 @@ use super::planned_read::{Extent, LogReadError, PlannedRead, ReadContext};
 use super::seek::{self, TailSearch};
 use crate::config::flag_sources::FlagSources;
 use crate::config::report::Report;
-use crate::event::field::is_about_calls;
-use crate::event::{BoxFuture, Field, Nanos};
+use crate::event::field::{depends_on_calls, is_about_calls};
+use crate::event::{BoxFuture, Field};
 use crate::expr::{Expr, fields_of};
-use crate::input::Shutdown;
-use crate::input::backlog_limit::{BacklogLimit, FIRST_WINDOW};
+use crate::input::backlog_limit::{Dependence, RecordNeed, TailLimit};
+use crate::lexer::search_terms::SearchTerms;
 use crate::metrics::MetricsSnapshot;
 use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError, SummarySink};
@@ -24,7 +24,6 @@ use crate::plan::web::SharedStages;
 use crate::plan::{CheckOptions, Plan, PlannedStage};
 use crate::stages::filter::Filter;
 use crate::stages::{self, Stage};
-use crate::telemetry::Progress;
 
 /// How long an idle series lasts. A deployment may be idle for a long time, and its counts must not reset.
 const FOLLOWED_SERIES_LIFE: &str = "30d";
@@ -50,8 +49,6 @@ pub struct LogRequest {
     /// The command's own stage, and the number of listed stages before it.
     own_stage: Option<(usize, Box<dyn stages::Map>)>,
     reports_warnings: bool,
-    /// The settings of `parse` with which a search finds the start of a period.
-    parse: Value,
     context: ReadContext,
 }
 
@@ -66,11 +63,12 @@ impl LogRequest {
         command: &'static str,
         sources: Value,
         parse: Value,
-        context: ReadContext,
+        mut context: ReadContext,
     ) -> LogRequest {
         let mut stages = SharedStages::default();
         stages.list[0]["parse"] = parse.clone();
-        LogRequest { parse, context, ..LogRequest::with_stages(command, sources, stages) }
+        context.seek.parse = parse;
+        LogRequest { context, ..LogRequest::with_stages(command, sources, stages) }
     }
 
     /// Requests the records of several named sources, as they leave the stages of a pipeline.
@@ -84,7 +82,6 @@ impl LogRequest {
             dir: stages.dir,
             own_stage: None,
             reports_warnings: true,
-            parse: json!("auto"),
             context: ReadContext::default(),
         }
     }
@@ -116,24 +113,56 @@ impl LogRequest {
         &self.pipeline
     }
 
-    /// The limit with which sources skip the part of a long log before `since` and before its `tail`. `None` if every
-    /// record must be read.
-    pub fn to_backlog_limit(
-        &self,
-        since: Option<Nanos>,
-        tail: Option<TailSearch>,
-        progress: &Arc<Progress>,
-        shutdown: Shutdown,
-    ) -> Option<BacklogLimit> {
-        let sources = &self.pipeline["sources"];
-        let since = since.and_then(|time| seek::since_limit(sources, &self.parse, time, progress.clone()));
-        let tail = tail.and_then(|tail| seek::tail_limit(sources, self.stage_list(), tail));
-        (since.is_some() || tail.is_some()).then_some(BacklogLimit {
-            since,
-            tail,
-            first_window: FIRST_WINDOW,
-            shutdown,
+    /// The limit for the last events that leave the stages so far.
+    pub fn to_tail_limit(&self, tail: TailSearch) -> Option<TailLimit> {
+        seek::tail_limit(&self.pipeline["sources"], self.stage_list(), tail)
+    }
+
+    /// Declares that the caller needs only the last events that leave the stages so far.
+    pub fn needs_tail(mut self, tail: Option<TailSearch>) -> LogRequest {
+        self.context.seek.tail = tail.and_then(|tail| self.to_tail_limit(tail));
+        self
+    }
+
+    /// Declares that the caller needs no record outside a period.
+    pub fn needs_period(self, period: Period) -> LogRequest {
+        self.declare(|need| {
+            need.since = period.since;
+            need.until = period.until;
         })
+    }
+
+    /// Declares that the caller selects no record without these terms.
+    pub fn needs_terms(self, terms: SearchTerms) -> LogRequest {
+        self.declare(|need| need.terms = SearchTerms::all([std::mem::take(&mut need.terms), terms]))
+    }
+
+    /// Declares the numbers of records that the caller needs around the selected ones.
+    pub fn needs_context(self, before: usize, after: usize) -> LogRequest {
+        self.declare(|need| {
+            need.before = before;
+            need.after = after;
+        })
+    }
+
+    /// Declares that the answer depends on less than the whole log. A declared field that `extract` sets overrides that.
+    pub fn depends_on(self, dependence: Dependence) -> LogRequest {
+        let reads_calls = self.context.question.fields.iter().any(|name| depends_on_calls(name));
+        self.declare(|need| {
+            need.dependence = match dependence {
+                Dependence::Text if !reads_calls => Dependence::Text,
+                // Any record may be context.
+                Dependence::Text | Dependence::Calls if !need.has_context() => Dependence::Calls,
+                _ => Dependence::Log,
+            }
+        })
+    }
+
+    fn declare(mut self, change: impl FnOnce(&mut RecordNeed)) -> LogRequest {
+        if let Some(need) = &mut self.context.seek.need {
+            change(need);
+        }
+        self
     }
 
     /// Gives the sinks this long to deliver after a stop, such as `20s`.
@@ -156,14 +185,17 @@ impl LogRequest {
     /// Drops the records outside a period.
     pub fn within(mut self, period: Period) -> LogRequest {
         (self.context.question.since, self.context.question.until) = (period.since, period.until);
-        self.stages(period.to_stage())
+        self.needs_period(period).stages(period.to_stage())
     }
 
     /// Drops the records that fail the condition of `--where`, if there is one.
     pub fn matching(mut self, condition: Option<&str>) -> LogRequest {
         let Some(condition) = condition else { return self };
         self.flags.add("--where", condition);
-        self.reads_fields(fields_of(condition)).stages([json!({ "filter": { "where": condition } })])
+        let terms = Expr::parse(condition).map(|condition| condition.search_terms()).unwrap_or_default();
+        self.reads_fields(fields_of(condition))
+            .needs_terms(terms)
+            .stages([json!({ "filter": { "where": condition } })])
     }
 
     /// Declares fields of records that the caller reads. An export then has them under its own names too, and the
@@ -182,6 +214,7 @@ impl LogRequest {
 
     /// Declares a condition that decides the caller's exit code, and a filter whose near misses it reports.
     pub fn watches(mut self, check: Option<Expr>, filter: Option<Filter>) -> LogRequest {
+        self = self.declare(|need| need.is_check = check.is_some());
         (self.context.question.check, self.context.question.filter) = (check, filter);
         self
     }

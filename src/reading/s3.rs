@@ -2,13 +2,16 @@
 //!
 //! * The sink's objects become one file in time order, without the lines that were sent twice. Each other object becomes a
 //!   file with its name.
-//! * Objects outside the period are not fetched.
+//! * Objects outside the period are not fetched, nor are the sink's objects before the last events of `--tail`.
+//! * The listing skips the sink's folders of other days; see [`dated_folders`].
 //! * An object that cannot be read fails the download, so no result is incomplete in silence.
 
-use std::collections::HashSet;
+mod dated_folders;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashSet};
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, Write as _};
-use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -17,17 +20,22 @@ use reqwest::Method;
 use reqwest::header::{IF_MATCH, RANGE};
 use tempfile::TempDir;
 
+use super::Period;
 use crate::config::flag_sources::FlagSources;
 use crate::config::{Diags, Settings};
 use crate::event::time::DAY;
-use crate::event::{NO_TIME, Nanos};
+use crate::event::{Identity, NO_TIME, Nanos, unix_now};
+use crate::input::backlog_limit::TailLimit;
+use crate::input::block_index::{BLOCK_BYTES, read_block};
+use crate::input::decode::{DEFAULT_LINE_LIMIT, Framing};
 use crate::input::file_reader::decode_stream;
 use crate::lexer::timestamp::parse_rfc3339;
 use crate::output::delivery::DeliveryOptions;
 use crate::output::network_sink::RequestError;
-use crate::output::s3::bucket::{Bucket, StoredObject};
+use crate::output::s3::bucket::{Bucket, ListingStart, StoredObject};
 use crate::output::s3::object_name;
 use crate::output::time_merge::external_sort::{ExternalSort, SortLimits};
+use dated_folders::DatedFolders;
 
 /// The start of an archive's address.
 pub const SCHEME: &str = "s3://";
@@ -76,7 +84,23 @@ pub struct Download {
     pub objects: usize,
 }
 
+/// The objects that a command needs.
+#[derive(Clone, Copy)]
+pub struct ObjectNeed<'a> {
+    /// Only those with records of this period.
+    pub period: Period,
+    /// Only those with the last events.
+    pub tail: Option<&'a TailLimit>,
+    /// Whether the folders of other days are listed too.
+    pub lists_everything: bool,
+}
+
 impl Download {
+    /// The folder that has all files.
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
     /// The pattern that matches all files.
     pub fn pattern(&self) -> String {
         format!("{}/*/*", glob::Pattern::escape(&self.dir.path().to_string_lossy()))
@@ -92,7 +116,7 @@ impl Download {
 /// Fetches the objects that may have records of the period. `progress` gets the fetched and the total bytes of an address.
 pub async fn download(
     urls: &[String],
-    period: &RangeInclusive<Nanos>,
+    need: ObjectNeed<'_>,
     progress: impl Fn(u64, u64),
 ) -> Result<Download, DownloadError> {
     let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
@@ -105,10 +129,10 @@ pub async fn download(
         let path = url.strip_prefix(SCHEME).unwrap_or(url);
         let (name, prefix) = path.split_once('/').unwrap_or((path, ""));
         let bucket = open(name).map_err(|reason| unreadable(url, reason))?;
-        let objects = list(&bucket, prefix, period).await.map_err(|reason| unreadable(url, reason))?;
+        let objects = list(&bucket, prefix, need).await.map_err(|reason| unreadable(url, reason))?;
         all.objects += objects.len();
         let (mut done, total) = (0, objects.iter().map(|object| object.size).fold(0, u64::saturating_add));
-        let fetch_one = async |object: StoredObject| {
+        let fetch_one = async |(number, object): (usize, StoredObject)| {
             let url = format!("{SCHEME}{name}/{}", object.key);
             if object.key.split('/').any(|folder| matches!(folder, "." | "..")) {
                 return Err(unreadable(
@@ -121,17 +145,58 @@ pub async fn download(
             let mut file =
                 if is_own { tempfile::tempfile()? } else { File::create(all.new_path(file_name)?)? };
             fetch(&bucket, &object, &url, &mut file).await?;
-            Ok((url, object.size, is_own.then_some(file)))
+            Ok((number, url, object.size, is_own.then_some(file)))
         };
-        let mut fetches = futures_util::stream::iter(objects).map(&fetch_one).buffered(CONCURRENT_OBJECTS);
-        while let Some((url, size, own)) = fetches.next().await.transpose()? {
-            own.map_or(Ok(()), |file| add_lines(file, &url, &mut lines))?;
-            done += size;
-            progress(done, total);
+
+        // Lines of one time keep the order of their objects' keys.
+        let mut objects = Vec::from_iter((all.objects - objects.len()..).zip(objects));
+        objects.sort_by_cached_key(|(_, object)| Reverse(end_of(object)));
+        let mut objects = objects.into_iter().peekable();
+        let mut latest = BTreeSet::new();
+        let mut round = if need.tail.is_some() { 1 } else { usize::MAX };
+        while objects
+            .peek()
+            .is_some_and(|(_, next)| need.tail.is_none_or(|tail| !is_before_tail(next, &latest, tail)))
+        {
+            let mut fetches = futures_util::stream::iter(objects.by_ref().take(round))
+                .map(&fetch_one)
+                .buffered(CONCURRENT_OBJECTS);
+            while let Some((number, url, size, own)) = fetches.next().await.transpose()? {
+                if let Some(file) = own {
+                    latest.extend(need.tail.and_then(|tail| last_times(&file, tail)).unwrap_or_default());
+                    add_lines(file, number, &url, &mut lines)?;
+                }
+                done += size;
+                progress(done, total);
+            }
+            round = round.max(round.saturating_mul(2).min(8 * CONCURRENT_OBJECTS));
         }
     }
     write_once_each(lines, &all.new_path("archive.ndjson.zst")?)?;
     Ok(all)
+}
+
+/// The latest time that an object's events may have.
+fn end_of(object: &StoredObject) -> Nanos {
+    object_name::times(&object.key).map_or(Nanos::MAX, |times| *times.end())
+}
+
+/// Whether enough events are later than all of an object's. Those of one time count once, because they may be resent.
+fn is_before_tail(object: &StoredObject, latest: &BTreeSet<Nanos>, tail: &TailLimit) -> bool {
+    latest.iter().rev().nth(tail.events.saturating_sub(1)).is_some_and(|time| *time > end_of(object))
+}
+
+/// The times of the last events that count in one of the sink's objects. [`add_lines`] reports damage.
+fn last_times(mut file: &File, tail: &TailLimit) -> Option<Vec<Nanos>> {
+    file.rewind().ok()?;
+    let mut text = BufReader::new(decode_stream(file.try_clone().ok()?).ok()?);
+    let decoder = Framing::Lines(Default::default()).decoder(DEFAULT_LINE_LIMIT);
+    let mut trial = tail.stages.start(decoder, Identity::Stream, tail.events);
+    let mut lines = Vec::new();
+    while read_block(&mut text, BLOCK_BYTES, &mut lines).ok()? {
+        trial.push(std::mem::take(&mut lines), 0, unix_now())?;
+    }
+    Some(trial.finish()?.iter().map(|event| event.time).collect())
 }
 
 /// A client with the address and the credentials of the environment.
@@ -143,18 +208,29 @@ fn open(name: &str) -> Result<Bucket, String> {
 }
 
 /// The objects of the period. If the prefix is a whole key or folder, `app` does not select `app2/`.
-async fn list(
-    bucket: &Bucket,
-    prefix: &str,
-    period: &RangeInclusive<Nanos>,
-) -> Result<Vec<StoredObject>, String> {
+async fn list(bucket: &Bucket, prefix: &str, need: ObjectNeed<'_>) -> Result<Vec<StoredObject>, String> {
+    let period = need.period.since.unwrap_or(Nanos::MIN)..=need.period.until.unwrap_or(Nanos::MAX);
     let is_named = |object: &StoredObject| {
         object.key.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
-    let (mut objects, mut token) = (Vec::new(), None);
+    let mut objects = Vec::new();
+    let mut start = ListingStart::First;
+    let mut folders = (!need.lists_everything).then(|| DatedFolders::new(need.period));
     let (mut has_any, mut has_named) = (false, false);
     loop {
-        let page = with_retries(async || bucket.list(prefix, token.as_deref()).await).await?;
+        let page = with_retries(async || bucket.list(prefix, &start).await).await?;
+        if matches!(&start, ListingStart::After(key) if page.contents.iter().any(|object| object.key <= *key))
+        {
+            // The store ignores `start-after`.
+            objects.clear();
+            start = ListingStart::First;
+            folders = None;
+            continue;
+        }
+
+        let jump = folders
+            .as_mut()
+            .and_then(|folders| folders.jump_after(page.contents.iter().map(|object| object.key.as_str())));
         for object in page.contents.into_iter().filter(|object| !object.key.ends_with('/')) {
             has_any = true;
             has_named |= is_named(&object);
@@ -168,9 +244,9 @@ async fn list(
         if objects.len() > MAX_OBJECTS {
             return Err("it has more than a million objects; use --since or a longer prefix".to_owned());
         }
-        match page.next_continuation_token {
+        match jump.map(ListingStart::After).or(page.next_continuation_token.map(ListingStart::Token)) {
             _ if !page.is_truncated => break,
-            next @ Some(_) if next != token => token = next,
+            Some(next) if next != start => start = next,
             _ => return Err("the store does not continue its listing; use a longer prefix".to_owned()),
         }
     }
@@ -227,7 +303,12 @@ async fn with_retries<T>(attempt: impl AsyncFn() -> Result<T, RequestError>) -> 
 }
 
 /// Adds the lines of one of the sink's objects to the sort.
-fn add_lines(mut file: File, url: &str, lines: &mut ExternalSort) -> Result<(), DownloadError> {
+fn add_lines(
+    mut file: File,
+    number: usize,
+    url: &str,
+    lines: &mut ExternalSort,
+) -> Result<(), DownloadError> {
     file.rewind()?;
     let damaged = |cause: io::Error| unreadable(url, format!("it is damaged: {cause}"));
     let (mut reader, mut line) = (BufReader::new(decode_stream(file).map_err(damaged)?), Vec::new());
@@ -239,7 +320,7 @@ fn add_lines(mut file: File, url: &str, lines: &mut ExternalSort) -> Result<(), 
             line.strip_prefix(br#"{"timestamp":""#).and_then(|rest| rest.split(|byte| *byte == b'"').next());
         let time = text.and_then(parse_rfc3339).unwrap_or(NO_TIME);
         lines.spill_if_full()?;
-        lines.push(0, time, time, &line);
+        lines.push(number, time, time, &line);
         line.clear();
     }
     Ok(())

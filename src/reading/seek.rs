@@ -1,16 +1,16 @@
-//! Builds the limits with which sources skip the start of long logs.
+//! Builds the limit with which sources skip the parts of logs that a read does not need.
 
-use std::sync::Arc;
+use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
 use crate::config::flag_sources::FlagSources;
 use crate::engine::TrialPlan;
-use crate::event::{Identity, NO_TIME, Nanos};
-use crate::input::DynDecoder;
-use crate::input::backlog_limit::{SinceLimit, TailLimit, Trial, TrialEvent, TrialStages};
+use crate::event::Nanos;
+use crate::input::Shutdown;
+use crate::input::backlog_limit::{BacklogLimit, FIRST_WINDOW, RecordNeed, TailLimit};
+use crate::input::block_index::IndexCache;
 use crate::plan::{CheckOptions, Plan};
-use crate::telemetry::{Progress, TimeExtent};
 
 /// The last events that a caller needs of each log.
 pub struct TailSearch {
@@ -22,57 +22,72 @@ pub struct TailSearch {
     pub now: Nanos,
 }
 
-/// The limit for the records of `sources` from `time` on. `parse` has the settings of that stage.
-pub(super) fn since_limit(
-    sources: &Value,
-    parse: &Value,
-    time: Nanos,
-    progress: Arc<Progress>,
-) -> Option<SinceLimit> {
-    let stages = trial_stages(sources, &[json!({ "parse": parse })], Nanos::MAX)?;
-    Some(SinceLimit { time, stages: Box::new(Sampled { inner: stages, progress }) })
+/// The facts that let a read skip text.
+pub struct Seek {
+    /// See [`BacklogLimit::first_window`].
+    pub first_window: u64,
+    /// Keeps the indexes of archives.
+    pub cache: IndexCache,
+    /// `None` reads everything.
+    pub(super) need: Option<RecordNeed>,
+    pub(super) tail: Option<TailLimit>,
+    /// The settings of `parse`.
+    pub(super) parse: Value,
+}
+
+impl Default for Seek {
+    fn default() -> Seek {
+        Seek {
+            first_window: FIRST_WINDOW,
+            cache: IndexCache::of_user(),
+            need: Some(RecordNeed::default()),
+            tail: None,
+            parse: json!("auto"),
+        }
+    }
+}
+
+impl Seek {
+    /// Returns `None` if every record must be read.
+    pub(super) fn into_limit(
+        self,
+        lanes: Option<usize>,
+        temporary: Vec<PathBuf>,
+        shutdown: Shutdown,
+    ) -> Option<BacklogLimit> {
+        let Seek { first_window, cache, need, tail, parse } = self;
+        let need = need.filter(|need| need.has_period() || !need.terms.is_empty() || tail.is_some())?;
+        let parser = Box::new(trial_plan(
+            &json!({ "input": { "stdin": {} } }),
+            &[json!({ "parse": parse })],
+            Nanos::MAX,
+        )?);
+        let threads = lanes.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from));
+        Some(BacklogLimit {
+            need,
+            parser,
+            tail,
+            first_window,
+            shutdown,
+            threads,
+            cache,
+            temporary,
+            search: Default::default(),
+        })
+    }
 }
 
 /// The limit for the last events of `sources` that leave `stages`.
 pub(super) fn tail_limit(sources: &Value, stages: &[Value], tail: TailSearch) -> Option<TailLimit> {
     let stages = Vec::from_iter(stages.iter().cloned().chain(tail.filter));
-    Some(TailLimit { events: tail.events, stages: trial_stages(sources, &stages, tail.now)? })
+    Some(TailLimit { events: tail.events, stages: Box::new(trial_plan(sources, &stages, tail.now)?) })
 }
 
 /// Builds `stages` for `sources`. The check of the request reports their errors.
-fn trial_stages(sources: &Value, stages: &[Value], new_from: Nanos) -> Option<Box<dyn TrialStages>> {
+fn trial_plan(sources: &Value, stages: &[Value], new_from: Nanos) -> Option<TrialPlan> {
     let sinks = json!({ "out": { "console": { "format": "json" } } });
     let trial = json!({ "name": "logs", "sources": sources, "stages": stages, "sinks": sinks });
     let mut plan = Plan::from_flags("logs", &trial, FlagSources::default(), &CheckOptions::default()).plan?;
     plan.stages.iter_mut().for_each(|planned| planned.stage.serve_reader());
-    Some(Box::new(TrialPlan::new(plan, new_from)))
-}
-
-/// Reports the times that the search samples. They include the start of a log, which `period` then never sees.
-#[derive(Debug)]
-struct Sampled<T> {
-    inner: T,
-    progress: Arc<Progress>,
-}
-
-impl TrialStages for Sampled<Box<dyn TrialStages>> {
-    fn start(&self, decoder: Arc<dyn DynDecoder>, identity: Identity, keep: usize) -> Box<dyn Trial + '_> {
-        Box::new(Sampled {
-            inner: self.inner.start(decoder, identity, keep),
-            progress: self.progress.clone(),
-        })
-    }
-}
-
-impl Trial for Sampled<Box<dyn Trial + '_>> {
-    fn push(&mut self, bytes: Vec<u8>, offset: u64, read_at: Nanos) -> Option<()> {
-        self.inner.push(bytes, offset, read_at)
-    }
-
-    fn finish(self: Box<Self>) -> Option<Vec<TrialEvent>> {
-        let (events, mut times) = (self.inner.finish()?, TimeExtent::default());
-        events.iter().filter(|event| event.time != NO_TIME).for_each(|event| times.add(event.time));
-        self.progress.record_period(0, times);
-        Some(events)
-    }
+    Some(TrialPlan::new(plan, new_from))
 }

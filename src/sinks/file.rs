@@ -7,6 +7,7 @@
 //!   saved with the length, in case of another kill.
 //! * A full disk leaves no partial line.
 //! * Rotated files are `PATH.N`, or `PATH.N.gz` once compressed; `N` only grows. The current file is always `PATH`.
+//!   A compressed file carries its [index](crate::input::block_index).
 //! * The sink shortens or removes only what it has written; [`rotated_files`] has the proof for the rotated files.
 //!
 //! Without ids (`id: false`, `format: raw`, a template), a kill duplicates the events written after the last save.

@@ -18,6 +18,7 @@ use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, DropReason, Field, FieldDemand, Level, RowFlags, Schema, Value, escape};
 use crate::expr::prefilter::{PushdownHint, RequiredLiterals, StageLiterals, pattern_literals};
 use crate::expr::{EvalScratch, Expr, report};
+use crate::lexer::search_terms::SearchTerms;
 use context::ContextFilter;
 
 /// `filter`
@@ -171,6 +172,19 @@ impl Filter {
             && !self.keeps(batch, row, scratch)
             && self.meets_condition(batch, row, scratch)
             && !self.is_excluded(batch, row, scratch)
+    }
+
+    /// The terms of the parsed records that it keeps, or whose fields match. A level has too many spellings for any.
+    pub fn search_terms(&self) -> SearchTerms {
+        let pattern = self.matching.as_ref().filter(|_| !self.matches_a_level());
+        let of_pattern = pattern.map(|pattern| SearchTerms::of_pattern(pattern.regex.as_str()));
+        let both = self.condition.iter().map(Expr::search_terms).chain(of_pattern);
+        SearchTerms::all(both.filter(|_| self.also.is_none()))
+    }
+
+    /// Whether it keeps or drops records by their level, which `extract` may raise.
+    pub fn reads_levels(&self) -> bool {
+        self.matching.iter().chain(&self.exclude).any(|pattern| pattern.levels.contains(&true))
     }
 
     /// Whether its pattern matches the name of a level.

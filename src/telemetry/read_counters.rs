@@ -37,6 +37,10 @@ pub struct ReadCounters {
     pub backlog_logs: Counter,
     /// Compressed files in the backlog, whose text size is unknown.
     pub backlog_unknown: Counter,
+    /// Bytes of the backlog that were searched or skipped outside the lanes.
+    pub passed: Counter,
+    /// Blocks and files with skipped text that may be within the period.
+    pub ruled_out: Counter,
     /// Files that could not be read, or not to their end.
     pub failed: Counter,
     /// Those of them that could be read later.

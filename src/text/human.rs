@@ -13,11 +13,11 @@
 use std::borrow::Cow;
 use std::io::Write as _;
 
-use memchr::memmem;
 use regex::Regex;
 
 use crate::event::escape::unescape_into;
 use crate::event::{Batch, Cell, Event, Field, Level, RecordField, Row, RowFlags, Span, Value, Wrapping};
+use crate::lexer::literals;
 
 use super::template::write_value;
 use crate::lexer::short_text::{BLOCK, append_with, find_outside, leading_bare_bytes};
@@ -481,7 +481,7 @@ impl<'a> ToolSummary<'a> {
 
     /// Strips the leading words that only repeat the symbol, tool name and duration.
     fn strip_redundant_prefix<'m>(&self, message: &'m str) -> &'m str {
-        if self.name.is_empty() || memmem::find(message.as_bytes(), self.name.as_bytes()).is_none() {
+        if self.name.is_empty() || literals::find(message.as_bytes(), self.name.as_bytes()).is_none() {
             return message;
         }
         let (mut rest, mut named, mut words) = (message, false, 0);

@@ -1,24 +1,22 @@
 //! Finds the files of a `file` sink that have records of a period.
 //!
 //! A file's date does not bound its records: a backlog arrives late, and a server's clock may be ahead. Each rotated
-//! file is therefore scanned once for its earliest and latest time. Only one that was written long before the period is not.
+//! file's index therefore gives its earliest and latest time, unless it was written long before the period.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::UNIX_EPOCH;
-
-use flate2::read::MultiGzDecoder;
 
 use super::params::TimeRange;
 use super::problem::Problem;
 use super::read_queue::Stop;
 use crate::event::{DAY, Nanos, nanos};
-use crate::lexer::timestamp::parse_rfc3339;
+use crate::input::block_index::{BLOCK_BYTES, IndexCache, IndexLookup, times_of};
+use crate::input::file_reader::decode_stream;
+use crate::lexer::search_terms::SearchTerms;
 use crate::sinks::file::rotated_files;
-use crate::stages::fields::export_keys::TIME_LEN;
 use crate::telemetry::TimeExtent;
 
 /// How far a record's time may be ahead of mcpp's clock. `parse` replaces a container's time beyond that.
@@ -60,17 +58,23 @@ impl Archive {
         let files = self.list()?;
         self.extents().retain(|(number, _), _| files.contains_key(number));
         let newest = files.keys().next_back().copied();
+        let index = IndexLookup {
+            cache: &IndexCache::of_user(),
+            terms: &SearchTerms::default(),
+            block_bytes: BLOCK_BYTES,
+            shutdown: &stop.subscribe(),
+        };
         let (mut paths, mut starts) = (Vec::new(), Vec::new());
         for (number, path) in files.into_iter().take_while(|_| !*stop.borrow()) {
-            // The reader reports a file that cannot be scanned.
-            let extent = self.extent(number, &path, *range.start()).unwrap_or_default().0;
+            // The reader reports a file that cannot be indexed.
+            let extent = self.extent(number, &path, *range.start(), &index).unwrap_or_default().0;
             starts.push(extent.map(|(first, _)| first));
             if extent.is_none_or(|(first, last)| first <= *range.end() && last >= *range.start()) {
                 paths.push(path);
             }
         }
         if starts.is_empty() {
-            starts.push(File::open(&self.path).and_then(scan).unwrap_or_default().0.map(|(first, _)| first));
+            starts.push(times(&self.path, &index).unwrap_or_default().0.map(|(first, _)| first));
         }
         paths.push(self.path.clone());
         let starts = starts.into_iter().min().flatten().filter(|first| first > range.start());
@@ -83,7 +87,13 @@ impl Archive {
     }
 
     /// The times of a rotated file. They are only bounds if it cannot reach `since`.
-    fn extent(&self, number: u64, path: &Path, since: Nanos) -> io::Result<TimeExtent> {
+    fn extent(
+        &self,
+        number: u64,
+        path: &Path,
+        since: Nanos,
+        index: &IndexLookup<'_>,
+    ) -> io::Result<TimeExtent> {
         let written = nanos(path.metadata()?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default());
         let latest = written.saturating_add(MAX_CLOCK_LEAD);
         if latest < since {
@@ -92,29 +102,14 @@ impl Archive {
         if let Some(known) = self.extents().get(&(number, written)) {
             return Ok(*known);
         }
-        let file = File::open(path)?;
-        let is_compressed = path.extension().is_some_and(|extension| extension == "gz");
-        let extent = if is_compressed { scan(MultiGzDecoder::new(file)) } else { scan(file) }?;
+        let extent = times(path, index).ok_or(io::ErrorKind::InvalidData)?;
         self.extents().insert((number, written), extent);
         Ok(extent)
     }
 }
 
-/// Reads the time with which each exported line starts.
-fn scan(file: impl Read) -> io::Result<TimeExtent> {
-    const START: &[u8] = br#"{"timestamp":""#;
-    let mut lines = BufReader::with_capacity(256 << 10, file);
-    let (mut head, mut extent) = (Vec::new(), TimeExtent::default());
-    while (&mut lines).take((START.len() + TIME_LEN) as u64).read_until(b'\n', &mut head)? > 0 {
-        if let Some(time) = head.strip_prefix(START).and_then(parse_rfc3339) {
-            extent.add(time);
-        }
-        if !head.ends_with(b"\n") {
-            lines.skip_until(b'\n')?;
-        }
-        head.clear();
-    }
-    Ok(extent)
+fn times(path: &Path, index: &IndexLookup<'_>) -> Option<TimeExtent> {
+    Some(times_of(&index.find(path).or_else(|| index.build(path, decode_stream, |_| {}))?))
 }
 
 #[cfg(test)]
@@ -149,7 +144,7 @@ mod tests {
         assert_eq!([select(-80, 0).starts, select(-60, 0).starts], [Some(now - 70 * HOUR), None]);
         let part = select(-4, -3);
         assert!(archive.is_unchanged(&part).unwrap());
-        write("a.4.gz", &[0]);
+        std::fs::write(dir.path().join("a.4.gz"), b"\x1f\x8b\x08 damaged").unwrap();
         assert!(!archive.is_unchanged(&part).unwrap());
         assert_eq!(names(select(-4, -3)), ["a.4.gz", "a"]);
     }

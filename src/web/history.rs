@@ -21,11 +21,12 @@ use crate::config::{Diags, Settings};
 use crate::event::{Batch, DropReason, EventId, Nanos, Schema};
 use crate::fleet::snapshot::live::LiveFleet;
 use crate::fleet::snapshot::scope::{EngineScope, FleetScope};
+use crate::input::backlog_limit::Dependence;
+use crate::lexer::export_line::parse_id;
 use crate::masking::mask_text;
 use crate::reading::{LogRequest, Period, ReadOptions};
-use crate::sinks::file::rotated_files::parse_id;
 use crate::stages::Map;
-use crate::telemetry::{Progress, error_chain};
+use crate::telemetry::error_chain;
 use crate::text::json_yaml::object;
 
 /// A rotation changes the archive's files twice: it renames one, and then compresses it.
@@ -141,7 +142,7 @@ impl History {
         let run = |request: LogRequest| {
             let stage = SelectLines { filter: self.filter.clone(), is_archived: self.archive.is_some() };
             let (request, sink) = attach(request.within(to_period(range)).redact().select(stage))?;
-            Ok((sink, self.run(request, *range.start(), stop)?))
+            Ok((sink, self.run(request, stop)?))
         };
         let Some(archive) = &self.archive else {
             return run(self.scope.request(&self.engines, *range.start()));
@@ -154,7 +155,9 @@ impl History {
             let result = run(LogRequest::new(
                 "dashboard",
                 json!({ "file": { "paths": paths, "longest_line": "64MiB" } }),
-            ));
+            )
+            .needs_terms(self.filter.search.archived_terms())
+            .depends_on(Dependence::Calls));
             let is_whole = archive.is_unchanged(&part)?;
             if is_whole || *stop.borrow() || attempts.next() == Some(ARCHIVE_ATTEMPTS) {
                 let (sink, mut coverage) = result?;
@@ -174,12 +177,8 @@ impl History {
         }
     }
 
-    fn run(&self, request: LogRequest, since: Nanos, stop: &Stop) -> Result<Coverage, Problem> {
-        let progress = Arc::<Progress>::default();
-        // An archive is not in time order.
-        let since = self.archive.is_none().then_some(since);
-        let backlog_limit = request.to_backlog_limit(since, None, &progress, stop.subscribe());
-        let options = ReadOptions { backlog_limit, explains_input: true, progress, ..ReadOptions::default() };
+    fn run(&self, request: LogRequest, stop: &Stop) -> Result<Coverage, Problem> {
+        let options = ReadOptions { explains_input: true, ..ReadOptions::default() };
 
         let cannot_read =
             |why: String| Problem::unavailable(format!("cannot read the logs: {}", mask_text(&why)));

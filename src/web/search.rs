@@ -13,6 +13,7 @@ use crate::analyze::query::{Query, QueryFormat};
 use crate::config::diagnostic::{Finding, Severity};
 use crate::event::time_resolution::DefaultZone;
 use crate::expr::Expr;
+use crate::lexer::search_terms::SearchTerms;
 use crate::text::json_yaml::object;
 
 const MAX_BYTES: usize = 2000;
@@ -33,6 +34,13 @@ static OPERATOR: LazyLock<Regex> = LazyLock::new(|| {
     )
 });
 
+/// The page adds signs, escapes, durations and prefixes of names to a line. Longer runs of letters and digits are its own.
+fn exported_terms(word: &str) -> SearchTerms {
+    let runs = word.split(|letter: char| !letter.is_alphanumeric());
+    let is_own = |run: &&str| run.len() > 4 && !"record".contains(&run.to_lowercase());
+    SearchTerms::all(runs.filter(is_own).map(|run| SearchTerms::of_text(run, true)))
+}
+
 /// A checked search.
 #[derive(Clone, Default)]
 pub(super) struct Search {
@@ -40,6 +48,8 @@ pub(super) struct Search {
     /// Each must occur in a line, in any case.
     pub(super) words: Vec<Regex>,
     pub(super) condition: Option<Expr>,
+    /// The terms of the words in an exported line.
+    word_terms: SearchTerms,
     /// The offset of the first step.
     steps: Option<usize>,
     warnings: Vec<Problem>,
@@ -68,6 +78,7 @@ impl Search {
             let finder =
                 |word: &String| RegexBuilder::new(&regex::escape(word)).case_insensitive(true).build();
             search.words = words.iter().map(finder).collect::<Result<_, _>>().map_err(Problem::invalid)?;
+            search.word_terms = SearchTerms::all(words.iter().map(|word| exported_terms(word)));
         } else if unquoted.starts_with("stats ") {
             search.steps = Some(0);
         } else {
@@ -128,6 +139,11 @@ impl Search {
     pub(super) fn to_query(&self, format: QueryFormat, zone: Option<DefaultZone>) -> Result<Query, Problem> {
         let (prefix, part) = self.steps.map_or(("where true", 0..0), |start| ("", start..self.text.len()));
         Ok(self.compile(prefix, part, format, zone)?.0)
+    }
+
+    /// The terms of the archived lines that it selects.
+    pub(super) fn archived_terms(&self) -> SearchTerms {
+        self.condition.as_ref().map_or_else(|| self.word_terms.clone(), Expr::search_terms)
     }
 
     /// Fails if it has steps, which a list of lines would ignore.

@@ -355,6 +355,27 @@ fn too_many_tools_are_refused() {
 }
 
 #[test]
+fn the_rarest_of_very_many_errors_are_folded_and_still_counted() {
+    let word =
+        |number: u32| String::from_iter(number.to_string().bytes().map(|digit| char::from(digit + 55)));
+    let message =
+        |number: u32| if number.is_multiple_of(100) { "the disk is full".to_owned() } else { word(number) };
+    let text = String::from_iter((0..52_000).map(|number| line(1, "ERROR", &message(number), "a", "")));
+    let report = mcpp(["analyze", "-", "--format=json"])
+        .stdin(text)
+        .output()
+        .assert_code(0)
+        .assert_stderr_contains("folded")
+        .json_document();
+
+    let groups = report["error_groups"].as_array().unwrap();
+    let count_of = |pattern: &str| &groups.iter().find(|group| group["pattern"] == pattern).unwrap()["count"];
+    assert_eq!(count_of("the disk is full"), 520);
+    assert_eq!(*count_of("(other rare errors)"), report["folded_errors"]);
+    assert_eq!(groups.iter().map(|group| group["count"].as_u64().unwrap()).sum::<u64>(), 52_000);
+}
+
+#[test]
 fn log_text_stays_text() {
     let rest = r#","tool":"=1|2\u001b[2J","tool_call":true,"tool_error":"tool""#;
     let text = line(1, "ERROR", "see ![x](http://a.test) <b>@all</b> \u{1b}]0;title\u{7}", "a", rest);

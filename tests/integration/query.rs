@@ -171,22 +171,38 @@ fn head_takes_the_earliest_records_and_else_the_first_lines() {
 }
 
 #[test]
-fn many_groups_and_long_keys_stay_apart_until_the_limit_refuses_them() {
+fn many_groups_and_long_keys_stay_exact_beyond_the_memory() {
     let log = log_of((0..30_000).map(|n| json!(format!("{}{n}", "x".repeat(300)))));
     assert_eq!(
         rows("stats count() by n | stats count(), max(count)", &log),
         json!([{ "count": 30_000, "max": 1 }])
     );
     let wide = format!("n + '{}'", "y".repeat(3000));
-    for (query, remedy) in
-        [(format!("stats count() by {wide}"), "fewer fields"), (format!("sort {wide}"), "`head N`")]
-    {
-        let refused = mcpp(["query", &query]).stdin(log.clone()).output().assert_code(1);
-        assert_eq!(
-            refused.assert_stderr_contains("limit of 80 MiB").assert_stderr_contains(remedy).text(),
-            ""
-        );
-    }
+    assert_eq!(
+        rows(&format!("stats count() by {wide} as key | stats count()"), &log),
+        json!([{ "count": 30_000 }])
+    );
+    assert_eq!(
+        rows(&format!("sort {wide} desc | where true | head 1 | fields n"), &log),
+        json!([{ "n": "x".repeat(300) + "9" }])
+    );
+    mcpp(["query", &format!("sort {wide}")])
+        .env("TMPDIR", "/nonexistent")
+        .stdin(log.clone())
+        .output()
+        .assert_code(1)
+        .assert_stderr_contains("TMPDIR");
+
+    let numbers = log_of((0..40_000).chain(0..40_000).chain([39_990]).map(|n| json!(n)));
+    assert_eq!(rows("top 2 n", &numbers), json!([{ "n": 39_990, "count": 3 }, { "n": 0, "count": 2 }]));
+    let read_only = mcpp(["query", "top 1 n", "--format=json"]).env("TMPDIR", "/nonexistent");
+    let many = log_of((0..150_000).chain([7]).map(|n| json!(n)));
+    assert_eq!(read_only.stdin(many).output().assert_code(0).json(), [json!({ "n": 7, "count": 2 })]);
+    let functions = "stats count(), sum(n), min(n), last(n), distinct(n), p95(n), top2(n) by n";
+    assert_eq!(
+        rows(&format!("{functions} | where n > 39980"), &numbers),
+        rows(&format!("where n > 39980 | {functions}"), &numbers)
+    );
     assert_eq!(rows(&format!("sort {wide} | head 1 | fields length(n)"), &log), json!([{ "length": 301 }]));
 }
 

@@ -153,6 +153,28 @@ fn commands_read_archives_and_skip_objects_outside_the_period() {
 }
 
 #[test]
+#[ignore = "needs peers"]
+fn a_period_lists_and_a_tail_downloads_only_what_it_needs() {
+    let store = ObjectStore::start();
+    let line = |n: u32| format!("2026-01-{:02}T10:{:02}:00Z INFO n{n}\n", 1 + n / 50, n % 50);
+    let sink = json!({ "s3": { "bucket": "logs", "prefix": "app/%Y/%m/%d/" }, "delivery": { "events": 1 } });
+    store
+        .sign_in(Forwarder::new(sink, &String::from_iter((0..1200).map(line))).once(), "key")
+        .output()
+        .assert_code(0);
+    // Reading this fails. It is beyond the first page, and its name claims a later day than its folder.
+    store.put("app/2026/01/22/20260122T000000Z_20260124T101000Z_mcpp1_0.ndjson.gz", b"\x1f\x8b\x08\0");
+
+    let run = |flags: &str| {
+        store.sign_in(mcpp(["logs", "s3://logs/app", "--format=json"]).args(flags.split(' ')), "key").output()
+    };
+    assert_eq!(run("--since=2026-01-24").assert_code(0).json().len(), 50);
+    run("--since=2026-01-24 --no-seek").assert_code(1);
+    assert_eq!(run("--tail=2 --filter=[05]$").assert_code(0).messages(), ["n1190", "n1195"]);
+    run("--tail=2 --no-seek").assert_code(1);
+}
+
+#[test]
 #[ignore = "slow; needs peers"]
 fn a_million_lines_reach_the_store_through_ten_kills_and_count_once() {
     let store = ObjectStore::start();

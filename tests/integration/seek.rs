@@ -1,4 +1,7 @@
-//! `mcpp logs --tail` and `--since` on logs that are long enough for their start to be skipped.
+//! Tails, periods and words on logs and archives that are long enough for parts to be skipped.
+
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 
 use crate::harness::services::{self, Container, Engine};
 use crate::harness::{Mcpp, append, mcpp, test_dir, wait_until, write_file};
@@ -59,6 +62,100 @@ fn merged_files_equal_a_full_read() {
     logs(&["--file", &a, "--tail", "1", "--fail-on", "message contains \"a-7 \"", "--level", "info"])
         .output()
         .assert_code(4);
+}
+
+#[test]
+fn a_report_of_a_period_equals_a_full_read() {
+    let dir = test_dir();
+    let path = write_file(dir.path(), "a", long_log("a"));
+    for period in ["--since=2025-03-01T23:00Z", "--until=2025-03-01T00:59:59Z"] {
+        let report = |more: &[&str]| {
+            mcpp(["analyze", &path, period, "--format=json"]).args(more).output().json_document()
+        };
+        let limited = report(&[]);
+        assert_eq!(limited["records"], 360);
+        assert_eq!(limited, report(&["--no-seek"]));
+    }
+}
+
+#[test]
+fn skipping_passes_no_check_and_hides_no_hint() {
+    let dir = test_dir();
+    let path = write_file(dir.path(), "late", long_log("a") + "2025-03-01T00:10:00Z FATAL late\n");
+    mcpp(["logs", &path, "--until=2025-03-01T00:30Z", "--fail-on=level == FATAL"]).output().assert_code(4);
+    mcpp(["logs", &path, "--since=2025-04-01", "--filter=zeppelin"])
+        .output()
+        .assert_stderr_contains("selects no record");
+
+    // A sink without `extract` leaves the calls to the reader.
+    let line = |minute: u32, message: &str| {
+        let members = message.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
+        let fields = members.map(|text| text.replace("\"id", "\"record.id") + ",").unwrap_or_default();
+        let message = serde_json::json!(message);
+        format!(
+            "{{\"timestamp\":\"2025-03-01T00:{minute}:00.000000000Z\",\"message\":{message},{fields}\"id\":\"{minute:032}\"}}\n"
+        )
+    };
+    let request = line(10, r#"{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{"name":"pay"}}"#);
+    let answer = line(11, r#"{"jsonrpc":"2.0","id":7,"error":{"code":-32603,"message":"broke"}}"#);
+    let path =
+        write_file(dir.path(), "b.ndjson", request + &line(10, &"x".repeat(1000)).repeat(2500) + &answer);
+    mcpp(["logs", &path, "--since=2025-03-01T00:11Z", "--fail-on=exists(tool.error)"])
+        .output()
+        .assert_code(4);
+    mcpp(["logs", &path, "--since=2025-03-01T00:11Z", "--where=custmer == 'acme'"])
+        .output()
+        .assert_stderr_contains("`custmer`");
+}
+
+#[test]
+fn an_archive_is_ordinary_gzip_and_only_an_older_one_needs_the_cache() {
+    let dir = test_dir();
+    let home = dir.path().to_str().unwrap();
+    let shell = |script: &str| {
+        let output =
+            Command::new("bash").args(["-eo", "pipefail", "-c", script]).current_dir(home).output().unwrap();
+        assert!(output.status.success(), "{script}");
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    };
+    write_file(dir.path(), "a.log", long_log("a"));
+    let pipeline = "sources: { in: { file: { paths: [a.log], deployment: shop } } }\nstages: [ { parse: auto } ]\n\
+                    sinks: { out: { file: { path: archive/logs.ndjson, rotate: { size: 3MiB, gzip: true } } } }\n";
+    mcpp(["run", "--once", &write_file(dir.path(), "a.yaml", pipeline)]).output().assert_code(0);
+    assert_eq!(shell("rm archive/logs.ndjson; zcat archive/* | grep -c 'a-1999 '"), "1");
+
+    let count = |condition: &str| {
+        let query = mcpp(["query", "stats count()", "archive/", "--format=json", "--where", condition]);
+        query
+            .env("HOME", home)
+            .current_dir(dir.path())
+            .output()
+            .assert_code(0)
+            .assert_no_stderr()
+            .json_document()["count"]
+            .clone()
+    };
+    let word = "message contains 'a-1999 ' and deployment == 'shop'";
+    assert_eq!([count(word), count("deployment == 'till'")], [1, 0]);
+    let cache = dir.path().join(".cache/mcpp/index");
+    assert!(!cache.exists());
+
+    let files = shell("gunzip archive/*; gzip archive/*; ls -A archive");
+    let entries = || shell("find .cache -type f ! -name source | wc -l");
+    wait_until("the indexes", || {
+        assert_eq!(count(word), 1);
+        cache.exists() && entries() == "3"
+    });
+    assert_eq!(cache.metadata().unwrap().permissions().mode() & 0o77, 0);
+    assert_eq!(shell("ls -A archive"), files);
+
+    shell(
+        "zcat archive/*.2.gz | sed s/a-3000/a-1999/ | gzip >new; cat new >archive/logs.ndjson.2.gz; rm archive/*.3.gz",
+    );
+    wait_until("the removal of the old indexes", || {
+        assert_eq!(count(word), 2);
+        entries() == "2"
+    });
 }
 
 #[test]

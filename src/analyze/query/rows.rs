@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{
     Batch, Cursor, DAY, Event, Field, FieldDemand, HOUR, Identity, Level, NO_TIME, Nanos, Origin,
-    PartitionId, RecordField, Row, SharedOrigin, Text, Value,
+    PartitionId, RecordField, Row, SharedOrigin, Span, Text, Value,
 };
 use crate::expr::{EvalScratch, Expr, ValueExpr, plain};
 use crate::text::ndjson;
@@ -190,39 +190,70 @@ impl ResultRow {
         decode(&self.bytes[self.key_len..])
     }
 
+    /// The sort key with the encoded values, and the length of the key.
+    pub fn as_parts(&self) -> (&[u8], usize) {
+        (&self.bytes, self.key_len)
+    }
+
     /// Bytes of memory, with the allocator's share and the spare capacity of a list of rows.
     pub fn size(&self) -> usize {
         self.bytes.len() + 64
     }
 }
 
-/// Moves the next rows into a batch, as the record fields `names`. A row's position is its number in the result.
-pub(super) fn next_batch(
-    rows: &mut impl Iterator<Item = (usize, ResultRow)>,
-    names: &[String],
-) -> Option<Batch> {
+/// Collects result rows in batches, as the record fields `names`. A row's position is its number in the result.
+pub(super) struct RowBatches<'a> {
+    names: &'a [String],
+    /// With the spans of the names.
+    open: Option<(Batch, Vec<Span>)>,
+    position: u64,
+}
+
+impl<'a> RowBatches<'a> {
     const MAX_ROWS: usize = 1024;
     const MAX_TEXT: usize = 1 << 20;
-    let (key, name, origin) = (String::new(), String::new(), SharedOrigin::new(Origin::default()));
-    let partition = PartitionId { key, name, path: None, identity: Identity::Stream, origin };
-    let mut batch = Batch::new(Arc::new(partition), Text::default());
-    let keys: Vec<_> = names.iter().map(|name| batch.text.push(name.as_bytes())).collect();
-    for (position, row) in rows.take(MAX_ROWS) {
+
+    pub fn new(names: &'a [String]) -> RowBatches<'a> {
+        RowBatches { names, open: None, position: 0 }
+    }
+
+    /// Adds a row's encoded values. Returns whether the batch is full.
+    pub fn push(&mut self, values: &[u8]) -> bool {
+        let (batch, keys) = self.open.get_or_insert_with(|| {
+            let origin = SharedOrigin::new(Origin::default());
+            let partition = PartitionId {
+                key: String::new(),
+                name: String::new(),
+                path: None,
+                identity: Identity::Stream,
+                origin,
+            };
+            let mut batch = Batch::new(Arc::new(partition), Text::default());
+            batch.rows.reserve(Self::MAX_ROWS);
+            let keys = self.names.iter().map(|name| batch.text.push(name.as_bytes())).collect();
+            (batch, keys)
+        });
+
         let start = batch.pairs.len();
-        for (key, value) in keys.iter().zip(row.values()).filter(|(_, value)| *value != Value::Missing) {
+        for (key, value) in
+            keys.iter().zip(decode(values)).filter(|(_, value)| !matches!(value, Value::Missing))
+        {
             batch.pairs.push(RecordField { key: *key, value: value.to_cell(&mut batch.text.side) });
         }
         batch.rows.push(Row {
             timestamp: NO_TIME,
             engine_time: NO_TIME,
-            position: position as u64,
+            position: self.position,
             fields_start: start as u32,
             fields_len: (batch.pairs.len() - start) as u16,
             ..Row::default()
         });
-        if batch.text.side.len() > MAX_TEXT {
-            break;
-        }
+        self.position += 1;
+        batch.rows.len() == Self::MAX_ROWS || batch.text.side.len() > Self::MAX_TEXT
     }
-    (!batch.rows.is_empty()).then_some(batch)
+
+    /// Takes the batch, unless it has no rows.
+    pub fn take(&mut self) -> Option<Batch> {
+        self.open.take().map(|(batch, _)| batch)
+    }
 }

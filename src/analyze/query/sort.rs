@@ -2,10 +2,11 @@
 //!
 //! * The order is that of the keys, then of the times, then of the values. The order of the input has no effect,
 //!   unless [`Sort::keeps_input_order`] is set.
-//! * With a limit, memory is proportional to the limit.
+//! * With a limit, memory is proportional to the limit. Rows that exceed the memory limit are spilled.
 
 use super::rows::{ResultRow, ValueSource, encode};
-use super::{MAX_MEMORY, QueryError};
+use super::spill::{SpilledRows, is_full};
+use super::{QueryError, RowSink};
 use crate::event::{Batch, NO_TIME, Value};
 use crate::expr::quantity;
 
@@ -24,7 +25,11 @@ pub(super) struct Sort {
 ///
 /// Text that is a number, a duration, a size or a time counts as a number.
 pub(super) fn write_key(value: Value<'_>, descends: bool, out: &mut Vec<u8>) {
-    let whole = |n: i128| (n as f64, (n - n as f64 as i128) as i16);
+    // The processor converts only 64 bits.
+    let whole = |n: i128| match i64::try_from(n) {
+        Ok(n) if n < 1 << 62 => (n as f64, (n - n as f64 as i64) as i16),
+        _ => (n as f64, (n - n as f64 as i128) as i16),
+    };
     let may_be_number = |text: &[u8]| matches!(text.trim_ascii(), [b'0'..=b'9' | b'-' | b'+' | b'.', ..]);
     let value = match value {
         Value::Text(text) | Value::Json(text) if may_be_number(text) => quantity(value).unwrap_or(value),
@@ -36,9 +41,13 @@ pub(super) fn write_key(value: Value<'_>, descends: bool, out: &mut Vec<u8>) {
         Value::Text(text) | Value::Escaped(text) | Value::Json(text) => {
             // The text ends with a zero byte, so the bytes 0 and 1 are escaped.
             out.push(1);
-            for byte in text {
-                out.extend((*byte <= 1).then_some(1));
-                out.push(byte + u8::from(*byte <= 1));
+            if memchr::memchr2(0, 1, text).is_none() {
+                out.extend_from_slice(text);
+            } else {
+                for byte in text {
+                    out.extend((*byte <= 1).then_some(1));
+                    out.push(byte + u8::from(*byte <= 1));
+                }
             }
             out.push(0);
             None
@@ -111,6 +120,7 @@ pub(super) fn copy_rows<'k>(
 pub(super) struct BestRows {
     rows: Vec<ResultRow>,
     size: usize,
+    spilled: Option<SpilledRows>,
 }
 
 impl BestRows {
@@ -118,17 +128,32 @@ impl BestRows {
     pub fn add(&mut self, rows: &mut Vec<ResultRow>, limit: usize) -> Result<(), QueryError> {
         self.size += rows.iter().map(ResultRow::size).sum::<usize>();
         self.rows.append(rows);
-        if self.rows.len() > limit && (self.rows.len() / 2 > limit || self.size > MAX_MEMORY) {
+        if self.rows.len() > limit && (self.rows.len() / 2 > limit || is_full(self.size)) {
             self.rows.select_nth_unstable(limit);
             self.size -= self.rows.drain(limit..).map(|row| row.size()).sum::<usize>();
         }
-        if self.size > MAX_MEMORY { Err(QueryError::TooManyRows(self.rows.len())) } else { Ok(()) }
+        if is_full(self.size) { self.spill() } else { Ok(()) }
     }
 
-    pub fn into_sorted(mut self, limit: usize) -> Vec<ResultRow> {
-        self.rows.sort_unstable();
-        self.rows.truncate(limit);
-        self.rows
+    fn spill(&mut self) -> Result<(), QueryError> {
+        self.size = 0;
+        self.rows.drain(..).try_for_each(|row| {
+            let (bytes, key_len) = row.as_parts();
+            self.spilled.get_or_insert_default().push(bytes, key_len)
+        })
+    }
+
+    /// Emits the first rows in order.
+    pub fn finish(mut self, limit: usize, emit: RowSink<'_>) -> Result<(), QueryError> {
+        if self.spilled.is_none() {
+            self.rows.sort_unstable();
+            let mut rows = self.rows.iter().take(limit).map(ResultRow::as_parts);
+            return rows.try_for_each(|(bytes, key_len)| emit(&bytes[key_len..]));
+        }
+
+        self.spill()?;
+        let mut places = 0..limit;
+        self.spilled.unwrap_or_default().finish(|_, values| places.next().map_or(Ok(()), |_| emit(values)))
     }
 }
 

@@ -4,12 +4,10 @@ use indicatif::{ProgressBar, ProgressFinish};
 use tokio::sync::watch;
 
 use crate::cli::{CommandError, INTERRUPTED, fail, print_notice, progress, signals};
-use crate::event::Nanos;
-use crate::reading::Period;
-use crate::reading::s3::{Download, download};
+use crate::reading::s3::{Download, ObjectNeed, download};
 
-/// Downloads the objects of a period. Their files exist as long as the result.
-pub(super) fn fetch(urls: &[String], period: Period, is_quiet: bool) -> Result<Download, CommandError> {
+/// Downloads the needed objects. Their files exist as long as the result.
+pub(super) fn fetch(urls: &[String], need: ObjectNeed<'_>, is_quiet: bool) -> Result<Download, CommandError> {
     let (stop, mut stopped) = watch::channel(false);
     let caught = signals::listen(stop, INTERRUPTED)?;
     let bar = if is_quiet { ProgressBar::hidden() } else { ProgressBar::no_length() };
@@ -18,12 +16,11 @@ pub(super) fn fetch(urls: &[String], period: Period, is_quiet: bool) -> Result<D
         bar.set_length(total);
         bar.set_position(done);
     };
-    let times = period.since.unwrap_or(Nanos::MIN)..=period.until.unwrap_or(Nanos::MAX);
     let runtime =
         crate::net::local_runtime().map_err(|cause| fail(&format!("cannot start a runtime: {cause}")))?;
     let fetched = runtime.block_on(async {
         tokio::select! {
-            fetched = download(urls, &times, show) => Some(fetched),
+            fetched = download(urls, need, show) => Some(fetched),
             _ = stopped.changed() => None,
         }
     });

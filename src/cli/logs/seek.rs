@@ -1,15 +1,12 @@
-//! Translates `--tail` and `--since` to a [`BacklogLimit`], so that sources skip the start of long logs.
-
-use std::sync::Arc;
+//! Translates the flags to the records that the command needs, so that sources can skip the others.
 
 use serde_json::json;
 
-use crate::input::Shutdown;
-use crate::input::backlog_limit::BacklogLimit;
+use crate::input::backlog_limit::{Dependence, TailLimit};
+use crate::reading::inputs::{Input, Inputs};
 use crate::reading::{LogRequest, Period, TailSearch};
-use crate::telemetry::Progress;
 
-use super::{LogsArgs, LogsEnvironment};
+use super::{LogFormat, LogsArgs, LogsEnvironment, ToolDetail};
 
 /// Matches the records that call lines are built from.
 const CALL_RECORDS: &str = "exists(tool.call) or exists(tool.error) or exists(tool.duration)";
@@ -20,22 +17,37 @@ const RECORDS_PER_CALL: usize = 3;
 /// Longer tails are taken from a full read, because a trial keeps an entry per event in memory.
 const MAX_EVENTS: usize = 1_000_000;
 
-/// Returns the limit for the flags and their `request`, or `None` if every record must be read.
-pub(super) fn backlog_limit(
-    args: &LogsArgs,
-    env: LogsEnvironment,
-    request: &LogRequest,
-    period: Period,
-    progress: &Arc<Progress>,
-    shutdown: Shutdown,
-) -> Option<BacklogLimit> {
-    if args.no_seek || args.is_piped() {
-        return None;
-    }
-    request.to_backlog_limit(period.since, tail_search(args, env), progress, shutdown)
+/// Declares the needed records to a request that has all its stages.
+pub(super) fn declare_needs(args: &LogsArgs, env: LogsEnvironment, request: LogRequest) -> LogRequest {
+    // `--fail-on` checks every record, and a container event's context may be anywhere in the log.
+    let filter = args
+        .build_filter()
+        .filter(|_| args.fail_on.is_none() && !args.shows_event_context())
+        .unwrap_or_default();
+    let reads_calls = args.tools != ToolDetail::Off || args.tool.is_some() || filter.reads_levels();
+    let is_exact = reads_calls || args.format == LogFormat::Json || args.to.is_some();
+    let (before, after) = args.context_counts();
+
+    request
+        .needs_tail(tail_search(args, env))
+        .needs_terms(filter.search_terms())
+        .needs_context(before, after)
+        .depends_on(if is_exact { Dependence::Calls } else { Dependence::Text })
+}
+
+/// The last events that are needed of an archive in S3, which is downloaded before the request is made.
+pub(super) fn archive_tail(args: &LogsArgs, env: LogsEnvironment, period: Period) -> Option<TailLimit> {
+    let inputs = Inputs { list: vec![Input::Stdin], lines: args.input.line_options() };
+    // Context and `@file` depend on the downloaded file.
+    let is_local = args.context_counts() == (0, 0)
+        && args.condition_fields().all(|name| name != crate::event::field::FILE);
+    args.to_request(inputs, period, env).ok()?.to_tail_limit(tail_search(args, env).filter(|_| is_local)?)
 }
 
 fn tail_search(args: &LogsArgs, env: LogsEnvironment) -> Option<TailSearch> {
+    if args.input.no_seek || args.is_piped() {
+        return None;
+    }
     // `--fail-on` checks every record, and a container event's context may be anywhere in the log.
     let shown = args.tail_limit(env).filter(|_| args.fail_on.is_none() && !args.shows_event_context())?;
     let filter = args.shows_call_lines(env).then(|| json!({ "filter": { "where": CALL_RECORDS } }));

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 
 use super::{Export, ExportOptions, HEAD_BYTES, report_damage};
 use crate::input::Shutdown;
+use crate::input::block_index::{is_exported, is_indexed};
 use crate::input::file_reader::{decompress_stream, is_tar, is_zip};
 use crate::telemetry::Progress;
 use crate::text::human::blank_controls;
@@ -20,6 +21,9 @@ use crate::text::human::blank_controls;
 /// Limits on all bundles of a run.
 const MAX_MEMBERS: usize = 100_000;
 const MAX_UNPACKED_BYTES: u64 = 64 << 30;
+
+/// The bytes that usually show one of mcpp's own exports, which needs no further look.
+const FIRST_LINE_BYTES: u64 = 2048;
 
 /// Bundles within bundles are unpacked to this depth.
 const MAX_DEPTH: usize = 2;
@@ -103,9 +107,15 @@ impl Unwrapping<'_> {
     fn replace(&mut self, path: &Path, name: &str, depth: usize) -> io::Result<bool> {
         let open =
             || File::open(path).and_then(decompress_stream).map(|text| Interruptible(text, self.shutdown));
-        let (Ok(text), mut head) = (open(), Vec::new()) else { return Ok(false) };
+        let Some(mut text) = (!is_indexed(path)).then(open).and_then(Result::ok) else { return Ok(false) };
+
         // The full read reports damage.
-        drop(text.take(HEAD_BYTES as u64).read_to_end(&mut head));
+        let mut head = Vec::new();
+        drop((&mut text).take(FIRST_LINE_BYTES).read_to_end(&mut head));
+        if head.split(|byte| *byte == b'\n').next().is_some_and(is_exported) {
+            return Ok(false);
+        }
+        drop(text.take((HEAD_BYTES - head.len()) as u64).read_to_end(&mut head));
         if is_zip(&head) && depth < MAX_DEPTH {
             let mut bundle = zip::ZipArchive::new(File::open(path)?)?;
             for at in 0..bundle.len() {

@@ -1,7 +1,7 @@
 //! Random access to a log and its rotated files, as if they were one file.
 //!
 //! * Offsets count the bytes on disk when the files were listed. Later writes are ignored.
-//! * An encoded file can be entered only at its start.
+//! * An encoded file can be entered only at its start, or at a gzip member that has an index.
 //! * A method returns `None` at shutdown, and if a file is unreadable or was replaced. The file reader reports errors.
 
 use std::io::{self, BufRead, BufReader, Read};
@@ -54,20 +54,27 @@ impl JoinedLog {
         self.files.last().map_or(0, |file| file.range.end)
     }
 
-    /// Opens the file that contains `offset`. Also returns its index and the offset within it.
+    /// Opens the file that contains `offset`. Also returns its index and the offset in its text.
     pub(super) fn open_at(&self, offset: u64) -> Option<(TextFile, usize, u64)> {
         let index = self.files.partition_point(|file| file.range.end <= offset);
         let listed = self.files.get(index)?;
         let file = TextFile::open(&listed.path).ok()?;
         let is_same = FileId::from_metadata(&*file.metadata().ok()?) == listed.id;
-        is_same.then_some((file, index, offset - listed.range.start))
+        let (_, within) = file.entrance(offset - listed.range.start);
+        is_same.then_some((file, index, within))
     }
 
-    /// The start of the first line from `offset` on, or of the encoded file that contains `offset`.
+    /// The size of each file.
+    pub(super) fn sizes(&self) -> impl Iterator<Item = u64> {
+        self.files.iter().map(|file| file.range.end - file.range.start)
+    }
+
+    /// The start of the first line from `offset` on, or the last entrance of an encoded file up to it.
     pub(super) fn line_start(&self, offset: u64) -> Option<u64> {
         let (file, index, within) = self.open_at(offset)?;
         if within == 0 || !file.is_plain() {
-            return Some(offset - within);
+            let start = self.files[index].range.start;
+            return Some(start + file.entrance(offset - start).0);
         }
         Some(offset - 1 + self.reader(file, index, within - 1).skip_until(b'\n').ok()? as u64)
     }
@@ -75,13 +82,20 @@ impl JoinedLog {
     /// Passes the lines from `start` to the end of the log to a trial.
     pub(super) fn read_to_end(&self, start: u64, trial: &mut dyn Trial) -> Option<()> {
         for file in self.files.iter().filter(|file| file.range.end > start.max(file.range.start)) {
-            self.read_lines(start.max(file.range.start), u64::MAX, trial)?;
+            self.read_lines(start.max(file.range.start), u64::MAX, |lines, offset, written| {
+                trial.push(lines, offset, written)
+            })?;
         }
         Some(())
     }
 
-    /// Passes the lines of one file that begin within `length` bytes of `start` to a trial.
-    pub(super) fn read_lines(&self, start: u64, length: u64, trial: &mut dyn Trial) -> Option<()> {
+    /// Passes the lines of one file that begin within `length` bytes of `start` to `take`, with their offset and time.
+    pub(super) fn read_lines(
+        &self,
+        start: u64,
+        length: u64,
+        mut take: impl FnMut(Vec<u8>, u64, Nanos) -> Option<()>,
+    ) -> Option<()> {
         let (file, index, mut offset) = self.open_at(start)?;
         let (end, written) = (offset.saturating_add(length), file.modified().min(self.listed_at));
         let mut reader = self.reader(file, index, offset);
@@ -96,7 +110,7 @@ impl JoinedLog {
                 Some(_) => reader.skip_until(b'\n').ok()?,
             };
             let next = offset + (bytes.len() + truncated) as u64;
-            trial.push(bytes, offset, written)?;
+            take(bytes, offset, written)?;
             offset = next;
         }
         Some(())

@@ -107,7 +107,9 @@ impl<R: Read> ArrayReader<R> {
             self.input_pos = 0;
         }
         let start = self.input.len();
-        self.input.resize(start + 64 * 1024, 0);
+        // Most files are opened only for their first bytes, and are no arrays.
+        let length = if self.state == ArrayState::Start { SNIFF_BYTES } else { 64 * 1024 };
+        self.input.resize(start + length, 0);
         let got = self.inner.read(&mut self.input[start..]);
         self.input.truncate(start + *got.as_ref().unwrap_or(&0));
         Ok(got? > 0)
@@ -128,7 +130,10 @@ impl<R: Read> ArrayReader<R> {
         for at in self.input_pos..self.input.len() {
             let byte = self.input[at];
             match self.state {
-                ArrayState::Start | ArrayState::Plain => self.out.push(byte),
+                ArrayState::Start | ArrayState::Plain => {
+                    self.out.extend_from_slice(&self.input[at..]);
+                    break;
+                }
                 ArrayState::Closed if byte.is_ascii_whitespace() => {}
                 ArrayState::Closed => {
                     self.state = ArrayState::Plain;

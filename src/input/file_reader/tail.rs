@@ -49,11 +49,13 @@ use crate::telemetry::failpoint;
 use crate::telemetry::read_counters::GapCause;
 
 mod export_parts;
+mod needed_parts;
 mod passed_files;
 mod skip_backlog;
 mod successor_chain;
 
 pub(super) use export_parts::read_parts;
+use needed_parts::NeededParts;
 use passed_files::PassedFiles;
 
 /// How long a partition outlives its file. Some programs create the new file only when they next log.
@@ -175,6 +177,8 @@ pub(super) struct Tail {
     /// The file after the open one, as first observed.
     successor: Option<Box<Successor>>,
     passed: Option<Box<PassedFiles>>,
+    /// Set if the run needs only parts of the pending files.
+    needed: Option<Box<NeededParts>>,
     /// Whether the open file was read to its end and its successor was still empty, at the latest check.
     awaits_successor: bool,
     /// The position before a truncation, in case the content is copied back.
@@ -315,6 +319,7 @@ impl Tail {
             rotation: RotationDetector::UNCHANGED,
             successor: None,
             passed: None,
+            needed: None,
             awaits_successor: false,
             overwritten: None,
             failure: None,
@@ -531,10 +536,15 @@ impl Tail {
             open.position.size = open.position.offset + available;
         }
         self.identify(cx)?;
+        let Some(needed) = self.enter_part(cx) else { return Ok(ReadStep::Progress) };
         let (Some(partition), Some(open)) = (self.partition.open_mut(), self.state.open_mut()) else {
             return Ok(ReadStep::Idle);
         };
-        let want = partition.sender.batch_size().max(open.min_read);
+        let want = partition
+            .sender
+            .batch_size()
+            .min(usize::try_from(needed).unwrap_or(usize::MAX))
+            .max(open.min_read);
         let want = want.min(usize::try_from(available).unwrap_or(usize::MAX));
         let free_window = partition.sender.free_window();
         let permit = match std::mem::replace(&mut partition.permit, NextPermit::None) {
@@ -1195,6 +1205,7 @@ impl Tail {
     /// Handles a truncated or rewritten file. A copy made beforehand is read first.
     fn handle_truncation(&mut self, cx: &TailContext<'_>) -> ReadStep {
         let Some(open) = self.state.take_open() else { return ReadStep::Progress };
+        self.needed = None;
         if cx.part_lane.is_some() {
             // Every other part would read the new content too.
             self.report_error(&open.path, &io::Error::other("it was rewritten while it was read"), cx);

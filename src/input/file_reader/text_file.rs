@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use super::json_array::ArrayReader;
 use crate::event::{Nanos, SECOND};
+use crate::input::block_index::members;
 use crate::input::decode::reserve;
 use crate::telemetry::Progress;
 pub(crate) use archive::{is_tar, is_zip};
@@ -165,6 +166,15 @@ impl TextFile {
     /// Whether the text is stored as it is, so that a read at any offset is cheap.
     pub(super) fn is_plain(&self) -> bool {
         matches!(&*self.text.borrow(), TextSource::Plain)
+    }
+
+    /// The last place up to an offset on disk at which reading can start, and its offset in the text.
+    pub(super) fn entrance(&self, stored: u64) -> (u64, u64) {
+        if self.is_plain() {
+            return (stored, stored);
+        }
+        let member = members::list(&self.file).take_while(|member| member.stored.start <= stored).last();
+        member.map_or((0, 0), |member| (member.stored.start, member.text_at))
     }
 
     /// Modification time; 0 if unknown.

@@ -53,6 +53,16 @@ pub(crate) struct ListingPage {
     pub next_continuation_token: Option<String>,
 }
 
+/// Where a page of a listing starts.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum ListingStart {
+    First,
+    /// After the page that has given this token.
+    Token(String),
+    /// After this key, which need not exist.
+    After(String),
+}
+
 /// An entry of a listing.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -216,9 +226,13 @@ impl Bucket {
     }
 
     /// Lists the objects whose keys start with `prefix`, after the page that gave `token`.
-    pub async fn list(&self, prefix: &str, token: Option<&str>) -> Result<ListingPage, RequestError> {
+    pub async fn list(&self, prefix: &str, start: &ListingStart) -> Result<ListingPage, RequestError> {
         let mut query = format!("prefix={}", percent_encode(prefix));
-        query.extend(token.map(|token| format!("&continuation-token={}", percent_encode(token))));
+        match start {
+            ListingStart::First => {}
+            ListingStart::Token(token) => query += &format!("&continuation-token={}", percent_encode(token)),
+            ListingStart::After(key) => query += &format!("&start-after={}", percent_encode(key)),
+        }
         self.read_page(&self.send(self.list_request(&query), MAX_PAGE_BYTES).await?)
     }
 

@@ -6,9 +6,11 @@
 //!   intermediate pass.
 //! * The temporary file is unlinked, so it disappears however the process ends.
 //! * Frames are emitted by (time, partition, arrival), as in the in-memory merge.
+//! * Rows of a query are emitted in the order of their bytes; see [`ExternalSort::push_row`].
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
+use std::collections::binary_heap::PeekMut;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -36,7 +38,7 @@ impl Default for SortLimits {
 }
 
 /// A frame's sort key, event time and body length.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default)]
 struct FrameHeader {
     order: Nanos,
     partition: u64,
@@ -49,6 +51,11 @@ struct FrameHeader {
 const HEADER_SIZE: usize = 5 * 8;
 
 impl FrameHeader {
+    /// The bodies decide between equal keys.
+    fn key(&self) -> (Nanos, u64, u64) {
+        (self.order, self.partition, self.arrival)
+    }
+
     fn write(&self, out: &mut Vec<u8>) {
         for number in [self.order as u64, self.partition, self.arrival, self.time as u64, self.length] {
             out.extend_from_slice(&number.to_le_bytes());
@@ -150,6 +157,25 @@ impl ExternalSort {
         self.arrived += 1;
     }
 
+    /// Buffers a row that is sorted by its bytes, and emitted with `tag` as its time. A sorter takes either rows or frames.
+    pub(crate) fn push_row(&mut self, row: &[u8], tag: i64) {
+        // The header has the first bytes, which decide most comparisons.
+        let mut start = [0; 24];
+        let length = row.len().min(start.len());
+        start[..length].copy_from_slice(&row[..length]);
+        let word = |at: usize| u64::from_be_bytes(start.as_chunks().0[at]);
+
+        let header = FrameHeader {
+            order: (word(0) ^ 1 << 63).cast_signed(),
+            partition: word(1),
+            arrival: word(2),
+            time: tag,
+            length: row.len() as u64,
+        };
+        self.headers.push((header, self.bytes.len()));
+        self.bytes.extend_from_slice(row);
+    }
+
     /// Emits all frames in order, leaving the sorter empty.
     pub(crate) fn finish<E: From<io::Error>>(
         &mut self,
@@ -185,7 +211,9 @@ impl ExternalSort {
 
     /// Sorts the buffer and drops frames beyond the `last` limit.
     fn sort(&mut self) {
-        self.headers.sort_unstable();
+        let body = |(header, start): &(FrameHeader, usize)| &self.bytes[*start..][..header.length as usize];
+        // Logs have long ordered stretches, which the stable sort merges.
+        self.headers.sort_by(|a, b| a.0.key().cmp(&b.0.key()).then_with(|| body(a).cmp(body(b))));
         let Some(surplus) = self.last.and_then(|last| self.headers.len().checked_sub(last)) else { return };
         self.headers.drain(..surplus);
         let mut kept = Vec::new();
@@ -269,40 +297,67 @@ impl SpilledRuns {
         read_size: usize,
         mut emit: impl FnMut(FrameHeader, &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut readers: Vec<RunReader> = runs.iter().map(|run| RunReader::new(run.clone())).collect();
         let mut heap = BinaryHeap::new();
-        for (at, reader) in readers.iter_mut().enumerate() {
-            heap.extend(reader.read_header(&self.file, read_size)?.map(|header| Reverse((header, at))));
+        for run in runs {
+            let mut reader = Box::new(RunReader::new(run.clone()));
+            heap.extend(reader.advance(&self.file, read_size)?.then_some(Reverse(reader)));
         }
-        while let Some(Reverse((header, at))) = heap.pop() {
-            let reader = &mut readers[at];
-            emit(header, reader.read_bytes(&self.file, header.length as usize, read_size)?)?;
-            heap.extend(reader.read_header(&self.file, read_size)?.map(|header| Reverse((header, at))));
+        while let Some(mut first) = heap.peek_mut() {
+            emit(first.0.header, first.0.body())?;
+            if !first.0.advance(&self.file, read_size)? {
+                PeekMut::pop(first);
+            }
         }
         Ok(())
     }
 }
 
-/// Buffered reader for one run.
+/// Buffered reader for one run. Readers compare by their current frames.
 #[derive(Debug)]
 struct RunReader {
     unread: Range<u64>,
     buffer: Vec<u8>,
     consumed: usize,
+    header: FrameHeader,
 }
+
+impl Ord for RunReader {
+    fn cmp(&self, other: &RunReader) -> Ordering {
+        self.header.key().cmp(&other.header.key()).then_with(|| self.body().cmp(other.body()))
+    }
+}
+
+impl PartialOrd for RunReader {
+    fn partial_cmp(&self, other: &RunReader) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for RunReader {
+    fn eq(&self, other: &RunReader) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for RunReader {}
 
 impl RunReader {
     fn new(run: Range<u64>) -> RunReader {
-        RunReader { unread: run, buffer: Vec::new(), consumed: 0 }
+        RunReader { unread: run, buffer: Vec::new(), consumed: 0, header: FrameHeader::default() }
     }
 
-    /// Reads the next frame header. The caller must then read the body.
-    fn read_header(&mut self, file: &File, read_size: usize) -> io::Result<Option<FrameHeader>> {
-        if self.consumed == self.buffer.len() && self.unread.is_empty() {
-            return Ok(None);
-        }
-        let header = self.read_bytes(file, HEADER_SIZE, read_size)?;
-        Ok(header.first_chunk().map(FrameHeader::read))
+    /// Reads the next frame. Returns `false` at the end of the run.
+    fn advance(&mut self, file: &File, read_size: usize) -> io::Result<bool> {
+        let Some(header) = self.read_bytes(file, HEADER_SIZE, read_size)?.first_chunk() else {
+            return Ok(false);
+        };
+        self.header = FrameHeader::read(header);
+        self.header.length = self.read_bytes(file, self.header.length as usize, read_size)?.len() as u64;
+        Ok(true)
+    }
+
+    fn body(&self) -> &[u8] {
+        &self.buffer[self.consumed - self.header.length as usize..self.consumed]
     }
 
     /// Consumes and returns the next `bytes` bytes.

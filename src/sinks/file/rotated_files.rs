@@ -7,18 +7,19 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, SeekFrom};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use flate2::read::MultiGzDecoder;
-use flate2::write::GzEncoder;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Rotate;
 use super::manifest::{Manifest, hidden_sibling};
 use crate::config::units::Interval;
+use crate::input::block_index::{BLOCK_BYTES, members};
+use crate::lexer::export_line::parse_id;
 use crate::telemetry::failpoint;
 
 /// The bytes at the start of a file's text that identify it. Unlike an inode, they survive compression and a restore.
@@ -362,17 +363,15 @@ pub(super) fn is_older(file: &fs::Metadata, age: Option<Interval>) -> bool {
 }
 
 fn compress(path: &Path, part: &Path, target: &Path) -> io::Result<()> {
-    let mut plain = File::open(path)?;
+    let plain = File::open(path)?;
     let permissions = plain.metadata()?.permissions();
     let compressed = File::options().write(true).create(true).truncate(true).mode(0o600).open(part)?;
     // Copy the original's permissions. This fails on file systems that have none.
     drop(compressed.set_permissions(permissions));
-    let mut encoder = GzEncoder::new(BufWriter::new(compressed), flate2::Compression::default());
-    io::copy(&mut plain, &mut encoder)?;
-    let file = encoder.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?;
+    members::compress(BufReader::new(&plain), BLOCK_BYTES, &compressed)?;
     // `max_age` counts from the last line.
-    drop(file.set_modified(plain.metadata()?.modified()?));
-    file.sync_all()?;
+    drop(compressed.set_modified(plain.metadata()?.modified()?));
+    compressed.sync_all()?;
     failpoint::point("file-before-packed");
     fs::rename(part, target)?;
     failpoint::point("file-packed");
@@ -400,14 +399,6 @@ fn collect_ids(mut lines: impl BufRead, ids: &mut HashSet<u128>) -> io::Result<(
         }
         ids.extend(line.strip_suffix(b"\n").and_then(parse_id));
     }
-}
-
-/// Parses the id at the end of a line: `,"id":"32 digits"}`.
-pub(crate) fn parse_id(line: &[u8]) -> Option<u128> {
-    let head = line.strip_suffix(b"\"}")?;
-    let (head, digits) = head.split_at_checked(head.len().checked_sub(32)?)?;
-    head.strip_suffix(b"\"id\":\"")?;
-    u128::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
 }
 
 /// The offset just after the last complete line.

@@ -9,6 +9,7 @@ use memchr::memmem;
 
 use crate::event::json::{self, JsonType};
 use crate::event::{Cell, ErrorClass, OutputStream, Value, escape};
+use crate::lexer::literals;
 
 use super::js_object;
 use super::observation::{
@@ -137,17 +138,17 @@ pub fn messages(record: &RecordView<'_>, found: &mut Observations<'_>) {
 }
 
 fn contains(text: &[u8]) -> bool {
-    memmem::find(text, MARKER).is_some()
+    literals::find(text, MARKER).is_some()
 }
 
 /// Finds messages in unescaped text, including those with one more level of escaping.
 fn scan(text: &[u8], found: &mut Observations<'_>) {
-    let Some(word) = memmem::find(text, MARKER) else { return };
+    let Some(word) = literals::find(text, MARKER) else { return };
     if is_foreign(&text[..memchr::memchr(b'{', &text[..word]).unwrap_or(word)]) {
         return;
     }
     // A message in JSON may quote others in any notation, before its own `jsonrpc`.
-    if memmem::find(text, b"\"jsonrpc\"").is_some() {
+    if literals::find(text, b"\"jsonrpc\"").is_some() {
         return messages_in(text, found);
     }
     if text[word + MARKER.len()..].starts_with(b"='") && parse_python_repr(text, found) {
@@ -163,7 +164,7 @@ fn scan(text: &[u8], found: &mut Observations<'_>) {
         let from = memchr::memchr(b'{', text).unwrap_or(0);
         let mut plain = text[..from].to_vec();
         escape::unescape_into(&text[from..], &mut plain);
-        if memmem::find(&plain, MARKER).is_some_and(|at| !plain[..at].ends_with(b"\\\"")) {
+        if literals::find(&plain, MARKER).is_some_and(|at| !plain[..at].ends_with(b"\\\"")) {
             return messages_in(&plain, found);
         }
         return;
@@ -178,7 +179,7 @@ fn messages_in(text: &[u8], found: &mut Observations<'_>) {
     let view = stated.map_or_else(|| view_of(head), |(_, direction)| Wording::Message(0, *direction));
     let (mut from, mut attempts, mut count) = (0, 0, 0);
     while let Some(at) = memchr::memchr(b'{', &text[from..]).map(|at| from + at) {
-        let Some(word) = memmem::find(&text[at..], MARKER) else { return };
+        let Some(word) = literals::find(&text[at..], MARKER) else { return };
         attempts += 1;
         if attempts > MAX_ATTEMPTS || count > MAX_MESSAGES {
             return;
@@ -221,7 +222,7 @@ fn view_of(head: &[u8]) -> Wording {
 /// Infers a message's direction from its prefix.
 fn direction(head: &[u8]) -> Direction {
     let head = head[head.len().saturating_sub(60)..].to_ascii_lowercase();
-    let has = |words: &[&str]| words.iter().any(|w| memmem::find(&head, w.as_bytes()).is_some());
+    let has = |words: &[&str]| words.iter().any(|w| literals::find(&head, w.as_bytes()).is_some());
     match (
         has(&["read", "recv", "receiv", "incoming", "stdin", "<-", "<<", "from client"]),
         has(&["write", "wrote", "send", "sent", "outgoing", "stdout", "->", ">>", "to client"]),
@@ -235,7 +236,7 @@ fn direction(head: &[u8]) -> Direction {
 /// Parses the Python `repr` of a message:
 /// `JSONRPCRequest(method='tools/call', params={'name': 'x'}, jsonrpc='2.0', id=4)`.
 fn parse_python_repr(text: &[u8], found: &mut Observations<'_>) -> bool {
-    let has = |word: &str| memmem::find(text, word.as_bytes());
+    let has = |word: &str| literals::find(text, word.as_bytes());
     let id = memmem::find_iter(text, b"id=").find_map(|at| {
         let own = at == 0 || !text[at - 1].is_ascii_alphanumeric() && text[at - 1] != b'_';
         let rest = &text[at + 3..];
@@ -244,7 +245,7 @@ fn parse_python_repr(text: &[u8], found: &mut Observations<'_>) -> bool {
     });
     let Some(id) = id else { return false };
     let mut seen = Observation::new(CallFormat::Rpc, CallPhase::End);
-    let head = &text[..memmem::find(text, b"JSONRPC").unwrap_or(0)];
+    let head = &text[..literals::find(text, b"JSONRPC").unwrap_or(0)];
     (seen.id, seen.wording) = (id, view_of(head));
     if has("JSONRPCRequest(").is_some() {
         if has("method='tools/call'").is_none() {
@@ -391,7 +392,7 @@ impl<'a> RpcMessage<'a> {
         if self.add_truncated(text, view, found) || self.id == 0 || !self.method.is_empty() {
             return;
         }
-        let error = match memmem::find(&text[..text.len().min(100)], br#""result":"#) {
+        let error = match literals::find(&text[..text.len().min(100)], br#""result":"#) {
             Some(_) => memmem::rfind(text, br#""isError":true}"#).map(|_| ErrorClass::Tool),
             None => Some(ErrorClass::Protocol),
         };
@@ -411,8 +412,8 @@ impl<'a> RpcMessage<'a> {
         if !self.is_rpc || self.method != b"tools/call" || self.id == 0 {
             return false;
         }
-        let Some(params) = memmem::find(text, b"\"params\"") else { return false };
-        let Some(at) = memmem::find(&text[params..], b"\"name\"").map(|at| params + at + 6) else {
+        let Some(params) = literals::find(text, b"\"params\"") else { return false };
+        let Some(at) = literals::find(&text[params..], b"\"name\"").map(|at| params + at + 6) else {
             return false;
         };
         let rest = text[at..].trim_ascii_start();

@@ -6,9 +6,10 @@
 
 use std::sync::OnceLock;
 
-use memchr::memmem::{self, Finder};
+use memchr::memmem::Finder;
 
 use crate::event::{ErrorClass, Level};
+use crate::lexer::literals;
 
 use super::duration::{self, DurationUnit};
 use super::observation::{CallFormat, CallPhase, ErrorReporter, Observation, Observations, take_name};
@@ -75,7 +76,7 @@ pub(super) fn after_header<'a>(text: &'a [u8], phrase: &Finder<'_>) -> Option<&'
         _ => header.trim_ascii_end().rsplit(u8::is_ascii_whitespace).next().is_some_and(is_level),
     };
     // `ToolError: Error calling tool 'x'` quotes an error.
-    let quotes = memmem::find(header, b"Error").is_some() || memmem::find(header, b"Exception").is_some();
+    let quotes = literals::find(header, b"Error").is_some() || literals::find(header, b"Exception").is_some();
     (fits && !quotes && header.len() <= 200 && !is_quoted(text, at))
         .then(|| &text[at + phrase.needle().len()..])
 }
@@ -100,7 +101,7 @@ fn quoted(text: &[u8]) -> Option<(&[u8], &[u8])> {
 /// In later lines they must be at the start, because stack traces quote the code that logs them.
 pub fn document(text: &[u8], found: &mut Observations<'_>) {
     let (mut from, mut quoted) = (0, None);
-    while let Some(at) = memmem::find(&text[from..], b"tool_").map(|at| from + at) {
+    while let Some(at) = literals::find(&text[from..], b"tool_").map(|at| from + at) {
         from = at + 5;
         let own_word =
             at == 0 || !(text[at - 1].is_ascii_alphanumeric() || matches!(text[at - 1], b'_' | b'.' | b'-'));
@@ -234,7 +235,7 @@ fn request_timing(rest: &[u8], found: &mut Observations<'_>) {
 /// pydantic's `2 validation errors for call[x]`.
 pub fn name_in_error(text: &[u8]) -> Option<&[u8]> {
     let line = first_line(text);
-    if let Some(at) = memmem::find(line, b" for call[") {
+    if let Some(at) = literals::find(line, b" for call[") {
         let rest = &line[at + 10..];
         return rest.get(..memchr::memchr(b']', rest)?).filter(|name| super::observation::is_name(name));
     }
@@ -245,14 +246,14 @@ pub fn name_in_error(text: &[u8]) -> Option<&[u8]> {
         "Error executing tool ",
         "arguments for tool ",
     ] {
-        if let Some(at) = memmem::find(line, literal.as_bytes())
+        if let Some(at) = literals::find(line, literal.as_bytes())
             && let Some((name, _)) = take_name(&line[at + literal.len()..])
         {
             return Some(name);
         }
     }
     for literal in ["tool '", "tool \"", "Tool '", "Tool \""] {
-        if let Some(at) = memmem::find(line, literal.as_bytes())
+        if let Some(at) = literals::find(line, literal.as_bytes())
             && let Some((name, end)) = take_name(&line[at + 5..])
             && line[at + 5 + end..].starts_with(b" not found")
         {

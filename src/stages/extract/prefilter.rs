@@ -1,8 +1,9 @@
 //! The literal search that selects records for the recognisers.
 
-use aho_corasick::{AhoCorasick, AhoCorasickKind, Input, MatchKind};
+use aho_corasick::{AhoCorasick, Input, MatchKind};
 
 use crate::event::{Batch, Row, Span};
+use crate::lexer::literals::LiteralSet;
 
 use super::record::is_within;
 use super::{program_catalog, relayed};
@@ -157,9 +158,8 @@ pub struct FamilySearch {
     first: AhoCorasick,
     /// Number of leading patterns of `first` that come from rules.
     rule_literals: usize,
-    /// Finds all literals in a record; its patterns are parallel to `families`.
-    classifier: AhoCorasick,
-    families: Vec<FormatFamilies>,
+    /// Finds the families of all literals in a record.
+    classifier: LiteralSet,
     /// Every record is a candidate, because a rule has no required literal.
     all: bool,
 }
@@ -181,15 +181,14 @@ impl FamilySearch {
         let programs = program_catalog::built_in().iter().enumerate().flat_map(|(at, program)| {
             program.literals().map(move |literal| (literal, FormatFamilies::program(at)))
         });
-        let (refined, families): (Vec<&str>, _) = general.chain(programs).unzip();
-        // Beyond a hundred literals, the builder would choose a slower automaton.
-        let classifier = AhoCorasick::builder().kind(Some(AhoCorasickKind::DFA)).build(refined);
+        let classifier = LiteralSet::new(
+            general.chain(programs).map(|(literal, families)| (literal.as_bytes(), families.0)),
+        );
         // Leftmost matching enables the SIMD searcher.
         let first = AhoCorasick::builder().match_kind(MatchKind::LeftmostFirst).build(&literals);
         FamilySearch {
             first: first.expect("a few short literals make an automaton"),
-            classifier: classifier.expect("a few short literals make an automaton"),
-            families,
+            classifier,
             rule_literals: rules.len(),
             all,
         }
@@ -230,10 +229,7 @@ impl FamilySearch {
 
     /// Returns the families whose literals occur in a text.
     pub fn families_in(&self, text: &[u8]) -> FormatFamilies {
-        let found = self.classifier.find_overlapping_iter(text);
-        found
-            .map(|found| self.families[found.pattern().as_usize()])
-            .fold(FormatFamilies(0), FormatFamilies::union)
+        FormatFamilies(self.classifier.bits_in(text))
     }
 }
 

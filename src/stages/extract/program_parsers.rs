@@ -4,10 +4,10 @@
 //!   program but yields nothing, so that no general rule counts it.
 //! * An end has an outcome only if the program inspects the tool's result.
 
-use memchr::memmem;
 use serde::Deserialize;
 
 use crate::event::{ErrorClass, Value};
+use crate::lexer::literals;
 
 use super::duration::{self, DurationUnit};
 use super::observation::{
@@ -51,7 +51,7 @@ fn failure(reason: &[u8]) -> Observation {
 
 /// Returns the text after the first occurrence of a literal.
 fn after<'a>(text: &'a [u8], literal: &str) -> Option<&'a [u8]> {
-    memmem::find(text, literal.as_bytes()).map(|at| &text[at + literal.len()..])
+    literals::find(text, literal.as_bytes()).map(|at| &text[at + literal.len()..])
 }
 
 /// The C# SDK logs a tool's result or exception, and then the duration of the request without the tool's name.
@@ -84,7 +84,7 @@ fn csharp_sdk(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
 /// LibreChat logs failures as `[MCP][User: ID][SERVER][TOOL] Tool call failed`. `parse` may have read the brackets.
 fn librechat(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let Some(rest) = after(first_line(record.raw()), "[MCP][") else { return false };
-    let Some(end) = memmem::find(rest, b"] Tool call failed") else { return false };
+    let Some(end) = literals::find(rest, b"] Tool call failed") else { return false };
     let mut groups = rest[..end].rsplit(|b| *b == b'[').filter(|group| !group.starts_with(b"User: "));
     let (Some(name), Some(_server)) = (groups.next(), groups.next()) else { return false };
     found.add(failure(&rest[end..]), name);

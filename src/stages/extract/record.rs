@@ -3,6 +3,7 @@
 use crate::event::json::{self, JsonType};
 use crate::event::{Batch, Cell, Row, RowFlags, Span, Value, escape};
 use crate::lexer::key_value::{FieldValue, closing_quote, key_start, unquoted_value};
+use crate::lexer::literals;
 
 use super::js_object;
 use super::nested_fields::{is_bundle, may_describe_call};
@@ -150,7 +151,7 @@ pub fn first_line(text: &[u8]) -> &[u8] {
 /// Whether the start of a message speaks of a tool or a call.
 pub fn mentions_tool(text: &[u8]) -> bool {
     let head = text[..text.len().min(80)].to_ascii_lowercase();
-    [b"tool", b"call"].iter().any(|word| memchr::memmem::find(&head, *word).is_some())
+    [b"tool", b"call"].iter().any(|word| literals::find(&head, *word).is_some())
 }
 
 /// Returns the range of a JSON object that ends the message.
@@ -213,7 +214,7 @@ fn object<'a>(prefix: &[u8], text: &'a [u8], depth: usize, f: &mut dyn FnMut(&[u
 /// Returns the start of a Python dict that ends the first line: `{'tool': 'read_file', 'n': 3}`.
 fn python_dict(text: &[u8]) -> Option<usize> {
     let line = &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())];
-    let at = memchr::memmem::find(line, b"{'")?;
+    let at = literals::find(line, b"{'")?;
     line.trim_ascii_end().ends_with(b"}").then_some(at)
 }
 

@@ -3,10 +3,9 @@
 //! rmcp identifies requests and responses by id, like JSON-RPC. A span is a call if its fields name a tool, or if it is
 //! a handler's span directly under rmcp's `serve_inner`. Spans nested in it belong to the same call.
 
-use memchr::memmem;
-
 use crate::event::{ErrorClass, Level, RowFlags, Value};
 use crate::lexer::ansi;
+use crate::lexer::literals;
 
 use super::duration;
 use super::observation::{CallFormat, CallPhase, Observation, Observations, hash};
@@ -49,11 +48,11 @@ pub fn rmcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     ]) {
         _ if pretty_id.is_some() => text,
         // The value was cut at its first space; the message has all of it.
-        Value::Text(part) if memmem::find(text, part).is_some() => text,
+        Value::Text(part) if literals::find(text, part).is_some() => text,
         Value::Missing | Value::Json(_) => text,
         value => plain(value, &mut whole),
     };
-    let debug = |word: &str| memmem::find(body, word.as_bytes());
+    let debug = |word: &str| literals::find(body, word.as_bytes());
     if phase == CallPhase::Start {
         let Some(at) = debug("CallToolRequest(") else {
             let method = plain(record.field(&[b"method", b"fields.method"]), &mut scratch);
@@ -62,7 +61,7 @@ pub fn rmcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
             }
             return true;
         };
-        let name = memmem::find(&body[at..], b"name: \"").map(|n| &body[at + n + 7..]);
+        let name = literals::find(&body[at..], b"name: \"").map(|n| &body[at + n + 7..]);
         let name = name.and_then(|rest| rest.get(..memchr::memchr(b'"', rest)?)).unwrap_or_default();
         found.add(seen, name);
     } else if text.starts_with(b"response error") {
@@ -200,7 +199,7 @@ pub fn spans(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let json = record.row.flags.has(RowFlags::JSON);
     let bare = record.text.is_empty()
         || record.text.starts_with(b"error=")
-        || json && memmem::find(record.raw(), b"message").is_none();
+        || json && literals::find(record.raw(), b"message").is_none();
     if bare
         && record.field(&[b"error", b"fields.error"]) != Value::Missing
         && let Some(tool) = span.tool()
@@ -247,7 +246,7 @@ fn target(record: &RecordView<'_>) -> Vec<u8> {
     // `parse` may have moved it to the logger field.
     let raw = record.raw();
     for key in [&b"\"target\":\""[..], b"\\\"target\\\":\\\""] {
-        if let Some(at) = memmem::find(raw, key) {
+        if let Some(at) = literals::find(raw, key) {
             let rest = &raw[at + key.len()..];
             let end = rest.iter().position(|b| matches!(b, b'"' | b'\\')).unwrap_or(rest.len());
             return rest[..end].to_vec();
@@ -272,7 +271,7 @@ fn parse_span_path(line: &[u8], span: &mut TracingSpan) -> bool {
     const LEVELS: [&[u8]; 5] = [b"TRACE ", b"DEBUG ", b"INFO ", b"WARN ", b"ERROR "];
     let Some(mut at) = LEVELS
         .iter()
-        .filter_map(|l| memmem::find(&line[..line.len().min(80)], l).map(|at| at + l.len()))
+        .filter_map(|l| literals::find(&line[..line.len().min(80)], l).map(|at| at + l.len()))
         .min()
     else {
         return false;
@@ -311,7 +310,7 @@ fn parse_span_path(line: &[u8], span: &mut TracingSpan) -> bool {
         return false;
     }
     let rest = &line[at..];
-    span.target = rest[..memmem::find(rest, b": ").unwrap_or(0)].to_vec();
+    span.target = rest[..literals::find(rest, b": ").unwrap_or(0)].to_vec();
     let mut scratch = Vec::new();
     pairs(fields, &mut |key, value| span.add_field(key, value, &mut scratch));
     if fields.is_empty() {

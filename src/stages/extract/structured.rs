@@ -1,10 +1,13 @@
 //! Recognises structured records: FastMCP's logging middleware, mcp-go, and any record that names a tool in a field.
 
+use std::sync::LazyLock;
+
 use memchr::memmem;
 
 use crate::event::json::{self, JsonType};
 use crate::event::{ErrorClass, Level, RowFlags, Value};
 use crate::lexer::ansi;
+use crate::lexer::literals::{self, LiteralSet};
 
 use super::duration::{self, DurationUnit};
 use super::nested_fields::NestedField;
@@ -122,7 +125,7 @@ fn has_other_subject(prose: &[u8]) -> bool {
     let head = prose[..prose.len().min(80)].trim_ascii().to_ascii_lowercase();
     head.contains(&b' ')
         && !mentions_tool(&head)
-        && !["mcp", "request"].iter().any(|word| memmem::find(&head, word.as_bytes()).is_some())
+        && !["mcp", "request"].iter().any(|word| literals::find(&head, word.as_bytes()).is_some())
 }
 
 impl<'a> RecordFacts<'a> {
@@ -181,7 +184,7 @@ impl<'a> RecordFacts<'a> {
             || [&b"type"[..], b"event_type", b"eventType"].into_iter().any(is_call_kind);
         // A dotted key is a logger's attribute, whereas a nested object may be any data.
         let is_attribute = |field: &NestedField<'a>| {
-            !has_other_subject(prose) && memmem::find(record.raw(), field.path()).is_some()
+            !has_other_subject(prose) && literals::find(record.raw(), field.path()).is_some()
         };
         let is_method = |field: &&NestedField<'a>| {
             self.method && matches!(field.value, Value::Text(b"tools/call") | Value::Escaped(b"tools/call"))
@@ -388,37 +391,51 @@ impl SentenceFields {
     }
 }
 
+/// The words for each phase. An earlier phase here outranks a later one.
+const PHASE_WORDS: [(CallPhase, &[&str]); 3] = [
+    (CallPhase::Error, &["fail", "error", "exception", "timed out", "timeout", "rejected", "denied"]),
+    (
+        CallPhase::End,
+        &[
+            "finish", "complet", "succe", "done", "ended", "call end", "return", "result", "respon",
+            "executed",
+        ],
+    ),
+    (
+        CallPhase::Start,
+        &[
+            "start",
+            "begin",
+            "calling",
+            "called",
+            "tool call",
+            "call_tool",
+            "tool_call",
+            "invok",
+            "execut",
+            "request",
+            "receiv",
+            "running tool",
+            "from client",
+        ],
+    ),
+];
+
+/// Has a bit for each entry of [`PHASE_WORDS`].
+static PHASE_SEARCH: LazyLock<LiteralSet> = LazyLock::new(|| {
+    let phases = PHASE_WORDS.iter().enumerate();
+    LiteralSet::new(
+        phases.flat_map(|(at, (_, words))| words.iter().map(move |word| (word.as_bytes(), 1 << at))),
+    )
+});
+
 /// Infers the call phase from a message's words, ignoring a trailing JSON document.
 fn phase_from_message(text: &[u8]) -> Option<CallPhase> {
     let head = own_words(text, 80);
     // If the message is itself a document, search the document.
     let end = head.iter().skip(1).position(|b| *b == b'{').filter(|_| head[0] != b'{');
     let head = &head[..end.map_or(head.len(), |end| end + 1)];
-    let has = |words: &[&str]| words.iter().any(|w| memmem::find(head, w.as_bytes()).is_some());
-    if has(&["fail", "error", "exception", "timed out", "timeout", "rejected", "denied"]) {
-        return Some(CallPhase::Error);
-    }
-    if has(&[
-        "finish", "complet", "succe", "done", "ended", "call end", "return", "result", "respon", "executed",
-    ]) {
-        return Some(CallPhase::End);
-    }
-    let start = [
-        "start",
-        "begin",
-        "calling",
-        "called",
-        "tool call",
-        "call_tool",
-        "tool_call",
-        "invok",
-        "execut",
-        "request",
-        "receiv",
-        "running tool",
-        "from client",
-    ];
-    has(&start).then_some(CallPhase::Start)
+    PHASE_WORDS.get(PHASE_SEARCH.bits_in(head).trailing_zeros() as usize).map(|(phase, _)| *phase)
 }
 
 /// Recognises FastMCP's logging middleware, as JSON or `key=value`: `request_start`, `request_success` and
@@ -443,7 +460,7 @@ pub fn middleware(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool
         return true;
     }
     seen.duration = facts.duration.and_then(|(unit, value)| duration::from_value(value, unit));
-    if !json && let Some(at) = memmem::find(record.text, b" error=") {
+    if !json && let Some(at) = literals::find(record.text, b" error=") {
         // The error is unquoted and last, so it extends to the end of the message.
         let text = &record.text[at + 7..];
         facts.error = Some(ErrorClass::from_text(text));
@@ -494,8 +511,8 @@ pub fn mcp_go(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
         );
     } else if facts.method {
         // No handler runs for a refused call.
-        let took =
-            took.filter(|_| failed.is_none() || memmem::find(record.raw(), b"rate limit exceeded").is_none());
+        let took = took
+            .filter(|_| failed.is_none() || literals::find(record.raw(), b"rate limit exceeded").is_none());
         found.add(
             Observation::new(CallFormat::Request, CallPhase::End).with_outcome(failed).with_duration(took),
             &facts.error_name,
@@ -523,7 +540,7 @@ pub(super) const NON_CALL_WORDS: [&str; 12] = [
 /// Whether the message text reports a failure, regardless of its level.
 fn mentions_failure(text: &[u8]) -> bool {
     let head = own_words(text, 80);
-    let has = |word: &str| memmem::find(&head, word.as_bytes()).is_some();
+    let has = |word: &str| literals::find(&head, word.as_bytes()).is_some();
     ["failed", "timed out", "timeout"].iter().any(|word| has(word)) && !has("not failed") && !has(" 0 ")
 }
 
@@ -580,7 +597,7 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
     let is_vague = phase.is_none() && facts.outcome.is_none() && !level_failed;
     if is_vague {
         let lower = record.text[..record.text.len().min(80)].to_ascii_lowercase();
-        if NON_CALL_WORDS.iter().any(|word| memmem::find(&lower, word.as_bytes()).is_some()) {
+        if NON_CALL_WORDS.iter().any(|word| literals::find(&lower, word.as_bytes()).is_some()) {
             return;
         }
     }
@@ -629,7 +646,7 @@ fn is_object_of_prose(text: &[u8], tool: &[u8]) -> bool {
     let is_subject =
         |word: &&[u8]| mentions_tool(word) || word.starts_with(b"mcp") || word.eq_ignore_ascii_case(tool);
     words.len() > 1
-        && memmem::find(&text[at..], tool).is_some()
+        && literals::find(&text[at..], tool).is_some()
         && !words.iter().any(is_subject)
         && words.last().is_some_and(|word| phase_from_message(word).is_none())
 }
@@ -693,7 +710,7 @@ fn family_unit(record: &RecordView<'_>, value: Value<'_>) -> Option<DurationUnit
 /// pino and the Go loggers all write `level`, `time` and `msg`. pino has numeric levels, or puts the level first and
 /// the message last; logrus sorts its keys; slog has upper-case levels. For others the unit is unknown.
 fn unit_by_order(raw: &[u8], value: Value<'_>) -> Option<DurationUnit> {
-    let at = |key: &[u8]| memmem::find(raw, key).unwrap_or(usize::MAX);
+    let at = |key: &[u8]| literals::find(raw, key).unwrap_or(usize::MAX);
     let (level, time, message) = (at(b"level"), at(b"time"), at(b"\"msg"));
     let level_start = raw[level + 5..].iter().find(|b| b.is_ascii_alphanumeric());
     if level_start.is_some_and(u8::is_ascii_digit) || level < time && time < message {
@@ -707,8 +724,8 @@ fn unit_by_order(raw: &[u8], value: Value<'_>) -> Option<DurationUnit> {
 fn console_unit(raw: &[u8]) -> Option<DurationUnit> {
     let mut plain = Vec::new();
     ansi::strip_into(&raw[..raw.len().min(300)], &mut plain);
-    let has = |word: &str| memmem::find(&plain, word.as_bytes()).is_some();
-    if let Some(at) = memmem::find(&plain, b" (")
+    let has = |word: &str| literals::find(&plain, word.as_bytes()).is_some();
+    if let Some(at) = literals::find(&plain, b" (")
         && plain[at + 2..].iter().find(|b| !b.is_ascii_digit()) == Some(&b')')
         && plain.starts_with(b"[")
     {
@@ -737,7 +754,7 @@ fn has_key(raw: &[u8], key: &str) -> bool {
 
 /// Whether the level is written in lower case.
 fn lower_level(raw: &[u8]) -> bool {
-    memmem::find(raw, b"level").is_some_and(|at| {
+    literals::find(raw, b"level").is_some_and(|at| {
         raw[at + 5..].iter().find(|b| b.is_ascii_alphanumeric()).is_some_and(u8::is_ascii_lowercase)
     })
 }

@@ -39,6 +39,7 @@ use super::line_shape::{
 };
 use super::python_rich;
 use crate::event::Level;
+use crate::lexer::literals;
 
 /// Maximum number of weak continuation lines.
 const MAX_WEAK_LINES: u16 = 200;
@@ -232,7 +233,7 @@ impl ContinuationState {
             _ => self.joins_unindented(line, first, immediate, &mut first_line),
         };
         if joins {
-            let rest = line.trim_ascii_start();
+            let rest = line[indent(line)..].trim_ascii_start();
             self.trace_ended = match first {
                 b' ' | b'\t' | b'}' | b')' | b']' => {
                     self.trace_ended
@@ -547,6 +548,10 @@ impl ContinuationState {
         if is_tool_line(line) {
             return false;
         }
+        // The most common headers of uvicorn and of Go spare a second parse of the first line.
+        if line.starts_with(b"INFO:     ") || line.starts_with(b"time=2") {
+            return false;
+        }
         if is_strong_continuation(line) {
             if starts_traceback(line) {
                 if !self.frames && self.weak == 0 && !self.about(read_first_line).may_have_trace() {
@@ -761,18 +766,14 @@ impl ContinuationState {
             }
             b'p' if line.starts_with(b"panic: ") => return RecordClass::GoPanic,
             b'f' if line.starts_with(b"fatal error: ") => return RecordClass::GoPanic,
-            b'S' if line.starts_with(b"SIG")
-                && memchr::memmem::find(line, b": ").is_some_and(|at| at < 12) =>
-            {
+            b'S' if line.starts_with(b"SIG") && literals::find(line, b": ").is_some_and(|at| at < 12) => {
                 return RecordClass::GoPanic;
             }
             b'g' if is_goroutine(line) => {
                 self.frames = true;
                 return RecordClass::GoPanic;
             }
-            b't' if line.starts_with(b"thread '")
-                && memchr::memmem::find(line, b" panicked at ").is_some() =>
-            {
+            b't' if line.starts_with(b"thread '") && literals::find(line, b" panicked at ").is_some() => {
                 return RecordClass::RustPanic;
             }
             b'/' | b'<' | b'n' | b'e' | b'A'..=b'Z' if is_script_line(trim_end(line)) => {
@@ -836,5 +837,5 @@ fn is_crash_line(line: &[u8]) -> bool {
     line.len() > 1
         && PREFIXES.iter().any(|start| start[..2] == line[..2] && line.starts_with(start))
         // PHP prints a stack trace only for uncaught exceptions.
-        && (!line.starts_with(b"PHP Fatal error: ") || memchr::memmem::find(line, b"Uncaught ").is_some())
+        && (!line.starts_with(b"PHP Fatal error: ") || literals::find(line, b"Uncaught ").is_some())
 }

@@ -53,6 +53,7 @@ pub fn may_have_prefix(line: &[u8]) -> bool {
 
 /// Returns the record that follows a progress bar, which redraws itself with `\r` and never ends its line.
 pub fn after_progress_bar(line: &[u8]) -> Option<&[u8]> {
+    memchr::memchr(b'\r', line)?;
     let (bar, last) = line.split_at(memrchr(b'\r', line.trim_ascii_end())? + 1);
     // A carriage return inside a record must not replace its level or hide its message.
     if bar.split(|b| *b == b'\r').any(is_report) {

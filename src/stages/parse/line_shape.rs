@@ -2,22 +2,28 @@
 //!
 //! They run for every line, so each examines only a few bytes.
 
-use memchr::memmem;
+use std::sync::LazyLock;
 
+use crate::lexer::literals::{self, LiteralSet};
+use crate::lexer::short_text::find_outside;
 use crate::stages::extract::phrases::begins_with_phrase;
 
 /// Counts leading spaces and tabs.
 pub fn indent(line: &[u8]) -> usize {
-    line.iter().take_while(|b| matches!(b, b' ' | b'\t')).count()
+    find_outside(line, b' ', b' ', b'\t').unwrap_or(line.len())
 }
 
 /// Whether a line contains only whitespace.
 pub fn is_blank(line: &[u8]) -> bool {
-    line.iter().all(u8::is_ascii_whitespace)
+    line[indent(line)..].iter().all(u8::is_ascii_whitespace)
 }
 
 /// Removes trailing whitespace.
-pub fn trim_end(line: &[u8]) -> &[u8] {
+pub fn trim_end(mut line: &[u8]) -> &[u8] {
+    // Rich pads each line to the width of its console.
+    while let Some(rest) = line.strip_suffix(b"        ") {
+        line = rest;
+    }
     line.trim_ascii_end()
 }
 
@@ -70,7 +76,7 @@ pub fn is_go_function(line: &[u8]) -> bool {
 /// `goroutine 7 [running]:`
 pub fn is_goroutine(line: &[u8]) -> bool {
     line.strip_prefix(b"goroutine ").is_some_and(|rest| {
-        rest.first().is_some_and(u8::is_ascii_digit) && memmem::find(rest, b" [").is_some()
+        rest.first().is_some_and(u8::is_ascii_digit) && literals::find(rest, b" [").is_some()
     })
 }
 
@@ -135,7 +141,7 @@ pub fn mentions_failure(text: &[u8]) -> bool {
             return true;
         }
     }
-    memmem::find(text, b"ERROR").is_some() || memmem::find(text, b"FAILED").is_some()
+    literals::find(text, b"ERROR").is_some() || literals::find(text, b"FAILED").is_some()
 }
 
 /// Whether the text mentions a typical error cause, such as "not found".
@@ -154,14 +160,14 @@ pub fn mentions_error_cause(text: &[u8]) -> bool {
         b"imeout",
         b"nknown",
     ];
-    let text = &text[..text.len().min(400)];
-    WORDS.iter().any(|word| memmem::find(text, word).is_some())
+    static CAUSES: LazyLock<LiteralSet> = LazyLock::new(|| LiteralSet::new(WORDS.map(|word| (word, 1))));
+    CAUSES.bits_in(&text[..text.len().min(400)]) != 0
 }
 
 /// Whether a headerless line reports an error: `Error: no such key`, `tool_error: x`.
 pub fn names_error(text: &[u8]) -> bool {
     let text = &text[..text.len().min(400)];
-    memmem::find(text, b"rror: ").is_some() || memmem::find(text, b"xception: ").is_some()
+    literals::find(text, b"rror: ").is_some() || literals::find(text, b"xception: ").is_some()
 }
 
 /// Whether a line begins with one word and a colon: `tool_error: x`, `onError: ping`.
@@ -173,7 +179,7 @@ pub fn is_labelled(line: &[u8]) -> bool {
 /// Whether `mcpp wrap` or `mcpp proxy` wrote the line, which may still be escaped.
 #[inline]
 pub fn is_call_line(line: &[u8]) -> bool {
-    let has_logger = |member: &[u8]| memchr::memmem::find(&line[..line.len().min(100)], member).is_some();
+    let has_logger = |member: &[u8]| literals::find(&line[..line.len().min(100)], member).is_some();
     line.starts_with(br#"{"time":"#) && has_logger(br#","logger":"mcpp."#)
         || line.starts_with(br#"{\"time\":"#) && has_logger(br#",\"logger\":\"mcpp."#)
 }

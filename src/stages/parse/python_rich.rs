@@ -141,6 +141,16 @@ pub fn cells(text: &[u8]) -> usize {
     if text.is_ascii() {
         return text.len();
     }
+
+    // The lines of a box have three bytes and one cell each.
+    let triples = text.iter().zip(&text[1..]).zip(text.get(2..).unwrap_or_default());
+    let drawn: u32 =
+        triples.map(|((a, b), c)| u32::from((*a == 0xe2) & (b & 0xfe == 0x94) & (c & 0xc0 == 0x80))).sum();
+    let unusual: u32 = text.iter().map(|byte| u32::from(!matches!(byte, b' '..=b'~'))).sum();
+    if unusual == 3 * drawn {
+        return text.len() - 2 * drawn as usize;
+    }
+
     match std::str::from_utf8(text) {
         Ok(text) => text.width(),
         Err(_) => String::from_utf8_lossy(text).width(),

@@ -25,6 +25,7 @@ use crate::event::time_resolution::{self, DefaultZone, ZoneState, set_time};
 use crate::event::{
     Batch, Cell, Levels, Origin, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Span, Text,
 };
+use crate::lexer::short_text::split_lines;
 
 mod disconnect;
 mod klog_values;
@@ -538,7 +539,7 @@ impl RecordParser {
     ) -> Option<ExtraFields> {
         let text = batch.text.stored(whole);
         let header = {
-            let lines: Vec<&[u8]> = text.split(|b| *b == b'\n').collect();
+            let lines: Vec<&[u8]> = split_lines(text).collect();
             let header = python_rich::parse_header(lines.first()?)
                 .or_else(|| python_rich::bare_header(lines.first()?))?;
             self.text.clear();

@@ -1,8 +1,7 @@
 //! Finds the one line of a record that explains why a tool call, or anything else, failed.
 
-use memchr::memmem;
-
 use crate::event::{Event, Field, Level, Value};
+use crate::lexer::literals;
 use crate::lexer::traceback;
 use crate::text::template::write_value;
 
@@ -91,7 +90,7 @@ fn shorten<'t>(text: &'t str, tool: &ToolSummary<'_>) -> &'t str {
 
 /// The text after the first `marker`. In a long text, this is several times faster than `split_once`.
 fn after<'t>(text: &'t str, marker: &str) -> Option<&'t str> {
-    Some(&text[memmem::find(text.as_bytes(), marker.as_bytes())? + marker.len()..])
+    Some(&text[literals::find(text.as_bytes(), marker.as_bytes())? + marker.len()..])
 }
 
 /// The first line of the error's text in a printed response: JSON, or Rust's debug format.

@@ -14,11 +14,13 @@ use crate::cli::inputs::InputFlags;
 use crate::config::{Diags, Settings};
 use crate::event::time::to_rfc3339;
 use crate::event::{BoxFuture, Event, EventKey, SECOND, Schema, unix_now};
+use crate::input::block_index::IndexCache;
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink};
 use crate::reading::ReadOptions;
-use crate::reading::inputs::{Input, Inputs};
 use crate::stages::extract::correlation::responses::MAX_RESPONSES;
 use crate::text::ndjson;
+
+mod search;
 
 const WINDOW: u64 = 2048;
 
@@ -56,21 +58,25 @@ struct Recording {
 
 /// Reads the files in `dir`: in full, or with a first window.
 fn read(dir: &Path, args: &LogsArgs, window: Option<u64>) -> Recording {
+    read_with_cache(dir, args, window, None)
+}
+
+fn read_with_cache(dir: &Path, args: &LogsArgs, window: Option<u64>, cache: Option<&Path>) -> Recording {
+    let args =
+        &LogsArgs { input: InputFlags { no_seek: window.is_none(), ..args.input.clone() }, ..args.clone() };
     let env = LogsEnvironment { now: unix_now(), terminal: false };
     let period = args.period(env).unwrap();
     let inputs =
         Inputs { list: vec![Input::Files(format!("{}/*", dir.display()))], lines: args.input.line_options() };
     let request = args.to_request(inputs, period, env).unwrap();
-    let (stop, shutdown) = tokio::sync::watch::channel(false);
-    let backlog_limit = window.map(|first_window| BacklogLimit {
-        first_window,
-        ..backlog_limit(args, env, &request, period, &Arc::default(), shutdown).unwrap()
-    });
+    let stop = tokio::sync::watch::Sender::new(false);
 
     let recorder = Recorder::default();
-    let mut read = request.check().unwrap();
+    let mut read = declare_needs(args, env, request).check().unwrap();
+    read.seek_mut().first_window = window.unwrap_or(WINDOW);
+    read.seek_mut().cache = IndexCache::at(cache.map(Path::to_owned));
     read.plan.branches[0].sink = AnySink::Sink(Box::new(recorder.clone()));
-    let outcome = read.run(ReadOptions { backlog_limit, ..ReadOptions::default() }, &stop).unwrap();
+    let outcome = read.run(ReadOptions::default(), &stop).unwrap();
     assert_eq!(outcome.run.failed, [""; 0]);
 
     let mut events = BTreeMap::<_, Vec<_>>::new();
@@ -195,7 +201,7 @@ fn tail_reaches_back_for_long_records_and_rare_matches() {
     for end in [trace, "x".repeat(20_000)] {
         let dir = dir_with(lines(0..8000) + &end);
         assert!(compare_tails(dir.path(), &LogsArgs::default(), WINDOW)[0] > 0);
-        let rare = LogsArgs { grep: Some("request (7|7999) ".into()), ..LogsArgs::default() };
+        let rare = LogsArgs { grep: Some(r"\s(7|7999)\s".into()), ..LogsArgs::default() };
         assert_eq!(compare_tails(dir.path(), &rare, WINDOW), [0; 3]);
     }
 }

@@ -54,6 +54,7 @@ impl Tail {
         let is_splittable = !cx.sender.part_lanes().is_empty()
             && !cx.options.verbatim
             && self.files.is_empty()
+            && self.needed.is_none()
             && self.format == Some(Framing::Lines(Default::default()));
         let open = self.state.open_mut().filter(|open| is_splittable && open.file.is_plain())?;
         let size = open.position.size;

@@ -1,12 +1,19 @@
-//! Moves a new tail past the part of its backlog that the run does not need.
+//! Moves a new tail past the parts of its backlog that the run does not need.
 
 use super::super::file_position::{FINGERPRINT_LEN, Fingerprint};
 use super::super::joined_log::JoinedLog;
+use super::super::read_plan::{FilePlan, LogFile, ReadPlanner, is_export};
 use super::super::resume::{PendingFile, StartAt};
-use super::super::start_search::StartSearch;
+use super::super::rotated_files::is_compressed;
+use super::super::start_search::{LogFormat, StartSearch};
 use super::super::unwritten_zeros;
 use super::{PartitionState, Tail, TailContext};
+use crate::event::Identity;
 use crate::input::backlog_limit::SKIPPED_RECORDS;
+use crate::input::decode::{Framing, PrefixLayout, PrefixNaming};
+
+/// Trials over this fraction of a log cost about as much as a search of all of it.
+const SEARCH_SPEEDUP: u64 = 64;
 
 impl Tail {
     /// Applies the run's backlog limit before the first file is opened. Returns `None` if nothing is skipped.
@@ -16,9 +23,73 @@ impl Tail {
             cx.sender.backlog_limit().filter(|_| self.position.is_none() && self.state.open().is_none())?;
         let listed = self.files.iter().map(|file| (file.path.clone(), file.id.filter(|_| is_unread(file))));
         let log = JoinedLog::new(listed, cx.max_len, limit.shutdown.clone())?;
-        let search = StartSearch::new(&log, &limit, cx.max_len)?;
-        let start = search.find(self.target.container.is_some())?;
-        let (mut file, index, offset) = log.open_at(start)?;
+        if log.size() < limit.first_window && !self.files.iter().any(|file| is_compressed(&file.path)) {
+            return None;
+        }
+
+        let (mut first, ..) = log.open_at(0)?;
+        let format = LogFormat::detect(&mut first, cx.max_len)?;
+        let is_container = self.target.container.is_some() && format.framing.has_engine_time();
+        let identity = if is_container { Identity::Container } else { Identity::File };
+        let search =
+            StartSearch { log: &log, limit: &limit, format, identity, progress: cx.sender.progress() };
+        // An archive is not in time order, so its index decides.
+        let (start, end) = if cx.once && is_export(&mut first) { (None, None) } else { search.by_time() };
+
+        // Beyond half of the text, a single read of everything is cheaper than trials.
+        let rest = log.size() - start.unwrap_or(0);
+        let by_count =
+            |fraction| search.by_count(limit.tail.as_ref().filter(|_| end.is_none())?, rest / fraction);
+        // A client's log names a server once for many lines.
+        let is_of_client =
+            matches!(format.framing, Framing::Lines(PrefixLayout { naming: PrefixNaming::Client(_), .. }));
+        if !cx.once || is_of_client || !limit.need.has_period() && limit.need.terms.is_empty() {
+            return self.start_at(by_count(2).or(start)?, &search, cx);
+        }
+        if let Some(start) = by_count(SEARCH_SPEEDUP) {
+            return self.start_at(start, &search, cx);
+        }
+
+        let files = self.files_within(&log, start, end)?;
+        let is_temporary = self.target.container.is_none() && self.target.name != self.target.key
+            || limit.temporary.iter().any(|dir| self.target.path.starts_with(dir));
+        let plans =
+            ReadPlanner { files: &files, format, limit: &limit, is_temporary, progress: search.progress }
+                .plan();
+        if let Some(start) = (needed_bytes(&files, &plans) > rest / 4).then(|| by_count(2)).flatten() {
+            return self.start_at(start, &search, cx);
+        }
+
+        if let Some(start) = start {
+            self.start_at(start, &search, cx)?;
+        }
+        self.follow_plans(plans);
+        Some(())
+    }
+
+    /// The pending files between two offsets of their log.
+    fn files_within(&self, log: &JoinedLog, start: Option<u64>, end: Option<u64>) -> Option<Vec<LogFile>> {
+        let to_file = |(file, size): (&PendingFile, u64)| LogFile {
+            path: file.path.clone(),
+            bounds: 0..u64::MAX,
+            size,
+        };
+        let mut files = Vec::from_iter(self.files.iter().zip(log.sizes()).map(to_file));
+        if let Some((file, index, offset)) = end.and_then(|end| log.open_at(end)) {
+            files.truncate(index + 1);
+            files[index].bounds.end = if file.is_plain() { offset } else { u64::MAX };
+        }
+        if let Some(start) = start {
+            let (_, index, offset) = log.open_at(start)?;
+            files.get_mut(index)?.bounds.start = offset;
+            files.drain(..index);
+        }
+        Some(files)
+    }
+
+    /// Leaves out the text before an offset of the log.
+    fn start_at(&mut self, start: u64, search: &StartSearch<'_>, cx: &TailContext<'_>) -> Option<()> {
+        let (mut file, index, offset) = search.log.open_at(start)?;
         let head = unwritten_zeros::head(&mut file, FINGERPRINT_LEN).ok()?;
 
         let PendingFile { path, id, .. } = &self.files[index];
@@ -26,11 +97,19 @@ impl Tail {
         let mut position = self.open_file(&first, cx).ok()?.position;
         (position.offset, position.at) = (offset, cx.clock.unix_now());
         position.fingerprint = Fingerprint::from_head(&head);
-        self.start_within(&mut position, search.format, &head, cx);
+        self.start_within(&mut position, search.format.framing, &head, cx);
         self.partition = PartitionState::resuming(None, SKIPPED_RECORDS, false);
         self.files[index].start = StartAt::Position(Box::new(position));
         self.files.drain(..index);
         tracing::debug!(partition = %self.target.name, size = start, "skipping the start of the log");
         Some(())
     }
+}
+
+/// Estimates the bytes on disk that plans need.
+fn needed_bytes(files: &[LogFile], plans: &[FilePlan]) -> u64 {
+    let of_file = |(file, plan): (&LogFile, &FilePlan)| {
+        plan.parts.iter().map(|part| part.end - part.start).sum::<u64>().min(file.size)
+    };
+    files.iter().zip(plans).map(of_file).sum()
 }

@@ -1,6 +1,7 @@
 //! Incremental decoding of an encoded file (compressed, UTF-16 or JSON array) that may still grow.
 //!
-//! * The file is decoded once, sequentially. Decoding resumes when it grows.
+//! * The file is decoded once, sequentially. Decoding resumes when it grows. Gzip members that have an index can be
+//!   skipped.
 //! * If the file ends inside compressed data, only complete lines are returned.
 //! * Before resuming, the last bytes read are compared with the file. A mismatch means that it was rewritten, but
 //!   counts only after [`GRACE`], because copying the same content over it causes a brief mismatch.
@@ -17,6 +18,7 @@ use memchr::memrchr;
 
 use super::super::json_array::ArrayReader;
 use super::compression::{Decompressor, TextEncoding};
+use crate::input::block_index::members;
 use crate::input::decode::reserve;
 use crate::telemetry::Progress;
 
@@ -130,13 +132,15 @@ pub(super) struct GrowingFile {
     is_read: bool,
     /// The incomplete-file warning was logged.
     reported: bool,
+    /// The offsets on disk and in the text of the gzip members that have an index, once text was skipped.
+    members: Option<Vec<(u64, u64)>>,
     progress: Option<Arc<Progress>>,
 }
 
 impl GrowingFile {
     pub(super) fn new(file: Arc<File>, path: PathBuf, encoding: TextEncoding) -> GrowingFile {
         GrowingFile {
-            reader: reader(&file, encoding),
+            reader: reader(&file, encoding, 0),
             file,
             path,
             encoding,
@@ -152,6 +156,7 @@ impl GrowingFile {
             corrupt_since: None,
             is_read: false,
             reported: false,
+            members: None,
             progress: None,
         }
     }
@@ -233,11 +238,33 @@ impl GrowingFile {
 
     /// Restarts decoding from the beginning.
     fn restart(&mut self) {
-        self.reader = reader(&self.file, self.encoding);
+        self.reader = reader(&self.file, self.encoding, 0);
+        self.members = None;
         (self.at, self.at_end, self.corrupt_since) = (0, false, None);
         for bytes in [&mut self.buffered, &mut self.head, &mut self.before] {
             bytes.clear();
         }
+    }
+
+    /// Continues at the member that has the text at `offset`, if that is a later one.
+    fn skip_members(&mut self, offset: u64) -> io::Result<()> {
+        if self.encoding != TextEncoding::Gzip || offset <= self.at + self.buffered.len() as u64 {
+            return Ok(());
+        }
+        self.fill(HEAD_LEN)?;
+
+        let list = || members::list(&self.file).map(|member| (member.stored.start, member.text_at)).collect();
+        let members = self.members.get_or_insert_with(list);
+        let member = members[..members.partition_point(|(_, text)| *text <= offset)].last();
+        if let Some(&(stored, text)) =
+            member.filter(|(_, text)| !self.at_end && *text > self.at + self.buffered.len() as u64)
+        {
+            self.reader = reader(&self.file, self.encoding, stored);
+            self.at = text;
+            self.buffered.clear();
+            self.before.clear();
+        }
+        Ok(())
     }
 
     /// Decodes up to `limit` more bytes.
@@ -302,6 +329,7 @@ impl GrowingFile {
             self.restart();
         }
         (self.max_requested, self.comparing) = (self.max_requested.max(offset), false);
+        self.skip_members(offset)?;
         while self.at < offset {
             if self.buffered.is_empty() {
                 self.fill(READ_AHEAD)?;
@@ -388,12 +416,12 @@ impl Drop for GrowingFile {
 pub(super) fn peek(file: &Arc<File>, encoding: TextEncoding, limit: usize) -> Vec<u8> {
     let mut head = Vec::new();
     // The regular read reports damaged and incomplete data.
-    drop(reader(file, encoding).take(limit as u64).read_to_end(&mut head));
+    drop(reader(file, encoding, 0).take(limit as u64).read_to_end(&mut head));
     head
 }
 
-fn reader(file: &Arc<File>, encoding: TextEncoding) -> ArrayReader<Decompressor<GrowingBytes>> {
-    let bytes = GrowingBytes { file: file.clone(), at: 0, before: Vec::new() };
+fn reader(file: &Arc<File>, encoding: TextEncoding, at: u64) -> ArrayReader<Decompressor<GrowingBytes>> {
+    let bytes = GrowingBytes { file: file.clone(), at, before: Vec::new() };
     ArrayReader::new(Decompressor::new(encoding, bytes))
 }
 

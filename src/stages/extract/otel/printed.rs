@@ -1,12 +1,12 @@
 //! Reads spans printed as JSON: Python's and JavaScript's console exporters, Go's `stdouttrace`, and OTLP requests.
 
-use memchr::memmem;
 use serde_json::Value;
 
 use super::super::observation::Observations;
 use super::super::record::RecordView;
 use super::{SpanView, observe};
 use crate::event::time::parse_rfc3339;
+use crate::lexer::literals;
 
 /// The bit of an OTLP span's flags that marks its parent as a span of another process.
 const PARENT_IS_REMOTE: u64 = 0x200;
@@ -24,7 +24,7 @@ pub fn spans(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
             "\"start_time_unix_nano\"",
         ]
         .iter()
-        .any(|key| memmem::find(text, key.as_bytes()).is_some())
+        .any(|key| literals::find(text, key.as_bytes()).is_some())
     };
     let text = if is_span(record.text) { record.text } else { raw };
     if !is_span(text) {

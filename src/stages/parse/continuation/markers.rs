@@ -6,11 +6,12 @@ use memchr::memmem;
 
 use super::super::line_shape::{is_goroutine, is_python_warning, starts_box, trim_end};
 use crate::event::Level;
+use crate::lexer::literals;
 
 /// Whether a line is a first frame like `0. f(int) @ 0x1f`, or a numbered line directly after another frame.
 pub(super) fn is_numbered_frame(line: &[u8], follows_frame: bool) -> bool {
     if !follows_frame {
-        return line.starts_with(b"0. ") && memchr::memmem::find(line, b" @ 0x").is_some();
+        return line.starts_with(b"0. ") && literals::find(line, b" @ 0x").is_some();
     }
     let digits = line.iter().take(3).take_while(|b| b.is_ascii_digit()).count();
     digits > 0 && line[digits..].starts_with(b". ")
@@ -46,7 +47,7 @@ pub(super) fn is_gc_report(line: &[u8]) -> bool {
 /// Also matches a traceback in a Rich box.
 pub(super) fn starts_traceback(line: &[u8]) -> bool {
     line.starts_with(b"Traceback (most recent call last)")
-        || starts_box(line) && memmem::find(line, b" Traceback (most recent call last) ").is_some()
+        || starts_box(line) && literals::find(line, b" Traceback (most recent call last) ").is_some()
         || line.starts_with(b"+ Exception Group Traceback (most recent call last)")
         || line.starts_with(b"Exception Group Traceback (most recent call last)")
 }
@@ -93,7 +94,7 @@ pub(super) fn is_frame(rest: &[u8]) -> bool {
 /// A Ruby stack frame: `lib/mill.rb:4:in 'turn'`.
 pub(super) fn is_ruby_frame(line: &[u8]) -> bool {
     line.ends_with(b"'")
-        && memmem::find(line, b":in ").is_some_and(|at| at > 0 && line[at - 1].is_ascii_digit())
+        && literals::find(line, b":in ").is_some_and(|at| at > 0 && line[at - 1].is_ascii_digit())
 }
 
 /// A Go stack frame without a package: `panic({0x5f3a80?, 0x6b4d10?})`.
@@ -113,7 +114,7 @@ const MAX_PEM_LINES: u8 = 250;
 /// Returns the number of lines allowed to follow if the line opens a PEM block, otherwise 0.
 pub(super) fn pem_line_budget(line: &[u8]) -> u8 {
     let begins = trim_end(line).ends_with(b"-----") && memmem::rfind(line, b"-----BEGIN ").is_some();
-    if begins && memmem::find(line, b"-----END ").is_none() { MAX_PEM_LINES } else { 0 }
+    if begins && literals::find(line, b"-----END ").is_none() { MAX_PEM_LINES } else { 0 }
 }
 
 /// Whether the line is valid inside a PEM block: base64, a header or the end marker.
@@ -126,7 +127,7 @@ pub(super) fn is_pem_line(line: &[u8]) -> bool {
 
 /// Whether the text introduces a list of per-argument validation errors.
 pub(super) fn mentions_validation_error(text: &[u8]) -> bool {
-    memmem::find(text, b"validation error").is_some()
+    literals::find(text, b"validation error").is_some()
 }
 
 /// Whether the line is a note that PostgreSQL or SQLAlchemy appends to an exception message.
@@ -149,7 +150,7 @@ pub(super) fn is_monolog_stack(line: &[u8]) -> bool {
 
 /// `com.acme.UserNotFound: no such user`: a Java exception of any name, printed before its stack trace.
 pub(super) fn is_java_exception(line: &[u8]) -> bool {
-    let Some(colon) = memmem::find(line, b": ") else { return false };
+    let Some(colon) = literals::find(line, b": ") else { return false };
     let mut parts = line[..colon].split(|b| *b == b'.');
     let last = parts.next_back().unwrap_or_default();
     let is_name =

@@ -1,6 +1,6 @@
 //! Multiline rules for runtimes that do not simply indent: Ruby, Rails, Elixir, Erlang, GlassFish and klog.
 
-use memchr::{memchr, memmem};
+use memchr::memchr;
 use serde::{Deserialize, Serialize};
 
 use super::super::formats;
@@ -8,6 +8,7 @@ use super::super::line_shape::{is_tool_line, trim_end};
 use super::markers::is_ruby_frame;
 use super::{ContinuationState, FirstLine, Phase, RecordClass};
 use crate::event::Level;
+use crate::lexer::literals;
 
 /// The runtime that wrote a text record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -65,7 +66,7 @@ impl ContinuationState {
             }
             [b'*', b'*', b' ', b'(', ..] => (self.runtime, self.frames) = (Runtime::Beam, true),
             [b'A'..=b'Z', b',', b' ', b'[', ..] => {
-                let message = memmem::find(line, b": ").map_or(line.len(), |at| at + 2);
+                let message = literals::find(line, b": ").map_or(line.len(), |at| at + 2);
                 (self.runtime, self.tags) = (Runtime::RubyLogger, split_tags(&line[message..]).0);
             }
             [.., b']'] if !is_padded => {}
@@ -164,5 +165,5 @@ fn is_rails_exception(text: &[u8]) -> bool {
         text.split_at(text.iter().take_while(|b| b.is_ascii_alphanumeric() || **b == b':').count());
     name.first().is_some_and(u8::is_ascii_uppercase)
         && rest.starts_with(b" (")
-        && (name.ends_with(b"Error") || memmem::find(name, b"::").is_some() || rest.ends_with(b"):"))
+        && (name.ends_with(b"Error") || literals::find(name, b"::").is_some() || rest.ends_with(b"):"))
 }

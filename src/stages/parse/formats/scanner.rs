@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use super::{FieldValue, ParsedLine};
 pub(super) use crate::lexer::level::{LetterCase, LevelWord, level_at};
+use crate::lexer::literals;
 use crate::lexer::timestamp::{self, ParsedTime};
 
 /// Scans one line and fills a [`ParsedLine`].
@@ -164,7 +165,7 @@ pub(super) fn code_location(b: &[u8], range: Range<usize>) -> Option<(Range<usiz
         (end, colon) = (colon, before);
     }
     let file = &text[..colon];
-    let is_url = file.starts_with(b"//") || memchr::memmem::find(file, b"://").is_some();
+    let is_url = file.starts_with(b"//") || literals::find(file, b"://").is_some();
     if is_url
         || !is_line_number(&text[colon + 1..end])
         || file.is_empty()

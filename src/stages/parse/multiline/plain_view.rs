@@ -2,11 +2,12 @@
 
 use std::borrow::Cow;
 
-use memchr::{memchr, memmem};
+use memchr::memchr;
 
 use super::super::line_prefix::starts_with_progress;
 use super::super::line_shape::is_documented_tool_line;
 use crate::lexer::ansi::{self, ESC};
+use crate::lexer::literals;
 
 /// Returns the line for the multiline rules: without ANSI codes, and unescaped if escapes could affect the result.
 pub(super) fn multiline_view<'a>(
@@ -17,7 +18,7 @@ pub(super) fn multiline_view<'a>(
 ) -> Cow<'a, [u8]> {
     if escaped {
         // The result must not depend on other lines in the batch.
-        let has_ansi = has_ansi && memmem::find(stored, b"\\u001").is_some();
+        let has_ansi = has_ansi && literals::find(stored, b"\\u001").is_some();
         // Most lines are dates, documents or tool calls, for which the first bytes suffice.
         let prefix_suffices = match stored.first() {
             None => true,

@@ -3,10 +3,10 @@
 //! Both the message and the exceptions must match: the same exception in a tool is a failure, and so is another
 //! exception in the transport. The raw record keeps the traceback.
 
-use memchr::memmem;
-
 use super::super::line_shape::is_exception;
 use crate::event::{Batch, Cell, Level, Row, RowFlags};
+use crate::lexer::literals;
+use crate::lexer::short_text::split_lines;
 
 /// The only message that indicates a disconnect even without an exception.
 const SSE_WRITER: &[u8] = b"Error in standalone SSE writer";
@@ -37,14 +37,16 @@ pub(super) fn downgrade(batch: &Batch, row: &mut Row) {
     let (mut is_closed, mut has_details, mut scratch) = (false, !details.is_empty(), Vec::new());
     for span in fields.chain([details]) {
         let text = batch.text.plain(span, &mut scratch);
-        has_details |= memmem::find(text, b"Traceback").is_some();
-        for line in text.split(|b| *b == b'\n') {
+        has_details |= literals::find(text, b"Traceback").is_some();
+        for line in split_lines(text) {
             // An exception group draws a margin. Other indented lines are source code.
             let margin = line.trim_ascii_start().strip_prefix(b"| ").or_else(|| line.strip_prefix(b": "));
             let line = margin.unwrap_or(line).trim_ascii_end();
-            let path = line.split(|b| *b == b':').next().unwrap_or(line);
+            let path = &line[..memchr::memchr(b':', line).unwrap_or(line.len())];
+            if path.contains(&b' ') {
+                continue;
+            }
             match path.rsplit(|b| *b == b'.').next().unwrap_or(path) {
-                _ if path.contains(&b' ') => {}
                 b"ClosedResourceError" | b"BrokenResourceError" | b"ClientDisconnect" => is_closed = true,
                 b"ExceptionGroup" => {}
                 _ if is_exception(line) || path == b"Exception" => return,

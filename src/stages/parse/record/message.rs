@@ -1,6 +1,6 @@
 //! Message clean-up: removes ANSI codes and surrounding blank lines.
 
-use memchr::{memchr, memmem};
+use memchr::memchr;
 
 use super::super::continuation::ContinuationState;
 use super::super::formats::ParsedLine;
@@ -8,6 +8,7 @@ use super::super::json::push_members;
 use super::disconnect;
 use crate::event::{Batch, Cell, Field, Level, Row, RowFlags, Span};
 use crate::lexer::ansi::{self, ESC};
+use crate::lexer::literals;
 use crate::stages::fields::key_aliases::field_for_key;
 
 /// If the header line has no message, starts the message on the next non-empty line.
@@ -36,7 +37,8 @@ pub(super) fn trim_message(batch: &Batch, row: &mut Row) {
 /// Whether the text contains ANSI codes.
 pub(super) fn contains_ansi(text: &[u8], escaped: bool) -> bool {
     memchr(ESC, text).is_some()
-        || escaped && (memmem::find(text, b"\\u001b").is_some() || memmem::find(text, b"\\u001B").is_some())
+        || escaped
+            && (literals::find(text, b"\\u001b").is_some() || literals::find(text, b"\\u001B").is_some())
 }
 
 /// Returns an unescaped copy of the text without ANSI codes.

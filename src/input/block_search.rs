@@ -1,0 +1,274 @@
+//! Decides from the raw bytes of a block whether one of its records may have a word.
+//!
+//! It never says no for a word that decoding would show. Between the bytes and the record there may be:
+//!
+//! | Change | Test |
+//! |---|---|
+//! | Unicode escapes and colours | The block is searched again without them; see [`reveal`]. |
+//! | Wrapping into a column | The word's pieces end and start lines; see [`wrapped`]. |
+//! | A line that the container engine has split | A part ends with the start of the word. |
+//! | The journal's lists of bytes | The block counts as a hit. |
+
+mod wrapped;
+
+use std::collections::BTreeSet;
+
+use fearless_simd::{Level, Simd, dispatch, prelude::*, u8x64};
+use memchr::{memchr, memchr_iter, memmem};
+use regex::bytes::Regex;
+
+use super::decode::Framing;
+use crate::lexer::ansi::{self, ESC};
+use crate::lexer::escape::unescape_into;
+use crate::lexer::json;
+use crate::lexer::search_terms::{ASCII_VARIANTS, Word};
+use wrapped::WrappedWords;
+
+/// The bytes of the previous block that a block must start with, so that a word and its disguises are in one of them.
+pub const OVERLAP: usize = 4096;
+
+/// The bytes at the end of a line's part that may belong to an escape or a colour code.
+const SPLIT_REACH: usize = 64;
+
+/// A search for any of several words.
+#[derive(Debug)]
+pub struct BlockSearch {
+    words: Vec<Word>,
+    plain: Regex,
+    /// Matches a text that starts with what may stand for a character of a word, or with a list of the journal's bytes.
+    disguises: Regex,
+    wrapped: WrappedWords,
+}
+
+impl BlockSearch {
+    /// Returns `None` if the words are too many for a search.
+    pub fn new(words: Vec<Word>) -> Option<BlockSearch> {
+        let to_pattern = |word: &Word| {
+            format!("(?{}-u:{})", if word.ignores_case { "i" } else { "" }, regex::escape(&word.text))
+        };
+        let plain = Regex::new(&Vec::from_iter(words.iter().map(to_pattern)).join("|")).ok()?;
+        let disguises = Regex::new(&disguises(&words)).ok()?;
+        Some(BlockSearch { wrapped: WrappedWords::new(&words), words, plain, disguises })
+    }
+
+    /// Whether a record that has text in the block may have a word. The block may start and end within lines.
+    pub fn may_match(&self, block: &[u8], format: Framing) -> bool {
+        if self.has_word(block) || self.may_be_split(block, format) {
+            return true;
+        }
+
+        let mut is_disguised = memchr(ESC, block).is_some();
+        let mut has_byte_list = false;
+        let mut inspect = |at: usize| {
+            let found = if block[at] == b'M' { &mut has_byte_list } else { &mut is_disguised };
+            *found = *found || self.disguises.is_match(&block[at..]);
+        };
+        dispatch!(Level::new(), simd => for_each_suspect(simd, block, &mut inspect));
+        has_byte_list || is_disguised && self.has_word(&reveal(block))
+    }
+
+    fn has_word(&self, text: &[u8]) -> bool {
+        self.plain.is_match(text) || self.wrapped.may_be_in(text)
+    }
+
+    /// Whether a word may continue in the next part of a line.
+    fn may_be_split(&self, block: &[u8], format: Framing) -> bool {
+        match format {
+            Framing::Docker => self.has_split_json(block),
+            Framing::Cri => memmem::find_iter(block, b" P").any(|at| {
+                let is_part = block[..at].ends_with(b"stdout") || block[..at].ends_with(b"stderr");
+                is_part
+                    && memchr(b'\n', &block[at..])
+                        .is_none_or(|length| self.may_continue(&block[at..at + length]))
+            }),
+            // `docker logs -t` repeats the time within a long line.
+            Framing::Lines(layout) => {
+                layout.timed && block.chunks_exact(OVERLAP).any(|part| memchr(b'\n', part).is_none())
+            }
+        }
+    }
+
+    fn has_split_json(&self, block: &[u8]) -> bool {
+        // The members after the text have the same length on most lines.
+        let mut suffix = 0;
+        let mut start = 0;
+        memchr_iter(b'\n', block).any(|end| {
+            let line = &block[std::mem::replace(&mut start, end + 1)..end];
+            if ends_whole_text(&line[..line.len().saturating_sub(suffix)]) {
+                return false;
+            }
+            if let Some(quote) =
+                memchr::memrchr_iter(b'"', line).take(64).find(|at| ends_whole_text(&line[..=*at]))
+            {
+                suffix = line.len() - quote - 1;
+                return false;
+            }
+            match memmem::rfind(line, br#"","stream":"#) {
+                // The previous block has all of this line's end.
+                _ if line.len() == end && end < OVERLAP && !line.starts_with(b"{") => false,
+                Some(text_end) => self.may_continue(&line[..text_end]),
+                None => true,
+            }
+        })
+    }
+
+    /// Whether the part of a line may end within a word. A short one may be a piece of a wrapped line.
+    fn may_continue(&self, part: &[u8]) -> bool {
+        let ends_in = |start: &[u8]| part[part.len() - start.len()..].eq_ignore_ascii_case(start);
+        let starts_word =
+            |word: &Word| (1..word.text.len()).any(|length| ends_in(&word.text.as_bytes()[..length]));
+        let is_disguised = |end: &[u8]| {
+            end.contains(&ESC)
+                || end.ends_with(b"\\")
+                || memmem::find(end, b"\\u").is_some()
+                || memmem::find(end, b"\\/").is_some()
+                || !end.is_ascii()
+        };
+        part.len() < OVERLAP / 2
+            || is_disguised(&part[part.len() - SPLIT_REACH..])
+            || self.words.iter().any(starts_word)
+    }
+}
+
+/// Whether a JSON string ends here, in a line end.
+#[inline]
+fn ends_whole_text(text: &[u8]) -> bool {
+    matches!(text, [.., before, b'\\', b'n', b'"'] if *before != b'\\')
+}
+
+/// Calls `visit` with each offset at which two bytes may start a match of [`disguises`].
+#[inline(always)]
+fn for_each_suspect<S: Simd>(simd: S, text: &[u8], visit: &mut impl FnMut(usize)) {
+    let mut at = 0;
+    while let Some(bytes) = text[at..].first_chunk::<65>() {
+        let first = u8x64::from_slice(simd, &bytes[..64]);
+        let second = u8x64::from_slice(simd, &bytes[1..]);
+        let escapes = first.simd_eq(b'\\') & (second.simd_eq(b'u') | second.simd_eq(b'/'));
+        let ascii_variants = first.simd_eq(0xc5) | first.simd_eq(0xe2) & second.simd_eq(0x84);
+        let mut suspects =
+            (escapes | ascii_variants | first.simd_eq(b'M') & second.simd_eq(b'E')).to_bitmask();
+        while suspects != 0 {
+            visit(at + suspects.trailing_zeros() as usize);
+            suspects &= suspects - 1;
+        }
+        at += 64;
+    }
+    (at..text.len()).for_each(visit);
+}
+
+/// The pattern for [`BlockSearch::disguises`].
+fn disguises(words: &[Word]) -> String {
+    let mut letters = BTreeSet::from([char::from(ESC), '\\']);
+    let mut patterns = BTreeSet::from([r#"MESSAGE\\*"\s*:\s*\["#.to_owned()]);
+    for word in words {
+        for letter in word.text.chars() {
+            letters.extend([letter.to_ascii_lowercase(), letter.to_ascii_uppercase()]);
+            let variants = ASCII_VARIANTS
+                .iter()
+                .filter(|(_, ascii)| word.ignores_case && letter.eq_ignore_ascii_case(ascii));
+            for (variant, _) in variants {
+                letters.insert(*variant);
+                patterns.insert(variant.to_string());
+            }
+        }
+    }
+
+    let units =
+        Vec::from_iter(letters.iter().map(|letter| format!("{:04x}", letter.encode_utf16(&mut [0; 2])[0])));
+    patterns.insert(format!(r"\\u(?i:{})", units.join("|")));
+    patterns.extend(letters.contains(&'/').then(|| r"\\/".to_owned()));
+    format!("(?-u)^(?:{})", Vec::from_iter(patterns).join("|"))
+}
+
+/// The text without colours, and with the characters that Unicode escapes and `\/` stand for, however often they are
+/// escaped. Other escapes keep one backslash.
+pub fn reveal(mut text: &[u8]) -> Vec<u8> {
+    let mut single = Vec::with_capacity(text.len());
+    while let Some(at) = memchr(b'\\', text) {
+        single.extend_from_slice(&text[..at]);
+        text = skip_backslashes(&text[at..]);
+        match text.first() {
+            Some(b'/') => {}
+            Some(b'u') => text = push_unicode_escape(text, &mut single),
+            _ => single.push(b'\\'),
+        }
+    }
+    single.extend_from_slice(text);
+
+    let mut plain = Vec::with_capacity(single.len());
+    ansi::strip_into(&single, &mut plain);
+    for (variant, ascii) in ASCII_VARIANTS {
+        if memmem::find(&plain, variant.encode_utf8(&mut [0; 4]).as_bytes()).is_some() {
+            plain =
+                String::from_utf8_lossy(&plain).replace(variant, ascii.encode_utf8(&mut [0; 4])).into_bytes();
+        }
+    }
+    plain
+}
+
+fn skip_backslashes(mut text: &[u8]) -> &[u8] {
+    while let [b'\\', rest @ ..] | [b'u', b'0', b'0', b'5', b'c' | b'C', rest @ ..] = text {
+        text = rest;
+    }
+    text
+}
+
+/// Appends the character of the escape whose `u` starts `text`. Returns the rest.
+fn push_unicode_escape<'t>(text: &'t [u8], out: &mut Vec<u8>) -> &'t [u8] {
+    let mut pair = [b'\\'; 12];
+    let (first, after_first) = text.split_at(text.len().min(5));
+    let later = skip_backslashes(after_first);
+    let (second, after_second) = later.split_at(later.len().min(5));
+    pair[1..][..first.len()].copy_from_slice(first);
+    pair[7..][..second.len()].copy_from_slice(second);
+
+    let Some(length) = json::escape(&pair, 0) else {
+        out.push(b'\\');
+        return text;
+    };
+    unescape_into(&pair[..length], out);
+    if length == pair.len() { after_second } else { after_first }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lexer::search_terms::SearchTerms;
+
+    #[test]
+    fn a_word_is_found_in_every_disguise_and_its_mere_pieces_are_not() {
+        let text = Framing::Lines(Default::default());
+        let long = "x".repeat(16_000);
+        let docker = |log: &str| format!("{{\"log\":\"{long}{log}\",\"stream\":\"stdout\",\"time\":\"\"}}\n");
+        for (pattern, block, format, expected) in [
+            ("zeppelin", "a Zeppelin, a zepp elin".to_owned(), text, false),
+            ("(?i)disks", "DI\u{17f}\\u212As".to_owned(), text, true),
+            ("(?i)disks", "di\u{17f}ks".to_owned(), text, true),
+            ("(?i)disks", "dis\u{212a}s".to_owned(), text, true),
+            ("a/bc", r"a\/bc".to_owned(), text, true),
+            ("a/b=c", r"a\\\/b\\u003Dc".to_owned(), text, true),
+            ("up🚀", r"up\\ud83d\\ude80".to_owned(), text, true),
+            ("zeppelin", "z\x1b[1mepp\\u001b[0melin".to_owned(), text, true),
+            ("zeppelin", "\x1b[1mzepp\x1b[0m elin".to_owned(), text, false),
+            ("zeppelin", r#"{"MESSAGE":[122]}"#.to_owned(), text, true),
+            ("zeppelin is up", "zep a.py:1\n         pelin  \n         is up".to_owned(), text, true),
+            ("zeppelin is up", "zep a.py:1\n         is up".to_owned(), text, false),
+            ("zeppelin", docker("zep"), Framing::Docker, true),
+            ("zeppelin", docker("zap") + &docker(r"zep\n"), Framing::Docker, false),
+            ("zeppelin", format!("0 stderr P {long}z\n"), Framing::Cri, true),
+            ("zeppelin", format!("0 stderr P {long}\n0 stderr F z\n"), Framing::Cri, false),
+        ] {
+            let search = BlockSearch::new(SearchTerms::of_pattern(pattern).rarest_words().unwrap()).unwrap();
+            // Every place in a vector, and after the last one.
+            for padding in (0..80).map(|length| " ".repeat(length)) {
+                let block = format!("{padding}{block}{padding}");
+                assert_eq!(
+                    search.may_match(block.as_bytes(), format),
+                    expected,
+                    "{}",
+                    block.replace(&long, "")
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! The words and servers without which no record is selected, so that a reader can skip the blocks that lack them.
+//!
+//! Unlike the literals of predicate pushdown, they come from the user's conditions alone, and describe decoded text.
+
+use regex_syntax::hir::{Class, Hir, HirKind};
+
+use super::windows_1252;
+
+/// Shorter words occur in nearly every block.
+const MIN_WORD_BYTES: usize = 3;
+
+/// Longer words are cut. The places in a word then fit the bits of a `u64`.
+const MAX_WORD_BYTES: usize = 63;
+
+/// Limit on the alternatives of one clause.
+const MAX_ALTERNATIVES: usize = 256;
+
+/// Something that a record may have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SearchTerm {
+    /// A part of its text.
+    Word(Word),
+    /// The name of its deployment.
+    Server(String),
+}
+
+/// A part of a record's text that has no quote, backslash or run of spaces.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Word {
+    /// The text.
+    pub text: String,
+    /// Whether its ASCII letters may have any case.
+    pub ignores_case: bool,
+}
+
+/// A selected record has a term of every clause. Without clauses, any record may be selected.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SearchTerms {
+    clauses: Vec<Vec<SearchTerm>>,
+}
+
+impl SearchTerms {
+    /// The terms of the records that contain a text.
+    pub fn of_text(text: &str, ignores_case: bool) -> SearchTerms {
+        let pieces =
+            text.split(|letter| !is_searchable(letter, ignores_case)).flat_map(|piece| piece.split("  "));
+        let pieces = pieces.map(|piece| piece[..piece.floor_char_boundary(MAX_WORD_BYTES)].trim_ascii());
+        // `redact` turns numbers into zeros.
+        let is_word = |piece: &&str| {
+            piece.len() >= MIN_WORD_BYTES
+                && piece.contains(|letter: char| !letter.is_ascii_punctuation() && !"0e ".contains(letter))
+        };
+        let to_clause = |piece: &str| vec![SearchTerm::Word(Word { text: piece.to_owned(), ignores_case })];
+        SearchTerms { clauses: pieces.filter(is_word).map(to_clause).collect() }
+    }
+
+    /// The terms of the records in which a regular expression matches.
+    pub fn of_pattern(pattern: &str) -> SearchTerms {
+        let parsed = regex_syntax::ParserBuilder::new().utf8(false).build().parse(pattern);
+        parsed.map(|hir| SearchTerms::of_hir(&hir)).unwrap_or_default()
+    }
+
+    /// The terms of one deployment's records.
+    pub fn of_server(name: &str) -> SearchTerms {
+        SearchTerms { clauses: vec![vec![SearchTerm::Server(name.to_owned())]] }
+    }
+
+    /// The terms of the records that meet all of several conditions.
+    pub fn all(parts: impl IntoIterator<Item = SearchTerms>) -> SearchTerms {
+        SearchTerms { clauses: parts.into_iter().flat_map(|part| part.clauses).collect() }
+    }
+
+    /// The terms of the records that meet any of several conditions.
+    pub fn any(parts: impl IntoIterator<Item = SearchTerms>) -> SearchTerms {
+        let best = parts.into_iter().map(|part| part.clauses.into_iter().max_by_key(|clause| rarity(clause)));
+        let clause = best.collect::<Option<Vec<_>>>().map(|clauses| clauses.concat());
+        SearchTerms {
+            clauses: Vec::from_iter(clause.filter(|terms| (1..=MAX_ALTERNATIVES).contains(&terms.len()))),
+        }
+    }
+
+    /// Whether they rule out nothing.
+    pub fn is_empty(&self) -> bool {
+        self.clauses.is_empty()
+    }
+
+    /// Whether a text may have a selected record, given a test whether it may have a term.
+    pub fn allow(&self, may_have: impl Fn(&SearchTerm) -> bool) -> bool {
+        self.clauses.iter().all(|clause| clause.iter().any(&may_have))
+    }
+
+    /// The clause of words that is likely to be rarest.
+    pub fn rarest_words(&self) -> Option<Vec<Word>> {
+        let clause = self.clauses.iter().max_by_key(|clause| rarity(clause))?;
+        clause
+            .iter()
+            .map(|term| if let SearchTerm::Word(word) = term { Some(word.clone()) } else { None })
+            .collect()
+    }
+
+    fn of_hir(hir: &Hir) -> SearchTerms {
+        match hir.kind() {
+            HirKind::Literal(literal) => SearchTerms::of_text(&String::from_utf8_lossy(&literal.0), false),
+            HirKind::Capture(capture) => SearchTerms::of_hir(&capture.sub),
+            HirKind::Repetition(repetition) if repetition.min > 0 => SearchTerms::of_hir(&repetition.sub),
+            HirKind::Alternation(parts) => SearchTerms::any(parts.iter().map(SearchTerms::of_hir)),
+            HirKind::Concat(parts) => {
+                let runs = parts.chunk_by(|a, b| spelling(a).is_some() && spelling(b).is_some());
+                SearchTerms::all(runs.map(|run| match run.iter().map(spelling).collect::<Option<String>>() {
+                    Some(text) => SearchTerms::of_text(
+                        &text,
+                        run.iter().any(|part| matches!(part.kind(), HirKind::Class(_))),
+                    ),
+                    None => SearchTerms::of_hir(&run[0]),
+                }))
+            }
+            HirKind::Empty | HirKind::Class(_) | HirKind::Look(_) | HirKind::Repetition(_) => {
+                SearchTerms::default()
+            }
+        }
+    }
+}
+
+/// The text of a literal, or the letter of a class that has one ASCII letter in any case.
+fn spelling(hir: &Hir) -> Option<String> {
+    let class = match hir.kind() {
+        HirKind::Literal(literal) => return Some(String::from_utf8_lossy(&literal.0).into_owned()),
+        HirKind::Class(Class::Unicode(class)) => class.clone(),
+        HirKind::Class(Class::Bytes(class)) => class.to_unicode_class()?,
+        _ => return None,
+    };
+    let mut letters = class.iter().flat_map(|range| range.start()..=range.end()).map(fold);
+    let first = letters.next().filter(char::is_ascii_alphabetic)?;
+    letters.all(|letter| letter == first).then(|| first.to_string())
+}
+
+/// The letters outside ASCII that `(?i)` takes for ASCII ones: the long s and the Kelvin sign.
+pub const ASCII_VARIANTS: [(char, char); 2] = [('\u{17f}', 's'), ('\u{212a}', 'k')];
+
+fn fold(letter: char) -> char {
+    let variant = ASCII_VARIANTS.iter().find(|(variant, _)| *variant == letter);
+    variant.map_or(letter.to_ascii_lowercase(), |(_, ascii)| *ascii)
+}
+
+/// Whether a log has a character of a record as UTF-8 or as a Unicode escape, and mcpp never adds it.
+fn is_searchable(letter: char, ignores_case: bool) -> bool {
+    match letter {
+        '"' | '\\' | '*' | char::REPLACEMENT_CHARACTER => false,
+        ' '..='~' => true,
+        _ if letter.is_control() || windows_1252::has(letter) || fold(letter) != letter => false,
+        _ => !ignores_case || letter.to_lowercase().eq(letter.to_uppercase()),
+    }
+}
+
+/// Estimates how rare the terms of a clause are. Only an index knows servers, so any word is better.
+fn rarity(clause: &[SearchTerm]) -> usize {
+    let length = |term: &SearchTerm| if let SearchTerm::Word(word) = term { word.text.len() } else { 0 };
+    clause.iter().map(length).min().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_needs_the_words_that_are_in_every_match() {
+        for (pattern, expected) in [
+            ("disk is full", "disk is full"),
+            ("(?i)Disks", "~disks"),
+            (r"order \d+ was (lost|refused)", "order"),
+            ("[Tt]imeout|refused", "~timeout,refused"),
+            ("timeout|.", ""),
+            ("(timeout)?", ""),
+            (r"größere|\*\*\*\*", ""),
+            ("连接失败", "连接失败"),
+        ] {
+            let words = SearchTerms::of_pattern(pattern).rarest_words().unwrap_or_default();
+            let show = |word: &Word| format!("{}{}", if word.ignores_case { "~" } else { "" }, word.text);
+            assert_eq!(Vec::from_iter(words.iter().map(show)).join(","), expected, "{pattern}");
+        }
+    }
+}
