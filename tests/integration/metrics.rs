@@ -272,7 +272,10 @@ fn scrapers_get_the_requested_format_and_promtool_accepts_it() {
     );
     wait_until("the numbers", || get(port, "/metrics").is_some_and(|text| text.contains(&wanted)));
     let text = curl(port, &[]);
-    assert_eq!(curl(port, &["--compressed"]), text);
+    // The container's log may still be adding to its series.
+    wait_until("a compressed scrape that equals a plain one", || {
+        curl(port, &["--compressed"]) == curl(port, &[])
+    });
     assert!(curl(port, &["-H", "Accept-Encoding: gzip"]).starts_with(&[0x1f, 0x8b]));
     let open = curl(port, &["-H", "Accept: application/openmetrics-text;version=1.0.0"]);
     assert!(open.ends_with(b"# EOF\n"));
