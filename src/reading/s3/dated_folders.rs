@@ -80,7 +80,8 @@ impl DatedFolders {
         let first_day = self.period.since.map(day_of).filter(|since| last.day < *since);
         let is_past = self.period.until.is_some_and(|until| last.day > day_of(until));
         let day = first_day.or(is_past.then_some(year_end))?;
-        Some(last.folder_of(day.min(year_end))).filter(|folder| *folder > self.last_key)
+        // SeaweedFS skips a folder whose own name is the key, so the key ends the day before.
+        Some(last.folder_of(day.min(year_end).pred_opt()?) + "~").filter(|key| *key > self.last_key)
     }
 }
 
