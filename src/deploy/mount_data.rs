@@ -383,9 +383,8 @@ impl Upload {
         let id = create_copy_container(transaction, &image, mount).await?;
         if deployer.client.product() == EngineProduct::Podman && target.volume_name().is_some() {
             // Podman gives a new volume to the user of the first container that starts on it.
-            let (sender, mut output) = mpsc::channel(QUEUE_LENGTH);
-            let discard = async { while output.recv().await.is_some() {} };
-            if let (Err(error), ()) = tokio::join!(deployer.client.run_attached(&id, sender), discard) {
+            let run = deployer.interruptible(async { Ok(deployer.client.run_to_exit(&id).await) });
+            if let Err(error) = run.await? {
                 deployer.reporter.notice(&format!("the root of {target} may get another owner: {error}"));
             }
         }

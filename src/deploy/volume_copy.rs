@@ -3,10 +3,7 @@
 //! * The engine can neither rename a volume nor delete a file in one, so a shell in a copy container does the work.
 //! * A volume is emptied only when no container runs on it, its copy is verified, and the journal names that copy.
 
-use std::time::Duration;
-
 use serde_json::Value;
-use tokio::sync::mpsc;
 
 use super::engine_state::{EngineState, ExistingContainer};
 use super::group::balancer_image;
@@ -17,8 +14,6 @@ use super::spec::MountSource;
 use super::transaction::Transaction;
 use super::{DeployError, Deployer, mount_data, random_suffix};
 use crate::telemetry::failpoint;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const SOURCE: &str = "/mcpp-from";
 const TARGET: &str = "/mcpp-to";
@@ -107,21 +102,14 @@ impl Transaction<'_> {
             mount_data::create_for_command(self, image, mounts, &["sh", "-e", "-c", &with_heartbeat(script)])
                 .await?;
 
-        let (sender, mut receiver) = mpsc::channel(1);
         let finished = async {
-            let discard = async { while receiver.recv().await.is_some() {} };
-            let (errors, ()) = tokio::join!(deployer.client.run_attached(&id, sender), discard);
-            let errors = errors.map_err(|error| DeployError::from_engine(action, &error))?;
-            loop {
-                let container = deployer.client.inspect(&id).await?;
-                match container.exit_code {
-                    _ if container.state.is_active() => tokio::time::sleep(POLL_INTERVAL).await,
-                    Some(0) => return Ok(()),
-                    _ => {
-                        let cause = errors.lines().next().unwrap_or("its shell has failed");
-                        return Err(DeployError::Failed(format!("cannot {action}: {cause:.500}")));
-                    }
+            match deployer.client.run_to_exit(&id).await {
+                Ok((Some(0), _)) => Ok(()),
+                Ok((_, errors)) => {
+                    let cause = errors.lines().next().unwrap_or("its shell has failed");
+                    Err(DeployError::Failed(format!("cannot {action}: {cause:.500}")))
                 }
+                Err(error) => Err(DeployError::from_engine(action, &error)),
             }
         };
         let result = deployer.interruptible(finished).await;

@@ -58,6 +58,31 @@ fn connect(engine: &MockEngine) -> Client {
 }
 
 #[test]
+fn a_run_lasts_until_the_engine_reports_the_exit() {
+    let inspections = AtomicUsize::new(0);
+    let engine = MockEngine::with_containers(json!([]), move |path| {
+        let answer: &[u8] = match path.split('?').next().unwrap() {
+            "/containers/copy/attach" => {
+                b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
+            }
+            "/containers/copy/start" => b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n",
+            "/containers/copy/json" => {
+                let state = match inspections.fetch_add(1, Ordering::Relaxed) {
+                    0 | 1 => json!({ "Status": "running", "ExitCode": 0 }),
+                    _ => json!({ "Status": "exited", "ExitCode": 3 }),
+                };
+                return Some(Reply::Json(200, json!({ "Id": "copy", "Name": "/copy", "State": state })));
+            }
+            _ => return None,
+        };
+        Some(Reply::Bytes(answer.to_vec()))
+    });
+
+    let client = connect(&engine).with_timeouts(Timeouts::default());
+    assert_eq!(block_on(client.run_to_exit("copy")).unwrap(), (Some(3), String::new()));
+}
+
+#[test]
 fn malformed_container_does_not_hide_others() {
     let mut odd = container("bb22", "odd", "x");
     odd["State"] = json!("quantum");

@@ -20,6 +20,8 @@ use super::{Client, ClientError, ReadTimeout};
 /// A stream that is silent for this long has failed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Size limit for the kept part of a container's standard error.
 const MAX_STDERR_BYTES: usize = 64 << 10;
 
@@ -113,6 +115,24 @@ impl Client {
             Ok(Ok(String::from_utf8_lossy(&stderr).into_owned()))
         })
         .await?
+    }
+
+    /// Runs the container until the engine reports its exit, and returns its exit code and the start of its standard error.
+    ///
+    /// Its output ends earlier. In between, Podman copies files through the namespace of a process that has ended.
+    pub async fn run_to_exit(&self, id: &str) -> Result<(Option<i64>, String), ClientError> {
+        let (sender, mut output) = mpsc::channel(1);
+        let discard = async { while output.recv().await.is_some() {} };
+        let (stderr, ()) = tokio::join!(self.run_attached(id, sender), discard);
+        let stderr = stderr?;
+
+        loop {
+            let container = self.inspect(id).await?;
+            if !container.state.is_active() {
+                return Ok((container.exit_code, stderr));
+            }
+            tokio::time::sleep(EXIT_POLL_INTERVAL).await;
+        }
     }
 
     /// The last lines of the container's log, as far as they can be read.
