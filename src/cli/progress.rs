@@ -30,8 +30,9 @@ pub(super) fn show(all: Vec<Arc<Progress>>) -> Option<ProgressLine> {
     let done = Arc::new(AtomicBool::new(false));
     let stop = done.clone();
     let thread = std::thread::Builder::new().name("progress".to_owned()).spawn(move || {
-        std::thread::park_timeout(INITIAL_DELAY);
+        // The bar measures the rate from its creation, and is drawn at its first update.
         let bar = ProgressBar::with_draw_target(Some(0), ProgressDrawTarget::stderr());
+        std::thread::park_timeout(INITIAL_DELAY);
         while !stop.load(Ordering::Relaxed) {
             let mut terminal = lock_terminal();
             if terminal.used {

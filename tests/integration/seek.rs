@@ -79,6 +79,21 @@ fn a_report_of_a_period_equals_a_full_read() {
 }
 
 #[test]
+fn a_compressed_copy_in_a_rotated_log_is_read_once() {
+    let text = long_log("a");
+    let export = logs(&["-"]).stdin(text.clone()).output().assert_code(0).text().to_owned();
+    for log in [text, export] {
+        let dir = test_dir();
+        for name in ["a.log.1", "a.log.2"] {
+            assert!(Command::new("gzip").arg(write_file(dir.path(), name, &log)).status().unwrap().success());
+        }
+
+        let found = mcpp(["logs", dir.path().to_str().unwrap(), "--filter=a-1234 "]).output().assert_code(0);
+        assert_eq!(found.text().matches("a-1234 ").count(), 1);
+    }
+}
+
+#[test]
 fn skipping_passes_no_check_and_hides_no_hint() {
     let dir = test_dir();
     let path = write_file(dir.path(), "late", long_log("a") + "2025-03-01T00:10:00Z FATAL late\n");

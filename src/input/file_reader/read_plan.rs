@@ -21,7 +21,10 @@ use margins::Margins;
 pub(super) use survey::is_export;
 use survey::{Content, FileSurvey};
 
+use super::file_position::FINGERPRINT_LEN;
 use super::start_search::{LogFormat, TEXT_DISORDER};
+use super::text_file::TextFile;
+use super::unwritten_zeros;
 
 /// One file of a log.
 pub(super) struct LogFile {
@@ -91,7 +94,40 @@ impl ReadPlanner<'_> {
         let mut needed = self.needed_blocks(&files);
         needed.extend(Margins::new(self, &files).needed_text());
         let needed = merged(needed, 0);
-        files.iter().map(|file| self.plan_file(file, &needed)).collect()
+        let mut plans = Vec::from_iter(files.iter().map(|file| self.plan_file(file, &needed)));
+        for at in self.possible_copies(&plans) {
+            plans[at] = FilePlan { parts: vec![self.files[at].bounds.clone()], is_aligned: true };
+        }
+        plans
+    }
+
+    /// The needed files that start like another one. The tail recognises a compressed copy only of a file that it has
+    /// read to the end, and would otherwise deliver its records twice.
+    fn possible_copies(&self, plans: &[FilePlan]) -> Vec<usize> {
+        let needed = Vec::from_iter((0..plans.len()).filter(|at| !plans[*at].parts.is_empty()));
+        let is_whole = |at: &usize| plans[*at].parts[0] == self.files[*at].bounds;
+        if needed.len() < 2 || needed.iter().all(is_whole) {
+            return Vec::new();
+        }
+
+        let read_head = |at: usize| {
+            let mut file = TextFile::open(&self.files[at].path).ok()?;
+            let head = unwritten_zeros::head(&mut file, FINGERPRINT_LEN).ok()?;
+            (!head.is_empty()).then_some((head, at))
+        };
+        let mut heads = Vec::from_iter(needed.into_iter().filter_map(read_head));
+        heads.sort_unstable();
+
+        // A head that is the start of others is sorted right before them.
+        let mut copies = Vec::new();
+        heads.dedup_by(|(head, at), (shorter, original)| {
+            let is_copy = head.starts_with(shorter);
+            if is_copy {
+                copies.extend([*original, *at]);
+            }
+            is_copy
+        });
+        copies
     }
 
     /// The margin that holds any record.

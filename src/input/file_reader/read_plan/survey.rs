@@ -126,6 +126,8 @@ impl ReadPlanner<'_> {
             content: Content::Indexed(blocks),
         };
         if let Some(blocks) = uses_index.then(|| self.lookup(&need.terms).find(&file.path)).flatten() {
+            self.progress.read.backlog_unknown.add(1);
+            self.progress.read.passed.add(file.size);
             return Some(indexed(blocks));
         }
 
