@@ -80,7 +80,7 @@ pub struct RecordNeed {
     pub is_check: bool,
 }
 
-/// The input that decides an answer, least first. It plays no part for exported lines, which have their calls.
+/// The input that decides an answer, least first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Dependence {
     /// The text of the selected records.

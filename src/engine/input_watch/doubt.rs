@@ -154,9 +154,11 @@ pub(super) fn level_digit(batch: &Batch, at: usize) -> Option<u8> {
 /// A mark does not count as a status, a setting, a counter, or part of an address or of a command's option.
 fn has_error_mark(text: &[u8]) -> bool {
     ERROR_MARK.find_iter(text).any(|mark| {
-        let (before, after) = (&text[..mark.start()], &text[mark.end()..]);
+        let before = &text[..mark.start()];
+        let after = &text[mark.end()..];
         let mut words = before[before.len().saturating_sub(200)..].rsplit(|byte| matches!(byte, b' ' | b'"'));
-        let (word, previous) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+        let word = words.next().unwrap_or_default();
+        let previous = words.next().unwrap_or_default();
 
         let is_option = word.starts_with(b"-") || previous.starts_with(b"--") && previous.len() > 2;
         let is_address = word.starts_with(b"/") || word.contains(&b'?');

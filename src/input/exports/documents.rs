@@ -126,7 +126,8 @@ impl Walk<'_> {
 
     /// Walks an object, and returns its members without the records.
     fn object(&mut self, path: &[&str]) -> Result<Fields<'static>, Stop> {
-        let (mut rest, outer) = (Fields::default(), self.context.clone());
+        let mut rest = Fields::default();
+        let outer = self.context.clone();
         self.skip(b'{')?.then_some(()).ok_or(Stop::Damaged)?;
         while !self.skip(b'}')? {
             (self.peek()? == Some(b'"')).then_some(()).ok_or(Stop::Damaged)?;

@@ -64,7 +64,8 @@ pub(super) fn read(
     layout: &Layout,
     sink: PieceSink<'_>,
 ) -> io::Result<()> {
-    let (mut bytes, mut fields) = (Vec::new(), Fields::default());
+    let mut bytes = Vec::new();
+    let mut fields = Fields::default();
     while read_line(input, &mut bytes)? {
         let line = without_colours(decode_text(&std::mem::take(&mut bytes)).into_owned());
         if let Some(found) = pattern.captures(&line) {

@@ -225,7 +225,7 @@ impl Bucket {
         quick_xml::de::from_reader(&reply.body[..]).map_err(|_| self.not_a_store())
     }
 
-    /// Lists the objects whose keys start with `prefix`, after the page that gave `token`.
+    /// Lists one page of the objects whose keys start with `prefix`.
     pub async fn list(&self, prefix: &str, start: &ListingStart) -> Result<ListingPage, RequestError> {
         let mut query = format!("prefix={}", percent_encode(prefix));
         match start {
