@@ -48,7 +48,7 @@ impl ErrorText {
         write_value(batch.cell_value(Cell::Text(row.message)), texts);
         let message_end = texts.len();
         if row.fields_len > 0 {
-            let tracebacks = TRACEBACK_KEYS.iter().map(|key| batch.own_value(row, key.as_bytes()));
+            let tracebacks = batch.own_values(row, TRACEBACK_KEYS.map(str::as_bytes));
             for value in failure_reason::field(event).into_iter().chain(tracebacks) {
                 if let Value::Text(_) | Value::Escaped(_) = value {
                     let end = texts.len();

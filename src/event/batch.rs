@@ -691,21 +691,39 @@ impl Batch {
         }
     }
 
+    /// The values of several [own fields](Batch::own_value), in the order of `names` and without the missing ones.
+    pub fn own_values<'n>(
+        &self,
+        row: &Row,
+        names: impl IntoIterator<Item = &'n [u8]>,
+    ) -> impl Iterator<Item = Value<'_>> {
+        let bit_of = |name: &[u8]| match name.first() {
+            None | Some(b'\\') => u64::MAX,
+            Some(initial) => 1 << (initial % 64),
+        };
+        let keys = self.record_fields(row).iter().map(|pair| self.text.stored(pair.key));
+        let initials = keys.fold(0, |all, key| all | bit_of(key));
+
+        let possible = names.into_iter().filter(move |name| initials & bit_of(name) != 0);
+        possible.map(move |name| self.own_value(row, name)).filter(|value| !matches!(value, Value::Missing))
+    }
+
     /// The value of one of the record's own fields, by name; `a.b` also finds `b` inside an object `a`.
     pub fn own_value(&self, row: &Row, name: &[u8]) -> Value<'_> {
-        let (text, pairs) = (self.text.view(), self.record_fields(row));
-        // Most lookups find nothing, and the first bytes show that.
-        let may_lead_to = |pair: &RecordField| {
-            let first = text.onwards(pair.key).first();
-            first == name.first() || first == Some(&b'\\') || pair.key.is_empty()
-        };
-        if !pairs.iter().any(may_lead_to) {
+        let text = self.text.view();
+        let pairs = self.record_fields(row);
+        let mut has_object = false;
+        // The last duplicate key wins, as in other JSON parsers.
+        for pair in pairs.iter().rev() {
+            if text.equals(pair.key, name) {
+                return self.cell_value(pair.value);
+            }
+            has_object |= matches!(pair.value, Cell::Json(_));
+        }
+        if !has_object {
             return Value::Missing;
         }
-        // The last duplicate key wins, as in other JSON parsers.
-        if let Some(pair) = pairs.iter().rfind(|pair| text.equals(pair.key, name)) {
-            return self.cell_value(pair.value);
-        }
+
         for (dot, _) in name.iter().enumerate().filter(|(_, c)| **c == b'.') {
             for pair in pairs.iter().rev() {
                 if let Cell::Json(object) = pair.value

@@ -150,9 +150,12 @@ impl<'a> TextView<'a> {
     #[inline(always)]
     pub fn equals(&self, span: Span, name: &[u8]) -> bool {
         // Unescaping only shortens a text, and most texts differ in the first byte.
+        if span.len() < name.len() || !span.is_escaped() && span.len() != name.len() {
+            return false;
+        }
         let first = self.onwards(span).first();
         let may_be_equal = first == name.first() || first == Some(&b'\\') || name.is_empty();
-        may_be_equal && span.len() >= name.len() && self.equals_unescaped(span, name)
+        may_be_equal && self.equals_unescaped(span, name)
     }
 
     fn equals_unescaped(&self, span: Span, name: &[u8]) -> bool {

@@ -35,8 +35,7 @@ const SPLIT_REACH: usize = 64;
 pub struct BlockSearch {
     words: Vec<Word>,
     plain: Regex,
-    /// Matches a text that starts with what may stand for a character of a word, or with a list of the journal's bytes.
-    disguises: Regex,
+    disguises: Disguises,
     wrapped: WrappedWords,
 }
 
@@ -47,7 +46,7 @@ impl BlockSearch {
             format!("(?{}-u:{})", if word.ignores_case { "i" } else { "" }, regex::escape(&word.text))
         };
         let plain = Regex::new(&Vec::from_iter(words.iter().map(to_pattern)).join("|")).ok()?;
-        let disguises = Regex::new(&disguises(&words)).ok()?;
+        let disguises = Disguises::new(&words);
         Some(BlockSearch { wrapped: WrappedWords::new(&words), words, plain, disguises })
     }
 
@@ -57,13 +56,13 @@ impl BlockSearch {
             return true;
         }
 
-        let mut is_disguised = memchr(ESC, block).is_some();
+        let mut is_disguised = false;
         let mut has_byte_list = false;
-        let mut inspect = |at: usize| {
-            let found = if block[at] == b'M' { &mut has_byte_list } else { &mut is_disguised };
-            *found = *found || self.disguises.is_match(&block[at..]);
+        let mut inspect = |at: usize| match block[at] {
+            b'M' => has_byte_list |= starts_byte_list(&block[at..]),
+            _ => is_disguised |= self.disguises.is_at_start_of(&block[at..]),
         };
-        dispatch!(Level::new(), simd => for_each_suspect(simd, block, &mut inspect));
+        dispatch!(Level::new(), simd => for_each_suspect(simd, block, self.disguises.has_common_escape(), &mut inspect));
         has_byte_list || is_disguised && self.has_word(&reveal(block))
     }
 
@@ -136,17 +135,25 @@ fn ends_whole_text(text: &[u8]) -> bool {
     matches!(text, [.., before, b'\\', b'n', b'"'] if *before != b'\\')
 }
 
-/// Calls `visit` with each offset at which two bytes may start a match of [`disguises`].
+/// Calls `visit` with each offset at which a disguise or a list of bytes may start.
 #[inline(always)]
-fn for_each_suspect<S: Simd>(simd: S, text: &[u8], visit: &mut impl FnMut(usize)) {
+fn for_each_suspect<S: Simd>(simd: S, text: &[u8], with_common_escapes: bool, visit: &mut impl FnMut(usize)) {
     let mut at = 0;
-    while let Some(bytes) = text[at..].first_chunk::<65>() {
+    while let Some(bytes) = text[at..].first_chunk::<69>() {
         let first = u8x64::from_slice(simd, &bytes[..64]);
-        let second = u8x64::from_slice(simd, &bytes[1..]);
-        let escapes = first.simd_eq(b'\\') & (second.simd_eq(b'u') | second.simd_eq(b'/'));
+        let second = u8x64::from_slice(simd, &bytes[1..65]);
+        let mut unicode = second.simd_eq(b'u');
+        if !with_common_escapes {
+            let high = u8x64::from_slice(simd, &bytes[4..68]);
+            let low = u8x64::from_slice(simd, &bytes[5..]);
+            unicode &= high.simd_ne(b'0') & (high.simd_ne(b'3') | low.simd_ne(b'c') & low.simd_ne(b'e'));
+        }
+
+        let escapes = first.simd_eq(b'\\') & (unicode | second.simd_eq(b'/'));
         let ascii_variants = first.simd_eq(0xc5) | first.simd_eq(0xe2) & second.simd_eq(0x84);
         let mut suspects =
-            (escapes | ascii_variants | first.simd_eq(b'M') & second.simd_eq(b'E')).to_bitmask();
+            (escapes | ascii_variants | first.simd_eq(ESC) | first.simd_eq(b'M') & second.simd_eq(b'E'))
+                .to_bitmask();
         while suspects != 0 {
             visit(at + suspects.trailing_zeros() as usize);
             suspects &= suspects - 1;
@@ -156,28 +163,74 @@ fn for_each_suspect<S: Simd>(simd: S, text: &[u8], visit: &mut impl FnMut(usize)
     (at..text.len()).for_each(visit);
 }
 
-/// The pattern for [`BlockSearch::disguises`].
-fn disguises(words: &[Word]) -> String {
-    let mut letters = BTreeSet::from([char::from(ESC), '\\']);
-    let mut patterns = BTreeSet::from([r#"MESSAGE\\*"\s*:\s*\["#.to_owned()]);
-    for word in words {
-        for letter in word.text.chars() {
-            letters.extend([letter.to_ascii_lowercase(), letter.to_ascii_uppercase()]);
-            let variants = ASCII_VARIANTS
-                .iter()
-                .filter(|(_, ascii)| word.ignores_case && letter.eq_ignore_ascii_case(ascii));
-            for (variant, _) in variants {
-                letters.insert(*variant);
-                patterns.insert(variant.to_string());
+/// The spellings that may stand for a character of the words, or between two of them.
+#[derive(Debug)]
+struct Disguises {
+    /// A bit for each ASCII character whose escape matters.
+    ascii: u128,
+    /// The first UTF-16 unit of each other such character.
+    units: BTreeSet<u32>,
+    /// The letters that equal one in ASCII if case is ignored.
+    variants: BTreeSet<String>,
+}
+
+impl Disguises {
+    fn new(words: &[Word]) -> Disguises {
+        let mut letters = BTreeSet::from([char::from(ESC), '\\']);
+        let mut variants = BTreeSet::new();
+        for word in words {
+            for letter in word.text.chars() {
+                letters.extend([letter.to_ascii_lowercase(), letter.to_ascii_uppercase()]);
+                for (variant, ascii) in ASCII_VARIANTS {
+                    if word.ignores_case && letter.eq_ignore_ascii_case(&ascii) {
+                        letters.insert(variant);
+                        variants.insert(variant.to_string());
+                    }
+                }
             }
+        }
+
+        let others = letters.split_off(&'\u{80}');
+        Disguises {
+            ascii: letters.into_iter().fold(0, |bits, letter| bits | 1 << u32::from(letter)),
+            units: others.iter().map(|letter| letter.encode_utf16(&mut [0; 2])[0].into()).collect(),
+            variants,
         }
     }
 
-    let units =
-        Vec::from_iter(letters.iter().map(|letter| format!("{:04x}", letter.encode_utf16(&mut [0; 2])[0])));
-    patterns.insert(format!(r"\\u(?i:{})", units.join("|")));
-    patterns.extend(letters.contains(&'/').then(|| r"\\/".to_owned()));
-    format!("(?-u)^(?:{})", Vec::from_iter(patterns).join("|"))
+    /// Whether one of the escapes ends like those that fill Docker's logs: of tabs and angle brackets.
+    fn has_common_escape(&self) -> bool {
+        let is_common = |low_byte: u8| matches!(low_byte, ..0x10 | b'<' | b'>');
+        (0..0x80).any(|byte| is_common(byte) && self.has_ascii(byte))
+            || self.units.iter().any(|unit| is_common(*unit as u8))
+    }
+
+    #[inline(always)]
+    fn is_at_start_of(&self, text: &[u8]) -> bool {
+        match *text {
+            [b'\\', b'u', b'0', b'0', high @ b'0'..=b'7', low, ..] => {
+                // Bit 6 marks a letter among the hexadecimal digits.
+                let digit = ((low & 0xf) + 9 * (low >> 6)) & 0xf;
+                self.has_ascii((high - b'0') << 4 | digit)
+            }
+            [b'\\', b'u', ..] => json::utf16_unit(text, 0).is_some_and(|unit| self.units.contains(&unit)),
+            [b'\\', b'/', ..] => self.has_ascii(b'/'),
+            [ESC, ..] => true,
+            _ => self.variants.iter().any(|variant| text.starts_with(variant.as_bytes())),
+        }
+    }
+
+    #[inline(always)]
+    fn has_ascii(&self, byte: u8) -> bool {
+        self.ascii >> byte & 1 == 1
+    }
+}
+
+/// Whether a text starts with the journal's key for the message, and a list as its value.
+fn starts_byte_list(text: &[u8]) -> bool {
+    let after_key = text.strip_prefix(b"MESSAGE").and_then(|rest| skip_backslashes(rest).strip_prefix(b"\""));
+    let value = after_key.and_then(|rest| rest.trim_ascii_start().strip_prefix(b":"));
+    value.is_some_and(|value| value.trim_ascii_start().starts_with(b"["))
 }
 
 /// The text without colours, and with the characters that Unicode escapes and `\/` stand for, however often they are
@@ -245,6 +298,9 @@ mod tests {
             ("(?i)disks", "DI\u{17f}\\u212As".to_owned(), text, true),
             ("(?i)disks", "di\u{17f}ks".to_owned(), text, true),
             ("(?i)disks", "dis\u{212a}s".to_owned(), text, true),
+            ("<init>", r"\u003cinit\u003e".to_owned(), text, true),
+            ("upĀ", r"up\u0100".to_owned(), text, true),
+            ("id42", r"id\u00342".to_owned(), text, true),
             ("a/bc", r"a\/bc".to_owned(), text, true),
             ("a/b=c", r"a\\\/b\\u003Dc".to_owned(), text, true),
             ("up🚀", r"up\\ud83d\\ude80".to_owned(), text, true),
@@ -267,6 +323,21 @@ mod tests {
                     expected,
                     "{}",
                     block.replace(&long, "")
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn the_escapes_of_a_words_characters_are_disguises_and_no_others() {
+        let disguises = Disguises::new(&SearchTerms::of_pattern("j<o=ző").rarest_words().unwrap());
+        for letter in '\0'..'\u{200}' {
+            let unit = u32::from(letter);
+            for escape in [format!("\\u{unit:04x}"), format!("\\u{unit:04X}")] {
+                assert_eq!(
+                    disguises.is_at_start_of(escape.as_bytes()),
+                    "jJ<oO=zZő\\\x1b".contains(letter),
+                    "{escape}"
                 );
             }
         }

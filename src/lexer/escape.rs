@@ -11,7 +11,7 @@ use super::short_text::{append_prefix, find_backslash, is_short_and_plain};
 
 /// Unescapes the contents of a JSON string and appends them to `out`.
 pub fn unescape_into(mut s: &[u8], out: &mut Vec<u8>) {
-    if s.len() > 4 * STRIDE {
+    if s.len() > 2 * STRIDE {
         s = dispatch!(Level::new(), simd => unescape_long(simd, s, out));
     }
     unescape_any(s, out);

@@ -237,7 +237,8 @@ pub fn escape(s: &[u8], at: usize) -> Option<usize> {
     }
 }
 
-pub(super) fn utf16_unit(s: &[u8], at: usize) -> Option<u32> {
+/// The number in the Unicode escape that starts at `at`.
+pub fn utf16_unit(s: &[u8], at: usize) -> Option<u32> {
     hex4(s.get(at..)?.strip_prefix(b"\\u")?)
 }
 

@@ -5,6 +5,7 @@
 use std::ops::Range;
 
 use super::json;
+use super::short_text::{find_any, find_outside};
 
 /// The value of a field found in a line.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,7 +38,7 @@ pub fn key_start(b: &[u8], from: usize, equals: usize) -> usize {
 pub fn closing_quote(b: &[u8], from: usize, end: usize, quote: u8) -> Option<usize> {
     let mut at = from;
     while at < end {
-        at += memchr::memchr2(quote, b'\\', &b[at..end])?;
+        at += find_any(&b[at..end], [quote, b'\\'])?;
         if b[at] == quote {
             return Some(at);
         }
@@ -78,7 +79,7 @@ pub fn quoted_value(b: &[u8], range: Range<usize>) -> FieldValue {
 #[inline]
 pub fn is_json_string(inside: &[u8]) -> bool {
     let mut at = 0;
-    while let Some(hit) = memchr::memchr2(b'\\', b'"', &inside[at..]) {
+    while let Some(hit) = find_any(&inside[at..], *b"\\\"") {
         if inside[at + hit] == b'"' {
             return false;
         }
@@ -87,7 +88,7 @@ pub fn is_json_string(inside: &[u8]) -> bool {
         let Some(next) = next else { return false };
         at = next;
     }
-    inside.iter().all(|b| *b >= 0x20)
+    find_outside(inside, b' ', u8::MAX, b' ').is_none()
 }
 
 /// Parses an unquoted value as a number, a boolean or text.

@@ -38,6 +38,12 @@ pub fn find(text: &[u8], needle: &[u8]) -> Option<usize> {
     }
 }
 
+/// The text before and after the first `separator`, like `str::split_once`.
+pub fn split_once<'t>(text: &'t str, separator: &str) -> Option<(&'t str, &'t str)> {
+    let at = find(text.as_bytes(), separator.as_bytes())?;
+    Some((&text[..at], &text[at + separator.len()..]))
+}
+
 const TABLE_BITS: u32 = 13;
 
 /// Literals that each stand for some bits.

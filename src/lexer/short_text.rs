@@ -4,7 +4,7 @@
 //! its time on mispredicted branches. These functions use only the vector instructions that every CPU of the target has,
 //! so they are inlined anywhere.
 
-use fearless_simd::{Level, dispatch, prelude::*, u8x32};
+use fearless_simd::{Level, dispatch, prelude::*, u8x16, u8x32};
 
 /// Bytes in a block.
 pub const BLOCK: usize = 32;
@@ -75,6 +75,23 @@ pub fn find_outside(text: &[u8], first: u8, last: u8, also: u8) -> Option<usize>
         }
     }
     Some(text.len() - BLOCK + search(end)?)
+}
+
+/// The offset of the first byte that is one of `wanted`.
+#[inline(always)]
+pub fn find_any<const N: usize>(text: &[u8], wanted: [u8; N]) -> Option<usize> {
+    let (blocks, rest) = text.as_chunks::<16>();
+    for (number, block) in blocks.iter().enumerate() {
+        let found = dispatch!(Level::baseline(), simd => {
+            let bytes = u8x16::from_slice(simd, block);
+            wanted[1..].iter().fold(bytes.simd_eq(wanted[0]), |all, one| all | bytes.simd_eq(*one)).to_bitmask()
+        });
+        if found != 0 {
+            return Some(number * 16 + found.trailing_zeros() as usize);
+        }
+    }
+    let at = rest.iter().position(|byte| wanted.iter().fold(false, |found, one| found | (one == byte)))?;
+    Some(text.len() - rest.len() + at)
 }
 
 /// The parts of a text between its line feeds.
@@ -190,6 +207,7 @@ mod tests {
                 let mut text = vec![b'7'; length];
                 text[at] = byte;
                 assert_eq!(leading_digits(&text), if byte.is_ascii_digit() { length } else { at });
+                assert_eq!(find_any(&text, *b"( ]"), b"( ]".contains(&byte).then_some(at));
                 assert_eq!(find_backslash(&text), (byte == b'\\').then_some(at));
                 assert_eq!(is_short_and_plain(&text), length <= 64 && byte.is_ascii() && !is_stop(&byte));
                 if let Some(block) = text.first_chunk() {

@@ -6,6 +6,8 @@ use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
 
+use super::literals;
+
 /// The line with which Python starts a traceback.
 const PYTHON_HEADER: &str = "Traceback (most recent call last)";
 static HEADER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(PYTHON_HEADER));
@@ -78,7 +80,8 @@ pub fn last_words(text: &str) -> Option<Cow<'_, str>> {
 pub fn with_details<'a>(line: &'a str, text: &str) -> Cow<'a, str> {
     let line = line.trim_end();
     // Java's outer exception only wraps the last of its causes.
-    if super::literals::find(text.as_bytes(), b"Caused by: ").is_some()
+    if (has_lines(text) || text.starts_with("Caused by: "))
+        && literals::find(text.as_bytes(), b"Caused by: ").is_some()
         && let Some(root) = text.lines().filter_map(|line| line.strip_prefix("Caused by: ")).next_back()
         && !line.contains(root.trim_end())
     {
@@ -188,13 +191,13 @@ fn rich_frame(line: &str, wrapped: &mut String) -> Option<String> {
 
 /// `Error: message`, then `at function (/app/index.js:10:5)` or `at /app/index.js:10:5`, innermost first.
 fn node(text: &str) -> Option<Traceback<'_>> {
-    let (head, frames) = Some(text).filter(|text| has_lines(text))?.split_once(NODE_FRAME)?;
+    let (head, frames) = literals::split_once(Some(text).filter(|text| has_lines(text))?, NODE_FRAME)?;
     let names_error = |line: &&str| line.split([':', ' ']).next().is_some_and(|name| name.ends_with("Error"));
     let exception = head.lines().rev().find(names_error).or(head.lines().next())?;
     let mut frames = frames.split(NODE_FRAME).filter_map(|frame| {
         let frame = frame.lines().next()?.trim_end_matches([' ', '{']).trim_start_matches("async ");
         let (function, place) =
-            frame.split_once(" (").map_or((None, frame), |(name, place)| (Some(name), place));
+            literals::split_once(frame, " (").map_or((None, frame), |(name, place)| (Some(name), place));
         let (file, _line) = place.rsplit_once(':')?.0.rsplit_once(':')?;
         own_frame(
             Some(file.trim_start_matches("file://")).filter(|file| !file.starts_with("node:"))?,
@@ -205,8 +208,9 @@ fn node(text: &str) -> Option<Traceback<'_>> {
 }
 
 fn own_frame(file: &str, function: Option<&str>) -> Option<String> {
-    let is_own = !LIBRARIES.iter().any(|library| file.contains(library));
-    is_own.then(|| function.map_or(file.to_owned(), |function| format!("{file} in {function}")))
+    let is_own =
+        !LIBRARIES.iter().any(|library| literals::find(file.as_bytes(), library.as_bytes()).is_some());
+    is_own.then(|| function.map_or_else(|| file.to_owned(), |function| [file, " in ", function].concat()))
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, DropReason, Field, FieldDemand, Level, RowFlags, Schema, Value, escape};
 use crate::expr::prefilter::{PushdownHint, RequiredLiterals, StageLiterals, pattern_literals};
 use crate::expr::{EvalScratch, Expr, report};
+use crate::lexer::literals;
 use crate::lexer::search_terms::SearchTerms;
 use context::ContextFilter;
 
@@ -168,7 +169,9 @@ impl Filter {
 
     /// Whether a row fails only because the pattern is in one of its fields instead of its message.
     pub fn matches_only_in_fields(&self, batch: &Batch, row: usize, scratch: &mut FilterScratch) -> bool {
-        self.matching.as_ref().is_some_and(|pattern| pattern.is_in_fields(batch, row, &mut scratch.text))
+        let Some(pattern) = &self.matching else { return false };
+        batch.rows[row].level.is_none_or(|level| !pattern.levels[level as usize - 1])
+            && pattern.is_in_fields(batch, row, &mut scratch.text)
             && !self.keeps(batch, row, scratch)
             && self.meets_condition(batch, row, scratch)
             && !self.is_excluded(batch, row, scratch)
@@ -222,12 +225,18 @@ pub struct FilterScratch {
     text: Vec<u8>,
 }
 
+/// Up to this many words, and bytes of text, one search per word is faster than a regular expression.
+const MAX_PLAIN_WORDS: usize = 3;
+const MAX_SHORT_TEXT: usize = 128;
+
 /// A regular expression tried on level and message.
 #[derive(Debug, Clone)]
 pub struct FilterPattern {
     regex: Regex,
     /// Which normalised levels it matches, by number.
     levels: [bool; Level::ALL.len()],
+    /// Its alternatives, if they are a few plain words. In a short text they are found before the regex has started.
+    words: Option<Vec<String>>,
 }
 
 impl FilterPattern {
@@ -237,7 +246,10 @@ impl FilterPattern {
         let levels = Level::ALL.map(|level| {
             regex.is_match(level.as_str().as_bytes()) || level == Level::Warn && regex.is_match(b"WARNING")
         });
-        Ok(FilterPattern { regex, levels })
+        let words = Vec::from_iter(regex.as_str().split('|').map(str::to_owned));
+        let are_plain =
+            words.len() <= MAX_PLAIN_WORDS && words.iter().all(|word| regex::escape(word) == *word);
+        Ok(FilterPattern { regex, levels, words: are_plain.then_some(words) })
     }
 
     /// Whether it matches the level or the message of a row.
@@ -249,7 +261,7 @@ impl FilterPattern {
             let written = batch.value_named(row, Field::LEVEL_TEXT, "level.text");
             if let Value::Text(text) | Value::Escaped(text) = written
                 && text != level.as_str().as_bytes()
-                && self.regex.is_match(text)
+                && self.is_in_plain(text)
                 // A client disconnect is written as an error, but is none.
                 && !(level == Level::Info && text.eq_ignore_ascii_case(b"error"))
             {
@@ -279,10 +291,17 @@ impl FilterPattern {
             Value::Escaped(text) if memchr::memchr(b'\\', text).is_some() => {
                 scratch.clear();
                 escape::unescape_into(text, scratch);
-                self.regex.is_match(scratch)
+                self.is_in_plain(scratch)
             }
-            Value::Text(text) | Value::Escaped(text) => self.regex.is_match(text),
+            Value::Text(text) | Value::Escaped(text) => self.is_in_plain(text),
             _ => false,
+        }
+    }
+
+    fn is_in_plain(&self, text: &[u8]) -> bool {
+        match self.words.as_ref().filter(|_| text.len() <= MAX_SHORT_TEXT) {
+            Some(words) => words.iter().any(|word| literals::find(text, word.as_bytes()).is_some()),
+            None => self.regex.is_match(text),
         }
     }
 
@@ -453,6 +472,15 @@ mod tests {
                 .ok()
                 .map(|needles| needles.to_string());
             assert_eq!(found.as_deref(), needles, "{pattern}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn plain_words_match_like_their_regular_expression(pattern in r"[abé |.^\\]{0,7}", text in "[abé |]{0,140}") {
+            if let Ok(pattern) = FilterPattern::new(&pattern) {
+                assert_eq!(pattern.is_in_plain(text.as_bytes()), pattern.regex.is_match(text.as_bytes()));
+            }
         }
     }
 }

@@ -58,21 +58,29 @@ impl ReorderBuffer {
             entry.position < first_missing || entry.position + MAX_REORDER_DISTANCE <= self.highest
         });
         let rest = self.frames.split_off(ready);
-        let size = self.frames.iter().map(|entry| entry.end - entry.start).sum();
-        let mut chunk =
-            Chunk { bytes: Vec::with_capacity(size), frames: Vec::with_capacity(ready), ..Chunk::default() };
-        for OrderedFrame { frame, start, end, .. } in std::mem::replace(&mut self.frames, rest) {
-            chunk.bytes.extend_from_slice(&self.bytes[start..end]);
-            chunk.frames.push(Frame { end: chunk.bytes.len() as u32, ..frame });
-        }
+        let ready = std::mem::replace(&mut self.frames, rest);
         let mut left = Vec::new();
         for entry in &mut self.frames {
             let start = left.len();
             left.extend_from_slice(&self.bytes[entry.start..entry.end]);
             (entry.start, entry.end) = (start, left.len());
         }
-        self.bytes = left;
-        chunk
+
+        let mut bytes = std::mem::replace(&mut self.bytes, left);
+        let mut end = 0;
+        let is_in_order = ready.iter().all(|entry| entry.start == std::mem::replace(&mut end, entry.end));
+        if is_in_order && 2 * end >= bytes.len() {
+            // Usually the frames have arrived in order, and need no copy.
+            bytes.truncate(end);
+        } else {
+            bytes = Vec::from_iter(ready.iter().map(|entry| &bytes[entry.start..entry.end])).concat();
+        }
+
+        let frames = ready.iter().scan(0, |end, entry| {
+            *end += (entry.end - entry.start) as u32;
+            Some(Frame { end: *end, ..entry.frame })
+        });
+        Chunk { bytes, frames: frames.collect(), ..Chunk::default() }
     }
 
     /// The sort key and arrival time of each buffered frame.

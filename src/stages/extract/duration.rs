@@ -182,10 +182,12 @@ pub fn unit_of_key(key: &[u8]) -> Option<Option<DurationUnit>> {
         *to = if matches!(from, b'-' | b'.') { b'_' } else { from.to_ascii_lowercase() };
     }
     let base = |name: &[u8]| {
-        let name = name.strip_suffix(b"_").unwrap_or(name);
-        let name = [&b"tool_call_"[..], b"tool_", b"call_", b"mcp_", b"request_", b"total_", b"event_"]
-            .iter()
-            .fold(name, |name, prefix| name.strip_prefix(*prefix).unwrap_or(name));
+        let mut name = name.strip_suffix(b"_").unwrap_or(name);
+        for prefix in [&b"tool_call_"[..], b"tool_", b"call_", b"mcp_", b"request_", b"total_", b"event_"] {
+            if name.first() == prefix.first() {
+                name = name.strip_prefix(prefix).unwrap_or(name);
+            }
+        }
         matches!(
             name,
             b"duration"
@@ -214,6 +216,9 @@ pub fn unit_of_key(key: &[u8]) -> Option<Option<DurationUnit>> {
     }
     if base(lower) {
         return Some(None);
+    }
+    if !matches!(lower, [.., b's' | b'c']) {
+        return None;
     }
     const ENDINGS: [(&[u8], DurationUnit); 16] = [
         (b"_milliseconds", DurationUnit::Ms),

@@ -239,6 +239,8 @@ pub fn name_in_error(text: &[u8]) -> Option<&[u8]> {
         let rest = &line[at + 10..];
         return rest.get(..memchr::memchr(b']', rest)?).filter(|name| super::observation::is_name(name));
     }
+    // Each of the other phrases has the word `tool`.
+    literals::find(line, b"ool")?;
     for literal in [
         "Error calling tool ",
         "nknown tool: ",

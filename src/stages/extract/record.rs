@@ -87,6 +87,8 @@ impl<'a> RecordView<'a> {
         });
         let in_text = || {
             let head = first_line(self.text).split(|b| *b == b'{').next()?;
+            // Each key has these two letters.
+            head.windows(2).find(|pair| pair.eq_ignore_ascii_case(b"si"))?;
             let mut words = head.split(|b| b" []():=,'\"".contains(b)).filter(|word| !word.is_empty());
             words.find(|word| is_session_key(word))?;
             words

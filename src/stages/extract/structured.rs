@@ -2,8 +2,6 @@
 
 use std::sync::LazyLock;
 
-use memchr::memmem;
-
 use crate::event::json::{self, JsonType};
 use crate::event::{ErrorClass, Level, RowFlags, Value};
 use crate::lexer::ansi;
@@ -743,7 +741,8 @@ fn console_unit(raw: &[u8]) -> Option<DurationUnit> {
 
 /// Whether a JSON text (or one that is escaped once more) has a member of this name.
 fn has_key(raw: &[u8], key: &str) -> bool {
-    memmem::find_iter(raw, key.as_bytes()).any(|at| {
+    let find_from = |from: usize| Some(from + literals::find(&raw[from..], key.as_bytes())?);
+    std::iter::successors(find_from(0), |at| find_from(at + key.len())).any(|at| {
         let after = &raw[at + key.len()..];
         let after = after.strip_prefix(b"\\").unwrap_or(after);
         at > 0

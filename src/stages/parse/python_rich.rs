@@ -9,6 +9,7 @@ use unicode_width::UnicodeWidthStr;
 use super::formats::{self, LineTime};
 use super::line_shape::{indent, trim_end};
 use crate::event::{Level, json};
+use crate::lexer::short_text::find_outside;
 use crate::lexer::timestamp;
 
 /// Prefix of FastMCP's tool exception report, which it logs through a handler without a level column.
@@ -143,12 +144,18 @@ pub fn cells(text: &[u8]) -> usize {
     }
 
     // The lines of a box have three bytes and one cell each.
-    let triples = text.iter().zip(&text[1..]).zip(text.get(2..).unwrap_or_default());
-    let drawn: u32 =
-        triples.map(|((a, b), c)| u32::from((*a == 0xe2) & (b & 0xfe == 0x94) & (c & 0xc0 == 0x80))).sum();
-    let unusual: u32 = text.iter().map(|byte| u32::from(!matches!(byte, b' '..=b'~'))).sum();
-    if unusual == 3 * drawn {
-        return text.len() - 2 * drawn as usize;
+    let mut rest = text;
+    let mut drawn = 0;
+    loop {
+        let Some(at) = find_outside(rest, b' ', b'~', b' ') else { return text.len() - 2 * drawn };
+        rest = &rest[at..];
+        let is_box_line = |bytes: &&[u8; 3]| matches!(bytes, [0xe2, 0x94 | 0x95, 0x80..=0xbf]);
+        let run = rest.as_chunks().0.iter().take_while(is_box_line).count();
+        if run == 0 {
+            break;
+        }
+        drawn += run;
+        rest = &rest[3 * run..];
     }
 
     match std::str::from_utf8(text) {

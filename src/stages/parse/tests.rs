@@ -1106,3 +1106,20 @@ fn an_unwrapped_record_keeps_its_shape_across_a_restart() {
     parse.flush(&mut state, &mut batch, 0, FlushReason::EndOfInput);
     assert_eq!(events_of(&batch), parse_all(&parse, &lines));
 }
+
+#[test]
+fn several_fields_are_found_like_single_ones() {
+    let batch = crate::stages::testing::json_batch(&[
+        r#"{"a":1,"b":{"c":2},"a":3}"#,
+        r#"{"\u0061":1}"#,
+        r#"{"":{"c":4}}"#,
+    ]);
+    let names = ["x", "b.c", "a", "", ".c"].map(str::as_bytes);
+    for row in &batch.rows {
+        let mut single = names.map(|name| batch.own_value(row, name)).to_vec();
+        single.retain(|value| *value != crate::event::Value::Missing);
+
+        assert!(!single.is_empty());
+        assert_eq!(Vec::from_iter(batch.own_values(row, names)), single);
+    }
+}

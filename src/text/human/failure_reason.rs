@@ -20,7 +20,7 @@ pub fn field<'a>(event: &Event<'a>) -> Option<Value<'a>> {
         return Some(text);
     }
     let row = Some(&event.batch.rows[event.index]).filter(|row| row.fields_len > 0)?;
-    let mut fields = ERROR_KEYS.iter().chain(&MORE_KEYS).map(|key| event.batch.own_value(row, key));
+    let mut fields = event.batch.own_values(row, ERROR_KEYS.iter().chain(&MORE_KEYS).copied());
     fields.find(|value| matches!(value, Value::Text([_, ..]) | Value::Escaped([_, ..])))
 }
 
@@ -80,7 +80,9 @@ fn shorten<'t>(text: &'t str, tool: &ToolSummary<'_>) -> &'t str {
     let mut reason = after_duration(line);
     // Each layer of a server may add a prefix that ends in the tool's name, and may quote the rest.
     for quote in if reason.contains("ing tool ") { &["'", ""][..] } else { &[] } {
-        if let Some((head, rest)) = reason.split_once(&format!("ing tool {quote}{}{quote}: ", tool.name)) {
+        if let Some((head, rest)) =
+            literals::split_once(reason, &["ing tool ", quote, &tool.name, quote, ": "].concat())
+        {
             let opening = head.rsplit(": ").next().and_then(|inner| inner.chars().next());
             reason = rest.strip_suffix(|c| matches!(c, '"' | '\'') && Some(c) == opening).unwrap_or(rest);
         }
@@ -88,9 +90,9 @@ fn shorten<'t>(text: &'t str, tool: &ToolSummary<'_>) -> &'t str {
     tool.strip_redundant_prefix(reason)
 }
 
-/// The text after the first `marker`. In a long text, this is several times faster than `split_once`.
+/// The text after the first `marker`.
 fn after<'t>(text: &'t str, marker: &str) -> Option<&'t str> {
-    Some(&text[literals::find(text.as_bytes(), marker.as_bytes())? + marker.len()..])
+    literals::split_once(text, marker).map(|(_, rest)| rest)
 }
 
 /// The first line of the error's text in a printed response: JSON, or Rust's debug format.
@@ -98,7 +100,7 @@ fn quoted_reason(text: &str) -> Option<&str> {
     let (_, object) = text.split_once('{')?;
     let value = ["\"error\":", "\"text\":", "\"message\":", " text:", " message:"]
         .into_iter()
-        .find_map(|key| object.split_once(key)?.1.trim_start().strip_prefix('"'))?;
+        .find_map(|key| after(object, key)?.trim_start().strip_prefix('"'))?;
     let mut chars = value.char_indices();
     while let Some((at, c)) = chars.next() {
         if c == '"' || c == '\\' && matches!(chars.next(), Some((_, 'n'))) {
@@ -110,7 +112,7 @@ fn quoted_reason(text: &str) -> Option<&str> {
 
 /// Strips `… failed after 3ms: `.
 fn after_duration(text: &str) -> &str {
-    match text.split_once(": ") {
+    match literals::split_once(text, ": ") {
         Some((head, rest)) if head.contains(" failed after ") => rest,
         _ => text,
     }

@@ -16,15 +16,16 @@ pub fn spans(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let mut plain = Vec::new();
     let raw = record.batch.text.plain(record.row.raw, &mut plain);
     let is_span = |text: &[u8]| {
-        [
-            "\"start_time\"",
-            "\"StartTime\"",
-            "\"startTimeUnixNano\"",
-            "\"startTime\"",
-            "\"start_time_unix_nano\"",
-        ]
-        .iter()
-        .any(|key| literals::find(text, key.as_bytes()).is_some())
+        literals::find(text, b"tart").is_some()
+            && [
+                "\"start_time\"",
+                "\"StartTime\"",
+                "\"startTimeUnixNano\"",
+                "\"startTime\"",
+                "\"start_time_unix_nano\"",
+            ]
+            .iter()
+            .any(|key| literals::find(text, key.as_bytes()).is_some())
     };
     let text = if is_span(record.text) { record.text } else { raw };
     if !is_span(text) {

@@ -11,6 +11,7 @@ use super::FieldValue;
 use crate::lexer::key_value::{
     closing_bracket, closing_quote, is_key, key_start, quoted_value, unquoted_value,
 };
+use crate::lexer::short_text::find_any;
 
 /// Maximum fields per line. Further pairs remain in the record's text.
 pub(super) const MAX_FIELDS: usize = 64;
@@ -96,8 +97,13 @@ pub(super) fn parse_loose(b: &[u8], from: usize, end: usize, out: &mut KeyValues
 
 /// Returns the end of a loose value and the start and end of the next key.
 fn loose_end(b: &[u8], from: usize, end: usize) -> Option<(usize, usize, usize)> {
-    let (mut at, mut depth) = (from, 0usize);
+    let mut at = from;
+    let mut depth = 0usize;
     while at < end {
+        at += match depth {
+            0 => find_any(&b[at..end], *b"\"([{ ")?,
+            _ => find_any(&b[at..end], *b"\"([{)]}")?,
+        };
         match b[at] {
             b'"' => at = closing_quote(b, at + 1, end, b'"')?,
             b'(' | b'[' | b'{' => depth += 1,

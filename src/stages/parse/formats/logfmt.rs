@@ -10,6 +10,7 @@ use std::ops::Range;
 use super::{FieldValue, ParsedLine};
 use crate::event::Level;
 use crate::lexer::key_value::{self, closing_bracket, closing_quote, is_json_string, is_number};
+use crate::lexer::short_text::find_any;
 use crate::lexer::timestamp;
 
 /// Parses a line. `forced`: logfmt is configured, so no standard key is required.
@@ -154,11 +155,9 @@ fn pair(line: &[u8], at: usize) -> Option<(Range<usize>, FieldValue, usize)> {
         Some(b'[' | b'{' | b'(') => end = closing_bracket(line, start, line.len())?,
         _ => {}
     }
-    while end < line.len() && line[end] != b' ' {
-        if line[end] == b'"' {
-            return None;
-        }
-        end += 1;
+    let end = find_any(&line[end..], *b" \"").map_or(line.len(), |length| end + length);
+    if line.get(end) == Some(&b'"') {
+        return None;
     }
     Some((key, plain_value(line, start..end), end))
 }

@@ -121,3 +121,10 @@ proptest! {
         let _ = undo(&lines);
     }
 }
+
+proptest::proptest! {
+    #[test]
+    fn the_lines_of_a_box_have_their_display_width(text in "[a │─╭]{0,90}[日é❱]?[a │]{0,40}") {
+        assert_eq!(cells(text.as_bytes()), text.width());
+    }
+}
