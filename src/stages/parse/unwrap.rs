@@ -89,6 +89,15 @@ impl UnwrapState {
         })
     }
 
+    /// The field with the time, if that is all that the batch's log lacks. Its records then need only one parse.
+    fn lone_time_field(&self, batch: &Batch) -> Option<&str> {
+        let [only] = &self.0[..] else { return None };
+        only.layout
+            .as_ref()
+            .filter(|_| only.origin == origin_hash(&batch.origins[0].origin))?
+            .lone_time_field()
+    }
+
     fn layout(&self, index: u8) -> Option<&EnvelopeLayout> {
         self.0.get(usize::from(index))?.layout.as_deref()
     }
@@ -133,6 +142,11 @@ pub(super) fn split(state: &mut UnwrapState, batch: &mut Batch, named: &Envelope
 
     let decisions = decide(state, batch, named);
     if decisions.iter().flatten().all(|index| state.layout(*index).is_none()) {
+        return;
+    }
+
+    if state.lone_time_field(batch).is_some() {
+        batch.inner_lines.layout = state.layout(0).map(|layout| layout.description.clone());
         return;
     }
 

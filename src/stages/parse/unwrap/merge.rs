@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use super::super::formats::own_level;
+use super::super::formats::{LineTime, own_level};
 use super::super::json::{ExtraFields, level_word};
 use super::super::origin_hash::origin_hash;
 use super::super::record::{RecordContext, RecordParser};
@@ -18,6 +18,7 @@ use crate::event::{
     json,
 };
 use crate::lexer::date_order::DateOrders;
+use crate::lexer::short_text::split_lines;
 use crate::lexer::timestamp;
 
 /// Merges the rows from `first` on that [`split`](super::split) has narrowed.
@@ -28,6 +29,16 @@ pub(in super::super) fn merge(
     zone: Option<DefaultZone>,
     date_orders: DateOrders,
 ) {
+    if let Some(name) = state.lone_time_field(batch) {
+        let mut zone_state = ZoneState { date_orders, ..ZoneState::default() };
+        for at in first..batch.rows.len() {
+            let mut row = batch.rows[at];
+            if let time @ Some(_) = time_in_field(batch, &row, name) {
+                set_time(batch, &mut row, time, &mut zone_state, zone);
+                batch.rows[at] = row;
+            }
+        }
+    }
     if !batch.origins.iter().any(|origin| matches!(origin.wrapping, Some(Wrapping::Inferred { .. }))) {
         return;
     }
@@ -48,6 +59,22 @@ pub(in super::super) fn merge(
             merger.merge_row(batch, at, envelope.as_bytes(), layout);
         }
     }
+}
+
+/// The time in a field of a parsed record.
+fn time_in_field(batch: &Batch, row: &Row, name: &str) -> Option<LineTime> {
+    if !super::is_record(row) {
+        return None;
+    }
+    if let Value::Text(text) | Value::Escaped(text) | Value::Json(text) =
+        batch.own_value(row, name.as_bytes())
+        && let time @ Some(_) = timestamp::parse_time(text)
+    {
+        return time;
+    }
+
+    let text = text_of(split_lines(batch.text.plain(row.raw, &mut Vec::new())).next()?, name)?;
+    timestamp::parse_time(text.as_bytes())
 }
 
 /// Replaces the origins that hold an envelope by their server's. Returns for each origin the first equal one.

@@ -287,6 +287,13 @@ impl EnvelopeLayout {
         })
     }
 
+    /// The field with the time, if the records are otherwise those of an ordinary log.
+    pub(super) fn lone_time_field(&self) -> Option<&str> {
+        self.time
+            .as_deref()
+            .filter(|_| self.lines == [LinePlace::Whole] && self.level.is_none() && self.server.is_none())
+    }
+
     pub(super) fn find_line(&self, record: &[u8]) -> Option<FoundLine> {
         let line = self.lines.iter().find_map(|place| place.find(record))?;
         if self.prefixes.is_empty() {
