@@ -94,6 +94,20 @@ fn a_compressed_copy_in_a_rotated_log_is_read_once() {
 }
 
 #[test]
+fn json_reads_a_server_by_the_layout_of_its_first_lines() {
+    let other = String::from_iter(long_log("a").lines().take(4000).map(|line| format!("web-1  | {line}\n")));
+    let first = "api-1  | INFO started\n".repeat(300);
+    let later = "api-1  | 2026-11-22T19:48:36.702271Z stderr 2026-11-22T19:48:36.702166Z  INFO app::air: zeppelin lost\n".repeat(50);
+    let dir = test_dir();
+    let path = write_file(dir.path(), "a", format!("{other}{first}{other}{later}"));
+
+    let search = || logs(&[&path, "--filter=zeppelin"]);
+    let found = search().output().assert_code(0).json();
+    assert_eq!(found.len(), 50);
+    assert_eq!(found, search().args(["--no-seek"]).output().json());
+}
+
+#[test]
 fn skipping_passes_no_check_and_hides_no_hint() {
     let dir = test_dir();
     let path = write_file(dir.path(), "late", long_log("a") + "2025-03-01T00:10:00Z FATAL late\n");

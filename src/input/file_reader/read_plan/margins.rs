@@ -12,6 +12,7 @@ use super::survey::Content;
 use super::{PlacedFile, ReadPlanner, merged};
 use crate::event::{NO_TIME, Nanos, SECOND, unix_now};
 use crate::input::backlog_limit::{Dependence, Outline, OutlinedRecord};
+use crate::input::decode::{Framing, PrefixNaming};
 use crate::telemetry::TimeExtent;
 
 /// By the engine's times, no line joins a record after a longer pause.
@@ -77,9 +78,20 @@ impl<'a> Margins<'a> {
                 break;
             }
             let range = self.tried_margins(&hit).unwrap_or_else(|| self.safe_margins(&hit));
-            needed.push(if has_relative_dates { 0..range.end } else { range });
+            needed.push(if has_relative_dates || self.needs_each_servers_start() {
+                0..range.end
+            } else {
+                range
+            });
         }
         needed
+    }
+
+    /// Whether an exact answer needs the first lines of each server that the log names. They decide the layout of its
+    /// records, and may be anywhere.
+    fn needs_each_servers_start(&self) -> bool {
+        let names_servers = matches!(self.planner.format.framing, Framing::Lines(layout) if layout.naming != PrefixNaming::None);
+        names_servers && self.planner.limit.need.dependence > Dependence::Text
     }
 
     /// Whether both ends of a plain log are on the same side of the period.
