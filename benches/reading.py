@@ -49,8 +49,8 @@ def main() -> None:
     (short, serious), (word, hits) = short_lines(count), rare_word(log)
     # Output with times has one more line, with the date.
     cases = [
-        ("print short lines", [short], count, ["hl", "-P", short]),
-        ("--level warn", [short, "--level=warn"], serious, ["hl", "-P", "--level=warn", short]),
+        ("print short lines", [short], count + 1, ["hl", "-P", short]),
+        ("--level warn", [short, "--level=warn"], serious + 1, ["hl", "-P", "--level=warn", short]),
         ("--filter ERROR|WARN", [log, "--filter=ERROR|WARN"], levels["ERROR"] + levels["WARN"] + 1, ["rg", "ERROR|WARN", log]),
         ("--filter a rare word", [log, f"--filter={word}"], hits + 1, ["rg", word, log]),
     ]
