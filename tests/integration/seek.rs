@@ -94,7 +94,7 @@ fn a_compressed_copy_in_a_rotated_log_is_read_once() {
 }
 
 #[test]
-fn json_reads_a_server_by_the_layout_of_its_first_lines() {
+fn a_search_reads_a_server_by_the_layout_of_its_first_lines() {
     let other = String::from_iter(long_log("a").lines().take(4000).map(|line| format!("web-1  | {line}\n")));
     let first = "api-1  | INFO started\n".repeat(300);
     let later = "api-1  | 2026-11-22T19:48:36.702271Z stderr 2026-11-22T19:48:36.702166Z  INFO app::air: zeppelin lost\n".repeat(50);

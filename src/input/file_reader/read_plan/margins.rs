@@ -57,6 +57,10 @@ impl<'a> Margins<'a> {
 
         let window = self.planner.limit.first_window;
         let hits = merged(self.files.iter().flat_map(PlacedFile::hits).collect(), window / 16);
+        if !hits.is_empty() && self.has_layout_per_server() {
+            return vec![self.log];
+        }
+
         let mut needed = Vec::new();
         let mut has_relative_dates = false;
         if self.files.first().is_some_and(|first| !matches!(first.content, Content::Indexed(_))) {
@@ -78,20 +82,15 @@ impl<'a> Margins<'a> {
                 break;
             }
             let range = self.tried_margins(&hit).unwrap_or_else(|| self.safe_margins(&hit));
-            needed.push(if has_relative_dates || self.needs_each_servers_start() {
-                0..range.end
-            } else {
-                range
-            });
+            needed.push(if has_relative_dates { 0..range.end } else { range });
         }
         needed
     }
 
-    /// Whether an exact answer needs the first lines of each server that the log names. They decide the layout of its
-    /// records, and may be anywhere.
-    fn needs_each_servers_start(&self) -> bool {
-        let names_servers = matches!(self.planner.format.framing, Framing::Lines(layout) if layout.naming != PrefixNaming::None);
-        names_servers && self.planner.limit.need.dependence > Dependence::Text
+    /// Whether the lines name their servers. The first lines of each decide the layout of its records, and may be anywhere.
+    fn has_layout_per_server(&self) -> bool {
+        let Framing::Lines(layout) = self.planner.format.framing else { return false };
+        !matches!(layout.naming, PrefixNaming::None | PrefixNaming::Unwrapped)
     }
 
     /// Whether both ends of a plain log are on the same side of the period.

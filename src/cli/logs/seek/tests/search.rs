@@ -190,8 +190,6 @@ fn compare(seeds: std::ops::Range<u64>, is_archive: bool) -> usize {
 
             let shown = |event: Value| match is_exact {
                 true => event,
-                // A server's skipped first lines may have another layout, which decides the header of its later ones.
-                false if text.starts_with("stdout-1  | ") => event["id"].clone(),
                 false => json!([event["id"], event["message"]]),
             };
             let [expected, found] =
