@@ -30,7 +30,7 @@ use std::sync::{Arc, OnceLock};
 use regex::bytes::Regex;
 
 pub use literal_filter::LiteralFilter;
-pub use settings::{DateOrder, Multiline, ParseOptions, ParseSettings};
+pub use settings::{DateOrder, GrokPatterns, Multiline, ParseOptions, ParseSettings};
 pub use state::ParseState;
 pub use unwrap::find_fields;
 
@@ -162,11 +162,17 @@ impl Parse {
                 }
             }
         }
-        let given = [map.format.is_some(), map.regex.is_some(), map.pattern.is_some()];
+        if map.grok.is_some() || map.grok_definitions.is_some() {
+            let patterns = map.grok.as_ref().map(GrokPatterns::as_slice).unwrap_or_default();
+            let rule =
+                PatternRule::from_grok(patterns, &map.grok_definitions.unwrap_or_default(), settings, diags);
+            parse.format = ParseFormat::Rule(Arc::new(rule));
+        }
+        let given = [map.format.is_some(), map.regex.is_some(), map.pattern.is_some(), map.grok.is_some()];
         if given.iter().filter(|given| **given).count() > 1 {
             diags.error(
                 settings.range(),
-                "format, regex and pattern are mutually exclusive",
+                "format, regex, pattern and grok are mutually exclusive",
                 "more than one is set",
                 Some("keep one".to_owned()),
             );

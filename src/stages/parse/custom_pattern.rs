@@ -1,11 +1,16 @@
-//! User-defined log formats: a regular expression with named, typed groups, or a pattern with placeholders.
+//! User-defined log formats: a regular expression with named, typed groups, a pattern with placeholders, or grok.
 //!
 //! * A rule is matched against the whole record, including joined lines. Unmatched records stay plain text.
 //! * `timestamp`, `level`, `message` and `logger` set those fields; any other name becomes a record field.
 //! * A value that does not parse as its type is omitted and counted.
 
 mod ambiguity;
+mod grok;
+mod matcher;
+mod program;
 
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::OnceLock;
 
 use regex::bytes::Regex;
@@ -13,10 +18,12 @@ use regex::bytes::Regex;
 use super::formats;
 use super::json::ExtraFields;
 use crate::config::units::{self, Unit};
+use crate::config::{Diags, Settings};
 use crate::event::time_resolution::{DefaultZone, ZoneState, set_time};
 use crate::event::{
     Batch, Cell, Field, FieldType, Level, Presence, RecordField, Row, RowFlags, Schema, Span,
 };
+use matcher::{Exhausted, Groups, Matcher};
 
 /// The field that a capture group sets.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,12 +43,43 @@ struct GroupReader {
     unit: Option<u64>,
 }
 
-/// A compiled rule.
+thread_local! {
+    /// The lane's buffers for a search.
+    static GROUPS: RefCell<Groups> = RefCell::default();
+}
+
+/// One of a rule's patterns.
 #[derive(Clone, Debug)]
-pub struct PatternRule {
-    regex: Regex,
+struct Alternative {
+    search: GroupSearch,
     /// Targets by group number, starting at 1.
     groups: Vec<(usize, GroupTarget)>,
+}
+
+#[derive(Clone, Debug)]
+enum GroupSearch {
+    Regex(Regex),
+    Matcher(Matcher),
+}
+
+impl GroupSearch {
+    fn find(&self, text: &[u8], groups: &mut Groups) -> Result<bool, Exhausted> {
+        match self {
+            GroupSearch::Regex(regex) => Ok(groups.read(regex, text)),
+            GroupSearch::Matcher(matcher) => matcher.find(text, groups),
+        }
+    }
+}
+
+/// A compiled rule.
+#[derive(Clone, Debug, Default)]
+pub struct PatternRule {
+    /// The first that matches counts.
+    alternatives: Vec<Alternative>,
+    /// Whether an empty group sets nothing, as in grok.
+    skips_empty: bool,
+    /// Set once an exhausted search was logged.
+    gave_up: OnceLock<()>,
     /// Warnings for groups whose matches never parse as their type.
     warnings: Vec<PatternError>,
     /// Set once a type miss was logged.
@@ -173,7 +211,8 @@ impl PatternRule {
                 Some((group, target))
             })
             .collect();
-        Ok(PatternRule { warned: OnceLock::new(), regex, groups, warnings })
+        let alternatives = vec![Alternative { search: GroupSearch::Regex(regex), groups }];
+        Ok(PatternRule { alternatives, warnings, ..PatternRule::default() })
     }
 
     /// Returns warnings for groups whose matches never parse as their type.
@@ -247,27 +286,66 @@ impl PatternRule {
                 help: "write <timestamp> <level> <message>".to_owned(),
             });
         }
-        let regex = Regex::new(&regex).map_err(|e| PatternError {
+        let matcher = Matcher::new(&regex).map_err(|message| PatternError {
             part: 0..text.len(),
-            message: e.to_string(),
+            message,
             help: "write a shorter pattern".to_owned(),
         })?;
-        Ok(PatternRule { warned: OnceLock::new(), regex, groups, warnings })
+        let alternatives = vec![Alternative { search: GroupSearch::Matcher(matcher), groups }];
+        Ok(PatternRule { alternatives, warnings, ..PatternRule::default() })
     }
 
-    /// Adds the rule's fields to a schema.
-    pub fn describe(&self, schema: &mut Schema) {
-        for (_, target) in &self.groups {
-            if let GroupTarget::Custom(name, read) = target {
-                schema.set(Field::named(name), read.ty, Presence::Maybe, "parse");
+    /// Compiles the setting `grok`, and reports each error with its location.
+    pub fn from_grok(
+        patterns: &[String],
+        definitions: &BTreeMap<String, String>,
+        settings: &Settings<'_>,
+        diags: &mut Diags,
+    ) -> PatternRule {
+        let mut rule = PatternRule { skips_empty: true, ..PatternRule::default() };
+        for (at, pattern) in patterns.iter().enumerate() {
+            match grok::compile(pattern, definitions) {
+                Ok(alternative) => rule.alternatives.push(alternative),
+                Err(PatternError { part, message, help }) => {
+                    diags.error(
+                        settings.range_in(&["grok", &at.to_string()], part),
+                        message,
+                        "here",
+                        Some(help),
+                    );
+                }
             }
+        }
+
+        if rule.alternatives.len() == patterns.len()
+            && rule.alternatives.iter().all(|one| one.groups.is_empty())
+        {
+            let help = Some("write grok: \"%{IP:peer}\"".to_owned());
+            diags.error(
+                settings.range_at(&["grok"]),
+                "`grok` names no field, so it extracts nothing",
+                "here",
+                help,
+            );
+        }
+        rule
+    }
+
+    /// Adds the rule's fields to a schema. A field whose type differs between the patterns may have any.
+    pub fn describe(&self, schema: &mut Schema) {
+        let mut types = HashMap::new();
+        for (_, target) in self.alternatives.iter().flat_map(|one| &one.groups) {
+            let GroupTarget::Custom(name, read) = target else { continue };
+            let ty = types.entry(name).or_insert(read.ty);
+            *ty = if *ty != read.ty && self.alternatives.len() > 1 { FieldType::Json } else { read.ty };
+            schema.set(Field::named(name), *ty, Presence::Maybe, "parse");
         }
     }
 
     /// This rule with `timestamp`, `level`, `message` and `logger` as ordinary text groups.
     pub fn without_built_in_fields(&self) -> PatternRule {
         let mut rule = self.clone();
-        for (_, target) in &mut rule.groups {
+        for (_, target) in rule.alternatives.iter_mut().flat_map(|one| &mut one.groups) {
             let name = match target {
                 GroupTarget::Timestamp => "timestamp",
                 GroupTarget::Level => "level",
@@ -291,18 +369,19 @@ impl PatternRule {
     ) -> ExtraFields {
         let mut extra = ExtraFields::default();
         row.message = span;
-        let mut found = Vec::with_capacity(self.groups.len());
-        {
-            let Some(captures) = self.regex.captures(batch.text.stored(span)) else { return extra };
-            for (group, target) in &self.groups {
-                if let Some(part) = captures.get(*group) {
-                    found.push((part.start()..part.end(), target));
-                }
-            }
-        }
+        let mut groups = GROUPS.take();
+        let Some(matched) = self.find(batch, span, &mut groups) else {
+            GROUPS.set(groups);
+            return extra;
+        };
+
         row.flags.set(RowFlags::PARSED);
         let start = batch.pairs.len();
-        for (range, target) in found {
+        for (group, target) in &matched.groups {
+            let Some(range) = groups.get(*group).filter(|range| !self.skips_empty || !range.is_empty())
+            else {
+                continue;
+            };
             let part = span.slice(range.start, range.end);
             let text = batch.text.stored(part);
             match target {
@@ -332,7 +411,19 @@ impl PatternRule {
         }
         row.fields_start = start as u32;
         row.fields_len = (batch.pairs.len() - start).min(usize::from(u16::MAX)) as u16;
+        GROUPS.set(groups);
         extra
+    }
+
+    /// The first pattern that matches.
+    fn find(&self, batch: &Batch, span: Span, groups: &mut Groups) -> Option<&Alternative> {
+        self.alternatives.iter().find(|alternative| {
+let found = alternative.search.find(batch.text.stored(span), groups);
+if found.is_err() && self.gave_up.set(()).is_ok() {
+tracing::warn!(log = %batch.partition.name, "`parse` skips a grok pattern for records on which it takes too many steps; start it with ^, and use fewer DATA and GREEDYDATA");
+}
+found == Ok(true)
+})
     }
 
     /// Counts a value that does not fit its group, and logs the first. The value itself may be secret.

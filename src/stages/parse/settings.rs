@@ -1,5 +1,6 @@
 //! Settings of `parse`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use regex::bytes::Regex;
@@ -44,6 +45,11 @@ pub struct ParseOptions {
     /// `<name>` captures up to the next literal text, `<name:int>` adds a type and `<_>` skips text. A final
     /// placeholder captures the rest.
     pub pattern: Option<String>,
+    /// A grok pattern such as `%{IP:peer} %{INT:size:int}`, or a list of which the first match counts; see
+    /// [Grok](stages.md#grok).
+    pub grok: Option<GrokPatterns>,
+    /// Further patterns for `grok`, by name: `{ ORDER: "ORD-[0-9]+" }`.
+    pub grok_definitions: Option<BTreeMap<String, String>>,
     /// Parse the text of this field instead of the record; see [Parsing one field](#parsing-one-field).
     pub field: Option<String>,
     /// With `field`: store the result as one object under this name, or with `record` as the record's own fields.
@@ -64,6 +70,25 @@ pub struct ParseOptions {
     /// Find the log line inside each record of a shipper or a log service, and parse it too. A map names the fields
     /// `message`, `time`, `level` and `server` instead of finding them by their content. Default: `false`.
     pub unwrap: Option<Toggle<EnvelopeFields>>,
+}
+
+/// One grok pattern, or several.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(untagged)]
+pub enum GrokPatterns {
+    /// One pattern.
+    One(String),
+    /// Patterns that are tried in order.
+    Many(Vec<String>),
+}
+
+impl GrokPatterns {
+    pub(super) fn as_slice(&self) -> &[String] {
+        match self {
+            GrokPatterns::One(pattern) => std::slice::from_ref(pattern),
+            GrokPatterns::Many(patterns) => patterns,
+        }
+    }
 }
 
 /// Order of the parts of a date.

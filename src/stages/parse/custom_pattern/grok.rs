@@ -1,0 +1,299 @@
+//! Translates a grok pattern, whose regular expressions have Ruby's syntax, for the [matcher](super::matcher).
+//!
+//! As in Logstash, a pattern may match anywhere, `^` and `$` match at each line, and `.` also matches a line end.
+
+use std::collections::BTreeMap;
+
+use super::matcher::Matcher;
+use super::program::Subpattern;
+use super::{Alternative, GroupSearch, GroupTarget, PatternError, TYPES, parse_type_or_unit, target};
+use crate::config::suggest;
+
+/// Limits of an expansion, which can double with each definition.
+const MAX_BYTES: usize = 256 << 10;
+const MAX_DEPTH: usize = 32;
+
+/// A pattern's text so far, in the regex crate's syntax.
+struct Expansion<'a> {
+    definitions: &'a BTreeMap<String, String>,
+    regex: String,
+    targets: Vec<(usize, GroupTarget)>,
+    group_count: usize,
+    /// The definitions that are being expanded.
+    path: Vec<&'a str>,
+    /// The number of open brackets.
+    class_depth: usize,
+}
+
+/// Compiles a pattern. The user's `definitions` take precedence over the standard ones.
+pub(super) fn compile(
+    pattern: &str,
+    definitions: &BTreeMap<String, String>,
+) -> Result<Alternative, PatternError> {
+    let mut expansion = Expansion {
+        definitions,
+        regex: "(?sm)".to_owned(),
+        targets: Vec::new(),
+        group_count: 0,
+        path: Vec::new(),
+        class_depth: 0,
+    };
+    expansion.add(pattern)?;
+
+    let help = "write a backslash before a literal bracket or sign; back references are not supported";
+    let matcher = Matcher::new(&expansion.regex).map_err(|message| error(pattern, message, help))?;
+    Ok(Alternative { search: GroupSearch::Matcher(matcher), groups: expansion.targets })
+}
+
+/// An error about the text with which the unread part starts.
+fn error(text: &str, message: impl Into<String>, help: &str) -> PatternError {
+    PatternError { part: 0..text.len(), message: message.into(), help: help.to_owned() }
+}
+
+impl<'a> Expansion<'a> {
+    fn add(&mut self, pattern: &'a str) -> Result<(), PatternError> {
+        let mut at = 0;
+        while at < pattern.len() {
+            let length = self.add_token(&pattern[at..]);
+            at += length.map_err(|error| PatternError { part: at..at + error.part.len(), ..error })?;
+        }
+        Ok(())
+    }
+
+    /// Translates the start of a text, and returns its length.
+    fn add_token(&mut self, text: &'a str) -> Result<usize, PatternError> {
+        let first = &text[..text.ceil_char_boundary(1)];
+        let in_class = self.class_depth > 0;
+        let (translated, length) = match first {
+            "%" if text.starts_with("%{") => return self.add_reference(text),
+            "\\" => return self.add_escape(text),
+            "[" => {
+                self.class_depth += 1;
+                let opening =
+                    ["[^]", "[]"].into_iter().find(|start| text.starts_with(start)).unwrap_or(first);
+                (opening, opening.len())
+            }
+            "]" if in_class => {
+                self.class_depth -= 1;
+                (first, 1)
+            }
+            "~" => (r"\~", 1),
+            "-" if in_class && (self.regex.ends_with('-') || self.follows_class_escape()) => (r"\-", 1),
+            _ if in_class => (first, first.len()),
+            "(" => return self.add_group(text),
+            "*" | "+" | "?" if text[1..].starts_with('+') => {
+                return Err(error(
+                    &text[..2],
+                    "possessive repetition is not supported",
+                    "write (?>a+) for a++",
+                ));
+            }
+            "{" if !is_count(text) => (r"\{", 1),
+            "{" if text.starts_with("{,") => ("{0", 1),
+            _ => (first, first.len()),
+        };
+        self.regex.push_str(translated);
+        Ok(length)
+    }
+
+    fn follows_class_escape(&self) -> bool {
+        matches!(self.regex.as_bytes(), [.., b'\\', b'w' | b'd' | b's' | b'W' | b'D' | b'S'])
+    }
+
+    fn add_escape(&mut self, text: &str) -> Result<usize, PatternError> {
+        let escape = match text.as_bytes() {
+            [_, b'p' | b'P' | b'x' | b'u', b'{', ..] => text.split_inclusive('}').next().unwrap_or(text),
+            _ => &text[..text.ceil_char_boundary(2)],
+        };
+        match &escape[1..] {
+            "h" => self.regex.push_str("[0-9A-Fa-f]"),
+            "H" => self.regex.push_str("[^0-9A-Fa-f]"),
+            "e" => self.regex.push_str(r"\x1b"),
+            "Z" => self.add(r"(?=\n?\z)")?,
+            sign if matches!(sign, "<" | ">") || !sign.is_ascii() => self.regex.push_str(sign),
+            _ => self.regex.push_str(escape),
+        }
+        Ok(escape.len())
+    }
+
+    fn add_group(&mut self, text: &str) -> Result<usize, PatternError> {
+        if let Some((kind, opening)) =
+            Subpattern::ALL.into_iter().find(|(_, opening)| text.starts_with(opening))
+        {
+            self.group_count += 1;
+            self.regex.push_str(&format!("(?<{}>", kind.group_name(self.group_count)));
+            return Ok(opening.len());
+        }
+        if let Some((field, rest)) =
+            text.strip_prefix("(?<").or(text.strip_prefix("(?P<")).and_then(|rest| rest.split_once('>'))
+        {
+            let opening = &text[..text.len() - rest.len()];
+            return self.open_field(field, opening).map(|()| opening.len());
+        }
+        if !text.starts_with("(?") {
+            self.regex.push_str("(?:");
+            return Ok(1);
+        }
+
+        // Ruby's flag `m` concerns the dot.
+        let flags = text.split_inclusive([':', ')']).next().unwrap_or(text);
+        self.regex.push_str(&flags.replace('m', if flags.contains('s') { "" } else { "s" }));
+        Ok(flags.len())
+    }
+
+    /// Expands `%{NAME}`, `%{NAME:field}` or `%{NAME:field:type}`.
+    fn add_reference(&mut self, text: &'a str) -> Result<usize, PatternError> {
+        let end = text
+            .find('}')
+            .ok_or_else(|| error(text, "this reference is not closed", "write %{NAME:field}"))?;
+        let reference = &text[..=end];
+        let (name, field) = text[2..end].split_once(':').unwrap_or((&text[2..end], ""));
+        let definition = self.definition(name, reference)?;
+        if self.path.contains(&name) {
+            return Err(error(
+                reference,
+                format!("`{name}` refers to itself"),
+                "give the new definition another name",
+            ));
+        }
+        if self.path.len() == MAX_DEPTH || self.regex.len() > MAX_BYTES {
+            return Err(error(reference, "the pattern is too large", "split it into a list of patterns"));
+        }
+        if self.class_depth > 0 {
+            return Err(error(
+                reference,
+                "this reference is inside a character class",
+                r"write \[ and \] for literal brackets",
+            ));
+        }
+
+        match field {
+            "" => self.regex.push_str("(?:"),
+            _ => self.open_field(field, reference)?,
+        }
+        self.path.push(name);
+        self.add(definition).map_err(|inner| PatternError { part: 0..reference.len(), ..inner })?;
+        self.path.pop();
+        self.regex.push(')');
+        Ok(reference.len())
+    }
+
+    fn definition(&self, name: &str, reference: &str) -> Result<&'a str, PatternError> {
+        let own = self.definitions.iter().map(|(name, text)| (name.as_str(), text.as_str()));
+        let all = own.chain(::grok::patterns().iter().copied());
+        let found = all.clone().find(|(known, _)| *known == name);
+        found.map(|(_, text)| text).ok_or_else(|| {
+            let near = suggest::near_miss(name, all.map(|(known, _)| known));
+            let help = near.map_or("define it in `grok_definitions`".to_owned(), |near| {
+                format!("did you mean `{near}`?")
+            });
+            error(reference, format!("unknown grok pattern `{name}`"), &help)
+        })
+    }
+
+    /// Opens the group of `name`, `name:type` or `[outer][inner]:type`.
+    fn open_field(&mut self, field: &str, written: &str) -> Result<(), PatternError> {
+        let (name, ty) = field.split_once(':').unwrap_or((field, "text"));
+        let name = name.trim_start_matches('[').replace('[', ".").replace(']', "");
+        if name.is_empty() {
+            return Err(error(written, "the field has no name", "write %{NAME:field:type}"));
+        }
+
+        // The names in Elasticsearch's and Vector's patterns.
+        let usual = match ty {
+            "long" | "integer" => "int",
+            "double" => "float",
+            "boolean" => "bool",
+            "string" => "text",
+            other => other,
+        };
+        let reader = parse_type_or_unit(usual).ok_or_else(|| {
+            error(written, format!("unknown type '{ty}'"), &format!("write one of {TYPES}"))
+        })?;
+        self.group_count += 1;
+        self.targets.push((self.group_count, target(&name, reader)));
+        self.regex.push('(');
+        Ok(())
+    }
+}
+
+/// Whether a text starts with a count such as `{2}` or `{1,3}`. Ruby takes any other brace literally.
+fn is_count(text: &str) -> bool {
+    let Some((inside, _)) = text[1..].split_once('}') else { return false };
+    let digits = inside.replacen(',', "", 1);
+    !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::matcher::{Exhausted, Groups};
+    use super::*;
+
+    /// The text of the first field.
+    fn find<'t>(pattern: &str, text: &'t str) -> Result<Option<&'t str>, Exhausted> {
+        let compiled = compile(pattern, &BTreeMap::new()).unwrap();
+        let mut groups = Groups::default();
+        let is_found = compiled.search.find(text.as_bytes(), &mut groups)?;
+        Ok(groups.get(compiled.groups[0].0).filter(|_| is_found).map(|part| &text[part]))
+    }
+
+    #[test]
+    fn every_standard_pattern_compiles() {
+        let failures = ::grok::patterns()
+            .iter()
+            .filter_map(|(name, text)| Some((*name, compile(text, &BTreeMap::new()).err()?.message)));
+        assert_eq!(Vec::from_iter(failures), []);
+    }
+
+    #[test]
+    fn the_syntax_is_rubys() {
+        for (pattern, text, expected) in [
+            (".*%{IP:a}", "from 192.0.2.254:80", Some("192.0.2.254")),
+            ("%{IP:a} ", "at 2001:db8::1 now", Some("2001:db8::1")),
+            ("%{IPV4:a}", "1.2.3.456", None),
+            (".*%{NUMBER:a}ms", "took -12.5ms", Some("-12.5")),
+            ("%{QS:a}", r#"said \"no "a \"b\"" c"#, Some(r#""a \"b\"""#)),
+            (r"(?<a>(?>a+)a)", "aaa", None),
+            (r"(?<=é|id=)(?<a>\h{,3})(?=;)", "id=1f, é2f;", Some("2f")),
+            (r"{\<(?<a>[\w-.]+)\>}\Z", "{<a-b.c>}", Some("a-b.c")),
+            ("^b%{GREEDYDATA:a}", "a\nbc\nd", Some("c\nd")),
+            ("(?-m)b(?<a>.*)", "bc\nd", Some("c")),
+            ("(?<a>(a*)*b)", "aab", Some("aab")),
+        ] {
+            assert_eq!(find(pattern, text), Ok(expected), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn an_exponential_search_ends() {
+        let text = "a".repeat(5000) + " ab";
+        assert_eq!(find("(?<x>(a+)+b)", &text), Ok(Some("ab")));
+        assert_eq!(find("(?<x>(a+)+(?>b))", &text), Ok(Some("ab")));
+        assert_eq!(find("(?<x>(a+)+(?>c))", &text), Ok(None));
+        assert_eq!(find("(?<x>(a+)+(?=c))", &text), Err(Exhausted));
+    }
+
+    #[test]
+    fn errors_have_locations() {
+        let definitions = BTreeMap::from([("LOOP".to_owned(), "a%{LOOP}".to_owned())]);
+        for (pattern, part, word) in [
+            ("a %{WROD:b}", 2..11, "unknown grok"),
+            ("a %{LOOP}", 2..9, "itself"),
+            ("%{INT:a:big}", 0..12, "unknown type"),
+            ("[%{INT:a}]", 1..9, "character class"),
+            (r"(a)\1", 0..5, "backreferences"),
+        ] {
+            let error = compile(pattern, &definitions).unwrap_err();
+            assert!(error.part == part && error.message.contains(word), "{error:?}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn an_error_points_into_any_pattern(pattern in r"(%\{|INT|\(\?|[\\(){}\[\]<>:=!,+é1m-]){0,9}") {
+            if let Err(error) = compile(&pattern, &BTreeMap::new()) {
+                assert!(pattern.get(error.part).is_some());
+            }
+        }
+    }
+}
