@@ -21,6 +21,7 @@ pub mod set;
 #[cfg(any(test, feature = "faults"))]
 pub mod testing;
 pub mod throttle;
+pub mod unnest;
 pub mod when;
 
 use serde_json::Value;
@@ -40,6 +41,7 @@ pub const KINDS: &[StageKind] = &[
     filter::KIND,
     when::KIND,
     set::KIND,
+    unnest::KIND,
     enrich::KIND,
     redact::KIND,
     sample::KIND,

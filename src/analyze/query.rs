@@ -14,7 +14,6 @@ mod sort;
 mod spill;
 mod stats;
 mod syntax;
-mod unnest;
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -36,6 +35,7 @@ use crate::lexer::search_terms::SearchTerms;
 use crate::output::{SendError, SummarySink};
 use crate::reading::{LogRequest, Period};
 use crate::stages::filter::Filter;
+use crate::stages::unnest;
 use crate::stages::{Map, set};
 use crate::wording::grouped;
 
@@ -112,7 +112,7 @@ fn run_stages(stages: &[LocalStage], mut batch: Batch, next: &mut dyn FnMut(&Bat
         match stage {
             LocalStage::Map(stage) => stage.apply(&mut batch),
             LocalStage::Unnest(name, list) => {
-                return unnest::unnest(&batch, list, name, &mut |part| {
+                return unnest::in_parts(&batch, list, name, &mut |part| {
                     run_stages(&stages[at + 1..], part, next)
                 });
             }
@@ -129,7 +129,7 @@ enum Collector {
 }
 
 impl RowStage {
-    /// The stage in the syntax of a pipeline file, if pipelines have it.
+    /// The stage in the syntax of a pipeline file, if it means the same there.
     fn to_settings(&self) -> Option<serde_json::Value> {
         match self {
             RowStage::Filter(condition) => Some(json!({ "filter": condition.as_str() })),

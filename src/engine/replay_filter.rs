@@ -45,6 +45,19 @@ impl ReplayFilter {
     }
 
     pub(super) fn skips(&self, key: EventKey) -> bool {
-        key.seq <= self.seq && !self.pending.contains(&key)
+        key.seq <= self.seq && !self.pending.contains(&key) && !self.pending.contains(&key.to_list())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_elements_of_a_pending_record_are_pending() {
+        let record = |seq| EventKey { seq, index: 0 };
+        let filter = ReplayFilter { seq: 9, pending: FxHashSet::from_iter([record(5)]) };
+        assert!(!filter.skips(record(5).to_element(3999)));
+        assert!(filter.skips(record(6).to_element(1)));
     }
 }

@@ -71,6 +71,22 @@ impl EventKey {
     /// Index bit of late events. A pending late event blocks neither the saved position nor later records.
     pub const LATE: u32 = 1 << 31;
 
+    /// The index bits that number the elements of a list. The lower ones are for events that derive from an element.
+    const ELEMENT: u32 = 0xfff << 8;
+
+    /// The key of an element of this event's list. The elements of an element share its key.
+    pub fn to_element(self, number: u32) -> EventKey {
+        if self.index & EventKey::ELEMENT != 0 {
+            return self;
+        }
+        EventKey { index: self.index | number << EventKey::ELEMENT.trailing_zeros(), ..self }
+    }
+
+    /// The key of the event whose element this is; otherwise the key itself.
+    pub fn to_list(self) -> EventKey {
+        EventKey { index: self.index & !EventKey::ELEMENT, ..self }
+    }
+
     /// The late variant of this key.
     pub fn to_late(self) -> EventKey {
         EventKey { index: self.index | EventKey::LATE, ..self }

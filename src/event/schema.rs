@@ -57,6 +57,8 @@ pub struct Schema {
     pub conditional: bool,
     /// The earlier stage whose results are lost if `parse` joins lines here.
     pub lost_by_joining: Option<&'static str>,
+    /// Whether events may be the elements of a list, which lack the text of their record.
+    pub unnested: bool,
     /// Whether no event can come from a file.
     pub without_files: bool,
     /// Whether no event can have a container's image or labels.
@@ -88,6 +90,7 @@ impl Schema {
             partly_parsed: partly_parsed.is_some() || self.partly_parsed || other.partly_parsed,
             edited_by: self.edited_by.or(other.edited_by),
             conditional: self.conditional,
+            unnested: self.unnested || other.unnested,
             without_files: self.without_files && other.without_files,
             without_containers: self.without_containers && other.without_containers,
             lost_by_joining: partly_parsed

@@ -385,7 +385,7 @@ fn is_document(batch: &Batch, row: &Row) -> bool {
 }
 
 /// Whether the message is the whole record and so already contains the record's fields.
-fn message_is_whole_record(batch: &Batch, row: &Row) -> bool {
+pub(crate) fn message_is_whole_record(batch: &Batch, row: &Row) -> bool {
     row.fields_len == 0
         || row.message.len() >= row.raw.len()
         || is_document(batch, row)

@@ -87,6 +87,7 @@ const STAGES: &[(&str, HasEffect)] = &[
     ("filter: 'FIELD == \"x\" or FIELD != \"x\"'", |_, before, after| after.json.len() == before.json.len()),
     ("{ when: exists(FIELD), stages: [ drop: own ] }", |_, before, after| is_removed("own", before, after)),
     ("parse: { field: FIELD, regex: '(?P<copy>.+)' }", |_, before, after| is_copied("copy", before, after)),
+    ("unnest: FIELD as copy", |_, before, after| is_copied("copy", before, after)),
     ("dedupe: { by: FIELD, within: 1h }", is_keyed),
     ("throttle: { key: FIELD, limit: 1, per: 1h }", is_keyed),
     ("sample: { by: FIELD, rate: 0.5, keep_errors: false }", |key, _, after| {
