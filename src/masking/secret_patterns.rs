@@ -10,11 +10,13 @@ use regex::bytes::Regex;
 use super::literal_index::LiteralIndex;
 use super::secret_names;
 use super::secret_values::{Mask, ValueExtents, find_value, in_pem, in_url, looks_generated, name_around};
+use crate::lexer::ansi::ESC;
 
 /// Flags for the rules that a literal triggers.
 const TOKEN: u8 = 1;
 const NAME: u8 = 1 << 1;
 const URL: u8 = 1 << 2;
+const CUSTOM: u8 = 1 << 3;
 const SCHEME: u8 = 1 << 4;
 const PEM: u8 = 1 << 5;
 /// Escapes may hide letters or slashes, so the unescaped text must be checked.
@@ -117,6 +119,14 @@ pub enum SecretHint {
     Some,
 }
 
+/// A user's regular expression.
+pub struct CustomPattern {
+    /// The compiled expression.
+    pub regex: Regex,
+    /// Every match has one of these, which no encoder escapes. Without any, every text is searched.
+    pub literals: Vec<String>,
+}
+
 /// The rules of one `redact`.
 pub struct SecretPatterns {
     literals: LiteralIndex<u8>,
@@ -124,12 +134,14 @@ pub struct SecretPatterns {
     schemes: Regex,
     email: Option<Regex>,
     patterns: Vec<Regex>,
+    /// Whether one of them has no literals.
+    searches_all: bool,
     names: Vec<String>,
 }
 
 impl SecretPatterns {
     /// Compiles the built-in and custom rules.
-    pub fn new(email: bool, patterns: Vec<Regex>, names: &[String]) -> SecretPatterns {
+    pub fn new(email: bool, patterns: Vec<CustomPattern>, names: &[String]) -> SecretPatterns {
         let mut literals: Vec<(String, u8)> = Vec::new();
         literals.extend(TOKEN_LITERALS.iter().map(|l| ((*l).to_owned(), TOKEN)));
         literals.extend(secret_names::LITERALS.iter().map(|l| ((*l).to_owned(), NAME)));
@@ -138,6 +150,9 @@ impl SecretPatterns {
             let spellings = spellings.into_iter().chain([name.clone(), secret_names::normalize(name)]);
             literals.extend(spellings.map(|spelling| (spelling, NAME)));
         }
+        literals.extend(
+            patterns.iter().flat_map(|pattern| &pattern.literals).map(|literal| (literal.clone(), CUSTOM)),
+        );
         literals.push(("key".to_owned(), KEY));
         literals.extend((0..16).map(|digit| (format!("ac{digit:x}"), TWILIO)));
         literals.push(("://".to_owned(), URL));
@@ -152,7 +167,8 @@ impl SecretPatterns {
             tokens: regex(TOKENS),
             schemes: regex(r#"(?i-u)\b(?:bearer|basic)[ :=]+["']?([A-Za-z0-9._~+/=-]{8,})"#),
             email: email.then(|| regex(r"(?-u)[A-Za-z0-9._%+-]+@(?:[A-Za-z0-9-]+\.)+[A-Za-z]{2,}")),
-            patterns,
+            searches_all: patterns.iter().any(|pattern| pattern.literals.is_empty()),
+            patterns: patterns.into_iter().map(|pattern| pattern.regex).collect(),
             names: names.iter().map(|name| secret_names::normalize(name)).collect(),
         }
     }
@@ -177,7 +193,9 @@ impl SecretPatterns {
 
     /// Checks whether a text needs a full search.
     pub fn prefilter(&self, text: &[u8]) -> SecretHint {
-        if self.has_patterns() || self.email_rule(text).is_some() {
+        // A colour code may be inside a custom literal.
+        let is_coloured = || self.has_patterns() && memchr::memchr(ESC, text).is_some();
+        if self.searches_all || is_coloured() || self.email_rule(text).is_some() {
             return SecretHint::Some;
         }
         let mut suspicion = SecretHint::None;

@@ -12,9 +12,10 @@
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, RecordField, Schema, Span, json};
+use crate::expr::prefilter::pattern_literals;
 use crate::masking::mask::{self, SecretSpan, UnescapedLayers};
 use crate::masking::secret_names;
-use crate::masking::secret_patterns::SecretPatterns;
+use crate::masking::secret_patterns::{CustomPattern, SecretPatterns};
 
 use super::{Map, Stage, StageKind};
 
@@ -53,7 +54,15 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
                 let help = Some("write `+` or `{1,}` instead of `*`".to_owned());
                 diags.error(range, "this pattern matches the empty string", "this pattern", help);
             }
-            Ok(regex) => patterns.push(regex),
+            Ok(regex) => {
+                let literals = pattern_literals(pattern)
+                    .unwrap_or_default()
+                    .texts
+                    .into_iter()
+                    .map(String::from)
+                    .collect();
+                patterns.push(CustomPattern { regex, literals });
+            }
             Err(error) => {
                 let range = settings.range_at(&["patterns", &at.to_string()]);
                 let reason = error.to_string();
@@ -96,7 +105,16 @@ struct Redact {
 }
 
 impl Map for Redact {
-    fn check(&self, input: &Schema, _settings: &Settings<'_>, _diags: &mut Diags) -> Schema {
+    fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
+        if input.unnested {
+            let message = "`redact` would miss secrets that only the whole record shows";
+            diags.error(
+                settings.range(),
+                message,
+                "after `unnest`",
+                Some("put it before `unnest`".to_owned()),
+            );
+        }
         input.clone()
     }
 
@@ -122,6 +140,7 @@ impl Redact {
             found: Vec::new(),
             secrets: Vec::new(),
             masked: 0,
+            searches_each_field: false,
         };
         let mut cells = cells_by_row(batch, &self.rules);
         let mut next = 0;
@@ -177,6 +196,8 @@ struct Redactor<'a> {
     /// The unescaped secrets masked in the current event.
     secrets: Vec<Vec<u8>>,
     masked: u64,
+    /// Whether a custom pattern may match in the current event. Its anchors then apply to each field.
+    searches_each_field: bool,
 }
 
 impl Redactor<'_> {
@@ -186,12 +207,12 @@ impl Redactor<'_> {
         let first = r.fields_start as usize;
         let pairs = first..first + usize::from(r.fields_len);
         let suspicious = self.search(batch, r.raw);
+        self.searches_each_field = suspicious && self.rules.has_patterns();
         if !self.covered(r.raw, r.message) {
             self.search(batch, r.message);
         }
         let is_covered = |pair: &RecordField| matches!(pair.value, Cell::Text(span) | Cell::Json(span) if r.raw.contains(span) & r.raw.contains(pair.key));
-        let is_clean =
-            !suspicious && !self.rules.has_patterns() && batch.pairs[pairs.clone()].iter().all(is_covered);
+        let is_clean = !suspicious && batch.pairs[pairs.clone()].iter().all(is_covered);
         for pair in pairs.clone().take_while(|_| !is_clean) {
             let RecordField { key, value } = batch.pairs[pair];
             let clean = self.covered(r.raw, key) && !suspicious;
@@ -226,7 +247,7 @@ impl Redactor<'_> {
     /// Whether searching the raw record has searched this text too.
     #[inline]
     fn covered(&self, raw: Span, span: Span) -> bool {
-        !self.rules.has_patterns() && raw.contains(span)
+        !self.searches_each_field && raw.contains(span)
     }
 
     /// Masks the secrets in a text. Returns whether the prefilter matched.

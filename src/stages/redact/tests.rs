@@ -301,3 +301,19 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    #[test]
+    fn a_patterns_literals_change_no_result(values in prop::collection::vec(r"(CUST-|\\u0043UST-|CU\\u001b\[0mST-7|7|\\n| ){0,4}", 2)) {
+        // The second pattern matches nothing here, but has no literal, so every text is searched.
+        static STAGES: std::sync::LazyLock<[Stage; 2]> = std::sync::LazyLock::new(|| {
+            [json!(["^CUST-7+$"]), json!(["^CUST-7+$", "!"])].map(|patterns| redact(json!({ "patterns": patterns })))
+        });
+        let [filtered, searched] = STAGES.each_ref().map(|stage| {
+            let mut batch = json_batch(&[&format!(r#"{{"a":"{}","b":"{}"}}"#, values[0], values[1])]);
+            apply(stage, &mut batch);
+            show_own(&batch, 0)
+        });
+        prop_assert_eq!(filtered, searched);
+    }
+}
