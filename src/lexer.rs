@@ -10,6 +10,7 @@ pub mod csv;
 pub mod date_order;
 pub mod escape;
 pub mod export_line;
+pub mod ip_address;
 pub mod json;
 pub mod json_nesting;
 pub mod json_repair;

@@ -1,6 +1,5 @@
 //! Functions that read JSON, URLs and IP addresses.
 
-use core::net::{IpAddr, SocketAddr};
 use std::collections::HashSet;
 
 use url::{Url, form_urlencoded};
@@ -9,6 +8,7 @@ use super::Invocation;
 use crate::event::{Value, json};
 use crate::expr::json_builder::JsonBuilder;
 use crate::expr::value::{elements, plain, within_limit};
+use crate::lexer::ip_address;
 
 pub(super) fn parse_json<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
     let text = call.text(0).trim_ascii();
@@ -111,8 +111,6 @@ fn query_object<'a>(query: &[u8], out: &'a mut Vec<u8>) -> Option<Value<'a>> {
 }
 
 pub(super) fn ip_in<'a>(call: &Invocation<'a>, _: &'a mut Vec<u8>) -> Option<Value<'a>> {
-    let text = std::str::from_utf8(call.text(0).trim_ascii()).ok()?;
-    let address: IpAddr =
-        text.parse().or_else(|_| text.parse().map(|socket: SocketAddr| socket.ip())).ok()?;
-    Some(Value::Bool(call.compiled.networks.iter().any(|network| network.contains(&address.to_canonical()))))
+    let address = ip_address::parse(call.text(0))?;
+    Some(Value::Bool(call.compiled.networks.iter().any(|network| network.contains(&address))))
 }

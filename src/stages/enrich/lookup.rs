@@ -1,10 +1,15 @@
 //! The lookup table of `enrich`: a CSV or JSON file, read once and indexed by key.
 
+use std::collections::BTreeSet;
+
+use ipnet::IpNet;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Constant, Field, FieldType, Presence, Schema};
 use crate::expr::field_refs;
+use crate::lexer::ip_address;
+use crate::stages::fields::miss_watch::MissWatch;
 
 use super::table_file::{RowOffset, TableFile};
 use super::{cell, write_text};
@@ -25,6 +30,23 @@ pub struct TableSettings {
     /// The columns to add as fields. Default: all other columns.
     #[serde(default)]
     fields: Option<Vec<String>>,
+    /// How the field is compared with the column. mcpp warns if none of the first 100 events has a match.
+    #[serde(default, rename = "match")]
+    matching: KeyMatch,
+}
+
+/// How a lookup compares.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
+#[serde(rename_all = "lowercase")]
+enum KeyMatch {
+    /// The texts are equal.
+    #[default]
+    Exact,
+    /// The field is an IPv4 or IPv6 address, perhaps with a port. The column has addresses or networks such as
+    /// `192.0.2.0/24`, and the longest prefix counts.
+    Network,
 }
 
 /// An indexed lookup file.
@@ -37,6 +59,10 @@ pub struct LookupTable {
     file: TableFile,
     /// The hash of each row's key, sorted.
     index: Vec<(u32, RowOffset)>,
+    matching: KeyMatch,
+    /// The prefix lengths of the networks.
+    prefix_lengths: BTreeSet<u8>,
+    unmatched: MissWatch,
 }
 
 impl LookupTable {
@@ -95,7 +121,36 @@ impl LookupTable {
             columns.push((field, ty, column));
         }
         let mut index = Vec::with_capacity(rows.len());
-        index.extend(rows.into_iter().filter_map(|row| Some((hash(&key_of(&file.row(row), on)?), row))));
+        let mut prefix_lengths = BTreeSet::new();
+        let mut has_networks = false;
+        for row in rows {
+            let Some(mut key) = key_of(&file.row(row), on) else { continue };
+            if lookup.matching == KeyMatch::Network {
+                let Some(network) = parse_network(&key) else {
+                    let message = format!(
+                        "{} has {:?}, which is no network",
+                        lookup.file,
+                        String::from_utf8_lossy(&key)
+                    );
+                    let help = Some(
+                        "write networks as 192.0.2.0/24 or 2001:db8::/32, and name their column with `on`"
+                            .to_owned(),
+                    );
+                    diags.error(location("file"), message, "this file", help);
+                    return None;
+                };
+                prefix_lengths.insert(network.prefix_len());
+                key = network_key(network);
+            } else {
+                has_networks = has_networks || key.contains(&b'/') && parse_network(&key).is_some();
+            }
+            index.push((hash(&key), row));
+        }
+        if has_networks && settings.at(&["lookup"]).node.get("match").is_none() {
+            let message = format!("{} has networks, which equal no address", lookup.file);
+            diags.warning(location("file"), message, "this file", Some("add `match: network`".to_owned()));
+        }
+
         index.sort_unstable();
         if index.is_empty() || (columns.is_empty() && lookup.fields.is_none()) {
             let missing = if index.is_empty() { "no row with a key" } else { "no column besides the key" };
@@ -107,7 +162,14 @@ impl LookupTable {
                 Some(help),
             );
         }
+        let warning = format!(
+            "the lookup in {} has matched no event's `{}` so far; check `key`, `on` and `match`",
+            lookup.file, lookup.key
+        );
         let table = LookupTable {
+            matching: lookup.matching,
+            prefix_lengths,
+            unmatched: MissWatch::new(Field::named(&lookup.key), warning),
             key: Field::named(&lookup.key),
             key_name: lookup.key.clone(),
             key_column: on,
@@ -128,8 +190,28 @@ impl LookupTable {
         let mut collisions = self.index.chunk_by(|a, b| a.0 == b.0).filter(|rows| rows.len() > 1);
         collisions.find_map(|rows| {
             let mut seen = FxHashSet::default();
-            rows.iter().find_map(|(_, row)| seen.replace(key_of(&self.file.row(*row), self.key_column)?))
+            rows.iter().find_map(|(_, row)| seen.replace(self.indexed_key(&self.file.row(*row))?))
         })
+    }
+
+    fn indexed_key(&self, row: &[Option<Constant>]) -> Option<Vec<u8>> {
+        let key = key_of(row, self.key_column)?;
+        match self.matching {
+            KeyMatch::Exact => Some(key),
+            KeyMatch::Network => parse_network(&key).map(network_key),
+        }
+    }
+
+    /// Returns the row for the value of an event's field.
+    fn look_up(&self, value: &[u8]) -> Option<Vec<Option<Constant>>> {
+        if self.matching == KeyMatch::Exact {
+            return self.find(value);
+        }
+        let address = ip_address::parse(value)?;
+        self.prefix_lengths
+            .iter()
+            .rev()
+            .find_map(|length| self.find(&network_key(IpNet::new(address, *length).ok()?)))
     }
 
     /// Returns the last row with this key.
@@ -139,7 +221,7 @@ impl LookupTable {
         let candidates = self.index[..end].iter().rev().take_while(|(hash, _)| *hash == wanted);
         candidates
             .map(|(_, row)| self.file.row(*row))
-            .find(|row| key_of(row, self.key_column).as_deref() == Some(key))
+            .find(|row| self.indexed_key(row).as_deref() == Some(key))
     }
 
     /// Adds the columns to the schema.
@@ -165,7 +247,7 @@ impl LookupTable {
             let cells = match cache.get(&text) {
                 Some(cells) => cells,
                 None => {
-                    let Some(values) = self.find(&text) else { continue };
+                    let Some(values) = self.look_up(&text) else { continue };
                     let values = self.columns.iter().map(|(.., column)| values[*column].as_ref());
                     let cells = values.map(|value| value.map_or(Cell::Missing, |c| cell(batch, c))).collect();
                     &*cache.entry(text.clone()).or_insert(cells)
@@ -177,7 +259,25 @@ impl LookupTable {
                 }
             }
         }
+        self.unmatched.observe_effect(batch, || !cache.is_empty());
     }
+}
+
+/// Parses a network. An address alone is a network of one.
+fn parse_network(text: &[u8]) -> Option<IpNet> {
+    let Ok(network) = str::from_utf8(text).ok()?.trim().parse::<IpNet>() else {
+        return ip_address::parse(text).map(IpNet::from);
+    };
+
+    // IPv4 in IPv6's notation has 96 more bits.
+    let address = network.network().to_canonical();
+    let extra_bits = if address == network.network() { 0 } else { 96 };
+    IpNet::new(address, network.prefix_len() - extra_bits).ok()
+}
+
+/// The one spelling of a network.
+fn network_key(network: IpNet) -> Vec<u8> {
+    network.trunc().to_string().into_bytes()
 }
 
 fn key_of(row: &[Option<Constant>], column: usize) -> Option<Vec<u8>> {

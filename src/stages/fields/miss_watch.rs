@@ -27,10 +27,17 @@ impl MissWatch {
 
     /// Looks at the events of a batch.
     pub fn observe(&self, batch: &Batch) {
+        self.observe_effect(batch, || {
+            batch.alive().any(|row| batch.has_value(row, self.field, self.field.name()))
+        });
+    }
+
+    /// Like [`MissWatch::observe`], for a stage that needs more than the field to have an effect.
+    pub fn observe_effect(&self, batch: &Batch, had_effect: impl FnOnce() -> bool) {
         if self.misses.load(Ordering::Relaxed) >= MISSES_BEFORE_WARNING {
             return;
         }
-        if batch.alive().any(|row| batch.has_value(row, self.field, self.field.name())) {
+        if had_effect() {
             return self.misses.store(MISSES_BEFORE_WARNING, Ordering::Relaxed);
         }
         let misses = batch.alive().count();
