@@ -84,6 +84,8 @@ pub struct DeliveryOptions {
     pub events: usize,
     /// Maximum bytes per request.
     pub bytes: usize,
+    /// The part of them that surrounds the events.
+    pub envelope_bytes: usize,
     /// How long a partial request waits for more events.
     pub linger: Duration,
     /// Maximum concurrent requests.
@@ -117,6 +119,7 @@ impl Default for DeliveryOptions {
             give_up_after: Duration::from_secs(300),
             spill_after: Duration::from_secs(1),
             fills_requests: false,
+            envelope_bytes: 0,
             dead_letter_limit: 512 << 20,
         }
     }

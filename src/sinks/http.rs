@@ -30,7 +30,7 @@ use crate::text::template::Template;
 mod body;
 mod target;
 
-use body::BodyTemplate;
+use body::{BodyTemplate, RequestEnvelope};
 use target::{TargetValues, UrlTemplate, write_group};
 
 /// How long a request may get 409 responses before the conflict counts as permanent.
@@ -71,13 +71,17 @@ pub struct HttpSettings {
     /// HTTP method.
     #[serde(default)]
     pub method: HttpMethod,
-    /// Request body format. Default: `ndjson`, or `event` if `body` is set.
+    /// Request body format. Default: `json_array` with an `envelope`, else `event` with a `body`, else `ndjson`.
     #[serde(default)]
     pub format: Option<BodyFormat>,
     /// The JSON to send for each event: `body: { text: "{deployment}: {message}" }`. See
     /// [Request bodies](#request-bodies). Default: the event.
     #[serde(default)]
     pub body: Option<serde_json::Value>,
+    /// The JSON around the array of a request's events: `envelope: { source: mcpp, records: "{events:json}" }`. It counts
+    /// towards `delivery.bytes`.
+    #[serde(default)]
+    pub envelope: Option<serde_json::Value>,
     /// Request headers. Fields in braces are replaced by their values: `X-Deployment: "{deployment}"`. Events with
     /// different values are sent in separate requests.
     #[serde(default)]
@@ -135,6 +139,7 @@ pub struct HttpSink {
     method: Verb,
     format: BodyFormat,
     body: Option<BodyTemplate>,
+    envelope: Option<RequestEnvelope>,
     compression: Compression,
     /// The URL, if it references no fields.
     url: Option<Url>,
@@ -157,6 +162,19 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         settings.headers.iter().filter_map(|(name, value)| read_header(name, value, given, diags)).collect();
     let body = settings.body.as_ref().and(given.node.get("body"));
     let body = body.map(|node| BodyTemplate::from_settings(&Settings { node, ..*given }, diags));
+    let envelope = settings
+        .envelope
+        .as_ref()
+        .and_then(|_| RequestEnvelope::from_settings(&given.at(&["envelope"]), diags));
+    if envelope.is_some() && settings.format.is_some_and(|format| format != BodyFormat::JsonArray) {
+        let help = Some("remove `format`".to_owned());
+        diags.error(
+            given.range_at(&["format"]),
+            "an `envelope` needs the format `json_array`",
+            "this format",
+            help,
+        );
+    }
     let client = HttpClient::from_settings(&settings.connection, given, diags);
     if diags.has_errors_after(before) {
         return None;
@@ -184,12 +202,15 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     };
     Some(AnySink::Network(Box::new(HttpSink {
         method,
-        format: settings.format.unwrap_or(if body.is_some() {
+        format: settings.format.unwrap_or(if envelope.is_some() {
+            BodyFormat::JsonArray
+        } else if body.is_some() {
             BodyFormat::Event
         } else {
             BodyFormat::Ndjson
         }),
         body,
+        envelope,
         compression: settings.compression,
         display_url,
         url,
@@ -446,7 +467,10 @@ impl NetworkSink for HttpSink {
         match self.format {
             // Compensate for single-event requests with more concurrency.
             BodyFormat::Event => DeliveryOptions { events: 1, in_flight: 16, ..DeliveryOptions::default() },
-            _ => DeliveryOptions::default(),
+            _ => DeliveryOptions {
+                envelope_bytes: self.envelope.as_ref().map_or(0, RequestEnvelope::size),
+                ..DeliveryOptions::default()
+            },
         }
     }
 
@@ -477,7 +501,10 @@ impl NetworkSink for HttpSink {
                     body.extend_from_slice(body::expand(&piece, self.body.as_ref())?.trim_ascii_end());
                 }
                 body.push(b']');
-                RequestBody::from(body)
+                match &self.envelope {
+                    Some(RequestEnvelope { before, after }) => [&before[..], &body, after].concat().into(),
+                    None => RequestBody::from(body),
+                }
             }
             // Occurs only with `delivery: {events: N}`; the error halves the request until it holds one event.
             BodyFormat::Event if request.len() > 1 => {

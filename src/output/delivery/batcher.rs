@@ -40,7 +40,7 @@ impl Batcher {
     pub fn new(options: &DeliveryOptions) -> Batcher {
         Batcher {
             max_events: options.events,
-            max_bytes: options.bytes,
+            max_bytes: options.bytes.saturating_sub(options.envelope_bytes).max(1),
             early_flush_bytes: options.bytes / if options.fills_requests { 1 } else { EARLY_FLUSH_DIVISOR },
             linger: options.linger,
             full: VecDeque::new(),

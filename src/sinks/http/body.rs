@@ -146,6 +146,22 @@ impl BodyTemplate {
         }
     }
 
+    /// The JSON of pieces, unless it depends on an event.
+    fn to_constant(&self, pieces: &[BodyPiece]) -> Option<Vec<u8>> {
+        let mut out = Vec::new();
+        for piece in pieces {
+            match piece {
+                BodyPiece::Json(json) => out.extend_from_slice(json.as_bytes()),
+                BodyPiece::Text(TextPart::Text(text)) => escape_into(text.as_bytes(), &mut out),
+                BodyPiece::Text(TextPart::Setting { setting }) => {
+                    escape_into(self.values.get(setting)?.as_bytes(), &mut out)
+                }
+                BodyPiece::Field(_) | BodyPiece::Value(_) | BodyPiece::Event => return None,
+            }
+        }
+        Some(out)
+    }
+
     /// Reports fields that no event has.
     pub(super) fn check(&self, input: &Schema, given: &Settings<'_>, diags: &mut Diags) {
         for (template, node) in &self.templates {
@@ -199,6 +215,39 @@ impl BodyTemplate {
         bytes.push(b'\n');
         bytes.splice(start..start, header.iter().copied());
         header.len()
+    }
+}
+
+/// The JSON around the array of a request's events. It is added when a request is built, so no frame has it.
+#[derive(Debug, Default)]
+pub(super) struct RequestEnvelope {
+    pub(super) before: Vec<u8>,
+    pub(super) after: Vec<u8>,
+}
+
+impl RequestEnvelope {
+    /// Compiles the value of the setting.
+    pub(super) fn from_settings(given: &Settings<'_>, diags: &mut Diags) -> Option<RequestEnvelope> {
+        let mut template = BodyTemplate::default();
+        template.add(given, diags);
+
+        let is_events =
+            |piece: &BodyPiece| matches!(piece, BodyPiece::Value(field) if field.name() == "events");
+        let sides = template.pieces.split(is_events).map(|pieces| template.to_constant(pieces));
+        let Ok([Some(before), Some(after)]) = <[_; 2]>::try_from(Vec::from_iter(sides)) else {
+            let message = "an envelope needs \"{events:json}\" once, and can have no fields";
+            let help = Some(
+                "write envelope: { records: \"{events:json}\" }, and shape each event with `body`".to_owned(),
+            );
+            diags.error(given.range(), message, "this envelope", help);
+            return None;
+        };
+        Some(RequestEnvelope { before, after })
+    }
+
+    /// The bytes that a request has besides its frames, whose line ends become commas and the closing bracket.
+    pub(super) fn size(&self) -> usize {
+        self.before.len() + "[".len() + self.after.len()
     }
 }
 
