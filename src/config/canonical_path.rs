@@ -4,6 +4,9 @@ use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
+/// Stands for the value of a field in the path of an output file.
+pub const ANY_VALUE: &str = "\u{fffd}";
+
 /// Identifies an existing file, whichever path or link leads to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Inode {

@@ -9,7 +9,7 @@ use glob::Pattern;
 
 use super::decode::{DEFAULT_LINE_LIMIT, MAX_LINE_LIMIT, MIN_LINE_LIMIT};
 use super::dir_stamp::DirStamp;
-use crate::config::canonical_path::{Inode, resolve_path};
+use crate::config::canonical_path::{ANY_VALUE, Inode, resolve_path};
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 use expansion::{OPTIONS, UnreadablePath, has_wildcard};
@@ -281,7 +281,16 @@ impl PathPatterns {
             own.is_some() && matching_files(text).any(same)
         };
         let excluded = self.is_excluded(path) || self.exclude.iter().any(|pattern| fits(pattern.as_str()));
-        let at = self.include.iter().position(|text| !excluded && fits(text) || is_found(text))?;
+        let may_fit = |text: &str| {
+            let wanted = resolve_path(Path::new(text)).display().to_string();
+            let output = real.display().to_string();
+            output.contains(ANY_VALUE)
+                && may_overlap(&Vec::from_iter(wanted.split('/')), &Vec::from_iter(output.split('/')))
+        };
+        let at = self
+            .include
+            .iter()
+            .position(|text| !excluded && (fits(text) || may_fit(text)) || is_found(text))?;
         Some(&self.written[at])
     }
 
@@ -336,6 +345,28 @@ impl PathPatterns {
     pub(crate) fn describe(&self) -> String {
         self.include.join(", ")
     }
+}
+
+/// Whether the components of a pattern may match those of a path, for some values in place of [`ANY_VALUE`].
+fn may_overlap(pattern: &[&str], path: &[&str]) -> bool {
+    const WILDCARDS: [char; 4] = ['*', '?', '[', ']'];
+    let ([wanted, later_wanted @ ..], [part, later_parts @ ..]) = (pattern, path) else {
+        return pattern.is_empty() && path.is_empty();
+    };
+    if *wanted == "**" {
+        return (0..=path.len()).any(|skipped| may_overlap(later_wanted, &path[skipped..]));
+    }
+
+    let fits = match part.split_once(ANY_VALUE).zip(part.rsplit_once(ANY_VALUE)) {
+        Some(((start, _), (_, end))) => {
+            let wanted_start = wanted.split(WILDCARDS).next().unwrap_or_default();
+            let wanted_end = wanted.rsplit(WILDCARDS).next().unwrap_or_default();
+            (start.starts_with(wanted_start) || wanted_start.starts_with(start))
+                && (end.ends_with(wanted_end) || wanted_end.ends_with(end))
+        }
+        None => wanted == part || Pattern::new(wanted).is_ok_and(|wanted| wanted.matches_with(part, OPTIONS)),
+    };
+    fits && may_overlap(later_wanted, later_parts)
 }
 
 #[cfg(test)]

@@ -91,6 +91,10 @@ fn archive_path(name: &str, range: Range<usize>, file: &PipelineFile, diags: &mu
         return None;
     };
     let settings: FileSettings = sink.settings().decode().ok()?;
+    if file::placeholder(&sink.settings(), &settings.path).is_some() {
+        let help = Some("remove the fields and dates from the sink's path".into());
+        diags.error(range.clone(), "the history must be one file with its rotated ones", "has several", help);
+    }
     if !settings.sequence {
         let help = Some("add `sequence: true` to the sink".into());
         diags.error(range.clone(), "the history needs the order of its lines", "does not store it", help);

@@ -26,7 +26,6 @@ use serde_json::{Value, json};
 
 use crate::config::canonical_path::Inode;
 use crate::config::units::{Interval, Size};
-use crate::config::variables::TemplateText;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Event, FieldDemand, Schema};
 use crate::telemetry::failpoint;
@@ -34,10 +33,13 @@ use crate::telemetry::failpoint;
 use crate::output::line_format::LineFormat;
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, FrameResult, SendError, Sink, SinkKind};
 
+mod created_files;
+mod file_set;
 mod manifest;
 mod mode;
 pub(crate) mod rotated_files;
 pub(crate) mod scope;
+use file_set::FileSet;
 use mode::{FileMode, open};
 use rotated_files::{EarlierRuns, RotatedFiles};
 use scope::{ArchivedScope, SCOPE_KEY};
@@ -79,8 +81,8 @@ pub const KIND: SinkKind = SinkKind {
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FileSettings {
-    /// The file to write, without placeholders. No other sink may write it and no source may read it. Rotated files are
-    /// named `PATH.1`, `PATH.2`, …; the limits of `rotate` apply only to those that mcpp has rotated.
+    /// The file to write; it may have [fields and dates](sinks.md#a-file-per-server-or-day). No other sink or source may
+    /// use it. Rotated files are `PATH.1`, `PATH.2`, …; `rotate` limits only those that mcpp has rotated.
     pub path: String,
     /// Line format: `json` (one object per line),
     /// `beats` (JSON in Filebeat's layout), `raw` (the record as it was read), or a template such as
@@ -118,7 +120,7 @@ pub struct Rotate {
     pub gzip: bool,
     /// Number of rotated files to keep. If unset, all are kept.
     pub keep: Option<u32>,
-    /// Remove a rotated file this long after its last line was written, such as `7d`. Needs `interval`.
+    /// Remove a rotated file this long after its last line was written, such as `7d`. Needs `interval`, or a date in the path.
     pub max_age: Option<Interval>,
     /// Remove the oldest rotated files while all of them together, as stored, exceed this size, such as `10GiB`. The newest
     /// stays.
@@ -164,12 +166,6 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         diags.error(given.range_at(&["path"]), "the path must name a file", "this is a directory", None);
         return None;
     }
-    if let Some(part) = placeholder(&given.text_at(&["path"], &settings.path).with_dates()) {
-        let help = "give each deployment a sink with a `when`; `rotate: { interval: 1d }` starts a new file each day";
-        let message = "the file path does not support placeholders";
-        diags.error(given.range_in(&["path"], part), message, "not expanded", Some(help.to_owned()));
-        return None;
-    }
     if let Some(Err(message)) = settings.mode.as_ref().map(FileMode::to_bits) {
         let help = Some("write an octal mode, such as \"0640\"".to_owned());
         diags.error(given.range_at(&["mode"]), message, "this mode", help);
@@ -203,11 +199,16 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
             help,
         );
     }
-    check_retention(&settings.rotate, given, diags);
+    if let Some(part) = placeholder(given, &settings.path) {
+        let model = FileSink::new(settings, line?, given.dir);
+        return Some(AnySink::Sink(Box::new(FileSet::build(model, part.start, given, diags)?)));
+    }
+    check_retention(&settings.rotate, false, given, diags);
     Some(AnySink::Sink(Box::new(FileSink::new(settings, line?, given.dir))))
 }
 
-fn check_retention(rotate: &Rotate, given: &Settings<'_>, diags: &mut Diags) {
+/// A path that `has_dates` starts new files without rotation.
+fn check_retention(rotate: &Rotate, has_dates: bool, given: &Settings<'_>, diags: &mut Diags) {
     let limits = [
         ("max_age", rotate.max_age.map(|age| age.0.is_zero())),
         ("max_total_size", rotate.max_total_size.map(|size| size.0 == 0)),
@@ -215,6 +216,7 @@ fn check_retention(rotate: &Rotate, given: &Settings<'_>, diags: &mut Diags) {
     for (key, is_zero) in limits {
         let (problem, help) = match is_zero {
             Some(true) => ("would remove every rotated file at once", "omit it for no limit"),
+            Some(false) if has_dates => continue,
             Some(false) if key == "max_age" && rotate.interval.is_none() => {
                 ("applies only to rotated files", "add `interval: 1h`, so that a quiet log is rotated too")
             }
@@ -232,16 +234,15 @@ fn check_retention(rotate: &Rotate, given: &Settings<'_>, diags: &mut Diags) {
     }
 }
 
-/// Finds the first placeholder that other sinks would expand: `{deployment}`, `%Y`. Text substituted from variables is
-/// literal.
-fn placeholder(given: &TemplateText<'_>) -> Option<Range<usize>> {
-    let path = given.text;
+/// Finds the first placeholder in a sink's path: `{deployment}`, `%Y`. Text substituted from variables is literal.
+pub(crate) fn placeholder(settings: &Settings<'_>, path: &str) -> Option<Range<usize>> {
+    let given = settings.text_at(&["path"], path).with_dates();
     let field = || given.find(0, &['{']).and_then(|at| Some(at..given.find(at, &['}'])? + 1));
     let is_date = |at: usize| path[at + 1..].starts_with(|c: char| c.is_ascii_alphabetic());
     let is_own = |at: usize| given.find(at, &['%']) == Some(at);
     let date =
         || path.match_indices('%').find(|(at, _)| is_date(*at) && is_own(*at)).map(|(at, _)| at..at + 2);
-    field().or_else(date)
+    field().into_iter().chain(date()).min_by_key(|part| part.start)
 }
 
 /// The `file` sink.
@@ -374,6 +375,28 @@ impl FileSink {
             retention_due: Instant::now(),
             dirty: true,
         })
+    }
+
+    /// Returns the number of frames written. If that is not all, the next attempt reports the error.
+    fn store(&self, chunk: &Chunk) -> Result<usize, SendError> {
+        let mut state = self.lock();
+        let current = state.as_mut().ok_or_else(|| self.error(io::ErrorKind::NotConnected.into()))?;
+        let (done, result) = self.write(current, chunk);
+        failpoint::point("file-written");
+        result.err().filter(|_| done == 0).map_or(Ok(done), |error| Err(self.error(error)))
+    }
+
+    fn apply_retention(&self) -> Result<(), SendError> {
+        self.lock().as_mut().map_or(Ok(()), |current| self.retain(current)).map_err(|cause| self.error(cause))
+    }
+
+    /// Waits for the compressor, and syncs the file.
+    fn finish(&self) -> Result<(), SendError> {
+        let compressor = self.lock().as_mut().and_then(|current| current.compressor.take());
+        if let Some(compressor) = compressor {
+            drop(compressor.join());
+        }
+        self.sync()
     }
 
     /// Writes a chunk, rotating and skipping duplicates as needed. Returns the number of frames completed and any
@@ -602,21 +625,13 @@ impl Sink for FileSink {
         chunk: &'a Chunk,
     ) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
         Box::pin(async move {
-            let mut state = self.lock();
-            let Some(current) = state.as_mut() else {
-                return Err(self.error(io::ErrorKind::NotConnected.into()));
-            };
-            let (done, result) = self.write(current, chunk);
-            failpoint::point("file-written");
-            match result {
-                Ok(()) => Ok(ChunkResult::AllStored),
-                Err(error) if done == 0 => Err(self.error(error)),
-                Err(_) => {
-                    let mut results = vec![FrameResult::Stored; done];
-                    results.resize(chunk.frames.len(), FrameResult::Busy);
-                    Ok(ChunkResult::Each(results))
-                }
+            let done = self.store(chunk)?;
+            if done == chunk.frames.len() {
+                return Ok(ChunkResult::AllStored);
             }
+            let mut results = vec![FrameResult::Stored; done];
+            results.resize(chunk.frames.len(), FrameResult::Busy);
+            Ok(ChunkResult::Each(results))
         })
     }
 
@@ -627,18 +642,11 @@ impl Sink for FileSink {
     }
 
     fn tick(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        let retained = self.lock().as_mut().map_or(Ok(()), |current| self.retain(current));
-        Box::pin(std::future::ready(retained.map_err(|cause| self.error(cause))))
+        Box::pin(std::future::ready(self.apply_retention()))
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(async move {
-            let compressor = self.lock().as_mut().and_then(|current| current.compressor.take());
-            if let Some(compressor) = compressor {
-                drop(compressor.join());
-            }
-            self.sync()
-        })
+        Box::pin(async move { self.finish() })
     }
 
     fn save(&self) -> Option<Value> {

@@ -91,6 +91,7 @@ impl Sink for CaptureSink {
                 let mut encoded = Chunk::default();
                 sink.encode(event, &mut encoded);
                 captured.insert(BODY.into(), to_body(&encoded.bytes));
+                captured.extend(encoded.groups.pop().map(|path| ("_path".into(), path.into())));
             }
             AnySink::Summary(_) | AnySink::Metrics(_) => {}
         }

@@ -1,4 +1,4 @@
-//! Templates for the names of indices and objects: literal text, parts of the event time in UTC, and fields.
+//! Templates for the names of indices, objects and files: literal text, parts of the event time in UTC, and fields.
 //!
 //! Dates use strftime syntax (`%Y.%m.%d`) or Filebeat and Logstash syntax (`%{+yyyy.MM.dd}`). The destination decides which
 //! characters a name may have.
@@ -141,6 +141,16 @@ impl DatedName {
         };
         formats.push(self.to_format(|date| DateTime::UNIX_EPOCH.format(date).to_string()));
         formats.iter().map(|format| to_wildcards(format)).collect()
+    }
+
+    /// The present name, if each field has this value.
+    pub fn example(&self, value: &str) -> String {
+        let fill = |part: &DatedNamePart| match part {
+            DatedNamePart::Field(..) => DatedNamePart::Text(value.to_owned()),
+            other => other.clone(),
+        };
+        let filled = DatedName { parts: self.parts.iter().map(fill).collect(), ..*self };
+        filled.name_at(crate::event::unix_now()).unwrap_or_default()
     }
 
     /// The name for a time, unless it depends on fields.

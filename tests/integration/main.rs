@@ -33,6 +33,7 @@ mod failing_groups;
 mod fastmcp;
 mod faults;
 mod fields;
+mod file_paths;
 mod filebeat;
 mod filebeat_autodiscover;
 mod flood;

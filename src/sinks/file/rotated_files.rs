@@ -114,6 +114,18 @@ impl RotatedFiles {
         Ok(RotatedFiles { path: path.to_owned(), manifest })
     }
 
+    /// Reads the manifest of `path`, and adopts nothing.
+    pub(super) fn recorded(path: &Path) -> io::Result<RotatedFiles> {
+        let manifest = Manifest::read(path)?.unwrap_or_else(|| Manifest::new(path, BTreeMap::new()));
+        Ok(RotatedFiles { path: path.to_owned(), manifest })
+    }
+
+    /// The files that exist, by number.
+    pub(super) fn stored(&self) -> BTreeMap<u64, fs::Metadata> {
+        let find = |number| forms_of(&self.path, number).iter().find_map(|path| fs::metadata(path).ok());
+        self.manifest.numbers().filter_map(|number| Some((number, find(number)?))).collect()
+    }
+
     /// Saves the manifest, so that later files are not adopted, and names the files that no limit applies to.
     pub(super) fn claim(&mut self) -> io::Result<()> {
         self.manifest.save();
@@ -241,7 +253,7 @@ impl RotatedFiles {
     }
 
     /// Removes the forms of a rotated file that still have its text.
-    fn remove(&self, number: u64, limit: &str) -> io::Result<()> {
+    pub(super) fn remove(&self, number: u64, limit: &str) -> io::Result<()> {
         for path in forms_of(&self.path, number).into_iter().filter(|path| path.is_file()) {
             match fingerprint(&path) {
                 Ok(found) if Some(found) == self.manifest.fingerprint(number) => {

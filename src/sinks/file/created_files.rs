@@ -1,0 +1,70 @@
+//! The record of the files that one path with placeholders has created: `.HASH.mcpp-created` in its folder.
+//!
+//! * Each line is a path below the folder, as a JSON string. A damaged line is skipped, so its file is kept.
+//! * A line is written before its file is created.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Component, Path, PathBuf};
+
+use serde_json::json;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The sink's own files.
+#[derive(Debug, Default)]
+pub(super) struct CreatedFiles {
+    path: PathBuf,
+    names: BTreeSet<String>,
+}
+
+impl CreatedFiles {
+    /// Reads the record for `template`, the part of the path below `folder`.
+    pub(super) fn read(folder: &Path, template: &str) -> io::Result<CreatedFiles> {
+        let path = folder.join(format!(".{:016x}.mcpp-created", xxh3_64(template.as_bytes())));
+        let bytes = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            other => other?,
+        };
+
+        let names =
+            bytes.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice::<String>(line).ok());
+        Ok(CreatedFiles { path, names: names.filter(|name| is_below_folder(name)).collect() })
+    }
+
+    pub(super) fn names(&self) -> &BTreeSet<String> {
+        &self.names
+    }
+
+    /// Records a file. Each entry starts with a line end, which also ends a torn one.
+    pub(super) fn add(&mut self, name: &str) -> io::Result<()> {
+        let mut file = File::options().create(true).append(true).open(&self.path)?;
+        file.write_all(to_entry(name).as_bytes())?;
+        file.sync_data()?;
+        self.names.insert(name.to_owned());
+        Ok(())
+    }
+
+    /// Forgets files.
+    pub(super) fn remove(&mut self, names: &BTreeSet<String>) -> io::Result<()> {
+        if names.is_empty() {
+            return Ok(());
+        }
+        self.names.retain(|name| !names.contains(name));
+
+        let part = self.path.with_extension("mcpp-part");
+        let mut file = File::create(&part)?;
+        file.write_all(String::from_iter(self.names.iter().map(|name| to_entry(name))).as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&part, &self.path)
+    }
+}
+
+/// Whether a relative path stays in its folder.
+pub(super) fn is_below_folder(name: &str) -> bool {
+    Path::new(name).components().all(|part| matches!(part, Component::Normal(_)))
+}
+
+fn to_entry(name: &str) -> String {
+    format!("\n{}", json!(name))
+}

@@ -1,0 +1,104 @@
+//! The `file` sink with fields and dates in its path.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::time::{Duration, SystemTime};
+
+use serde_json::json;
+
+use crate::harness::forwarder::Forwarder;
+use crate::harness::{append, export, mcpp, test_dir, write_file};
+
+fn line(day: u32, app: &str, number: u32) -> String {
+    format!(
+        "{}\n",
+        json!({ "time": format!("2026-01-{day:02}T10:00:00Z"), "app": app, "msg": format!("<<n-{number}>>") })
+    )
+}
+
+/// The text of each visible file below `out`.
+fn files(forwarder: &Forwarder) -> BTreeMap<String, String> {
+    let out = forwarder.dir.path().join("out");
+    let paths =
+        glob::glob(&format!("{}/**/[!.]*", out.display())).unwrap().flatten().filter(|path| path.is_file());
+    paths
+        .map(|path| {
+            (path.strip_prefix(&out).unwrap().display().to_string(), std::fs::read_to_string(path).unwrap())
+        })
+        .collect()
+}
+
+#[test]
+fn log_text_stays_in_the_folder_and_out_of_other_files() {
+    let long = "x".repeat(5000);
+    let log =
+        ["shop", "..", "../../a", "/etc", "a\0\n", "", "mine", &long].map(|app| line(2, app, 0)).concat();
+    let forwarder = Forwarder::new(json!({ "file": { "path": "out/{app}/%F.json" } }), &log);
+    write_file(forwarder.dir.path(), "out/mine/2026-01-02.json", "notes");
+    forwarder.once().output().assert_code(0).assert_stderr_contains("has not created mine/");
+
+    let mut files = files(&forwarder);
+    assert_eq!(files.remove("mine/2026-01-02.json").unwrap(), "notes");
+    assert!(files.values().all(|text| export::numbers("n", text) == [0]));
+    assert!(files.pop_last().unwrap().0.starts_with("xxx"));
+    let folders = ["%2E.%2F..%2Fa/", "%2E./", "%2Fetc/", "a%00%0A/", "mine/mcpp-", "shop/", "unknown/"];
+    assert_eq!(Vec::from_iter(files.into_keys()), folders.map(|folder| format!("{folder}2026-01-02.json")));
+}
+
+#[test]
+fn kills_double_no_event_although_the_files_exceed_the_open_ones() {
+    let forwarder =
+        Forwarder::new(json!({ "file": { "path": "out/{app}.json", "rotate": { "size": "512B" } } }), "");
+    for (round, (point, count)) in
+        (0..).zip([("file-half-written", 300), ("file-written", 350), ("file-renamed", 5)])
+    {
+        let numbers = 800 * round..800 * (round + 1);
+        let log = String::from_iter(numbers.map(|number| line(2, &(number % 400).to_string(), number)));
+        append(forwarder.dir.path().join("app.log"), log);
+        forwarder.once().max_open_files(128).failpoint(point, count).output().assert_aborted_at(point);
+    }
+    forwarder.once().max_open_files(128).output().assert_code(0);
+
+    let text = String::from_iter(files(&forwarder).into_values());
+    let mut numbers = export::numbers("n", &text);
+    numbers.sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(0..2400));
+    export::assert_unique_ids(&export::parse(text.as_bytes()));
+}
+
+#[test]
+fn retention_spans_the_sinks_own_files_of_all_days() {
+    for limit in [json!({ "max_age": "60h" }), json!({ "max_total_size": "20B" })] {
+        let log = String::from_iter((1..5).map(|day| line(day, "shop", day)));
+        let forwarder = Forwarder::new(
+            json!({ "file": { "path": "out/%d/{app}", "format": "{message}", "rotate": limit } }),
+            &log,
+        );
+        forwarder.once().output().assert_code(0);
+        let out = forwarder.dir.path().join("out");
+        write_file(&out, "01/notes", "mine");
+        for (name, days) in [("01/notes", 9), ("01/shop", 4), ("02/shop", 3), ("03/shop", 2), ("04/shop", 1)]
+        {
+            File::open(out.join(name))
+                .unwrap()
+                .set_modified(SystemTime::now() - Duration::from_hours(24 * days))
+                .unwrap();
+        }
+
+        forwarder.once().output().assert_code(0);
+        assert_eq!(Vec::from_iter(files(&forwarder).into_keys()), ["01/notes", "03/shop", "04/shop"]);
+        assert!(!out.join("02").exists());
+    }
+}
+
+#[test]
+fn no_value_can_make_an_output_file_an_input() {
+    for (input, code) in [("out/app*/*.log", 78), ("**/today.log", 78), ("out/*/*.txt", 0), ("in/*/*.log", 0)]
+    {
+        let dir = test_dir();
+        let pipeline = format!(
+            "sources: {{ in: {{ file: {{ paths: ['{input}'] }} }} }}\nsinks: {{ out: {{ file: {{ path: 'out/{{message}}/{{message}}.log' }} }} }}"
+        );
+        mcpp(["check", &write_file(dir.path(), "p.yaml", pipeline)]).output().assert_code(code);
+    }
+}
