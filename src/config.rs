@@ -6,8 +6,6 @@ pub mod document;
 pub mod expand;
 pub mod flag_sources;
 pub mod http_defaults;
-#[cfg(feature = "kafka")]
-pub mod kafka;
 pub mod pipeline_file;
 pub mod renewal;
 pub mod report;

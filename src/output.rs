@@ -22,6 +22,8 @@ use crate::event::reducer::{AnyAggregate, DynReducer};
 use crate::event::{Event, EventId, EventKey, FieldDemand, Lease, NO_TIME, Nanos, Schema};
 
 pub mod http_client;
+#[cfg(feature = "kafka")]
+pub mod kafka_cluster;
 pub mod memo;
 pub mod network_sink;
 pub mod protobuf;

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rdkafka::ClientContext;
-use rdkafka::client::Client;
+use rdkafka::client::{Client, OAuthToken};
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 
@@ -34,9 +34,18 @@ pub struct ConnectError {
     pub is_denied: bool,
 }
 
-/// Receives librdkafka's log and error callbacks. Clones share their state.
+/// Issues the tokens for SASL OAUTHBEARER.
+pub trait TokenSource: std::fmt::Debug + Send + Sync {
+    /// A new token, or why there is none. Blocks.
+    fn issue(&self) -> Result<OAuthToken, String>;
+}
+
+/// Receives librdkafka's callbacks for its log, its errors and its tokens. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub struct BrokerOutage(Arc<Mutex<OutageState>>);
+pub struct BrokerOutage {
+    state: Arc<Mutex<OutageState>>,
+    tokens: Option<Arc<dyn TokenSource>>,
+}
 
 #[derive(Debug, Default)]
 struct OutageState {
@@ -47,15 +56,26 @@ struct OutageState {
 }
 
 impl BrokerOutage {
+    /// Starts without an outage.
+    pub fn new(tokens: Option<Arc<dyn TokenSource>>) -> BrokerOutage {
+        BrokerOutage { state: Arc::default(), tokens }
+    }
+
     fn lock(&self) -> MutexGuard<'_, OutageState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The error that blocks all requests, if any.
     pub fn current(&self) -> Option<ConnectError> {
         let state = self.lock();
         (state.is_down || state.is_denied).then(|| ConnectError {
-            reason: state.cause.as_deref().map_or_else(|| "all brokers are down".to_owned(), diagnose),
+            reason: match state.cause.as_deref() {
+                None => "all brokers are down".to_owned(),
+                Some(cause) if self.tokens.is_some() && cause.contains("SASL authentication error") => {
+                    format!("{}; check that the broker accepts the tokens of `sasl`", simplify_reason(cause))
+                }
+                Some(cause) => diagnose(cause),
+            },
             is_denied: state.is_denied,
         })
     }
@@ -78,6 +98,12 @@ impl BrokerOutage {
 }
 
 impl ClientContext for BrokerOutage {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
+    fn generate_oauth_token(&self, _: Option<&str>) -> Result<OAuthToken, Box<dyn std::error::Error>> {
+        Ok(self.tokens.as_ref().ok_or("set `sasl.oauth2` or `sasl.aws`")?.issue()?)
+    }
+
     fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
         librdkafka::log(level, facility, text);
         let mut state = self.lock();

@@ -29,6 +29,8 @@ pub mod gzip;
 pub mod headers;
 mod oauth2;
 mod response;
+#[cfg(feature = "kafka")]
+pub mod sasl_tokens;
 mod secrets;
 pub mod settings;
 pub(crate) mod tls;

@@ -284,9 +284,13 @@ fn write_forms(out: &mut String, forms: &[&Value], root: &Value, shared: &[&Stri
     }
 }
 
-/// The tables of a setting's nested maps.
+/// The tables of a setting's nested maps, unless its description links to them.
 fn nested(name: &str, property: &Value, root: &Value) -> String {
     let mut out = String::new();
+    if property["description"].as_str().is_some_and(|text| text.contains("#shared-settings")) {
+        return out;
+    }
+
     let own = resolve(property, root);
     let mut maps: Vec<(&Value, &str)> = Vec::new();
     // An optional choice has two levels of alternatives. Those with one key are in its description.

@@ -28,13 +28,13 @@ use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::checkpoint::machine_id::machine_id;
-use crate::config::kafka::ClusterSettings;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings, secret_masking};
 use crate::event::{BoxFuture, Event, EventId, EventKey, NO_TIME, Schema};
-use crate::net::kafka::{client_config, describe_cluster};
+use crate::net::kafka::{BrokerOutage, TokenSource, client_config, describe_cluster};
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::RequestBody;
+use crate::output::kafka_cluster::ClusterSettings;
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::{AnySink, Chunk, FrameResult, Rejection, SendError, SinkKind};
@@ -154,6 +154,7 @@ pub struct KafkaSink {
     format: LineFormat,
     headers: Vec<(String, Template)>,
     config: ClientConfig,
+    tokens: Option<Arc<dyn TokenSource>>,
     transactional: bool,
     address: String,
     /// Identifies this sink by machine and location in the pipeline file; hashed into `mcpp-origin`.
@@ -203,6 +204,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         format: format?,
         headers: headers?,
         config,
+        tokens: settings.cluster.token_source(given, diags),
         transactional: settings.transactional_id.is_some(),
         address: settings.cluster.brokers.join(","),
         sink_id: xxh3_128(id.as_bytes()),
@@ -291,7 +293,7 @@ impl KafkaSink {
         raise_allocator_thresholds();
         let mut config = self.config.clone();
         config.set("batch.size", self.batch_bytes.load(Ordering::Relaxed).to_string());
-        let producer = Arc::new(ProducerSession::new(&config)?);
+        let producer = Arc::new(ProducerSession::new(&config, BrokerOutage::new(self.tokens.clone()))?);
         Ok(Arc::new(SinkSession { producer, transaction: tokio::sync::Mutex::default() }))
     }
 

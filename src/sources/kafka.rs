@@ -17,7 +17,6 @@ use rdkafka::error::KafkaError;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::config::kafka::ClusterSettings;
 use crate::config::renewal::Renewable;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
@@ -26,6 +25,8 @@ use crate::input::decode::template_of;
 use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, stream_schema};
 use crate::net::kafka::client_config;
+use crate::output::kafka_cluster::ClusterSettings;
+use connection::ConsumerConfig;
 
 mod connection;
 mod consumer;
@@ -97,7 +98,13 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
         diags.error(given.range_at(&["group"]), "the group must not be empty", "no name", None);
         return None;
     }
-    let config = Renewable::build(given, diags, |given, diags| configure(&given.read(diags)?, given, diags))?;
+    let config = Renewable::build(given, diags, |given, diags| {
+        let settings = given.read(diags)?;
+        Some(ConsumerConfig {
+            options: configure(&settings, given, diags)?,
+            tokens: settings.cluster.token_source(given, diags),
+        })
+    })?;
     Some(Box::new(Kafka { settings, config, max_record_bytes: longest }))
 }
 
@@ -141,7 +148,7 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
 /// The `kafka` source.
 pub struct Kafka {
     settings: KafkaSettings,
-    config: Renewable<ClientConfig>,
+    config: Renewable<ConsumerConfig>,
     max_record_bytes: usize,
 }
 
@@ -182,13 +189,13 @@ impl Kafka {
         let to_error = |error: KafkaError| SourceError::Nothing(format!("kafka: {error}"));
         let mut connection = ConnectionStatus::new(&self.settings, sender.health().clone());
         let mut in_use = self.config.current();
-        let mut config = ClientConfig::clone(&in_use);
+        let mut config = ConsumerConfig::clone(&in_use);
         // librdkafka reads its credentials only when a client is created.
         let mut renewed = || {
             let newest =
                 Some(self.config.current()).filter(|newest| !mode.once && !Arc::ptr_eq(newest, &in_use))?;
             in_use = newest;
-            let created = in_use.create_with_context(ConsumerCallbacks::default());
+            let created = in_use.create();
             created
                 .inspect_err(|error| {
                     tracing::warn!(source = "kafka", "cannot use the renewed credentials: {error}")
@@ -197,12 +204,11 @@ impl Kafka {
         };
         if mode.once {
             // Only statistics reveal that a partition ends with a transaction marker rather than a record.
-            config.set("statistics.interval.ms", "250");
+            config.options.set("statistics.interval.ms", "250");
         }
-        let mut consumer: BaseConsumer<ConsumerCallbacks> =
-            config.create_with_context(ConsumerCallbacks::default()).map_err(to_error)?;
+        let mut consumer: BaseConsumer<ConsumerCallbacks> = config.create().map_err(to_error)?;
         let socket_timeout =
-            config.get("socket.timeout.ms").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
+            config.options.get("socket.timeout.ms").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
         // Long enough for a broker to restart.
         let stall_timeout = 5 * socket_timeout.unwrap_or(SOCKET_TIMEOUT);
         let began = Instant::now();

@@ -2,11 +2,19 @@
 
 use std::path::Path;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use mcpp::config::{Diags, Settings, document};
+use mcpp::event::{SECOND, unix_now};
+use mcpp::output::kafka_cluster::ClusterSettings;
 use rdkafka::mocking::MockCluster;
+use serde_json::json;
 
 use crate::harness::kafka::{self, listener, secure_dir};
+use crate::harness::mock_server::{HttpReply, MockServer};
+use crate::harness::peers::{SCRIPTS, python, succeed};
 use crate::harness::services::unique;
-use crate::harness::{Process, export, mcpp, scrape, test_dir, wait_until, write_file};
+use crate::harness::{Process, append, export, mcpp, scrape, test_dir, wait_until, write_file};
 
 fn tls(ca: &str) -> String {
     format!("tls: {{ ca: '{}/{ca}.pem' }}", secure_dir())
@@ -218,4 +226,74 @@ fn a_source_and_a_sink_use_renewed_credentials() {
         .collect();
     assert_eq!(messages, (0..10).map(|n| format!("INFO a-{n}")).collect::<Vec<_>>());
     process.stop().assert_code(0);
+}
+
+#[test]
+#[ignore = "needs kafka"]
+fn events_pass_after_the_first_tokens_have_expired() {
+    const LIFETIME: i64 = 15;
+    let issuer = MockServer::start(|request| {
+        if request.path != "/token" {
+            return HttpReply::json(401, &json!({ "error": "invalid_client" }));
+        }
+        let parts =
+            [json!({ "alg": "none" }), json!({ "sub": "mcpp", "exp": unix_now() / SECOND + LIFETIME })];
+        let token = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string()) + ".").concat();
+        HttpReply::json(200, &json!({ "access_token": token, "expires_in": LIFETIME }))
+    });
+    let dir = test_dir();
+    let topic = unique("mcpp-oauth");
+    kafka::create(&kafka::shared(), &topic, 1);
+    let command = |path: &str, args: &[&str]| {
+        let sasl = format!(
+            "sasl: {{ oauth2: {{ token_url: '{}/{path}', client_id: mcpp, client_secret: hunter26 }} }}",
+            issuer.url()
+        );
+        let settings = connection(&listener("OAUTH"), &[&sasl]);
+        write_file(
+            dir.path(),
+            "write.yaml",
+            format!(
+                "sources: {{ in: {{ file: {{ paths: [app.log] }} }} }}\nsinks:\n{}",
+                sink("out", &settings, &topic)
+            ),
+        );
+        write_file(
+            dir.path(),
+            "read.yaml",
+            format!(
+                "sources:\n{}sinks: {{ out: {{ console: {{ format: raw }} }} }}\n",
+                source("in", &settings, &topic)
+            ),
+        );
+        mcpp(args).args(["write.yaml", "read.yaml"]).current_dir(dir.path())
+    };
+
+    let log = write_file(dir.path(), "app.log", "first\n");
+    let process = command("token", &["run", "--data-dir", "data"]).start();
+    wait_until("the first event", || process.stdout_so_far().contains("first"));
+    let expiry = unix_now() + (LIFETIME + 1) * SECOND;
+    wait_until("the tokens' expiry", || unix_now() > expiry);
+    append(&log, "second\n");
+    wait_until("the second event", || process.stdout_so_far().contains("second"));
+    assert_eq!(process.stop().messages(), ["first", "second"]);
+
+    let refused = command("other", &["check", "--connect"]).output().assert_code(1);
+    assert_eq!(refused.text().matches("invalid_client").count(), 2, "{}", refused.text());
+}
+
+#[test]
+#[ignore = "needs peers"]
+fn botocore_verifies_a_token_for_msk() {
+    let text = "{ brokers: ['b-1.logs.c2.kafka.eu-west-1.amazonaws.com:9098'], \
+        sasl: { aws: { access_key_id: key, secret_access_key: hunter26, session_token: a/b+c= } } }";
+    let mut diags = Diags::default();
+    let node = document::parse(text, 0, &mut diags).unwrap();
+    let given = Settings { node: &node, dir: Path::new(".") };
+    let tokens = given.decode::<ClusterSettings>().unwrap().token_source(&given, &mut diags).unwrap();
+
+    let token = tokens.issue().unwrap().token;
+    let verified =
+        succeed(python().arg(format!("{SCRIPTS}/msk_token.py")).args([&token, "hunter26", "eu-west-1"]));
+    assert_eq!(verified.trim(), "kafka.eu-west-1.amazonaws.com kafka-cluster:Connect a/b+c=");
 }

@@ -25,6 +25,8 @@ use crate::net::otlp::to_hex;
 use crate::telemetry::error_chain;
 
 mod context;
+#[cfg(feature = "kafka")]
+mod msk;
 
 /// The header with the SHA-256 of the body in hex digits. A request that lacks it gets it.
 pub const CONTENT_SHA256: &str = "x-amz-content-sha256";

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::event::{MINUTE, Nanos, SECOND, unix_now};
 
 /// How often credentials without a known lifetime are read again.
-const UNDATED_RENEWAL: Nanos = 5 * MINUTE;
+pub(super) const UNDATED_RENEWAL: Nanos = 5 * MINUTE;
 
 /// The delay after a failed renewal.
 const RETRY_DELAY: Nanos = 30 * SECOND;

@@ -84,7 +84,8 @@ impl OAuth2 {
         self.lock_throttled().clone().filter(|(until, _)| *until > Instant::now())
     }
 
-    async fn fetch(&self) -> Result<Issued<HeaderValue>, String> {
+    /// Asks the endpoint for a new token.
+    pub async fn fetch(&self) -> Result<Issued<HeaderValue>, String> {
         if let Some((_, reason)) = self.current_throttling() {
             return Err(reason);
         }

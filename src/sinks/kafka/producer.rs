@@ -113,8 +113,7 @@ impl MessageResult {
 
 impl ProducerSession {
     /// Creates a producer, which connects lazily.
-    pub fn new(config: &ClientConfig) -> Result<ProducerSession, KafkaError> {
-        let outage = BrokerOutage::default();
+    pub fn new(config: &ClientConfig, outage: BrokerOutage) -> Result<ProducerSession, KafkaError> {
         let handle = config.create_with_context(outage.clone())?;
         Ok(ProducerSession {
             handle,
@@ -387,7 +386,9 @@ mod tests {
     #[test]
     fn a_message_is_overtaken_until_it_is_stored() {
         let mut config = ClientConfig::new();
-        let session = ProducerSession::new(config.set("bootstrap.servers", "127.0.0.1:1")).unwrap();
+        let session =
+            ProducerSession::new(config.set("bootstrap.servers", "127.0.0.1:1"), BrokerOutage::default())
+                .unwrap();
         let ids = [1, 2, 3, 4].map(EventId);
         let topics = [&b"t"[..]; 4];
         let refused = || MessageResult::BatchRejected {
@@ -403,7 +404,7 @@ mod tests {
         assert_eq!(overtaken(&session), [false, true, false, false]);
         // It stays overtaken when retried alone.
         session.track_overtaken(&ids[1..2], &topics, &[MessageResult::Busy("no leader".to_owned())]);
-        let next = ProducerSession::new(&config).unwrap();
+        let next = ProducerSession::new(&config, BrokerOutage::default()).unwrap();
         next.inherit(&session);
         assert_eq!(overtaken(&next), [false, true, false, false]);
         next.track_overtaken(&ids[1..2], &topics, &[MessageResult::Stored]);

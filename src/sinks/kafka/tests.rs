@@ -92,7 +92,11 @@ fn overtaken_record_has_no_sequence_number() {
 fn rejected_batch_is_split_until_one_record_remains() {
     let sink = built("{brokers: ['b:1'], topic: t}").unwrap();
     let request = Request::from_chunk(chunk(sink.as_ref(), 5, None));
-    let session = ProducerSession::new(ClientConfig::new().set("bootstrap.servers", "127.0.0.1:1")).unwrap();
+    let session = ProducerSession::new(
+        ClientConfig::new().set("bootstrap.servers", "127.0.0.1:1"),
+        BrokerOutage::default(),
+    )
+    .unwrap();
     let refused = || MessageResult::BatchRejected {
         rejection: Rejection::from_reason("too large".to_owned()),
         too_large: true,
@@ -116,7 +120,7 @@ fn denied_topic_fails_alone_and_keeps_its_sequence_numbers() {
     ] {
         let sink = built(&format!("{{brokers: ['b:1'], topic: '{topic}'}}")).unwrap();
         let request = Request::from_chunk(chunk(sink.as_ref(), 5, None));
-        let session = ProducerSession::new(&ClientConfig::new()).unwrap();
+        let session = ProducerSession::new(&ClientConfig::new(), BrokerOutage::default()).unwrap();
         let results = [MessageResult::TopicDenied("no".to_owned()), MessageResult::Stored];
         assert_eq!(KafkaSink::combine_results(&session, &request, &results, has_groups), response);
         assert_eq!(session.is_overtaken(message_id(&request.iter_frames().next().unwrap())), is_overtaken);

@@ -13,7 +13,7 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 
 use super::KafkaSettings;
 use super::context::{ConsumerCallbacks, partition_list};
-use crate::net::kafka::{PROBE_TIMEOUT, describe_cluster};
+use crate::net::kafka::{BrokerOutage, PROBE_TIMEOUT, TokenSource, describe_cluster};
 use crate::telemetry::health::SourceHealth;
 
 /// How long a test may block polling, and the pause before the next one.
@@ -26,6 +26,27 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 pub const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 type KafkaConsumer = BaseConsumer<ConsumerCallbacks>;
+
+/// The settings of a consumer.
+#[derive(Clone)]
+pub struct ConsumerConfig {
+    /// librdkafka's options.
+    pub options: ClientConfig,
+    /// Set for SASL OAUTHBEARER.
+    pub tokens: Option<Arc<dyn TokenSource>>,
+}
+
+impl ConsumerConfig {
+    /// Creates a consumer. Blocks while it gets its first token, for which librdkafka asks only during a poll.
+    pub fn create(&self) -> KafkaResult<KafkaConsumer> {
+        let callbacks = ConsumerCallbacks::new(BrokerOutage::new(self.tokens.clone()));
+        let consumer = self.options.create_with_context(callbacks)?;
+        if self.tokens.is_some() {
+            poll_errors(&consumer);
+        }
+        Ok(consumer)
+    }
+}
 
 fn request_offset(consumer: &KafkaConsumer, topic: &str, timeout: Duration) -> KafkaResult<()> {
     use RDKafkaErrorCode::{CoordinatorLoadInProgress, NotCoordinator};
@@ -42,9 +63,8 @@ pub fn poll_errors(consumer: &KafkaConsumer) {
 }
 
 /// Connects without joining the group, and describes the cluster or the failure. Blocks.
-pub fn probe(config: &ClientConfig, topic: &str) -> Result<String, String> {
-    let consumer: KafkaConsumer =
-        config.create_with_context(ConsumerCallbacks::default()).map_err(|error| error.to_string())?;
+pub fn probe(config: &ConsumerConfig, topic: &str) -> Result<String, String> {
+    let consumer = config.create().map_err(|error| error.to_string())?;
     let tested = describe_cluster(consumer.client())
         .and_then(|cluster| request_offset(&consumer, topic, PROBE_TIMEOUT).map(|()| cluster));
     poll_errors(&consumer);

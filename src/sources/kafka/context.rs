@@ -7,6 +7,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
+use rdkafka::client::OAuthToken;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerContext, RebalanceProtocol};
 use rdkafka::error::{KafkaError, KafkaResult};
@@ -44,6 +45,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl ConsumerCallbacks {
+    /// Starts without changes.
+    pub fn new(outage: BrokerOutage) -> ConsumerCallbacks {
+        ConsumerCallbacks { outage, ..ConsumerCallbacks::default() }
+    }
+
     /// The next change, in order.
     pub fn next_change(&self) -> Option<AssignmentChange> {
         lock(&self.changes).pop_front()
@@ -84,6 +90,12 @@ pub fn assign(consumer: &BaseConsumer<ConsumerCallbacks>, parts: &TopicPartition
 }
 
 impl ClientContext for ConsumerCallbacks {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
+    fn generate_oauth_token(&self, config: Option<&str>) -> Result<OAuthToken, Box<dyn std::error::Error>> {
+        self.outage.generate_oauth_token(config)
+    }
+
     fn stats(&self, statistics: Statistics) {
         let mut fetched = lock(&self.fetched);
         for topic in statistics.topics.into_values() {

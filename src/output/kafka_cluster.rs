@@ -1,7 +1,8 @@
 //! Kafka connection settings shared by the source and the sink, and their librdkafka options.
 
 use std::collections::BTreeMap;
-use std::{env, fmt};
+use std::env;
+use std::sync::Arc;
 
 use pem::{EncodeConfig, LineEnding, Pem};
 use rustls::RootCertStore;
@@ -9,16 +10,10 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// A secret, never shown in messages.
-#[derive(Clone, Deserialize, JsonSchema)]
-#[schemars(inline)]
-pub struct MaskedText(pub String);
-
-impl fmt::Debug for MaskedText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("***")
-    }
-}
+use super::http_client::sasl_tokens::SaslTokens;
+use super::http_client::settings::{AwsSettings, MaskedText, OAuth2Settings};
+use crate::config::{Diags, Settings};
+use crate::net::kafka::TokenSource;
 
 /// TLS for broker connections.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -47,17 +42,21 @@ pub struct KafkaTls {
     pub verify: bool,
 }
 
-/// SASL authentication.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
+/// SASL authentication: a user and a password, or the tokens of `oauth2` or `aws`.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Sasl {
-    /// The SASL mechanism.
+    /// The SASL mechanism for a password. Tokens use OAUTHBEARER.
     #[serde(default)]
     pub mechanism: Mechanism,
     /// User name.
-    pub user: String,
+    pub user: Option<String>,
     /// Password. Use `${KAFKA_PASSWORD}` or `${file:/run/secrets/kafka}` to keep it out of the file.
-    pub password: MaskedText,
+    pub password: Option<MaskedText>,
+    /// Get tokens from an OAuth 2.0 server, with the settings of [`auth.oauth2`](sinks.md#shared-settings).
+    pub oauth2: Option<OAuth2Settings>,
+    /// Sign in to Amazon MSK with the settings of [`auth.aws`](sinks.md#shared-settings). `{}` uses the machine's credentials.
+    pub aws: Option<AwsSettings>,
 }
 
 /// SASL mechanisms.
@@ -86,7 +85,7 @@ pub struct ClusterSettings {
     pub client_id: String,
     /// TLS: `true`, or certificates.
     pub tls: Option<TlsChoice>,
-    /// SASL user name and password.
+    /// SASL authentication.
     pub sasl: Option<Sasl>,
     /// Additional librdkafka options, named as in its documentation.
     #[serde(default)]
@@ -137,17 +136,41 @@ impl ClusterSettings {
         {
             set("ssl.ca.pem", &roots);
         }
-        if let Some(sasl) = &self.sasl {
-            let mechanism = match sasl.mechanism {
+        if let Some(Sasl { mechanism, user: Some(user), password: Some(password), .. }) = &self.sasl {
+            let mechanism = match mechanism {
                 Mechanism::Plain => "PLAIN",
                 Mechanism::ScramSha256 => "SCRAM-SHA-256",
                 Mechanism::ScramSha512 => "SCRAM-SHA-512",
             };
             set("sasl.mechanisms", mechanism);
-            set("sasl.username", &sasl.user);
-            set("sasl.password", &sasl.password.0);
+            set("sasl.username", user);
+            set("sasl.password", &password.0);
+        } else if self.sasl.is_some() {
+            set("sasl.mechanisms", "OAUTHBEARER");
         }
         options
+    }
+
+    /// Checks `sasl`, and returns the source of its tokens if it has one.
+    pub fn token_source(&self, given: &Settings<'_>, diags: &mut Diags) -> Option<Arc<dyn TokenSource>> {
+        let Sasl { user, password, oauth2, aws, .. } = self.sasl.as_ref()?;
+        let given = given.at(&["sasl"]);
+        let has_mechanism = given.node.get("mechanism").is_some();
+        let tokens = match (user, password, oauth2, aws) {
+            (Some(_), Some(_), None, None) => None,
+            (None, None, Some(own), None) if !has_mechanism => {
+                SaslTokens::from_oauth2(own, &given.at(&["oauth2"]), diags)
+            }
+            (None, None, None, Some(own)) if !has_mechanism => {
+                SaslTokens::from_aws(own, self.brokers.first()?, &given.at(&["aws"]), diags)
+            }
+            _ => {
+                let help = Some("write `user` and `password`, or only `oauth2`, or only `aws`".to_owned());
+                diags.error(given.range(), "`sasl` needs exactly one way to sign in", "here", help);
+                None
+            }
+        };
+        Some(Arc::new(tokens?))
     }
 
     /// Whether the connection uses TLS, and neither the settings nor the raw options name a CA.
@@ -212,8 +235,7 @@ mod tests {
         let settings: KafkaTls =
             serde_json::from_value(serde_json::json!({ "ca": "ca.pem", "verify": false })).unwrap();
         let (yes, no, own) = (TlsChoice::Given(true), TlsChoice::Given(false), TlsChoice::Settings(settings));
-        let sasl =
-            Sasl { mechanism: Mechanism::default(), user: "u".into(), password: MaskedText("p".into()) };
+        let sasl = Sasl { user: Some("u".into()), password: Some(MaskedText("p".into())), ..Sasl::default() };
         for (tls, sasl, protocol) in [
             (None, None, "plaintext"),
             (Some(&no), None, "plaintext"),
