@@ -71,6 +71,8 @@ pub struct InputBlock {
     pub after: Option<Interval>,
     /// The deployment that writes it. Default: `demo` for containers, else the source's `deployment`.
     pub deployment: Option<String>,
+    /// Make it the log of a pod in this namespace. The pod is named like the deployment.
+    pub namespace: Option<String>,
     /// The container's labels.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,

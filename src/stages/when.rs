@@ -15,6 +15,8 @@ use serde_json::Value;
 
 use super::{DynScan, Map, Stage, StageKind, UNKNOWN, filter};
 use crate::config::{Diags, Settings};
+use crate::event::field::FILE;
+use crate::event::pod::pod_fields;
 use crate::event::{Batch, DynStageState, EventKey, Field, FieldDemand, FlushReason, NO_TIME, Nanos, Schema};
 use crate::expr::prefilter::{PushdownHint, RequiredLiterals, StageLiterals};
 use crate::expr::{EvalScratch, Expr};
@@ -55,7 +57,11 @@ pub fn selects_whole_logs(condition: &Expr, input: &Schema) -> bool {
         [Field::DEPLOYMENT, Field::TEMPLATE, Field::CONTAINER, Field::IMAGE, Field::LABELS, Field::STREAM];
     // A parsed record may have its own field of such a name.
     let mut fields = condition.field_names().into_iter().map(|(name, _)| Field::named(name));
-    !input.open && fields.all(|field| ORIGIN.contains(&field) || field.is_label())
+    let is_of_pod = |field: Field| pod_fields().iter().any(|(own, _)| *own == field);
+    !input.open
+        && fields.all(|field| {
+            ORIGIN.contains(&field) || field.is_label() || is_of_pod(field) || field.name() == FILE
+        })
 }
 
 /// Combines the checked stages of `stages:` and `else:`, none of them an aggregator. `output` is the schema after them.

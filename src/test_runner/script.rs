@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::config::pipeline_file::Component;
 use crate::config::test_cases::{InputBlock, TestCase, TestInput};
 use crate::config::{Diags, Settings, Size, suggest, units};
+use crate::event::pod::{NAMESPACE_LABEL, POD_LABEL};
 use crate::event::time::to_rfc3339;
 use crate::event::{
     BoxFuture, FlushReason, Identity, Nanos, Origin, PartitionId, Schema, SharedOrigin, template_of,
@@ -94,8 +95,9 @@ impl Script {
         self.end_time += pause;
 
         let settings = sources[source].settings.to_json();
-        let is_container =
-            [docker::KIND.name, container_files::KIND.name].contains(&KINDS[sources[source].kind].name);
+        let kind = KINDS[sources[source].kind].name;
+        let is_pod = kind == "kubernetes" && block.namespace.is_some();
+        let is_container = is_pod || [docker::KIND.name, container_files::KIND.name].contains(&kind);
         let (origin, bytes) = match is_container {
             true => (container_origin(block), to_json_file(block, self.end_time)),
             false => {
@@ -195,11 +197,20 @@ fn line_limit(settings: &Value) -> usize {
 
 fn container_origin(block: &InputBlock) -> Origin {
     let name = block.deployment.as_deref().unwrap_or(DEFAULT_CONTAINER);
-    let labels = Vec::from_iter(block.labels.clone());
+    let mut labels = Vec::from_iter(block.labels.clone());
+    let mut container = name.to_owned();
+    if let Some(namespace) = &block.namespace {
+        labels.extend([
+            (NAMESPACE_LABEL.to_owned(), namespace.clone()),
+            (POD_LABEL.to_owned(), name.to_owned()),
+        ]);
+        container = format!("{name}/{name}");
+    }
+
     Origin {
         deployment: Some(name.to_owned()),
         template: block.labels.get("template").map(String::as_str).or(template_of(name)).map(str::to_owned),
-        container: Some(name.to_owned()),
+        container: Some(container),
         image: block.image.clone(),
         host: None,
         is_one_call: crate::platform::deployment::is_one_call(name, &labels, None),
@@ -210,6 +221,7 @@ fn container_origin(block: &InputBlock) -> Origin {
 fn text_origin(block: &InputBlock, settings: &Value) -> Result<Origin, BlockError> {
     let given = [
         ("labels", !block.labels.is_empty()),
+        ("namespace", block.namespace.is_some()),
         ("image", block.image.is_some()),
         ("stream", block.stream.is_some()),
     ];
