@@ -1,10 +1,11 @@
-//! Tests of `set`, `when`, parsing one field, sources' stages, routes and webhook bodies.
+//! Tests of `set`, `when`, `unnest`, grok, lookups, parsing one field, sources' stages, routes and webhook bodies.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
 
+use crate::harness::forwarder::{Forwarder, numbered_lines};
 use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::{Mcpp, append, export, mcpp, read_dead_letters, test_dir, wait_until, write_file};
 
@@ -356,4 +357,187 @@ fn each_stream_can_join_lines_in_its_own_way() {
         .output()
         .assert_code(78)
         .assert_stderr_contains("cannot join lines");
+}
+
+#[test]
+fn the_first_grok_pattern_that_matches_counts() {
+    let lines = r#"192.0.2.7 - bob [27/Jan/2026:16:47:30 +0100] "GET /a?b=1 HTTP/1.1" 200 512 "-" "curl/8"
+order ORD-7 took 12 ms
+other text"#;
+    let stages = "
+- parse:
+    grok: ['%{COMBINEDAPACHELOG}', '%{ORDER:[order][id]} took %{INT:n:int} ms%{GREEDYDATA:rest}', '%{INT:never}']
+    grok_definitions: { ORDER: 'ORD-%{POSINT}' }";
+    let events = shape(lines, stages);
+
+    assert_eq!(events[0]["timestamp"], "2026-01-27T15:47:30.000000000Z");
+    assert_eq!(column(&events, "request"), json!(["/a?b=1", null, null]));
+    assert_eq!(column(&events, "order.id"), json!([null, "ORD-7", null]));
+    assert_eq!(column(&events, "n"), json!([null, 12, null]));
+    assert!(events.iter().all(|event| event["rest"].is_null() && event["never"].is_null()));
+}
+
+#[test]
+fn unnest_loses_no_event_and_counts_a_call_once() {
+    let lines = [
+        json!({ "msg": "tool_call: save", "items": ["pen", { "token": "hunter26" }] }),
+        json!({ "msg": "none", "items": [] }),
+        json!({ "items": ["ink"] }),
+        json!({ "msg": "long", "items": vec![1; 4001] }),
+        json!({ "msg": "skip", "items": [1, 2] }),
+    ];
+    let stages = "- extract: tools\n- redact: {}\n- { when: 'message != \"skip\"', stages: [ unnest: items as item ] }";
+    let events = shape(&lines.each_ref().map(Value::to_string).join("\n"), stages);
+
+    assert_eq!(column(&events, "item"), json!(["pen", { "token": "********" }, null, "ink", null, null]));
+    assert_eq!(column(&events, "items"), json!([null, null, [], null, lines[3]["items"], [1, 2]]));
+    assert_eq!(column(&events, "tool_call"), json!([true, null, null, null, null, null]));
+    assert_eq!(events[3]["message"], "ink");
+}
+
+#[test]
+fn kills_lose_and_double_no_element() {
+    let dir = test_dir();
+    let path = write_file(dir.path(), "in.log", "");
+    let pipeline = format!(
+        "{SOURCE}\nstages: [ parse: auto, unnest: lists as list, unnest: list as n ]\nsinks: {{ out: {{ file: {{ path: out }} }} }}"
+    );
+    for (round, point) in (0..).zip(["file-half-written", "file-written", "after-settle"]) {
+        let firsts = (400 * round..400 * (round + 1)).step_by(4);
+        append(
+            &path,
+            String::from_iter(
+                firsts.map(|n| format!("{}\n", json!({ "msg": "m", "lists": [[n, n + 1], [n + 2, n + 3]] }))),
+            ),
+        );
+        run(dir.path(), &pipeline).failpoint(point, 1).output().assert_aborted_at(point);
+    }
+    run(dir.path(), &pipeline).args(["--once"]).output().assert_code(0);
+
+    let events = export::read(&dir.path().join("out"));
+    export::assert_unique_ids(&events);
+    assert_eq!(column(&events, "n"), Value::from_iter(0..1200));
+}
+
+#[test]
+fn a_lookup_takes_the_longest_prefix_and_reports_that_nothing_matches() {
+    let dir = test_dir();
+    let peers = [
+        "192.0.2.1",
+        "192.0.2.200:443",
+        "::ffff:192.0.2.9",
+        "[2001:db8::1]:80",
+        "::1",
+        "fe80::1%eth0",
+        "10.0.0.1",
+        "host",
+    ];
+    write_file(dir.path(), "in.log", peers.join("\n") + "\n");
+    let look_up = |table: &str, more: &str| {
+        write_file(dir.path(), "t.csv", table);
+        let stage = format!("enrich: {{ lookup: {{ file: t.csv, key: message, {more} }} }}");
+        write_file(
+            dir.path(),
+            "p.yaml",
+            format!("{SOURCE}\nstages: [ {stage} ]\nsinks: {{ out: {{ console: {{ format: json }} }} }}"),
+        );
+        mcpp(["run", "p.yaml", "--once"]).current_dir(dir.path()).output()
+    };
+
+    let table = "net,site\n192.0.2.130/25,lab\n192.0.2.0/24,office\n192.0.2.9,desk\n2001:DB8::/32,six\n::ffff:0.0.0.0/96,any\nfe80::/10,link\n";
+    let events = look_up(table, "match: network").assert_code(0).assert_no_stderr().json();
+    assert_eq!(column(&events, "site"), json!(["office", "lab", "desk", "six", null, "link", "any", null]));
+    look_up(table, "")
+        .assert_stderr_contains("match: network")
+        .assert_stderr_contains("has matched no event");
+    look_up("net,site\n192.0.2.0/33,a\n", "match: network")
+        .assert_code(78)
+        .assert_stderr_contains("192.0.2.0/33");
+}
+
+#[test]
+fn each_request_has_its_envelope_within_the_limit_also_after_a_split() {
+    let is_first = AtomicBool::new(true);
+    let server = MockServer::start(move |_| {
+        HttpReply::status(if is_first.swap(false, Ordering::Relaxed) { 413 } else { 200 })
+    });
+    let source = "s".repeat(600);
+    let http = json!({ "url": server.url(), "envelope": { "data": { "records": "{events:json}" }, "source": source } });
+    let forwarder = Forwarder::new(
+        json!({ "http": http, "delivery": { "bytes": "2KiB", "in_flight": 1 } }),
+        &numbered_lines(0..100),
+    );
+    forwarder.once().output().assert_code(0);
+
+    let mut events = Vec::new();
+    for request in &server.requests()[1..] {
+        let body: Value = serde_json::from_slice(&request.body).unwrap();
+        assert_eq!(body["source"], source);
+        events.extend_from_slice(body["data"]["records"].as_array().unwrap());
+    }
+    assert!(server.requests().iter().all(|request| request.body.len() <= 2048));
+    assert_eq!(events.len(), 100);
+    export::assert_unique_ids(&events);
+
+    let wrong =
+        Forwarder::new(json!({ "http": { "url": server.url(), "envelope": { "records": "{events}" } } }), "");
+    wrong.once().output().assert_code(78).assert_stderr_contains("an envelope needs");
+}
+
+#[test]
+fn a_namespace_has_its_own_multiline_rule() {
+    let dir = test_dir();
+    for namespace in ["java", "web"] {
+        let lines = ["A", "b", "A", "c"].map(|text| format!("2026-01-27T16:47:30Z stdout F {text}\n"));
+        write_file(
+            dir.path(),
+            &format!(
+                "pods/{namespace}_shop_0a1b2c3d-0000-4000-8000-00000000000{}/app/0.log",
+                namespace.len()
+            ),
+            lines.concat(),
+        );
+    }
+    let pipeline = "
+sources: { in: { container_files: { paths: ['pods/*/*/*.log'] } } }
+stages:
+- when: namespace == \"java\" and pod == \"shop\"
+  stages: [ parse: { multiline: { start: ^A } } ]
+  else: [ parse: { multiline: off } ]
+sinks: { out: { console: { format: json } } }";
+    let events = run(dir.path(), pipeline).args(["--once"]).output().assert_code(0).json();
+
+    let of = |namespace: &str| {
+        Vec::from_iter(events.iter().filter(|event| event["namespace"] == namespace).map(export::message))
+    };
+    assert_eq!(of("java"), ["A\nb", "A\nc"]);
+    assert_eq!(of("web"), ["A", "b", "A", "c"]);
+}
+
+#[test]
+fn redact_cannot_follow_unnest() {
+    let pipeline = format!(
+        "{SOURCE}\nstages: [ parse: auto, unnest: a, keep: a ]\nsinks: {{ out: {{ console: {{}}, stages: [ redact: {{}} ] }} }}"
+    );
+    run(test_dir().path(), &pipeline)
+        .args(["--once"])
+        .output()
+        .assert_code(78)
+        .assert_stderr_contains("before `unnest`");
+}
+
+#[test]
+fn a_pipelines_test_sees_pods_elements_and_paths() {
+    let pipeline = r#"
+sources: { in: { kubernetes: {} } }
+stages:
+- { when: 'namespace == "shop"', stages: [ parse: { grok: "sold %{NOTSPACE:items}" } ], else: [ parse: auto ] }
+- unnest: split(items, ",") as item
+sinks: { out: { file: { path: "out/{namespace}/{item}.json" } } }
+tests:
+- name: a file per item
+  input: { namespace: shop, lines: "sold pen,ink" }
+  expect: { out: [ { _path: shop/pen.json }, { _path: shop/ink.json } ] }"#;
+    let dir = test_dir();
+    mcpp(["test", &write_file(dir.path(), "p.yaml", pipeline)]).output().assert_code(0);
 }
