@@ -218,5 +218,10 @@ fn an_index_changes_no_answer() {
 #[ignore = "slow"]
 fn many_searches_select_the_records_of_a_full_read() {
     assert!(compare(16..160, false) >= 30);
+}
+
+#[test]
+#[ignore = "slow"]
+fn many_indexes_change_no_answer() {
     assert!(compare(16..80, true) >= 50);
 }
