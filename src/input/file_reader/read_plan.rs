@@ -175,10 +175,7 @@ impl ReadPlanner<'_> {
             let times = usize::from(has_untimed || need.has_context());
             extended(place, &timed, times, times)
         };
-
-        // The log's first lines decide its layout.
-        let head = blocks.first().filter(|_| !hits.is_empty()).map(|(place, _)| place.clone());
-        hits.into_iter().map(extend).chain(head).collect()
+        hits.into_iter().map(extend).collect()
     }
 
     fn plan_file(&self, placed: &PlacedFile<'_>, needed: &[Range<u64>]) -> FilePlan {

@@ -46,16 +46,15 @@ impl MultilineBatch<'_> {
     /// row that needs the normal path, which gives the same result for the others.
     #[inline(always)]
     pub(super) fn read_exported(&mut self, rows: &[Row], from: usize) -> usize {
-        match rows.get(from) {
-            Some(row)
-                if self.reads_exports
-                    && is_unframed(row)
-                    && self.batch.text.stored(row.raw).starts_with(b"{\"ti") =>
-            {
-                self.read_exported_run(rows, from)
-            }
-            _ => from,
+        match self.reads_exports && self.starts_with_time(rows.get(from)) {
+            true => self.read_exported_run(rows, from),
+            false => from,
         }
+    }
+
+    #[inline(always)]
+    fn starts_with_time(&self, row: Option<&Row>) -> bool {
+        row.is_some_and(|row| is_unframed(row) && self.batch.text.stored(row.raw).starts_with(b"{\"ti"))
     }
 
     #[inline(never)]
@@ -81,8 +80,9 @@ impl MultilineBatch<'_> {
         let complete = ContinuationState::new(RecordClass::Complete);
         for (at, line) in rows.iter().enumerate().skip(from) {
             let start = line.raw.start();
-            if !is_candidate(line) || needs_hit && !self.batch.hits.any_within(start, start + line.raw.len())
-            {
+            let is_miss = needs_hit && !self.batch.hits.any_within(start, start + line.raw.len());
+            // The last line of a run shows `extract` that the untimed lines after it are exported too.
+            if !is_candidate(line) || is_miss && self.starts_with_time(rows.get(at + 1)) {
                 return at;
             }
             let (mut row, zone_state) = (*line, &mut self.state.slots[slot].zone_state);

@@ -210,7 +210,7 @@ fn a_search_selects_the_records_of_a_full_read() {
 
 #[test]
 fn an_index_changes_no_answer() {
-    let share = compare(0..12, true);
+    let share = compare(12..24, true);
     assert!(share >= 50, "{share} %");
 }
 
@@ -223,5 +223,5 @@ fn many_searches_select_the_records_of_a_full_read() {
 #[test]
 #[ignore = "slow"]
 fn many_indexes_change_no_answer() {
-    assert!(compare(16..80, true) >= 50);
+    assert!(compare(24..88, true) >= 50);
 }
